@@ -169,7 +169,8 @@ fn the_ptrace_submodules_have_no_import_cycle() {
 /// module, its checker and the list of descriptors should need changes.
 #[test]
 fn only_descriptors_match_on_the_workload() {
-    // Exceptions: the default for `--workload`, and the workload of challenge 3d.
+    // Exceptions: the default for `--workload`, and the workload of challenge 3d. `Custom` stands for the absence
+    // of a workload.
     const EXCEPTIONS: [(&str, &str); 2] = [("runner/config.rs", "LinKv"), ("report/challenges.rs", "Broadcast")];
     for (module, file, code) in sources() {
         let variants = code.match_indices("WorkloadKind::").map(|(at, found)| &code[at + found.len()..]);
@@ -178,7 +179,11 @@ fn only_descriptors_match_on_the_workload() {
             let is_variant = name.starts_with(char::is_uppercase) && name.contains(char::is_lowercase);
             let is_exception =
                 EXCEPTIONS.iter().any(|(place, referenced)| file.ends_with(place) && name == *referenced);
-            assert!(!is_variant || is_exception, "{} refers to the workload {name}", file.display());
+            assert!(
+                !is_variant || is_exception || name == "Custom",
+                "{} refers to the workload {name}",
+                file.display()
+            );
         }
     }
 }

@@ -12,6 +12,7 @@ pub mod options;
 mod output;
 mod progress;
 mod prompt;
+mod server;
 mod slow_start;
 mod stored_run;
 mod supervisor;
@@ -77,9 +78,11 @@ enum Command {
     #[command(flatten)]
     Reporting(ReportingCommand),
     Node(NodeArguments),
+    #[command(hide = true)]
+    RunServer(server::ServerArguments),
 }
 
-/// The commands that print a report and return an exit status: all except `node`.
+/// The commands that print a report and return an exit status: all except those that run as a node.
 #[derive(Debug, Subcommand)]
 enum ReportingCommand {
     Test(Box<TestArguments>),
@@ -139,6 +142,7 @@ pub fn main() -> ExitCode {
     let is_node = separate_node_arguments(&mut arguments);
     match command(&arguments) {
         Ok(Command::Node(arguments)) => node(arguments),
+        Ok(Command::RunServer(arguments)) => server::run(&arguments),
         // A node must print nothing but protocol messages to stdout.
         Err(Rejection::Errors(errors)) if is_node => {
             errors.iter().for_each(warn);
@@ -344,7 +348,7 @@ fn run_test(
         Err(failure) => {
             store.write(ERROR, |file| writeln!(file, "{failure}"));
             let mut written = Vec::new();
-            if let TestError::Unready { node, output_tail, .. } = &failure
+            if let Some((node, output_tail)) = failure.culprit()
                 && !output_tail.stderr.is_empty()
             {
                 written.push(format!("{} wrote to stderr:", one_line(node)));
@@ -384,7 +388,7 @@ fn report_aborted(
 /// `places` in its source code.
 fn print_failure(failure: &TestError, places: &[String], store: &RunFolder, output: &mut Output<'_>) -> io::Result<()> {
     output.print(format_args!("The test could not be run: {failure}"))?;
-    if let TestError::Unready { node, output_tail, .. } = failure
+    if let Some((node, output_tail)) = failure.culprit()
         && let lines @ [_, ..] = &*excerpt(&output_tail.stderr)
     {
         output.print(format_args!("{node} wrote to stderr:"))?;

@@ -12,6 +12,7 @@
 
 mod bodies;
 mod calls;
+mod clients;
 mod commits;
 mod cost;
 mod counters;
@@ -47,6 +48,7 @@ use std::mem::{Discriminant, discriminant};
 
 use serde::Serialize;
 
+pub use clients::ClientPrograms;
 pub use cost::cost;
 pub use crashes::summarize_crashes;
 pub use evidence::{Evidence, RunInfo};
@@ -220,6 +222,14 @@ impl Explanation {
     /// Converts a checker's description of an anomaly, which is based on the history alone.
     pub fn from_paragraph(Paragraph { anomaly, title, details, .. }: Paragraph) -> Self {
         Self { listing: details, ..Self::new(Topic::Anomaly(anomaly), title, Vec::new()) }
+    }
+
+    /// Like [`Self::from_paragraph`], with steps for the operations that the paragraph names and the faults meanwhile.
+    pub fn with_operations(evidence: &Evidence<'_>, paragraph: Paragraph) -> Self {
+        let mut steps = clients::operations(evidence, paragraph.ops.iter().copied());
+        sockets::add_faults(evidence, &mut steps);
+        hosts::add_context(evidence, &mut steps);
+        Self { steps, ..Self::from_paragraph(paragraph) }
     }
 }
 
@@ -454,19 +464,27 @@ impl ExplainedAnomalies {
     #[must_use]
     pub fn of(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>) -> Self {
         let report = report.filter(|_| evidence.journal.crashes().is_empty());
-        let of_values =
-            report.and_then(|report| Self::of_values(evidence, report)).filter(|it| !it.explanations.is_empty());
-        let mut cases = of_values.or_else(|| report.map(Self::of_history)).unwrap_or_default();
-        for explanation in &mut cases.explanations {
-            explanation.hints.extend(no_communication_hint(evidence, &explanation.steps));
+        let mut of_values = report
+            .filter(|_| clients::are_nodes_known(evidence))
+            .and_then(|report| Self::of_values(evidence, report))
+            .filter(|it| !it.explanations.is_empty());
+        for explanation in of_values.iter_mut().flat_map(|cases| &mut cases.explanations) {
             sockets::add_context(evidence, &mut explanation.steps);
             hosts::add_context(evidence, &mut explanation.steps);
+        }
+        let mut cases =
+            of_values.or_else(|| report.map(|report| Self::of_history(evidence, report))).unwrap_or_default();
+        for explanation in &mut cases.explanations {
+            explanation.hints.extend(no_communication_hint(evidence, &explanation.steps));
         }
         let uncounted = cases.explanations.split_off(cases.decisive);
         let [decisive, others] = requests::failures(evidence);
         let (mut exceptions, stuck): (Vec<_>, Vec<_>) =
             stuck::explain(evidence).into_iter().partition(|it| it.topic == Topic::Exception);
-        let of_nodes = crashes::explain(evidence).chain(flood::explain(evidence)).chain(muted::explain(evidence));
+        let of_nodes = crashes::explain(evidence)
+            .chain(clients::failure(evidence))
+            .chain(flood::explain(evidence))
+            .chain(muted::explain(evidence));
         let mut explanations: Vec<_> = of_nodes.chain(stuck).chain(cases.explanations).chain(decisive).collect();
         // An exception without a visible effect may be harmless, so it never precedes what decides the verdict. The
         // latest is the least likely to be part of a normal start.
@@ -483,12 +501,12 @@ impl ExplainedAnomalies {
         Self { explanations, omitted: left, decisive, strict, has_workload_anomalies: cases.has_workload_anomalies }
     }
 
-    /// Explains a history that fails Maelstrom's checks or the extended checks, without using the journal.
-    fn of_history(report: &dyn CheckReport) -> Self {
+    /// Explains a history that fails Maelstrom's checks or the extended checks, without tracing any value.
+    fn of_history(evidence: &Evidence<'_>, report: &dyn CheckReport) -> Self {
         let counts = report.verdict() != Verdict::True;
         let has_failed = counts || report.extended_verdict() == Some(Verdict::False);
         let paragraphs = if has_failed { report.paragraphs() } else { Vec::new() };
-        let cases = Self::first(paragraphs, |paragraph| Some(Explanation::from_paragraph(paragraph)));
+        let cases = Self::first(paragraphs, |paragraph| Some(Explanation::with_operations(evidence, paragraph)));
         Self { decisive: if counts { cases.decisive } else { 0 }, ..cases }
     }
 

@@ -52,6 +52,8 @@ pub struct MainPhase {
     limit: Duration,
     /// The time of the first operation. The time limit is counted from here.
     began: Option<Time>,
+    /// Whether the phase lasts beyond the time limit until every thread is free.
+    awaits_clients: bool,
 }
 
 impl MainPhase {
@@ -62,7 +64,7 @@ impl MainPhase {
         const MIN_RATE: f64 = 1e-9;
         let clients = (rate > 0.0).then(|| Stagger::new(Duration::from_secs_f64(1.0 / rate.max(MIN_RATE))));
         let began = clients.is_none().then_some(now);
-        Self { clients, nemesis: vec![Stagger::new(nemesis.1); nemesis.0], limit, began }
+        Self { clients, nemesis: vec![Stagger::new(nemesis.1); nemesis.0], limit, began, awaits_clients: true }
     }
 
     /// Makes the first operation of every nemesis stream due at `until`.
@@ -70,6 +72,11 @@ impl MainPhase {
         for stream in &mut self.nemesis {
             stream.due = until;
         }
+    }
+
+    /// Makes the phase end at the time limit even if a thread is still busy.
+    pub const fn end_at_time_limit(&mut self) {
+        self.awaits_clients = false;
     }
 
     /// Returns the next step at `now`. `rng` must be the nemesis's own random number generator, so that the clients'
@@ -96,6 +103,8 @@ impl MainPhase {
             Some((_, step)) => step,
             None if self.clients.is_none() && in_time(&now) => PhaseStep::Wait(deadline),
             None if threads.all_free() && nemesis_free => PhaseStep::Over,
+            None if !self.awaits_clients && in_time(&now) => PhaseStep::Wait(deadline),
+            None if !self.awaits_clients && nemesis_free => PhaseStep::Over,
             None => PhaseStep::Wait(None),
         }
     }

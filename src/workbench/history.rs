@@ -15,6 +15,7 @@ use std::collections::HashMap;
 
 use thiserror::Error;
 
+pub(crate) use entry::{name, parse_op};
 #[cfg(feature = "command")]
 pub(crate) use open::{decoded, open};
 pub use write::Format;

@@ -97,6 +97,9 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     if has_final_reads {
         checks.extend(final_reads::check(&excused.history, config, &results));
     }
+    if config.client.is_some() && results.verdict() == Verdict::True && outcome.aborted_by.is_none() {
+        checks.extend(stored::coverage(config.workload.descriptor().data, history, &options, &results));
+    }
     if config.rules.excuses_faults {
         excuses::apply(&mut checks, outcome, config, &results);
     }
@@ -104,6 +107,9 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     if config.rules.is_strict && outcome.aborted_by.as_ref().is_some_and(TestError::is_requested) {
         // Faults were not healed and operations are missing, so a value that appears lost may only be delayed.
         assessment.verdict = Verdict::Unknown;
+    }
+    if outcome.aborted_by.as_ref().is_some_and(|error| error.client_failure().is_some()) {
+        assessment.verdict = assessment.verdict.merge(Verdict::Unknown);
     }
     assessment
 }

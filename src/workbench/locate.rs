@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::{Halt, crash_output};
 use crate::explain::{Evidence, Explanation, Hint, Site, SiteEvent, Topic};
 use crate::format::Version;
-use crate::runner::{TestConfig, TestError};
+use crate::runner::{ClientFailure, TestConfig, TestError};
 use crate::text_file;
 use recorder::Recorder;
 use sources::Sources;
@@ -56,8 +56,10 @@ impl Locations {
         explanations: &[Explanation],
         is_cut_short: bool,
     ) -> Self {
-        let Some(program) = config.subject.program() else { return Self::default() };
-        let mut sources = Sources::of(program);
+        if !config.has_programs() {
+            return Self::default();
+        }
+        let mut sources = Sources::of(&config.executables());
         let mut failures: Vec<_> = explanations.iter().filter_map(Explanation::quoted_stderr).collect();
         failures.sort();
         failures.dedup();
@@ -72,8 +74,11 @@ impl Locations {
             return Self { sites, ..Self::default() };
         }
 
-        let recorder = Recorder::new(sends::moments(evidence, &messages), waits::moments(evidence, &suspicions));
-        let recorder = Rc::new(RefCell::new(recorder));
+        // The built-in nodes, and the node that runs a server, are not the user's code.
+        let sends = config.subject.program().map(|_| sends::moments(evidence, &messages)).unwrap_or_default();
+        let mut waits = waits::moments(evidence, &suspicions);
+        waits.extend(waits::of_hung_client(evidence));
+        let recorder = Rc::new(RefCell::new(Recorder::new(sends, waits)));
         if let Err(diverged) = replay::repeat(config, evidence.journal, recorder.clone()) {
             return Self { sites, missing: Some(diverged.to_string()), ..Self::default() };
         }
@@ -82,8 +87,9 @@ impl Locations {
         sites.extend(waits::sites(evidence, &suspicions, &recorder, &mut sources));
         sites.extend(switches::sites(evidence, inspected, &recorder, &mut sources));
         sites.extend(computation(config, &recorder, &mut sources));
+        sites.extend(waits::client_sites(evidence, &recorder, &mut sources));
         for crash in crashes.iter().filter(|crash| own_location(&crash.stderr_excerpt).is_none()) {
-            let exit = evidence.node_index(&crash.node).and_then(|node| recorder.last_exit(node));
+            let exit = evidence.host_index(&crash.node).and_then(|node| recorder.last_exit(node));
             sites.extend(exit.filter(|(at, _)| *at == crash.at).map(|(_, it)| exited(&crash.node, it, &mut sources)));
         }
         Self { sites, missing: recorder.missing(), ..Self::default() }
@@ -92,12 +98,15 @@ impl Locations {
     /// Finds the source lines for a test that could not start: where a node crashed, waits or computes.
     #[must_use]
     pub fn of_error(config: &TestConfig, error: &TestError) -> Self {
-        let Some(program) = config.subject.program() else { return Self::default() };
-        let mut sources = Sources::of(program);
+        if !config.has_programs() {
+            return Self::default();
+        }
+        let mut sources = Sources::of(&config.executables());
         let (node, mut sites) = match error {
-            TestError::Unready { node, output_tail, .. } => {
+            TestError::Unready { node, output_tail, .. }
+            | TestError::Client(ClientFailure { name: node, .. }, output_tail) => {
                 let sites = failure(node, &output_tail.stderr, &mut sources).into_iter().collect();
-                (config.nodes.iter().position(|name| name == node), sites)
+                (config.hosts().iter().position(|name| name == node), sites)
             }
             TestError::Halt(Halt::Io(_)) => (None, Vec::new()),
             TestError::Start { .. } | TestError::Deserted | TestError::InvalidConfig(_) | TestError::Halt(_) => {
@@ -111,7 +120,7 @@ impl Locations {
             sites.extend(waits::last_sites(config, &recorder, &mut sources));
             let has_exited = recorder.last_snapshot().is_some_and(|(_, tasks)| tasks.is_empty());
             let exit = node.filter(|_| has_exited).and_then(|node| Some((node, recorder.last_exit(node)?)));
-            sites.extend(exit.map(|(node, (_, stack))| exited(&config.nodes[node], stack, &mut sources)));
+            sites.extend(exit.map(|(node, (_, stack))| exited(&config.hosts()[node], stack, &mut sources)));
             sites.extend(computation(config, &recorder, &mut sources));
         }
         Self { sites, ..Self::default() }
@@ -178,6 +187,9 @@ impl Locations {
             let crashed = crashed.and_then(|step| step.node.as_ref());
             let sites = self.matching(|site| match &site.event {
                 SiteEvent::Sent { message, .. } => hinted.contains(message),
+                SiteEvent::Waiting { node, .. } if evidence.node_index(node).is_none() => {
+                    explanation.topic == Topic::Client
+                }
                 SiteEvent::Waiting { node, time_us, .. } => {
                     suspicions.iter().any(|it| it.node == *node && it.stuck_at_us == *time_us)
                 }
@@ -218,5 +230,5 @@ fn exited(node: &str, stack: &Stack, sources: &mut Sources) -> Site {
 fn computation(config: &TestConfig, recorder: &Recorder, sources: &mut Sources) -> Option<Site> {
     let (node, stack) = recorder.busy()?;
     let places = stack.iter().take(2).map(|frame| sources.place(frame)).collect();
-    Some(Site { event: SiteEvent::Computing { node: config.nodes[node].clone() }, places })
+    Some(Site { event: SiteEvent::Computing { node: config.hosts().swap_remove(node) }, places })
 }

@@ -4,6 +4,7 @@
 //! services) has a queue. Each client has a mailbox, which it reads while it waits for a reply. Message bodies are
 //! passed through as text.
 
+mod client_programs;
 mod counts;
 mod inbox;
 pub mod jitter;

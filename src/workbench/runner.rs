@@ -6,6 +6,8 @@
 
 pub mod activity;
 mod breakpoint;
+mod client_lines;
+mod client_programs;
 mod command;
 mod config;
 mod convergence;
@@ -42,6 +44,7 @@ use crate::network::jitter::{Delays, stream};
 use crate::services::Services;
 use crate::workload::{FinalStep, Workload};
 use breakpoint::Breakpoint;
+use client_programs::ClientPrograms;
 use disks::Disks;
 use faults::{NodeClock, PendingRestart};
 use flood::FloodDetector;
@@ -57,7 +60,7 @@ pub use convergence::{Convergence, Divergence};
 pub use lateness::Lateness;
 pub use observer::{Phase, Unwatched, Watch};
 pub use operation_errors::OperationErrors;
-pub use outcome::{Crash, ExtendedResults, Outcome, TestError};
+pub use outcome::{ClientFailure, Crash, ExtendedResults, Outcome, TestError};
 pub use overrides::{Concurrency, DELIVERIES, Overrides, SHAPES, file_name};
 pub use programs::{ClientProgram, Server};
 pub use remark::{OverlapRemedy, Remark};
@@ -108,11 +111,13 @@ fn run_until_aborted(
     let services = Services::new(stream(config.seed, 3));
     let mut router = Router::new(network, services, &config.nodes, cluster, watch);
     router.flood = config.virtual_time.then(|| FloodDetector::new(config.nodes.len()));
+    router.open_client_programs(config.client_hosts().len());
     let workers = Workers::new(config.concurrency);
     let nemesis = Nemesis::new(&config.nemesis);
     let (rng, nemesis_rng) = (stream(config.seed, 1), stream(config.seed, 2));
     let recorder = Recorder::default();
     let throughput = Throughput::requested(config.rate, config.time_limit, config.concurrency);
+    let throughput = Throughput { counts_turns: config.client.is_some(), ..throughput };
     let restart = PendingRestart::default();
     let scenario = ScenarioPlayer::new(config.scenario.clone());
     let breakpoint = Breakpoint::new(router.watch.first_stop());
@@ -125,6 +130,7 @@ fn run_until_aborted(
         recorder,
         log: RequestLog::default(),
         workers,
+        programs: ClientPrograms::default(),
         nemesis,
         restart,
         disks: Disks::new(config.nodes.len()),
@@ -138,7 +144,7 @@ fn run_until_aborted(
     };
     test.plan_messages();
     test.start()?;
-    test.set_up()?;
+    if config.client.is_some() { test.set_up_client_programs() } else { test.set_up() }?;
     let outcome = test.run_operations()?;
     for host in 0..config.hosts().len() {
         cluster.kill(host);
@@ -156,6 +162,7 @@ struct Test<'a> {
     recorder: Recorder,
     log: RequestLog,
     workers: Workers,
+    programs: ClientPrograms,
     nemesis: Nemesis,
     restart: PendingRestart,
     disks: Disks,
@@ -176,7 +183,7 @@ impl Test<'_> {
         self.set_message_loss(config.loss);
         let pause = self.delays.beginning();
         self.idle_for(pause)?;
-        let has_final_state = config.workload.descriptor().data.has_final_state();
+        let has_final_state = config.client.is_some() || config.workload.descriptor().data.has_final_state();
         let mut ended = self.run_main_phase().and_then(|()| self.run_final_phase());
         if ended.is_ok() && config.rules.checks_progress && !has_final_state {
             self.router.watch.on_phase(Phase::Final);
@@ -200,6 +207,10 @@ impl Test<'_> {
         let start = self.router.cluster.now();
         let mut phase = MainPhase::new(self.config.rate, nemesis, self.config.time_limit, start);
         phase.postpone_nemesis(start + self.config.warm_up);
+        if self.config.client.is_some() {
+            // A fault may block a client program until the heal.
+            phase.end_at_time_limit();
+        }
         loop {
             self.handle_replies()?;
             let now = self.router.cluster.now();
@@ -291,6 +302,16 @@ impl Test<'_> {
         }
     }
 
+    /// Waits until every restarted node has replied to `init`.
+    fn await_restart(&mut self) -> Result<(), TestError> {
+        self.handle_replies()?;
+        while !self.restart.is_over() {
+            self.turn(None)?;
+            self.handle_replies()?;
+        }
+        Ok(())
+    }
+
     /// Runs the cluster until `until` or until the next event. Apart from the startup and the comparison of the
     /// replicas, this is the only place where time passes.
     ///
@@ -301,6 +322,7 @@ impl Test<'_> {
             self.restart_stopped_nodes()?;
             self.run_due_steps()?;
             self.stop_at_breakpoint()?;
+            self.check_for_hanging_clients()?;
             let break_at = self.next_break();
             self.router.turn(until.into_iter().chain(break_at).min())?;
             self.record_fail_stops();
@@ -316,11 +338,12 @@ impl Test<'_> {
         }
     }
 
-    /// Returns the time of the next breakpoint or scenario step.
+    /// Returns the time of the next breakpoint, scenario step or check for a hanging client.
     fn next_break(&self) -> Option<Time> {
         // The nemesis is busy while nodes are restarting, so the scenario has to wait.
         let step = self.scenario.next_step().filter(|_| self.restart.is_over());
-        self.breakpoint.time().into_iter().chain(step).min().map(|at| self.recorder.zero + at)
+        let breaks = self.breakpoint.time().into_iter().chain(step).map(|at| self.recorder.zero + at);
+        breaks.chain(self.programs.next_check()).min()
     }
 
     /// Returns the current time, measured from the start of the history.
@@ -339,7 +362,7 @@ impl Test<'_> {
                 self.on_reply(thread, reply);
             }
         }
-        Ok(())
+        self.handle_client_events()
     }
 }
 

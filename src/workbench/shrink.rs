@@ -216,6 +216,10 @@ impl Variants<'_> {
         for count in smaller_numbers(from.nodes.len() as u64, min_nodes as u64) {
             self.add(SEEDS, |config| resize(config, count as usize));
         }
+        // Each client program is a process that a reader of the test has to follow.
+        for count in smaller_numbers(from.client_hosts().len() as u64, 1) {
+            self.add(SEEDS, |config| config.concurrency = count as usize);
+        }
         for seconds in smaller_numbers(from.time_limit.as_secs(), from.warm_up.as_secs() + 1) {
             self.add(SEEDS, |config| config.time_limit = Duration::from_secs(seconds));
         }
@@ -228,9 +232,11 @@ impl Variants<'_> {
     }
 }
 
-/// Truncates the cluster to `count` nodes, keeping the number of client threads per node and adding no threads.
+/// Truncates the cluster to `count` nodes, keeping the number of built-in clients per node and adding none.
 fn resize(config: &mut TestConfig, count: usize) {
-    config.concurrency = ((config.concurrency / config.nodes.len()).max(1) * count).min(config.concurrency);
+    if config.client.is_none() {
+        config.concurrency = ((config.concurrency / config.nodes.len()).max(1) * count).min(config.concurrency);
+    }
     config.nodes.truncate(count);
 }
 

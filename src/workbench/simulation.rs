@@ -22,7 +22,6 @@
 
 mod faults;
 mod report;
-mod workload;
 
 use std::any::{type_name, type_name_of_val};
 use std::fmt;
@@ -45,10 +44,10 @@ pub use crate::network::jitter::Jitter;
 pub use crate::network::{Counts, Delivery, Muted, Shape, Stderr, Traffic};
 pub use crate::runner::{Phase, TestError, Unwatched, Watch};
 pub use crate::services::Services;
+pub use crate::workload::test_kit::WorkloadKind as Workload;
 pub use crate::workload::topology::Topology;
 pub use faults::{Fault, HostFault};
 pub use report::Report;
-pub use workload::WorkloadKind as Workload;
 
 /// The former name of [`TestError`].
 #[deprecated(note = "renamed to `TestError`")]

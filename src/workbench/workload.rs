@@ -18,6 +18,7 @@ mod mutex;
 mod queue;
 pub mod roles;
 pub mod shape;
+pub mod test_kit;
 pub mod topology;
 mod turns;
 mod txn;

@@ -35,7 +35,7 @@ pub(super) struct DebugArguments {
     /// Stop when a node replies to the operation with this index, or when the operation ends without a reply
     #[arg(long, value_name = "INDEX", group = "instant")]
     op: Option<u64>,
-    /// The node to save [default: the node of the message or operation]
+    /// The node or client program to save [default: the node of the message or operation]
     #[arg(long, value_name = "N")]
     node: Option<String>,
 }
@@ -93,7 +93,7 @@ fn save(arguments: &DebugArguments, run: &Path) -> Result<(String, Vec<CoreFile>
     let node = arguments.node.as_deref().or(node).or(only_node);
     let node = node.ok_or_else(|| DebugError::NotFound("the run has several nodes; choose one with --node".into()))?;
     let unknown = || DebugError::NotFound(format!("there is no node named {}", quote(node)));
-    let index = evidence.node_index(node).ok_or_else(unknown)?;
+    let index = evidence.host_index(node).ok_or_else(unknown)?;
 
     let _activity = activity.then("replaying the test");
     // The next test moves the link `latest`, which would break the printed command.

@@ -124,7 +124,7 @@ fn with_swarm_default(argument: Arg) -> Arg {
         "latency_dist" | "delivery" => "random",
         "nemesis_interval" => "random, 1 to 4",
         "consistency_models" => "strict-serializable, or read-committed with -w txn-rw-register",
-        "check_timeout" => "a fixed number of steps, which gives the same verdict on every machine",
+        "check_timeout" => "a fixed number of steps, which gives the same verdict on every machine; 60 for --checker",
         "strict" => "always on",
         _ => return argument,
     };

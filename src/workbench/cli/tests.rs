@@ -9,7 +9,7 @@ pub(crate) fn gloomers(line: &str, store: &Path) -> (u8, String) {
     let words: Vec<_> = line.split_whitespace().map(Into::into).collect();
     let status = match command(&words) {
         Ok(Command::Reporting(command)) => run(command, &mut output),
-        Ok(Command::Node(_)) => panic!("`gloomers node` must be tested as a separate process"),
+        Ok(Command::Node(_) | Command::RunServer(_)) => panic!("`gloomers node` must be tested as a separate process"),
         Err(rejection) => reject(&rejection, &mut output),
     };
     (status.expect("writing to memory cannot fail"), String::from_utf8_lossy(&out).into_owned())
@@ -40,7 +40,7 @@ fn every_command_in_the_documentation_is_accepted() {
                 Command::Reporting(ReportingCommand::Test(arguments)) if !words.contains(&"--scenario") => {
                     options::read(&arguments).map(drop)
                 }
-                Command::Reporting(_) | Command::Node(_) => Ok(()),
+                Command::Reporting(_) | Command::Node(_) | Command::RunServer(_) => Ok(()),
             });
             if let Err(why) = parsed {
                 panic!("{}: gloomers {}: {why}", doc.display(), words.join(" "));

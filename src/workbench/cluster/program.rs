@@ -17,7 +17,7 @@ use log::{Log, LogFile};
 use stderr_capture::StderrCapture;
 
 pub use executable::executable;
-pub use folders::Folders;
+pub use folders::{DATA_DIR_VARIABLE, Folders};
 pub use gossip_gloomers_tracer::folders::file_name;
 
 /// The settings for starting a node's process.
@@ -105,7 +105,7 @@ impl Launch {
             command.arg("--data-dir").arg(folder);
         }
         command
-            .env(folders::DATA_DIR_VARIABLE, folder)
+            .env(DATA_DIR_VARIABLE, folder)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

@@ -82,7 +82,7 @@ impl<'a> CrashGroup<'a> {
 
     fn explain(&self, evidence: &Evidence<'_>) -> Explanation {
         let CrashRecord { node, status, stderr_excerpt: wrote, .. } = self.first;
-        let nodes = of_nodes(&self.nodes, &evidence.setting.nodes);
+        let nodes = of_nodes(&self.nodes, &evidence.setting.hosts());
         let title = format!("{nodes} crashed ({status}){}", self.when(evidence));
         let log = Remark::LogFile { node: node.to_string() }.step();
         let steps = self::wrote(node, wrote).chain(self.last(evidence)).chain([log]);
@@ -109,14 +109,14 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanati
 pub fn summarize_crashes(evidence: &Evidence<'_>) -> String {
     let (all, nodes) = (CrashGroup::of(evidence.journal), &evidence.setting.nodes);
     let causes = all.iter().take(MAX_CAUSES).map(|group| {
-        let crashed = of_nodes(&group.nodes, nodes);
+        let crashed = of_nodes(&group.nodes, &evidence.setting.hosts());
         let cause = cause(&group.first.stderr_excerpt).map_or_else(String::new, |cause| format!(": {cause}"));
         format!("{crashed} crashed{} ({}){cause}", group.when(evidence), group.first.status)
     });
     let causes = causes.collect::<Vec<_>>().join("; ");
     let others: usize = all.iter().skip(MAX_CAUSES).map(|group| group.nodes.len()).sum();
     let others = if others > 0 { format!("; {others} more crashed for other reasons") } else { String::new() };
-    let crashed = evidence.journal.crashes().len();
+    let crashed = evidence.journal.crashes().iter().filter(|crash| evidence.is_node(&crash.node)).count();
     let everyone = if crashed == nodes.len() && crashed > 1 { "all nodes are down: " } else { "" };
     format!("{everyone}{causes}{others}")
 }

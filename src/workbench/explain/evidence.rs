@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::check::sent_values;
 use crate::edn::Value;
 use crate::explain::bodies::{ClientValues, TracedItem, ValuePaths};
+use crate::explain::clients::{ClientPrograms, Contacts};
 use crate::explain::facts::MessageAt;
 use crate::explain::faults::Faults;
 use crate::history::{History, Op, OpKind, Process};
@@ -47,6 +48,16 @@ pub struct RunInfo {
     /// A description of the program under test, or empty if unknown.
     #[serde(default)]
     pub tested: String,
+    /// The client programs, if the test had them in place of the built-in clients.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_programs: Option<ClientPrograms>,
+}
+
+impl RunInfo {
+    /// Returns the names of the nodes, followed by those of the client programs.
+    pub fn hosts(&self) -> Vec<String> {
+        self.nodes.iter().chain(self.client_programs.iter().flat_map(|clients| &clients.hosts)).cloned().collect()
+    }
 }
 
 fn name<S: Serializer>(workload: impl Borrow<WorkloadKind>, to: S) -> Result<S::Ok, S::Error> {
@@ -73,6 +84,7 @@ pub struct Evidence<'a> {
     between_servers: OnceCell<Vec<usize>>,
     /// For the index of each invocation and completion, the invocation's position in the history.
     invocations: OnceCell<HashMap<u64, usize>>,
+    contacts: OnceCell<Contacts>,
     paths: OnceCell<ValuePaths>,
     /// For each receiver and message type, the last time that a server sent it a message with any field outside
     /// [`ENVELOPE`].
@@ -98,8 +110,8 @@ impl<'a> Evidence<'a> {
     /// Combines the parts of a run.
     #[must_use]
     pub fn new(setting: &'a RunInfo, history: &'a History, journal: &'a Journal) -> Self {
-        let (faults, by_thread, between_servers, invocations, paths, latest) = Default::default();
-        Self { setting, history, journal, faults, by_thread, between_servers, invocations, paths, latest }
+        let (faults, by_thread, between_servers, invocations, contacts, paths, latest) = Default::default();
+        Self { setting, history, journal, faults, by_thread, between_servers, invocations, contacts, paths, latest }
     }
 
     pub(super) fn faults(&self) -> &Faults {
@@ -138,8 +150,19 @@ impl<'a> Evidence<'a> {
         usize::try_from(process).ok().map(|process| process % self.setting.concurrency.max(1))
     }
 
-    /// Returns the node that a client operation is sent to.
+    /// Returns the name of the client program that performed an operation, if the test had client programs.
+    pub(super) fn client_of(&self, op: &Op) -> Option<&'a String> {
+        self.setting.client_programs.as_ref()?.hosts.get(self.thread(op)?)
+    }
+
+    /// Returns the node that a client operation is sent to. If a client program used no node or several, returns the
+    /// client's own name.
     pub(super) fn node_of(&self, op: &Op) -> &'a str {
+        if let Some(client) = self.client_of(op) {
+            let contacts = self.contacts.get_or_init(|| Contacts::of(self));
+            let node = self.pair(op.index).and_then(|operation| contacts.only_node(client, operation));
+            return node.map_or(client, |node| &self.setting.nodes[node]);
+        }
         let node = self.thread(op).and_then(|thread| self.setting.nodes.get(thread % self.setting.nodes.len().max(1)));
         node.map_or("?", String::as_str)
     }
@@ -159,6 +182,11 @@ impl<'a> Evidence<'a> {
             self.server_messages().filter(has_content).map(|it| ((it.dest.to_string(), it.kind()), it.sent)).collect()
         });
         latest.iter().any(|((dest, kind), at)| dest == node && self.us(*at) >= since && !known.contains(kind))
+    }
+
+    /// Returns whether data may take paths that cannot be traced: over sockets, or in a client program's own protocol.
+    pub(super) fn has_unknown_paths(&self) -> bool {
+        !self.journal.transfers().is_empty() || self.setting.client_programs.is_some()
     }
 
     pub(super) fn is_node(&self, name: &str) -> bool {
@@ -246,6 +274,11 @@ impl<'a> Evidence<'a> {
     /// Returns the index of the node with this name.
     pub fn node_index(&self, name: &str) -> Option<usize> {
         self.setting.nodes.iter().position(|node| node == name)
+    }
+
+    /// Returns the index in the cluster of the node or client program with this name.
+    pub fn host_index(&self, name: &str) -> Option<usize> {
+        self.setting.hosts().iter().position(|host| host == name)
     }
 
     pub(super) fn is_client(&self, name: &str) -> bool {

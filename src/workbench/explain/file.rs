@@ -377,6 +377,7 @@ mod tests {
             is_total: true,
             excuses_kills: true,
             tested: "./node".into(),
+            client_programs: None,
         };
         let file = compress(&serialize(&setting, &journal).expect("all bodies are JSON"));
         let stored = read(&*file).expect("the file is a valid journal");

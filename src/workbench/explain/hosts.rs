@@ -33,13 +33,13 @@ pub(super) fn steps(
     steps
 }
 
-/// Inserts the faults that the nodes of an explanation had between its first and its last step. If the nodes use their
-/// own sockets, any node may have stored the value, so the faults of all nodes count.
+/// Inserts the faults that the nodes of an explanation had between its first and its last step. If the paths of values
+/// are unknown, any node may have stored the value, so the faults of all nodes count.
 pub(super) fn add_context(evidence: &Evidence<'_>, explained: &mut Vec<ExplanationStep>) {
     let times = explained.iter().filter_map(|step| step.time_us);
     let (Some(from), Some(to)) = (times.clone().min(), times.max()) else { return };
-    let has_sockets = !evidence.journal.transfers().is_empty();
-    let is_involved = |node: &str| has_sockets || explained.iter().any(|step| step.node.as_deref() == Some(node));
+    let has_unknown_paths = evidence.has_unknown_paths();
+    let is_involved = |node: &str| has_unknown_paths || explained.iter().any(|step| step.node.as_deref() == Some(node));
     let mut added = steps(evidence, is_involved, from..=to);
     added.retain(|step| !explained.contains(step));
     for step in added.into_iter().take(MAX_FAULTS) {

@@ -4,13 +4,14 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use crate::check::stats;
+use crate::explain::clients::on_node;
 use crate::explain::evidence::{Evidence, OpPair, span};
 use crate::explain::faults::Outage;
-use crate::explain::hosts;
 use crate::explain::words::{duration, seconds};
 use crate::explain::{
     Claim, Explanation, ExplanationStep, LocalReply, MAX_EXPLAINED, OutcomeCount, Remark, Topic, sort_by_time,
 };
+use crate::explain::{hosts, sockets};
 use crate::history::{Op, OpKind};
 use crate::network::{Fate, MessageRecord};
 use crate::quote::truncate_chars;
@@ -34,7 +35,10 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
     let mut kinds: Vec<(&Op, String, usize)> = Vec::new();
     let mut indices = HashMap::new();
     for end in evidence.history.pairs().filter_map(|(_, end)| end).filter(|end| end.kind != OpKind::Ok) {
-        let Some(error) = error_of(end).filter(|error| is_decisive(end) || !is_ordinary(error)) else { continue };
+        // A client program reports a definite failure for any request that a correct server may reject.
+        let is_rejected = end.kind == OpKind::Fail && evidence.client_of(end).is_some();
+        let is_notable = |error: &String| is_decisive(end) || !is_rejected && !is_ordinary(error);
+        let Some(error) = error_of(end).filter(is_notable) else { continue };
         let index = *indices.entry((&*end.f, error.clone())).or_insert(kinds.len());
         match kinds.get_mut(index) {
             Some((.., count)) => *count += 1,
@@ -85,12 +89,13 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
     let exchange = evidence.exchange(begin, end);
     let what = truncate_chars(&begin.value.to_json(), MAX_BODY);
     let what = if begin.value.is_nil() { begin.f.to_string() } else { format!("{} {what}", begin.f) };
-    let sentence = format!("A client invoked {what} on {node} (operation {}).", begin.index);
+    let (client, on_node) = (evidence.client_of(begin).map_or("A client", String::as_str), on_node(evidence, node));
+    let sentence = format!("{client} invoked {what}{on_node} (operation {}).", begin.index);
     let mut steps = vec![ExplanationStep::operation(begin, node, sentence)];
     let is_kept = evidence.truncated_at().is_none_or(|end| until < end);
     steps.extend((!is_kept).then(|| Remark::JournalIncomplete.step()));
     for request in exchange.requests.iter().filter(|_| is_kept) {
-        let kind = request.kind().unwrap_or_else(|| "client's".to_owned());
+        let (node, kind) = (&*request.dest, request.kind().unwrap_or_else(|| "client's".to_owned()));
         let Some(at) = request.arrivals().next() else {
             steps.push(unreached(evidence, request, node, &kind, until));
             continue;
@@ -141,10 +146,13 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
             let kind = end.kind.name();
             let sentence = format!("The operation completed as {kind}{error} after {took} (operation {}).", end.index);
             steps.push(ExplanationStep::operation(end, node, sentence));
-            format!("{what} on {node} completed as {kind}{error} after {took}")
+            format!("{what}{on_node} completed as {kind}{error} after {took}")
         }
     };
     sort_by_time(&mut steps);
+    if evidence.client_of(begin).is_some() {
+        sockets::add_context(evidence, &mut steps);
+    }
     let topic = if end.is_some_and(|end| end.kind == OpKind::Ok) { Topic::Operation } else { Topic::NoSuccess };
     Some(Explanation::new(topic, outcome, steps))
 }

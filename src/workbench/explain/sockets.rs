@@ -13,10 +13,16 @@ const MAX_FAULTS: usize = 4;
 
 /// Inserts the peers of the first acknowledged operation, and the faults between the first and the last step.
 pub(super) fn add_context(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationStep>) {
+    if evidence.has_unknown_paths() && steps.iter().any(|step| step.time_us.is_some()) {
+        steps.extend(peers(evidence, steps));
+        add_faults(evidence, steps);
+    }
+}
+
+/// Inserts the partitions and outages between the first and the last step, unless the steps have them already.
+pub(super) fn add_faults(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationStep>) {
     let times = steps.iter().filter_map(|step| step.time_us);
-    let (Some(from), Some(to), [_, ..]) = (times.clone().min(), times.max(), evidence.journal.transfers()) else {
-        return;
-    };
+    let (Some(from), Some(to)) = (times.clone().min(), times.max()) else { return };
     let faults = evidence.faults();
     let partitions = faults.partitions.iter().filter(|it| it.from_us <= to && it.to_us.is_none_or(|end| end >= from));
     let partitions = partitions
@@ -30,16 +36,18 @@ pub(super) fn add_context(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationSt
         partitions.chain(outages.map(|it| ExplanationStep::outage(evidence, it))).filter(is_new).collect();
     added.sort_by_key(ExplanationStep::order);
     added.truncate(MAX_FAULTS);
-    steps.extend(peers(evidence, steps).into_iter().chain(added));
+    steps.extend(added);
     sort_by_time(steps);
 }
 
 /// Returns a step that lists the nodes to which a node sent data during the first acknowledged operation.
 fn peers(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> Option<ExplanationStep> {
     let first = steps.iter().find(|step| step.claim == Claim::Operation { kind: "ok" })?;
-    let (node, op) = (first.node.clone()?, first.op?);
+    let (node, op) = (first.node.clone().filter(|node| evidence.is_node(node))?, first.op?);
     let (during, transfers) = (span(evidence.pair(op)?), evidence.journal.transfers().iter());
-    let sent = transfers.filter(|it| *it.src == *node && *it.dest != *node && during.contains(&evidence.us(it.sent)));
+    let sent = transfers.filter(|it| {
+        *it.src == *node && *it.dest != *node && evidence.is_node(&it.dest) && during.contains(&evidence.us(it.sent))
+    });
     let peers: Vec<_> = sent.map(|it| it.dest.to_string()).collect::<BTreeSet<_>>().into_iter().collect();
     (!peers.is_empty()).then(|| Remark::SocketPeers { node, op, peers }.step().at(*during.end()))
 }

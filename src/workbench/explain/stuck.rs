@@ -40,7 +40,7 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Vec<Explanation> {
 
 fn of_race(evidence: &Evidence<'_>, DataRace { race, nodes, at }: &DataRace) -> Explanation {
     let names: Vec<&str> = nodes.iter().map(|node| &**node).collect();
-    let title = format!("{race}, in {}", of_nodes(&names, &evidence.setting.nodes));
+    let title = format!("{race}, in {}", of_nodes(&names, &evidence.setting.hosts()));
     let (at, first) = (evidence.us(*at), &nodes[0]);
     let reported = Remark::RaceReported { node: first.to_string(), time_us: at }.step().at(at).on(first);
     Explanation { symptom: race.to_string(), ..Explanation::new(Topic::DataRace, title, vec![reported]) }
@@ -103,7 +103,7 @@ impl<'a> LoggedException<'a> {
 
     /// Returns a summary such as `n0 stopped replying after an error at 1.19 s: KeyError: 75 (/src/node.py:25)`.
     fn describe(&self, evidence: &Evidence<'_>) -> String {
-        let nodes = of_nodes(&self.nodes, &evidence.setting.nodes);
+        let nodes = of_nodes(&self.nodes, &evidence.setting.hosts());
         let (since, words) = (seconds(evidence.us(self.since)), cause(self.wrote).unwrap_or_default());
         let when = match self.nodes[..] {
             [first, _, ..] => format!("(starting with {first} at {since})"),

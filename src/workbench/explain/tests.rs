@@ -98,6 +98,7 @@ impl Run {
             excuses_kills: false,
             is_total: false,
             tested: String::new(),
+            client_programs: None,
         };
         let evidence = Evidence::new(&setting, &history, &journal);
         let report = crate::check::set_full::check(&history).expect("a report");

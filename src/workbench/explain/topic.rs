@@ -8,6 +8,8 @@ use serde::ser::{Serialize, SerializeMap as _, Serializer};
 pub enum Topic {
     /// Nodes exited before the end of the test.
     Crashed,
+    /// A client program hung or printed an invalid line.
+    Client,
     /// The test was cut short because the nodes flooded the network.
     Flood,
     /// A node printed an invalid message, and its later output was ignored.
@@ -69,6 +71,7 @@ impl Topic {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Crashed => "crashed",
+            Self::Client => "client",
             Self::Flood => "flood",
             Self::Muted => "muted",
             Self::Silent => "silent",
@@ -100,10 +103,14 @@ impl Topic {
         matches!(self, Self::Cause { .. })
     }
 
-    /// Returns whether nodes crashed, flooded the network or stopped working, which may have caused any other anomaly.
+    /// Returns whether a node or a client crashed, flooded the network or stopped working, which may have caused any
+    /// other anomaly.
     #[must_use]
     pub const fn is_node_failure(self) -> bool {
-        matches!(self, Self::Crashed | Self::Flood | Self::Muted | Self::Silent | Self::Waiting | Self::Stopped)
+        matches!(
+            self,
+            Self::Crashed | Self::Client | Self::Flood | Self::Muted | Self::Silent | Self::Waiting | Self::Stopped
+        )
     }
 }
 

@@ -1,5 +1,6 @@
 //! Explains failures for which nothing more specific is known, by quoting the operations and their messages.
 
+use crate::explain::clients::on_node;
 use crate::explain::evidence::{Evidence, OpPair};
 use crate::explain::requests::error_of;
 use crate::explain::{Explanation, ExplanationStep, Topic};
@@ -53,7 +54,7 @@ fn quoted(evidence: &Evidence<'_>, mut pairs: Vec<OpPair<'_>>) -> Vec<Explanatio
             },
         );
         let outcome = ExplanationStep::from_op(evidence, end.unwrap_or(begin), |node| {
-            format!("The {} on {node} {outcome}", begin.f)
+            format!("The {}{} {outcome}", begin.f, on_node(evidence, node))
         });
         messages.into_iter().map(message).chain([outcome])
     };

@@ -69,6 +69,11 @@ impl ParsedEntry {
     }
 }
 
+/// Parses an entry that has no index, time or process yet. Also returns whether the entry has a value.
+pub fn parse_op(entry: Value) -> Result<(Op, bool), &'static str> {
+    ParsedEntry::new(entry).map(|entry| (entry.op, entry.has_value))
+}
+
 /// Converts a line of `history.txt` to a map. The line has a process, a type, a function, a value and an optional
 /// error. A log prefix before the process is skipped.
 pub(super) fn from_txt_line(line: &str) -> Result<Value, &'static str> {
@@ -114,7 +119,7 @@ fn put<T>(place: &mut Option<T>, value: T) -> Result<(), &'static str> {
 }
 
 /// Returns the text of a keyword or a string.
-pub(super) fn name(value: &Value) -> Option<&str> {
+pub fn name(value: &Value) -> Option<&str> {
     value.as_keyword().or_else(|| value.as_str())
 }
 

@@ -33,7 +33,7 @@ pub enum Check {
     Checker,
     /// Whether a stored history is free of [`CheckReport::requested_violations`].
     Reads,
-    /// Whether a stored history gave the checker anything to check.
+    /// Whether a stored history, or that of client programs, gave the checker anything to check.
     Coverage,
     /// The workload checks that Maelstrom does not have; see [`CheckReport::extended_verdict`].
     Gloomers,

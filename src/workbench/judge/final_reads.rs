@@ -14,9 +14,11 @@ use crate::runner::TestConfig;
 use crate::workload::Agreement;
 
 /// Fails if a final read did not succeed, if two final reads differ, or if all of them lack an acknowledged value.
-/// Returns `None` if the workload does not require agreement, or if its checker has already rejected the history.
+/// Returns `None` if the workload does not require agreement, if a client program chose the final operations, or if
+/// the checker has already rejected the history.
 pub(super) fn check(history: &History, config: &TestConfig, results: &Results) -> Option<CheckOutcome> {
-    let expected = config.workload.descriptor().swarm.final_reads;
+    let expected =
+        if config.client.is_some() { Agreement::None } else { config.workload.descriptor().swarm.final_reads };
     (expected != Agreement::None && results.workload.verdict() != Verdict::False).then(|| {
         CheckOutcome::of(Check::FinalReads, first_violation(history, config, expected).as_slice(), &["history.txt"])
     })

@@ -63,6 +63,10 @@ enum Symptom {
 
 /// Finds stalled nodes. Nodes with the same symptom share one finding.
 fn node_stalls(log: &RequestLog, config: &TestConfig) -> Vec<Violation> {
+    if config.client.is_some() {
+        // A client program chooses its own nodes, so its failures show nothing about any one node.
+        return Vec::new();
+    }
     let mut by_node = vec![Vec::new(); config.nodes.len()];
     log.requests.iter().for_each(|request| by_node[request.node].push(request));
     let mut by_symptom: BTreeMap<Symptom, Vec<Stall>> = BTreeMap::new();
@@ -145,8 +149,9 @@ fn cluster_stall(
     config: &TestConfig,
     margin: Duration,
 ) -> Option<Stall> {
+    let is_everywhere = |stall: &Stall| config.client.is_some() || stall.nodes.len() == config.nodes.len();
     stall(requests, log, margin, RequestResult::is_served)
-        .filter(|stall| stall.requests >= MIN_FAILURES && stall.nodes.len() == config.nodes.len())
+        .filter(|stall| stall.requests >= MIN_FAILURES && is_everywhere(stall))
 }
 
 /// Finds the stall at the end of `requests`, if any. `is_good` identifies the results that end a stall. A request had a

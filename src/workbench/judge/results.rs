@@ -166,7 +166,7 @@ impl ExtendedResults {
         });
         let errors = self.errors.iter().map(|error| {
             Value::record([
-                ("f", Value::keyword(error.f)),
+                ("f", Value::Keyword(error.f.clone())),
                 ("count", Value::count(error.count)),
                 ("example", Value::str(error.example.as_str())),
             ])

@@ -127,11 +127,7 @@ pub fn judge_stored(
         .or_else(|| (checks.iter().any(is_vacuous) && !has_checked_guarantees).then_some(CoverageGap::NoDependency))
         .filter(|_| !is_refuted);
     checks.retain(|check| !is_vacuous(check));
-    if let Some(coverage_gap) = &coverage_gap {
-        let outcome =
-            CheckOutcome::of(Check::Coverage, &[violation(coverage_gap.name(), coverage_gap.to_string())], &[]);
-        checks.push(CheckOutcome { verdict: Verdict::Unknown, ..outcome });
-    }
+    checks.extend(coverage_gap.as_ref().map(undecided));
 
     // If the history could not be checked, skip the statistics rule too: exit status 1 would suggest that a violation
     // was found.
@@ -140,6 +136,21 @@ pub fn judge_stored(
         notes.extend(stats.filter(|it| it.verdict == Verdict::False).map(|it| Note::StatsNotCounted(it.why)));
     }
     StoredJudgement { assessment: Assessment::new(results, checks, rules.is_strict), notes }
+}
+
+/// Returns an undecided check if the operations that a client program chose gave the checker nothing to check.
+pub(super) fn coverage(
+    data: Data,
+    history: &History,
+    options: &CheckerOptions,
+    results: &Results,
+) -> Option<CheckOutcome> {
+    coverage_gap(data, history, options, results).as_ref().map(undecided)
+}
+
+fn undecided(gap: &CoverageGap) -> CheckOutcome {
+    let outcome = CheckOutcome::of(Check::Coverage, &[violation(gap.name(), gap.to_string())], &[]);
+    CheckOutcome { verdict: Verdict::Unknown, ..outcome }
 }
 
 impl StoredJudgement {

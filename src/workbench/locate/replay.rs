@@ -30,14 +30,17 @@ pub(super) fn run(config: &TestConfig, probe: SharedProbe) -> Result<Outcome, Te
     execute(config, &host, &mut UntilDone(probe))
 }
 
-/// Like [`run`], but fails unless the replay sends every message in `journal`, at the same time. The journal has the
-/// clients' messages too, so the history is then the same. The replay may be longer if the user stopped the test.
+/// Like [`run`], but fails unless the replay sends every message and all socket data in `journal`, at the same time.
+/// The journal has the clients' traffic too. The replay may be longer if the user stopped the test.
 pub(super) fn repeat(config: &TestConfig, journal: &Journal, probe: SharedProbe) -> Result<(), Diverged> {
     let replay = run(config, probe).map_err(|_| Diverged)?;
-    let (records, replayed) = (journal.records(), replay.journal.records());
     let is_same = |(one, other): (&MessageRecord, &MessageRecord)| {
-        (one.id, one.sent, &one.src, &one.dest) == (other.id, other.sent, &other.src, &other.dest)
+        (one.sent, &one.src, &one.dest) == (other.sent, &other.src, &other.dest)
             && one.body_prefix(usize::MAX) == other.body_prefix(usize::MAX)
     };
-    (records.len() <= replayed.len() && records.iter().zip(replayed).all(is_same)).then_some(()).ok_or(Diverged)
+    let is_prefix = |records: &[MessageRecord], replayed: &[MessageRecord]| {
+        records.len() <= replayed.len() && records.iter().zip(replayed).all(is_same)
+    };
+    let has_same_messages = is_prefix(journal.records(), replay.journal.records());
+    (has_same_messages && is_prefix(journal.transfers(), replay.journal.transfers())).then_some(()).ok_or(Diverged)
 }

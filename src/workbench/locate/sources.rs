@@ -7,6 +7,7 @@ use std::time::SystemTime;
 
 use gossip_gloomers_inspector::Frame;
 
+use crate::cluster::program::executable::read_header;
 use crate::explain::Place;
 use crate::quote::truncate_chars;
 use crate::text_file;
@@ -18,10 +19,14 @@ const MAX_LINE_CHARS: usize = 160;
 /// The maximum length of a function's name, in characters. Names in C++ and Rust include their type arguments.
 const MAX_FUNCTION_CHARS: usize = 60;
 
-/// The source files of one program.
+/// The extensions of source files that are read when they run, so that they cannot be newer than the running code.
+const SCRIPTS: [&str; 4] = ["py", "js", "mjs", "rb"];
+
+/// The source files of a test's programs.
 #[derive(Debug)]
 pub(super) struct Sources {
-    /// When the program was compiled, or `None` if it is a script. A file that was changed later may have other lines.
+    /// When the oldest program was compiled, or `None` if all are scripts. A file that was changed later may have other
+    /// lines.
     compiled: Option<SystemTime>,
     /// The folder to which paths are made relative.
     folder: Option<PathBuf>,
@@ -29,11 +34,11 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    pub(super) fn of(program: &Path) -> Self {
-        let is_binary =
-            crate::cluster::program::executable::read_header(program).is_ok_and(|header| header.contains(&0));
-        let compiled = fs::metadata(program).and_then(|file| file.modified()).ok().filter(|_| is_binary);
-        Self { compiled, folder: std::env::current_dir().ok(), files: HashMap::new() }
+    pub(super) fn of(programs: &[PathBuf]) -> Self {
+        let is_binary = |program: &&PathBuf| read_header(program).is_ok_and(|header| header.contains(&0));
+        let compiled =
+            programs.iter().filter(is_binary).filter_map(|program| fs::metadata(program).ok()?.modified().ok());
+        Self { compiled: compiled.min(), folder: std::env::current_dir().ok(), files: HashMap::new() }
     }
 
     pub(super) fn place(&mut self, Frame { file, line, function }: &Frame) -> Place {
@@ -65,7 +70,9 @@ fn short_name(function: &str) -> String {
 fn read(path: &Path, compiled: Option<SystemTime>) -> Option<String> {
     let file =
         fs::metadata(path).ok().filter(|file| path.is_absolute() && file.is_file() && file.len() <= MAX_FILE_BYTES)?;
-    let is_current = compiled.is_none_or(|compiled| file.modified().is_ok_and(|changed| changed <= compiled));
+    let is_script = path.extension().is_some_and(|extension| SCRIPTS.iter().any(|script| extension == *script));
+    let is_current =
+        is_script || compiled.is_none_or(|compiled| file.modified().is_ok_and(|changed| changed <= compiled));
     is_current.then(|| text_file::read(path).ok())?
 }
 
@@ -86,7 +93,7 @@ mod tests {
         };
         let quoted = |padding: u64, second| {
             write(&source, &format!("a\r\n\tb {}", " ".repeat(usize::try_from(padding).expect("a few MiB"))), second);
-            Sources::of(&program).place_at(source.to_str().expect("UTF-8"), 2).source
+            Sources::of(std::slice::from_ref(&program)).place_at(source.to_str().expect("UTF-8"), 2).source
         };
         write(&program, "\x7fELF\0", 10);
         assert_eq!(quoted(MAX_FILE_BYTES - 6, 10).as_deref(), Some("b"));

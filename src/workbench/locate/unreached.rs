@@ -50,7 +50,6 @@ pub enum UnreachedError {
 /// # Errors
 /// Fails if the program's lines cannot be watched or read, or if the replay differs from the test.
 pub fn explain(config: &TestConfig, evidence: &Evidence<'_>) -> Result<Explanation, UnreachedError> {
-    let program = config.subject.program().ok_or(UnreachedError::NoLines)?;
     if config.processors > 1 {
         return Err(UnreachedError::ThreadSwitches);
     }
@@ -66,7 +65,7 @@ pub fn explain(config: &TestConfig, evidence: &Evidence<'_>) -> Result<Explanati
         return Err(UnreachedError::NoLines);
     }
 
-    let (mut sources, mut branches) = (Sources::of(program), Vec::new());
+    let (mut sources, mut branches) = (Sources::of(&config.executables()), Vec::new());
     for (file, lines) in &files {
         let text = sources.text(file).ok_or_else(|| UnreachedError::Source(file.to_string()))?;
         branches.extend(branches::unreached(text, lines).into_iter().map(|branch| (file, branch)));

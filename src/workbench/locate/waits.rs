@@ -77,7 +77,20 @@ pub(super) fn last_sites(config: &TestConfig, recorder: &Recorder, sources: &mut
         // The test failed at once, for example because of a wrong reply, so the node has not hung.
         return Vec::new();
     }
-    largest(groups(tasks).into_iter().collect(), &config.nodes[*node], time_us, sources)
+    largest(groups(tasks).into_iter().collect(), &config.hosts()[*node], time_us, sources)
+}
+
+/// Returns the moment at which a client program was found to hang, if one did.
+pub(super) fn of_hung_client(evidence: &Evidence<'_>) -> Option<Moment> {
+    let failure = evidence.setting.client_programs.as_ref()?.failure.as_ref()?;
+    Some((evidence.time(failure.hung_at_us?), evidence.host_index(&failure.name)?))
+}
+
+/// Returns all places at which a hanging client program waits.
+pub(super) fn client_sites(evidence: &Evidence<'_>, recorder: &Recorder, sources: &mut Sources) -> Vec<Site> {
+    let Some(moment @ (time, host)) = of_hung_client(evidence) else { return Vec::new() };
+    let groups = groups(recorder.tasks_before(moment)).into_iter().collect();
+    largest(groups, &evidence.setting.hosts()[host], evidence.us(time), sources)
 }
 
 /// Returns the sites of the groups with the most tasks. The caller is included if all tasks of a group have the same.

@@ -134,6 +134,19 @@ pub enum BadLine {
     /// No participant has the name in `src`.
     #[error("a message from {0:?}, which does not exist or no longer exists")]
     UnknownSrc(String),
+    /// A client program gave another name than its own as `src`.
+    #[error("a message whose \"src\" is not its own name")]
+    ForeignSrc,
+}
+
+impl BadLine {
+    /// Returns the reason for a line that the JSON parser has rejected with `error`.
+    pub(crate) fn of_text(line: &str, error: &serde_json::Error) -> Self {
+        match parse(line) {
+            Err(reason @ (Self::Empty | Self::ByteOrderMark)) => reason,
+            Ok(_) | Err(_) => not_json(error),
+        }
+    }
 }
 
 /// Like [`parse`], but if the line contains a long list of integers, parses only the part of the list that is new.

@@ -46,7 +46,10 @@ impl Findings {
             explain_with_added(evidence, results.map(|results| &*results.workload), added);
         let decisive = explanations.len().min(if is_strict { decisive + strict } else { decisive });
         // After a crash or a flood, every other finding may be a consequence.
-        let crashed = explanations.iter().take_while(|it| matches!(it.topic, Topic::Crashed | Topic::Flood)).count();
+        let crashed = explanations
+            .iter()
+            .take_while(|it| matches!(it.topic, Topic::Crashed | Topic::Client | Topic::Flood))
+            .count();
         let important = [crashed, decisive].into_iter().find(|count| *count > 0).unwrap_or(explanations.len());
         Self { explanations, omitted: left, important, ..Self::default() }
     }
@@ -178,7 +181,8 @@ fn explain_with_added(
     all.decisive += paragraphs.len();
     all.omitted += omitted;
     all.has_workload_anomalies |= !paragraphs.is_empty();
-    all.explanations.splice(position..position, paragraphs.into_iter().map(Explanation::from_paragraph));
+    all.explanations
+        .splice(position..position, paragraphs.into_iter().map(|it| Explanation::with_operations(evidence, it)));
     all
 }
 

@@ -14,7 +14,9 @@ use crate::cluster::{Halt, can_trace};
 use crate::edn::{self, Value};
 use crate::experiments::Cause;
 use crate::explain::words::counted;
-use crate::explain::{self, Evidence, ReportLine, RunInfo, SOURCE_SEPARATOR, silent_nodes, summarize_crashes};
+use crate::explain::{
+    self, ClientPrograms, Evidence, ReportLine, RunInfo, SOURCE_SEPARATOR, silent_nodes, summarize_crashes,
+};
 use crate::judge::{Assessment, Check, CheckOutcome, Failure, Judgement, Signature, judge};
 use crate::locate::{self, Locations};
 use crate::network::{Muted, TrailingText};
@@ -143,6 +145,10 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         is_flooded: outcome.aborted_by.as_ref().is_some_and(TestError::is_flood),
         has_power_loss: config.power_loss,
         tested: config.describe_nodes(),
+        client_programs: config.client.as_ref().map(|_| ClientPrograms {
+            hosts: config.client_hosts(),
+            failure: outcome.aborted_by.as_ref().and_then(TestError::client_failure).cloned(),
+        }),
     }
 }
 
@@ -393,6 +399,9 @@ impl RunReport<'_> {
         let nodes: BTreeSet<&str> = self.outcome.crashes.iter().map(|crash| &*crash.node).collect();
         match nodes.len() {
             1 => nodes.into_iter().collect(),
+            count if nodes.iter().any(|name| !self.config.nodes.iter().any(|node| node == name)) => {
+                counted(count, "host")
+            }
             count if count == self.config.nodes.len() => "every node".to_owned(),
             count => counted(count, "node"),
         }
@@ -458,10 +467,13 @@ fn wrap_step(screen: Screen, step: &str) -> String {
 
 /// Returns the warning for a test that `error` cut short after `seconds`.
 fn cut_short(error: &TestError, seconds: f64) -> String {
+    // A client's failure has an explanation of its own.
+    let why = error
+        .client_failure()
+        .map_or_else(|| Failure::of_error(error).to_string(), |it| format!("the client {} failed", it.name));
     format!(
-        "The test ended early, after {seconds:.1} s ({}). The partial history was checked, but faults were not healed \
-         and the final operations are missing, so a value that appears lost may only be delayed.",
-        Failure::of_error(error)
+        "The test ended early, after {seconds:.1} s ({why}). The partial history was checked, but faults were not healed \
+         and the final operations are missing, so a value that appears lost may only be delayed."
     )
 }
 

@@ -91,6 +91,7 @@ impl TestConfig {
             }
         }
         let concurrency = match (self.concurrency / count, self.concurrency % count) {
+            _ if self.client.is_some() => Some(self.concurrency.to_string()),
             (1, 0) => None,
             (each, 0) => Some(format!("{each}n")),
             _ => Some(self.concurrency.to_string()),

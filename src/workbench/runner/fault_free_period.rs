@@ -80,7 +80,10 @@ impl Test<'_> {
             !matches!(outcome.extended.convergence, Some(Convergence::Different(Divergence::Aborted(_))));
         if (is_required || is_suspect) && can_continue {
             match self.run_fault_free_period() {
-                Err(error) if error.is_requested() => outcome.aborted_by = Some(error),
+                Err(error) if error.is_requested() || error.client_failure().is_some() => {
+                    outcome.extended.abort_reason = Some(error.to_string()).filter(|_| !error.is_requested());
+                    outcome.aborted_by = Some(error);
+                }
                 result => self.log.aborted = result.err().map(|error| error.to_string()),
             }
         }

@@ -111,13 +111,13 @@ impl Test<'_> {
         let faults: Vec<_> = Fault::ALL.into_iter().filter(happened).collect();
         for fault in faults {
             self.inject(fault.end())?;
-            self.drain()?;
+            self.await_restart()?;
         }
         self.router.network.end_random_faults();
         self.log.fault_free.on_network(false, self.elapsed());
         self.idle_for(RECOVERY)?;
         // A node may exit long after its disk error, and is then restarted during the recovery period.
-        if self.restart.is_over() { Ok(()) } else { self.drain() }
+        if self.restart.is_over() { Ok(()) } else { self.await_restart() }
     }
 
     /// Handles the result of a restarted node's `init`.

@@ -1,7 +1,10 @@
 //! Groups failed operations by reason, with a count and an example for each group.
 
+use std::borrow::Cow;
 use std::fmt::{self, Display};
 
+use crate::history::{self, Op, OpKind};
+use crate::quote::quote;
 use crate::workload::client::FailureReason;
 
 /// The maximum number of distinct reasons, so that a node that keeps producing new ones cannot flood the summary.
@@ -15,7 +18,7 @@ pub struct OperationErrors(Vec<OperationError>);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OperationError {
     /// The operation type, such as `read`.
-    pub f: &'static str,
+    pub f: Cow<'static, str>,
     /// The number of operations in the group.
     pub count: usize,
     /// The error message of the first operation in the group.
@@ -28,12 +31,30 @@ pub struct OperationError {
 impl OperationErrors {
     /// Records a failed operation.
     pub fn note(&mut self, f: &'static str, reason: &FailureReason) {
-        let kind = if self.0.len() < MAX_REASONS { reason.kind() } else { "other".to_owned() };
+        self.add(f.into(), reason.kind(), || (reason.to_string(), reason.is_ordinary()));
+    }
+
+    /// Records a completion that a client program reported, unless it is a success. Errors that differ only in their
+    /// numbers have the same reason.
+    pub fn note_reported(&mut self, op: &Op) {
+        if op.kind == OpKind::Ok {
+            return;
+        }
+        let error =
+            op.error.as_ref().map(|error| quote(&history::name(error).map_or_else(|| error.to_json(), str::to_owned)));
+        let example = error.map_or_else(|| op.kind.name().to_owned(), |error| format!("{} ({error})", op.kind.name()));
+        let kind = example.replace(|letter: char| letter.is_ascii_digit(), "");
+        self.add(op.f.clone(), kind, || (example, op.kind == OpKind::Fail));
+    }
+
+    /// Counts an error. For the first error of a group, `describe` returns the example and whether it is expected.
+    fn add(&mut self, f: Cow<'static, str>, kind: String, describe: impl FnOnce() -> (String, bool)) {
+        let kind = if self.0.len() < MAX_REASONS { kind } else { "other".to_owned() };
         if let Some(error) = self.0.iter_mut().find(|error| error.f == f && error.kind == kind) {
             error.count += 1;
         } else {
-            let (example, is_ordinary) = (reason.to_string(), reason.is_ordinary());
-            self.0.push(OperationError { f, count: 1, example, is_expected: is_ordinary, kind });
+            let (example, is_expected) = describe();
+            self.0.push(OperationError { f, count: 1, example, is_expected, kind });
         }
     }
 

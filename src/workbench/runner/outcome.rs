@@ -1,5 +1,7 @@
 //! The outcome of running a test, before it is judged.
 
+use serde::{Deserialize, Serialize};
+
 use super::{Convergence, Lateness, OperationErrors, Remark, RequestLog, StaleReader, Throughput};
 use crate::cluster::crash_output::DataRace;
 use crate::cluster::{Halt, OutputTail};
@@ -86,6 +88,17 @@ pub struct ExtendedResults {
     pub faults: Vec<(Duration, NemesisAction)>,
 }
 
+/// The failure of a client program.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientFailure {
+    /// The name of the client's host.
+    pub name: String,
+    /// A description of the problem, worded to follow the name.
+    pub what: String,
+    /// If the client did not end its turn in time, when that was noticed, in microseconds since the start of the history.
+    pub hung_at_us: Option<i64>,
+}
+
 /// An error that prevented a test from running to completion. The exit code is 255.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -108,6 +121,10 @@ pub enum TestError {
         /// The last lines of the node's output.
         output_tail: OutputTail,
     },
+    /// A client program exited, hung or broke the rules of its protocol.
+    #[error("the client {} {}", .0.name, .0.what)]
+    #[doc(hidden)]
+    Client(ClientFailure, OutputTail),
     /// Every node has crashed. The test still has an outcome, which describes each crash.
     #[error("every node has crashed")]
     Deserted,
@@ -120,6 +137,21 @@ pub enum TestError {
 }
 
 impl TestError {
+    /// Returns the node or client that caused the error, and the last lines of its output.
+    pub(crate) fn culprit(&self) -> Option<(&str, &OutputTail)> {
+        match self {
+            Self::Unready { node: name, output_tail, .. } | Self::Client(ClientFailure { name, .. }, output_tail) => {
+                Some((name, output_tail))
+            }
+            Self::Start { .. } | Self::Deserted | Self::InvalidConfig(_) | Self::Halt(_) => None,
+        }
+    }
+
+    /// Returns the failure of the client program that ended the test, if one did.
+    pub(crate) const fn client_failure(&self) -> Option<&ClientFailure> {
+        if let Self::Client(failure, _) = self { Some(failure) } else { None }
+    }
+
     /// Returns whether the user or the caller stopped the test, in which case the nodes are not at fault.
     pub(crate) const fn is_requested(&self) -> bool {
         matches!(self, Self::Halt(Halt::Interrupted | Halt::Stopped))

@@ -10,6 +10,10 @@ use crate::workload::{Turns, Workload, WorkloadKind};
 /// The maximum number of client programs in a test. Each is a process with three pipes.
 const MAX_CLIENT_PROGRAMS: usize = 200;
 
+/// The default number of client programs in a cluster with fewer nodes. One client for a single server would find no
+/// bug that needs concurrent operations.
+const MIN_DEFAULT_CLIENTS: usize = 5;
+
 /// A program that performs a test's operations and reports them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientProgram {
@@ -58,6 +62,21 @@ impl TestConfig {
     /// Returns whether the test runs any process of the user's.
     pub const fn has_programs(&self) -> bool {
         self.client.is_some() || matches!(self.subject, NodeSource::Program(_) | NodeSource::Server(_))
+    }
+
+    /// Returns the paths of the user's nodes and clients. For a server, that is the first word of its command.
+    pub fn executables(&self) -> Vec<PathBuf> {
+        let nodes = match &self.subject {
+            NodeSource::Program(path) => Some(path.clone()),
+            NodeSource::Server(server) => server.command.split_whitespace().next().map(PathBuf::from),
+            NodeSource::Builtin | NodeSource::Engines(_) => None,
+        };
+        nodes.into_iter().chain(self.client.as_ref().map(|client| client.path.clone())).collect()
+    }
+
+    /// Returns the number of clients to use if the user does not choose one. `threads` is the workload's own default.
+    pub fn default_concurrency(&self, threads: usize) -> usize {
+        if self.client.is_some() { threads.max(MIN_DEFAULT_CLIENTS) } else { threads }
     }
 
     /// Returns the names of the client programs' hosts.

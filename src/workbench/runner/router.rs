@@ -6,7 +6,7 @@ use super::flood::{Flood, FloodDetector};
 use super::{Lateness, Watch};
 use crate::cluster::{Cluster, Halt, Status};
 use crate::json;
-use crate::network::{MAX_LINE_BYTES, Message, Network, client_id, client_name};
+use crate::network::{BadLine, MAX_LINE_BYTES, Message, Network, client_id, client_name};
 use crate::quote::quote;
 use crate::services::Services;
 use crate::workload::client::{Client, ClientReply, PartialLine, Request, StrayMessage};
@@ -21,6 +21,13 @@ const MID_LINE_GRACE: Duration = Duration::from_millis(500);
 const WORK_PER_NODE_TURN: u64 = 150;
 const WORK_PER_LINE: u64 = 8_000;
 const WORK_PER_BYTE: u64 = 15;
+
+/// Something that a client program did.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum ClientEvent {
+    Line(String),
+    Exit,
+}
 
 /// The event loop of a test. Each iteration, or turn, delivers the messages that are due and waits for more.
 pub(super) struct Router<'a> {
@@ -40,6 +47,10 @@ pub(super) struct Router<'a> {
     pub(super) crashed_at: Vec<Option<Time>>,
     /// All clients, including closed ones, indexed by client ID.
     clients: Vec<Client>,
+    /// The number of client programs. They have the first client IDs, and their hosts follow the nodes in the cluster.
+    programs: usize,
+    /// The events that have not been handled yet, each with the ID of its client program.
+    pub(super) client_events: VecDeque<(usize, ClientEvent)>,
     /// The IDs of the clients that are waiting for a reply.
     waiting: Vec<usize>,
     /// The completed requests that have not been handled yet, each with its client ID.
@@ -76,6 +87,8 @@ impl<'a> Router<'a> {
             paused: vec![false; nodes.len()],
             crashed_at: vec![None; nodes.len()],
             clients: Vec::new(),
+            programs: 0,
+            client_events: VecDeque::new(),
             waiting: Vec::new(),
             replies: VecDeque::new(),
             line: Vec::new(),
@@ -99,6 +112,27 @@ impl<'a> Router<'a> {
         let id = self.network.open_client();
         self.clients.push(Client::new(owner, node, &client_name(id)));
         id
+    }
+
+    /// Registers the client programs with the network, so that each client has the name of its host.
+    pub(super) fn open_client_programs(&mut self, count: usize) {
+        assert!(self.clients.is_empty(), "the client programs are the first clients");
+        self.programs = count;
+        for index in 0..count {
+            let client = self.open_client(index, index % self.nodes());
+            self.network.assign(client, index);
+        }
+    }
+
+    /// Writes a line to the stdin of a client program.
+    pub(super) fn tell_client(&mut self, id: usize, line: &str) {
+        self.cluster.deliver(self.nodes() + id, &[line.as_bytes(), b"\n"].concat());
+    }
+
+    /// Sends a message that a client program printed.
+    pub(super) fn send_for_client(&mut self, id: usize, line: &str) -> Result<(), BadLine> {
+        self.flood.iter_mut().for_each(FloodDetector::on_request);
+        self.network.accept_from_client(id, line, self.cluster.now())
     }
 
     pub(super) fn close_client(&mut self, id: usize) {
@@ -132,9 +166,9 @@ impl<'a> Router<'a> {
         clients.filter(|client| client.node == node).find_map(Client::stray)
     }
 
-    /// Returns whether any completed request is waiting to be handled.
+    /// Returns whether any completed request or any event of a client program is waiting to be handled.
     pub(super) fn has_replies(&self) -> bool {
-        !self.replies.is_empty()
+        !self.replies.is_empty() || !self.client_events.is_empty()
     }
 
     /// Returns the next completed request as the client's owner, the client's ID and the result.
@@ -168,11 +202,16 @@ impl<'a> Router<'a> {
             .chain(self.waiting.iter().filter_map(|&id| self.clients[id].deadline()))
             .chain(until)
             .min();
-        if self.replies.is_empty() {
-            let Self { network, cluster, watch, clients, waiting, replies, last_line, work_ns, .. } = self;
+        if !self.has_replies() {
+            let Self { network, cluster, watch, clients, waiting, replies, last_line, work_ns, client_events, .. } =
+                self;
             let (flood, down, paused) = (&mut self.flood, &self.down, &self.paused);
             cluster.wait(due, &mut |node, now, line| {
                 *work_ns += WORK_PER_LINE + WORK_PER_BYTE * line.len() as u64;
+                if let Some(client) = node.checked_sub(down.len()) {
+                    client_events.push_back((client, ClientEvent::Line(String::from_utf8_lossy(line).into_owned())));
+                    return;
+                }
                 last_line[node] = Some(now);
                 match network.accept(node, line, now) {
                     Ok(Some(sent)) => {
@@ -198,7 +237,19 @@ impl<'a> Router<'a> {
             assert!(self.cluster.now() >= now, "the cluster's clock went backwards");
             self.deliver_due();
         }
+        self.handle_exits();
+        for line in self.network.drain_log() {
+            self.watch.on_message(&line);
+        }
+        Ok(())
+    }
+
+    fn handle_exits(&mut self) {
         while let Some(node) = self.cluster.take_dead() {
+            if let Some(client) = node.checked_sub(self.nodes()) {
+                self.client_events.push_back((client, ClientEvent::Exit));
+                continue;
+            }
             if self.down[node] {
                 // The nemesis killed the node at the same moment and will restart it.
                 continue;
@@ -217,14 +268,10 @@ impl<'a> Router<'a> {
                 self.watch.on_death(self.network.name(node), &status, &self.cluster.output_tail(node));
             }
         }
-        for line in self.network.drain_log() {
-            self.watch.on_message(&line);
-        }
-        Ok(())
     }
 
-    /// Delivers every due message to the services and to the nodes that can accept input. Services go first because
-    /// their replies may be due immediately.
+    /// Delivers every due message to the services, and to the nodes and client programs that can accept input. Services
+    /// go first because their replies may be due immediately.
     pub(super) fn deliver_due(&mut self) {
         for service in 0..Services::NAMES.len() {
             self.serve(service);
@@ -239,6 +286,16 @@ impl<'a> Router<'a> {
                 self.line.clear();
                 message.write(&mut self.line);
                 self.cluster.deliver(node, &self.line);
+            }
+        }
+        for client in 0..self.programs {
+            let host = self.nodes() + client;
+            while self.cluster.accepts(host)
+                && let Some(message) = self.network.take_mail(client, self.cluster.now())
+            {
+                self.line.clear();
+                message.write(&mut self.line);
+                self.cluster.deliver(host, &self.line);
             }
         }
     }

@@ -1,6 +1,6 @@
 //! The startup of a test: starts the nodes, then sends each one `init` and the workload's setup request.
 
-use super::{Phase, Test, TestError};
+use super::{NodeSource, Phase, Test, TestError};
 use crate::cluster::Status;
 use crate::workload::client::{ClientReply, Request, Schema, TimeoutHints};
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -128,9 +128,9 @@ impl Test<'_> {
             }
             if let Status::Dead(status) = self.router.cluster.status(node) {
                 let stray = self.router.stray(node).map(|stray| format!("; {stray}")).unwrap_or_default();
-                return Err(
-                    self.unready_error(node, format!("exited ({status}) before replying to {request_type}{stray}"))
-                );
+                let is_server = matches!(self.config.subject, NodeSource::Server(_));
+                let event = if is_server { "it was ready".to_owned() } else { format!("replying to {request_type}") };
+                return Err(self.unready_error(node, format!("exited ({status}) before {event}{stray}")));
             }
         }
         Ok(())
@@ -141,6 +141,12 @@ impl Test<'_> {
     pub(super) fn init_problem(&self, node: usize, reply: ClientReply) -> Option<String> {
         let has_no_hints = |silence: &TimeoutHints| silence.stray.is_none() && silence.unfinished.is_none();
         let is_silent = matches!(&reply, ClientReply::TimedOut(silence) if has_no_hints(silence));
+        if is_silent && matches!(self.config.subject, NodeSource::Server(_)) {
+            let seconds = self.config.init_timeout.as_secs_f64();
+            return Some(format!(
+                "was not ready within {seconds} s; if it needs more time, use --init-timeout SECONDS"
+            ));
+        }
         let reason = reply.validate(|members| INIT_OK.wrong_type(members)).err()?;
         let printed = !self.router.cluster.output_tail(node).stdout.is_empty();
         let hint = match (is_silent, printed) {

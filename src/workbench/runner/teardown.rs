@@ -10,16 +10,16 @@ use crate::nemesis::Fault;
 use crate::network::CrashRecord;
 
 impl Test<'_> {
-    /// Returns the nodes that are down although the nemesis neither killed them nor gave them a disk error.
+    /// Returns the hosts that are down although the nemesis neither killed them nor gave them a disk error.
     pub(super) fn crashes(&mut self) -> Vec<Crash> {
         let mut crashes = Vec::new();
-        for (node, name) in self.config.nodes.iter().enumerate() {
+        for (node, name) in self.config.hosts().iter().enumerate() {
             if let Status::Dead(status) = self.router.cluster.status(node)
-                && !self.router.down[node]
+                && self.router.down.get(node) != Some(&true)
                 && !self.router.cluster.has_seen_disk_error(node)
             {
                 let output_tail = self.router.cluster.output_tail(node);
-                let noticed = self.router.crashed_at[node].unwrap_or(self.router.cluster.now());
+                let noticed = self.router.crashed_at.get(node).copied().flatten().unwrap_or(self.router.cluster.now());
                 let after = noticed.since(self.recorder.zero);
                 crashes.push(Crash { node: name.clone(), status, after, output_tail });
             }
@@ -49,7 +49,8 @@ impl Test<'_> {
         self.recorder.closed = true;
         let stale = self.router.services.stale_reads();
         let outdated = stale.map(|(node, read)| StaleReader::of(node, read, self.recorder.zero)).collect();
-        let stderr = self.config.nodes.iter().enumerate().map(|(node, name)| {
+        let hosts = self.config.hosts();
+        let stderr = hosts.iter().enumerate().map(|(node, name)| {
             let written = self.router.cluster.stderr(node);
             (Rc::from(name.as_str()), written)
         });
@@ -57,7 +58,7 @@ impl Test<'_> {
         let journal = self.router.network.take_journal(self.recorder.zero).with_crashes(deaths).with_stderr(stderr);
         let transfers = self.router.cluster.transfers();
         let messages = self.router.network.counts().all.msg + journal.ignored_messages().len();
-        let journal = journal.with_transfers(&self.config.nodes, messages, &transfers);
+        let journal = journal.with_transfers(&hosts, messages, &transfers);
         if self.config.nemesis.contains(&Fault::Partition)
             && journal.partitions_dropped_nothing(self.config.nodes.len())
         {

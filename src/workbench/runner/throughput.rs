@@ -30,6 +30,8 @@ pub struct Throughput {
     pub late_start: Duration,
     /// The total time that operations were overdue, for any reason.
     pub overdue: Duration,
+    /// Whether the counts are turns of client programs, each of which may have several operations.
+    pub counts_turns: bool,
 }
 
 impl Throughput {
@@ -37,7 +39,8 @@ impl Throughput {
     pub fn describe(&self) -> String {
         let Self { requested: asked, invoked: begun, duration: lasted, .. } = self;
         let decimals = usize::from(*asked < 10.0 && asked.fract() > 0.0);
-        format!("{begun} of about {asked:.decimals$} operations in {:.1} s", lasted.as_secs_f64())
+        let unit = if self.counts_turns { "turns" } else { "operations" };
+        format!("{begun} of about {asked:.decimals$} {unit} in {:.1} s", lasted.as_secs_f64())
     }
 
     /// Returns the initial statistics for a test with the given rate, time limit and thread count.
@@ -83,6 +86,8 @@ impl Throughput {
         Some(if self.duration < self.limit.mul_f64(MIN_FRACTION) {
             let (lasted, limit) = (self.duration.as_secs_f64(), self.limit.as_secs_f64());
             format!("the main phase was stopped after {lasted:.1} s of {limit:.0} s")
+        } else if self.saturated >= half_of_missing && self.counts_turns {
+            format!("every client was busy for {:.1} s while turns were due", self.saturated.as_secs_f64())
         } else if self.saturated >= half_of_missing {
             let threads = match self.threads {
                 1 => "the only client thread was".to_owned(),

@@ -34,8 +34,11 @@ impl Workers {
 }
 
 impl Test<'_> {
-    /// Invokes an operation on a free thread.
+    /// Invokes an operation on a free thread, or gives a turn to a client program.
     pub(super) fn begin(&mut self, thread: usize, invocation: Invocation) {
+        if self.config.client.is_some() {
+            return self.give_turn(thread, invocation.f);
+        }
         let tolerates_late_replies = self.tolerates_late_replies();
         let worker = &mut self.workers.workers[thread];
         assert!(worker.pending.is_none(), "thread {thread} already has an outstanding request");

@@ -105,6 +105,7 @@ impl Swarm {
 
     /// Applies the user's options, and adapts the random values that would conflict with them.
     fn apply_overrides(&self, config: &mut TestConfig) {
+        config.concurrency = config.default_concurrency(config.concurrency);
         self.overrides.apply(config);
         // Only a constant latency can have a mean of zero.
         if config.latency.mean_ms == 0 && config.latency.shape != Shape::Constant {

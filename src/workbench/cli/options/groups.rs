@@ -52,7 +52,7 @@ pub(in crate::cli) struct LoadArguments {
     /// Operations per second, across all clients [default: 5]
     #[arg(long, value_name = "R")]
     pub(super) rate: Option<String>,
-    /// Number of client threads; 4n means four per node [default: 1n, or 2n with -w lin-kv]
+    /// Number of client threads; 4n means four per node [default: 1n, 2n with -w lin-kv, at least 5 with --client]
     #[arg(long, value_name = "C")]
     pub(super) concurrency: Option<String>,
     /// Seconds that a client waits for a reply; a later reply is ignored [default: 5, or 1 with -w lin-kv]
@@ -112,7 +112,8 @@ pub(in crate::cli) struct CheckerArguments {
     /// A program that checks the history too; it reads the operations on stdin and prints its verdict
     #[arg(long, value_name = "PROGRAM")]
     pub(in crate::cli) checker: Option<String>,
-    /// Seconds to search for a valid order of operations before the verdict becomes unknown [default: 60]
+    /// Seconds that the search for a valid order of operations, or the checker program, may take before the verdict
+    /// becomes unknown [default: 60]
     #[arg(long, value_name = "S")]
     pub(in crate::cli) check_timeout: Option<String>,
     /// Also fail on problems that Maelstrom does not detect: stalled nodes, diverged replicas, malformed output

@@ -237,7 +237,8 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     // The default concurrency is doubled if the workload needs more threads, but only if -w was given, so that a bare
     // `gloomers test` remains an error, as in Maelstrom.
     let fits = |threads| config.clients().fits(count, threads).is_ok();
-    config.concurrency = if subject.workload.is_none() || fits(count) { count } else { 2 * count };
+    let threads = if subject.workload.is_none() || fits(count) { count } else { 2 * count };
+    config.concurrency = config.default_concurrency(threads);
     let shared = SharedArguments {
         programs: &subject.programs,
         load: &subject.load,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::cluster::shutdown;
 
 /// The environment variable that holds the path of a node's data folder.
-pub(super) const DATA_DIR_VARIABLE: &str = "GLOOMERS_NODE_DIR";
+pub const DATA_DIR_VARIABLE: &str = "GLOOMERS_NODE_DIR";
 
 /// The parent folder of the data folders of one test.
 #[derive(Debug)]

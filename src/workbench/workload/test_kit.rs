@@ -49,7 +49,7 @@ impl WorkloadKind {
         self.kind().name()
     }
 
-    pub(super) const fn kind(self) -> workload::WorkloadKind {
+    pub(crate) const fn kind(self) -> workload::WorkloadKind {
         match self {
             Self::Echo => workload::WorkloadKind::Echo,
             Self::UniqueIds => workload::WorkloadKind::UniqueIds,
@@ -66,7 +66,7 @@ impl WorkloadKind {
 
     /// The inverse of [`Self::kind`].
     #[cfg(feature = "command")]
-    pub(super) const fn of(kind: workload::WorkloadKind) -> Self {
+    pub(crate) const fn of(kind: workload::WorkloadKind) -> Self {
         let mut index = 0;
         while Self::ALL[index].kind() as u8 != kind as u8 {
             index += 1;

@@ -1,0 +1,122 @@
+//! `gloomers run-server`: the node that runs the command of `--server`, and replies to `init` once the server is ready.
+//!
+//! This process runs on the node's simulated host, so its clock and its sockets are the node's.
+
+#![expect(clippy::disallowed_methods, reason = "this process is a node, and the tracer supplies its clock")]
+
+use std::io::{self, Write as _};
+use std::net::{Ipv4Addr, TcpStream};
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::{Command, ExitCode, ExitStatus, Stdio};
+use std::thread;
+
+use clap::Args;
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::cluster::program::DATA_DIR_VARIABLE;
+use gossip_gloomers_runtime::time::Duration;
+
+/// The time between two checks of whether the server is ready.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The reason why the server is not ready is logged once in this many checks. A report shows only the end of the log,
+/// which the server writes to as well.
+const CHECKS_PER_LOG_LINE: u32 = 30;
+
+/// Run a server as a node; gloomers starts this command itself for --server
+#[derive(Debug, Args)]
+pub(super) struct ServerArguments {
+    #[arg(long)]
+    server: String,
+    #[arg(long)]
+    ready: String,
+    #[arg(long, default_value = "$NODE")]
+    peer: String,
+}
+
+#[derive(Deserialize)]
+struct Init {
+    src: String,
+    body: InitBody,
+}
+
+#[derive(Deserialize)]
+struct InitBody {
+    msg_id: u64,
+    node_id: String,
+    node_ids: Vec<String>,
+}
+
+/// Runs the server until it exits, and exits in the same way.
+pub(super) fn run(arguments: &ServerArguments) -> ExitCode {
+    let status = serve(arguments).inspect_err(|error| log(&format!("cannot run the server: {error}")));
+    // Like a shell, report a signal as 128 plus its number.
+    let code = status.ok().and_then(|status| status.code().or(status.signal().map(|signal| 128 + signal)));
+    code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from)
+}
+
+fn serve(arguments: &ServerArguments) -> io::Result<ExitStatus> {
+    let mut line = String::new();
+    io::stdin().read_line(&mut line)?;
+    let Init { src, body: init } = serde_json::from_str(&line)?;
+    let mut server = shell(&arguments.server, arguments, &init).spawn()?;
+    for check in 1_u32.. {
+        if let Some(status) = server.try_wait()? {
+            if status.success() {
+                log("the command of --server has ended; it must keep the server running in the foreground");
+            }
+            return Ok(status);
+        }
+        let Some(reason) = why_not_ready(arguments, &init)? else { break };
+        if check.is_multiple_of(CHECKS_PER_LOG_LINE) {
+            log(&format!("the server is not ready yet: {reason}"));
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+    let reply = json!({"src": init.node_id, "dest": src, "body": {"type": "init_ok", "in_reply_to": init.msg_id}});
+    writeln!(io::stdout(), "{reply}")?;
+    server.wait()
+}
+
+/// Checks once whether the server is ready. Returns the reason if it is not.
+fn why_not_ready(arguments: &ServerArguments, init: &InitBody) -> io::Result<Option<String>> {
+    let Ok(port) = arguments.ready.parse::<u16>() else {
+        let status = shell(&arguments.ready, arguments, init).status()?;
+        return Ok((!status.success()).then(|| format!("the command of --ready failed ({status})")));
+    };
+    let node = &*init.node_id;
+    Ok(TcpStream::connect((node, port)).err().map(|error| {
+        if TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok() {
+            format!("it listens on 127.0.0.1:{port}, which clients cannot reach; make it listen on $NODE or 0.0.0.0")
+        } else {
+            format!("cannot connect to {node}:{port}: {error}")
+        }
+    }))
+}
+
+/// Returns the process for one of the user's commands. It runs in the node's folder, and all its output is logged.
+fn shell(script: &str, arguments: &ServerArguments, InitBody { node_id, node_ids, .. }: &InitBody) -> Command {
+    let index = node_ids.iter().position(|id| id == node_id).unwrap_or_default();
+    let mut command = Command::new("/bin/sh");
+    command.arg("-c").arg(script).stdin(Stdio::null()).stdout(io::stderr());
+    command.env("NODE", node_id).env("INDEX", index.to_string()).env("PEERS", peers(&arguments.peer, node_ids));
+    if let Some(folder) = std::env::var_os(DATA_DIR_VARIABLE) {
+        command.current_dir(folder);
+    }
+    command
+}
+
+/// Expands `$NODE` and `$INDEX` in the template for each node, and joins the results with commas.
+fn peers(template: &str, nodes: &[String]) -> String {
+    let expand = |(index, node): (usize, &String)| {
+        let template = template.replace("${INDEX}", "$INDEX").replace("${NODE}", "$NODE");
+        template.replace("$INDEX", &index.to_string()).replace("$NODE", node)
+    };
+    nodes.iter().enumerate().map(expand).collect::<Vec<_>>().join(",")
+}
+
+fn log(message: &str) {
+    // One write keeps the line whole between the server's lines.
+    io::stderr().write_all(format!("gloomers: {message}\n").as_bytes()).ok();
+}
