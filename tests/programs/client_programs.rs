@@ -1,0 +1,167 @@
+//! Tests `--client` and `--server` with a client that speaks the protocol itself, and that can break each of its rules.
+
+use std::path::Path;
+
+use super::{Run, SOURCES, can_trace, program};
+
+/// A server that keeps its set in memory, and one that keeps it in a file.
+const VOLATILE: &str = "./set_server.py $NODE";
+const DURABLE: &str = "./set_server.py $NODE set.txt";
+
+/// A folder with the client and the server, in which commands run.
+struct Folder(tempfile::TempDir);
+
+impl Folder {
+    fn new() -> Option<Self> {
+        program("set_client.py").filter(|_| can_trace())?;
+        let folder = tempfile::tempdir().expect("create a temporary folder");
+        for name in ["set_client.py", "set_server.py"] {
+            std::os::unix::fs::symlink(Path::new(SOURCES).join(name), folder.path().join(name)).expect("link a file");
+        }
+        Some(Self(folder))
+    }
+
+    /// Runs a command line of gloomers in a shell.
+    fn run(&self, line: &str) -> Run {
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", &format!(r#"gloomers() {{ "$0" "$@"; }}; {line}"#), env!("CARGO_BIN_EXE_gloomers")]);
+        let output = shell.current_dir(self.0.path()).output().expect("run gloomers");
+        Run {
+            status: output.status.code().expect("gloomers is not killed by a signal"),
+            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+            history: self.read("history.edn"),
+            results: self.read("results.json"),
+            log: self.read("node-logs/n0.log"),
+        }
+    }
+
+    fn read(&self, file: &str) -> String {
+        std::fs::read_to_string(self.0.path().join("store/latest").join(file)).unwrap_or_default()
+    }
+
+    /// Tests one server with two clients. `options` may replace any of the other options.
+    fn test(&self, behavior: &str, server: &str, options: &str) -> Run {
+        self.run(&format!(
+            "gloomers test -w g-set --virtual-time --quiet --seed 1 --time-limit 2 --node-count 1 --concurrency 2 \
+             --client set_client.py --client-arg {behavior} --server '{server}' --ready 7000 {options}"
+        ))
+    }
+}
+
+#[track_caller]
+fn assert_reports(run: &Run, status: i32, phrases: &[&str]) {
+    assert!(run.status == status && phrases.iter().all(|phrase| run.reports(phrase)), "{phrases:?}\n{}", run.stdout);
+}
+
+#[test]
+fn clients_outlive_kills_and_the_seed_determines_the_history() {
+    let Some(folder) = Folder::new() else { return };
+    let faults = "--nemesis kill --nemesis-interval 1 --warm-up 1 --strict --check-determinism";
+    let run = folder.test("tcp", DURABLE, faults);
+    assert_reports(&run, 0, &["a second run was identical", "turns in"]);
+    assert!(run.history.contains(":killed"), "{}", run.history);
+    assert!(run.history.contains(":process 2,"), "an indeterminate operation retires its process: {}", run.history);
+    assert_eq!(run.history.matches(":final? true").count(), 4, "{}", run.history);
+    assert!(run.log.starts_with("listening"), "the server's stdout is logged: {}", run.log);
+    let setup =
+        r#"{"clients": 2, "index": 1, "name": "c1", "node": "n0", "nodes": ["n0"], "rate": 5.0, "timeout": 5.0"#;
+    assert_eq!(folder.read("node-logs/c1.log").matches(setup).count(), 1);
+}
+
+#[test]
+fn a_fault_that_blocks_a_client_until_the_heal_is_no_hang() {
+    let Some(folder) = Folder::new() else { return };
+    std::fs::write(folder.0.path().join("pause.toml"), "[[step]]\nat = \"1s\"\ndo = \"pause n0\"\n").expect("write");
+    assert_reports(
+        &folder.test("tcp", VOLATILE, "--scenario pause.toml --time-limit 70 --rate 1"),
+        0,
+        &["0 fail, 0 info"],
+    );
+}
+
+#[test]
+fn a_lost_value_is_explained_reduced_to_one_kill_and_reproduced() {
+    let Some(folder) = Folder::new() else { return };
+    let run = folder.test("tcp", VOLATILE, "--nemesis kill --nemesis-interval 1 --warm-up 1 --time-limit 4 --strict");
+    assert_reports(&run, 1, &["n0 acknowledged value", "n0 was killed", "in a minimal test"]);
+    let command = run.stdout.lines().find(|line| line.starts_with("gloomers test")).expect("a command");
+    assert_reports(&folder.run(&format!("{command} --experiments 0")), 1, &["n0 was killed"]);
+    assert_reports(&folder.run("cd store && gloomers debug latest --at 1s --node c1"), 0, &["To inspect c1"]);
+}
+
+#[test]
+fn a_client_talks_to_nodes_in_virtual_and_in_real_time() {
+    let Some(folder) = Folder::new() else { return };
+    let test =
+        "gloomers test -w g-set --quiet --client set_client.py --client-arg messages --node-count 2 --time-limit 1";
+    assert_reports(&folder.run(&format!("{test} --virtual-time --nemesis partition --strict")), 0, &["0 fail, 0 info"]);
+    // A test in real time that runs to its end takes over ten seconds.
+    let run = folder.run(&format!("{} --rate 100 --time-limit 60", test.replace("messages", "messages-until-crash")));
+    assert_reports(&run, 255, &["c1 crashed"]);
+    assert!(run.history.contains(":type :ok"), "{}", run.history);
+}
+
+#[test]
+fn a_client_that_breaks_a_rule_ends_the_test_with_its_line_and_never_passes() {
+    let Some(folder) = Folder::new() else { return };
+    let open = r#"{"type": "invoke", "f": "add", "value": -1}"#;
+    for (behavior, phrases) in [
+        ("crash", &["c1 crashed", "KeyError", r#"raise KeyError("a bug")"#, open][..]),
+        ("hang", &["c1 hung: it did not end a main turn in 60 s", open, "of c1 waits at", "time.sleep(1e6)"]),
+        ("garbage", &["not well-formed JSON", r"connected \u{1b}[31m<b>"]),
+        ("early-done", &["other than the completion of its open add", r#"{"type": "done"}"#]),
+        ("foreign-source", &["is not its own name"]),
+        ("impatient", &["without waiting for the line", open]),
+    ] {
+        let run = folder.test(behavior, VOLATILE, "");
+        assert_reports(&run, 255, phrases);
+        assert!(
+            run.history.lines().any(|op| op.contains(":type :info") && op.contains(":value -1")),
+            "{}",
+            run.history
+        );
+        let results: serde_json::Value = serde_json::from_str(&run.results).unwrap_or_default();
+        assert_ne!(results["valid"], true, "{behavior}");
+    }
+    for (behavior, options, phrase) in [
+        ("other-workload", "", "does not belong to -w g-set, which expects :add"),
+        ("stray-completion", "", "a completion while it had no open operation"),
+        ("many-names", "-w custom --assertions", "although the test has used 100 names"),
+        ("setup-operation", "", "an operation in its setup turn"),
+        ("setup-hang", "", "c0 did not end its setup turn"),
+    ] {
+        assert_reports(&folder.test(behavior, VOLATILE, options), 255, &[phrase]);
+    }
+}
+
+#[test]
+fn a_server_that_does_not_become_ready_is_reported_with_the_reason() {
+    let Some(folder) = Folder::new() else { return };
+    for (server, options, phrases) in [
+        ("./set_server.py 127.0.0.1", "", &["n0 was not ready within 10 s", "which clients cannot reach"][..]),
+        (VOLATILE, "--ready 'exit 3' --init-timeout 4", &["the command of --ready failed (exit status: 3)"]),
+        ("no-such-server", "", &["n0 exited (exit status: 127) before it was ready", "no-such-server"]),
+        ("true", "", &["in the foreground"]),
+        ("echo $INDEX $PEERS; exit 1", "--node-count 2 --peer '$NODE=${INDEX}0'", &[" n0=00,n1=10"]),
+    ] {
+        assert_reports(&folder.test("tcp", server, options), 255, phrases);
+    }
+}
+
+#[test]
+fn programs_that_do_not_fit_together_are_rejected() {
+    let Some(folder) = Folder::new() else { return };
+    for (options, phrase) in [
+        ("-w custom --bin x --checker x", "-w custom has no built-in clients"),
+        ("--client x --checker x", "-w custom has no built-in node"),
+        ("--client x --bin x", "Nothing would check the history"),
+        ("-w g-set --server x --ready 1 --virtual-time", "--server needs --client"),
+        ("-w g-set --server x --ready 1 --client x", "--server needs --virtual-time"),
+        ("-w g-set --server x --ready 1 --client x --virtual-time -- x", "into its command"),
+        ("-w g-set --client x --concurrency 201", "must be at most 200"),
+        ("-w g-set --assertions", "--assertions needs a program"),
+    ] {
+        assert_reports(&folder.run(&format!("gloomers test {options}")), 254, &[phrase]);
+    }
+    assert_reports(&folder.run("gloomers test -w g-set --client x --concurrency 200"), 255, &["x cannot be executed"]);
+}
