@@ -46,8 +46,10 @@ pub struct BankReport {
 
 /// A successful read.
 struct Read<'a> {
+    /// The history position of the invocation.
+    invocation: usize,
     /// The history position of the completion.
-    position: usize,
+    completion: usize,
     op: &'a Op,
     /// The sum of the balances, or `None` if a balance is nil.
     total: Option<i128>,
@@ -110,15 +112,23 @@ pub fn check(history: &History, total: &Value, models: &[String]) -> Result<Bank
     }
     let reads = history.client_ops().filter(|(_, op)| op.f == "read" && op.kind == OpKind::Ok);
     let sum = |op| balances(op).map(|(_, balance)| balance.map(i128::from)).sum();
-    let reads: Vec<_> = reads.map(|(position, op)| Read { position, op, total: sum(op) }).collect();
+    let invocation = |at| history.partner(at).expect("checkers get only histories in which every completion is paired");
+    let reads =
+        reads.map(|(completion, op)| Read { invocation: invocation(completion), completion, op, total: sum(op) });
+    let reads: Vec<_> = reads.collect();
     let bank = Bank::new(history, &reads, total.as_int().map(i128::from));
 
     let allows_negative = models.iter().any(|model| model == NEGATIVE_BALANCES);
     let (mut errors, mut examples) = (Vec::new(), Vec::<(Anomaly, Paragraph)>::new());
+    let mut previous = None;
     for read in &reads {
-        let Some((anomaly, account)) = bank.error(read, allows_negative) else { continue };
+        let error = bank.error(read, allows_negative);
+        // Lasting damage shows in every later read, but only the first of those reads is a useful example.
+        let symptom = error.clone().zip(Some(read.total));
+        let is_repeated = std::mem::replace(&mut previous, symptom) == previous;
+        let Some((anomaly, account)) = error else { continue };
         errors.push((read.op.index, anomaly));
-        if examples.iter().filter(|(other, _)| *other == anomaly).count() < MAX_EXAMPLES {
+        if !is_repeated && examples.iter().filter(|(other, _)| *other == anomaly).count() < MAX_EXAMPLES {
             examples.push((anomaly, bank.explain(read, anomaly, &account)));
         }
     }
@@ -137,7 +147,7 @@ fn reference<'a>(history: &History, reads: &'a [Read<'a>], given_total: Option<i
     if given_total.is_some() {
         return with_total(given_total).or(Some(first));
     }
-    if transfers(history).next().is_none_or(|(invocation, ..)| first.position < invocation) {
+    if transfers(history).next().is_none_or(|(invocation, ..)| first.completion < invocation) {
         return Some(first);
     }
     let mut counts = HashMap::<_, usize>::new();
@@ -168,7 +178,7 @@ impl<'a> Bank<'a> {
             (None, _) => Some("no read succeeded"),
             _ if self.reference.is_none() => Some("no read returned any account"),
             (_, None) => Some("no transfer succeeded"),
-            (Some(last), Some((invocation, ..))) if last.position < invocation => {
+            (Some(last), Some((invocation, ..))) if last.completion < invocation => {
                 Some("every successful read ended before the first successful transfer began")
             }
             _ if self.reads.len() == 1 && self.given_total.is_none() => {
@@ -212,7 +222,8 @@ impl<'a> Bank<'a> {
         Paragraph::new(anomaly.name(), lines).with_ops(ops)
     }
 
-    /// Describes a read with a wrong total, and adds the other operations that the lines name to `ops`.
+    /// Describes a read with a wrong total, and adds the other operations that the lines name to `ops`. Transfers whose
+    /// amount equals the difference are listed first.
     fn explain_total(&self, read: &Read<'_>, ops: &mut Vec<u64>) -> Vec<String> {
         let (found, expected) = read.total.zip(self.total()).expect("a wrong total differs from a known total");
         let source = match self.reference.filter(|_| self.given_total.is_none()) {
@@ -234,18 +245,28 @@ impl<'a> Bank<'a> {
         if !absent.is_empty() {
             lines.push(format!("Operation {index} lacks these accounts: {}.", brief_list(&absent, ", ")));
         }
-        let began = self.history.partner(read.position).unwrap_or(read.position);
-        let concurrent = transfers(self.history).take_while(|(invocation, ..)| *invocation < read.position);
-        let concurrent = concurrent.filter_map(|(_, op, end)| {
-            let end = &self.history.ops()[end.filter(|at| *at > began)?];
-            (end.kind == OpKind::Ok).then_some((end.index, transfer(&op.value)?))
-        });
-        for (other, (from, to, amount)) in concurrent.take(MAX_EXAMPLES) {
-            let (from, to) = (quoted(from), quoted(to));
-            lines.push(format!("Operation {other} overlaps the read, and moved {amount} from account {from} to {to}."));
+        let mut recent = self.recent_transfers(read);
+        recent.sort_by_key(|(_, (.., amount))| i128::from(*amount).abs() != (found - expected).abs());
+        for (end, (from, to, amount)) in recent.into_iter().take(MAX_EXAMPLES) {
+            let (other, from, to) = (self.history.ops()[end].index, quoted(from), quoted(to));
+            let when = if end > read.invocation { "overlaps" } else { "precedes" };
+            lines.push(format!("Operation {other} {when} the read, and moved {amount} from account {from} to {to}."));
             ops.push(other);
         }
         lines
+    }
+
+    /// Returns the successful transfers that overlap `read` or the time since the last read with the right total. Each
+    /// comes with the position of its completion, and the transfer that began last comes first.
+    fn recent_transfers(&self, read: &Read<'_>) -> Vec<(usize, (&'a Value, &'a Value, i64))> {
+        let last_right = self.reads.iter().rfind(|it| it.completion < read.invocation && it.total == self.total());
+        let since = last_right.map_or(0, |it| it.invocation);
+        let begun = transfers(self.history).take_while(|(invocation, ..)| *invocation < read.completion);
+        let is_recent = |end: &usize| *end > since && self.history.ops()[*end].kind == OpKind::Ok;
+        let mut recent: Vec<_> =
+            begun.filter_map(|(_, op, end)| end.filter(is_recent).zip(transfer(&op.value))).collect();
+        recent.reverse();
+        recent
     }
 }
 

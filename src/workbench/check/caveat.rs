@@ -73,8 +73,8 @@ impl fmt::Display for Caveat {
             }
             Self::MaybeDequeued(count) => write!(
                 f,
-                "no operation returned {count} of the acknowledged messages; that does not count as loss, because as \
-                 many dequeues have an unknown outcome"
+                "no operation returned {count} of the acknowledged messages; that does not count as loss, because at \
+                 least as many dequeues have an unknown outcome"
             ),
             Self::EnqueuedAfterDrain(count) => write!(
                 f,

@@ -9,7 +9,7 @@ pub(super) const BANK: Descriptor = Descriptor {
     name: "bank",
     about: "accounts whose total never changes; needs --client",
     begin: None,
-    operations: ":transfer with a map of from, to and an integer amount, and :read of a map or list of integer balances",
+    operations: ":transfer with a map of from, to and integer amount, and :read of a map or list of integer balances",
     owns: |op| {
         let is_transfer = op.f == "transfer" && (op.kind != OpKind::Invoke || bank::transfer(&op.value).is_some());
         is_transfer || is_read(op, bank::is_balances)

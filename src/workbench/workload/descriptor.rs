@@ -322,3 +322,26 @@ impl WorkloadKind {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_model_of_queues_or_banks_is_accepted_only_for_its_own_workload() {
+        let check = |workload, name: &str| WorkloadKind::check_models(workload, &[name.to_owned()]);
+        assert_eq!(check(Some(WorkloadKind::Queue), "exactly-once"), Ok(()));
+        assert_eq!(check(None, "negative-balances"), Ok(()));
+        let error = CheckError::Invalid("exactly-once applies only to the queue workload".to_owned());
+        assert_eq!(check(Some(WorkloadKind::Bank), "exactly-once"), Err(error));
+        assert!(check(Some(WorkloadKind::Queue), "exactly-twice").is_err());
+    }
+
+    #[test]
+    fn a_bank_notes_that_it_ignores_the_models_of_transactions() {
+        let note = |name: &str| WorkloadKind::Bank.unused_models(&[name.to_owned()]).map(|it| it.to_string());
+        assert_eq!(note("negative-balances"), None);
+        let expected = "the bank workload ignores all --consistency-models except negative-balances";
+        assert_eq!(note("serializable").as_deref(), Some(expected));
+    }
+}

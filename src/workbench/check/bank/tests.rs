@@ -23,6 +23,16 @@ fn read_skew_is_named_with_the_reference_and_the_overlapping_transfer() {
 }
 
 #[test]
+fn lasting_damage_is_explained_once_with_the_transfers_since_the_last_right_read() {
+    let (other, wrong) = (TRANSFER.replace("amount 2", "amount 1"), "1 ok read [0 8]");
+    let report =
+        checked(&["1 ok read [7 3]", TRANSFER, "1 ok read [5 5]", TRANSFER, &other, &other, &other, wrong, wrong]);
+    assert_eq!((report.errors.len(), report.paragraphs().len()), (2, 1));
+    assert_eq!(lines_of(&report)[3], "Operation 7 precedes the read, and moved 2 from account 0 to 1.");
+    assert_eq!(report.paragraphs()[0].ops, [1, 7, 11, 13, 15]);
+}
+
+#[test]
 fn the_total_is_given_or_read_before_any_transfer_or_that_of_most_reads() {
     let [odd, usual] = ["1 ok read [3 5]", "1 ok read [3 7]"];
     assert_eq!(checked(&[odd, TRANSFER, usual, usual]).total, Some(8));
