@@ -1,5 +1,6 @@
 //! Measures `gloomers check` on generated histories: the linearizability search on a register with many clients or many
-//! timeouts, the throughput and memory of the list-append checker, and the checker for sets with keys.
+//! timeouts, the throughput and memory of the list-append checker, the checker for sets with keys, and the checkers
+//! for locks, queues and banks.
 //!
 //! Each history is also generated with ten times the operations. All times are the CPU time of the whole process, which
 //! includes reading the file. The benchmark asserts every verdict, and that an invalid history gets a counterexample.
@@ -13,6 +14,7 @@ mod clients;
 #[path = "../commands.rs"]
 mod commands;
 mod lists;
+mod models;
 #[expect(dead_code, reason = "this benchmark builds no node")]
 #[path = "../programs.rs"]
 mod programs;
@@ -27,6 +29,7 @@ use std::{fs, thread};
 
 use commands::FACTOR;
 use lists::Lists;
+use models::{Bank, Lock, Queue, TIMEOUT_PERCENT};
 use register::{Register, STALE};
 use sets::Sets;
 
@@ -40,6 +43,9 @@ enum Data {
     Register { timeout_percent: usize },
     Lists,
     Sets,
+    Lock,
+    Queue,
+    Bank,
 }
 
 /// A history that is generated at two lengths.
@@ -52,7 +58,7 @@ struct Case {
     is_stale: bool,
 }
 
-const CASES: [Case; 10] = [
+const CASES: [Case; 13] = [
     Case::register(1_000, 20, 0),
     Case::register(1_000, 10, 10),
     Case::register(5_000, 5, 5),
@@ -63,19 +69,26 @@ const CASES: [Case; 10] = [
     Case::lists(10_000, 10).stale(),
     Case::sets(5_000, 2),
     Case::sets(5_000, 2).stale(),
+    Case::valid(Data::Lock, 10_000, 10),
+    Case::valid(Data::Queue, 10_000, 10),
+    Case::valid(Data::Bank, 10_000, 10),
 ];
 
 impl Case {
+    const fn valid(data: Data, operations: u32, clients: usize) -> Self {
+        Self { data, operations, clients, is_stale: false }
+    }
+
     const fn register(operations: u32, clients: usize, timeout_percent: usize) -> Self {
-        Self { data: Data::Register { timeout_percent }, operations, clients, is_stale: false }
+        Self::valid(Data::Register { timeout_percent }, operations, clients)
     }
 
     const fn lists(operations: u32, clients: usize) -> Self {
-        Self { data: Data::Lists, operations, clients, is_stale: false }
+        Self::valid(Data::Lists, operations, clients)
     }
 
     const fn sets(operations: u32, clients: usize) -> Self {
-        Self { data: Data::Sets, operations, clients, is_stale: false }
+        Self::valid(Data::Sets, operations, clients)
     }
 
     const fn stale(self) -> Self {
@@ -87,6 +100,9 @@ impl Case {
             Data::Register { .. } => "lin-kv",
             Data::Lists => "txn-list-append",
             Data::Sets => "g-set",
+            Data::Lock => "mutex",
+            Data::Queue => "queue",
+            Data::Bank => "bank",
         }
     }
 
@@ -94,6 +110,7 @@ impl Case {
         let timeouts = match self.data {
             Data::Register { timeout_percent: 0 } | Data::Lists | Data::Sets => String::new(),
             Data::Register { timeout_percent } => format!(", {timeout_percent}% timeouts"),
+            Data::Lock | Data::Queue | Data::Bank => format!(", {TIMEOUT_PERCENT}% timeouts"),
         };
         let stale = if self.is_stale { ", stale" } else { "" };
         format!("{}, {} clients{timeouts}{stale}", self.workload(), self.clients)
@@ -109,6 +126,9 @@ impl Case {
             }
             Data::Lists => clients::history(Lists::new(self.is_stale), operations, self.clients),
             Data::Sets => clients::history(Sets::new(self.is_stale), operations, self.clients),
+            Data::Lock => clients::history(Lock::default(), operations, self.clients),
+            Data::Queue => clients::history(Queue::new(operations), operations, self.clients),
+            Data::Bank => clients::history(Bank([10; 8]), operations, self.clients),
         };
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("checkers");
         let name = self.name().replace([',', '%'], "").replace(' ', "-");
@@ -125,6 +145,7 @@ impl Case {
             Data::Register { .. } => format!("read → {STALE}"),
             Data::Lists => "G-single".to_owned(),
             Data::Sets => "lost".to_owned(),
+            Data::Lock | Data::Queue | Data::Bank => unreachable!("these histories have no stale variant"),
         };
         assert!(report.contains(&expected), "{check:?} does not show {expected:?}:\n{report}");
     }

@@ -131,6 +131,26 @@ fn results_of_invalid_runs_match_the_schema() {
 }
 
 #[test]
+fn results_of_locks_queues_and_banks_match_the_schema() {
+    let schema = Schema::ours();
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let transfer = ("transfer", json!({ "from": 0, "to": 1, "amount": 2 }));
+    for (options, ops) in [
+        ("-w mutex", [("acquire", json!("a")), ("acquire", json!("a"))]),
+        ("-w queue --consistency-models exactly-once", [("enqueue", json!(1)), ("drain", json!([1, 1]))]),
+        ("-w bank --initial-value 10", [transfer, ("read", json!({ "0": 3, "1": 5 }))]),
+    ] {
+        let entry = |kind, (f, value): &(&str, _)| json!({ "type": kind, "process": 0, "f": f, "value": value });
+        let history = ops.iter().flat_map(|op| [entry("invoke", op), entry("ok", op)]).collect::<Vec<_>>();
+        std::fs::write(folder.path().join("history.json"), json!(history).to_string()).expect("the file is writable");
+        let line = format!("check history.json --json {options}");
+        let (status, results) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
+        assert!(status == Some(1) && !results.contains("no effect"), "{options}: {results}");
+        schema.assert_accepts(&results, options);
+    }
+}
+
+#[test]
 fn the_validator_finds_violations() {
     let schema = Schema::ours();
     for (results, expected) in [
