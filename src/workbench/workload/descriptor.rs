@@ -253,12 +253,10 @@ impl WorkloadKind {
     }
 
     /// Returns the consistency models that only this workload has.
-    const fn own_models(self) -> &'static [&'static str] {
-        match self {
-            Self::Bank => &[check::bank::NEGATIVE_BALANCES],
-            Self::Queue => &check::queue::MODELS,
-            _ => &[],
-        }
+    fn own_models(self) -> &'static [&'static str] {
+        const MODELS: [(WorkloadKind, &[&str]); 2] =
+            [(WorkloadKind::Bank, &[check::bank::NEGATIVE_BALANCES]), (WorkloadKind::Queue, &check::queue::MODELS)];
+        MODELS.iter().find(|(owner, _)| *owner == self).map_or(&[], |(_, models)| models)
     }
 
     /// Returns the names of the consistency models of all workloads.

@@ -192,7 +192,9 @@ impl Conflict {
                  client that stops using a lock must report its release as ok or info, even if its lease has expired.",
                 release.index
             ),
-            _ => format!("The first holder began its release only afterwards (operation {}).", release.index),
+            OpKind::Invoke | OpKind::Ok | OpKind::Info => {
+                format!("The first holder began its release only afterwards (operation {}).", release.index)
+            }
         }));
         let ops = [self.previous.as_ref(), Some(&self.op), self.holder_release.as_ref()];
         Paragraph::new(self.anomaly().name(), lines).with_ops(ops.into_iter().flatten().map(|op| op.index))
