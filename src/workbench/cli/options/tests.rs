@@ -289,8 +289,8 @@ fn jitter_requires_virtual_time_and_a_level() {
 
 #[test]
 fn an_unknown_workload_lists_the_known_ones_and_lin_kv_is_the_default() {
-    let all =
-        "broadcast, echo, g-counter, g-set, kafka, lin-kv, pn-counter, txn-list-append, txn-rw-register, unique-ids";
+    let all = "broadcast, echo, g-counter, g-set, kafka, lin-kv, pn-counter, txn-list-append, txn-rw-register, \
+        unique-ids, bank, mutex, queue, custom";
     let hint = "did you mean \"echo\"?";
     assert_eq!(errors("-w ecko"), [format!("Failed to validate \"--workload ecko\": Must be one of {all}; {hint}")]);
 }
