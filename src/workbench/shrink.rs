@@ -251,6 +251,7 @@ fn smaller_numbers(number: u64, min: u64) -> Vec<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runner::ClientProgram;
     use crate::trials::{Limits, Trial};
     use crate::workload::WorkloadKind;
 
@@ -318,6 +319,15 @@ mod tests {
             let config = shrink(TestConfig { warm_up, ..large() }, Scope::All { min_nodes: 2 }, &mut trials).config;
             assert_eq!((config.warm_up, config.time_limit.as_secs()), expected);
         }
+    }
+
+    #[test]
+    fn the_number_of_client_programs_shrinks_independently_of_the_nodes() {
+        let client = Some(ClientProgram { path: "client".into(), arguments: Vec::new() });
+        let try_variant = |variant: &TestConfig, _| Ok((fails_if(variant.concurrency >= 3), 0));
+        let mut trials = Trials::new(&try_variant, Limits { runs: MAX_RUNS, work: None, threads: 1 });
+        let config = shrink(TestConfig { client, ..large() }, Scope::All { min_nodes: 1 }, &mut trials).config;
+        assert_eq!((config.nodes.len(), config.concurrency), (1, 3));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::cluster::can_trace;
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
 use crate::network::{Delivery, Latency, Shape};
-use crate::runner::{NodeSource, Rules, TestConfig};
+use crate::runner::{ClientProgram, NodeSource, Rules, Server, TestConfig};
 use crate::scenario::Scenario;
 use crate::swarm::Swarm;
 use crate::workload::WorkloadKind;
@@ -125,10 +125,34 @@ prop_compose! {
     }
 }
 
+prop_compose! {
+    fn config_with_client()(
+        config in config(),
+        workload in select(WorkloadKind::all().collect::<Vec<_>>()),
+        [client, command, ready] in [(); 3].map(|()| select(&AWKWARD[..])),
+        arguments in subsequence(&AWKWARD[..], 0..3),
+        [peer, checker] in [(); 2].map(|()| proptest::option::of(select(&AWKWARD[..]))),
+        [is_server, assertions]: [bool; 2],
+    ) -> TestConfig {
+        let server = Server { command: command.into(), ready: ready.into(), peer: peer.map(Into::into) };
+        TestConfig {
+            workload,
+            subject: if is_server && config.virtual_time { NodeSource::Server(server) } else { NodeSource::Program(command.into()) },
+            arguments: Vec::new(),
+            client: Some(ClientProgram { path: client.into(), arguments: arguments.into_iter().map(Into::into).collect() }),
+            checker: checker.map(Into::into),
+            assertions,
+            consistency_models: TestConfig::default().consistency_models,
+            ..config
+        }
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
     #[test]
-    fn a_printed_command_parses_back_to_the_same_test(config in config()) {
+    fn a_printed_command_parses_back_to_the_same_test(config in prop_oneof![3 => config(), 1 => config_with_client()]) {
+        prop_assume!(config.client.is_none() || can_trace().is_ok());
         prop_assume!(config.problems().is_empty() && config.workload_problems().is_empty());
         prop_assert_eq!(read_back(&config), config);
     }
