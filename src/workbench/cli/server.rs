@@ -15,6 +15,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::cluster::program::DATA_DIR_VARIABLE;
+use crate::terminal;
 use gossip_gloomers_runtime::time::Duration;
 
 /// The time between two checks of whether the server is ready.
@@ -75,7 +76,7 @@ fn serve(arguments: &ServerArguments) -> io::Result<ExitStatus> {
         thread::sleep(POLL_INTERVAL);
     }
     let reply = json!({"src": init.node_id, "dest": src, "body": {"type": "init_ok", "in_reply_to": init.msg_id}});
-    writeln!(io::stdout(), "{reply}")?;
+    io::stdout().write_all(format!("{reply}\n").as_bytes())?;
     server.wait()
 }
 
@@ -117,6 +118,5 @@ fn peers(template: &str, nodes: &[String]) -> String {
 }
 
 fn log(message: &str) {
-    // One write keeps the line whole between the server's lines.
-    io::stderr().write_all(format!("gloomers: {message}\n").as_bytes()).ok();
+    terminal::print_stderr_line(format_args!("gloomers: {message}"));
 }

@@ -59,7 +59,11 @@ impl<'a> CrashGroup<'a> {
         if evidence.truncated_at().is_some_and(|end| end <= evidence.us(*at)) {
             return Vec::new();
         }
-        let received = last_received(evidence, node, *at, "Its last input before the crash was");
+        let mut received = last_received(evidence, node, *at, "Its last input before the crash was");
+        let data = evidence.journal.transfers().iter().filter(|it| it.dest == *node && it.src != *node);
+        let last_data = data.flat_map(MessageRecord::arrivals).filter(|came| came <= at).max();
+        // Socket data is input too, but its content is not recorded.
+        received.retain(|step| last_data.map(|came| evidence.us(came)) <= step.time_us);
         let is_recent =
             received.first().and_then(|it| it.time_us).is_some_and(|us| evidence.us(*at) - us < MAX_CRASH_DELAY_US);
         let own = records.iter().rev().filter(|it| it.src == *node && evidence.is_between_servers(it));

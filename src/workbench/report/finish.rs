@@ -472,8 +472,8 @@ fn cut_short(error: &TestError, seconds: f64) -> String {
         .client_failure()
         .map_or_else(|| Failure::of_error(error).to_string(), |it| format!("the client {} failed", it.name));
     format!(
-        "The test ended early, after {seconds:.1} s ({why}). The partial history was checked, but faults were not healed \
-         and the final operations are missing, so a value that appears lost may only be delayed."
+        "The test ended early, after {seconds:.1} s ({why}). The partial history was checked, but faults were not \
+         healed and the final operations are missing, so a value that appears lost may only be delayed."
     )
 }
 

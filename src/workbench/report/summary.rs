@@ -227,7 +227,9 @@ impl SummaryText {
             });
             self.line("stable latency", &quantiles.collect::<Vec<_>>().join(", "));
         }
-        if let Some(msgs_per_op) = metrics.msgs_per_op {
+        // The servers of client programs usually have their own sockets, whose traffic is not counted.
+        let has_client_programs = extended.is_some_and(|extended| extended.throughput.counts_turns);
+        if let Some(msgs_per_op) = metrics.msgs_per_op.filter(|count| *count > 0.0 || !has_client_programs) {
             self.line("server messages", &format!("{msgs_per_op} per operation"));
         }
         if facts.is_measured {

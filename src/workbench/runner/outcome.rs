@@ -95,7 +95,7 @@ pub struct ClientFailure {
     pub name: String,
     /// A description of the problem, worded to follow the name.
     pub what: String,
-    /// If the client did not end its turn in time, when that was noticed, in microseconds since the start of the history.
+    /// When the client was found to hang, if it was, in microseconds since the start of the history.
     pub hung_at_us: Option<i64>,
 }
 

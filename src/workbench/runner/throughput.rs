@@ -87,7 +87,8 @@ impl Throughput {
             let (lasted, limit) = (self.duration.as_secs_f64(), self.limit.as_secs_f64());
             format!("the main phase was stopped after {lasted:.1} s of {limit:.0} s")
         } else if self.saturated >= half_of_missing && self.counts_turns {
-            format!("every client was busy for {:.1} s while turns were due", self.saturated.as_secs_f64())
+            // A turn may be long on purpose, for example while a client holds a lock.
+            return None;
         } else if self.saturated >= half_of_missing {
             let threads = match self.threads {
                 1 => "the only client thread was".to_owned(),

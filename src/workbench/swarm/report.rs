@@ -132,7 +132,8 @@ pub struct ExtraFault {
 
 impl ShrunkCase {
     fn of(ShrunkFailure { config, failure, needs, tries }: ShrunkFailure) -> Self {
-        let extra = needs.into_iter().filter(|fault| *fault != FaultKind::USED_BY_CHALLENGES).map(|fault| {
+        let is_extra = |fault: &FaultKind| *fault != FaultKind::USED_BY_CHALLENGES && config.client.is_none();
+        let extra = needs.into_iter().filter(is_extra).map(|fault| {
             let left_out_by = match fault {
                 FaultKind::Nemesis(_) => format!("--nemesis {}", FaultKind::USED_BY_CHALLENGES),
                 FaultKind::Loss | FaultKind::Duplication => format!("--{fault} 0"),

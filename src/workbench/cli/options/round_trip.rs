@@ -135,11 +135,13 @@ prop_compose! {
         [is_server, assertions]: [bool; 2],
     ) -> TestConfig {
         let server = Server { command: command.into(), ready: ready.into(), peer: peer.map(Into::into) };
+        let is_server = is_server && config.virtual_time;
+        let arguments = arguments.into_iter().map(Into::into).collect();
         TestConfig {
             workload,
-            subject: if is_server && config.virtual_time { NodeSource::Server(server) } else { NodeSource::Program(command.into()) },
+            subject: if is_server { NodeSource::Server(server) } else { NodeSource::Program(command.into()) },
             arguments: Vec::new(),
-            client: Some(ClientProgram { path: client.into(), arguments: arguments.into_iter().map(Into::into).collect() }),
+            client: Some(ClientProgram { path: client.into(), arguments }),
             checker: checker.map(Into::into),
             assertions,
             consistency_models: TestConfig::default().consistency_models,
