@@ -8,7 +8,7 @@ mod earlier;
 mod faults;
 mod layout;
 mod scenario;
-mod schema;
+pub(crate) mod schema;
 mod stopping;
 mod swarm;
 mod test;

@@ -4,6 +4,7 @@
 //! some containers do.
 #![cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 
+mod assertions;
 mod challenges;
 mod client_programs;
 mod clients;

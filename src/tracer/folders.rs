@@ -13,6 +13,8 @@ pub const NODES: &str = ".gloomers/nodes";
 pub const MEMORY: &str = ".gloomers/shm";
 /// The folder of the tracer's own files, relative to [`TMP`].
 pub const SYSTEM: &str = ".gloomers/system";
+/// The folder of the files whose writes the tracer captures, relative to [`TMP`].
+pub const CAPTURED: &str = ".gloomers/system/captured";
 
 /// Converts a node ID to a file name.
 #[must_use]

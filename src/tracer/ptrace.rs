@@ -6,6 +6,7 @@
 #![expect(clippy::cast_possible_truncation, reason = "the kernel also truncates system call arguments to their C type")]
 
 mod budget;
+mod captures;
 mod classes;
 mod clocks;
 mod contents;
@@ -54,6 +55,7 @@ mod vdso;
 mod waits;
 mod work;
 
+pub use captures::CapturedWrite;
 pub use nodes::{Status, explain_refusal};
 pub use pace::Pace;
 pub use system::{block_sigchld, unblock_sigchld_on_spawn};
@@ -214,6 +216,8 @@ pub struct Tracer {
     work: u64,
     /// See [`Tracer::observe`].
     observer: Option<Rc<RefCell<dyn Observer>>>,
+    /// See [`Tracer::capture`].
+    sink: Option<captures::Sink>,
     /// See [`Tracer::busy_thread`].
     busy: Option<ThreadId>,
     devices: FileCache<Option<Device>>,
@@ -294,6 +298,7 @@ impl Tracer {
             pace: None,
             work: 0,
             observer: None,
+            sink: None,
             busy: None,
             devices: FileCache::new(),
             random_instructions: FileCache::new(),

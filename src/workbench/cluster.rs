@@ -4,6 +4,7 @@
 //! The [`Cluster`] trait covers everything that a test needs from the outside world, so the same event loop, network
 //! and clients drive all three. Nodes are identified by their index.
 
+pub mod assertions;
 pub mod builtin;
 pub mod crash_output;
 pub mod probe;
@@ -26,6 +27,7 @@ use std::io;
 
 use crate::network::jitter::Delays;
 use crate::network::{SocketLinks, Stderr, Transfer};
+use assertions::Assertions;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// The error message for a cluster in virtual time that is asked to wait for an event that will never come.
@@ -228,3 +230,14 @@ pub trait Cluster {
         Vec::new()
     }
 }
+
+/// One of the workbench's own clusters. These methods are kept out of [`Cluster`], which is public.
+pub trait OwnCluster: Cluster {
+    /// Returns the programs' assertions, or `None` if they are not collected. Call this once the test has ended.
+    /// `zero` is the start of the history.
+    fn take_assertions(&mut self, _zero: Time) -> Option<Assertions> {
+        None
+    }
+}
+
+impl OwnCluster for simulated::SimulatedCluster {}

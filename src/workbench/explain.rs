@@ -10,6 +10,7 @@
 //! In these modules, a *server* is a node or one of Maelstrom's services, such as seq-kv. A node is *muted* once it
 //! prints an invalid line: as in Maelstrom, all of its later output is ignored.
 
+mod assertions;
 mod bodies;
 mod calls;
 mod clients;
@@ -48,6 +49,7 @@ use std::mem::{Discriminant, discriminant};
 
 use serde::Serialize;
 
+pub use assertions::{LocatedViolation, violated_assertions};
 pub use clients::ClientPrograms;
 pub use cost::cost;
 pub use crashes::summarize_crashes;

@@ -5,6 +5,7 @@
 //! counts as a failure, so a configuration gets the same verdict whichever command runs it.
 
 mod added;
+mod assertions;
 #[cfg(feature = "command")]
 mod checker;
 mod checks;
@@ -24,6 +25,7 @@ use crate::edn::Value;
 use crate::runner::{Outcome, TestConfig, TestError};
 
 pub use added::{AddedFindings, AddedReport, anomaly_name};
+pub use assertions::AssertionsReport;
 pub use checks::{Check, CheckOutcome};
 pub use discount::Layout;
 pub use excuses::check_after_kills;
@@ -57,7 +59,7 @@ pub struct Assessment {
 /// Judges a test by the rules in its configuration. `budget` limits the checkers' searches.
 pub fn judge(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> Judgement {
     match Failure::of_crashes(&outcome.crashes) {
-        Some(failure) => Judgement::Broken(failure),
+        Some(crash) => Judgement::Broken(crash.with_assertions(AssertionsReport::of(outcome, config))),
         None => Judgement::Checked(Box::new(assess(outcome, config, budget))),
     }
 }
@@ -83,6 +85,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     added.extend(results::checker_report(config.checker.as_deref(), history, &options.budget));
     let results = Results {
         added,
+        assertions: AssertionsReport::of(outcome, config),
         extended: Some(extended),
         strict_workload: excused.strict_report,
         ..Results::with_report(excused.report, history, &options, Some(&outcome.counts))

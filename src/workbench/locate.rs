@@ -5,6 +5,7 @@
 //! the replay sent the same messages. The result is stored in the run's folder, because the
 //! program and its sources may change later.
 
+pub mod assertions;
 pub mod cores;
 mod recorder;
 mod replay;

@@ -5,6 +5,7 @@
 //! each.
 
 pub mod activity;
+mod assertions;
 mod breakpoint;
 mod client_lines;
 mod client_programs;
@@ -84,7 +85,8 @@ pub fn run(config: &TestConfig, cluster: &mut dyn Cluster, watch: &mut dyn Watch
 
 /// Builds the cluster for a test and runs the test on it. A test that is aborted midway returns a partial outcome.
 pub fn execute(config: &TestConfig, host: &HostResources<'_>, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
-    run_until_aborted(config, &mut *config.cluster(host)?, watch)
+    let cluster = &mut *config.cluster(host)?;
+    assertions::add(run_until_aborted(config, cluster, watch), cluster)
 }
 
 /// Like [`run`], but returns a partial outcome if the test is aborted after its first operation.

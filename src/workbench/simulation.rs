@@ -29,7 +29,7 @@ use std::path::Path;
 
 use crate::cluster::builtin::factory;
 use crate::nemesis;
-use crate::runner::{ConfigProblem, HostResources, NodeSource, TestConfig, run};
+use crate::runner::{ConfigProblem, HostResources, NodeSource, Outcome, TestConfig, execute, run};
 use gossip_gloomers_runtime::node::{Node, Options as _};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_runtime::wire::Requests;
@@ -361,7 +361,8 @@ impl Simulation {
             let why = "host_faults: a disk fault needs nodes with disks; use Simulation::of_durable";
             return Err(TestError::InvalidConfig(why.to_owned()));
         }
-        self.run_config(&config, &mut *config.cluster(&HostResources::default())?, &mut Unwatched)
+        let mut outcome = execute(&config, &HostResources::default(), &mut Unwatched)?;
+        outcome.aborted_by.take().map_or_else(|| Ok(self.report(&config, outcome)), Err)
     }
 
     /// Creates the cluster that [`Simulation::run`] would use, so that the caller can wrap it and pass it to
@@ -383,17 +384,12 @@ impl Simulation {
         workload: Workload,
         watch: &mut dyn Watch,
     ) -> Result<Report, TestError> {
-        self.run_config(&self.config(workload)?, cluster, watch)
+        let config = self.config(workload)?;
+        Ok(self.report(&config, run(&config, cluster, watch)?))
     }
 
-    fn run_config(
-        &self,
-        config: &TestConfig,
-        cluster: &mut dyn Cluster,
-        watch: &mut dyn Watch,
-    ) -> Result<Report, TestError> {
-        let outcome = run(config, cluster, watch)?;
-        Ok(Report::new(format!("{self:?}.run(Workload::{:?})", config.workload), config, outcome))
+    fn report(&self, config: &TestConfig, outcome: Outcome) -> Report {
+        Report::new(format!("{self:?}.run(Workload::{:?})", config.workload), config, outcome)
     }
 
     /// Builds and validates the configuration.

@@ -6,12 +6,14 @@
 //! only on the seeds, not on the number of threads. For external programs, each worker thread runs its own tracer.
 
 mod case;
+mod coverage;
 mod generate;
 mod report;
 mod seeds;
 mod undecided;
 
 use std::ops::RangeInclusive;
+use std::sync::Mutex;
 
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
@@ -22,6 +24,7 @@ use gossip_gloomers_runtime::time::Duration;
 
 pub(crate) use case::print_command_on_panic;
 use case::{run_case, shrink_case};
+use coverage::Coverage;
 pub use report::{FailedCase, MergeError, SwarmReport};
 pub use seeds::{Seeds, Shard, ShardError};
 
@@ -144,9 +147,14 @@ impl Swarm {
         is_canceled: &IsCanceled<'_>,
     ) -> SwarmReport {
         let is_over = || should_stop(SwarmPhase::Tests) || is_canceled();
+        // Coverage is summed up at once, because each test may have thousands of assertions.
+        let coverage = Mutex::new(Coverage::default());
         let outcomes = parallel_map(self.jobs, self.seeds.iter(), &is_over, |seed| {
             let config = self.config(seed);
-            let outcome = run_case(&config, self.check_timeout, is_canceled)?;
+            let mut outcome = run_case(&config, self.check_timeout, is_canceled)?;
+            if let Some(assertions) = outcome.assertions.take() {
+                coverage.lock().expect("merging does not panic").merge(Coverage::of(assertions));
+            }
             on_outcome(outcome.failure.as_ref().map(|failure| FailedCase::of(&config, failure)).as_ref());
             Some((seed, outcome))
         });
@@ -157,7 +165,8 @@ impl Swarm {
         let shrunk = parallel_map(self.jobs, failing.take(MAX_SHRUNK), &is_over, |(seed, failure)| {
             Some(shrink_case(&self.config(seed), failure, min_nodes, &is_over))
         });
-        SwarmReport::of(self, &outcomes, shrunk, is_complete)
+        let assertions = self.overrides.assertions.then(|| coverage.into_inner().expect("merging does not panic"));
+        SwarmReport { assertions, ..SwarmReport::of(self, &outcomes, shrunk, is_complete) }
     }
 }
 

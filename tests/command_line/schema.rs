@@ -13,7 +13,7 @@ const ANNOTATIONS: [&str; 5] = ["$schema", "$id", "$comment", "title", "descript
 ///
 /// We do not use a library because the smallest JSON Schema crate (boon) adds 37 packages and about a minute of CPU
 /// time to the test build.
-pub(super) struct Schema(Value);
+pub(crate) struct Schema(Value);
 
 impl Schema {
     /// Panics if `root` uses a keyword that the validator does not implement, so that no constraint is skipped.
@@ -22,7 +22,7 @@ impl Schema {
         Self(root)
     }
 
-    pub(super) fn ours() -> Self {
+    pub(crate) fn ours() -> Self {
         let text = include_str!("../../docs/results.schema.json");
         Self::new(serde_json::from_str(text).expect("the schema is JSON"))
     }
@@ -67,7 +67,7 @@ impl Schema {
         })
     }
 
-    pub(super) fn assert_accepts(&self, results: &str, source: &str) {
+    pub(crate) fn assert_accepts(&self, results: &str, source: &str) {
         let results = serde_json::from_str(results).unwrap_or_else(|error| panic!("{source}: {error}: {results}"));
         assert_eq!(self.violation(&self.0, &results, "results"), None, "{source}");
     }

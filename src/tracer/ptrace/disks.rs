@@ -165,6 +165,9 @@ impl Tracer {
         let Some(OpenFile { mut file, status, private, name }) = self.open_file(thread, fd)? else {
             return Ok(Decision::Pass);
         };
+        if private.as_ref().is_some_and(|private| self.is_captured(private)) {
+            return self.capture_write(thread, call);
+        }
         let flags = fcntl_getfl(&file)?.bits().cast_signed();
         let options = if call.number == libc::SYS_pwritev2 { options as i32 } else { 0 };
         let syncs = flags & libc::O_DSYNC != 0 || options & (libc::RWF_DSYNC | libc::RWF_SYNC) != 0;

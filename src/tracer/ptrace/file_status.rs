@@ -84,6 +84,9 @@ impl Tracer {
             _ if call.result() < 0 => {}
             Some(FollowUp::DescribeFile { private, buffer, is_statx }) => {
                 self.correct_times(thread, &private, buffer, is_statx)?;
+                if self.is_captured(&private) && !is_statx {
+                    self.describe_as_terminal(thread, buffer)?;
+                }
             }
             Some(FollowUp::DescribeVolume(buffer)) => self.correct_volume(thread, buffer)?,
             Some(FollowUp::ReportLeak(path)) => self.nondeterminism.leaked(&self.names[node], &path),

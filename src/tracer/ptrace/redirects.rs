@@ -1,5 +1,6 @@
 //! Traps the writes of a process that redirects its stdout to a pipe or a socket, as the commands of a shell pipeline
-//! do. The usual filter lets `write` to stdout pass, so such a write could block in real time.
+//! do. The usual filter lets `write` to stdout pass, so such a write could block in real time. A write to
+//! a captured file must be trapped too.
 
 use std::io;
 
@@ -14,13 +15,15 @@ impl Tracer {
     /// children inherit, and then repeats the call.
     pub(super) fn redirect_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { tid, process, node, .. } = self.threads[thread];
+        let is_captured = self.is_captured_descriptor(thread, call.arguments[0] as i32);
         let process = &mut self.processes[process];
         let file = process.descriptor(call.arguments[0] as i32)?.and_then(|file| fstat(file).ok());
         let may_block = file.is_some_and(|file| {
             matches!(FileType::from_raw_mode(file.st_mode), FileType::Fifo | FileType::Socket)
                 && !self.nodes[node].outputs.contains(&(file.st_dev, file.st_ino))
         });
-        let (Some(program), true) = (process.clock_table.scratch(), may_block && !process.traps_stdout) else {
+        let needs_filter = (may_block || is_captured) && !process.traps_stdout;
+        let (Some(program), true) = (process.clock_table.scratch(), needs_filter) else {
             return Ok(Decision::Pass);
         };
         // A `sock_fprog` holds the number of instructions and their address.

@@ -20,8 +20,10 @@ use mio::{Events, Interest, Poll, Token};
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::process::Signal;
 
+use crate::cluster::assertions::Assertions;
+use crate::cluster::assertions::files::OutputFiles;
 use crate::cluster::program::{Launch, log};
-use crate::cluster::{Cluster, Halt, OutputTail, Status};
+use crate::cluster::{Cluster, Halt, OutputTail, OwnCluster, Status};
 use crate::network::Stderr;
 use child::Child;
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -70,6 +72,7 @@ pub struct Processes<'a> {
     /// The time at which the oldest unwritten delivery was queued.
     unwritten: Option<Time>,
     chunk: Vec<u8>,
+    assertions: Option<OutputFiles>,
     interrupts: &'a SignalHandlers,
     _caught: SignalGuard<'a>,
 }
@@ -83,6 +86,7 @@ impl<'a> Processes<'a> {
             poll.registry().register(&mut SourceFd(&pipe.as_raw_fd()), token, Interest::READABLE)?;
         }
         let children = names.iter().map(|_| None).collect();
+        let assertions = launch.assertions.then(|| OutputFiles::create(&names)).transpose()?;
         Ok(Self {
             launch,
             names,
@@ -94,6 +98,7 @@ impl<'a> Processes<'a> {
             started: Instant::now(),
             unwritten: None,
             chunk: vec![0; READ_SIZE],
+            assertions,
             interrupts,
             _caught: interrupts.catch(),
         })
@@ -160,7 +165,8 @@ impl Cluster for Processes<'_> {
         self.kill(node);
         let name = &self.names[node];
         let log = self.children[node].take().map_or_else(|| self.launch.log(name), |child| child.log);
-        let child = self.children[node].insert(Child::spawn(&self.launch, name, log)?);
+        let assertions = self.assertions.as_ref().map(|files| files.path(node));
+        let child = self.children[node].insert(Child::spawn(&self.launch, name, assertions.as_deref(), log)?);
         if let Some(reaper) = &mut self.reaper {
             reaper.watch(child.group());
         }
@@ -189,6 +195,7 @@ impl Cluster for Processes<'_> {
             self.children.iter_mut().flatten().for_each(Child::flush);
         }
         loop {
+            let next_poll = self.assertions.as_mut().map(|files| files.poll(since(self.started)));
             if self.handle_events(on_line)? {
                 return Ok(());
             }
@@ -199,6 +206,7 @@ impl Cluster for Processes<'_> {
             if self.children.iter().flatten().any(|child| child.stderr.ready) {
                 continue;
             }
+            let left = left.into_iter().chain(next_poll.map(|next| next.since(self.now()))).min();
             let left = left.and_then(|left| Timespec::try_from(left).ok());
             let mut epoll = [PollFd::from_borrowed_fd(self.poll.registry().as_fd(), PollFlags::IN)];
             match rustix::event::poll(&mut epoll, left.as_ref()) {
@@ -212,6 +220,9 @@ impl Cluster for Processes<'_> {
         let now = self.now();
         if let Some(child) = &mut self.children[node] {
             child.kill(self.reaper.as_mut(), &mut self.chunk, now);
+        }
+        if let Some(files) = &mut self.assertions {
+            files.end(node, now);
         }
     }
 
@@ -254,6 +265,14 @@ impl Cluster for Processes<'_> {
     fn remarks(&self) -> Vec<String> {
         let logs = self.names.iter().zip(&self.children);
         log::incomplete_logs(logs.filter_map(|(name, child)| Some((name.as_str(), &child.as_ref()?.log))))
+    }
+}
+
+impl OwnCluster for Processes<'_> {
+    fn take_assertions(&mut self, zero: Time) -> Option<Assertions> {
+        let files = self.assertions.as_mut()?;
+        (0..self.names.len()).for_each(|node| files.end(node, since(self.started)));
+        Some(files.take(zero))
     }
 }
 

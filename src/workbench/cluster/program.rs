@@ -12,6 +12,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{self, Command, Stdio};
 
+use super::assertions::OUTPUT_VARIABLE;
 use executable::{ExecMode, spawn, spawn_prepared};
 use log::{Log, LogFile};
 use stderr_capture::StderrCapture;
@@ -39,6 +40,8 @@ pub struct Launch {
     pub files: Option<PathBuf>,
     /// The program that the clients' hosts run instead of the nodes' program.
     pub client: Option<ClientLaunch>,
+    /// Whether to collect the [assertions](super::assertions) of all programs.
+    pub assertions: bool,
 }
 
 /// The settings for starting a client program.
@@ -63,16 +66,24 @@ impl Launch {
             durable: false,
             files: None,
             client: None,
+            assertions: false,
         }
     }
 
     /// Starts a node in the system's temporary directory. It has piped standard streams, and its own process group so
-    /// that its subprocesses can be killed with it.
-    pub(in crate::cluster) fn spawn(&self, name: &str) -> io::Result<(process::Child, ExecMode)> {
+    /// that its subprocesses can be killed with it. `assertions` is the file to which it writes its assertions.
+    pub(in crate::cluster) fn spawn(
+        &self,
+        name: &str,
+        assertions: Option<&Path>,
+    ) -> io::Result<(process::Child, ExecMode)> {
         let folder = self.folders.of(name);
         // Ignore errors: most nodes never use the folder, and those that do will report the problem themselves.
         std::fs::create_dir_all(&folder).ok();
-        spawn(self.program_of(name), |command| self.prepare(name, &folder, command.current_dir(std::env::temp_dir())))
+        spawn(self.program_of(name), |command| {
+            command.envs(assertions.map(|file| (OUTPUT_VARIABLE, file)));
+            self.prepare(name, &folder, command.current_dir(std::env::temp_dir()));
+        })
     }
 
     /// Like [`spawn`](Self::spawn), for a node that knows its data folder as `folder`. `prepare` must set the

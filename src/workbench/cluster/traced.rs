@@ -4,18 +4,21 @@
 //! no virtual time. When every thread is blocked, time jumps to the next event. Deliveries precede timeouts that are
 //! due at the same instant. See `docs/programs-in-virtual-time.md` for the limits of determinism.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 use std::process::Command;
+use std::rc::Rc;
 
+use crate::cluster::assertions::{Assertions, Collector, OUTPUT_VARIABLE};
 use crate::cluster::probe::SharedProbe;
 use crate::cluster::program::Launch;
 use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::kept_files::RunFiles;
 use crate::cluster::program::log::{Log, incomplete_logs};
 use crate::cluster::program::output::{MAX_STDERR_LINE, Output, flush};
-use crate::cluster::{Cluster, DiskFault, Flooded, Halt, OutputTail, Skew, Status};
+use crate::cluster::{Cluster, DiskFault, Flooded, Halt, OutputTail, OwnCluster, Skew, Status};
 use crate::network::jitter::{Delays, ProgramDelays};
 use crate::network::{Fate, LineSplitter, SocketLinks, Stderr, Transfer};
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -62,6 +65,8 @@ pub struct TracedCluster {
     /// A note on the first power failure that could not be applied to the real files.
     power_error: Option<String>,
     probe: Option<SharedProbe>,
+    /// The tracer feeds the collector while the programs run.
+    assertions: Option<Rc<RefCell<Collector>>>,
 }
 
 /// The I/O state of one node.
@@ -122,8 +127,15 @@ impl TracedCluster {
         let files = RunFiles::of(&launch);
         let explain =
             |error| io::Error::other(format!("cannot set up virtual time in {}: {error}", files.path().display()));
+        let mut tracer = Tracer::new(names.clone(), seed, files.path(), &launch.program).map_err(explain)?;
+        let assertions = launch.assertions.then(|| Rc::new(RefCell::new(Collector::new(names.clone()))));
+        if let Some(collector) = assertions.clone() {
+            tracer
+                .capture(move |it| collector.borrow_mut().feed(it.node, it.thread, it.at, it.bytes))
+                .map_err(explain)?;
+        }
         Ok(Self {
-            tracer: Tracer::new(names.clone(), seed, files.path(), &launch.program).map_err(explain)?,
+            tracer,
             _files: files,
             delays: Delays::default(),
             launch,
@@ -135,6 +147,7 @@ impl TracedCluster {
             chunk: vec![0; PIPE_CAPACITY],
             power_error: None,
             probe: None,
+            assertions,
         })
     }
 
@@ -256,11 +269,12 @@ impl Cluster for TracedCluster {
         let folder = Path::new(folders::TMP).join(folders::NODES).join(folders::file_name(&self.names[node]));
         let trace = self.tracer.prepare(node)?;
         let environment = self.probe.as_ref().map(|probe| probe.borrow().environment()).unwrap_or_default();
+        let assertions = self.launch.assertions.then(|| (OUTPUT_VARIABLE, self.tracer.captured_file(node)));
         let prepare = |command: &mut Command| {
             for variable in VOLATILE_VARIABLES {
                 command.env_remove(variable);
             }
-            trace(command.envs(environment.iter().cloned()));
+            trace(command.envs(environment.iter().cloned()).envs(assertions.clone()));
         };
         let (mut process, by) =
             self.launch.spawn_prepared(&self.names[node], &folder, prepare).map_err(explain_refusal)?;
@@ -283,7 +297,7 @@ impl Cluster for TracedCluster {
             stdin,
             lines: VecDeque::new(),
             outgoing: Vec::new(),
-            stdout: Output::new(stdout, LineSplitter::default()),
+            stdout: Output::stdout(stdout, self.launch.assertions),
             stderr: Output::new(stderr, LineSplitter::up_to(MAX_STDERR_LINE)),
         });
         started
@@ -354,6 +368,9 @@ impl Cluster for TracedCluster {
     fn kill(&mut self, node: usize) {
         self.tracer.kill(node);
         self.read(node, &mut |_| {});
+        if let Some(collector) = &self.assertions {
+            collector.borrow_mut().end(node);
+        }
         if let Some(pipes) = &mut self.hosts[node].pipes {
             pipes.stdin = None;
             pipes.lines.clear();
@@ -499,6 +516,12 @@ impl Cluster for TracedCluster {
         let mut remarks = incomplete_logs(logs.filter_map(|(name, host)| Some((name.as_str(), host.log.as_ref()?))));
         remarks.extend(self.tracer.warnings().into_iter().chain(self.power_error.clone()));
         remarks
+    }
+}
+
+impl OwnCluster for TracedCluster {
+    fn take_assertions(&mut self, zero: Time) -> Option<Assertions> {
+        self.assertions.as_ref().map(|collector| collector.borrow_mut().take(zero))
     }
 }
 

@@ -4,7 +4,7 @@ use std::io;
 
 use crate::cluster::probe::SharedProbe;
 use crate::cluster::program::Launch;
-use crate::cluster::{Cluster, Halt, OutputTail, Status, can_trace};
+use crate::cluster::{Cluster, Halt, OutputTail, OwnCluster, Status, can_trace};
 use gossip_gloomers_runtime::time::Time;
 
 /// Whether programs can be traced on this platform.
@@ -38,6 +38,8 @@ pub fn block_sigchld() {}
 /// Does nothing, because the signal is never blocked.
 #[cfg(feature = "command")]
 pub fn unblock_sigchld_on_spawn(_: &mut std::process::Command) {}
+
+impl OwnCluster for TracedCluster {}
 
 impl Cluster for TracedCluster {
     fn now(&self) -> Time {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::check::sent_values;
 use crate::edn::Value;
+use crate::explain::assertions::LocatedViolation;
 use crate::explain::bodies::{ClientValues, TracedItem, ValuePaths};
 use crate::explain::clients::{ClientPrograms, Contacts};
 use crate::explain::facts::MessageAt;
@@ -20,7 +21,7 @@ use crate::workload::WorkloadKind;
 use crate::workload::roles::{ENVELOPE, Roles};
 use gossip_gloomers_runtime::time::Time;
 
-/// The part of the test configuration that explanations need.
+/// The part of the test configuration and of the outcome that explanations need.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 pub struct RunInfo {
@@ -48,6 +49,9 @@ pub struct RunInfo {
     /// A description of the program under test, or empty if unknown.
     #[serde(default)]
     pub tested: String,
+    /// The assertions that the programs violated.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub violations: Vec<LocatedViolation>,
     /// The client programs, if the test had them in place of the built-in clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_programs: Option<ClientPrograms>,

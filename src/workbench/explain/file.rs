@@ -378,6 +378,7 @@ mod tests {
             excuses_kills: true,
             tested: "./node".into(),
             client_programs: None,
+            violations: Vec::new(),
         };
         let file = compress(&serialize(&setting, &journal).expect("all bodies are JSON"));
         let stored = read(&*file).expect("the file is a valid journal");

@@ -28,6 +28,11 @@ facts! {
         /// The first report of a data race.
         RaceReported { node: String, time_us: i64 } =>
             format!("{node} reported the race. Both stack traces are in node-logs/{node}.log in the run's folder."),
+        /// The first violation of an assertion. `others` are the hosts that violated it later.
+        AssertionViolated { node: String, others: Vec<String> } => {
+            let others = if others.is_empty() { String::new() } else { format!(" Later, so did {}.", list(others)) };
+            format!("{node} violated the assertion.{others}")
+        },
         /// A node did not reply to some requests. If `is_silent` is set, it sent no reply at all after its exception.
         UnansweredRequests { node: String, count: usize, is_silent: bool } =>
             format!("{node} left {} without a reply.", counted(*count, "client request")),

@@ -53,6 +53,8 @@ pub enum SiteEvent {
     Exited { node: String },
     /// A node printed the invalid line that muted it.
     Printed { node: String },
+    /// A node or a client program violated an assertion.
+    Asserted { node: String },
     /// No node ran any of the `lines` lines of code that start at the place.
     Unreached { lines: usize },
 }
@@ -95,6 +97,7 @@ impl Site {
             SiteEvent::Computing { node } => format!("{node} was computing at"),
             SiteEvent::Exited { node } => format!("{node} ended at"),
             SiteEvent::Printed { .. } => "The line was printed at".to_owned(),
+            SiteEvent::Asserted { .. } => "The assertion is at".to_owned(),
             SiteEvent::Failed { node } => format!("The error on {node} occurred at"),
         };
         let outer = if matches!(self.event, SiteEvent::Unreached { .. }) { "  within" } else { "  called from" };

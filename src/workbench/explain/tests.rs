@@ -99,6 +99,7 @@ impl Run {
             is_total: false,
             tested: String::new(),
             client_programs: None,
+            violations: Vec::new(),
         };
         let evidence = Evidence::new(&setting, &history, &journal);
         let report = crate::check::set_full::check(&history).expect("a report");

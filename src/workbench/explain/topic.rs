@@ -24,6 +24,8 @@ pub enum Topic {
     Stopped,
     /// A race detector reported a data race.
     DataRace,
+    /// A program violated one of its own assertions.
+    Assertion,
     /// An anomaly found by a checker, identified by its name in the results.
     Anomaly(&'static str),
     /// An echo reply differs from its request.
@@ -79,6 +81,7 @@ impl Topic {
             Self::Waiting => "waiting",
             Self::Stopped => "stopped",
             Self::DataRace => "data-race",
+            Self::Assertion => "assertion",
             Self::Anomaly(name) => name,
             Self::WrongEcho => "wrong echo",
             Self::WrongSum => "wrong sum",

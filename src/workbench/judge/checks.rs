@@ -12,7 +12,8 @@ use crate::runner::{Convergence, Divergence, ExtendedResults};
 const NOT_COMPARED: &str = "not-compared";
 
 /// The checks of a run. Maelstrom's checks come first, in the order of its results map, followed by the
-/// [added checks](Self::ADDED) and two checks for stored histories. The rest are [strict](Self::is_strict).
+/// [added checks](Self::ADDED), the assertions and two checks for stored histories. The rest are
+/// [strict](Self::is_strict).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Check {
     /// Plots, which are always valid.
@@ -31,6 +32,8 @@ pub enum Check {
     Workload,
     /// The program that `--checker` names.
     Checker,
+    /// [`Results::assertions`]
+    Assertions,
     /// Whether a stored history is free of [`CheckReport::requested_violations`].
     Reads,
     /// Whether a stored history, or that of client programs, gave the checker anything to check.
@@ -70,6 +73,7 @@ impl Check {
             Self::Net => "net",
             Self::Workload => "workload",
             Self::Checker => "checker",
+            Self::Assertions => "assertions",
             Self::Reads => "reads",
             Self::Coverage => "coverage",
             Self::Gloomers => "gloomers",
@@ -86,10 +90,21 @@ impl Check {
 
     /// Returns whether the check affects the verdict only with `--strict`.
     pub const fn is_strict(self) -> bool {
-        use Check::{Availability, Checker, Coverage, Exceptions, Net, Perf, Reads, Stats, Timeline, Workload};
+        use Check::{
+            Assertions, Availability, Checker, Coverage, Exceptions, Net, Perf, Reads, Stats, Timeline, Workload,
+        };
         !matches!(
             self,
-            Perf | Timeline | Exceptions | Stats | Availability | Net | Workload | Checker | Reads | Coverage
+            Perf | Timeline
+                | Exceptions
+                | Stats
+                | Availability
+                | Net
+                | Workload
+                | Checker
+                | Assertions
+                | Reads
+                | Coverage
         )
     }
 
@@ -102,7 +117,7 @@ impl Check {
     /// replicas differ.
     pub(super) const fn rank(self) -> u8 {
         match self {
-            Self::Completed => 0,
+            Self::Assertions | Self::Completed => 0,
             Self::Muted => 1,
             Self::Races => 2,
             Self::Workload | Self::Checker => 3,
@@ -161,6 +176,7 @@ impl CheckOutcome {
             | Check::Net
             | Check::Workload
             | Check::Checker
+            | Check::Assertions
             | Check::Reads
             | Check::Coverage
             | Check::Gloomers
@@ -191,6 +207,7 @@ pub(super) const fn violation(anomaly: &'static str, sentence: String) -> Violat
 pub(super) fn of_results(results: &Results) -> Vec<CheckOutcome> {
     let mut outcomes: Vec<_> = results.reports().map(|(check, report)| of_report(check, report, results)).collect();
     outcomes.extend(results.added.iter().map(|added| of_report(added.check, &*added.report, results)));
+    outcomes.extend(results.assertions.iter().map(|report| of_report(Check::Assertions, report, results)));
     outcomes.extend(of_workload(results.strict_workload.as_deref().unwrap_or(&*results.workload)));
     outcomes.extend(results.extended.iter().flat_map(of_run));
     outcomes

@@ -112,5 +112,5 @@ fn may_follow_from_muting(check: Check, workload: WorkloadKind) -> bool {
     if matches!(check, Check::Workload | Check::Gloomers) {
         return workload.descriptor().data.has_final_state();
     }
-    !matches!(check, Check::Completed | Check::Races)
+    !matches!(check, Check::Completed | Check::Races | Check::Assertions)
 }

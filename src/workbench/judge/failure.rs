@@ -6,7 +6,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Check, CheckOutcome};
+use super::{AssertionsReport, Check, CheckOutcome};
+use crate::check::{CheckReport as _, Verdict};
 use crate::cluster::OutputTail;
 use crate::cluster::crash_output::{cause, cause_signature};
 use crate::edn::Value;
@@ -73,6 +74,15 @@ impl Failure {
         let seconds = after.as_secs_f64();
         let description = format!("{node} crashed after {seconds:.1} s ({status}){}", stderr(output_tail));
         Some(Self { signature: Signature::new("crashed", kinds), description })
+    }
+
+    /// Returns the failure of a test that has this crash and these assertions. A violated assertion is the more
+    /// specific symptom, so it determines the signature.
+    pub(super) fn with_assertions(self, assertions: Option<AssertionsReport>) -> Self {
+        let Some(report) = assertions.filter(|report| report.verdict() == Verdict::False) else { return self };
+        let Self { signature, description } =
+            Self::of_check(&CheckOutcome::of(Check::Assertions, &report.violations(), &[]));
+        Self { signature, description: format!("{description}; {self}") }
     }
 
     /// Returns the failure of a test that ended with `error`.

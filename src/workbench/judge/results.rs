@@ -5,7 +5,7 @@ use std::path::Path;
 
 #[cfg(feature = "command")]
 use super::checker::{self, CheckerReport};
-use super::{AddedReport, Check};
+use super::{AddedReport, AssertionsReport, Check};
 use crate::check::availability::{self, AvailabilityReport};
 use crate::check::exceptions::{self, ExceptionsReport};
 use crate::check::net::{self, NetReport};
@@ -36,6 +36,8 @@ pub struct Results {
     pub strict_workload: Option<Box<dyn CheckReport>>,
     /// The reports of the checks that options added to the test.
     pub added: Vec<AddedReport>,
+    /// The report on the programs' assertions; `None` without `--assertions`.
+    pub assertions: Option<AssertionsReport>,
     /// The measurements that Maelstrom does not report; `None` for a stored history.
     pub extended: Option<ExtendedResults>,
 }
@@ -72,6 +74,7 @@ impl Results {
             workload,
             strict_workload: None,
             added: Vec::new(),
+            assertions: None,
             extended: None,
         }
     }
@@ -113,7 +116,8 @@ impl Results {
     /// Returns the entry of each report in the results map.
     pub(super) fn entries(&self) -> impl Iterator<Item = (&'static str, Value)> {
         let added = self.added.iter().map(|added| (added.check.name(), added.to_edn()));
-        self.reports().map(|(check, report)| (check.name(), report.to_edn())).chain(added)
+        let assertions = self.assertions.iter().map(|report| (Check::Assertions.name(), report.to_edn()));
+        self.reports().map(|(check, report)| (check.name(), report.to_edn())).chain(added).chain(assertions)
     }
 
     /// Returns the full results map, with the `judged` entries under `:gloomers` and `verdict` as `:valid?`.

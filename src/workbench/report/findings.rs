@@ -5,7 +5,9 @@ use std::path::Path;
 
 use crate::check::CheckReport;
 use crate::explain::words::counted;
-use crate::explain::{Evidence, ExplainedAnomalies, Explanation, Hint, ReportLine, Topic, cost, failed_check};
+use crate::explain::{
+    Evidence, ExplainedAnomalies, Explanation, Hint, ReportLine, Topic, cost, failed_check, violated_assertions,
+};
 use crate::judge::{AddedFindings, Results};
 use crate::locate::Locations;
 use crate::quote::shell_word;
@@ -45,11 +47,9 @@ impl Findings {
         let ExplainedAnomalies { explanations, omitted: left, decisive, strict, .. } =
             explain_with_added(evidence, results.map(|results| &*results.workload), added);
         let decisive = explanations.len().min(if is_strict { decisive + strict } else { decisive });
-        // After a crash or a flood, every other finding may be a consequence.
-        let crashed = explanations
-            .iter()
-            .take_while(|it| matches!(it.topic, Topic::Crashed | Topic::Client | Topic::Flood))
-            .count();
+        // After a crash or a flood, every other finding may be a consequence, but an assertion may be the cause.
+        let crashed = count_crashes(&explanations);
+        let crashed = if crashed > 0 { crashed + evidence.setting.violations.len() } else { 0 };
         let important = [crashed, decisive].into_iter().find(|count| *count > 0).unwrap_or(explanations.len());
         Self { explanations, omitted: left, important, ..Self::default() }
     }
@@ -170,7 +170,8 @@ impl Findings {
 }
 
 /// Explains a run. The findings of the added checks decide the verdict, so they follow the workload's decisive
-/// anomalies and precede the operations that merely did not succeed.
+/// anomalies and precede the operations that merely did not succeed. Violated assertions show a bug closest to its
+/// source, so only crashes and floods precede them.
 fn explain_with_added(
     evidence: &Evidence<'_>,
     report: Option<&dyn CheckReport>,
@@ -183,7 +184,16 @@ fn explain_with_added(
     all.has_workload_anomalies |= !paragraphs.is_empty();
     all.explanations
         .splice(position..position, paragraphs.into_iter().map(|it| Explanation::with_operations(evidence, it)));
+    let (assertions, position) = (violated_assertions(evidence), count_crashes(&all.explanations));
+    all.decisive += assertions.len();
+    all.has_workload_anomalies |= !assertions.is_empty();
+    all.explanations.splice(position..position, assertions);
     all
+}
+
+/// Returns the number of leading explanations that are about a crash, a broken client or a flood.
+fn count_crashes(explanations: &[Explanation]) -> usize {
+    explanations.iter().take_while(|it| matches!(it.topic, Topic::Crashed | Topic::Client | Topic::Flood)).count()
 }
 
 /// Returns the position of the cause among other explanations.

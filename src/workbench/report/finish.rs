@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use thiserror::Error;
 
-use crate::check::{Availability, SearchBudget, Verdict};
+use crate::check::{Availability, CheckReport as _, SearchBudget, Verdict};
 use crate::cluster::processes::interrupts;
 use crate::cluster::{Halt, can_trace};
 use crate::edn::{self, Value};
@@ -17,7 +17,7 @@ use crate::explain::words::counted;
 use crate::explain::{
     self, ClientPrograms, Evidence, ReportLine, RunInfo, SOURCE_SEPARATOR, silent_nodes, summarize_crashes,
 };
-use crate::judge::{Assessment, Check, CheckOutcome, Failure, Judgement, Signature, judge};
+use crate::judge::{AssertionsReport, Assessment, Check, CheckOutcome, Failure, Judgement, Signature, judge};
 use crate::locate::{self, Locations};
 use crate::network::{Muted, TrailingText};
 use crate::quote::one_line;
@@ -149,6 +149,7 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
             hosts: config.client_hosts(),
             failure: outcome.aborted_by.as_ref().and_then(TestError::client_failure).cloned(),
         }),
+        violations: locate::assertions::violations(config, outcome),
     }
 }
 
@@ -230,7 +231,8 @@ pub fn finish(
         }
         Judgement::Broken(failure) => {
             let crashes = summarize_crashes(&evidence);
-            (error_to_edn(&crashes, Some(&failure.signature), cause), Some(crashes), BROKEN)
+            let assertions = AssertionsReport::of(&outcome, config);
+            (error_to_edn(&crashes, Some(&failure.signature), cause, assertions), Some(crashes), BROKEN)
         }
     };
     let run = if options.run_path == RunPath::Folder { store.folder().to_owned() } else { store.latest() };
@@ -508,21 +510,27 @@ pub fn report_broken(
     for error in written.into_iter().flatten() {
         terminal::print_stderr_line(Screen::Redirected.wrap(&error, 2));
     }
-    if report.json { writeln!(out, "{}", error_to_edn(why, signature, None).to_json()) } else { Ok(()) }
+    if report.json { writeln!(out, "{}", error_to_edn(why, signature, None, None).to_json()) } else { Ok(()) }
 }
 
 /// Prints the JSON document for a test or history that has no verdict.
 pub fn print_json_error(why: &str, out: &mut dyn Write) -> io::Result<()> {
-    writeln!(out, "{}", error_to_edn(why, None, None).to_json())
+    writeln!(out, "{}", error_to_edn(why, None, None, None).to_json())
 }
 
 /// Returns the results map for a test that has no verdict.
-fn error_to_edn(why: &str, signature: Option<&Signature>, cause: Option<Value>) -> Value {
+fn error_to_edn(
+    why: &str,
+    signature: Option<&Signature>,
+    cause: Option<Value>,
+    assertions: Option<AssertionsReport>,
+) -> Value {
     let extension = signature.map(|signature| {
         let cause = cause.map(|cause| ("cause", cause));
         ("gloomers", Value::record(cause.into_iter().chain([("signature", signature.to_edn())])))
     });
-    Value::record([("valid?", Value::Nil), ("error", Value::str(why))].into_iter().chain(extension))
+    let assertions = assertions.map(|report| (Check::Assertions.name(), report.to_edn()));
+    Value::record([("valid?", Value::Nil), ("error", Value::str(why))].into_iter().chain(assertions).chain(extension))
 }
 
 /// Returns the exit status for a verdict.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Convergence, Lateness, OperationErrors, Remark, RequestLog, StaleReader, Throughput};
+use crate::cluster::assertions::Assertions;
 use crate::cluster::crash_output::DataRace;
 use crate::cluster::{Halt, OutputTail};
 use crate::edn::Value;
@@ -70,6 +71,8 @@ pub struct ExtendedResults {
     pub trailing_text: Vec<TrailingText>,
     /// The data races that a race detector in the nodes reported on stderr.
     pub races: Vec<DataRace>,
+    /// The programs' assertions; `None` without `--assertions`.
+    pub assertions: Option<Assertions>,
     /// The failed operations, grouped by type and reason.
     pub errors: OperationErrors,
     /// The nodes whose last read from seq-kv was stale.

@@ -82,6 +82,7 @@ impl Test<'_> {
             remarks,
             sent: self.scenario.sent_bodies().map(str::to_owned).collect(),
             cause: None,
+            assertions: None,
             faults: std::mem::take(&mut self.recorder.faults),
         };
         Outcome {

@@ -5,6 +5,7 @@ use std::io::Write as _;
 
 use super::undecided::UndecidedCase;
 use crate::check::{SearchBudget, Verdict};
+use crate::cluster::assertions::Assertions;
 use crate::history::OpKind;
 use crate::judge::Failure;
 use crate::quote::one_line;
@@ -34,8 +35,8 @@ pub struct CaseOutcome {
     pub failure: Option<Failure>,
     /// Whether the verdict is unknown.
     pub is_undecided: bool,
-    /// The reason for an unknown verdict, if it is due to the checker program.
-    pub undecided_by_checker: Option<UndecidedCase>,
+    /// The reason for an unknown verdict, if it is due to the checker program or the assertions.
+    pub undecided_case: Option<UndecidedCase>,
     /// Whether the run depended on the real clock, so that the same seed may produce a different run.
     pub is_inexact: bool,
     /// The number of operations that clients invoked.
@@ -46,6 +47,8 @@ pub struct CaseOutcome {
     pub staleness_ms: Option<i64>,
     /// The number of server-to-server messages per operation, if the test was valid.
     pub messages: Option<f64>,
+    /// The programs' assertions, if the test collected them.
+    pub assertions: Option<Assertions>,
 }
 
 /// A smaller test that fails in the same way as the original.
@@ -94,12 +97,13 @@ pub fn run_case(
     Some(CaseOutcome {
         failure: judgement.failure(),
         is_undecided: judgement.verdict() == Verdict::Unknown,
-        undecided_by_checker: judgement.assessment().and_then(|it| UndecidedCase::of(config, it)),
+        undecided_case: judgement.assessment().and_then(|it| UndecidedCase::of(config, it)),
         is_inexact: outcome.extended.virtual_time && !outcome.extended.is_exact,
         operations: outcome.history.invocation_count(),
         succeeded: outcome.history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok).count(),
         staleness_ms: measured.and_then(|results| results.workload.stable_latencies()?.at(1.0)),
         messages: measured.and_then(|results| results.net.as_ref()?.servers_per_op()),
+        assertions: outcome.extended.assertions,
     })
 }
 

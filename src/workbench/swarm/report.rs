@@ -6,6 +6,7 @@ use std::fmt::{self, Write as _};
 use serde::{Deserialize, Serialize};
 
 use super::case::{CaseOutcome, ShrunkFailure};
+use super::coverage::Coverage;
 use super::seeds::UNLIMITED;
 use super::undecided::UndecidedCase;
 use super::{Seeds, Swarm};
@@ -89,7 +90,7 @@ impl fmt::Display for FailedCase {
 }
 
 /// Writes a label and its text. Long text wraps within the text column.
-fn write_row(f: &mut fmt::Formatter<'_>, label: &str, text: impl fmt::Display) -> fmt::Result {
+pub(super) fn write_row(f: &mut fmt::Formatter<'_>, label: &str, text: impl fmt::Display) -> fmt::Result {
     let row = format!("{label:<width$} {text}", width = LABEL_WIDTH - 1);
     writeln!(f, "{}", Screen::Redirected.wrap(&row, LABEL_WIDTH))
 }
@@ -194,9 +195,9 @@ pub struct SwarmReport {
     pub succeeded: Option<usize>,
     /// The number of tests whose verdict is unknown.
     pub undecided: usize,
-    /// One of the tests that the checker program left undecided.
+    /// One of the tests that the checker program or the assertions left undecided.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub undecided_by_checker: Option<UndecidedCase>,
+    pub undecided_case: Option<UndecidedCase>,
     /// The number of tests that depended on the real clock and may not replay exactly.
     pub inexact: usize,
     /// The failures, sorted by seed.
@@ -205,6 +206,9 @@ pub struct SwarmReport {
     pub stalest: Vec<Measured<i64>>,
     /// The valid tests with the most server-to-server messages per operation.
     pub costliest: Vec<Measured<f64>>,
+    /// The number of tests that reached each assertion. Present only with `--assertions`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assertions: Option<Coverage>,
 }
 
 /// The reason why two shard reports cannot be merged.
@@ -242,13 +246,12 @@ impl SwarmReport {
             operations: outcomes.iter().map(|(_, outcome)| outcome.operations).sum(),
             succeeded: Some(outcomes.iter().map(|(_, outcome)| outcome.succeeded).sum()),
             undecided: outcomes.iter().filter(|(_, outcome)| outcome.is_undecided).count(),
-            undecided_by_checker: UndecidedCase::first(
-                outcomes.iter().filter_map(|(_, it)| it.undecided_by_checker.clone()),
-            ),
+            undecided_case: UndecidedCase::first(outcomes.iter().filter_map(|(_, it)| it.undecided_case.clone())),
             inexact: outcomes.iter().filter(|(_, outcome)| outcome.is_inexact).count(),
             failures: Vec::new(),
             stalest: Vec::new(),
             costliest: Vec::new(),
+            assertions: None,
         };
         let mut shrunk = shrunk.into_iter().map(ShrunkCase::of);
         for (seed, outcome) in outcomes {
@@ -300,12 +303,15 @@ impl SwarmReport {
         self.operations += other.operations;
         self.succeeded = self.succeeded.zip(other.succeeded).map(|(ours, theirs)| ours + theirs);
         self.undecided += other.undecided;
-        let undecided = self.undecided_by_checker.take().into_iter().chain(other.undecided_by_checker);
-        self.undecided_by_checker = UndecidedCase::first(undecided);
+        let undecided = self.undecided_case.take().into_iter().chain(other.undecided_case);
+        self.undecided_case = UndecidedCase::first(undecided);
         self.inexact += other.inexact;
         self.failures.extend(other.failures);
         self.stalest.extend(other.stalest);
         self.costliest.extend(other.costliest);
+        if let Some(coverage) = other.assertions {
+            self.assertions.get_or_insert_default().merge(coverage);
+        }
         self.order();
         Ok(())
     }
@@ -322,10 +328,10 @@ impl SwarmReport {
     }
 
     /// Returns the overall verdict: false if any test failed, otherwise unknown if a shard is incomplete, every test
-    /// was undecided, or the checker program failed.
+    /// was undecided, the checker program failed, or an assertion could not be read.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
-        let is_broken = self.undecided_by_checker.as_ref().is_some_and(|it| it.is_broken);
+        let is_broken = self.undecided_case.as_ref().is_some_and(|it| it.is_broken);
         if !self.failures.is_empty() {
             Verdict::False
         } else if is_broken || !self.incomplete_shards().is_empty() || self.undecided == self.tests && self.tests > 0 {
@@ -356,7 +362,8 @@ impl SwarmReport {
         if failures.len() > MAX_PRINTED {
             writeln!(text, "\nand {} more", failures.len() - MAX_PRINTED).expect(INFALLIBLE);
         }
-        text.extend(self.undecided_by_checker.iter().map(UndecidedCase::to_markdown));
+        text.extend(self.undecided_case.iter().map(UndecidedCase::to_markdown));
+        text.extend(self.assertions.iter().map(Coverage::to_markdown));
         text
     }
 
@@ -371,7 +378,7 @@ impl SwarmReport {
         });
         let undecided = (self.undecided > 0).then(|| junit::Case {
             name: format!("undecided seeds ({})", self.undecided),
-            result: UndecidedCase::junit_result(self.undecided_by_checker.as_ref()),
+            result: UndecidedCase::junit_result(self.undecided_case.as_ref()),
         });
         let incomplete = self.incomplete().map(|what| junit::Case {
             name: "all seeds".to_owned(),
@@ -384,7 +391,7 @@ impl SwarmReport {
             seed: self.first_seed,
             seconds: None,
             cases: failed.chain(undecided).chain(incomplete).chain([valid]).collect(),
-            output: Vec::new(),
+            output: self.assertions.iter().flat_map(Coverage::lines).collect(),
         }
     }
 
@@ -460,10 +467,11 @@ impl fmt::Display for SwarmReport {
         if self.undecided > 0 {
             write_row(f, "undecided", self.undecided)?;
         }
-        if let Some(UndecidedCase { case, reason, .. }) = &self.undecided_by_checker {
+        if let Some(UndecidedCase { case, reason, .. }) = &self.undecided_case {
             write_row(f, &format!("  seed {}", case.seed), reason)?;
             write_command(f, &case.command)?;
         }
+        self.assertions.iter().try_for_each(|coverage| coverage.fmt(f))?;
         if self.inexact > 0 {
             let reason = "depended on the real clock and may not replay exactly";
             write_row(f, "not exact", format_args!("{} {reason}", counted(self.inexact, "test")))?;
@@ -476,112 +484,4 @@ impl fmt::Display for SwarmReport {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn case(seed: u64) -> SwarmCase {
-        SwarmCase { seed, command: format!("gloomers test --seed {seed}") }
-    }
-
-    /// Creates the report of shard `number` of `total`, with one failure for each seed in `failing`.
-    fn report(number: u64, total: u64, failing: impl IntoIterator<Item = u64>) -> SwarmReport {
-        let failed =
-            |seed| FailedCase { case: case(seed), failure: "something is lost".into(), signature: None, shrunk: None };
-        SwarmReport {
-            version: Version,
-            workload: "echo".into(),
-            options: "echo".into(),
-            first_seed: 1,
-            seeds: 99,
-            shards: total,
-            done_shards: vec![number],
-            interrupted_shards: vec![],
-            is_merged: false,
-            tests: 33,
-            operations: 5,
-            succeeded: None,
-            undecided: 1,
-            undecided_by_checker: None,
-            inexact: 0,
-            failures: failing.into_iter().map(failed).collect(),
-            stalest: vec![Measured { case: case(number), value: 7 }],
-            costliest: Vec::new(),
-        }
-    }
-
-    #[test]
-    fn failures_beyond_the_first_ten_are_listed_by_seed() {
-        let text = |failures| report(1, 1, 1..=failures).to_string();
-        assert!(text(10).contains("seed 10 ") && !text(10).contains("also failed"), "{}", text(10));
-        assert!(text(12).contains("\nalso failed     2 seeds: 11, 12\n"), "{}", text(12));
-        assert!(text(12).contains("--first-seed 11 --seeds 1\n"), "{}", text(12));
-        let text = text(99);
-        assert!(text.contains("\nalso failed     89 seeds: 11, ") && text.contains(", 30, ...\n"), "{text}");
-        assert!(text.contains("\nfailures        99\n"), "{text}");
-    }
-
-    #[test]
-    fn a_long_description_is_wrapped_but_the_command_is_not() {
-        let command = format!("gloomers test{}", " --strict".repeat(20));
-        let case = SwarmCase { seed: 1, command: command.clone() };
-        let text = FailedCase { case, failure: "a value was lost; ".repeat(20), signature: None, shrunk: None };
-        let text = text.to_string();
-        let long_lines: Vec<_> = text.lines().filter(|line| line.len() > 120).map(str::trim).collect();
-        assert_eq!(long_lines, [command]);
-    }
-
-    #[test]
-    fn each_failure_is_a_junit_case_and_the_other_seeds_are_grouped() {
-        let suite = report(1, 1, [7, 9]).to_suite();
-        let names: Vec<_> = suite.cases.iter().map(|case| &*case.name).collect();
-        assert_eq!(names, ["seed 7", "seed 9", "undecided seeds (1)", "valid seeds (30)"]);
-        let CaseResult::Failed(FailureDetails { text, .. }) = &suite.cases[0].result else { panic!("{suite:?}") };
-        assert_eq!(text, "something is lost\ngloomers test --seed 7");
-    }
-
-    #[test]
-    fn the_order_of_merging_does_not_matter() {
-        let merged = |order: [u64; 3]| {
-            let mut shards = order.map(|number| report(number, 3, [10 - number])).into_iter();
-            let mut all = shards.next().expect("there are three shards");
-            shards.for_each(|shard| all.merge(shard).expect("the shards belong to the same swarm"));
-            all.is_merged = true;
-            all
-        };
-        let all = merged([2, 3, 1]);
-        assert_eq!(all, merged([1, 2, 3]));
-        assert_eq!((all.tests, all.operations, all.undecided, all.incomplete_shards().len()), (99, 15, 3, 0));
-        let failing: Vec<_> = all.failures.iter().map(|failed| failed.case.seed).collect();
-        assert_eq!(failing, [7, 8, 9]);
-        assert_eq!(all.stalest.iter().map(|stale| stale.case.seed).collect::<Vec<_>>(), [1, 2, 3]);
-    }
-
-    #[test]
-    fn missing_interrupted_and_duplicate_shards_are_detected() {
-        let interrupted = SwarmReport { done_shards: vec![], interrupted_shards: vec![1], ..report(1, 4, []) };
-        assert_eq!(interrupted.verdict(), Verdict::Unknown);
-        let mut all = interrupted.clone();
-        all.merge(report(3, 4, [])).expect("another shard");
-        all.merge(report(4, 4, [])).expect("another shard");
-        for twice in [interrupted, report(3, 4, [])] {
-            assert!(matches!(all.merge(twice), Err(MergeError::DuplicateShard(_))));
-        }
-        let other_nodes = SwarmReport { options: "echo --node-count 1-1".into(), ..report(2, 4, []) };
-        for other in [report(2, 5, []), other_nodes] {
-            assert!(matches!(all.merge(other), Err(MergeError::DifferentSwarm { .. })));
-        }
-        all.is_merged = true;
-        assert_eq!((all.incomplete_shards(), all.verdict()), (vec![1, 2], Verdict::Unknown));
-        let markdown = all.to_markdown();
-        assert!(markdown.contains("0 failed, incomplete: shards 1, 2 of 4 (interrupted or missing)\n"), "{markdown}");
-        all.merge(report(2, 4, [])).expect("shard 2 was missing");
-        assert_eq!(all.incomplete_shards(), [1]);
-    }
-
-    #[test]
-    fn a_report_round_trips_through_json() {
-        let report = report(2, 3, [1, 2]);
-        let text = serde_json::to_string(&report).expect("the value is serializable");
-        assert_eq!(serde_json::from_str::<SwarmReport>(&text).expect("the JSON is a report"), report);
-    }
-}
+mod tests;

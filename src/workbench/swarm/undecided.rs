@@ -1,33 +1,35 @@
-//! The tests of a swarm that a checker program left undecided.
+//! The tests of a swarm that a checker program or the assertions left undecided.
 
 use serde::{Deserialize, Serialize};
 
 use super::report::SwarmCase;
 use crate::check::Verdict;
-use crate::judge::{Assessment, Check};
+use crate::judge::{AssertionsReport, Assessment, Check};
 use crate::report::junit::{CaseResult, FailureDetails};
 use crate::report::markdown;
 use crate::runner::TestConfig;
 
-/// A test on which the checker program failed, or answered "unknown".
+/// A test on which the checker program failed or answered "unknown", or whose assertions gave no verdict.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UndecidedCase {
     #[serde(flatten)]
     pub case: SwarmCase,
     pub reason: String,
-    /// Whether the program gave no usable answer. It may have crashed on the very history that shows a bug, so the
-    /// swarm does not pass.
+    /// Whether the program gave no usable answer, or an assertion could not be read. That may hide the very failure
+    /// that shows a bug, so the swarm does not pass.
     pub is_broken: bool,
 }
 
 impl UndecidedCase {
-    /// Describes a test if its verdict and that of its checker program are unknown.
+    /// Describes a test if its verdict and that of its checker program or its assertions are unknown.
     pub(super) fn of(config: &TestConfig, assessment: &Assessment) -> Option<Self> {
-        let outcome = assessment.not_passed().find(|outcome| outcome.check == Check::Checker)?;
+        let outcome =
+            assessment.not_passed().find(|outcome| matches!(outcome.check, Check::Checker | Check::Assertions))?;
         (assessment.verdict == Verdict::Unknown).then(|| Self {
             case: SwarmCase::of(config),
             reason: outcome.why.clone(),
-            is_broken: assessment.results.has_broken_checker(),
+            is_broken: assessment.results.has_broken_checker()
+                || assessment.results.assertions.as_ref().is_some_and(AssertionsReport::is_incomplete),
         })
     }
 

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::os::unix::process::ExitStatusExt as _;
+use std::path::Path;
 use std::process::ExitStatus;
 
 use mio::unix::pipe::{Receiver, Sender};
@@ -51,15 +52,15 @@ pub(super) struct Child {
 
 impl Child {
     /// Starts a node that appends to the given log.
-    pub(super) fn spawn(launch: &Launch, name: &str, mut log: Log) -> io::Result<Self> {
-        let (mut process, by) = launch.spawn(name)?;
+    pub(super) fn spawn(launch: &Launch, name: &str, assertions: Option<&Path>, mut log: Log) -> io::Result<Self> {
+        let (mut process, by) = launch.spawn(name, assertions)?;
         log.capture.restart();
         Ok(Self {
             state: ChildState::Running,
             stdin: process.stdin.take().map(Sender::from),
             outgoing: Vec::new(),
             stdin_full: false,
-            stdout: Output::new(process.stdout.take().map(Receiver::from), LineSplitter::default()),
+            stdout: Output::stdout(process.stdout.take().map(Receiver::from), launch.assertions),
             stderr: Output::new(process.stderr.take().map(Receiver::from), LineSplitter::up_to(MAX_STDERR_LINE)),
             log,
             by,

@@ -6,6 +6,7 @@ use std::io::{self, Read as _, Write as _};
 use mio::unix::pipe::{Receiver, Sender};
 
 use super::log::Log;
+use crate::cluster::assertions::NoticeFilter;
 use crate::network::LineSplitter;
 use gossip_gloomers_runtime::time::Time;
 
@@ -52,11 +53,17 @@ pub(in crate::cluster) struct Output {
     pub(in crate::cluster) ready: bool,
     pub(in crate::cluster) lines: LineSplitter,
     pub(in crate::cluster) recent: RecentLines,
+    notices: Option<NoticeFilter>,
 }
 
 impl Output {
     pub(in crate::cluster) fn new(pipe: Option<Receiver>, lines: LineSplitter) -> Self {
-        Self { pipe, ready: false, lines, recent: RecentLines::default() }
+        Self { pipe, ready: false, lines, recent: RecentLines::default(), notices: None }
+    }
+
+    /// Creates a program's stdout. If the program's assertions are collected, the notices of its SDK are left out.
+    pub(in crate::cluster) fn stdout(pipe: Option<Receiver>, has_assertions: bool) -> Self {
+        Self { notices: has_assertions.then(NoticeFilter::default), ..Self::new(pipe, LineSplitter::default()) }
     }
 
     /// Reads stderr into a node's log. Returns the number of bytes read.
@@ -84,10 +91,12 @@ impl Output {
         mut on_bytes: impl FnMut(&[u8]),
         mut on_line: impl FnMut(&[u8]),
     ) {
-        let Self { pipe, ready, lines, recent } = self;
+        let Self { pipe, ready, lines, recent, notices } = self;
         let mut on_line = |line: &[u8]| {
-            recent.keep(line);
-            on_line(line);
+            if !notices.as_mut().is_some_and(|notices| notices.removes(line)) {
+                recent.keep(line);
+                on_line(line);
+            }
         };
         *ready = pipe.is_some();
         for _ in 0..reads {

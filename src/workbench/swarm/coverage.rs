@@ -1,0 +1,160 @@
+//! Counts the tests of a swarm that reached each assertion, to show what the swarm never exercised.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::report::write_row;
+use crate::cluster::assertions::{Assertion, Assertions, Kind, Location, MAX_ASSERTIONS};
+use crate::report::markdown;
+
+/// The maximum number of unreached assertions that are printed. The JSON report has all of them.
+const MAX_LISTED: usize = 50;
+
+/// The assertions of a swarm's tests. The order in which tests and shards are added does not matter.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Coverage {
+    /// The assertions that any test evaluated or declared, sorted by kind and message. A shard must store those that
+    /// it reached too, because they cancel those that another shard did not reach.
+    known: Vec<Covered>,
+    /// Whether there were more than [`MAX_ASSERTIONS`], so that some were not counted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_truncated: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Covered {
+    #[serde(flatten)]
+    assertion: Assertion,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    location: Option<Location>,
+    /// The number of tests that reached the assertion, with a true condition in the case of `sometimes`.
+    reached: usize,
+}
+
+impl Covered {
+    fn describe(&self) -> String {
+        let location = self.location.as_ref().map(|location| format!(" at {location}")).unwrap_or_default();
+        format!("{}{location}", self.assertion)
+    }
+}
+
+impl Coverage {
+    /// Returns the coverage of one test.
+    pub(super) fn of(assertions: Assertions) -> Self {
+        let known = assertions.known.into_iter();
+        let known =
+            known.map(|(assertion, it)| Covered { assertion, location: it.location, reached: it.is_reached.into() });
+        Self { known: known.collect(), is_truncated: assertions.is_truncated }
+    }
+
+    /// Adds the coverage of other tests.
+    pub(super) fn merge(&mut self, other: Self) {
+        let mut all = BTreeMap::<Assertion, Covered>::new();
+        for next in self.known.drain(..).chain(other.known) {
+            if let Some(known) = all.get_mut(&next.assertion) {
+                known.reached = known.reached.saturating_add(next.reached);
+                known.location = known.location.take().into_iter().chain(next.location).min();
+            } else {
+                all.insert(next.assertion.clone(), next);
+            }
+        }
+        self.is_truncated |= other.is_truncated || all.len() > MAX_ASSERTIONS;
+        self.known.extend(all.into_values().take(MAX_ASSERTIONS));
+    }
+
+    fn unreached(&self) -> impl Iterator<Item = &Covered> {
+        self.known.iter().filter(|it| it.assertion.kind.must_be_reached() && it.reached == 0)
+    }
+
+    /// Returns a line for each of the first unreached assertions, and a line that counts the others.
+    fn listed(&self) -> impl Iterator<Item = String> {
+        let more = self.unreached().skip(MAX_LISTED).count();
+        let more = (more > 0).then(|| format!("and {more} more, which --json lists"));
+        self.unreached().take(MAX_LISTED).map(Covered::describe).chain(more)
+    }
+
+    fn summary(&self) -> String {
+        if self.known.is_empty() {
+            return "none was read; run one seed with `gloomers test --assertions` for details".to_owned();
+        }
+        let is_sometimes = |it: &Covered| it.assertion.kind == Kind::Sometimes;
+        let never = if self.unreached().any(is_sometimes) { "never reached or never true" } else { "never reached" };
+        let truncated = if self.is_truncated { "; there were too many to count them all" } else { "" };
+        format!("{} known, {} {never}{truncated}", self.known.len(), self.unreached().count())
+    }
+
+    /// Formats the summary and the unreached assertions as Markdown.
+    pub(super) fn to_markdown(&self) -> String {
+        let items: String =
+            self.listed().flat_map(|line| ["- ".into(), markdown::escape(&line), "\n".into()]).collect();
+        let gap = if items.is_empty() { "" } else { "\n" };
+        format!("\nAssertions: {}\n{gap}{items}", markdown::escape(&self.summary()))
+    }
+
+    /// Returns the summary and the unreached assertions as lines of text.
+    pub(super) fn lines(&self) -> impl Iterator<Item = String> {
+        std::iter::once(format!("assertions: {}", self.summary())).chain(self.listed())
+    }
+}
+
+/// Formats the rows of the printed report.
+impl fmt::Display for Coverage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_row(f, "assertions", self.summary())?;
+        self.listed().try_for_each(|line| write_row(f, "  unreached", line))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::assertions::tests::reported;
+
+    fn merged(all: impl IntoIterator<Item = Coverage>) -> Coverage {
+        let mut sum = Coverage::default();
+        all.into_iter().for_each(|coverage| sum.merge(coverage));
+        sum
+    }
+
+    #[test]
+    fn an_assertion_is_unreached_only_if_no_shard_reached_it() {
+        let shard = |is_first: bool| {
+            let coverage = Coverage::of(reported(&[
+                (Kind::Sometimes, "in the first", Some(is_first)),
+                (Kind::Sometimes, "<b>in none\n", Some(false)),
+                (Kind::Reachable, "in the second", (!is_first).then_some(true)),
+                (Kind::Always, "declared", None),
+                (Kind::AlwaysOrUnreachable, "optional", None),
+                (Kind::Unreachable, "forbidden", None),
+            ]));
+            serde_json::from_str::<Coverage>(&serde_json::to_string(&coverage).expect("serializable")).expect("valid")
+        };
+        let all = merged([true, false].map(shard));
+        assert_eq!(all, merged([false, true].map(shard)));
+        let expected = [r#"sometimes "<b>in none\n" at node.py:7"#, r#"always "declared" at node.py:7"#];
+        assert_eq!(all.listed().collect::<Vec<_>>(), expected);
+        assert!(
+            all.to_markdown().contains("declared") && !all.to_markdown().contains("\"<b>"),
+            "{}",
+            all.to_markdown()
+        );
+        assert!(Coverage::default().to_string().contains("none was read"));
+    }
+
+    #[test]
+    fn the_numbers_of_counted_and_of_listed_assertions_are_limited() {
+        let numbered = |numbers: std::ops::Range<usize>| {
+            let assertion = |number: usize| Assertion { kind: Kind::Reachable, message: number.to_string() };
+            let known = numbers.map(|number| Covered { assertion: assertion(number), location: None, reached: 0 });
+            Coverage { known: known.collect(), is_truncated: false }
+        };
+        let mut all = merged([numbered(0..MAX_ASSERTIONS)]);
+        assert!(!all.is_truncated);
+        all.merge(numbered(MAX_ASSERTIONS..MAX_ASSERTIONS + 1));
+        assert!(all.known.len() == MAX_ASSERTIONS && all.summary().contains("too many"));
+        let last = |count| numbered(0..count).listed().last().expect("a line");
+        assert!(last(MAX_LISTED).starts_with("reachable") && last(MAX_LISTED + 1).starts_with("and 1 more"));
+    }
+}

@@ -1,0 +1,110 @@
+//! Tests of a swarm's report: its formats, and the merging of shards.
+
+use super::*;
+
+fn case(seed: u64) -> SwarmCase {
+    SwarmCase { seed, command: format!("gloomers test --seed {seed}") }
+}
+
+/// Creates the report of shard `number` of `total`, with one failure for each seed in `failing`.
+fn report(number: u64, total: u64, failing: impl IntoIterator<Item = u64>) -> SwarmReport {
+    let failed =
+        |seed| FailedCase { case: case(seed), failure: "something is lost".into(), signature: None, shrunk: None };
+    SwarmReport {
+        version: Version,
+        workload: "echo".into(),
+        options: "echo".into(),
+        first_seed: 1,
+        seeds: 99,
+        shards: total,
+        done_shards: vec![number],
+        interrupted_shards: vec![],
+        is_merged: false,
+        tests: 33,
+        operations: 5,
+        succeeded: None,
+        undecided: 1,
+        undecided_case: None,
+        inexact: 0,
+        failures: failing.into_iter().map(failed).collect(),
+        stalest: vec![Measured { case: case(number), value: 7 }],
+        costliest: Vec::new(),
+        assertions: None,
+    }
+}
+
+#[test]
+fn failures_beyond_the_first_ten_are_listed_by_seed() {
+    let text = |failures| report(1, 1, 1..=failures).to_string();
+    assert!(text(10).contains("seed 10 ") && !text(10).contains("also failed"), "{}", text(10));
+    assert!(text(12).contains("\nalso failed     2 seeds: 11, 12\n"), "{}", text(12));
+    assert!(text(12).contains("--first-seed 11 --seeds 1\n"), "{}", text(12));
+    let text = text(99);
+    assert!(text.contains("\nalso failed     89 seeds: 11, ") && text.contains(", 30, ...\n"), "{text}");
+    assert!(text.contains("\nfailures        99\n"), "{text}");
+}
+
+#[test]
+fn a_long_description_is_wrapped_but_the_command_is_not() {
+    let command = format!("gloomers test{}", " --strict".repeat(20));
+    let case = SwarmCase { seed: 1, command: command.clone() };
+    let text = FailedCase { case, failure: "a value was lost; ".repeat(20), signature: None, shrunk: None };
+    let text = text.to_string();
+    let long_lines: Vec<_> = text.lines().filter(|line| line.len() > 120).map(str::trim).collect();
+    assert_eq!(long_lines, [command]);
+}
+
+#[test]
+fn each_failure_is_a_junit_case_and_the_other_seeds_are_grouped() {
+    let suite = report(1, 1, [7, 9]).to_suite();
+    let names: Vec<_> = suite.cases.iter().map(|case| &*case.name).collect();
+    assert_eq!(names, ["seed 7", "seed 9", "undecided seeds (1)", "valid seeds (30)"]);
+    let CaseResult::Failed(FailureDetails { text, .. }) = &suite.cases[0].result else { panic!("{suite:?}") };
+    assert_eq!(text, "something is lost\ngloomers test --seed 7");
+}
+
+#[test]
+fn the_order_of_merging_does_not_matter() {
+    let merged = |order: [u64; 3]| {
+        let mut shards = order.map(|number| report(number, 3, [10 - number])).into_iter();
+        let mut all = shards.next().expect("there are three shards");
+        shards.for_each(|shard| all.merge(shard).expect("the shards belong to the same swarm"));
+        all.is_merged = true;
+        all
+    };
+    let all = merged([2, 3, 1]);
+    assert_eq!(all, merged([1, 2, 3]));
+    assert_eq!((all.tests, all.operations, all.undecided, all.incomplete_shards().len()), (99, 15, 3, 0));
+    let failing: Vec<_> = all.failures.iter().map(|failed| failed.case.seed).collect();
+    assert_eq!(failing, [7, 8, 9]);
+    assert_eq!(all.stalest.iter().map(|stale| stale.case.seed).collect::<Vec<_>>(), [1, 2, 3]);
+}
+
+#[test]
+fn missing_interrupted_and_duplicate_shards_are_detected() {
+    let interrupted = SwarmReport { done_shards: vec![], interrupted_shards: vec![1], ..report(1, 4, []) };
+    assert_eq!(interrupted.verdict(), Verdict::Unknown);
+    let mut all = interrupted.clone();
+    all.merge(report(3, 4, [])).expect("another shard");
+    all.merge(report(4, 4, [])).expect("another shard");
+    for twice in [interrupted, report(3, 4, [])] {
+        assert!(matches!(all.merge(twice), Err(MergeError::DuplicateShard(_))));
+    }
+    let other_nodes = SwarmReport { options: "echo --node-count 1-1".into(), ..report(2, 4, []) };
+    for other in [report(2, 5, []), other_nodes] {
+        assert!(matches!(all.merge(other), Err(MergeError::DifferentSwarm { .. })));
+    }
+    all.is_merged = true;
+    assert_eq!((all.incomplete_shards(), all.verdict()), (vec![1, 2], Verdict::Unknown));
+    let markdown = all.to_markdown();
+    assert!(markdown.contains("0 failed, incomplete: shards 1, 2 of 4 (interrupted or missing)\n"), "{markdown}");
+    all.merge(report(2, 4, [])).expect("shard 2 was missing");
+    assert_eq!(all.incomplete_shards(), [1]);
+}
+
+#[test]
+fn a_report_round_trips_through_json() {
+    let report = report(2, 3, [1, 2]);
+    let text = serde_json::to_string(&report).expect("the value is serializable");
+    assert_eq!(serde_json::from_str::<SwarmReport>(&text).expect("the JSON is a report"), report);
+}
