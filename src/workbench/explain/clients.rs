@@ -3,7 +3,7 @@
 //! A built-in client has one node, but a client program may use any. The node of an operation is therefore taken from
 //! the messages and the socket data that the client sent during the operation.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
@@ -31,17 +31,19 @@ pub struct ClientPrograms {
 
 /// For each client, the nodes that it sent anything to, with the times in microseconds, in the order of time.
 #[derive(Debug)]
-pub(super) struct Contacts(HashMap<String, Vec<(i64, usize)>>);
+pub(super) struct Contacts(BTreeMap<String, Vec<(i64, usize)>>);
 
 impl Contacts {
     pub(super) fn of(evidence: &Evidence<'_>) -> Self {
-        let mut by_client: HashMap<String, Vec<_>> = HashMap::new();
+        let mut by_client: BTreeMap<String, Vec<_>> = BTreeMap::new();
         let sent = evidence.journal.records().iter().chain(evidence.journal.transfers());
         for record in sent.filter(|record| evidence.is_client(&record.src)) {
             let contact = evidence.node_index(&record.dest).map(|node| (evidence.us(record.sent), node));
             by_client.entry(record.src.to_string()).or_default().extend(contact);
         }
-        by_client.values_mut().for_each(|contacts| contacts.sort_unstable());
+        for contacts in by_client.values_mut() {
+            contacts.sort_unstable();
+        }
         Self(by_client)
     }
 

@@ -166,7 +166,7 @@ impl Conflict {
         let (lock, index) = (lock_in_words(&self.lock), self.op.index);
         match (self.anomaly(), &self.previous) {
             (Anomaly::TwoHolders, Some(holder)) => {
-                format!("two acquires held {lock} at once: operations {} and {index}", holder.index)
+                format!("{lock} had two holders at once: operations {} and {index}", holder.index)
             }
             (Anomaly::TwoHolders, None) => format!("operation {index} acquired {lock} while it was held"),
             (Anomaly::NoHolder, _) => format!("operation {index} released {lock} while nobody held it"),
@@ -181,8 +181,8 @@ impl Conflict {
         let mut lines = vec![self.title()];
         if let Some(previous) = &self.previous {
             lines.push(format!(
-                "Operation {} {verb} the lock, and so did operation {}. No {opposite} is left that could have taken \
-                 effect between them.",
+                "Operation {} {verb} the lock, and so did operation {}. No {opposite} can have taken effect between \
+                 them.",
                 previous.index, self.op.index
             ));
         }

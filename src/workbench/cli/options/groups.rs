@@ -106,7 +106,8 @@ pub(in crate::cli) struct CheckerArguments {
     /// Required availability: total, or a fraction from 0 to 1
     #[arg(long, value_name = "A")]
     pub(super) availability: Option<String>,
-    /// Comma-separated consistency models to check [default: strict-serializable]
+    /// Comma-separated consistency models to check; -w queue accepts exactly-once, and -w bank negative-balances
+    /// [default: strict-serializable]
     #[arg(long, value_name = "M")]
     pub(in crate::cli) consistency_models: Vec<String>,
     /// A program that checks the history too; it reads the operations on stdin and prints its verdict

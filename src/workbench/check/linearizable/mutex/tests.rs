@@ -13,9 +13,8 @@ fn two_holders_are_named_with_the_late_release() {
     let report =
         checked(&[&earlier[..], &["0 ok acquire \"a\"", "1 ok acquire \"a\"", "0 info release \"a\""]].concat());
     let expected = [
-        "two acquires held lock \"a\" at once: operations 5 and 7",
-        "Operation 5 acquired the lock, and so did operation 7. No release is left that could have taken effect \
-         between them.",
+        "lock \"a\" had two holders at once: operations 5 and 7",
+        "Operation 5 acquired the lock, and so did operation 7. No release can have taken effect between them.",
         "The first holder began its release only afterwards (operation 8).",
     ];
     assert_eq!(lines_of(&report), expected);
@@ -28,7 +27,7 @@ fn an_indeterminate_release_may_free_the_lock_but_a_failed_one_does_not() {
     assert_eq!(with("0 info release nil").verdict(), Verdict::True);
     assert_eq!(with("0 invoke release nil").verdict(), Verdict::True);
     let failed = with("0 fail release nil");
-    assert_eq!(summary(&failed), "invalid: two acquires held the lock at once: operations 1 and 5");
+    assert_eq!(summary(&failed), "invalid: the lock had two holders at once: operations 1 and 5");
     assert!(lines_of(&failed)[2].contains("release (operation 3) is reported as failed"), "{failed:?}");
 }
 
@@ -44,7 +43,7 @@ fn locks_are_named_by_the_invocation_and_checked_separately() {
     let lines = ["0 invoke acquire [1 nil]", "0 ok acquire 2", "1 ok acquire 2", "0 fail acquire 2"];
     assert_eq!(summary(&checked(&lines)), "valid: ");
     let report = checked(&[&lines[..], &["3 ok acquire 1", "4 ok acquire 2"]].concat());
-    let expected = "invalid: two acquires held lock 1 at once: operations 1 and 7 (2 locks have this anomaly)";
+    let expected = "invalid: lock 1 had two holders at once: operations 1 and 7 (2 locks have this anomaly)";
     assert_eq!(summary(&report), expected);
 }
 
