@@ -75,21 +75,23 @@ func (c *Client) Unique() int {
 
 // Do reports action as one operation, and returns whether it succeeded. The outcome is ok without an error, fail
 // after an error that wraps ErrFailed, and info after any other error. A nil result keeps the invocation's value.
+// Return a result together with an error only if it is real, such as a message whose acknowledgment timed out.
 func (c *Client) Do(f string, value any, action func() (any, error)) bool {
 	send(Object{"type": "invoke", "f": f, "value": value})
 	if reply := c.nextInstruction(); reply.Type != "invoked" {
 		log.Panicf("expected invoked, got %s", reply.Type)
 	}
 	result, err := action()
+	if result == nil {
+		result = value
+	}
 	switch {
+	case err == nil:
+		send(Object{"type": "ok", "f": f, "value": result})
 	case errors.Is(err, ErrFailed):
 		send(Object{"type": "fail", "f": f, "error": err.Error()})
-	case err != nil:
-		send(Object{"type": "info", "f": f, "error": err.Error()})
-	case result == nil:
-		send(Object{"type": "ok", "f": f})
 	default:
-		send(Object{"type": "ok", "f": f, "value": result})
+		send(Object{"type": "info", "f": f, "value": result, "error": err.Error()})
 	}
 	return err == nil
 }

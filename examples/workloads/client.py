@@ -112,7 +112,7 @@ class Client:
         except Failed as error:
             _send({"type": "fail", "f": f, "error": str(error) or "failed"})
         except self._errors as error:
-            _send({"type": "info", "f": f, "error": _describe(error)})
+            _send({"type": "info", "f": f, "value": operation.value, "error": _describe(error)})
             # A late reply on this connection could be mistaken for the reply to the next request.
             self.disconnect()
         else:
