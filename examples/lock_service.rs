@@ -8,10 +8,14 @@
 //! any token lower than the highest it has seen, because an owner may have been paused for so long that it lost the
 //! lock.
 //!
-//! Maelstrom has no workload for locks, but its unique-ids workload can check that no token is issued twice:
+//! The client in `examples/workloads/lock_service.go` checks that the lock never has two holders, and the unique-ids
+//! workload checks that no token is issued twice:
 //!
 //! ```console
 //! $ cargo build --release --example lock_service
+//! $ go build -o target/lock_client examples/workloads/client.go examples/workloads/lock_service.go
+//! $ cargo run --release -- test -w mutex --bin target/release/examples/lock_service --client target/lock_client \
+//!       --virtual-time --durable --nemesis partition,kill --client-timeout 1
 //! $ cargo run --release -- test -w unique-ids --bin target/release/examples/lock_service --nemesis partition
 //! ```
 
