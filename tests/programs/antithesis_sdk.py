@@ -4,7 +4,13 @@
 import json
 import sys
 
-from antithesis.assertions import always, always_or_unreachable, reachable, sometimes, unreachable
+from antithesis.assertions import (
+    always,
+    always_or_unreachable,
+    reachable,
+    sometimes,
+    unreachable,
+)
 
 for count, text in enumerate(sys.stdin):
     request = json.loads(text)

@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
 """An echo node or a client that writes assertions as the Antithesis SDKs do. Its argument selects what it asserts."""
 
+import io
 import json
 import os
 import sys
 
 MODE = sys.argv[1]
 PATH = os.environ["ANTITHESIS_SDK_LOCAL_OUTPUT"]
-OUTPUT = open(PATH, "wb", buffering=0)
+OUTPUT = io.FileIO(PATH, "w")
 print(f'Assertion output will be sent to: "{PATH}"\n')
 
 
