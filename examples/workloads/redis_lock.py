@@ -16,7 +16,8 @@ class Lock(client.Client):
     driver_errors = (redis.RedisError,)
 
     def connect(self) -> redis.Redis:
-        connection = redis.Redis(self.node, socket_timeout=self.timeout, retry=None)
+        no_retries = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
+        connection = redis.Redis(self.node, socket_timeout=self.timeout, retry=no_retries)
         connection.ping()
         return connection
 

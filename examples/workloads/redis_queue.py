@@ -11,7 +11,8 @@ class Queue(client.Client):
     driver_errors = (redis.RedisError,)
 
     def connect(self) -> redis.Redis:
-        connection = redis.Redis(self.node, socket_timeout=self.timeout, retry=None)
+        no_retries = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
+        connection = redis.Redis(self.node, socket_timeout=self.timeout, retry=no_retries)
         connection.ping()
         return connection
 
