@@ -21,6 +21,7 @@ mod sockets;
 mod swarm;
 mod systems;
 mod verdicts;
+mod workloads;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
