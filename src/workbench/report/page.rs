@@ -348,7 +348,7 @@ fn setting(run: &Run<'_>) -> Vec<(&'static str, String)> {
     let mut setting = vec![
         ("nodes", config.nodes.len().to_string()),
         ("clients", config.concurrency.to_string()),
-        ("rate", format!("{} operations per second", config.rate)),
+        ("rate", format!("{} {} per second", config.rate, run.outcome.extended.throughput.unit())),
         ("time limit", format!("{} s", config.time_limit.as_secs())),
         ("main phase", run.outcome.extended.throughput.describe()),
         ("latency", latency),

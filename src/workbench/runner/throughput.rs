@@ -39,8 +39,13 @@ impl Throughput {
     pub fn describe(&self) -> String {
         let Self { requested: asked, invoked: begun, duration: lasted, .. } = self;
         let decimals = usize::from(*asked < 10.0 && asked.fract() > 0.0);
-        let unit = if self.counts_turns { "turns" } else { "operations" };
+        let unit = self.unit();
         format!("{begun} of about {asked:.decimals$} {unit} in {:.1} s", lasted.as_secs_f64())
+    }
+
+    /// Returns what the rate and the counts refer to, in the plural.
+    pub const fn unit(&self) -> &'static str {
+        if self.counts_turns { "turns" } else { "operations" }
     }
 
     /// Returns the initial statistics for a test with the given rate, time limit and thread count.
