@@ -111,9 +111,6 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         // Faults were not healed and operations are missing, so a value that appears lost may only be delayed.
         assessment.verdict = Verdict::Unknown;
     }
-    if outcome.aborted_by.as_ref().is_some_and(|error| error.client_failure().is_some()) {
-        assessment.verdict = assessment.verdict.merge(Verdict::Unknown);
-    }
     assessment
 }
 

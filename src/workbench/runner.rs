@@ -146,7 +146,10 @@ fn run_until_aborted(
     };
     test.plan_messages();
     test.start()?;
-    if config.client.is_some() { test.set_up_client_programs() } else { test.set_up() }?;
+    test.set_up()?;
+    if config.client.is_some() {
+        test.set_up_client_programs()?;
+    }
     let outcome = test.run_operations()?;
     for host in 0..config.hosts().len() {
         cluster.kill(host);
@@ -326,7 +329,7 @@ impl Test<'_> {
             self.stop_at_breakpoint()?;
             self.check_for_hanging_clients()?;
             let break_at = self.next_break();
-            self.router.turn(until.into_iter().chain(break_at).min())?;
+            self.route(until.into_iter().chain(break_at).min())?;
             self.record_fail_stops();
             if self.router.have_all_crashed() {
                 return Err(TestError::Deserted);

@@ -102,6 +102,19 @@ fn a_client_talks_to_nodes_in_virtual_and_in_real_time() {
 }
 
 #[test]
+fn nodes_get_the_setup_request_of_their_workload() {
+    let Some(folder) = Folder::new() else { return };
+    let test = "gloomers test -w broadcast --virtual-time --client set_client.py --client-arg setup-operation";
+    assert_reports(&folder.run(&format!("{test} --node-count 1 --log-net-recv 2>&1")), 255, &[r#""type":"topology""#]);
+}
+
+#[test]
+fn a_set_without_a_final_read_is_not_valid() {
+    let Some(folder) = Folder::new() else { return };
+    assert_reports(&folder.test("no-final-read", VOLATILE, ""), 2, &["lost adds cannot be detected"]);
+}
+
+#[test]
 fn a_client_that_breaks_a_rule_ends_the_test_with_its_line_and_never_passes() {
     let Some(folder) = Folder::new() else { return };
     let open = r#"{"type": "invoke", "f": "add", "value": -1}"#;
@@ -109,6 +122,8 @@ fn a_client_that_breaks_a_rule_ends_the_test_with_its_line_and_never_passes() {
         ("crash", &["c1 crashed", "KeyError", r#"raise KeyError("a bug")"#, open][..]),
         ("hang", &["c1 hung: it did not end a main turn in 60 s", open, "of c1 waits at", "time.sleep(1e6)"]),
         ("garbage", &["not well-formed JSON", r"connected \u{1b}[31m<b>"]),
+        ("not-utf8", &["not valid UTF-8"]),
+        ("endless-lines", &["c1 printed a line on stdout that is not well-formed JSON"]),
         ("early-done", &["other than the completion of its open add", r#"{"type": "done"}"#]),
         ("foreign-source", &["is not its own name"]),
         ("impatient", &["without waiting for the line", open]),
@@ -127,6 +142,7 @@ fn a_client_that_breaks_a_rule_ends_the_test_with_its_line_and_never_passes() {
         ("other-workload", "", "does not belong to -w g-set, which expects :add"),
         ("stray-completion", "", "a completion while it had no open operation"),
         ("many-names", "-w custom --assertions", "although the test has used 100 names"),
+        ("endless-line", "", "c1 wrote over 128 MiB to stdout without a newline"),
         ("setup-operation", "", "an operation in its setup turn"),
         ("setup-hang", "", "c0 did not end its setup turn"),
     ] {
@@ -158,6 +174,7 @@ fn programs_that_do_not_fit_together_are_rejected() {
         ("-w g-set --server x --ready 1 --virtual-time", "--server needs --client"),
         ("-w g-set --server x --ready 1 --client x", "--server needs --virtual-time"),
         ("-w g-set --server x --ready 1 --client x --virtual-time -- x", "into its command"),
+        ("-w g-set --server x --ready 65536 --client x --virtual-time", "--ready must be a port"),
         ("-w g-set --client x --concurrency 201", "must be at most 200"),
         ("-w g-set --assertions", "--assertions needs a program"),
     ] {

@@ -63,6 +63,13 @@ def misbehave():
         raise KeyError("a bug")
     if BEHAVIOR == "garbage":
         os.write(1, b"connected \x1b[31m<b>\n")
+    elif BEHAVIOR == "not-utf8":
+        os.write(1, b'{"type": "ok", "f": "add", "error": "\xff"}\n')
+    elif BEHAVIOR == "endless-lines":
+        os.write(1, b"y\n" * 200_000)
+    elif BEHAVIOR == "endless-line":
+        while True:
+            os.write(1, bytes(1 << 20))
     elif BEHAVIOR == "early-done":
         say(type="done")
     elif BEHAVIOR == "foreign-source":
@@ -79,6 +86,9 @@ if BEHAVIOR == "setup-hang":
 say(type="done")
 for turn in range(10**6):
     if hear("type")["type"] == "final":
+        if BEHAVIOR != "no-final-read":
+            operation("read", None)
+    elif turn == 1 and BEHAVIOR == "no-final-read":
         operation("read", None)
     elif turn == 1 and setup["index"] == 1 and BEHAVIOR not in ("tcp", "messages"):
         misbehave()

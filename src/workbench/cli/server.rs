@@ -52,6 +52,9 @@ struct InitBody {
 /// Runs the server until it exits, and exits in the same way.
 pub(super) fn run(arguments: &ServerArguments) -> ExitCode {
     let status = serve(arguments).inspect_err(|error| log(&format!("cannot run the server: {error}")));
+    if status.as_ref().is_ok_and(ExitStatus::success) {
+        log("the command of --server has ended; it must keep the server running in the foreground");
+    }
     // Like a shell, report a signal as 128 plus its number.
     let code = status.ok().and_then(|status| status.code().or(status.signal().map(|signal| 128 + signal)));
     code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from)
@@ -64,9 +67,6 @@ fn serve(arguments: &ServerArguments) -> io::Result<ExitStatus> {
     let mut server = shell(&arguments.server, arguments, &init).spawn()?;
     for check in 1_u32.. {
         if let Some(status) = server.try_wait()? {
-            if status.success() {
-                log("the command of --server has ended; it must keep the server running in the foreground");
-            }
             return Ok(status);
         }
         let Some(reason) = why_not_ready(arguments, &init)? else { break };

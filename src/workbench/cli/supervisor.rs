@@ -125,7 +125,7 @@ fn exit() -> ! {
     match shutdown::history() {
         HistoryState::Absent | HistoryState::Unsaved => print_without_blocking("Interrupted."),
         HistoryState::Saved(folder) => print_without_blocking(&format!(
-            "Interrupted. The history is in {}, and `gloomers check` can check it.",
+            "Interrupted. The history is in {}, and `gloomers check -w WORKLOAD` can check it.",
             one_line(&folder.display().to_string())
         )),
     }

@@ -20,7 +20,7 @@ use crate::cluster::program::log::{Log, incomplete_logs};
 use crate::cluster::program::output::{MAX_STDERR_LINE, Output, flush};
 use crate::cluster::{Cluster, DiskFault, Flooded, Halt, OutputTail, OwnCluster, Skew, Status};
 use crate::network::jitter::{Delays, ProgramDelays};
-use crate::network::{Fate, LineSplitter, SocketLinks, Stderr, Transfer};
+use crate::network::{Fate, LineSplitter, MAX_LINE_BYTES, SocketLinks, Stderr, Transfer};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_tracer::{self as tracer, Tracer, explain_refusal, folders};
 use mio::unix::pipe::{Receiver, Sender};
@@ -39,6 +39,9 @@ const MAX_UNREAD: usize = 64 << 10;
 /// inefficient broadcast implementation, and simulating that many lines takes about ten seconds of real time. A higher
 /// rate is treated as an endless flood. The runner recognizes most floods sooner, by other signs.
 const MAX_LINES: u64 = 100_000;
+/// The maximum number of bytes that a program may write to stdout without a newline. Endless output could otherwise
+/// keep virtual time from advancing. A shorter line that exceeds the limit for lines only mutes its node.
+const MAX_UNENDED_BYTES: usize = 2 * MAX_LINE_BYTES;
 /// The number of message bytes that can be written, routed and parsed in one unit of [`Cluster::work`].
 const BYTES_PER_WORK: u64 = 10;
 
@@ -97,6 +100,8 @@ struct Drained {
     lines: u64,
     /// Whether any node has exited.
     has_ended: bool,
+    /// A node whose unfinished line has exceeded [`MAX_UNENDED_BYTES`].
+    endless: Option<usize>,
 }
 
 impl tracer::Links for SocketLinks {
@@ -215,6 +220,9 @@ impl TracedCluster {
                 on_line(node, now, line);
             });
             self.piped_bytes += bytes;
+            if self.hosts[node].pipes.as_ref().is_some_and(|pipes| pipes.stdout.lines.unended() > MAX_UNENDED_BYTES) {
+                drained.endless = Some(node);
+            }
             if bytes > 0 {
                 self.tracer.end_startup(node);
             }
@@ -327,6 +335,12 @@ impl Cluster for TracedCluster {
             self.feed();
             self.run()?;
             let drained = self.drain(on_line);
+            if let Some(node) = drained.endless {
+                let (name, limit) = (&self.names[node], MAX_UNENDED_BYTES >> 20);
+                return Err(
+                    io::Error::other(format!("{name} wrote over {limit} MiB to stdout without a newline")).into()
+                );
+            }
             if drained.lines > 0 || drained.has_ended {
                 return self.count_lines(drained.lines);
             }

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use super::Incident;
 use crate::edn::Value;
-use crate::history::{Op, OpKind};
+use crate::history::{Op, OpKind, Process};
 use crate::judge::Layout;
 use crate::quote::truncate_chars;
 use crate::runner::{Outcome, TestConfig};
@@ -35,7 +35,7 @@ pub struct Trace {
 pub struct OperationSummary {
     /// The completion time, or the invocation time if the operation never completed.
     pub at: Duration,
-    /// A description such as `add 4 on n0` or `read on n1: 3`.
+    /// A description such as `add 4 on n0` or `read on n1: 3`. With client programs, it is `add 4 by c0`.
     pub description: String,
 }
 
@@ -69,17 +69,22 @@ fn is_idle(end: &Op) -> bool {
 }
 
 fn summarize(config: &TestConfig, begin: &Op, end: Option<&Op>) -> OperationSummary {
-    let node = Layout::of(config).node_of(begin).expect("only client operations are paired");
-    let node = &config.nodes[node];
+    let Process::Client(process) = begin.process else { unreachable!("only client operations are paired") };
+    let place = if config.client.is_some() {
+        format!("by c{}", process % config.concurrency as u64)
+    } else {
+        format!("on {}", config.nodes[Layout::of(config).node_of(begin).expect("the process is a client")])
+    };
     let ok = end.filter(|end| end.kind == OpKind::Ok);
     let shows_argument = !begin.value.is_nil() && ok.is_none_or(|end| end.value == begin.value);
     let mut description = begin.f.to_string();
     if shows_argument {
         write!(description, " {}", begin.value.to_json()).expect("writing to a String cannot fail");
     }
-    write!(description, " on {node}").expect("writing to a String cannot fail");
+    write!(description, " {place}").expect("writing to a String cannot fail");
     let result = match (ok, end) {
         (Some(_), _) if shows_argument => String::new(),
+        (Some(end), _) if end.value.is_nil() && config.client.is_some() => ": ok".to_owned(),
         (Some(end), _) => format!(": {}", end.value.to_json()),
         (None, Some(end)) => {
             let error = end.error.as_ref().map_or_else(String::new, |error| format!(" ({})", error.to_json()));

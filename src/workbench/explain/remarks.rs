@@ -126,7 +126,7 @@ facts! {
         /// No log entry can be recognized in the messages between nodes.
         LogsNotVisible => "No log entries could be recognized in the messages between nodes.",
         /// The nodes communicate over sockets, whose content is not recorded.
-        OwnSockets => "The value cannot be traced between nodes because they communicate over their own sockets.",
+        OwnSockets => "The value cannot be traced, because the data on the nodes' own sockets is not recorded.",
         /// A node sent socket data to `peers` during the operation `op`.
         SocketPeers { node: String, op: u64, peers: Vec<String> } =>
             format!("During operation {op}, {node} sent socket data to {}.", list(peers)),

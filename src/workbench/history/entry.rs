@@ -62,7 +62,7 @@ impl ParsedEntry {
             None if value.items().is_some_and(|mut steps| steps.all(|step| step.items().is_some())) => "txn",
             None => return Err("has no :f"),
         };
-        let (f, value) = (edn::keyword_name(f), with_verbs(f, value));
+        let (f, value) = (edn::keyword_name(f), with_verbs(f, kind, value));
         let time = time.unwrap_or(NO_TIME);
         let op = Op { index: 0, time, kind, process: Process::Nemesis, f, value, error, extra };
         Ok(Self { index, process, has_value, op })
@@ -138,9 +138,9 @@ fn with_keyword(value: Value) -> Value {
 
 /// Restores the keywords that Jepsen uses within values: the names of micro-operations, and the field names in an echo
 /// reply.
-fn with_verbs(f: &str, value: Value) -> Value {
+fn with_verbs(f: &str, kind: OpKind, value: Value) -> Value {
     match (f, value) {
-        ("echo", Value::Map(body)) => {
+        ("echo", Value::Map(body)) if kind == OpKind::Ok => {
             Value::Map(body.into_iter().map(|(key, value)| (with_keyword(key), value)).collect())
         }
         ("txn" | "send" | "poll", Value::Vector(mut steps)) => {

@@ -108,6 +108,11 @@ impl Results {
         plots.into_iter().chain(before).chain(net).chain([(Check::Workload, &*self.workload)])
     }
 
+    /// Returns whether client programs performed the run's operations.
+    pub fn has_client_programs(&self) -> bool {
+        self.extended.as_ref().is_some_and(|extended| extended.throughput.counts_turns)
+    }
+
     /// Returns Maelstrom's verdict on the run.
     pub fn verdict(&self) -> Verdict {
         self.reports().map(|(_, report)| report.verdict()).fold(Verdict::True, Verdict::merge)

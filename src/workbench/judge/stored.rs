@@ -145,7 +145,11 @@ pub(super) fn coverage(
     options: &CheckerOptions,
     results: &Results,
 ) -> Option<CheckOutcome> {
-    coverage_gap(data, history, options, results).as_ref().map(undecided)
+    // A stored history of a set need not mark its final reads, but the runner marks those of a client program.
+    let lacks_final_read = data == Data::Set && !successes(history).any(|op| op.f == "read" && op.is_final());
+    let gap =
+        coverage_gap(data, history, options, results).or(lacks_final_read.then_some(CoverageGap::NoFinalRead(None)));
+    gap.as_ref().map(undecided)
 }
 
 fn undecided(gap: &CoverageGap) -> CheckOutcome {

@@ -232,6 +232,8 @@ const RETAINED_CAPACITY: usize = 64 << 10;
 #[derive(Debug)]
 pub struct LineSplitter {
     partial: Vec<u8>,
+    /// The length of the unfinished line, including the bytes that were not kept.
+    unended: usize,
     after_return: bool,
     max_length: usize,
 }
@@ -246,7 +248,7 @@ impl Default for LineSplitter {
 impl LineSplitter {
     /// Creates a splitter that buffers at most `max_length` bytes of a line.
     pub fn up_to(max_length: usize) -> Self {
-        Self { partial: Vec::new(), after_return: false, max_length }
+        Self { partial: Vec::new(), unended: 0, after_return: false, max_length }
     }
 
     /// Consumes the next bytes of the stream and calls `on_line` with each completed line, without its terminator.
@@ -264,6 +266,7 @@ impl LineSplitter {
                 self.partial.clear();
                 self.partial.shrink_to(RETAINED_CAPACITY);
             }
+            self.unended = 0;
             let returned = bytes[end] == b'\r';
             bytes = &bytes[end + 1..];
             if returned {
@@ -271,6 +274,7 @@ impl LineSplitter {
                 bytes = bytes.strip_prefix(b"\n").unwrap_or(bytes);
             }
         }
+        self.unended += bytes.len();
         self.keep(bytes);
     }
 
@@ -284,11 +288,16 @@ impl LineSplitter {
         &self.partial
     }
 
+    /// Returns the number of bytes received since the last line terminator, whether or not they were kept.
+    pub const fn unended(&self) -> usize {
+        self.unended
+    }
+
     /// Ends the stream. Any bytes after the last terminator are passed to `on_line` as a final line.
     pub fn finish(&mut self, mut on_line: impl FnMut(&[u8])) {
         if !self.partial.is_empty() {
             on_line(&self.partial);
-            self.partial = Vec::new();
+            (self.partial, self.unended) = (Vec::new(), 0);
         }
     }
 }

@@ -32,7 +32,7 @@ use crate::report::store::{MINIMAL_TEST, RunFolder};
 use crate::report::stored_test;
 use crate::report::summary::{Summary, SummaryContext, abridged, closing, crash_summary, summary, warnings};
 use crate::runner::activity::Activity;
-use crate::runner::{HostResources, Outcome, Remark, TestConfig, TestError, Unwatched, execute};
+use crate::runner::{ClientFailure, HostResources, Outcome, Remark, TestConfig, TestError, Unwatched, execute};
 use crate::terminal::{self, Filter};
 use gossip_gloomers_runtime::time::Duration;
 
@@ -469,13 +469,16 @@ fn wrap_step(screen: Screen, step: &str) -> String {
 
 /// Returns the warning for a test that `error` cut short after `seconds`.
 fn cut_short(error: &TestError, seconds: f64) -> String {
-    // A client's failure has an explanation of its own.
-    let why = error
-        .client_failure()
-        .map_or_else(|| Failure::of_error(error).to_string(), |it| format!("the client {} failed", it.name));
+    if let Some(ClientFailure { name, .. }) = error.client_failure() {
+        return format!(
+            "The test ended early, because the client {name} failed. The history so far was checked. If it lacks the \
+             final operations, a value that appears lost may only be delayed."
+        );
+    }
     format!(
-        "The test ended early, after {seconds:.1} s ({why}). The partial history was checked, but faults were not \
-         healed and the final operations are missing, so a value that appears lost may only be delayed."
+        "The test ended early, after {seconds:.1} s ({}). The partial history was checked, but faults were not healed \
+         and the final operations are missing, so a value that appears lost may only be delayed.",
+        Failure::of_error(error)
     )
 }
 

@@ -178,7 +178,9 @@ impl SummaryText {
             (Verdict::False, _) => Color::Red,
         };
         let maelstrom = assessment.results.verdict().word();
-        let qualifier = if assessment.caveat().is_some() {
+        let qualifier = if assessment.results.has_client_programs() {
+            String::new()
+        } else if assessment.caveat().is_some() {
             format!(" ({maelstrom} under Maelstrom's rules, but --strict would fail the test)")
         } else if assessment.verdict != Verdict::True && assessment.not_passed().all(|it| it.check.is_strict()) {
             format!(" with --strict ({maelstrom} under Maelstrom's rules)")
@@ -228,8 +230,7 @@ impl SummaryText {
             self.line("stable latency", &quantiles.collect::<Vec<_>>().join(", "));
         }
         // The servers of client programs usually have their own sockets, whose traffic is not counted.
-        let has_client_programs = extended.is_some_and(|extended| extended.throughput.counts_turns);
-        if let Some(msgs_per_op) = metrics.msgs_per_op.filter(|count| *count > 0.0 || !has_client_programs) {
+        if let Some(msgs_per_op) = metrics.msgs_per_op.filter(|count| *count > 0.0 || !results.has_client_programs()) {
             self.line("server messages", &format!("{msgs_per_op} per operation"));
         }
         if facts.is_measured {

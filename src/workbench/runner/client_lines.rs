@@ -32,6 +32,8 @@ pub(super) enum ClientLine {
 pub(super) enum LineError {
     #[error("{0}")]
     Invalid(#[from] BadLine),
+    #[error("a line that is not valid UTF-8")]
+    NotUtf8,
     #[error("a line whose \"type\" is not invoke, ok, fail, info or done, and that has no \"dest\" for a message")]
     UnknownType,
     #[error("an operation with the key \"{0}\"; only type, f, value and error are allowed")]

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::client_lines::{ClientLine, LineError, abandoned, admit};
 use super::router::ClientEvent;
-use super::{ClientFailure, Phase, RequestRecord, RequestResult, Test, TestError};
+use super::{ClientFailure, RequestRecord, RequestResult, Test, TestError};
 use crate::cluster::Status;
 use crate::edn::Value;
 use crate::history::{Op, OpKind, Process};
@@ -71,7 +71,6 @@ impl Test<'_> {
     /// Starts the client programs and gives them their setup turns, one after another. Time zero of the history is set
     /// at the end.
     pub(super) fn set_up_client_programs(&mut self) -> Result<(), TestError> {
-        self.router.watch.on_phase(Phase::SettingUp);
         let config = self.config;
         for index in 0..config.concurrency {
             self.router.check_interrupt()?;
@@ -109,7 +108,7 @@ impl Test<'_> {
                 );
                 return Err(self.fail_client(index, what, true));
             }
-            self.router.turn(Some(deadline))?;
+            self.route(Some(deadline))?;
             if let Some(node) = self.router.crashed_at.iter().position(Option::is_some) {
                 return Err(self.startup_error(node, "failed while the clients were set up".to_owned()));
             }
@@ -153,13 +152,18 @@ impl Test<'_> {
         Ok(())
     }
 
+    /// Runs one turn of the router. If that ends the test, a client's invalid output takes precedence as the reason.
+    pub(super) fn route(&mut self, until: Option<Time>) -> Result<(), TestError> {
+        self.router.turn(until).or_else(|halt| self.handle_client_events().and(Err(halt.into())))
+    }
+
     /// Handles the lines and the exits of the client programs.
     pub(super) fn handle_client_events(&mut self) -> Result<(), TestError> {
         while let Some((index, event)) = self.router.client_events.pop_front() {
             let what = match event {
                 ClientEvent::Line(line) => match self.on_client_line(index, &line) {
                     Ok(()) => continue,
-                    Err(error) => format!("printed {error}: {}", quote(&line)),
+                    Err(error) => format!("printed {error}: {}", quote(&String::from_utf8_lossy(&line))),
                 },
                 ClientEvent::Exit => match self.router.cluster.status(self.router.nodes() + index) {
                     Status::Dead(status) => format!("exited ({status}){}", self.last_output(index)),
@@ -171,7 +175,8 @@ impl Test<'_> {
         Ok(())
     }
 
-    fn on_client_line(&mut self, index: usize, line: &str) -> Result<(), LineError> {
+    fn on_client_line(&mut self, index: usize, line: &[u8]) -> Result<(), LineError> {
+        let line = str::from_utf8(line).map_err(|_| LineError::NotUtf8)?;
         let (parsed, client) = (ClientLine::parse(line)?, &mut self.programs.clients[index]);
         match (parsed, client.turn.as_ref().map(|turn| turn.phase), &client.open) {
             (ClientLine::Message, ..) => Ok(self.router.send_for_client(index, line)?),

@@ -1,5 +1,6 @@
 //! The user's programs other than the nodes' executable: a client program, and a server that needs no adapter.
 
+use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 
 use super::{NodeSource, TestConfig};
@@ -92,9 +93,10 @@ impl TestConfig {
 
     /// Creates the source of the test's operations. Requires a valid configuration.
     pub fn clients(&self) -> Box<dyn Workload> {
-        match self.workload.descriptor().begin.filter(|_| self.client.is_none()) {
-            Some(begin) => begin(&self.workload_options()),
-            None => Box::new(Turns::default()),
+        match (self.workload.descriptor().begin.map(|begin| begin(&self.workload_options())), &self.subject) {
+            (Some(built_in), _) if self.client.is_none() => built_in,
+            (_, NodeSource::Server(_)) => Box::new(Turns::new(None)),
+            (built_in, _) => Box::new(Turns::new(built_in)),
         }
     }
 
@@ -102,7 +104,14 @@ impl TestConfig {
     pub(super) fn program_conflicts(&self) -> Vec<String> {
         let (name, has_client) = (self.workload.name(), self.client.is_some());
         let is_server = matches!(self.subject, NodeSource::Server(_));
+        let is_bad_check = |ready: &str| {
+            ready.trim().bytes().all(|byte| byte.is_ascii_digit()) && ready.parse::<NonZeroU16>().is_err()
+        };
         let conflicts = [
+            (
+                matches!(&self.subject, NodeSource::Server(server) if is_bad_check(&server.ready)),
+                "--ready must be a port from 1 to 65535, or a shell command".into(),
+            ),
             (
                 !has_client && self.workload.descriptor().begin.is_none(),
                 format!("-w {name} has no built-in clients; give a program with --client"),

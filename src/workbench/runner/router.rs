@@ -25,7 +25,7 @@ const WORK_PER_BYTE: u64 = 15;
 /// Something that a client program did.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ClientEvent {
-    Line(String),
+    Line(Vec<u8>),
     Exit,
 }
 
@@ -209,7 +209,7 @@ impl<'a> Router<'a> {
             cluster.wait(due, &mut |node, now, line| {
                 *work_ns += WORK_PER_LINE + WORK_PER_BYTE * line.len() as u64;
                 if let Some(client) = node.checked_sub(down.len()) {
-                    client_events.push_back((client, ClientEvent::Line(String::from_utf8_lossy(line).into_owned())));
+                    client_events.push_back((client, ClientEvent::Line(line.to_vec())));
                     return;
                 }
                 last_line[node] = Some(now);

@@ -91,7 +91,7 @@ impl Throughput {
         Some(if self.duration < self.limit.mul_f64(MIN_FRACTION) {
             let (lasted, limit) = (self.duration.as_secs_f64(), self.limit.as_secs_f64());
             format!("the main phase was stopped after {lasted:.1} s of {limit:.0} s")
-        } else if self.saturated >= half_of_missing && self.counts_turns {
+        } else if self.counts_turns {
             // A turn may be long on purpose, for example while a client holds a lock.
             return None;
         } else if self.saturated >= half_of_missing {

@@ -1,4 +1,4 @@
-//! The tests of a swarm that a checker program or the assertions left undecided.
+//! The tests of a swarm that the user's client, checker or assertions left undecided.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,7 @@ use crate::report::junit::{CaseResult, FailureDetails};
 use crate::report::markdown;
 use crate::runner::TestConfig;
 
-/// A test on which the checker program failed or answered "unknown", or whose assertions gave no verdict.
+/// An undecided test with client programs, or one whose checker program or assertions gave no verdict.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UndecidedCase {
     #[serde(flatten)]
@@ -21,10 +21,11 @@ pub struct UndecidedCase {
 }
 
 impl UndecidedCase {
-    /// Describes a test if its verdict and that of its checker program or its assertions are unknown.
+    /// Describes a test if its verdict is unknown for one of these reasons.
     pub(super) fn of(config: &TestConfig, assessment: &Assessment) -> Option<Self> {
-        let outcome =
-            assessment.not_passed().find(|outcome| matches!(outcome.check, Check::Checker | Check::Assertions))?;
+        let added = assessment.not_passed().find(|outcome| matches!(outcome.check, Check::Checker | Check::Assertions));
+        // A client program may never give the checker anything to check, which the user has to learn.
+        let outcome = added.or_else(|| assessment.not_passed().next().filter(|_| config.client.is_some()))?;
         (assessment.verdict == Verdict::Unknown).then(|| Self {
             case: SwarmCase::of(config),
             reason: outcome.why.clone(),

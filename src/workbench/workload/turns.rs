@@ -2,7 +2,7 @@
 
 use chacha20::ChaCha8Rng;
 
-use super::client::ErrorPolicy;
+use super::client::{ErrorPolicy, Request};
 use super::{ClientAction, FinalStep, Invocation, Workload};
 use crate::edn::Value;
 use crate::generator::Threads;
@@ -12,8 +12,9 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 const NO_REQUESTS: &str = "a client program makes its own requests";
 
 /// The workload of a test with client programs. The `f` of each invocation is the phase of a turn.
-#[derive(Debug, Default)]
 pub struct Turns {
+    /// The built-in clients of the same workload, if the nodes need their setup request.
+    built_in: Option<Box<dyn Workload>>,
     /// The number of clients that have been given their final turn.
     finished: usize,
 }
@@ -25,11 +26,19 @@ impl Turns {
     pub const MAIN: &str = "main";
     /// The phase after the faults have healed.
     pub const FINAL: &str = "final";
+
+    pub fn new(built_in: Option<Box<dyn Workload>>) -> Self {
+        Self { built_in, finished: 0 }
+    }
 }
 
 impl Workload for Turns {
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         Some((threads.uniform(rng)?, Invocation::new(Self::MAIN, Value::Nil)))
+    }
+
+    fn set_up(&self, nodes: &[String]) -> Option<Request> {
+        self.built_in.as_ref()?.set_up(nodes)
     }
 
     fn has_final_phase(&self) -> bool {

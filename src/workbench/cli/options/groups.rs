@@ -117,7 +117,8 @@ pub(in crate::cli) struct CheckerArguments {
     /// becomes unknown [default: 60]
     #[arg(long, value_name = "S")]
     pub(in crate::cli) check_timeout: Option<String>,
-    /// Also fail on problems that Maelstrom does not detect: stalled nodes, diverged replicas, malformed output
+    /// Also fail on problems that Maelstrom does not detect: stalled nodes, diverged replicas, malformed output;
+    /// always on with --client
     #[arg(long)]
     pub(in crate::cli) strict: bool,
 }

@@ -309,9 +309,10 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     })
 }
 
-const fn rules(TestArguments { judgement, rules, .. }: &TestArguments) -> Rules {
+const fn rules(TestArguments { judgement, rules, subject, .. }: &TestArguments) -> Rules {
     Rules {
-        is_strict: judgement.checks.strict,
+        // Maelstrom cannot run a client program, so there is no more lenient verdict to agree with.
+        is_strict: judgement.checks.strict || subject.programs.client.is_some(),
         excuses_faults: rules.excuse_faults,
         checks_progress: rules.check_progress,
     }

@@ -144,6 +144,7 @@ prop_compose! {
             client: Some(ClientProgram { path: client.into(), arguments }),
             checker: checker.map(Into::into),
             assertions,
+            rules: Rules { is_strict: true, ..config.rules },
             consistency_models: TestConfig::default().consistency_models,
             ..config
         }
