@@ -178,8 +178,10 @@ impl SummaryText {
             (Verdict::False, _) => Color::Red,
         };
         let maelstrom = assessment.results.verdict().word();
-        let qualifier = if assessment.results.has_client_programs() {
-            String::new()
+        // With client programs, the strict checks are always on.
+        let is_always_strict = assessment.results.has_client_programs();
+        let qualifier = if is_always_strict {
+            facts.cut_short.as_ref().map(|_| " (the test was cut short)".to_owned()).unwrap_or_default()
         } else if assessment.caveat().is_some() {
             format!(" ({maelstrom} under Maelstrom's rules, but --strict would fail the test)")
         } else if assessment.verdict != Verdict::True && assessment.not_passed().all(|it| it.check.is_strict()) {
@@ -191,7 +193,7 @@ impl SummaryText {
         let is_new = |outcome: &&CheckOutcome| outcome.check != Check::Completed || facts.cut_short.is_none();
         for outcome in assessment.not_passed().filter(is_new) {
             let finding = if outcome.why.is_empty() { outcome.verdict.word() } else { outcome.brief() };
-            let source = if outcome.check.is_strict() {
+            let source = if outcome.check.is_strict() && !is_always_strict {
                 "--strict".to_owned()
             } else {
                 format!("{} check", outcome.check.name())
