@@ -75,7 +75,9 @@ impl Folder {
     fn assert_shown(&self, report: &str, anomaly: &str) {
         let title = report.lines().find_map(|line| line.strip_prefix(anomaly)?.strip_prefix(": "));
         let title = title.unwrap_or_else(|| panic!("no finding of the kind {anomaly} in: {report}"));
-        assert!(mentions(&self.stored("report.html"), title), "the page lacks: {title}");
+        // The page holds its findings as JSON.
+        let page = self.stored("report.html").replace("\\\"", "\"");
+        assert!(mentions(&page, title), "the page lacks: {title}");
     }
 
     /// Asserts that a swarm finds `anomaly` and shrinks the test, and that both printed commands reproduce the failure.
@@ -88,10 +90,17 @@ impl Folder {
             let replay = self.run(&format!("{command} --quiet --experiments 0 --check-determinism"), 1);
             assert!(mentions(&replay, "a second run was identical, byte for byte"), "{replay}");
             self.assert_shown(&replay, anomaly);
-            self.count(&[":type :invoke"])
+            size(command)
         });
-        assert!(shrunk < original, "{original} operations were shrunk to {shrunk}: {report}");
+        assert!(shrunk < original, "the test did not get smaller: {report}");
     }
+}
+
+/// Multiplies a command's clients, rate and time limit. The history is no measure, because packet loss shortens it.
+fn size(command: &str) -> f64 {
+    let value = |option| command.split(' ').skip_while(|word| *word != option).nth(1)?.parse::<f64>().ok();
+    let values = ["--concurrency", "--rate", "--time-limit"].into_iter().map(value);
+    values.product::<Option<f64>>().unwrap_or_else(|| panic!("an option is missing from {command}"))
 }
 
 #[test]
