@@ -66,6 +66,7 @@ fn clients_outlive_kills_and_the_seed_determines_the_history() {
     let setup =
         r#"{"clients": 2, "index": 1, "name": "c1", "node": "n0", "nodes": ["n0"], "rate": 5.0, "timeout": 5.0"#;
     assert_eq!(folder.read("node-logs/c1.log").matches(setup).count(), 1);
+    assert!(folder.read("report.html").contains("node-logs/c1.log"));
 }
 
 #[test]

@@ -11,7 +11,7 @@ const stderr = {
 
   async load() {
     for (const { node, after_us: after, text, left } of JSON.parse(await unpack("stderr"))) {
-      this.byLane.set(laneOfName.get(node), { times: sums(after), lines: text.split("\n"), left });
+      this.byLane.set(laneNamed(node), { times: sums(after), lines: text.split("\n"), left });
     }
     if (this.byLane.size === 0) return;
     const note = (i, { took, fate }) => {

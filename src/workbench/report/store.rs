@@ -238,11 +238,11 @@ impl RunFolder {
     }
 
     /// Returns the existing files that the HTML report links to.
-    fn files(&self, nodes: &[String]) -> Vec<String> {
+    fn files(&self, hosts: &[String]) -> Vec<String> {
         let histories = ["history.txt", "history.edn"].into_iter();
         let histories = histories.flat_map(|name| [name.to_owned(), format!("{name}{COMPRESSED}")]);
         let others = ["results.edn", "results.json", explain::file::FILE_NAME].into_iter().map(str::to_owned);
-        let logs = nodes.iter().map(|node| format!("node-logs/{}.log", file_name(node)));
+        let logs = hosts.iter().map(|host| format!("node-logs/{}.log", file_name(host)));
         histories
             .chain(others)
             .chain([format!("{MINIMAL_TEST}/report.html")])
@@ -258,7 +258,7 @@ impl RunFolder {
         if let Some(writing) = self.journal.take() {
             self.attempt(|_| writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         }
-        let files = self.files(&run.config.nodes);
+        let files = self.files(&run.config.hosts());
         self.write("report.html", |file| page::write(run, &compressed?, &files, file));
         if self.is_nested {
             return;
