@@ -20,9 +20,13 @@ fn commands(markdown: &str) -> Vec<Vec<&str>> {
     let blocks = markdown.split("\n```").skip(1).step_by(2).filter(|block| !block.starts_with("text"));
     let lines = blocks.flat_map(|block| block.lines().skip(1)).map(|line| line.trim_start_matches("$ "));
     let words = lines.filter_map(|line| line.strip_prefix("gloomers ")).map(|line| {
+        let is_quoted = [false, true].into_iter().cycle();
+        let split = |(part, is_quoted)| if is_quoted { vec![part] } else { str::split_whitespace(part).collect() };
         // Stop at the first shell operator or comment, or where a page abridges a printed command.
-        line.split_whitespace()
-            .take_while(|word| !matches!(*word, "#" | "|" | ">" | "\\") && !word.starts_with("[...]"))
+        line.split('\'')
+            .zip(is_quoted)
+            .flat_map(split)
+            .take_while(|word| !matches!(*word, "#" | "|" | ">") && !word.starts_with("[...]"))
             .collect()
     });
     words.collect()
@@ -34,7 +38,7 @@ fn every_command_in_the_documentation_is_accepted() {
     let docs = std::fs::read_dir(root.join("docs")).expect("the docs folder").map(|file| file.expect("a file").path());
     let mut count = 0;
     for doc in docs.chain([root.join("README.md")]).filter(|path| path.extension().is_some_and(|kind| kind == "md")) {
-        for words in commands(&std::fs::read_to_string(&doc).expect("the document is readable")) {
+        for words in commands(&std::fs::read_to_string(&doc).expect("the document is readable").replace("\\\n", " ")) {
             let parsed = parse(words.iter().map(Into::into)).and_then(|Gloomers { command }| match command {
                 // Commands with --scenario are only parsed, because their files are not in the working directory.
                 Command::Reporting(ReportingCommand::Test(arguments)) if !words.contains(&"--scenario") => {
