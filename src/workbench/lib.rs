@@ -34,6 +34,10 @@ mod judge;
 mod explain;
 
 #[cfg(feature = "command")]
+#[cfg_attr(
+    not(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64"))),
+    allow(dead_code, reason = "only traced programs can be replayed")
+)]
 mod locate;
 
 #[cfg(feature = "command")]

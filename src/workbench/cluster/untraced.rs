@@ -24,9 +24,9 @@ impl TracedCluster {
         Err(io::Error::other(can_trace().expect_err("this module is compiled only where tracing is unsupported")))
     }
 
-    /// Cannot be called, because no cluster exists.
+    /// Cannot be called, because no cluster exists. The return type is opaque so that callers are not unreachable code.
     #[must_use]
-    pub fn probed_by(self, _: Option<SharedProbe>) -> Self {
+    pub fn probed_by(self, _: Option<SharedProbe>) -> impl OwnCluster + use<> {
         self
     }
 }

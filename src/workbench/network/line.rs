@@ -289,6 +289,10 @@ impl LineSplitter {
     }
 
     /// Returns the number of bytes received since the last line terminator, whether or not they were kept.
+    #[cfg_attr(
+        not(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64"))),
+        allow(dead_code, reason = "only a traced program can keep time from advancing")
+    )]
     pub const fn unended(&self) -> usize {
         self.unended
     }
