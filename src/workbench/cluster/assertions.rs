@@ -91,7 +91,7 @@ impl fmt::Display for Location {
     }
 }
 
-/// What a test has shown about an assertion.
+/// One assertion's coverage in a test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Usage {
     pub location: Option<Location>,

@@ -117,7 +117,8 @@ impl Test<'_> {
         Ok(())
     }
 
-    fn client_timeout(&self) -> Duration {
+    /// Returns the timeout for the requests of client programs and scenarios.
+    pub(super) fn client_timeout(&self) -> Duration {
         self.config.client_timeout.unwrap_or(TIMEOUT)
     }
 

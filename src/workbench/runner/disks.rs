@@ -30,7 +30,7 @@ pub(super) struct Disks {
     stopped: Vec<usize>,
     /// Whether any disk has ever stalled.
     has_stalled: bool,
-    /// What the power failures of the current kill undid, by node name.
+    /// The changes that the current kill's power failures undid, by node name.
     undone: Vec<(Value, Value)>,
     fail_stops: Events,
     /// The power failures that undid something.

@@ -117,7 +117,7 @@ impl Test<'_> {
         self.log.fault_free.on_network(false, self.elapsed());
         self.idle_for(RECOVERY)?;
         // A node may exit long after its disk error, and is then restarted during the recovery period.
-        if self.restart.is_over() { Ok(()) } else { self.await_restart() }
+        self.await_restart()
     }
 
     /// Handles the result of a restarted node's `init`.

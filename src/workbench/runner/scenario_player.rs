@@ -3,7 +3,7 @@
 use super::{Test, TestError};
 use crate::nemesis::{Fault, FaultTransition};
 use crate::scenario::{Scenario, ScenarioAction, ScenarioStep};
-use crate::workload::client::{ClientReply, Request, Schema, TIMEOUT};
+use crate::workload::client::{ClientReply, Request, Schema};
 use gossip_gloomers_runtime::time::Duration;
 
 /// A placeholder schema: the replies to a scenario's requests are not validated.
@@ -93,7 +93,7 @@ impl Test<'_> {
                 ScenarioAction::Send { node, body } => {
                     let client = self.router.open_client(node, node);
                     self.scenario.waiting.push(client);
-                    let timeout = self.config.client_timeout.unwrap_or(TIMEOUT);
+                    let timeout = self.client_timeout();
                     self.router.send_request(client, &Request { body, reply: ANY_REPLY, timeout });
                 }
             }

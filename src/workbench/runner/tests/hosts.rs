@@ -13,7 +13,7 @@ struct Hosts {
     /// The calls that changed a host, each with its time in milliseconds.
     calls: Vec<(u64, String)>,
     has_error: Vec<bool>,
-    /// What each power failure undoes.
+    /// The changes that each power failure undoes.
     undone: Vec<String>,
 }
 
