@@ -308,6 +308,9 @@ pub(super) fn swarm(arguments: SwarmArguments, output: &mut Output<'_>) -> io::R
         output.print(error)?;
         return Ok(BROKEN);
     }
+    // A swarm that is interrupted reports its results once any node has started, even if only as a trial.
+    let handlers = SignalHandlers::new()?;
+    let _caught = handlers.catch();
     if !plan.swarm.config(0).has_programs() {
         print_command_on_panic();
     } else if let Err(error) = try_program(&plan.swarm) {
@@ -341,8 +344,6 @@ fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
     let SwarmPlan { swarm, ends, .. } = plan;
     let seeds = swarm.seeds.len();
     let progress = SwarmProgress::new(seeds, plan.quiet);
-    let handlers = SignalHandlers::new()?;
-    let _caught = handlers.catch();
     let is_late = |budget: Option<Duration>| budget.is_some_and(|budget| progress.elapsed() >= budget);
     let ends = |phase| match phase {
         SwarmPhase::Tests => ends.at_failure && progress.has_failures() || is_late(ends.budget),
