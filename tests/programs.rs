@@ -325,20 +325,18 @@ fn static_binaries_and_programs_started_by_scripts_are_supported() {
 }
 
 #[test]
+#[ignore = "builds tokio; run by .ci/thorough"]
 fn tokio_gives_the_same_history_from_the_same_seed() {
     if !can_trace() {
         return;
     }
-    // This node belongs to a separate package, whose dependencies are available offline only after it was built once.
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let target = root.join("target/contenders");
     let mut build = Command::new(env!("CARGO"));
-    build.args(["build", "--quiet", "--offline", "--locked", "--example", "maelstrom-node", "--manifest-path"]);
+    build.args(["build", "--quiet", "--locked", "--example", "maelstrom-node", "--manifest-path"]);
     build.arg(root.join("benches/contenders/Cargo.toml")).arg("--target-dir").arg(&target);
-    if !build.output().is_ok_and(|output| output.status.success()) {
-        skip("tokio in virtual time", "the fetched dependencies of benches/contenders");
-        return;
-    }
+    let built = build.output().expect("run cargo");
+    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     let options = "-w echo --node-count 3 --rate 50 --time-limit 5 --latency 20";
     let first = run(&target.join("debug/examples/maelstrom-node"), 7, options, &[]);
     assert!(first.status == 0 && first.is_deterministic(), "{}", first.stdout);
