@@ -335,8 +335,8 @@ fn tokio_gives_the_same_history_from_the_same_seed() {
     let mut build = Command::new(env!("CARGO"));
     build.args(["build", "--quiet", "--locked", "--example", "maelstrom-node", "--manifest-path"]);
     build.arg(root.join("benches/contenders/Cargo.toml")).arg("--target-dir").arg(&target);
-    let built = build.output().expect("run cargo");
-    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+    let output = build.output().expect("run cargo");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let options = "-w echo --node-count 3 --rate 50 --time-limit 5 --latency 20";
     let first = run(&target.join("debug/examples/maelstrom-node"), 7, options, &[]);
     assert!(first.status == 0 && first.is_deterministic(), "{}", first.stdout);
