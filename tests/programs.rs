@@ -325,7 +325,7 @@ fn static_binaries_and_programs_started_by_scripts_are_supported() {
 }
 
 #[test]
-#[ignore = "builds tokio; run by .ci/thorough"]
+#[ignore = "slow (builds tokio); run by .ci/thorough"]
 fn tokio_gives_the_same_history_from_the_same_seed() {
     if !can_trace() {
         return;

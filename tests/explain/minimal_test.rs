@@ -33,6 +33,7 @@ fn cause_with_jitter(latency: u32) -> Value {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/thorough"]
 fn jitter_is_a_fault_only_if_the_failure_needs_it() {
     if is_possible() {
         let cause = cause_with_jitter(0);

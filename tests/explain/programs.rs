@@ -156,7 +156,7 @@ fn each_broken_program_is_explained_line_by_line() {
 /// Checks every claim in `SEEDS` runs per workload, divided among that workload's programs:
 /// `SEEDS=1000 cargo test --release --test workbench many_seeds -- --ignored`
 #[test]
-#[ignore = "takes half an hour"]
+#[ignore = "takes about two hours of CPU time; run by .ci/thorough"]
 fn claims_hold_on_many_seeds() {
     if !is_possible() {
         return;

@@ -147,6 +147,7 @@ fn a_muted_node_is_explained_with_the_line_the_rule_and_the_ignored_messages() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/thorough"]
 fn a_failure_that_needs_no_fault_is_shown_with_a_minimal_test() {
     if !is_possible() {
         return;

@@ -32,6 +32,7 @@ fn a_power_failure_loses_only_what_was_not_synced() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/thorough"]
 fn a_swarm_with_power_failures_tolerates_no_data_loss() {
     let Some((folder, node)) = program("../explain/programs/broadcast_local.py") else { return };
     let swarm = "gloomers swarm -w broadcast --node-count 1 --nemesis kill --first-seed 2 --seeds 1 --time-limit 10";

@@ -109,6 +109,7 @@ fn a_swarm_fails_a_node_that_stops_working_and_the_replay_has_the_same_signature
 }
 
 #[test]
+#[ignore = "slow; run by .ci/thorough"]
 fn a_failure_that_needs_a_kill_names_the_option_that_disables_kills() {
     let Some(folder) = folder() else { return };
     let swarm = |option: &str| {
