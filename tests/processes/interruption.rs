@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{Child, ExitStatus, Stdio};
 use std::thread;
@@ -102,7 +103,8 @@ fn await_lock(lock: &File) {
 
 pub(crate) fn no_node_outlives_a_killed_workbench() {
     thread::scope(|scope| {
-        for signal in [Signal::KILL, Signal::QUIT, Signal::USR1, Signal::ABORT] {
+        // SIGQUIT is left out, because a shell's background job ignores it.
+        for signal in [Signal::KILL, Signal::USR1, Signal::ABORT] {
             scope.spawn(move || {
                 let folder = tempfile::tempdir().expect("create a temporary folder");
                 let path = folder.path().join("lock");
@@ -114,7 +116,7 @@ pub(crate) fn no_node_outlives_a_killed_workbench() {
                 poll_until("the nodes to start", || nodes(&folder.path().join("store")));
                 assert!(flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err(), "no node holds the lock");
                 kill_process(Pid::from_child(&gloomers), signal).expect("send the signal");
-                gloomers.wait().expect("wait for the child process");
+                assert_eq!(gloomers.wait().expect("wait for the child process").signal(), Some(signal.as_raw()));
                 await_lock(&lock);
             });
         }
