@@ -5,6 +5,7 @@ use std::io::{BufRead as _, BufReader};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{Child, ExitStatus, Stdio};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -102,9 +103,12 @@ fn await_lock(lock: &File) {
 }
 
 pub(crate) fn no_node_outlives_a_killed_workbench() {
+    // A shell's background job ignores SIGQUIT, and so would its children. They do not inherit a handler, so install
+    // one that does what the signal does by default.
+    signal_hook::flag::register_conditional_default(Signal::QUIT.as_raw(), Arc::new(true.into()))
+        .expect("install a signal handler");
     thread::scope(|scope| {
-        // SIGQUIT is left out, because a shell's background job ignores it.
-        for signal in [Signal::KILL, Signal::USR1, Signal::ABORT] {
+        for signal in [Signal::KILL, Signal::QUIT, Signal::USR1, Signal::ABORT] {
             scope.spawn(move || {
                 let folder = tempfile::tempdir().expect("create a temporary folder");
                 let path = folder.path().join("lock");
