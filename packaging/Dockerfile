@@ -1,4 +1,4 @@
-# A container image for gloomers. docs/containers.md explains how to build and run it.
+# A container image for gloomers. docs/ci.md explains how to build and run it.
 FROM rust:1-slim-trixie AS build
 COPY . /source
 RUN cargo install --locked --path /source --bin gloomers

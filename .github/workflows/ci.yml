@@ -29,7 +29,7 @@ jobs:
       - run: cargo test --locked
         env:
           TESTS_REQUIRE: chromium built-examples
-  # Tests the setup in docs/containers.md on ARM, the architecture of most Macs.
+  # Tests the container in docs/ci.md on ARM, the architecture of most Macs.
   arm:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 60
