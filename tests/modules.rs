@@ -10,10 +10,13 @@ use std::path::{Path, PathBuf};
 const ALLOWED_CYCLE: [&str; 2] = ["runtime::node", "runtime::outbox"];
 
 /// Each crate's folder, and the path prefix that other crates use to refer to it.
-const CRATES: [(&str, &str); 4] = [
+const CRATES: [(&str, &str); 7] = [
     ("runtime", "gossip_gloomers_runtime::"),
     ("tracer", "gossip_gloomers_tracer::"),
     ("inspector", "gossip_gloomers_inspector::"),
+    ("checker", "gossip_gloomers_checker::"),
+    ("simulator", "gossip_gloomers_simulator::"),
+    ("diagnosis", "gossip_gloomers_diagnosis::"),
     ("workbench", "gossip_gloomers_workbench::"),
 ];
 
@@ -174,7 +177,7 @@ fn only_descriptors_match_on_the_workload() {
     const EXCEPTIONS: [(&str, &str); 2] = [("runner/config.rs", "LinKv"), ("report/challenges.rs", "Broadcast")];
     for (module, file, code) in sources() {
         let variants = code.match_indices("WorkloadKind::").map(|(at, found)| &code[at + found.len()..]);
-        for rest in variants.filter(|_| module != "workbench::workload") {
+        for rest in variants.filter(|_| module != "simulator::workload") {
             let name = rest.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
             let is_variant = name.starts_with(char::is_uppercase) && name.contains(char::is_lowercase);
             let is_exception =

@@ -217,8 +217,7 @@ fn module(path: &str, file: &Path) -> PathBuf {
     let sources = Path::new(ROOT).join("src");
     let is_crate = |folder: &&Path| folder.join("lib.rs").exists();
     let (base, names) = match first {
-        "gossip_gloomers_runtime" => (sources.join("runtime"), rest),
-        "gossip_gloomers_workbench" => (sources.join("workbench"), rest),
+        _ if first.starts_with("gossip_gloomers_") => (sources.join(&first["gossip_gloomers_".len()..]), rest),
         "crate" => (file.ancestors().skip(1).find(is_crate).expect("a crate").to_owned(), rest),
         "self" => (file.with_extension(""), rest),
         _ if file.ends_with("lib.rs") => (file.with_file_name(""), path),

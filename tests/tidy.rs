@@ -171,11 +171,11 @@ fn a_skip_is_visible_in_a_passing_test_and_fails_if_the_prerequisite_is_required
 #[test]
 fn the_workbench_prints_only_through_the_terminal_filter() {
     let mut violations = Vec::new();
-    for Source { path, text } in sources(&["src/workbench"]) {
+    for Source { path, text } in sources(&["src/checker", "src/simulator", "src/diagnosis", "src/workbench"]) {
         let code = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         for (number, line) in code.lines().enumerate().filter(|_| !path.contains("/tests")) {
             let prints = ["!(io::stderr()", "io::stderr().write", "&mut io::stderr()", "eprintln!", "!(io::stdout()"];
-            if path != "src/workbench/terminal.rs" && prints.iter().any(|print| line.contains(print)) {
+            if path != "src/checker/terminal.rs" && prints.iter().any(|print| line.contains(print)) {
                 violations.push(format!("{path}:{}: use terminal::note", number + 1));
             }
         }

@@ -27,26 +27,27 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::terminal::{self, write_line};
+use gossip_gloomers_diagnosis::locate::Locations;
+use gossip_gloomers_simulator::cluster::Halt;
+use gossip_gloomers_simulator::cluster::crash_output::excerpt;
+use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
+use gossip_gloomers_simulator::judge::Judgement;
+use gossip_gloomers_simulator::runner::activity::Activity;
+use gossip_gloomers_simulator::runner::culprit;
+use gossip_gloomers_simulator::runner::{HostResources, NodeSource, Outcome, TestConfig, TestError, execute};
+use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use crate::cli::options::{
     Rejection, TestArguments, TestOptions, did_you_mean, heading, parse, suggest_command, workloads,
 };
 use crate::cli::output::{HANGING_INDENT, ReportWriter, warn, wrap_message};
 use crate::cli::progress::TestProgress;
-use crate::cluster::Halt;
-use crate::cluster::crash_output::excerpt;
-use crate::cluster::processes::{SignalHandlers, interrupts};
-use crate::judge::Judgement;
-use crate::locate::Locations;
-use crate::quote::one_line;
 use crate::report::finish::{BROKEN, FailedTest, INTERRUPTED, VALID, finish, report_broken};
 use crate::report::screen::{Color, Screen};
 use crate::report::store::{ERROR, ROOT, RunFolder};
 use crate::report::stored_test;
-use crate::runner::activity::Activity;
-use crate::runner::{HostResources, NodeSource, Outcome, TestConfig, TestError, execute};
-use crate::terminal::{self, write_line};
-use crate::workload::WorkloadKind;
 
 /// The exit status for invalid arguments.
 pub const BAD_ARGUMENTS: u8 = 254;
@@ -348,7 +349,7 @@ fn run_test(
         Err(failure) => {
             store.write(ERROR, |file| writeln!(file, "{failure}"));
             let mut written = Vec::new();
-            if let Some((node, output_tail)) = failure.culprit()
+            if let Some((node, output_tail)) = culprit(&failure)
                 && !output_tail.stderr.is_empty()
             {
                 written.push(format!("{} wrote to stderr:", one_line(node)));
@@ -388,7 +389,7 @@ fn report_aborted(
 /// `places` in its source code.
 fn print_failure(failure: &TestError, places: &[String], store: &RunFolder, output: &mut Output<'_>) -> io::Result<()> {
     output.print(format_args!("The test could not be run: {failure}"))?;
-    if let Some((node, output_tail)) = failure.culprit()
+    if let Some((node, output_tail)) = culprit(&failure)
         && let lines @ [_, ..] = &*excerpt(&output_tail.stderr)
     {
         output.print(format_args!("{node} wrote to stderr:"))?;

@@ -3,38 +3,29 @@
 //! `report.html` depends only on the history, the message journal and the results, so in virtual time the same seed
 //! produces the same bytes. A chart that omits data states how much it omits.
 
-#[cfg(feature = "command")]
 pub mod cause;
 pub mod challenges;
 pub mod escape;
 mod faults;
-#[cfg(feature = "command")]
 pub mod findings;
-#[cfg(feature = "command")]
 pub mod finish;
 pub mod junit;
 pub mod markdown;
-pub mod metrics;
 mod operations;
-#[cfg(feature = "command")]
 mod page;
 #[cfg(test)]
 mod recorded_runs;
 pub mod screen;
-#[cfg(feature = "command")]
 pub mod store;
-#[cfg(feature = "command")]
 pub mod stored_test;
 pub mod summary;
 
-#[cfg(feature = "command")]
-use crate::judge::{Assessment, Results};
-#[cfg(feature = "command")]
+use gossip_gloomers_simulator::judge::{Assessment, Results};
+use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
+
 use crate::report::findings::Findings;
-use crate::runner::{Outcome, TestConfig};
 
 /// The data that `report.html` is generated from: a finished run and its analysis.
-#[cfg(feature = "command")]
 #[derive(Debug, Clone, Copy)]
 pub struct Run<'a> {
     /// The history, message journal and measurements.
@@ -49,7 +40,6 @@ pub struct Run<'a> {
     pub findings: &'a Findings,
 }
 
-#[cfg(feature = "command")]
 impl<'a> Run<'a> {
     /// Returns the checkers' reports, if the history was checked.
     fn results(&self) -> Option<&'a Results> {
@@ -57,5 +47,5 @@ impl<'a> Run<'a> {
     }
 }
 
-#[cfg(all(test, feature = "command"))]
+#[cfg(test)]
 mod tests;

@@ -22,32 +22,33 @@
 
 mod faults;
 mod report;
+mod workload;
 
 use std::any::{type_name, type_name_of_val};
 use std::fmt;
 use std::path::Path;
 
-use crate::cluster::builtin::factory;
-use crate::nemesis;
-use crate::runner::{ConfigProblem, HostResources, NodeSource, Outcome, TestConfig, execute, run};
 use gossip_gloomers_runtime::node::{Node, Options as _};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_runtime::wire::Requests;
 use gossip_gloomers_runtime::{Handle, Handler, Served};
+use gossip_gloomers_simulator::cluster::builtin::factory;
+use gossip_gloomers_simulator::nemesis;
+use gossip_gloomers_simulator::runner::{ConfigProblem, HostResources, NodeSource, Outcome, TestConfig, execute, run};
 
-pub use crate::check::{Availability, Verdict};
-pub use crate::cluster::simulated::SimulatedCluster;
-pub use crate::cluster::{Cluster, DiskFault, Halt, OutputTail, Skew, Status};
-pub use crate::edn::Value;
-pub use crate::history::{History, Op, OpKind, Process};
-pub use crate::network::jitter::Jitter;
-pub use crate::network::{Counts, Delivery, Muted, Shape, Stderr, Traffic};
-pub use crate::runner::{Phase, TestError, Unwatched, Watch};
-pub use crate::services::Services;
-pub use crate::workload::test_kit::WorkloadKind as Workload;
-pub use crate::workload::topology::Topology;
 pub use faults::{Fault, HostFault};
+pub use gossip_gloomers_checker::check::{Availability, Verdict};
+pub use gossip_gloomers_checker::edn::Value;
+pub use gossip_gloomers_checker::history::{History, Op, OpKind, Process};
+pub use gossip_gloomers_simulator::cluster::simulated::SimulatedCluster;
+pub use gossip_gloomers_simulator::cluster::{Cluster, DiskFault, Halt, OutputTail, Skew, Status};
+pub use gossip_gloomers_simulator::network::jitter::Jitter;
+pub use gossip_gloomers_simulator::network::{Counts, Delivery, Muted, Shape, Stderr, Traffic};
+pub use gossip_gloomers_simulator::runner::{Phase, TestError, Unwatched, Watch};
+pub use gossip_gloomers_simulator::services::Services;
+pub use gossip_gloomers_simulator::workload::topology::Topology;
 pub use report::Report;
+pub use workload::WorkloadKind as Workload;
 
 /// The former name of [`TestError`].
 #[deprecated(note = "renamed to `TestError`")]
@@ -434,8 +435,9 @@ impl fmt::Debug for Simulation {
 
 #[cfg(test)]
 mod tests {
+    use gossip_gloomers_simulator::runner::Convergence;
+
     use super::*;
-    use crate::runner::Convergence;
 
     #[test]
     fn the_convergence_probe_changes_neither_history_nor_counts() {

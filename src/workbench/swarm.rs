@@ -15,12 +15,12 @@ mod undecided;
 use std::ops::RangeInclusive;
 use std::sync::Mutex;
 
-use crate::nemesis::Fault;
-use crate::network::jitter::Jitter;
-use crate::runner::{NodeSource, Overrides, file_name};
-use crate::workers::{IsCanceled, parallel_map};
-use crate::workload::WorkloadKind;
+use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::network::jitter::Jitter;
+use gossip_gloomers_simulator::runner::{NodeSource, Overrides, file_name};
+use gossip_gloomers_simulator::workload::WorkloadKind;
 
 pub(crate) use case::print_command_on_panic;
 use case::{run_case, shrink_case};

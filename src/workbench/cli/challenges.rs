@@ -9,21 +9,21 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use gossip_gloomers_simulator::cluster::can_trace;
+use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
+use gossip_gloomers_simulator::network::jitter::Jitter;
+use gossip_gloomers_simulator::runner::activity::Activity;
+use names::UnknownChallenge;
+use programs::{NAMING_HINT, Programs, ProgramsError};
+use run::{ChallengeRun, ChallengeRunner, NotRun};
 
 use super::options::{Rejection, jitter};
 use super::output::{warn, wrap_message};
 use super::{Output, reject};
-use crate::cluster::can_trace;
-use crate::cluster::processes::SignalHandlers;
-use crate::network::jitter::Jitter;
 use crate::report::challenges::{ALL, Challenge, ClassTable, Table, TableFormat};
 use crate::report::finish::{BROKEN, INTERRUPTED, VALID};
 use crate::report::junit::{self, Case, Suite};
 use crate::report::screen::Screen;
-use crate::runner::activity::Activity;
-use names::UnknownChallenge;
-use programs::{NAMING_HINT, Programs, ProgramsError};
-use run::{ChallengeRun, ChallengeRunner, NotRun};
 
 const AFTER_HELP: &str = "With --bin-dir, programs are matched to challenges by file name. A name can be a \
     challenge (3d), a challenge number (3), a workload (broadcast), or a combination such as maelstrom-broadcast-3d. \

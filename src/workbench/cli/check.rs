@@ -4,29 +4,29 @@ use std::io::{self, BufRead};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use gossip_gloomers_checker::check::net::{Counts, Traffic};
+use gossip_gloomers_checker::check::{self, Verdict};
+use gossip_gloomers_checker::edn::{self, Value};
+use gossip_gloomers_checker::history::{self, History, decoded, open};
+use gossip_gloomers_checker::quote::{one_line, quote};
+use gossip_gloomers_checker::text_file;
+use gossip_gloomers_diagnosis::explain::Evidence;
+use gossip_gloomers_diagnosis::locate::Locations;
+use gossip_gloomers_simulator::cluster::program::executable;
+use gossip_gloomers_simulator::judge::{Note, StoredJudgement, StoredRules, judge_stored};
+use gossip_gloomers_simulator::runner::activity::Activity;
+use gossip_gloomers_simulator::workload::{Data, WorkloadKind, shape};
 
 use super::output::warn;
 use super::stored_run::{RunError, folder_of, messages};
 use super::{BAD_ARGUMENTS, Output, print_tested, reject};
-use crate::check::net::{Counts, Traffic};
-use crate::check::{self, Verdict};
 use crate::cli::options::{
     ArgumentError, JudgementArguments, Rejection, ValueError, judgement, workload_named, workloads,
 };
-use crate::cluster::program::executable;
-use crate::edn::{self, Value};
-use crate::explain::Evidence;
-use crate::history::{History, decoded, open};
-use crate::judge::{Note, StoredJudgement, StoredRules, judge_stored};
-use crate::locate::Locations;
-use crate::quote::{one_line, quote};
 use crate::report::findings::Findings;
 use crate::report::finish::{ReportOptions, print_json_error, print_report, status_of, time_limit};
 use crate::report::screen::Screen;
 use crate::report::summary::{SummaryContext, closing, summary, warning_lines};
-use crate::runner::activity::Activity;
-use crate::text_file;
-use crate::workload::{Data, WorkloadKind, shape};
 
 /// The history file names to look for in a folder, in order of preference. `history.txt` comes last because it has no
 /// timestamps.
@@ -307,6 +307,6 @@ pub(super) fn history(file: &Path, workload: WorkloadKind) -> Result<History, Hi
 }
 
 fn parsed(text: io::Result<Box<dyn BufRead>>, workload: WorkloadKind) -> Result<History, HistoryError> {
-    let history = History::read(text?).map_err(|error| HistoryError::Malformed(error.to_string()))?;
+    let history = history::read(text?).map_err(|error| HistoryError::Malformed(error.to_string()))?;
     shape::prepared(workload, history).map_err(|error| HistoryError::Mismatch(error.to_string()))
 }

@@ -4,13 +4,13 @@ use std::io;
 
 use clap::{Arg, Args, CommandFactory as _, ValueHint};
 use clap_complete::Shell;
+use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::network::jitter::Jitter;
+use gossip_gloomers_simulator::workload::WorkloadKind;
+use gossip_gloomers_simulator::workload::topology::Topology;
 
 use super::{Gloomers, Output};
-use crate::nemesis::Fault;
-use crate::network::jitter::Jitter;
 use crate::report::finish::VALID;
-use crate::workload::WorkloadKind;
-use crate::workload::topology::Topology;
 
 /// Print a shell completion script
 #[derive(Debug, Args)]

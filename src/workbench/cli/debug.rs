@@ -4,21 +4,21 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
+use gossip_gloomers_checker::quote::{one_line, quote, shell_word};
+use gossip_gloomers_diagnosis::explain::Evidence;
+use gossip_gloomers_diagnosis::explain::words::seconds;
+use gossip_gloomers_diagnosis::locate::cores::{self, CoreError, CoreFile, Instant};
 use gossip_gloomers_inspector::Language;
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::cluster::program::file_name;
+use gossip_gloomers_simulator::network::MessageRecord;
+use gossip_gloomers_simulator::runner::activity::Activity;
+use gossip_gloomers_simulator::scenario::parse_duration;
 
 use super::check::{HistoryError, file, history};
 use super::stored_run::{self, RunError, folder_of};
 use super::{BAD_ARGUMENTS, Output};
-use crate::cluster::program::file_name;
-use crate::explain::Evidence;
-use crate::explain::words::seconds;
-use crate::locate::cores::{self, CoreError, CoreFile, Instant};
-use crate::network::MessageRecord;
-use crate::quote::{one_line, quote, shell_word};
 use crate::report::finish::{BROKEN, VALID};
-use crate::runner::activity::Activity;
-use crate::scenario::parse_duration;
-use gossip_gloomers_runtime::time::Duration;
 
 /// Replay a stored run up to an instant, and save a node there for its debugger
 #[derive(Debug, Args)]

@@ -6,10 +6,10 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
+use gossip_gloomers_checker::quote::quote;
+use gossip_gloomers_diagnosis::explain::file;
 use ruzstd::decoding::StreamingDecoder;
 
-use crate::explain::file;
-use crate::quote::quote;
 use crate::report::cause;
 use crate::report::store::COMPRESSED;
 

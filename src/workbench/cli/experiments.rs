@@ -3,16 +3,16 @@
 use std::io::{self, IsTerminal as _};
 use std::thread;
 
+use gossip_gloomers_diagnosis::experiments::{Cause, MAX_WORK, Trace, find};
+use gossip_gloomers_diagnosis::trials::{Limits, OriginalFailure};
+use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
+use gossip_gloomers_simulator::cluster::traced::block_sigchld;
+use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::runner::activity::Activity;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::TestOptions;
-use crate::cluster::processes::{SignalHandlers, interrupts};
-use crate::cluster::traced::block_sigchld;
-use crate::experiments::{Cause, MAX_WORK, Trace, find};
 use crate::report::finish::FailedTest;
-use crate::runner::TestConfig;
-use crate::runner::activity::Activity;
-use crate::trials::{Limits, OriginalFailure};
 
 /// Finds the cause of a failure, if the test is reproducible and experiments are enabled.
 pub(super) fn cause(options: &TestOptions, handlers: &SignalHandlers, failed: &FailedTest<'_>) -> Option<Cause> {

@@ -4,27 +4,27 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use gossip_gloomers_checker::check::CheckerOptions;
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::json;
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::text_file;
+use gossip_gloomers_diagnosis::explain::{Evidence, Explanation, Question};
+use gossip_gloomers_diagnosis::locate::Locations;
+use gossip_gloomers_diagnosis::locate::unreached::{self, UnreachedError};
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::judge::{AddedFindings, Layout, check_after_kills};
+use gossip_gloomers_simulator::runner::activity::Activity;
 use serde::Serialize;
 
 use super::check::{HistoryError, file, history};
 use super::output::warn;
 use super::stored_run::{self, RunError, folder_of};
 use super::{BAD_ARGUMENTS, Output, print_tested};
-use crate::check::CheckerOptions;
-use crate::edn::Value;
-use crate::explain::{Evidence, Explanation, Question};
-use crate::json;
-use crate::judge::{AddedFindings, Layout, check_after_kills};
-use crate::locate::Locations;
-use crate::locate::unreached::{self, UnreachedError};
-use crate::quote::one_line;
 use crate::report::cause;
 use crate::report::findings::Findings;
 use crate::report::finish::{VALID, print_lines, time_limit};
 use crate::report::store::{ERROR, MINIMAL_TEST};
-use crate::runner::activity::Activity;
-use crate::text_file;
-use gossip_gloomers_runtime::time::Duration;
 
 /// The time limit for the checker's search for violations. It matches the default of `--check-timeout`.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(60);

@@ -22,11 +22,12 @@ pub(super) use read::{
 pub use typo::Rejection;
 pub(super) use typo::{did_you_mean, parse, suggest_command};
 
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::runner::{TestConfig, TestError};
+
 use crate::cli::{Command, ReportingCommand, command};
 use crate::report::finish::ReportOptions;
-use crate::runner::{TestConfig, TestError};
 use crate::simulation::Simulation;
-use gossip_gloomers_runtime::time::Duration;
 
 /// The validated options of `gloomers test`.
 #[derive(Debug, Clone, PartialEq)]

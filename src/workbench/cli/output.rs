@@ -6,9 +6,10 @@ use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
 
-use crate::quote::one_line;
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::terminal::{self, Filter};
+
 use crate::report::screen::{Screen, hanging_indent};
-use crate::terminal::{self, Filter};
 
 /// The width in columns assumed for a terminal that does not report its size.
 const DEFAULT_WIDTH: usize = 80;

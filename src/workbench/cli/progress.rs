@@ -7,6 +7,20 @@ use std::io::{self, BufReader, IsTerminal as _, Read};
 use std::sync::Once;
 use std::time::Instant;
 
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::{Op, OpKind, Process};
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::terminal;
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::cluster::OutputTail;
+use gossip_gloomers_simulator::cluster::crash_output::{cause, cause_signature};
+use gossip_gloomers_simulator::cluster::processes::{SignalGuard, interrupts};
+use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
+use gossip_gloomers_simulator::nemesis::FaultTransition;
+use gossip_gloomers_simulator::network::Muted;
+use gossip_gloomers_simulator::runner::activity::Activity;
+use gossip_gloomers_simulator::runner::{Phase, Resume, TestConfig, TestSnapshot, Watch, phase_name};
+use gossip_gloomers_simulator::scenario::{Scenario, format_duration};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
 use crate::cli::options::TestOptions;
@@ -14,20 +28,6 @@ use crate::cli::output::warn;
 use crate::cli::prompt::Prompt;
 use crate::cli::slow_start::{self, Timing};
 use crate::cli::supervisor::progress_delay;
-use crate::cluster::OutputTail;
-use crate::cluster::crash_output::{cause, cause_signature};
-use crate::cluster::processes::{SignalGuard, interrupts};
-use crate::cluster::shutdown::{self, HistoryState};
-use crate::edn::Value;
-use crate::history::{Op, OpKind, Process};
-use crate::nemesis::FaultTransition;
-use crate::network::Muted;
-use crate::quote::one_line;
-use crate::runner::activity::Activity;
-use crate::runner::{Phase, Resume, TestConfig, TestSnapshot, Watch};
-use crate::scenario::{Scenario, format_duration};
-use crate::terminal;
-use gossip_gloomers_runtime::time::Duration;
 
 /// The interval between updates of the progress bar.
 const BAR_INTERVAL: Duration = Duration::from_millis(100);
@@ -200,7 +200,7 @@ impl<'a> TestProgress<'a> {
         if self.quiet || self.stop.is_some() || self.is_in_real_time() {
             return;
         }
-        let activity = Activity::begin(name(self.phase));
+        let activity = Activity::begin(phase_name(self.phase));
         self.activity = Some(match self.bar.clone().filter(|_| self.phase != Phase::Ending) {
             Some(bar) => activity.shown_by(move |line| bar.set_message(line.to_owned())),
             None => activity,
@@ -232,17 +232,6 @@ impl<'a> TestProgress<'a> {
     }
 }
 
-fn name(phase: Phase) -> &'static str {
-    match phase {
-        Phase::Starting => "starting the nodes",
-        Phase::SettingUp => "setting up",
-        Phase::Main => "running operations",
-        Phase::Recovering => "waiting for 10 s of recovery",
-        Phase::Final => "running final operations",
-        Phase::Ending => "stopping the nodes",
-    }
-}
-
 impl Watch for TestProgress<'_> {
     fn on_phase(&mut self, phase: Phase) {
         self.phase = phase;
@@ -261,11 +250,11 @@ impl Watch for TestProgress<'_> {
             // A test in virtual time may finish almost immediately, so its phases are not announced.
             Some(_) | None if !self.is_in_real_time() => {}
             Some(bar) => {
-                bar.set_message(name(phase));
+                bar.set_message(phase_name(phase));
                 bar.tick();
             }
             None if self.quiet => {}
-            None => self.print(name(phase)),
+            None => self.print(phase_name(phase)),
         }
     }
 
@@ -341,8 +330,9 @@ impl Watch for TestProgress<'_> {
 
 #[cfg(test)]
 mod tests {
+    use gossip_gloomers_simulator::nemesis::Fault;
+
     use super::*;
-    use crate::nemesis::Fault;
 
     fn options(line: &str) -> TestOptions {
         TestOptions::parse(line.split(' ').map(Into::into)).expect("a valid command line")

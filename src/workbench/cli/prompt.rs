@@ -3,11 +3,14 @@
 use std::collections::VecDeque;
 use std::io::{BufRead, Write};
 
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_simulator::runner::{Resume, TestConfig, TestSnapshot};
+use gossip_gloomers_simulator::scenario::{
+    ACTIONS, Scenario, ScenarioAction, ScenarioStep, format_duration, parse_duration,
+};
+
 use super::output::wrap_message;
-use crate::quote::one_line;
 use crate::report::screen::Screen;
-use crate::runner::{Resume, TestConfig, TestSnapshot};
-use crate::scenario::{ACTIONS, Scenario, ScenarioAction, ScenarioStep, format_duration, parse_duration};
 
 /// The maximum number of messages that the prompt lists at a time.
 const MAX_MESSAGES: usize = 20;

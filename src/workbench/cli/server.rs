@@ -11,12 +11,11 @@ use std::process::{Command, ExitCode, ExitStatus, Stdio};
 use std::thread;
 
 use clap::Args;
+use gossip_gloomers_checker::terminal;
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::cluster::program::DATA_DIR_VARIABLE;
 use serde::Deserialize;
 use serde_json::json;
-
-use crate::cluster::program::DATA_DIR_VARIABLE;
-use crate::terminal;
-use gossip_gloomers_runtime::time::Duration;
 
 /// The time between two checks of whether the server is ready.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

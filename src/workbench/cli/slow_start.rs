@@ -6,8 +6,8 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::cluster::program::executable::read_header;
-use crate::quote::one_line;
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_simulator::cluster::program::executable::read_header;
 
 /// A start through a shim is worth a note at this fraction of the usual threshold, because it is easy to avoid.
 const SHIM_THRESHOLD_DIVISOR: u32 = 20;

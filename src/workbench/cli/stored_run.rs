@@ -5,15 +5,15 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use gossip_gloomers_diagnosis::explain::RunInfo;
+use gossip_gloomers_diagnosis::explain::file::FILE_NAME;
+use gossip_gloomers_simulator::network::Journal;
+use gossip_gloomers_simulator::runner::TestConfig;
 use serde_json::Value as Json;
 
 use super::options::{Rejection, TestOptions};
 use super::output::warn;
-use crate::explain::RunInfo;
-use crate::explain::file::FILE_NAME;
-use crate::network::Journal;
 use crate::report::stored_test;
-use crate::runner::TestConfig;
 
 /// The reason why a stored run cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -52,7 +52,7 @@ pub(super) fn messages(folder: &Path) -> Result<(RunInfo, Journal), RunError> {
     if !path.is_file() {
         return Err(RunError::NoJournal(path));
     }
-    let stored = File::open(&path).and_then(crate::explain::file::read);
+    let stored = File::open(&path).and_then(gossip_gloomers_diagnosis::explain::file::read);
     let stored = stored.map_err(|source| RunError::UnreadableJournal { path: path.clone(), source })?;
     if let Some(ignored) = stored.ignored {
         warn(format_args!("{}: {ignored}", path.display()));

@@ -1,6 +1,6 @@
 //! Ends the process promptly after Ctrl-C or SIGTERM, and shows the progress of long phases.
 //!
-//! A phase that holds a [`SignalGuard`](crate::cluster::processes::SignalGuard), such as a run or a swarm, stops by
+//! A phase that holds a [`SignalGuard`](gossip_gloomers_simulator::cluster::processes::SignalGuard), such as a run or a swarm, stops by
 //! itself and gets a short grace period to report its partial results. In any other phase, and after the grace period,
 //! the supervisor's thread removes half-written files and exits. The kernel then kills the traced nodes, and the reaper
 //! kills the others.
@@ -15,16 +15,16 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::terminal::Filter;
+use gossip_gloomers_simulator::cluster::processes::interrupts;
+use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
+use gossip_gloomers_simulator::cluster::traced::block_sigchld;
+use gossip_gloomers_simulator::runner::activity;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::output::warn;
-use crate::cluster::processes::interrupts;
-use crate::cluster::shutdown::{self, HistoryState};
-use crate::cluster::traced::block_sigchld;
-use crate::quote::one_line;
 use crate::report::finish::INTERRUPTED;
-use crate::runner::activity;
-use crate::terminal::Filter;
 
 /// How often the supervisor checks for a signal and for progress that is due.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -10,6 +10,13 @@ use std::path::PathBuf;
 use std::thread;
 
 use clap::{Arg, ArgAction, Args, Subcommand, value_parser};
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::cluster::can_trace;
+use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
+use gossip_gloomers_simulator::cluster::traced::block_sigchld;
+use gossip_gloomers_simulator::runner::{HostResources, MAX_NODES, NodeSource, TestConfig, TestError};
+use gossip_gloomers_simulator::workload::WorkloadKind;
+use progress::SwarmProgress;
 
 use super::options::{
     ArgumentError, CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments, ProgramArguments, Rejection,
@@ -18,16 +25,9 @@ use super::options::{
 };
 use super::output::warn;
 use super::{Output, reject};
-use crate::cluster::can_trace;
-use crate::cluster::processes::{SignalHandlers, interrupts};
-use crate::cluster::traced::block_sigchld;
 use crate::report::finish::{BROKEN, INTERRUPTED, status_of};
 use crate::report::{junit, markdown};
-use crate::runner::{HostResources, MAX_NODES, NodeSource, TestConfig, TestError};
 use crate::swarm::{DEFAULT_SEEDS, FailedCase, Seeds, Shard, Swarm, SwarmPhase, SwarmReport, print_command_on_panic};
-use crate::workload::WorkloadKind;
-use gossip_gloomers_runtime::time::Duration;
-use progress::SwarmProgress;
 
 const AFTER_HELP: &str = "Each seed determines the cluster size, the request rate, the network, the faults and the \
     jitter. Each test runs as `gloomers test --strict --excuse-faults --check-progress`: the history must be valid, \
@@ -392,9 +392,10 @@ fn finish(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) ->
 
 #[cfg(test)]
 mod tests {
+    use gossip_gloomers_simulator::nemesis::Fault;
+
     use super::*;
     use crate::cli::options::parse;
-    use crate::nemesis::Fault;
 
     /// Wraps the swarm arguments so that they can be parsed as a standalone command.
     #[derive(Debug, clap::Parser)]

@@ -4,15 +4,15 @@ use std::fs;
 use std::io::Write as _;
 use std::path::Path;
 
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_diagnosis::experiments::{Cause, Deviation, InjectedFault, NeededLatency, OperationSummary};
+use gossip_gloomers_diagnosis::explain::words::counted;
+use gossip_gloomers_diagnosis::explain::{Explanation, ExplanationStep, ReportLine, Topic};
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::scenario::{Scenario, ScenarioStep, format_duration};
 use serde_json::Value as Json;
 
 use super::store::RunFolder;
-use crate::edn::Value;
-use crate::experiments::{Cause, Deviation, InjectedFault, NeededLatency, OperationSummary};
-use crate::explain::words::counted;
-use crate::explain::{Explanation, ExplanationStep, ReportLine, Topic};
-use crate::scenario::{Scenario, ScenarioStep, format_duration};
-use gossip_gloomers_runtime::time::Duration;
 
 /// The start of the title if the test fails without any fault.
 const NO_FAULT: &str = "the failure occurs without injected faults";

@@ -5,12 +5,12 @@ mod class;
 mod shortcoming;
 mod table;
 
-use crate::check::Verdict;
-use crate::check::stats::OutcomeCounts;
-use crate::judge::{Assessment, Check};
-use crate::report::metrics::Metrics;
-use crate::runner::TestConfig;
-use crate::workload::WorkloadKind;
+use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_checker::check::stats::OutcomeCounts;
+use gossip_gloomers_simulator::judge::metrics::Metrics;
+use gossip_gloomers_simulator::judge::{Assessment, Check};
+use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::workload::WorkloadKind;
 
 pub use class::ClassTable;
 pub use shortcoming::Shortcoming;

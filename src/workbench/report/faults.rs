@@ -1,7 +1,7 @@
 //! Derives the intervals in which faults were active from a history's nemesis operations.
 
-use crate::history::{History, Op, Process};
-use crate::nemesis::{Fault, FaultTransition};
+use gossip_gloomers_checker::history::{History, Op, Process};
+use gossip_gloomers_simulator::nemesis::{Fault, FaultTransition};
 
 /// An interval in which a fault was active.
 #[derive(Debug, Clone, PartialEq, Eq)]

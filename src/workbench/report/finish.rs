@@ -6,21 +6,30 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Instant;
 
-use thiserror::Error;
-
-use crate::check::{Availability, CheckReport as _, SearchBudget, Verdict};
-use crate::cluster::processes::interrupts;
-use crate::cluster::{Halt, can_trace};
-use crate::edn::{self, Value};
-use crate::experiments::Cause;
-use crate::explain::words::counted;
-use crate::explain::{
+use gossip_gloomers_checker::check::{Availability, CheckReport as _, SearchBudget, Verdict};
+use gossip_gloomers_checker::edn::{self, Value};
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::terminal::{self, Filter};
+use gossip_gloomers_diagnosis::experiments::Cause;
+use gossip_gloomers_diagnosis::explain::words::counted;
+use gossip_gloomers_diagnosis::explain::{
     self, ClientPrograms, Evidence, ReportLine, RunInfo, SOURCE_SEPARATOR, silent_nodes, summarize_crashes,
 };
-use crate::judge::{AssertionsReport, Assessment, Check, CheckOutcome, Failure, Judgement, Signature, judge};
-use crate::locate::{self, Locations};
-use crate::network::{Muted, TrailingText};
-use crate::quote::one_line;
+use gossip_gloomers_diagnosis::locate::{self, Locations};
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::cluster::processes::interrupts;
+use gossip_gloomers_simulator::cluster::{Halt, can_trace};
+use gossip_gloomers_simulator::judge::{
+    AssertionsReport, Assessment, Check, CheckOutcome, Failure, Judgement, Signature, judge,
+};
+use gossip_gloomers_simulator::network::{Muted, TrailingText};
+use gossip_gloomers_simulator::runner::activity::Activity;
+use gossip_gloomers_simulator::runner::{
+    ClientFailure, HostResources, Outcome, Remark, TestConfig, TestError, Unwatched, client_failure, execute, is_flood,
+    is_requested,
+};
+use thiserror::Error;
+
 use crate::report::Run;
 use crate::report::cause;
 use crate::report::challenges::Challenge;
@@ -30,11 +39,7 @@ use crate::report::markdown::RunSummary;
 use crate::report::screen::Screen;
 use crate::report::store::{MINIMAL_TEST, RunFolder};
 use crate::report::stored_test;
-use crate::report::summary::{Summary, SummaryContext, abridged, closing, crash_summary, summary, warnings};
-use crate::runner::activity::Activity;
-use crate::runner::{ClientFailure, HostResources, Outcome, Remark, TestConfig, TestError, Unwatched, execute};
-use crate::terminal::{self, Filter};
-use gossip_gloomers_runtime::time::Duration;
+use crate::report::summary::{Summary, SummaryContext, closing, crash_summary, summary, warnings};
 
 /// Exit status: every test was valid.
 pub const VALID: u8 = 0;
@@ -142,12 +147,12 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         models: config.consistency_models.clone(),
         is_total: config.availability == Some(Availability::Total),
         excuses_kills: config.excuses_kills(),
-        is_flooded: outcome.aborted_by.as_ref().is_some_and(TestError::is_flood),
+        is_flooded: outcome.aborted_by.as_ref().is_some_and(is_flood),
         has_power_loss: config.power_loss,
         tested: config.describe_nodes(),
         client_programs: config.client.as_ref().map(|_| ClientPrograms {
             hosts: config.client_hosts(),
-            failure: outcome.aborted_by.as_ref().and_then(TestError::client_failure).cloned(),
+            failure: outcome.aborted_by.as_ref().and_then(client_failure).cloned(),
         }),
         violations: locate::assertions::violations(config, outcome),
     }
@@ -182,7 +187,7 @@ pub fn finish(
     } else {
         Findings::of(&evidence, judgement.assessment().map(|it| &it.results), config.rules.is_strict)
     };
-    let was_stopped = outcome.aborted_by.as_ref().is_some_and(TestError::is_requested);
+    let was_stopped = outcome.aborted_by.as_ref().is_some_and(is_requested);
     if let Some(assessment) = judgement.assessment().filter(|_| !was_stopped && outcome.aborted_by.is_none()) {
         findings.add_failed_checks(&evidence, assessment.not_passed().map(|check| check.why.clone()));
     }
@@ -432,7 +437,7 @@ pub fn print_report(
 ) -> io::Result<()> {
     if let Some(results) = results {
         // Strings in the results may contain color codes, which a color terminal's own filter would let through.
-        writeln!(out, "\n{}\n", Filter::default().apply(&edn::pretty(&abridged(results))))?;
+        writeln!(out, "\n{}\n", Filter::default().apply(&edn::pretty(&edn::abridged(results))))?;
     }
     write!(out, "{}", summary.verdict)?;
     print_lines(out, screen, explained)?;
@@ -469,7 +474,7 @@ fn wrap_step(screen: Screen, step: &str) -> String {
 
 /// Returns the warning for a test that `error` cut short after `seconds`.
 fn cut_short(error: &TestError, seconds: f64) -> String {
-    if let Some(ClientFailure { name, .. }) = error.client_failure() {
+    if let Some(ClientFailure { name, .. }) = client_failure(error) {
         return format!(
             "The test ended early, because the client {name} failed. The history so far was checked. If it lacks the \
              final operations, a value that appears lost may only be delayed."

@@ -5,11 +5,12 @@ use std::fs;
 use std::mem::take;
 use std::path::Path;
 
-use crate::check::Verdict;
-use crate::judge::CheckOutcome;
-use crate::quote::truncate_chars;
+use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_checker::quote::truncate_chars;
+use gossip_gloomers_simulator::judge::CheckOutcome;
+use gossip_gloomers_simulator::runner::TestConfig;
+
 use crate::report::escape::Escaped;
-use crate::runner::TestConfig;
 
 /// The maximum length of a message in characters. CI systems show messages in a list.
 const MAX_MESSAGE: usize = 1_000;
@@ -187,9 +188,10 @@ fn write_case(document: &mut String, class: &Escaped<'_>, Case { name, result }:
 
 #[cfg(test)]
 mod tests {
+    use gossip_gloomers_simulator::judge::Check;
+    use gossip_gloomers_simulator::workload::WorkloadKind;
+
     use super::*;
-    use crate::judge::Check;
-    use crate::workload::WorkloadKind;
 
     fn outcome(check: Check, verdict: Verdict, why: &str) -> CheckOutcome {
         CheckOutcome { anomalies: Vec::new(), check, verdict, why: why.into(), look_at: vec!["report.html".into()] }

@@ -5,12 +5,12 @@ use std::fs::OpenOptions;
 use std::io::{self, Write as _};
 use std::path::Path;
 
-use crate::check::Verdict;
-use crate::check::stats::OutcomeCounts;
-use crate::judge::{Assessment, CheckOutcome, Results};
-use crate::quote::{one_line, truncate_chars};
-use crate::report::metrics::Metrics;
-use crate::runner::TestConfig;
+use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_checker::check::stats::OutcomeCounts;
+use gossip_gloomers_checker::quote::{one_line, truncate_chars};
+use gossip_gloomers_simulator::judge::metrics::Metrics;
+use gossip_gloomers_simulator::judge::{Assessment, CheckOutcome, Results};
+use gossip_gloomers_simulator::runner::TestConfig;
 
 /// The maximum size of a step summary in bytes. GitHub does not display a larger file at all.
 const MAX_SUMMARY: u64 = 1 << 20;
@@ -156,10 +156,11 @@ fn longest_backtick_run(text: &str) -> usize {
     text.split(|c| c != '`').map(str::len).max().unwrap_or(0)
 }
 
-#[cfg(all(test, feature = "command"))]
+#[cfg(test)]
 mod tests {
+    use gossip_gloomers_simulator::judge::testing::assess_results;
+
     use super::*;
-    use crate::judge::testing::assess_results;
     use crate::report::tests::undecided_results;
 
     #[test]

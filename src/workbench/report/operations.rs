@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
-use crate::edn::Value;
-use crate::history::{History, OpKind, Process};
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::{History, OpKind, Process};
 
 /// The maximum number of operations to draw without sampling. In a larger run, the first [`ALWAYS_DRAWN`] are drawn,
 /// followed by one operation for each combination of name, outcome and cell of a time-latency grid. Quantiles and rates

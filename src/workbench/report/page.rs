@@ -10,23 +10,23 @@ mod messages;
 use std::collections::HashMap;
 use std::io::{self, Write};
 
+use gossip_gloomers_checker::check::set_full;
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::edn::abridged;
+use gossip_gloomers_checker::quote::truncate_chars;
+use gossip_gloomers_diagnosis::explain::{Explanation, Faults, Outage, OutageKind, PartitionSpan};
+use gossip_gloomers_simulator::judge::Assessment;
+use gossip_gloomers_simulator::judge::metrics::Metrics;
+use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::network::{CrashRecord, Delivery, Endpoint, Journal, Shape, Stderr};
+use gossip_gloomers_simulator::services::Services;
+use messages::Messages;
 use serde::Serialize;
 
 use super::Run;
 use super::faults::{FaultSpan, faults};
 use super::operations::{OUTCOMES, Operations, QUANTILES, Windows};
-use crate::check::set_full;
-use crate::edn::Value;
-use crate::explain::{Explanation, Faults, Outage, OutageKind, PartitionSpan};
-use crate::judge::Assessment;
-use crate::nemesis::Fault;
-use crate::network::{CrashRecord, Delivery, Endpoint, Journal, Shape, Stderr};
-use crate::quote::truncate_chars;
 use crate::report::challenges::Challenge;
-use crate::report::metrics::Metrics;
-use crate::report::summary::abridged;
-use crate::services::Services;
-use messages::Messages;
 
 /// The maximum number of characters shown for an operation's value.
 const MAX_VALUE_CHARS: usize = 80;

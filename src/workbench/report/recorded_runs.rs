@@ -5,14 +5,14 @@ mod recordings;
 
 use std::sync::LazyLock;
 
-use crate::check::linearizable::{self, KeyOutcome};
-use crate::check::net::{Counts, Traffic};
-use crate::check::{Availability, CheckerOptions, SearchBudget, Verdict};
-use crate::edn::{self, Value};
-use crate::history::{Format, History, Op, OpKind};
-use crate::judge::testing::judge_history;
-use crate::judge::{Note, StoredRules, judge_stored};
-use crate::workload::{WorkloadKind, shape};
+use gossip_gloomers_checker::check::linearizable::{self, KeyOutcome};
+use gossip_gloomers_checker::check::net::{Counts, Traffic};
+use gossip_gloomers_checker::check::{Availability, CheckerOptions, SearchBudget, Verdict};
+use gossip_gloomers_checker::edn::{self, Value};
+use gossip_gloomers_checker::history::{self, Format, History, Op, OpKind};
+use gossip_gloomers_simulator::judge::testing::judge_history;
+use gossip_gloomers_simulator::judge::{Note, StoredRules, judge_stored};
+use gossip_gloomers_simulator::workload::{WorkloadKind, shape};
 use recordings::{Run, runs};
 
 fn options(run: &Run) -> CheckerOptions {
@@ -231,7 +231,7 @@ fn histories_and_results_are_printed_as_jepsen_prints_them() {
     for Recorded { run, history, results } in RECORDED.iter() {
         let context = run.name();
         let mut printed = Vec::new();
-        history.write(Format::Edn, &mut printed).expect("writing to a Vec cannot fail");
+        history::write(history, Format::Edn, &mut printed).expect("writing to a Vec cannot fail");
         assert!(printed == run.file("history.edn").into_bytes(), "{context}/history.edn");
         assert_eq!(edn::pretty(results) + "\n", run.file("results.edn"), "{context}/results.edn");
     }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::quote::one_line;
+use gossip_gloomers_checker::quote::one_line;
 
 /// The column at which text wraps in a file, in a pipe, and on a terminal that is wider than this.
 const MAX_WIDTH: usize = 120;

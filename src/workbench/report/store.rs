@@ -13,16 +13,16 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};
 
+use gossip_gloomers_checker::edn::{self, Value};
+use gossip_gloomers_checker::history::{self, Format, History};
+use gossip_gloomers_diagnosis::explain;
+use gossip_gloomers_simulator::cluster::program::file_name;
+use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
+use index::Row;
 use thiserror::Error;
 use tz::{DateTime, TimeZone};
 
 use super::{Run, page};
-use crate::cluster::program::file_name;
-use crate::cluster::shutdown::{self, HistoryState};
-use crate::edn::{self, Value};
-use crate::explain;
-use crate::history::{Format, History};
-use index::Row;
 
 /// The folder that holds all runs, relative to the current directory.
 pub const ROOT: &str = "store";
@@ -173,9 +173,9 @@ impl RunFolder {
         let is_long = listed > MAX_UNCOMPRESSED_ELEMENTS;
         for (name, format) in [("history.edn", Format::Edn), ("history.txt", Format::Txt)] {
             if is_long {
-                self.write(&format!("{name}{COMPRESSED}"), |file| history.write_compressed(format, file));
+                self.write(&format!("{name}{COMPRESSED}"), |file| history::write_compressed(history, format, file));
             } else {
-                self.write(name, |file| history.write(format, file));
+                self.write(name, |file| history::write(history, format, file));
             }
         }
         if !self.is_nested {

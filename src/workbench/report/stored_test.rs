@@ -3,13 +3,13 @@
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use gossip_gloomers_checker::format::Version;
+use gossip_gloomers_checker::text_file;
+use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
 use super::store::RunFolder;
-use crate::format::Version;
-use crate::runner::TestConfig;
-use crate::scenario::Scenario;
-use crate::text_file;
 
 /// The file that holds the options.
 pub const FILE_NAME: &str = "test.json";

@@ -2,17 +2,17 @@
 
 use std::path::PathBuf;
 
-use crate::check::Verdict;
-use crate::check::stats::OutcomeCounts;
-use crate::cluster::Halt;
-use crate::edn::Value;
-use crate::judge::{Assessment, Check, CheckOutcome, Results};
-use crate::network::Muted;
-use crate::quote::one_line;
+use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_checker::check::stats::OutcomeCounts;
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_simulator::cluster::Halt;
+use gossip_gloomers_simulator::judge::metrics::Metrics;
+use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Results};
+use gossip_gloomers_simulator::network::Muted;
+use gossip_gloomers_simulator::runner::{Convergence, TestError, Throughput};
+
 use crate::report::challenges::Challenge;
-use crate::report::metrics::Metrics;
 use crate::report::screen::{Color, Screen};
-use crate::runner::{Convergence, TestError, Throughput};
 
 /// The information in a summary that does not come from the checkers.
 #[derive(Debug, Clone, Default)]
@@ -41,12 +41,6 @@ pub struct Summary {
     /// The figures, notes and files.
     pub details: String,
 }
-
-/// The maximum length of a list that [`abridged`] keeps in full.
-const MAX_LIST_LENGTH: usize = 16;
-
-/// The number of elements that [`abridged`] keeps from a longer list.
-const ABRIDGED_LENGTH: usize = 8;
 
 /// The width of the label column.
 const LABEL_WIDTH: usize = 16;
@@ -303,30 +297,16 @@ impl SummaryText {
     }
 }
 
-/// Shortens the long lists in `results`. The file `results.edn` contains them in full.
-pub fn abridged(results: &Value) -> Value {
-    if let Value::Map(entries) = results {
-        return Value::Map(entries.iter().map(|(key, value)| (key.clone(), abridged(value))).collect());
-    }
-    if let Value::List(values) = results
-        && values.len() > MAX_LIST_LENGTH
-    {
-        let omitted = format!("...and-{}-more", values.len() - ABRIDGED_LENGTH);
-        let kept = values.iter().take(ABRIDGED_LENGTH).cloned();
-        return Value::List(kept.chain([Value::Symbol(omitted.into())]).collect());
-    }
-    results.clone()
-}
-
-#[cfg(all(test, feature = "command"))]
+#[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::check::Quantiles;
-    use crate::judge::testing::assess_results;
-    use crate::network::BadLine;
-    use crate::quote::quote;
-    use crate::report::tests::{FixedReport, results, undecided_results};
+    use gossip_gloomers_checker::check::Quantiles;
+    use gossip_gloomers_checker::quote::quote;
     use gossip_gloomers_runtime::time::Duration;
+    use gossip_gloomers_simulator::judge::testing::assess_results;
+    use gossip_gloomers_simulator::network::BadLine;
+
+    use super::*;
+    use crate::report::tests::{FixedReport, results, undecided_results};
 
     fn facts() -> SummaryContext {
         SummaryContext { is_measured: true, folder: Some("store/here".into()), ..SummaryContext::default() }
@@ -396,13 +376,6 @@ results         store/here
         assert!(text.starts_with("verdict         invalid\n                stats check: "), "{text}");
         assert!(text.contains("\n                workload check: ") && text.contains(":cas nil"), "{text}");
         assert!(text.ends_with("\nsee also        history.txt, node-logs, results.edn\n"), "{text}");
-    }
-
-    #[test]
-    fn a_long_list_is_abridged() {
-        let list = |count: i64| Value::record([("lost", Value::List((0..count).map(Value::Int).collect()))]);
-        assert_eq!(abridged(&list(16)), list(16));
-        assert_eq!(abridged(&list(17)).to_string(), "{:lost (0 1 2 3 4 5 6 7 ...and-9-more)}");
     }
 
     #[test]

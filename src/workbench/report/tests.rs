@@ -5,24 +5,26 @@ use std::ffi::OsString;
 use std::io::Read as _;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use gossip_gloomers_checker::check::availability::AvailabilityReport;
+use gossip_gloomers_checker::check::net::{NetReport, Traffic};
+use gossip_gloomers_checker::check::stats::{OutcomeCounts, StatsReport};
+use gossip_gloomers_checker::check::{self, Availability, CheckReport, Quantiles, Verdict, Violation};
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_runtime::time::{Duration, Time};
+use gossip_gloomers_simulator::cluster::crash_output::data_races;
+use gossip_gloomers_simulator::judge::testing::{assess_results, judge_history};
+use gossip_gloomers_simulator::judge::{Check, CheckOutcome};
+use gossip_gloomers_simulator::network::{
+    BadLine, Conditions, Counts, Delivery, Latency, Muted, Network, Shape, Stderr, TrailingText,
+};
+use gossip_gloomers_simulator::runner::{Convergence, Divergence, ExtendedResults, StaleReader};
+use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde_json::Value as Json;
 
 use super::*;
-use crate::check::availability::AvailabilityReport;
-use crate::check::net::{NetReport, Traffic};
-use crate::check::stats::{OutcomeCounts, StatsReport};
-use crate::check::{self, Availability, CheckReport, Quantiles, Verdict, Violation};
 use crate::cli::options::TestOptions;
-use crate::cluster::crash_output::data_races;
-use crate::edn::Value;
-use crate::judge::testing::{assess_results, judge_history};
-use crate::judge::{Check, CheckOutcome};
-use crate::network::{BadLine, Conditions, Counts, Delivery, Latency, Muted, Network, Shape, Stderr, TrailingText};
 use crate::report::screen::Screen;
 use crate::report::store::RunFolder;
-use crate::runner::{Convergence, Divergence, ExtendedResults, StaleReader};
-use crate::workload::WorkloadKind;
-use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// A stand-in for a checker's report.
 #[derive(Debug, Clone)]

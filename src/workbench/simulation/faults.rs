@@ -1,8 +1,8 @@
 //! The faults of the test kit. They are separate from the nemesis's own type, which can grow without breaking programs
 //! that match on [`Fault`].
 
-use crate::cluster::DiskFault;
-use crate::nemesis::{self, NemesisAction};
+use gossip_gloomers_simulator::cluster::DiskFault;
+use gossip_gloomers_simulator::nemesis::{self, NemesisAction};
 
 /// A kind of fault that the nemesis can inject. [`HostFault`] has further kinds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

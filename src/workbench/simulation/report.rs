@@ -2,16 +2,17 @@
 
 use std::fmt;
 
-use super::Verdict;
-use crate::check::SearchBudget;
-use crate::edn::{Value, pretty};
-use crate::history::History;
-use crate::judge::{Assessment, Failure, assess};
-use crate::network::{Counts, Muted};
-use crate::report::metrics::{Metrics, stable_latency_ms};
-use crate::report::summary::abridged;
-use crate::runner::{Outcome, TestConfig};
+use gossip_gloomers_checker::check::SearchBudget;
+use gossip_gloomers_checker::edn::abridged;
+use gossip_gloomers_checker::edn::{Value, pretty};
+use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::judge::metrics::{Metrics, stable_latency_ms};
+use gossip_gloomers_simulator::judge::{Assessment, Failure, assess};
+use gossip_gloomers_simulator::network::{Counts, Muted};
+use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
+
+use super::Verdict;
 
 /// The history and results of a simulation. The `Debug` output begins with the builder calls that reproduce the run.
 pub struct Report {

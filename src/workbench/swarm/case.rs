@@ -3,19 +3,20 @@
 use std::cell::RefCell;
 use std::io::Write as _;
 
-use super::undecided::UndecidedCase;
-use crate::check::{SearchBudget, Verdict};
-use crate::cluster::assertions::Assertions;
-use crate::history::OpKind;
-use crate::judge::Failure;
-use crate::quote::one_line;
-use crate::report::finish::time_limit;
-use crate::runner::TestConfig;
-use crate::shrink::{FaultKind, Scope, shrink};
-use crate::terminal;
-use crate::trials::{JudgedRun, Limits, OriginalFailure, Trials, run_and_judge_within};
-use crate::workers::IsCanceled;
+use gossip_gloomers_checker::check::{SearchBudget, Verdict};
+use gossip_gloomers_checker::history::OpKind;
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::terminal;
+use gossip_gloomers_diagnosis::shrink::{FaultKind, Scope, shrink};
+use gossip_gloomers_diagnosis::trials::{JudgedRun, Limits, OriginalFailure, Trials, run_and_judge_within};
+use gossip_gloomers_diagnosis::workers::IsCanceled;
 use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::cluster::assertions::Assertions;
+use gossip_gloomers_simulator::judge::Failure;
+use gossip_gloomers_simulator::runner::TestConfig;
+
+use super::undecided::UndecidedCase;
+use crate::report::finish::time_limit;
 
 /// The maximum number of runs used to shrink one failure of the built-in nodes.
 pub const MAX_TRIES: usize = 300;

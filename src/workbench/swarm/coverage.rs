@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use gossip_gloomers_simulator::cluster::assertions::{Assertion, Assertions, Kind, Location, MAX_ASSERTIONS};
 use serde::{Deserialize, Serialize};
 
 use super::report::write_row;
-use crate::cluster::assertions::{Assertion, Assertions, Kind, Location, MAX_ASSERTIONS};
 use crate::report::markdown;
 
 /// The maximum number of unreached assertions that are printed. The JSON report has all of them.
@@ -109,8 +109,9 @@ impl fmt::Display for Coverage {
 
 #[cfg(test)]
 mod tests {
+    use gossip_gloomers_simulator::cluster::assertions::testing::reported;
+
     use super::*;
-    use crate::cluster::assertions::tests::reported;
 
     fn merged(all: impl IntoIterator<Item = Coverage>) -> Coverage {
         let mut sum = Coverage::default();

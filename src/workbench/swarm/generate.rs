@@ -5,16 +5,16 @@
 use std::ops::RangeInclusive;
 
 use chacha20::ChaCha8Rng;
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::network::jitter::{Jitter, stream};
+use gossip_gloomers_simulator::network::{Delivery, Latency, Shape};
+use gossip_gloomers_simulator::runner::{ConfigProblem, Rules, TestConfig};
+use gossip_gloomers_simulator::workload::SwarmRules;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use super::Swarm;
-use crate::nemesis::Fault;
-use crate::network::jitter::{Jitter, stream};
-use crate::network::{Delivery, Latency, Shape};
-use crate::runner::{ConfigProblem, Rules, TestConfig};
-use crate::workload::SwarmRules;
-use gossip_gloomers_runtime::time::Duration;
 
 /// The random stream used to generate the configuration. The test itself uses other streams of the same seed.
 const STREAM: u64 = 16;
@@ -153,9 +153,10 @@ fn probability(rng: &mut ChaCha8Rng) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use gossip_gloomers_simulator::runner::NodeSource;
+    use gossip_gloomers_simulator::workload::WorkloadKind;
+
     use super::*;
-    use crate::runner::NodeSource;
-    use crate::workload::WorkloadKind;
 
     #[test]
     fn every_seed_generates_a_valid_configuration() {

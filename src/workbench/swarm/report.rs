@@ -3,6 +3,12 @@
 use std::cmp::Reverse;
 use std::fmt::{self, Write as _};
 
+use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_checker::format::Version;
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_diagnosis::shrink::FaultKind;
+use gossip_gloomers_simulator::judge::{Failure, Signature};
+use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 
 use super::case::{CaseOutcome, ShrunkFailure};
@@ -10,15 +16,9 @@ use super::coverage::Coverage;
 use super::seeds::UNLIMITED;
 use super::undecided::UndecidedCase;
 use super::{Seeds, Swarm};
-use crate::check::Verdict;
-use crate::format::Version;
-use crate::judge::{Failure, Signature};
-use crate::quote::one_line;
 use crate::report::junit::{self, CaseResult, FailureDetails, Suite};
 use crate::report::markdown;
 use crate::report::screen::Screen;
-use crate::runner::TestConfig;
-use crate::shrink::FaultKind;
 
 /// The `expect` message for writes to a string.
 const INFALLIBLE: &str = "writing to a String cannot fail";

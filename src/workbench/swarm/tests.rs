@@ -3,14 +3,15 @@
 mod misreadings;
 mod mutants;
 
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::judge::Failure;
+use gossip_gloomers_simulator::network::{Delivery, Latency, Shape};
+use gossip_gloomers_simulator::runner::{HostResources, TestConfig, Unwatched, execute};
+
 use super::*;
 use crate::cli::BAD_ARGUMENTS;
 use crate::cli::tests::gloomers;
-use crate::judge::Failure;
-use crate::network::{Delivery, Latency, Shape};
 use crate::report::finish::VALID;
-use crate::runner::{HostResources, TestConfig, Unwatched, execute};
-use gossip_gloomers_runtime::time::Duration;
 
 fn swarm(workload: WorkloadKind, seeds: u64, jobs: usize) -> Swarm {
     let swarm = Swarm::of(workload);
@@ -273,7 +274,7 @@ fn invalid_arguments_exit_with_254_and_help_exits_with_0() {
 fn history(config: &TestConfig) -> Vec<u8> {
     let outcome = execute(config, &HostResources::default(), &mut Unwatched).expect("the test runs");
     let mut bytes = Vec::new();
-    outcome.history.write(crate::history::Format::Edn, &mut bytes).expect("writing to memory cannot fail");
+    outcome.history.write_edn(&mut bytes).expect("writing to memory cannot fail");
     bytes
 }
 

@@ -1,13 +1,13 @@
 //! The tests of a swarm that the user's client, checker or assertions left undecided.
 
+use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_simulator::judge::{AssertionsReport, Assessment, Check};
+use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 
 use super::report::SwarmCase;
-use crate::check::Verdict;
-use crate::judge::{AssertionsReport, Assessment, Check};
 use crate::report::junit::{CaseResult, FailureDetails};
 use crate::report::markdown;
-use crate::runner::TestConfig;
 
 /// An undecided test with client programs, or one whose checker program or assertions gave no verdict.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

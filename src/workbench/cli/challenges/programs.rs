@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::text_file;
 use rustix::fs::{Access, access};
 
 use super::names::{self, NameError, UnknownChallenge, names};
-use crate::quote::one_line;
 use crate::report::challenges::Challenge;
-use crate::text_file;
 
 /// The maximum number of unused files that are listed by name.
 const MAX_LISTED: usize = 10;

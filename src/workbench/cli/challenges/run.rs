@@ -3,21 +3,22 @@
 use std::ffi::OsString;
 use std::io;
 
+use gossip_gloomers_checker::check::SearchBudget;
+use gossip_gloomers_checker::quote::shell_word;
+use gossip_gloomers_simulator::cluster::Halt;
+use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
+use gossip_gloomers_simulator::judge::{Judgement, judge};
+use gossip_gloomers_simulator::network::jitter::Jitter;
+use gossip_gloomers_simulator::runner::{HostResources, TestConfig, TestError, Unwatched, execute};
+
 use super::programs::{Program, Programs};
-use crate::check::SearchBudget;
 use crate::cli::options::TestOptions;
 use crate::cli::output::warn;
 use crate::cli::{Output, create_store, run_in_folder};
-use crate::cluster::Halt;
-use crate::cluster::processes::SignalHandlers;
-use crate::judge::{Judgement, judge};
-use crate::network::jitter::Jitter;
-use crate::quote::shell_word;
 use crate::report::challenges::{Challenge, ChallengeResult, Grade, Shortcoming};
 use crate::report::finish::{BROKEN, INTERRUPTED, INVALID, RunPath, VALID, finish};
 use crate::report::junit::{Case, CaseResult, FailureDetails};
 use crate::report::screen::Screen;
-use crate::runner::{HostResources, TestConfig, TestError, Unwatched, execute};
 
 /// The settings shared by all challenges of one command.
 pub(super) struct ChallengeRunner {

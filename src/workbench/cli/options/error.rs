@@ -3,11 +3,12 @@
 use std::fmt::Display;
 use std::io;
 
-use crate::quote::one_line;
-use crate::runner::requirement;
-use crate::scenario::{ActionError, ScenarioError};
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_simulator::runner::requirement;
+use gossip_gloomers_simulator::scenario::{ActionError, ScenarioError};
+use gossip_gloomers_simulator::workload::UnknownWorkload;
+
 use crate::swarm::ShardError;
-use crate::workload::UnknownWorkload;
 
 /// The reason why an option's value is invalid. As in Maelstrom, the message is printed after the option and its value.
 ///

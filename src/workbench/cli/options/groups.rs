@@ -1,9 +1,8 @@
 //! The groups of arguments that `gloomers test` shares with `gloomers swarm`. Both commands convert them to
-//! [`Overrides`](crate::runner::Overrides) with the same function, so they accept the same values.
+//! [`Overrides`](gossip_gloomers_simulator::runner::Overrides) with the same function, so they accept the same values.
 
 use clap::Args;
-
-use crate::runner::{ClientProgram, NodeSource, Server};
+use gossip_gloomers_simulator::runner::{ClientProgram, NodeSource, Server};
 
 /// The programs under test, and the programs that test them.
 #[derive(Debug, Args)]

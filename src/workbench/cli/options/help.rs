@@ -2,8 +2,7 @@
 
 use clap::builder::StyledStr;
 use clap::builder::styling::{AnsiColor, Style, Styles};
-
-use crate::workload::WorkloadKind;
+use gossip_gloomers_simulator::workload::WorkloadKind;
 
 /// The maximum width of the help text in columns. On a narrower terminal, the help wraps at the terminal's width.
 pub(super) const MAX_WIDTH: usize = 100;

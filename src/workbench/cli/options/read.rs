@@ -3,23 +3,24 @@
 use std::ops::Range;
 use std::path::Path;
 
+use gossip_gloomers_checker::check::{Availability, txn};
+use gossip_gloomers_checker::text_file;
+use gossip_gloomers_diagnosis::experiments::MAX_RUNS;
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::cluster::can_trace;
+use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::network::jitter::Jitter;
+use gossip_gloomers_simulator::runner::{
+    Concurrency, ConfigProblem, DELIVERIES, MAX_NODES, NodeSource, Overrides, Rules, SHAPES, TestConfig,
+};
+use gossip_gloomers_simulator::scenario::{self, Scenario};
+use gossip_gloomers_simulator::workload::WorkloadKind;
+use gossip_gloomers_simulator::workload::topology::Topology;
+
 use super::arguments::{JudgementArguments, TestArguments};
 use super::groups::SharedArguments;
 use super::{ArgumentError, Rejection, TestOptions, ValueError, did_you_mean};
-use crate::check::{Availability, txn};
-use crate::cluster::can_trace;
-use crate::experiments::MAX_RUNS;
-use crate::nemesis::Fault;
-use crate::network::jitter::Jitter;
 use crate::report::finish::ReportOptions;
-use crate::runner::{
-    Concurrency, ConfigProblem, DELIVERIES, MAX_NODES, NodeSource, Overrides, Rules, SHAPES, TestConfig,
-};
-use crate::scenario::{self, Scenario};
-use crate::text_file;
-use crate::workload::WorkloadKind;
-use crate::workload::topology::Topology;
-use gossip_gloomers_runtime::time::Duration;
 
 /// The accepted values of `--check-timeout`, in seconds.
 const CHECK_TIMEOUT_RANGE: Range<f64> = 0.0..1e9;

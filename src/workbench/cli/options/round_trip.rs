@@ -1,21 +1,21 @@
 //! Checks that every command that gloomers prints for a test parses back to the same test.
 
+use gossip_gloomers_checker::check::{Availability, txn};
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::cluster::can_trace;
+use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::network::jitter::Jitter;
+use gossip_gloomers_simulator::network::{Delivery, Latency, Shape};
+use gossip_gloomers_simulator::runner::{ClientProgram, NodeSource, Rules, Server, TestConfig};
+use gossip_gloomers_simulator::scenario::Scenario;
+use gossip_gloomers_simulator::workload::WorkloadKind;
+use gossip_gloomers_simulator::workload::topology::Topology;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 
 use super::read;
-use crate::check::{Availability, txn};
 use crate::cli::{Command, ReportingCommand, command};
-use crate::cluster::can_trace;
-use crate::nemesis::Fault;
-use crate::network::jitter::Jitter;
-use crate::network::{Delivery, Latency, Shape};
-use crate::runner::{ClientProgram, NodeSource, Rules, Server, TestConfig};
-use crate::scenario::Scenario;
 use crate::swarm::Swarm;
-use crate::workload::WorkloadKind;
-use crate::workload::topology::Topology;
-use gossip_gloomers_runtime::time::Duration;
 
 /// Strings that a list parser, an option parser or a shell might split or misinterpret.
 const AWKWARD: [&str; 9] = ["a", "n7", "a,b", " padded ", "-x", "--seed", "it's", "$HOME `id`", "é=1"];

@@ -1,17 +1,17 @@
 //! Tests of the options and errors that command lines produce.
 
 use clap::CommandFactory as _;
+use gossip_gloomers_checker::check::Availability;
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::cluster::can_trace;
+use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::network::jitter::Jitter;
+use gossip_gloomers_simulator::network::{Delivery, Latency, Shape};
+use gossip_gloomers_simulator::workload::WorkloadKind;
+use gossip_gloomers_simulator::workload::topology::Topology;
 
 use super::*;
-use crate::check::Availability;
 use crate::cli::Gloomers;
-use crate::cluster::can_trace;
-use crate::nemesis::Fault;
-use crate::network::jitter::Jitter;
-use crate::network::{Delivery, Latency, Shape};
-use crate::workload::WorkloadKind;
-use crate::workload::topology::Topology;
-use gossip_gloomers_runtime::time::Duration;
 
 fn parse(line: &str) -> Result<TestOptions, Rejection> {
     TestOptions::parse(line.split_whitespace().map(OsString::from))

@@ -7,10 +7,10 @@ use std::path::Path;
 use clap::builder::{PossibleValuesParser, StyledStr, TypedValueParser as _};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, Parser};
+use gossip_gloomers_checker::quote::shell_word;
+use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use super::help::{MAX_WIDTH, STYLES};
-use crate::quote::shell_word;
-use crate::workload::WorkloadKind;
 
 /// The reason why a command line is not executed.
 #[derive(Debug, Clone, PartialEq, Eq)]

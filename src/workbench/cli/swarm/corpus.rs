@@ -7,11 +7,12 @@ use std::fmt::Write as _;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::format::{NewerVersion, Version};
-use crate::quote::one_line;
+use gossip_gloomers_checker::format::{NewerVersion, Version};
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::text_file;
+use gossip_gloomers_simulator::workload::WorkloadKind;
+
 use crate::swarm::SwarmReport;
-use crate::text_file;
-use crate::workload::WorkloadKind;
 
 /// The first line of a new corpus, up to the version number.
 const HEADER: &str = "# gloomers corpus, version ";

@@ -4,14 +4,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use gossip_gloomers_checker::format;
+use gossip_gloomers_checker::text_file;
 
 use super::{ReportFiles, finish};
 use crate::cli::options::Rejection;
 use crate::cli::output::warn;
 use crate::cli::{Output, reject};
-use crate::format;
 use crate::swarm::{MergeError, SwarmReport};
-use crate::text_file;
 
 /// Combine the reports from the shards of a swarm into one report
 #[derive(Debug, Args)]

@@ -9,12 +9,12 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Instant;
 
+use gossip_gloomers_checker::terminal;
+use gossip_gloomers_runtime::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use crate::cli::supervisor::progress_delay;
 use crate::swarm::FailedCase;
-use crate::terminal;
-use gossip_gloomers_runtime::time::Duration;
 
 /// The bounds on the interval between status lines. The interval grows with the elapsed time, to keep logs short.
 const MIN_LINE_INTERVAL: Duration = Duration::from_secs(5);

@@ -1,7 +1,8 @@
 //! Formats the results table for a class, with one row per student and one column per challenge.
 
+use gossip_gloomers_checker::quote::one_line;
+
 use super::{Challenge, ChallengeResult, Grade, TableFormat};
-use crate::quote::one_line;
 use crate::report::markdown::escape;
 
 /// The title of the first column.
@@ -108,10 +109,11 @@ fn parts(name: &str) -> [&str; 2] {
 
 #[cfg(test)]
 mod tests {
+    use gossip_gloomers_checker::check::Verdict;
+    use gossip_gloomers_simulator::judge::metrics::Metrics;
+
     use super::super::ALL;
     use super::*;
-    use crate::check::Verdict;
-    use crate::report::metrics::Metrics;
 
     fn table(format: TableFormat) -> String {
         let challenges = ["1", "3d", "6c, far"]

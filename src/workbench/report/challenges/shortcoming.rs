@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::edn::Value;
-use crate::history::{History, OpKind};
-use crate::judge::{Check, CheckOutcome};
-use crate::runner::{Convergence, Divergence};
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::{History, OpKind};
+use gossip_gloomers_simulator::judge::{Check, CheckOutcome};
+use gossip_gloomers_simulator::runner::{Convergence, Divergence};
 
 /// The minimum number of reads needed to conclude that the nodes store nothing if no read returns a value. A register
 /// is written 16 times before it is retired, so only one read in 17 precedes the first write.
@@ -89,8 +89,9 @@ fn steps<'a>(f: &'a str, txn: &'a Value) -> impl Iterator<Item = (i64, Option<i6
 
 #[cfg(test)]
 mod tests {
+    use gossip_gloomers_checker::check::testing::history;
+
     use super::*;
-    use crate::check::tests::history;
 
     /// Returns a history with one write, followed by 100 transactions that each read `value`.
     fn found(value: &str) -> History {

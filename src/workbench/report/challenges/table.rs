@@ -1,10 +1,11 @@
 //! Formats the challenge results table one line at a time, as text or Markdown.
 
+use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_simulator::judge::metrics::Metrics;
+
 use super::{Challenge, ChallengeResult, Published, Shortcoming};
-use crate::check::Verdict;
-use crate::quote::one_line;
 use crate::report::markdown::{code_in_cell, escape};
-use crate::report::metrics::Metrics;
 
 /// The format of the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,14 +3,15 @@
 use std::ffi::OsString;
 use std::path::Path;
 
+use gossip_gloomers_diagnosis::experiments::{Deviation, Trace};
+use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers_simulator::cluster::OutputTail;
+use gossip_gloomers_simulator::cluster::crash_output::excerpt;
+use gossip_gloomers_simulator::network::{BadLine, CrashRecord, Journal, Muted};
+use gossip_gloomers_simulator::runner::{Crash, ExtendedResults};
+
 use super::*;
 use crate::cli::options::TestOptions;
-use crate::cluster::OutputTail;
-use crate::cluster::crash_output::excerpt;
-use crate::experiments::{Deviation, Trace};
-use crate::network::{BadLine, CrashRecord, Journal, Muted};
-use crate::runner::{Crash, ExtendedResults};
-use gossip_gloomers_runtime::time::Time;
 
 fn options(line: &str) -> TestOptions {
     let line = format!("{line} --seed 7");

@@ -4,14 +4,14 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::hash::Hash;
 
+use gossip_gloomers_checker::edn::{DeltaEncoder, Ints};
+use gossip_gloomers_checker::quote::truncate_chars;
+use gossip_gloomers_simulator::network::{Fate, MessageRecord};
+use gossip_gloomers_simulator::runner::Outcome;
 use serde::Serialize;
 
 use super::MAX_VALUE_CHARS;
 use super::chunks::ChunkWriter;
-use crate::edn::{DeltaEncoder, Ints};
-use crate::network::{Fate, MessageRecord};
-use crate::quote::truncate_chars;
-use crate::runner::Outcome;
 
 /// The maximum number of elements of long lists to store in their original order. Once this limit is reached, lists are
 /// sorted before they are encoded, so that a reordering of the same values costs nothing. The sorted lists have a

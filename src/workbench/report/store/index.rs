@@ -8,15 +8,15 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use gossip_gloomers_simulator::judge::metrics::Metrics;
+use gossip_gloomers_simulator::judge::{Assessment, Results};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::retry_on_intr;
 use serde::{Deserialize, Serialize};
 use tz::UtcDateTime;
 
-use crate::judge::{Assessment, Results};
 use crate::report::Run;
 use crate::report::escape::Escaped;
-use crate::report::metrics::Metrics;
 
 /// The maximum number of runs in the list; the newest are kept.
 const MAX_RUNS: usize = 500;

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value as Json, json};
-
-use super::mutants::{assert_found, engine};
-use crate::cluster::simulated::SimulatedCluster;
-use crate::judge::Signature;
-use crate::runner::NodeSource;
-use crate::swarm::report::FailedCase;
-use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::engine::StateMachine;
 use gossip_gloomers_runtime::nodes::program::{self, Program};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_runtime::wire::PADDING;
+use gossip_gloomers_simulator::cluster::simulated::cluster_with_factory;
+use gossip_gloomers_simulator::judge::Signature;
+use gossip_gloomers_simulator::runner::NodeSource;
+use gossip_gloomers_simulator::workload::WorkloadKind;
+use serde_json::{Value as Json, json};
+
+use super::mutants::{assert_found, engine};
+use crate::swarm::report::FailedCase;
 
 /// A function that alters a received message.
 type Misread = Box<dyn FnMut(&mut Json)>;
@@ -53,7 +53,7 @@ impl StateMachine for MisreadingNode {
 /// Creates a cluster in which every node alters the gossip messages that it receives.
 fn misreading(program: Program, misread: fn() -> Misread) -> NodeSource {
     NodeSource::engines(move |count, seed, _| {
-        Ok(SimulatedCluster::with_factory(count, seed, move |_, incarnation, seed| {
+        Ok(cluster_with_factory(count, seed, move |_, incarnation, seed| {
             Box::new(MisreadingNode { engine: engine(program, incarnation, seed, None), misread: misread() })
         }))
     })

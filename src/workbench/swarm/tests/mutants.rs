@@ -1,22 +1,23 @@
 //! Nodes with deliberate bugs. The swarm must find each bug using seeds that the correct nodes pass.
 
-use serde_json::{Value as Json, json};
-
-use super::{Swarm, failure, report, swarm};
-use crate::cluster::simulated::{SimulatedCluster, StartParams};
-use crate::judge::Signature;
-use crate::nemesis::Fault;
-use crate::runner::{NodeSource, TestConfig};
-use crate::swarm::case::{MAX_TRIES, shrink_case};
-use crate::swarm::report::FailedCase;
-use crate::swarm::{MIN_NODES, SwarmPhase, SwarmReport};
-use crate::workload::WorkloadKind;
 use gossip_gloomers_runtime::engine::{EngineConfig, StateMachine};
 use gossip_gloomers_runtime::nodes::program::{self, Program};
 use gossip_gloomers_runtime::raft::checked::SharedInvariants;
 use gossip_gloomers_runtime::storage::{Batch, Stored};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_runtime::wire::PADDING;
+use gossip_gloomers_simulator::cluster::simulated::{SimulatedCluster, StartParams};
+use gossip_gloomers_simulator::cluster::simulated::{cluster_with_disks, cluster_with_factory};
+use gossip_gloomers_simulator::judge::Signature;
+use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
+use gossip_gloomers_simulator::workload::WorkloadKind;
+use serde_json::{Value as Json, json};
+
+use super::{Swarm, failure, report, swarm};
+use crate::swarm::case::{MAX_TRIES, shrink_case};
+use crate::swarm::report::FailedCase;
+use crate::swarm::{MIN_NODES, SwarmPhase, SwarmReport};
 
 /// Creates a built-in node. The node has a disk if `stored` is `Some`.
 pub(super) fn engine(program: Program, incarnation: u64, seed: u64, stored: Option<Stored>) -> Box<dyn StateMachine> {
@@ -96,7 +97,7 @@ impl StateMachine for AcknowledgesFirst {
 #[ignore = "many seeds: .ci/thorough"]
 fn an_acknowledgment_before_the_merge_is_found() {
     let mutant = |count: usize, seed: u64, _: &[String]| {
-        Ok(SimulatedCluster::with_factory(count, seed, |_, incarnation, seed| {
+        Ok(cluster_with_factory(count, seed, |_, incarnation, seed| {
             Box::new(AcknowledgesFirst { engine: broadcast(incarnation, seed), unmerged: None })
         }))
     };
@@ -106,7 +107,7 @@ fn an_acknowledgment_before_the_merge_is_found() {
 /// Creates nodes that reuse the same incarnation number after every restart.
 #[expect(clippy::unnecessary_wraps, reason = "a factory may fail")]
 fn reusing_incarnations(count: usize, seed: u64, _: &[String]) -> Result<SimulatedCluster, String> {
-    Ok(SimulatedCluster::with_factory(count, seed, |_, _, seed| broadcast(1_700_000_000_000_000, seed)))
+    Ok(cluster_with_factory(count, seed, |_, _, seed| broadcast(1_700_000_000_000_000, seed)))
 }
 
 #[test]
@@ -128,7 +129,7 @@ fn a_node_that_ignores_what_it_stored_is_found() {
     let swarm = Swarm { durable: true, faults: Some(vec![Fault::Kill]), ..swarm(WorkloadKind::UniqueIds, 20, 2) };
     let run = |forgets: bool| {
         let nodes = move |count: usize, seed: u64, _: &[String]| {
-            Ok(SimulatedCluster::with_disks(count, seed, move |StartParams { seed, stored, .. }| {
+            Ok(cluster_with_disks(count, seed, move |StartParams { seed, stored, .. }| {
                 let stored = stored.filter(|_| !forgets).unwrap_or_default();
                 // A constant incarnation number simulates a clock that is set back before each start.
                 engine(program::UNIQUE_IDS, 1, seed, Some(stored))
@@ -176,7 +177,7 @@ impl StateMachine for SkipsSyncs {
 fn assert_skipping_is_found(workload: WorkloadKind) {
     let program = *workload.node().expect("a built-in node");
     let nodes = move |count: usize, seed: u64, _: &[String]| {
-        Ok(SimulatedCluster::with_disks(count, seed, move |StartParams { incarnation, seed, stored, .. }| {
+        Ok(cluster_with_disks(count, seed, move |StartParams { incarnation, seed, stored, .. }| {
             Box::new(SkipsSyncs { engine: engine(program, incarnation, seed, stored), wake_ups: 0 })
         }))
     };

@@ -1,0 +1,123 @@
+//! Checks that every echo reply contains the payload of its request (protocol §13.1).
+//!
+//! An error reply has no payload, so a definite error makes the history invalid. A request that gets no reply is
+//! ignored, because it either is indeterminate or never completes.
+
+use super::{CheckReport, Paragraph, Verdict, Violation, in_words, quoted};
+use crate::edn::Value;
+use crate::history::{History, OpKind};
+
+/// The maximum number of wrong replies that get an explanation.
+const MAX_EXPLAINED: usize = 3;
+
+/// A request whose payload was not echoed.
+#[derive(Debug, Clone, PartialEq)]
+pub struct WrongEcho {
+    /// The value of the request.
+    pub sent: Value,
+    /// The whole reply, or the request's value if the request failed.
+    pub received: Value,
+    /// The index of the `:ok` completion, or `None` if the request failed.
+    pub reply_index: Option<u64>,
+}
+
+/// The requests whose payloads were not echoed.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct EchoReport(pub Vec<WrongEcho>);
+
+/// Checks echo replies. The history is invalid if any reply is wrong.
+#[must_use]
+pub fn check(history: &History) -> EchoReport {
+    let ended = history.pairs().filter_map(|(invocation, completion)| {
+        Some((invocation, completion.filter(|completion| completion.kind != OpKind::Info)?))
+    });
+    let wrong = ended.filter_map(|(invocation, completion)| {
+        let wrong = WrongEcho {
+            sent: invocation.value.clone(),
+            received: completion.value.clone(),
+            reply_index: (completion.kind == OpKind::Ok).then_some(completion.index),
+        };
+        (!wrong.sent.same(wrong.echo())).then_some(wrong)
+    });
+    EchoReport(wrong.collect())
+}
+
+impl WrongEcho {
+    fn echo(&self) -> &Value {
+        self.received.get("echo").unwrap_or(&Value::Nil)
+    }
+
+    /// Describes the wrong reply.
+    #[must_use]
+    pub fn sentence(&self) -> String {
+        let sent = quoted(&self.sent);
+        if self.reply_index.is_some() {
+            format!("{sent} was echoed as {}", quoted(self.echo()))
+        } else {
+            format!("{sent} received an error reply instead of an echo")
+        }
+    }
+}
+
+impl CheckReport for EchoReport {
+    fn verdict(&self) -> Verdict {
+        Verdict::from(self.0.is_empty())
+    }
+
+    fn to_edn(&self) -> Value {
+        let errors = self.0.iter().map(|WrongEcho { sent, received, .. }| {
+            let (expected, but) = ("Expected a message with :echo".into(), "But received".into());
+            Value::Vector(vec![expected, sent.clone(), but, received.clone()])
+        });
+        let words = (!self.0.is_empty()).then(|| ("gloomers", Value::record([in_words(self)])));
+        let result = [("valid?", self.verdict().to_value()), ("errors", Value::List(errors.collect()))];
+        Value::record(result.into_iter().chain(words))
+    }
+
+    fn violations(&self) -> Vec<Violation> {
+        let violation = |first: &WrongEcho| {
+            let (count, first) = (self.0.len(), first.sentence());
+            let sentence = if count == 1 {
+                format!("1 echo reply was wrong: {first}")
+            } else {
+                format!("{count} echo replies were wrong; for example, {first}")
+            };
+            Violation { anomaly: "errors", count, sentence }
+        };
+        self.0.first().map(violation).into_iter().collect()
+    }
+
+    fn paragraphs(&self) -> Vec<Paragraph> {
+        self.0.iter().take(MAX_EXPLAINED).map(|wrong| Paragraph::new("errors", [wrong.sentence()])).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::{history, run};
+    use super::*;
+
+    #[test]
+    fn an_echo_that_comes_back_unchanged_is_valid() {
+        let reply = "0 ok echo {:type \"echo_ok\", :echo \"Please echo 7\", :in_reply_to 1}";
+        let result = check(&history(&["0 invoke echo \"Please echo 7\"", reply]));
+        assert_eq!(result.to_edn().to_string(), "{:valid? true, :errors ()}");
+    }
+
+    #[test]
+    fn a_wrong_echo_is_invalid() {
+        let result = check(&history(&["0 invoke echo \"a\"", "0 ok echo {:echo \"b\"}"])).to_edn();
+        let errors = result.get("errors").expect("errors").to_string();
+        assert_eq!(errors, "([\"Expected a message with :echo\" \"a\" \"But received\" {:echo \"b\"}])");
+        let ours = result.get("gloomers").expect("an explanation").to_string();
+        assert_eq!(ours, "{:in-words {:errors [[\"\\\"a\\\" was echoed as \\\"b\\\"\"]]}}");
+    }
+
+    #[test]
+    fn an_error_reply_is_invalid_but_a_missing_reply_is_not() {
+        for (line, valid) in [("0 info echo \"a\"", true), ("0 invoke echo \"a\"", true), ("0 fail echo \"a\"", false)]
+        {
+            assert_eq!(check(&run(&[line])).verdict(), Verdict::from(valid), "{line}");
+        }
+    }
+}

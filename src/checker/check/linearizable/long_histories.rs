@@ -1,0 +1,137 @@
+//! Tests that long histories with many clients or many timeouts are decided, with a short counterexample.
+
+use chacha20::ChaCha8Rng;
+use rand::{RngExt as _, SeedableRng as _};
+
+use super::super::testing::run;
+use super::*;
+
+/// The value that a stale read returns. It is written once, a tenth of the way into the history.
+const STALE: u32 = 99;
+
+/// An operation in progress.
+struct Running {
+    /// The expected value of a cas.
+    from: Option<u32>,
+    /// The value to store, or `None` for a read.
+    to: Option<u32>,
+    times_out: bool,
+    /// The type of the completion and the value that a read returns, once the register has executed the operation.
+    outcome: Option<(&'static str, Option<u32>)>,
+}
+
+impl Running {
+    fn line(&self, process: usize, kind: &str, read: Option<u32>) -> String {
+        match (self.from, self.to, read) {
+            (Some(from), Some(to), _) => format!("{process} {kind} cas [0 [{from} {to}]]"),
+            (None, Some(to), _) => format!("{process} {kind} write [0 {to}]"),
+            (_, None, Some(read)) => format!("{process} {kind} read [0 {read}]"),
+            (_, None, None) => format!("{process} {kind} read [0 nil]"),
+        }
+    }
+}
+
+/// Generates the history of a correct register with five values. `timeouts` is the fraction of operations that time
+/// out, half of which take effect. With `is_stale`, one read after four fifths of the history returns [`STALE`].
+fn generate(operations: usize, clients: usize, timeouts: f64, is_stale: bool) -> Vec<String> {
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    let mut threads: Vec<(usize, Option<Running>)> = (0..clients).map(|process| (process, None)).collect();
+    let (mut lines, mut register, mut invoked) = (Vec::new(), None, 0);
+    let mut stale_read = is_stale.then_some(STALE);
+    while invoked < operations || threads.iter().any(|(_, running)| running.is_some()) {
+        let (process, running) = &mut threads[rng.random_range(0..clients)];
+        match running {
+            None if invoked == operations => {}
+            None => {
+                invoked += 1;
+                let [a, b] = [(); 2].map(|()| Some(rng.random_range(0..5)));
+                let (from, to) = [(None, None), (None, b), (a, b)][rng.random_range(0..3)];
+                let mut op = Running { from, to, times_out: rng.random_bool(timeouts), outcome: None };
+                if is_stale && invoked == operations / 10 {
+                    op = Running { from: None, to: Some(STALE), times_out: false, outcome: None };
+                }
+                lines.push(op.line(*process, "invoke", None));
+                *running = Some(op);
+            }
+            Some(Running { from, to, times_out, outcome: outcome @ None }) => {
+                let is_legal = from.is_none() || *from == register;
+                if is_legal && (!*times_out || rng.random_bool(0.5)) {
+                    register = to.or(register);
+                }
+                *outcome = Some(match (*times_out, is_legal) {
+                    (true, _) => ("info", None),
+                    (false, true) => ("ok", register),
+                    (false, false) => ("fail", None),
+                });
+            }
+            Some(op @ Running { outcome: Some(_), .. }) => {
+                let (kind, read) = op.outcome.expect("the pattern matched");
+                let is_late_read = op.to.is_none() && kind == "ok" && invoked > operations * 4 / 5;
+                lines.push(op.line(*process, kind, stale_read.take_if(|_| is_late_read).or(read)));
+                *process += if op.times_out { clients } else { 0 };
+                *running = None;
+            }
+        }
+    }
+    lines
+}
+
+fn outcome(lines: &[String]) -> KeyOutcome {
+    check(&run(lines), &Value::Nil, &SearchBudget::default()).expect("well formed").keys.remove(0).outcome
+}
+
+fn violation(lines: &[String]) -> RegisterViolation {
+    match outcome(lines) {
+        KeyOutcome::Violation(violation) => *violation,
+        other @ (KeyOutcome::Linearizable(_) | KeyOutcome::Undecided(_)) => panic!("expected a violation: {other:?}"),
+    }
+}
+
+#[test]
+fn correct_histories_with_many_clients_or_many_timeouts_are_linearizable() {
+    for row in [(1_000, 20, 0.0), (1_000, 10, 0.1), (3_000, 5, 0.05), (5_000, 5, 0.05), (20_000, 5, 0.01)] {
+        let outcome = outcome(&generate(row.0, row.1, row.2, false));
+        assert!(matches!(outcome, KeyOutcome::Linearizable(_)), "{row:?}: {outcome:?}");
+    }
+}
+
+#[test]
+fn one_stale_read_among_many_clients_or_many_timeouts_is_shown_in_a_short_window() {
+    for (operations, clients, timeouts) in [(1_000, 20, 0.0), (5_000, 5, 0.05)] {
+        let RegisterViolation { op, window, .. } = violation(&generate(operations, clients, timeouts, true));
+        assert_eq!((&*op.f, op.value), ("read", Value::ints(vec![0, STALE.into()])));
+        assert!(window[0].contains("regardless of the register's earlier value"), "{window:#?}");
+        assert!(window.len() <= 2 * clients, "{window:#?}");
+    }
+}
+
+/// Returns a sequential history in which each of `count` writes times out and is then read.
+fn timed_out_writes(count: usize) -> Vec<String> {
+    let round = |i| [format!("0 ok write [0 -{i}]"), format!("{i} info write [0 {i}]"), format!("0 ok read [0 {i}]")];
+    (1..=count).flat_map(round).collect()
+}
+
+#[test]
+fn timed_out_writes_do_not_count_as_open_operations() {
+    let mut lines = timed_out_writes(search::MAX_OPEN + 2);
+    assert!(matches!(outcome(&lines), KeyOutcome::Linearizable(_)));
+    lines.extend(["0 ok write [0 1000]", "0 ok write [0 1001]", "0 ok read [0 1000]"].map(String::from));
+    let RegisterViolation { window, values, .. } = violation(&lines);
+    let expected = [
+        "key 0: no order of these operations explains process 0's read → 1000, regardless of the register's earlier \
+         value; the search also tried 130 earlier indeterminate operations that are not shown",
+        "0 write 1001   ├─┤",
+        "0 read → 1000      ├─┤  ✗",
+    ];
+    assert_eq!(window, expected);
+    assert_eq!(values, [Value::Int(1001)]);
+}
+
+#[test]
+fn a_timed_out_write_takes_effect_only_once() {
+    let mut lines = timed_out_writes(search::MAX_OPEN + 2);
+    lines.push("0 ok read [0 7]".to_owned());
+    let RegisterViolation { op, window, .. } = violation(&lines);
+    assert_eq!(op.value, Value::ints(vec![0, 7]));
+    assert!(window.iter().any(|row| row.starts_with("7 write 7 ?")), "{window:#?}");
+}

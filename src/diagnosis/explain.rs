@@ -1,0 +1,545 @@
+//! Explains why a test failed, down to the message that was dropped.
+//!
+//! Each anomaly is turned into an [`Explanation`] using the history, the faults and the journal, which records the
+//! messages of the run. Each step of an explanation makes one claim that the journal or the history proves. Hints
+//! single out the most telling facts.
+//!
+//! Everything here is a pure function of the [`Evidence`]. If a value cannot be traced through the message bodies, the
+//! explanation says so instead of guessing.
+//!
+//! In these modules, a *server* is a node or one of Maelstrom's services, such as seq-kv. A node is *muted* once it
+//! prints an invalid line: as in Maelstrom, all of its later output is ignored.
+
+mod assertions;
+mod bodies;
+mod calls;
+mod clients;
+mod commits;
+mod cost;
+mod counters;
+mod crashes;
+mod evidence;
+mod facts;
+mod faults;
+pub mod file;
+mod flood;
+mod hints;
+mod hosts;
+mod ids;
+mod journey;
+mod logs;
+mod losses;
+mod muted;
+mod registers;
+mod remarks;
+mod requests;
+mod sets;
+mod sites;
+mod sockets;
+mod stuck;
+mod suspicions;
+pub mod text;
+mod topic;
+mod transactions;
+mod unexplained;
+pub mod words;
+
+use std::any::Any;
+use std::mem::{Discriminant, discriminant};
+
+use serde::Serialize;
+
+pub use assertions::{LocatedViolation, violated_assertions};
+pub use clients::ClientPrograms;
+pub use cost::cost;
+pub use crashes::summarize_crashes;
+pub use evidence::{Evidence, RunInfo};
+pub use facts::{
+    BatchValue, LocalReply, MessageAt, MessageFrom, NodeAdds, OutcomeCount, PollExchange, QuotedOp, ServiceCall,
+    Transaction, TypeCount, Witness,
+};
+pub use faults::{Faults, Outage, OutageKind, PartitionSpan};
+pub use hints::Hint;
+pub use remarks::{BadWrite, Remark};
+pub use sites::SOURCE_SEPARATOR;
+pub use sites::{Place, Site, SiteEvent};
+pub use stuck::silent_nodes;
+pub use suspicions::Suspicion;
+pub use text::ReportLine;
+pub use topic::Topic;
+pub use unexplained::failed_check;
+
+use gossip_gloomers_checker::check::echo::EchoReport;
+use gossip_gloomers_checker::check::{CheckError, CheckReport, Paragraph, Verdict};
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::{Op, OpKind};
+use gossip_gloomers_simulator::network::{Fate, MessageRecord};
+use gossip_gloomers_simulator::workload::Data;
+
+/// The maximum number of explanations per run.
+const MAX_EXPLAINED: usize = 100;
+
+/// An account of an anomaly, or of the path that a value took through the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Explanation {
+    /// The kind of explanation.
+    #[serde(flatten)]
+    pub topic: Topic,
+    /// A one-sentence summary.
+    pub title: String,
+    /// The key that the value belongs to, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// The value being explained, as JSON.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// The steps, in reading order.
+    pub steps: Vec<ExplanationStep>,
+    /// The most telling facts.
+    #[serde(serialize_with = "hints::serialize")]
+    pub hints: Vec<Hint>,
+    /// The places in the program at which threads wait or failed.
+    #[serde(serialize_with = "sites::serialize", skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<Site>,
+    /// The reason why no places in the program are known. Only the first explanation of a run has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing_sites: Option<String>,
+    /// Preformatted lines, such as a diagram.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub listing: Vec<String>,
+    /// The command that reproduces the failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// Node output, such as an error or an exception, that distinguishes explanations with the same topic.
+    #[serde(skip)]
+    pub symptom: String,
+}
+
+/// One step of an explanation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ExplanationStep {
+    /// The machine-readable claim.
+    #[serde(flatten)]
+    pub claim: Claim,
+    /// The time in microseconds since the start of the history. It is displayed in front of the sentence, so the
+    /// sentence does not mention it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_us: Option<i64>,
+    /// The node that the step is about.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+    /// The index of the operation in the history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub op: Option<u64>,
+    /// The IDs of the messages involved.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub messages: Vec<u64>,
+    /// The places in the program at which the messages were sent.
+    #[serde(serialize_with = "sites::serialize", skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<Site>,
+    /// The claim as an English sentence.
+    pub sentence: String,
+}
+
+/// The claim that a step makes about its time, node, operation and messages.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "claim", rename_all = "kebab-case")]
+pub enum Claim {
+    /// The history contains the operation with this time and type, and the operation was sent to the node.
+    Operation {
+        /// `invoke`, `ok`, `fail` or `info`.
+        kind: &'static str,
+    },
+    /// The operation's result contains the value being explained.
+    Has,
+    /// The operation's result does not contain the value being explained.
+    Lacks,
+    /// The node sent the step's messages. All of them carry the value and had the same fate (delivered, dropped, …).
+    Sent {
+        /// The receiver.
+        to: String,
+        /// The fate of the messages, or `None` if they were still in flight when the test ended.
+        #[serde(serialize_with = "fate_name")]
+        fate: Option<Fate>,
+    },
+    /// The node first received the value at the step's time, in the step's message.
+    Had,
+    /// After the step's time, no message carrying the value was sent or delivered to the node.
+    NotSent,
+    /// The node was killed or paused, or exited after a disk error, at the step's time.
+    Outage,
+    /// A fact about the run as a whole.
+    Remark {
+        /// The data behind the sentence.
+        fact: Box<Remark>,
+    },
+}
+
+#[expect(clippy::ref_option, clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference to the field")]
+fn fate_name<S: serde::Serializer>(fate: &Option<Fate>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(fate.map_or("under-way", Fate::name))
+}
+
+impl Explanation {
+    /// Creates an explanation that has no hints and is not about a particular value.
+    pub const fn new(topic: Topic, title: String, steps: Vec<ExplanationStep>) -> Self {
+        Self {
+            topic,
+            title,
+            key: None,
+            value: None,
+            steps,
+            hints: Vec::new(),
+            sites: Vec::new(),
+            missing_sites: None,
+            listing: Vec::new(),
+            command: None,
+            symptom: String::new(),
+        }
+    }
+
+    /// Returns whether both explanations have the same cause, in which case a report shows only one of them.
+    #[must_use]
+    pub fn has_same_cause(&self, other: &Self) -> bool {
+        let symptom = |it: &Self| it.symptom.replace(|letter: char| letter.is_ascii_digit(), "");
+        // Ignore the steps of traced values, because values that are lost for the same reason take different paths.
+        let shape =
+            |it: &Self| it.value.is_none().then(|| it.steps.iter().map(ExplanationStep::shape).collect::<Vec<_>>());
+        self.topic == other.topic
+            && self.hints.iter().map(discriminant).eq(other.hints.iter().map(discriminant))
+            && symptom(self) == symptom(other)
+            && shape(self) == shape(other)
+    }
+
+    /// Returns the node whose stderr the explanation quotes, and the quoted lines.
+    #[must_use]
+    pub fn quoted_stderr(&self) -> Option<(&str, Vec<String>)> {
+        let facts = self.steps.iter().filter_map(ExplanationStep::fact);
+        let node =
+            facts.clone().find_map(|fact| if let Remark::Stderr { node, .. } = fact { Some(node) } else { None })?;
+        let line = |fact: &Remark| if let Remark::StderrLine { line } = fact { Some(line.clone()) } else { None };
+        Some((node, facts.filter_map(line).collect()))
+    }
+
+    /// Converts a checker's description of an anomaly, which is based on the history alone.
+    pub fn from_paragraph(Paragraph { anomaly, title, details, .. }: Paragraph) -> Self {
+        Self { listing: details, ..Self::new(Topic::Anomaly(anomaly), title, Vec::new()) }
+    }
+
+    /// Like [`Self::from_paragraph`], with steps for the operations that the paragraph names and the faults meanwhile.
+    pub fn with_operations(evidence: &Evidence<'_>, paragraph: Paragraph) -> Self {
+        let mut steps = clients::operations(evidence, paragraph.ops.iter().copied());
+        sockets::add_faults(evidence, &mut steps);
+        hosts::add_context(evidence, &mut steps);
+        Self { steps, ..Self::from_paragraph(paragraph) }
+    }
+}
+
+impl ExplanationStep {
+    fn of(claim: Claim, sentence: String) -> Self {
+        Self { claim, time_us: None, node: None, op: None, messages: Vec::new(), sites: Vec::new(), sentence }
+    }
+
+    /// Creates a step about an operation in the history.
+    fn operation(op: &Op, node: &str, sentence: String) -> Self {
+        Self::of(Claim::Operation { kind: op.kind.name() }, sentence).at(op.time / 1_000).on(node).by(op)
+    }
+
+    /// Creates a step about an operation. `describe` builds the sentence from the node's name, and the operation's
+    /// index is appended to the result.
+    fn from_op(evidence: &Evidence<'_>, op: &Op, describe: impl FnOnce(&str) -> String) -> Self {
+        let node = evidence.node_of(op);
+        Self::operation(op, node, format!("{} (operation {}).", describe(node), op.index))
+    }
+
+    /// Creates a step about a message and its fate. The step's time is the message's send time.
+    fn sent(evidence: &Evidence<'_>, record: &MessageRecord, sentence: String) -> Self {
+        let claim = Claim::Sent { to: record.dest.to_string(), fate: record.fates.first().map(|(_, fate)| *fate) };
+        Self::of(claim, sentence).at(evidence.us(record.sent)).with([record.id])
+    }
+
+    fn outage(evidence: &Evidence<'_>, outage: &Outage) -> Self {
+        let is_power_failure = evidence.setting.has_power_loss && outage.stop == OutageKind::Killed;
+        let power = match &outage.undone[..] {
+            [] if !is_power_failure || outage.is_fail_stop => String::new(),
+            [] => " The kill was a power failure, which can undo unsynced writes.".to_owned(),
+            [only] => format!(" The kill was a power failure, which undid {only}."),
+            [first @ .., last] => {
+                format!(" The kill was a power failure, which undid {} and {last}.", first.join(", "))
+            }
+        };
+        Self::of(Claim::Outage, format!("{}.{power}", outage.describe_from_start())).at(outage.from_us).on(&outage.node)
+    }
+
+    /// Creates a [note](Remark::Note) about runs other than the one being explained.
+    pub fn remark(sentence: impl Into<String>) -> Self {
+        Remark::Note { text: sentence.into() }.step()
+    }
+
+    /// Returns the step's fact if the step is a remark.
+    fn fact(&self) -> Option<&Remark> {
+        if let Claim::Remark { fact } = &self.claim { Some(fact) } else { None }
+    }
+
+    /// Returns whether the step quotes the line that muted its node.
+    #[must_use]
+    pub fn quotes_invalid_line(&self) -> bool {
+        matches!(self.fact(), Some(Remark::InvalidOutput { .. }))
+    }
+
+    /// Returns the type of the claim, without its data.
+    fn shape(&self) -> (Discriminant<Claim>, Option<Discriminant<Remark>>) {
+        (discriminant(&self.claim), self.fact().map(discriminant))
+    }
+
+    /// Sets the time, in microseconds since the start of the history.
+    #[must_use]
+    pub fn at(mut self, us: i64) -> Self {
+        self.time_us = Some(us);
+        self
+    }
+
+    fn on(mut self, node: &str) -> Self {
+        self.node = Some(node.to_owned());
+        self
+    }
+
+    fn by(mut self, op: &Op) -> Self {
+        self.op = Some(op.index);
+        self
+    }
+
+    /// Returns a key that sorts steps by time. Steps without a time come last.
+    fn order(&self) -> i64 {
+        self.time_us.unwrap_or(i64::MAX)
+    }
+
+    fn with(mut self, messages: impl IntoIterator<Item = u64>) -> Self {
+        self.messages.extend(messages);
+        self
+    }
+}
+
+impl Remark {
+    /// Returns a step that states this fact.
+    fn step(self) -> ExplanationStep {
+        let sentence = self.sentence();
+        ExplanationStep::of(Claim::Remark { fact: Box::new(self) }, sentence)
+    }
+}
+
+/// Returns a step such as `n1 acknowledged broadcast 4 (operation 57).`
+fn outcome_step(node: &str, op: &Op, argument: &str) -> ExplanationStep {
+    let verb = match op.kind {
+        OpKind::Ok => "acknowledged",
+        OpKind::Fail => "rejected",
+        OpKind::Info => "gave no definite reply to",
+        OpKind::Invoke => "was asked to",
+    };
+    ExplanationStep::operation(op, node, format!("{node} {verb} {} {argument} (operation {}).", op.f, op.index))
+}
+
+/// Sorts steps by time. A step without a time stays behind the step that it follows.
+fn sort_by_time(steps: &mut Vec<ExplanationStep>) {
+    let mut now = i64::MIN;
+    let with_time = |step: ExplanationStep| {
+        now = step.time_us.unwrap_or(now);
+        (now, step)
+    };
+    let mut timed: Vec<_> = steps.drain(..).map(with_time).collect();
+    timed.sort_by_key(|(time, _)| *time);
+    steps.extend(timed.into_iter().map(|(_, step)| step));
+}
+
+/// Returns a hint if the steps involve several nodes that must agree but never communicated.
+fn no_communication_hint(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> Option<Hint> {
+    let mut nodes = steps.iter().filter_map(|step| step.node.as_ref()).filter(|name| evidence.is_node(name));
+    let are_several = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
+    let is_silent = evidence.server_messages().next().is_none() && evidence.journal.transfers().is_empty();
+    (are_several && is_silent && evidence.setting.workload.descriptor().data != Data::Ids)
+        .then_some(Hint::NoCommunication)
+}
+
+/// A user's question about a run. The run may have passed or failed.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Question {
+    /// Asks for the path of a value through the cluster.
+    Value {
+        /// The key that the value belongs to, in workloads that have keys.
+        key: Option<Value>,
+        /// The value to trace.
+        value: Value,
+    },
+    /// Asks for the trace of the operation with this index.
+    Operation(u64),
+    /// Asks for a summary of this node's activity.
+    Node(String),
+}
+
+/// The reason why a [`Question`] cannot be answered.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum QuestionError {
+    /// The workload has no values to trace.
+    #[error("this workload has no values to trace")]
+    NoValues,
+    /// A key was given, but the workload has none.
+    #[error("this workload has no keys; omit --key")]
+    UnexpectedKey,
+    /// The workload needs a key.
+    #[error("values in this workload belong to a key; specify it with --key")]
+    MissingKey,
+    /// No node generated this ID.
+    #[error("no node generated the ID {0}")]
+    UnknownId(String),
+    /// No client sent this value.
+    #[error("no client sent the value {0}")]
+    UnknownValue(String),
+    /// No client operation has this index.
+    #[error("there is no client operation with index {0}")]
+    UnknownOperation(u64),
+    /// No node has this name.
+    #[error("there is no node named {0}")]
+    UnknownNode(String),
+}
+
+impl Question {
+    /// Returns the explanations that answer the question.
+    ///
+    /// # Errors
+    /// Fails if the run has no such value, operation or node, or if the question does not apply to the workload.
+    pub fn answer(&self, evidence: &Evidence<'_>) -> Result<Vec<Explanation>, QuestionError> {
+        match self {
+            Self::Value { key, value } => {
+                let data = evidence.setting.workload.descriptor().data;
+                let only = |journey: Option<Explanation>| journey.into_iter().collect::<Vec<_>>();
+                let explanations = match (data, key) {
+                    (Data::Nothing | Data::Opaque, _) => return Err(QuestionError::NoValues),
+                    (Data::Set, None) => sets::journey(evidence, value),
+                    (Data::Ids, None) => only(ids::journey(evidence, value)),
+                    (Data::Counter, None) => only(counters::journey(evidence, value)),
+                    (Data::Set | Data::Ids | Data::Counter, Some(_)) => {
+                        return Err(QuestionError::UnexpectedKey);
+                    }
+                    (Data::Logs, Some(key)) => only(logs::journey(evidence, key, value)),
+                    (Data::Registers, Some(key)) => only(registers::journey(evidence, key, value)),
+                    (Data::Lists | Data::Versions, Some(key)) => only(transactions::journey(evidence, key, value)),
+                    (Data::Logs | Data::Registers | Data::Lists | Data::Versions, None) => {
+                        return Err(QuestionError::MissingKey);
+                    }
+                };
+                if explanations.is_empty() {
+                    let unknown =
+                        if data == Data::Ids { QuestionError::UnknownId } else { QuestionError::UnknownValue };
+                    return Err(unknown(value.to_json()));
+                }
+                Ok(explanations)
+            }
+            Self::Operation(index) => requests::operation(evidence, *index)
+                .map(|operation| vec![operation])
+                .ok_or(QuestionError::UnknownOperation(*index)),
+            Self::Node(name) => requests::node(evidence, name)
+                .map(|node| vec![node])
+                .ok_or_else(|| QuestionError::UnknownNode(name.clone())),
+        }
+    }
+}
+
+/// The explained anomalies of a run, most important first.
+#[derive(Debug, Default)]
+pub struct ExplainedAnomalies {
+    /// Explanations of the first anomalies, at most `MAX_EXPLAINED`.
+    pub explanations: Vec<Explanation>,
+    /// The number of further anomalies that were not explained.
+    pub omitted: usize,
+    /// The number of explanations at the front of the list whose problems decide Maelstrom's verdict, or may have
+    /// caused an anomaly that decides it.
+    pub decisive: usize,
+    /// The number of explanations after the decisive ones that decide the verdict only with `--strict`.
+    pub strict: usize,
+    /// Whether the workload's checker found an anomaly.
+    pub has_workload_anomalies: bool,
+}
+
+impl ExplainedAnomalies {
+    /// Explains the problems visible in the journal and the anomalies in the checker's report. If a node crashed, the
+    /// test has no verdict and the report is ignored.
+    #[must_use]
+    pub fn of(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>) -> Self {
+        let report = report.filter(|_| evidence.journal.crashes().is_empty());
+        let mut of_values = report
+            .filter(|_| clients::are_nodes_known(evidence))
+            .and_then(|report| Self::of_values(evidence, report))
+            .filter(|it| !it.explanations.is_empty());
+        for explanation in of_values.iter_mut().flat_map(|cases| &mut cases.explanations) {
+            sockets::add_context(evidence, &mut explanation.steps);
+            hosts::add_context(evidence, &mut explanation.steps);
+        }
+        let mut cases =
+            of_values.or_else(|| report.map(|report| Self::of_history(evidence, report))).unwrap_or_default();
+        for explanation in &mut cases.explanations {
+            explanation.hints.extend(no_communication_hint(evidence, &explanation.steps));
+        }
+        let uncounted = cases.explanations.split_off(cases.decisive);
+        let [decisive, others] = requests::failures(evidence);
+        let (mut exceptions, stuck): (Vec<_>, Vec<_>) =
+            stuck::explain(evidence).into_iter().partition(|it| it.topic == Topic::Exception);
+        let of_nodes = crashes::explain(evidence)
+            .chain(clients::failure(evidence))
+            .chain(flood::explain(evidence))
+            .chain(muted::explain(evidence));
+        let mut explanations: Vec<_> = of_nodes.chain(stuck).chain(cases.explanations).chain(decisive).collect();
+        // An exception without a visible effect may be harmless, so it never precedes what decides the verdict. The
+        // latest is the least likely to be part of a normal start.
+        let mut counts = [explanations.len(), uncounted.len()];
+        explanations.extend(uncounted);
+        if let Some(exception) = exceptions.pop() {
+            explanations.insert(explanations.len().min(1), exception);
+            counts[usize::from(counts[0] == 0)] += 1;
+        }
+        let [decisive, strict] = counts;
+        explanations.extend(others.into_iter().chain(exceptions));
+        let left = cases.omitted + explanations.len().saturating_sub(MAX_EXPLAINED);
+        explanations.truncate(MAX_EXPLAINED);
+        Self { explanations, omitted: left, decisive, strict, has_workload_anomalies: cases.has_workload_anomalies }
+    }
+
+    /// Explains a history that fails Maelstrom's checks or the extended checks, without tracing any value.
+    fn of_history(evidence: &Evidence<'_>, report: &dyn CheckReport) -> Self {
+        let counts = report.verdict() != Verdict::True;
+        let has_failed = counts || report.extended_verdict() == Some(Verdict::False);
+        let paragraphs = if has_failed { report.paragraphs() } else { Vec::new() };
+        let cases = Self::first(paragraphs, |paragraph| Some(Explanation::with_operations(evidence, paragraph)));
+        Self { decisive: if counts { cases.decisive } else { 0 }, ..cases }
+    }
+
+    /// Explains the checker's anomalies using the messages. Returns `None` if the checker gave up.
+    fn of_values(evidence: &Evidence<'_>, report: &dyn Any) -> Option<Self> {
+        if let Some(CheckError::Impossible { problem, ops }) = report.downcast_ref() {
+            return Some(Self::first([problem], |problem| Some(unexplained::undecided(evidence, problem, ops))));
+        }
+        Some(match evidence.setting.workload.descriptor().data {
+            Data::Nothing => Self::first(&report.downcast_ref::<EchoReport>()?.0, |wrong| {
+                let steps = requests::operation(evidence, wrong.reply_index?)?.steps;
+                Some(Explanation::new(Topic::WrongEcho, wrong.sentence(), steps))
+            }),
+            Data::Ids => ids::cases(evidence, report.downcast_ref()?),
+            Data::Set => sets::cases(evidence, report.downcast_ref()?),
+            Data::Counter => counters::cases(evidence, report.downcast_ref()?),
+            Data::Logs => logs::cases(evidence, report.downcast_ref()?),
+            Data::Registers => registers::cases(evidence, report.downcast_ref()?),
+            Data::Lists | Data::Versions => transactions::cases(evidence, report.downcast_ref()?),
+            Data::Opaque => return None,
+        })
+    }
+
+    /// Explains the first `MAX_EXPLAINED` anomalies and counts the rest.
+    fn first<T>(all: impl IntoIterator<Item = T>, explain: impl FnMut(T) -> Option<Explanation>) -> Self {
+        let mut all = all.into_iter();
+        let explanations: Vec<_> = all.by_ref().filter_map(explain).take(MAX_EXPLAINED).collect();
+        let decisive = explanations.len();
+        Self { explanations, omitted: all.count(), decisive, strict: 0, has_workload_anomalies: decisive > 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,62 @@
+//! Explains violated assertions: the host, the time, the source line, the details, and what had just happened.
+
+use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers_simulator::cluster::assertions::Violation;
+use serde::{Deserialize, Serialize};
+
+use crate::explain::crashes::last_received;
+use crate::explain::evidence::Evidence;
+use crate::explain::words::seconds;
+use crate::explain::{Explanation, ExplanationStep, Place, Remark, Site, SiteEvent, Topic, hosts, sort_by_time};
+
+/// A host's last input is listed only if it came within this time before the violation.
+const MAX_INPUT_AGE_US: i64 = 50_000;
+
+/// A violation with its place in the source code. It is stored with the run, because the sources may change later.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LocatedViolation {
+    pub violation: Violation,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub place: Option<Place>,
+}
+
+/// Returns one explanation for each violated assertion, in time order.
+pub fn violated_assertions(evidence: &Evidence<'_>) -> Vec<Explanation> {
+    evidence.setting.violations.iter().map(|violation| explain(evidence, violation)).collect()
+}
+
+fn explain(evidence: &Evidence<'_>, LocatedViolation { violation, place }: &LocatedViolation) -> Explanation {
+    let Violation { assertion, host, time_us, details, other_hosts, .. } = violation;
+    let mut steps = context(evidence, host, *time_us);
+    let fact = Remark::AssertionViolated { node: host.clone(), others: other_hosts.clone() };
+    steps.push(fact.step().at(*time_us).on(host));
+    let site = |place: &Place| Site { event: SiteEvent::Asserted { node: host.clone() }, places: vec![place.clone()] };
+    let title = format!("{host} violated {assertion} at {}", seconds(*time_us));
+    Explanation {
+        sites: place.iter().map(site).collect(),
+        listing: details.iter().map(|details| format!("details: {details}")).collect(),
+        symptom: assertion.to_string(),
+        ..Explanation::new(Topic::Assertion, title, steps)
+    }
+}
+
+/// Returns the steps that precede a violation: the latest partition, the latest kill or pause, the fault of the host's
+/// disk, and the host's last input.
+fn context(evidence: &Evidence<'_>, host: &str, time_us: i64) -> Vec<ExplanationStep> {
+    let faults = evidence.faults();
+    let partition = faults.partitions.iter().rfind(|cut| cut.from_us <= time_us && !cut.is_empty());
+    let partition = partition.map(|cut| Remark::Partition { cut: cut.clone() }.step().at(cut.from_us));
+    let outages = faults.outages.iter().filter(|outage| outage.from_us <= time_us);
+    let outage = outages.max_by_key(|outage| (outage.from_us, outage.node == host));
+    let mut steps = hosts::steps(evidence, |node| node == host, time_us..=time_us);
+    steps.extend(partition.into_iter().chain(outage.map(|outage| ExplanationStep::outage(evidence, outage))));
+    if evidence.truncated_at().is_none_or(|end| time_us < end) {
+        // The time was rounded down to microseconds.
+        let end_us = (evidence.journal.zero_ns() / 1_000).saturating_add_signed(time_us);
+        let end = Time::from_nanos(end_us.saturating_mul(1_000).saturating_add(999));
+        let inputs = last_received(evidence, host, end, &format!("{host} received"));
+        steps.extend(inputs.into_iter().filter(|step| step.time_us >= Some(time_us.saturating_sub(MAX_INPUT_AGE_US))));
+    }
+    sort_by_time(&mut steps);
+    steps
+}

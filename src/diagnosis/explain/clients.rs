@@ -1,0 +1,114 @@
+//! Explains the operations of client programs, and a client's own failure.
+//!
+//! A built-in client has one node, but a client program may use any. The node of an operation is therefore taken from
+//! the messages and the socket data that the client sent during the operation.
+
+use std::collections::BTreeMap;
+
+use gossip_gloomers_checker::history::{Op, OpKind, Process};
+use gossip_gloomers_checker::quote::truncate_chars;
+use gossip_gloomers_simulator::runner::ClientFailure;
+use serde::{Deserialize, Serialize};
+
+use crate::explain::evidence::{Evidence, OpPair, span};
+use crate::explain::requests::error_of;
+use crate::explain::{Explanation, ExplanationStep, Topic, sort_by_time};
+
+/// The maximum number of operations that are listed for one anomaly.
+const MAX_OPERATIONS: usize = 8;
+/// The maximum number of characters quoted from an operation's value.
+const MAX_VALUE: usize = 160;
+
+/// The client programs of a run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientPrograms {
+    /// The names of their hosts.
+    pub hosts: Vec<String>,
+    /// The failure that ended the test.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<ClientFailure>,
+}
+
+/// For each client, the nodes that it sent anything to, with the times in microseconds, in the order of time.
+#[derive(Debug)]
+pub(super) struct Contacts(BTreeMap<String, Vec<(i64, usize)>>);
+
+impl Contacts {
+    pub(super) fn of(evidence: &Evidence<'_>) -> Self {
+        let mut by_client: BTreeMap<String, Vec<_>> = BTreeMap::new();
+        let sent = evidence.journal.records().iter().chain(evidence.journal.transfers());
+        for record in sent.filter(|record| evidence.is_client(&record.src)) {
+            let contact = evidence.node_index(&record.dest).map(|node| (evidence.us(record.sent), node));
+            by_client.entry(record.src.to_string()).or_default().extend(contact);
+        }
+        for contacts in by_client.values_mut() {
+            contacts.sort_unstable();
+        }
+        Self(by_client)
+    }
+
+    /// Returns the node of an operation, if its client contacted exactly one.
+    pub(super) fn only_node(&self, client: &str, operation: OpPair<'_>) -> Option<usize> {
+        let (contacts, during) = (self.0.get(client)?, span(operation));
+        let later = &contacts[contacts.partition_point(|(at, _)| at < during.start())..];
+        let mut nodes = later.iter().take_while(|(at, _)| at <= during.end()).map(|(_, node)| *node);
+        nodes.next().filter(|first| nodes.all(|node| node == *first))
+    }
+}
+
+/// Returns whether the node of every successful operation is known, as the explanations that trace values require.
+pub(super) fn are_nodes_known(evidence: &Evidence<'_>) -> bool {
+    evidence.setting.client_programs.is_none() || evidence.successes().all(|op| evidence.is_node(evidence.node_of(op)))
+}
+
+/// Explains the failure of a client program, unless it is a crash, which has an explanation of its own.
+pub(super) fn failure(evidence: &Evidence<'_>) -> Option<Explanation> {
+    let ClientFailure { name, what, .. } = evidence.setting.client_programs.as_ref()?.failure.as_ref()?;
+    let last = evidence.history.pairs().filter(|(begin, _)| evidence.client_of(begin) == Some(name)).last();
+    let steps = operations(evidence, last.map(|(begin, _)| begin.index));
+    let has_crashed = evidence.journal.crashes().iter().any(|crash| *crash.node == **name);
+    (!has_crashed).then(|| Explanation::new(Topic::Client, format!("{name} {what}"), steps))
+}
+
+/// Returns the invocation and the completion of each operation that has one of these indices, in the order of time.
+pub(super) fn operations(evidence: &Evidence<'_>, indices: impl IntoIterator<Item = u64>) -> Vec<ExplanationStep> {
+    let mut pairs: Vec<OpPair<'_>> = Vec::new();
+    for pair in indices.into_iter().filter_map(|index| evidence.pair(index)) {
+        if pairs.len() < MAX_OPERATIONS && pairs.iter().all(|(begin, _)| begin.index != pair.0.index) {
+            pairs.push(pair);
+        }
+    }
+    let mut ops: Vec<_> = pairs.into_iter().flat_map(|(begin, end)| std::iter::once(begin).chain(end)).collect();
+    ops.sort_by_key(|op| op.index);
+    let mut steps =
+        ops.into_iter().map(|op| ExplanationStep::from_op(evidence, op, |node| describe(evidence, op, node))).collect();
+    sort_by_time(&mut steps);
+    steps
+}
+
+/// Describes an entry of the history, such as `c2 invoked enqueue 5 on n0` or `c2's read completed as ok with [3]`.
+fn describe(evidence: &Evidence<'_>, op: &Op, node: &str) -> String {
+    let client = evidence.client_of(op).map_or_else(|| process_name(op), Clone::clone);
+    let (f, kind) = (&op.f, op.kind.name());
+    let value = truncate_chars(&op.value.to_json(), MAX_VALUE);
+    if op.kind == OpKind::Invoke {
+        let argument = if op.value.is_nil() { String::new() } else { format!(" {value}") };
+        return format!("{client} invoked {f}{argument}{}", on_node(evidence, node));
+    }
+    let is_result = evidence.pair(op.index).is_some_and(|(begin, _)| begin.value != op.value);
+    let result = if is_result { format!(" with {value}") } else { String::new() };
+    let error = error_of(op).map(|error| format!(": {error}")).unwrap_or_default();
+    format!("{client}'s {f} completed as {kind}{result}{error}")
+}
+
+fn process_name(op: &Op) -> String {
+    match op.process {
+        Process::Client(process) => format!("Process {process}"),
+        Process::Nemesis => unreachable!("only the operations of clients have pairs"),
+    }
+}
+
+/// Returns ` on n0`, or an empty string if [`Evidence::node_of`] has returned a client for lack of a node.
+pub(super) fn on_node(evidence: &Evidence<'_>, node: &str) -> String {
+    if evidence.is_node(node) { format!(" on {node}") } else { String::new() }
+}

@@ -1,0 +1,140 @@
+//! Explains final counter reads that are not a possible sum of the adds. Shows the adds on each node, the final reads,
+//! and any stale reads or lost updates in a service.
+
+use std::collections::{BTreeMap, HashSet};
+
+use gossip_gloomers_checker::check::counter::CounterReport;
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::{Op, OpKind};
+use serde_json::Value as Json;
+
+use crate::explain::calls::{CallKind, Finding, KvCall};
+use crate::explain::evidence::{Evidence, OpPair, span};
+use crate::explain::words::counted;
+use crate::explain::{
+    ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, NodeAdds, Remark, Topic, calls, outcome_step,
+};
+
+/// Explains one wrong final read for each distinct value.
+pub(super) fn cases(evidence: &Evidence<'_>, report: &CounterReport) -> ExplainedAnomalies {
+    let mut seen = HashSet::new();
+    let reads = report.wrong.iter().filter(|read| seen.insert(read.value.as_int()));
+    let calls = calls::all(evidence);
+    let findings = calls::findings(evidence, &calls);
+    ExplainedAnomalies::first(reads, |read| Some(explain(evidence, &calls, &findings, read)))
+}
+
+/// Lists every add with this delta.
+pub(super) fn journey(evidence: &Evidence<'_>, value: &Value) -> Option<Explanation> {
+    let is_add = |(begin, _): &(&Op, _)| begin.f == "add" && begin.value == *value;
+    let adds = evidence.history.pairs().filter(is_add);
+    let steps: Vec<_> = adds
+        .map(|(begin, end)| outcome_step(evidence.node_of(begin), end.unwrap_or(begin), &value.to_json()))
+        .collect();
+    let title = format!("{} of {}", counted(steps.len(), "add"), value.to_json());
+    (!steps.is_empty()).then(|| Explanation::new(Topic::Journey, title, steps))
+}
+
+/// Returns the acknowledged adds with their deltas.
+fn adds<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = (OpPair<'a>, i64)> + use<'a> {
+    let is_add = |(begin, end): &OpPair<'_>| begin.f == "add" && end.is_some_and(|end| end.kind == OpKind::Ok);
+    evidence.history.pairs().filter(is_add).filter_map(|add| Some((add, add.0.value.as_int()?)))
+}
+
+fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[Finding], read: &Op) -> Explanation {
+    let node = evidence.node_of(read);
+    let value = read.value.as_int().unwrap_or_default();
+    let sum: i64 = adds(evidence).map(|(_, by)| by).sum();
+    let title = format!("{node}'s final read returned {value}, but the acknowledged adds total {sum}");
+    let mut by_node: BTreeMap<&str, (usize, i64)> = BTreeMap::new();
+    for (add, by) in adds(evidence) {
+        let entry = by_node.entry(evidence.node_of(add.0)).or_default();
+        *entry = (entry.0 + 1, entry.1 + by);
+    }
+    let shares = by_node.into_iter().map(|(node, (adds, sum))| NodeAdds { node: node.to_owned(), adds, sum }).collect();
+    let mut steps = vec![Remark::AcknowledgedAdds { shares, sum }.step()];
+    let indeterminate = evidence
+        .history
+        .pairs()
+        .filter(|(begin, end)| begin.f == "add" && end.is_none_or(|end| end.kind == OpKind::Info));
+    let indeterminate = indeterminate.count();
+    if indeterminate > 0 {
+        steps.push(Remark::IndeterminateAdds { count: indeterminate }.step());
+    }
+    let findings = findings(evidence, calls, all, read);
+    steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
+    let is =
+        |op: &Op| ExplanationStep::from_op(evidence, op, |node| format!("{node}'s final read returned {}", op.value));
+    steps.extend(evidence.successes().filter(|op| op.f == "read" && op.is_final()).map(is));
+    let mut hints: Vec<_> = applied_twice(evidence, calls, value).into_iter().chain(calls::hints(&findings)).collect();
+    if findings.iter().any(Finding::is_stale)
+        && let Some(no_op) = no_op_cas(evidence, node, read).or_else(|| no_op_write(evidence, calls, read))
+    {
+        hints.insert(0, no_op);
+    }
+    Explanation { hints, ..Explanation::new(Topic::WrongSum, title, steps) }
+}
+
+/// Returns the findings for the service keys that the node read. If one key held the sum that the node returned, the
+/// findings are narrowed to that key. A stale read counts only if it was the node's last read of its key.
+fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[Finding], read: &Op) -> Vec<Finding> {
+    let before = &calls[..calls.partition_point(|call| call.at_us <= read.time / 1_000)];
+    let mut last_reads = calls::last_read_replies(before, evidence.node_of(read));
+    let sum = read.value.as_int().map(Json::from);
+    if last_reads.values().any(|(_, value)| *value == sum.as_ref()) {
+        // A key that is missing or zero may still be one term of the sum.
+        last_reads.retain(|_, (_, value)| *value == sum.as_ref() || value.is_none_or(|value| value == 0));
+    }
+    let is_own = |finding @ Finding { key, step, .. }: &&Finding| {
+        let is_last = |id| step.messages.contains(id) && evidence.truncated_at().is_none();
+        last_reads.get(key).is_some_and(|(id, _)| !finding.is_stale() || is_last(id))
+    };
+    all.iter().filter(is_own).cloned().collect()
+}
+
+/// Returns a hint if the node's last seq-kv request was a no-op cas, which may see stale state (protocol §8.3).
+fn no_op_cas(evidence: &Evidence<'_>, node: &str, read: &Op) -> Option<Hint> {
+    let until = read.time / 1_000;
+    let own = evidence.server_messages().filter(|record| &*record.src == node && &*record.dest == "seq-kv");
+    let last = own.take_while(|record| evidence.us(record.sent) <= until).last()?;
+    let body: Json = serde_json::from_str(&last.body).ok()?;
+    let [kind, from, to] = ["type", "from", "to"].map(|name| body.get(name));
+    let hint = Hint::CasToSameValue { node: node.to_owned(), value: from?.to_string(), cas: evidence.when(last) };
+    (kind? == "cas" && from == to).then_some(hint)
+}
+
+/// Returns a hint if the node's last seq-kv write before the read did not change the key's value.
+fn no_op_write(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read: &Op) -> Option<Hint> {
+    let before = calls.iter().rev().filter(|call| call.at_us <= read.time / 1_000 && call.service == "seq-kv");
+    let mut stores = before.filter(|call| call.stored().is_some());
+    let KvCall { node, key, action: CallKind::Write(value), request, .. } =
+        stores.find(|it| it.node == evidence.node_of(read))?
+    else {
+        return None;
+    };
+    let hint = Hint::WriteOfSameValue { node: (*node).to_owned(), key: key.to_string(), write: evidence.when(request) };
+    (stores.find(|call| call.key == *key)?.stored()? == value).then_some(hint)
+}
+
+/// Returns a hint if two cas requests succeeded for one add, and the read equals the sum of the increments of all
+/// successful cas requests.
+fn applied_twice(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read: i64) -> Option<Hint> {
+    let added = |call: &KvCall<'_>| {
+        let CallKind::Swap { from, to } = &call.action else { return None };
+        to.as_i64()?.checked_sub(from.as_i64()?)
+    };
+    (calls.iter().filter_map(added).map(i128::from).sum::<i128>() == read.into()).then_some(())?;
+    let suspects = adds(evidence).filter(|(_, by)| *by != 0).filter_map(|(add, by)| {
+        let mut own = calls::during(evidence, calls, add).into_iter().filter(|call| added(call) == Some(by));
+        Some((add, by, own.next()?, own.next()?))
+    });
+    suspects.take(MAX_EXPLAINED).find_map(|(add, by, first, again)| {
+        let is_like = |(other, _): &OpPair<'_>| other.value == add.0.value && evidence.node_of(other) == first.node;
+        let is_beside = |other: &OpPair<'_>| span(*other).contains(&first.at_us) || span(*other).contains(&again.at_us);
+        let is_alone = evidence.history.pairs().filter(is_like).filter(is_beside).count() == 1;
+        let (node, op) = (first.node.to_owned(), add.1?.index);
+        let first_took_us = first.reply.arrivals().next().map(|at| evidence.us(at) - evidence.us(first.request.sent));
+        let [first, second] = [first, again].map(|call| evidence.when(call.request));
+        is_alone.then_some(Hint::AddedTwice { node, delta: by, op, first, second, first_took_us })
+    })
+}

@@ -1,0 +1,358 @@
+//! The inputs to explanations, and the lookups that link them, such as from an operation to its messages.
+
+use std::borrow::Borrow;
+use std::cell::OnceCell;
+use std::collections::{HashMap, HashSet};
+use std::ops::RangeInclusive;
+
+use gossip_gloomers_checker::check::sent_values;
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::{History, Op, OpKind, Process};
+use gossip_gloomers_checker::json;
+use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers_simulator::network::{Journal, MessageRecord, client_id};
+use gossip_gloomers_simulator::workload::WorkloadKind;
+use gossip_gloomers_simulator::workload::roles::{ENVELOPE, Roles};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::explain::assertions::LocatedViolation;
+use crate::explain::bodies::{ClientValues, TracedItem, ValuePaths};
+use crate::explain::clients::{ClientPrograms, Contacts};
+use crate::explain::facts::MessageAt;
+use crate::explain::faults::Faults;
+
+/// The part of the test configuration and of the outcome that explanations need.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
+pub struct RunInfo {
+    /// The workload.
+    #[serde(serialize_with = "name", deserialize_with = "named")]
+    pub workload: WorkloadKind,
+    /// The names of the nodes.
+    pub nodes: Vec<String>,
+    /// The number of client threads.
+    pub concurrency: usize,
+    /// The consistency models that transactions must satisfy.
+    pub models: Vec<String>,
+    /// Whether every operation must succeed.
+    #[serde(default)]
+    pub is_total: bool,
+    /// Whether the checker tolerated the loss of values on killed nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub excuses_kills: bool,
+    /// Whether the test was cut short because the nodes flooded the network.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_flooded: bool,
+    /// Whether each kill simulated a power failure.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_power_loss: bool,
+    /// A description of the program under test, or empty if unknown.
+    #[serde(default)]
+    pub tested: String,
+    /// The assertions that the programs violated.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub violations: Vec<LocatedViolation>,
+    /// The client programs, if the test had them in place of the built-in clients.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_programs: Option<ClientPrograms>,
+}
+
+impl RunInfo {
+    /// Returns the names of the nodes, followed by those of the client programs.
+    pub fn hosts(&self) -> Vec<String> {
+        self.nodes.iter().chain(self.client_programs.iter().flat_map(|clients| &clients.hosts)).cloned().collect()
+    }
+}
+
+fn name<S: Serializer>(workload: impl Borrow<WorkloadKind>, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(workload.borrow().name())
+}
+
+fn named<'de, D: Deserializer<'de>>(from: D) -> Result<WorkloadKind, D::Error> {
+    WorkloadKind::named(&String::deserialize(from)?).map_err(serde::de::Error::custom)
+}
+
+/// The configuration, history and journal of one run.
+#[derive(Debug)]
+pub struct Evidence<'a> {
+    /// The configuration.
+    pub setting: &'a RunInfo,
+    /// The client and nemesis operations.
+    pub history: &'a History,
+    /// The messages.
+    pub journal: &'a Journal,
+    // The indexes below are built lazily, because a valid test does not need them.
+    faults: OnceCell<Faults>,
+    by_thread: OnceCell<Vec<Vec<usize>>>,
+    /// The journal indices of the messages between servers.
+    between_servers: OnceCell<Vec<usize>>,
+    /// For the index of each invocation and completion, the invocation's position in the history.
+    invocations: OnceCell<HashMap<u64, usize>>,
+    contacts: OnceCell<Contacts>,
+    paths: OnceCell<ValuePaths>,
+    /// For each receiver and message type, the last time that a server sent it a message with any field outside
+    /// [`ENVELOPE`].
+    latest: OnceCell<HashMap<(String, Option<String>), Time>>,
+}
+
+/// An invocation and its completion, if any.
+pub(super) type OpPair<'a> = (&'a Op, Option<&'a Op>);
+
+/// Returns the interval from an operation's invocation to its completion, in microseconds.
+pub(super) fn span((begin, end): OpPair<'_>) -> RangeInclusive<i64> {
+    begin.time / 1_000..=end.map_or(i64::MAX, |end| end.time / 1_000)
+}
+
+/// The requests and replies of one operation.
+#[derive(Debug, Default)]
+pub(super) struct Exchange<'a> {
+    pub(super) requests: Vec<&'a MessageRecord>,
+    pub(super) replies: Vec<&'a MessageRecord>,
+}
+
+impl<'a> Evidence<'a> {
+    /// Combines the parts of a run.
+    #[must_use]
+    pub fn new(setting: &'a RunInfo, history: &'a History, journal: &'a Journal) -> Self {
+        let (faults, by_thread, between_servers, invocations, contacts, paths, latest) = Default::default();
+        Self { setting, history, journal, faults, by_thread, between_servers, invocations, contacts, paths, latest }
+    }
+
+    pub(super) fn faults(&self) -> &Faults {
+        self.faults.get_or_init(|| Faults::of(self.history))
+    }
+
+    /// Returns, for each thread, the journal indices of the messages to and from its clients.
+    fn by_thread(&self) -> &[Vec<usize>] {
+        self.by_thread.get_or_init(|| {
+            let threads: HashMap<usize, usize> = self.journal.threads().iter().copied().collect();
+            let mut by_thread = vec![Vec::new(); self.setting.concurrency];
+            for (index, record) in self.journal.records().iter().enumerate() {
+                let client = client_id(&record.src).or_else(|| client_id(&record.dest));
+                let thread = client.and_then(|number| threads.get(&number));
+                if let Some(messages) = thread.and_then(|thread| by_thread.get_mut(*thread)) {
+                    messages.push(index);
+                }
+            }
+            by_thread
+        })
+    }
+
+    /// Converts a time to microseconds since the start of the history. Rounds down, as is done for operation times.
+    pub fn us(&self, time: Time) -> i64 {
+        let ns = time.as_nanos().wrapping_sub(self.journal.zero_ns()).cast_signed();
+        ns.div_euclid(1_000)
+    }
+
+    /// Returns the time of the last operation.
+    pub(super) fn end_us(&self) -> i64 {
+        self.history.ops().last().map_or(0, |op| op.time / 1_000)
+    }
+
+    fn thread(&self, op: &Op) -> Option<usize> {
+        let Process::Client(process) = op.process else { return None };
+        usize::try_from(process).ok().map(|process| process % self.setting.concurrency.max(1))
+    }
+
+    /// Returns the name of the client program that performed an operation, if the test had client programs.
+    pub(super) fn client_of(&self, op: &Op) -> Option<&'a String> {
+        self.setting.client_programs.as_ref()?.hosts.get(self.thread(op)?)
+    }
+
+    /// Returns the node that a client operation is sent to. If a client program used no node or several, returns the
+    /// client's own name.
+    pub(super) fn node_of(&self, op: &Op) -> &'a str {
+        if let Some(client) = self.client_of(op) {
+            let contacts = self.contacts.get_or_init(|| Contacts::of(self));
+            let node = self.pair(op.index).and_then(|operation| contacts.only_node(client, operation));
+            return node.map_or(client, |node| &self.setting.nodes[node]);
+        }
+        let node = self.thread(op).and_then(|thread| self.setting.nodes.get(thread % self.setting.nodes.len().max(1)));
+        node.map_or("?", String::as_str)
+    }
+
+    /// Returns the time at which the journal of a long run was truncated. Messages after that time are unknown.
+    pub(super) fn truncated_at(&self) -> Option<i64> {
+        self.journal.truncated_at().into_iter().flatten().min().map(|end| self.us(end))
+    }
+
+    /// Returns whether, at or after `since`, a node was sent messages whose type is not in `known`. Such messages may
+    /// carry a value in a form that we cannot recognize, such as a range, a delta or compressed data.
+    pub(super) fn has_other_messages(&self, node: &str, since: i64, known: &[Option<String>]) -> bool {
+        let latest = self.latest.get_or_init(|| {
+            let has_content = |record: &&MessageRecord| {
+                json::members(&record.body).is_ok_and(|all| all.iter().any(|(name, _)| !ENVELOPE.contains(&&**name)))
+            };
+            self.server_messages().filter(has_content).map(|it| ((it.dest.to_string(), it.kind()), it.sent)).collect()
+        });
+        latest.iter().any(|((dest, kind), at)| dest == node && self.us(*at) >= since && !known.contains(kind))
+    }
+
+    /// Returns whether data may take paths that cannot be traced: over sockets, or in a client program's own protocol.
+    pub(super) fn has_unknown_paths(&self) -> bool {
+        !self.journal.transfers().is_empty() || self.setting.client_programs.is_some()
+    }
+
+    pub(super) fn is_node(&self, name: &str) -> bool {
+        self.setting.nodes.iter().any(|node| node == name)
+    }
+
+    /// Returns whether a node crashed or was muted.
+    pub(super) fn has_crashed_or_is_muted(&self, node: &str) -> bool {
+        let Self { journal, .. } = self;
+        journal.crashes().iter().any(|death| &*death.node == node)
+            || journal.mutes().iter().any(|mute| &*mute.node == node)
+    }
+
+    /// Returns the operation whose invocation or completion has this index.
+    pub(super) fn pair(&self, index: u64) -> Option<OpPair<'a>> {
+        let completion = |position| self.history.partner(position).map(|end| &self.history.ops()[end]);
+        let invocations = self.invocations.get_or_init(|| {
+            let mut invocations = HashMap::new();
+            for (position, begin) in self.history.client_ops().filter(|(_, op)| op.kind == OpKind::Invoke) {
+                for op in std::iter::once(begin).chain(completion(position)) {
+                    invocations.entry(op.index).or_insert(position);
+                }
+            }
+            invocations
+        });
+        let position = *invocations.get(&index)?;
+        Some((&self.history.ops()[position], completion(position)))
+    }
+
+    /// Returns the completions of the successful operations, in history order.
+    pub(super) fn successes(&self) -> impl DoubleEndedIterator<Item = &'a Op> + Clone + use<'a> {
+        self.history.ops().iter().filter(|op| op.is_client() && op.kind == OpKind::Ok)
+    }
+
+    /// Returns a message's ID and send time.
+    pub(super) fn when(&self, record: &MessageRecord) -> MessageAt {
+        MessageAt { message: record.id, time_us: self.us(record.sent) }
+    }
+
+    /// Returns the messages between a client and its node from an operation's invocation to its completion. This
+    /// excludes the messages of the thread's next operation, which may be invoked at the same instant.
+    pub(super) fn exchange(&self, invocation: &Op, completion: Option<&Op>) -> Exchange<'a> {
+        let Some(messages) = self.thread(invocation).and_then(|thread| self.by_thread().get(thread)) else {
+            return Exchange::default();
+        };
+        let (from, to) = (invocation.time / 1_000, completion.map_or(i64::MAX, |op| op.time / 1_000));
+        let records = self.journal.records();
+        let first = messages.partition_point(|index| self.us(records[*index].sent) < from);
+        let own = messages[first..].iter().map(|index| &records[*index]);
+        let mut exchange = Exchange::default();
+        for record in own.take_while(|record| self.us(record.sent) <= to) {
+            let is_request = self.is_client(&record.src);
+            if !is_request {
+                // A reply that precedes the first request belongs to the previous operation.
+                if !exchange.requests.is_empty() {
+                    exchange.replies.push(record);
+                }
+            } else if exchange.requests.is_empty() || self.us(record.sent) < to {
+                exchange.requests.push(record);
+            }
+        }
+        exchange
+    }
+
+    /// Returns the reply to the operation whose invocation or completion has this index.
+    pub fn reply_of(&self, index: u64) -> Option<&'a MessageRecord> {
+        let (begin, end) = self.pair(index)?;
+        // A poll is followed by a commit, whose reply says nothing about the result.
+        let (replies, expected) = (self.exchange(begin, end).replies, format!("{}_ok", begin.f));
+        replies.iter().rfind(|reply| reply.kind().as_ref() == Some(&expected)).or(replies.last()).copied()
+    }
+
+    /// Returns the node of the operation whose invocation or completion has this index, and the interval from its
+    /// invocation to its completion or to the end of the history, in microseconds.
+    pub fn extent_of(&self, index: u64) -> Option<(&'a str, RangeInclusive<i64>)> {
+        let pair = self.pair(index)?;
+        Some((self.node_of(pair.0), *span(pair).start()..=self.end_us().min(*span(pair).end())))
+    }
+
+    /// Converts microseconds since the start of the history to a time.
+    pub fn time(&self, us: i64) -> Time {
+        Time::from_nanos(self.journal.zero_ns().saturating_add_signed(us.saturating_mul(1_000)))
+    }
+
+    /// Returns the index of the node with this name.
+    pub fn node_index(&self, name: &str) -> Option<usize> {
+        self.setting.nodes.iter().position(|node| node == name)
+    }
+
+    /// Returns the index in the cluster of the node or client program with this name.
+    pub fn host_index(&self, name: &str) -> Option<usize> {
+        self.setting.hosts().iter().position(|host| host == name)
+    }
+
+    pub(super) fn is_client(&self, name: &str) -> bool {
+        client_id(name).is_some() && !self.is_node(name)
+    }
+
+    /// Returns whether both the sender and the receiver are nodes or services.
+    pub(super) fn is_between_servers(&self, record: &MessageRecord) -> bool {
+        !self.is_client(&record.src) && !self.is_client(&record.dest)
+    }
+
+    /// Returns the messages between servers in send order, followed by the ignored messages of muted nodes.
+    pub(super) fn server_messages(&self) -> impl Iterator<Item = &'a MessageRecord> + '_ {
+        let records = self.journal.records();
+        let indices = self
+            .between_servers
+            .get_or_init(|| (0..records.len()).filter(|index| self.is_between_servers(&records[*index])).collect());
+        let ignored = self.journal.ignored_messages().iter().filter(|record| self.is_between_servers(record));
+        indices.iter().map(|index| &records[*index]).chain(ignored)
+    }
+
+    /// Returns the JSON paths that hold values in messages between servers. `items` extracts the values that a client
+    /// operation sends.
+    pub(super) fn paths(&self, items: impl Fn(&Op) -> Vec<TracedItem>) -> &ValuePaths {
+        self.paths.get_or_init(|| {
+            let zero = self.journal.zero_ns();
+            let mut given = ClientValues::default();
+            for op in self.history.ops().iter().filter(|op| op.is_invocation()) {
+                for item in items(op) {
+                    given.note(self.node_of(op), item, zero.saturating_add_signed(op.time));
+                }
+            }
+            let roles = Roles::of(self.setting.workload);
+            let greatest = given.greatest();
+            given.learn(&roles, self.scenario_requests());
+            ValuePaths::find(roles, self.server_messages(), given, &greatest)
+        })
+    }
+
+    /// Returns the requests that a scenario sent: those sent after the history started by clients that belong to no
+    /// thread.
+    fn scenario_requests(&self) -> impl Iterator<Item = &'a MessageRecord> + '_ {
+        let threads: HashSet<usize> = self.journal.threads().iter().map(|(client, _)| *client).collect();
+        self.journal.records().iter().filter(move |record| {
+            let is_other = client_id(&record.src).is_some_and(|client| !threads.contains(&client));
+            is_other && self.is_client(&record.src) && record.sent.as_nanos() >= self.journal.zero_ns()
+        })
+    }
+
+    /// Returns the values that a scenario sent.
+    pub fn scenario_values(&self) -> Vec<Value> {
+        sent_values(self.scenario_requests().map(|request| &*request.body))
+    }
+
+    /// Returns, for each item, the messages between servers that carry it, in send order.
+    pub(super) fn carriers(&self, paths: &ValuePaths, items: &[TracedItem]) -> Vec<Vec<&'a MessageRecord>> {
+        let messages: Vec<&MessageRecord> = self.server_messages().collect();
+        let carriers = paths.carriers(messages.iter().copied(), items);
+        let of = |indices: Vec<usize>| {
+            let mut of: Vec<_> = indices.into_iter().map(|index| messages[index]).collect();
+            of.sort_by_key(|record| (record.sent, record.id));
+            of
+        };
+        carriers.into_iter().map(of).collect()
+    }
+
+    /// Returns the last successful read of each node that has one.
+    pub(super) fn last_reads(&self) -> Vec<(&'a str, &'a Op)> {
+        let reads = self.successes().filter(|op| op.f == "read");
+        let last: HashMap<_, _> = reads.map(|op| (self.node_of(op), op)).collect();
+        self.setting.nodes.iter().filter_map(|node| Some((&**node, *last.get(&**node)?))).collect()
+    }
+}

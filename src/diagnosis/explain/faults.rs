@@ -1,0 +1,388 @@
+//! Reconstructs the partitions, outages, disk faults and clock jumps of a run from its history.
+
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::{History, Op, Process};
+use gossip_gloomers_simulator::cluster::DiskFault;
+use gossip_gloomers_simulator::nemesis::{FAIL_STOP, Fault, FaultTransition, RESTART, UNDONE};
+use serde::Serialize;
+
+use crate::explain::words::seconds;
+
+/// A network partition, possibly one-way, and its duration.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct PartitionSpan {
+    /// The start time, in microseconds since the start of the history.
+    pub from_us: i64,
+    /// The time at which the partition healed, if it did.
+    pub to_us: Option<i64>,
+    /// For each node, the senders whose messages to it were dropped.
+    refused: Vec<(String, Vec<String>)>,
+}
+
+impl PartitionSpan {
+    /// Returns whether the partition separates no nodes, which can happen in a small cluster.
+    pub fn is_empty(&self) -> bool {
+        self.refused.iter().all(|(_, senders)| senders.is_empty())
+    }
+
+    /// Returns whether the partition drops messages from `src` to `dest`.
+    #[must_use]
+    pub fn is_between(&self, src: &str, dest: &str) -> bool {
+        self.refused.iter().any(|(node, senders)| node == dest && senders.iter().any(|sender| sender == src))
+    }
+
+    /// Returns whether the partition was active at this time. Both endpoints are included.
+    #[must_use]
+    pub fn lasts_at(&self, us: i64) -> bool {
+        self.from_us <= us && self.to_us.is_none_or(|to| us <= to)
+    }
+
+    /// Returns a name such as `the partition [n0 n3 | n1 n2 n4]`.
+    #[must_use]
+    pub fn name(&self) -> String {
+        self.sides().map_or_else(
+            || {
+                let affected = self.refused.iter().filter(|(_, senders)| !senders.is_empty());
+                let each: Vec<_> = affected
+                    .map(|(node, senders)| format!("{node} cannot receive from {}", senders.join(" ")))
+                    .collect();
+                format!("the partition [{}]", each.join("; "))
+            },
+            |sides| {
+                let sides: Vec<_> = sides.iter().map(|side| side.join(" ")).collect();
+                format!("the partition [{}]", sides.join(" | "))
+            },
+        )
+    }
+
+    /// Returns a description such as `the partition [n0 n3 | n1 n2 n4], which lasted from 0.90 s to 8.20 s`.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let name = self.name();
+        let from = seconds(self.from_us);
+        match self.to_us {
+            Some(to) => format!("{name}, which lasted from {from} to {}", seconds(to)),
+            None => format!("{name}, which lasted from {from} to the end of the history"),
+        }
+    }
+
+    /// Returns the two sides, if the partition splits the cluster cleanly in two.
+    fn sides(&self) -> Option<[Vec<&str>; 2]> {
+        let (_, first) = self.refused.iter().find(|(_, senders)| !senders.is_empty())?;
+        let is_far = |node: &str| first.iter().any(|sender| sender == node);
+        let far: Vec<&str> = self.refused.iter().map(|(node, _)| &**node).filter(|node| is_far(node)).collect();
+        let near: Vec<&str> = self.refused.iter().map(|(node, _)| &**node).filter(|node| !is_far(node)).collect();
+        let is_split = self.refused.iter().all(|(node, senders)| {
+            let others = if is_far(node) { &near } else { &far };
+            senders.len() == others.len() && senders.iter().all(|sender| others.contains(&&**sender))
+        });
+        let starts = |side: &[&str]| self.refused.iter().position(|(node, _)| side.contains(&&**node));
+        is_split.then(|| if starts(&near) < starts(&far) { [near, far] } else { [far, near] })
+    }
+}
+
+/// The reason why a node was not running.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OutageKind {
+    /// The node was killed, or exited after a disk error, and lost its memory.
+    Killed,
+    /// The node was paused.
+    Paused,
+}
+
+/// An interval during which a node was not running.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Outage {
+    /// The affected node.
+    pub node: String,
+    /// Whether the node was killed or paused.
+    pub stop: OutageKind,
+    /// The start time, in microseconds since the start of the history.
+    pub from_us: i64,
+    /// The time at which the node was restarted or resumed, if it was.
+    pub to_us: Option<i64>,
+    /// Whether the node exited by itself after an injected disk error.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_fail_stop: bool,
+    /// The changes to the node's files that a power failure undid.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub undone: Vec<String>,
+}
+
+impl Outage {
+    /// Creates an outage that has not ended.
+    #[must_use]
+    pub fn new(node: &str, stop: OutageKind, from_us: i64) -> Self {
+        Self { node: node.to_owned(), stop, from_us, to_us: None, is_fail_stop: false, undone: Vec::new() }
+    }
+
+    /// Returns a description such as `n2 was killed at 3.10 s and restarted at 5.00 s`.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        self.describe_with_start(&format!(" at {}", seconds(self.from_us)))
+    }
+
+    /// Returns the description without the start time, for a step that displays that time itself.
+    pub(super) fn describe_from_start(&self) -> String {
+        self.describe_with_start("")
+    }
+
+    fn describe_with_start(&self, start: &str) -> String {
+        let (stopped, resumed) = match self.stop {
+            OutageKind::Killed if self.is_fail_stop => ("exited after a disk error", "restarted"),
+            OutageKind::Killed => ("was killed", "restarted"),
+            OutageKind::Paused => ("was paused", "resumed"),
+        };
+        let was = if self.is_fail_stop { "was " } else { "" };
+        let end = self.to_us.map_or_else(
+            || format!("not {resumed} before the history ended"),
+            |to| format!("{resumed} at {}", seconds(to)),
+        );
+        let then = if start.is_empty() && self.to_us.is_some() { ", then" } else { " and" };
+        format!("{} {stopped}{start}{then} {was}{end}", self.node)
+    }
+}
+
+/// An interval during which a node's disk failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DiskSpan {
+    /// The affected node.
+    pub node: String,
+    /// The way in which the disk failed.
+    pub fault: DiskFault,
+    /// The start time, in microseconds since the start of the history.
+    pub from_us: i64,
+    /// The time at which the disk worked again, if it did.
+    pub to_us: Option<i64>,
+}
+
+/// A backward jump of a node's wall clock.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClockJump {
+    /// The affected node.
+    pub node: String,
+    /// The time of the jump, in microseconds since the start of the history.
+    pub at_us: i64,
+    /// The length of the jump, in microseconds.
+    pub back_us: i64,
+}
+
+/// The faults that explanations take into account.
+#[derive(Debug, Clone, Default)]
+pub struct Faults {
+    /// The partitions, ordered by start time.
+    pub partitions: Vec<PartitionSpan>,
+    /// The kills and pauses, ordered by start time.
+    pub outages: Vec<Outage>,
+    /// The disk faults, ordered by start time.
+    pub disks: Vec<DiskSpan>,
+    /// The backward jumps of wall clocks, in time order.
+    pub jumps: Vec<ClockJump>,
+}
+
+impl Faults {
+    /// Extracts the faults from a history. A fault starts or ends when its nemesis operation completes.
+    #[must_use]
+    pub fn of(history: &History) -> Self {
+        let mut faults = Self::default();
+        for op in history.ops().iter().filter(|op| op.process == Process::Nemesis) {
+            let us = op.time / 1_000;
+            match FaultTransition::of(&op.f) {
+                Some(FaultTransition::Begins(Fault::Partition | Fault::OneWay)) => faults.cut(&op.value, us),
+                Some(FaultTransition::Ends(Fault::Partition | Fault::OneWay))
+                    if op.value.as_keyword() == Some("network-healed") =>
+                {
+                    faults.heal(us);
+                }
+                Some(turn) => match turn.fault() {
+                    Fault::Kill | Fault::Pause => faults.stop_or_start(op, us),
+                    Fault::Disk(fault) => faults.change_disks(&op.value, fault, us),
+                    Fault::Skew | Fault::ClockBack => faults.jump(&op.value, us),
+                    Fault::Partition | Fault::OneWay | Fault::Slow => {}
+                },
+                None if op.f == FAIL_STOP || op.f == RESTART => faults.stop_or_start(op, us),
+                None => {}
+            }
+        }
+        faults
+    }
+
+    fn cut(&mut self, value: &Value, us: i64) {
+        let items: Vec<_> = value.items().into_iter().flatten().collect();
+        let Some(grudges) = items.get(1).and_then(|grudges| grudges.entries()) else { return };
+        self.heal(us);
+        let named = |(node, senders): &(Value, Value)| {
+            let senders = senders.items()?.filter_map(|sender| sender.as_str().map(str::to_owned)).collect();
+            Some((node.as_str()?.to_owned(), senders))
+        };
+        self.partitions.push(PartitionSpan {
+            from_us: us,
+            to_us: None,
+            refused: grudges.iter().filter_map(named).collect(),
+        });
+    }
+
+    fn heal(&mut self, us: i64) {
+        if let Some(last) = self.partitions.last_mut().filter(|cut| cut.to_us.is_none()) {
+            last.to_us = Some(us);
+        }
+    }
+
+    fn stop(&mut self, node: &str, stop: OutageKind, us: i64) {
+        if stop == OutageKind::Killed {
+            // Killing a paused process ends the pause.
+            self.resume(node, OutageKind::Paused, us);
+        }
+        if self.open(node, stop).is_none() {
+            self.outages.push(Outage::new(node, stop, us));
+        }
+    }
+
+    /// Records the outcome of an operation that stops or starts nodes.
+    fn stop_or_start(&mut self, op: &Op, us: i64) {
+        for (node, what) in by_node(&op.value) {
+            match what.as_keyword() {
+                Some(how @ ("killed" | "exited")) => {
+                    self.stop(node, OutageKind::Killed, us);
+                    let outage = self.open(node, OutageKind::Killed).expect("the node has just stopped");
+                    (outage.is_fail_stop, outage.undone) = (how == "exited", undone(op, node));
+                }
+                Some("paused") => self.stop(node, OutageKind::Paused, us),
+                Some("started") => {
+                    self.resume(node, OutageKind::Killed, us);
+                    self.repair(node, us);
+                }
+                Some("resumed") => self.resume(node, OutageKind::Paused, us),
+                _ => {}
+            }
+        }
+    }
+
+    /// Records the outcome of an operation that starts or ends a disk fault.
+    fn change_disks(&mut self, value: &Value, fault: DiskFault, us: i64) {
+        for (node, what) in by_node(value) {
+            if matches!(what.as_keyword(), Some("failing" | "restored")) {
+                self.repair(node, us);
+            }
+            if what.as_keyword() == Some("failing") {
+                self.disks.push(DiskSpan { node: node.to_owned(), fault, from_us: us, to_us: None });
+            }
+        }
+    }
+
+    fn repair(&mut self, node: &str, us: i64) {
+        if let Some(span) = self.disks.iter_mut().rfind(|span| span.node == node) {
+            span.to_us.get_or_insert(us);
+        }
+    }
+
+    /// Records the backward jumps in the outcome of an operation that changes clocks.
+    fn jump(&mut self, value: &Value, at_us: i64) {
+        for (node, change) in by_node(value) {
+            if let Some(&Value::Int(back_us)) = field(change.entries().unwrap_or_default(), "back-us") {
+                self.jumps.push(ClockJump { node: node.to_owned(), at_us, back_us });
+            }
+        }
+    }
+
+    fn resume(&mut self, node: &str, stop: OutageKind, us: i64) {
+        if let Some(outage) = self.open(node, stop) {
+            outage.to_us = Some(us);
+        }
+    }
+
+    fn open(&mut self, node: &str, stop: OutageKind) -> Option<&mut Outage> {
+        let same = |outage: &&mut Outage| outage.node == node && outage.stop == stop && outage.to_us.is_none();
+        self.outages.iter_mut().find(same)
+    }
+
+    /// Returns the partition that dropped messages from `src` to `dest` at this time.
+    #[must_use]
+    pub fn partition_at(&self, src: &str, dest: &str, us: i64) -> Option<&PartitionSpan> {
+        self.partitions.iter().find(|cut| cut.lasts_at(us) && cut.is_between(src, dest))
+    }
+
+    /// Returns a node's outages that overlap an interval.
+    pub fn outages_of<'a>(&'a self, node: &'a str, from_us: i64, to_us: i64) -> impl Iterator<Item = &'a Outage> {
+        let overlaps = move |outage: &&Outage| outage.from_us <= to_us && outage.to_us.is_none_or(|end| end >= from_us);
+        self.outages.iter().filter(move |outage| outage.node == node).filter(overlaps)
+    }
+
+    /// Returns the first kill of a node within an interval.
+    pub fn kill_of<'a>(&'a self, node: &'a str, from_us: i64, to_us: i64) -> Option<&'a Outage> {
+        self.outages_of(node, from_us, to_us)
+            .find(|outage| outage.stop == OutageKind::Killed && outage.from_us >= from_us)
+    }
+}
+
+/// Returns the entries of a map from node IDs to values.
+fn by_node(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
+    value.entries().unwrap_or_default().iter().filter_map(|(node, what)| Some((node.as_str()?, what)))
+}
+
+fn field<'a>(entries: &'a [(Value, Value)], name: &str) -> Option<&'a Value> {
+    entries.iter().find(|(key, _)| key.as_keyword() == Some(name)).map(|(_, value)| value)
+}
+
+/// Returns the changes that a kill undid on a node.
+fn undone(kill: &Op, node: &str) -> Vec<String> {
+    let lists = field(&kill.extra, UNDONE).into_iter().flat_map(by_node).filter(|(name, _)| *name == node);
+    let changes = lists.flat_map(|(_, changes)| changes.items().into_iter().flatten());
+    changes.filter_map(|change| change.as_str().map(str::to_owned)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn faults(ops: &[(i64, &str, &str)]) -> Faults {
+        let line = |(index, (ms, f, value)): (usize, &(i64, &str, &str))| {
+            format!("{{:index {index}, :time {ms}000000, :type :info, :process :nemesis, :f :{f}, :value {value}}}\n")
+        };
+        let history: History = ops.iter().enumerate().map(line).collect::<String>().parse().expect("a history");
+        Faults::of(&history)
+    }
+
+    #[test]
+    fn a_partition_has_two_sides_and_lasts_until_it_is_healed() {
+        let halves = "[:isolated {\"n0\" #{\"n1\"}, \"n1\" #{\"n0\" \"n2\"}, \"n2\" #{\"n1\"}}]";
+        let faults = faults(&[
+            (900, "start-partition", ":majority"),
+            (900, "start-partition", halves),
+            (8_200, "stop-partition", "nil"),
+            (8_200, "stop-partition", ":network-healed"),
+        ]);
+        let [cut] = &faults.partitions[..] else { panic!("{faults:?}") };
+        assert_eq!(cut.sides(), Some([vec!["n0", "n2"], vec!["n1"]]));
+        assert_eq!((cut.from_us, cut.to_us), (900_000, Some(8_200_000)));
+        assert!(
+            faults.partition_at("n0", "n1", 1_000_000).is_some()
+                && faults.partition_at("n0", "n2", 1_000_000).is_none()
+        );
+        assert!(faults.partition_at("n0", "n1", 8_300_000).is_none());
+    }
+
+    #[test]
+    fn a_one_way_partition_has_a_direction_instead_of_sides() {
+        let faults = faults(&[(5, "start-one-way", "[:isolated {\"n0\" #{\"n1\"}, \"n1\" #{}}]")]);
+        let cut = &faults.partitions[0];
+        assert_eq!((cut.sides(), cut.from_us, cut.to_us), (None, 5_000, None));
+        assert!(cut.is_between("n1", "n0") && !cut.is_between("n0", "n1"));
+    }
+
+    #[test]
+    fn a_node_is_down_from_its_kill_to_its_restart() {
+        let faults = faults(&[
+            (1, "kill", ":one"),
+            (1_000, "kill", "{\"n1\" :killed}"),
+            (2_000, "pause", "{\"n2\" :paused, \"n1\" :not-running}"),
+            (3_000, "start", "{\"n0\" :already-running, \"n1\" :started}"),
+        ]);
+        let killed = Outage { to_us: Some(3_000_000), ..Outage::new("n1", OutageKind::Killed, 1_000_000) };
+        let paused = Outage::new("n2", OutageKind::Paused, 2_000_000);
+        assert_eq!(faults.outages, [killed, paused]);
+        assert_eq!(faults.outages_of("n1", 0, 999_999).count(), 0);
+        assert_eq!(faults.outages_of("n1", 3_000_000, 9_000_000).count(), 1);
+    }
+}

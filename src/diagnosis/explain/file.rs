@@ -1,0 +1,389 @@
+//! Reads and writes a run's journal, `messages.jsonl.zst`: one JSON line per message, compressed with Zstandard.
+//!
+//! The first line holds the configuration, the nodes that were muted or crashed, and each node's stderr output. The
+//! messages follow in send order. Times are nanoseconds since the start of the run, and the history starts at
+//! `zero_ns`.
+//!
+//! A long list in a body is replaced by `[]` and stored as a delta against the sender's previous list, because
+//! successive lists from one sender often just grow.
+
+mod compress;
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::io::{self, BufRead as _, Read};
+use std::rc::Rc;
+
+use gossip_gloomers_checker::edn::{DeltaEncoder, Ints};
+use gossip_gloomers_checker::format::{self, Version};
+use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers_simulator::network::{CrashRecord, EmbeddedList, Fate, Journal, MessageRecord, MuteRecord, Stderr};
+use ruzstd::decoding::StreamingDecoder;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use crate::explain::evidence::RunInfo;
+
+pub use compress::compress;
+
+/// The journal's file name in a run's folder.
+pub const FILE_NAME: &str = "messages.jsonl.zst";
+
+/// The maximum total number of list elements in the file. Once it is reached, further lists are omitted.
+const MAX_ELEMENTS: usize = 4_000_000;
+
+/// The maximum length of a journal that is read, in bytes after decompression. The messages of a full journal take
+/// about 250 MiB at most, and each node's stderr output adds about 1 MiB.
+const MAX_TEXT_BYTES: u64 = 1 << 30;
+
+/// The maximum number of messages in a journal that is read. A run records at most 601,000, including socket transfers.
+const MAX_MESSAGES: usize = 1_000_000;
+
+/// The limits on reading a journal, which keep a huge file or a decompression bomb from exhausting memory.
+#[derive(Debug, Clone, Copy)]
+struct Limits {
+    text_bytes: u64,
+    messages: usize,
+}
+
+/// The limit that a journal exceeds.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum Excess {
+    #[error("the journal is longer than the limit of {} MiB after decompression", .0 >> 20)]
+    Text(u64),
+    #[error("the journal has more than the limit of {0} messages")]
+    Messages(usize),
+}
+
+impl From<Excess> for io::Error {
+    fn from(excess: Excess) -> Self {
+        Self::new(io::ErrorKind::FileTooLarge, excess)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Header {
+    #[serde(default)]
+    version: Version<1>,
+    #[serde(flatten)]
+    setting: RunInfo,
+    zero_ns: u64,
+    /// The clients that perform operations, each with its thread index.
+    threads: Vec<(usize, usize)>,
+    /// The times at which recording stopped, for client messages and for messages between servers.
+    missing_from_ns: [Option<u64>; 2],
+    muted: Vec<StoredMute>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    died: Vec<StoredCrash>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    stderr: Vec<StoredStderr>,
+}
+
+/// A node's stderr output. Each line's time is stored as a delta from the previous line.
+#[derive(Serialize, Deserialize)]
+struct StoredStderr {
+    node: String,
+    text: String,
+    after_ns: Vec<u64>,
+    left: usize,
+    traces: Vec<(u64, Vec<String>)>,
+}
+
+impl StoredStderr {
+    fn of((node, Stderr { text, times, left, traces }): &(Rc<str>, Stderr)) -> Self {
+        let before = std::iter::once(&Time::ZERO).chain(times);
+        Self {
+            node: node.to_string(),
+            text: text.clone(),
+            after_ns: times.iter().zip(before).map(|(at, before)| at.as_nanos() - before.as_nanos()).collect(),
+            left: *left,
+            traces: traces.iter().map(|(at, lines)| (at.as_nanos(), lines.clone())).collect(),
+        }
+    }
+
+    fn restored(self) -> (Rc<str>, Stderr) {
+        let mut now = 0_u64;
+        let times = self.after_ns.into_iter().map(|after| {
+            now = now.saturating_add(after);
+            Time::from_nanos(now)
+        });
+        let traces = self.traces.into_iter().map(|(at, lines)| (Time::from_nanos(at), lines));
+        let stderr = Stderr { text: self.text, times: times.collect(), left: self.left, traces: traces.collect() };
+        (self.node.into(), stderr)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredCrash {
+    at_ns: u64,
+    node: String,
+    status: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    wrote: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredMute {
+    at_ns: u64,
+    node: String,
+    line: String,
+    reason: String,
+    unknown: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredMessage<'a> {
+    id: u64,
+    #[serde(borrow)]
+    src: Cow<'a, str>,
+    #[serde(borrow)]
+    dest: Cow<'a, str>,
+    sent: u64,
+    #[serde(borrow)]
+    fates: Vec<(u64, Cow<'a, str>)>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    twice: bool,
+    /// Whether this is data that a node sent over its own socket. Only the size of such data is recorded.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_transfer: bool,
+    #[serde(borrow)]
+    body: &'a RawValue,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    list: Option<StoredList>,
+}
+
+/// A long list, stored as the first `keep` elements of the sender's previous list followed by the `new` elements.
+#[derive(Serialize, Deserialize)]
+struct StoredList {
+    at: usize,
+    length: usize,
+    keep: usize,
+    new: Vec<i64>,
+}
+
+/// Serializes a journal to uncompressed JSON lines.
+///
+/// # Errors
+/// Fails if a message body is not valid JSON.
+pub fn serialize(setting: &RunInfo, journal: &Journal) -> io::Result<Vec<u8>> {
+    let muted = journal.mutes().iter().map(|mute| StoredMute {
+        at_ns: mute.at.as_nanos(),
+        node: mute.node.to_string(),
+        line: mute.line.clone(),
+        reason: mute.reason.clone(),
+        unknown: mute.unknown.clone(),
+    });
+    let died = journal.crashes().iter().map(|CrashRecord { at, node, status, stderr_excerpt: wrote }| StoredCrash {
+        at_ns: at.as_nanos(),
+        node: node.to_string(),
+        status: status.clone(),
+        wrote: wrote.clone(),
+    });
+    let header = Header {
+        version: Version,
+        setting: setting.clone(),
+        zero_ns: journal.zero_ns(),
+        threads: journal.threads().to_vec(),
+        missing_from_ns: journal.truncated_at().map(|end| end.map(Time::as_nanos)),
+        muted: muted.collect(),
+        died: died.collect(),
+        stderr: journal.stderr().iter().map(StoredStderr::of).collect(),
+    };
+    let mut text = serde_json::to_vec(&header)?;
+    text.push(b'\n');
+    let mut lists = DeltaEncoder::up_to(MAX_ELEMENTS);
+    let messages = journal.records().iter().chain(journal.ignored_messages()).map(|record| (record, false));
+    for (record, is_transfer) in messages.chain(journal.transfers().iter().map(|record| (record, true))) {
+        serde_json::to_writer(&mut text, &StoredMessage { is_transfer, ..StoredMessage::of(record, &mut lists)? })?;
+        text.push(b'\n');
+    }
+    Ok(text)
+}
+
+impl<'a> StoredMessage<'a> {
+    fn of(record: &'a MessageRecord, lists: &mut DeltaEncoder<'a>) -> io::Result<Self> {
+        let list = record.array.as_deref().and_then(|array| {
+            let (keep, new) = lists.of(&record.src, array.list())?;
+            let (at, length) = array.place();
+            Some(StoredList { at, length, keep, new })
+        });
+        let fates = record.fates.iter().map(|(at, fate)| (at.as_nanos(), fate.name().into())).collect();
+        Ok(Self {
+            id: record.id,
+            src: (&*record.src).into(),
+            dest: (&*record.dest).into(),
+            sent: record.sent.as_nanos(),
+            fates,
+            twice: record.is_duplicated,
+            is_transfer: false,
+            body: serde_json::from_str(&record.body)?,
+            list,
+        })
+    }
+}
+
+/// The contents of a journal file, as returned by [`read`].
+#[derive(Debug)]
+pub struct StoredJournal {
+    pub setting: RunInfo,
+    pub journal: Journal,
+    /// A warning about unknown keys that were ignored.
+    pub ignored: Option<String>,
+}
+
+/// Reads a journal file written by this or an earlier release.
+///
+/// # Errors
+/// Fails if the file cannot be read, is not a journal, or exceeds [`MAX_TEXT_BYTES`] or [`MAX_MESSAGES`].
+pub fn read(from: impl Read) -> io::Result<StoredJournal> {
+    let text = StreamingDecoder::new(from).map_err(io::Error::other)?;
+    read_within(text, Limits { text_bytes: MAX_TEXT_BYTES, messages: MAX_MESSAGES })
+}
+
+/// Reads the decompressed text of a journal.
+fn read_within(text: impl Read, limits: Limits) -> io::Result<StoredJournal> {
+    let mut lines = io::BufReader::new(text).take(limits.text_bytes + 1);
+    // Replaces `line` with the next line, and returns whether there was one.
+    let mut next_line = |line: &mut String| -> io::Result<bool> {
+        line.clear();
+        let length = lines.read_line(line);
+        if lines.limit() == 0 { Err(Excess::Text(limits.text_bytes).into()) } else { Ok(length? > 0) }
+    };
+    let mut line = String::new();
+    next_line(&mut line)?;
+    let header: Header = serde_json::from_str(&line)?;
+    let ignored_keys = format::unknown_keys_note(&serde_json::from_str(&line)?, &header);
+    let (mut records, mut ignored, mut transfers) = (Vec::new(), Vec::new(), Vec::new());
+    let mut lists: HashMap<Rc<str>, Ints> = HashMap::new();
+    let mut names: HashMap<String, Rc<str>> = HashMap::new();
+    while next_line(&mut line)? {
+        if records.len() + ignored.len() + transfers.len() == limits.messages {
+            return Err(Excess::Messages(limits.messages).into());
+        }
+        let StoredMessage { id, src, dest, sent, fates, twice, is_transfer, body, list } = serde_json::from_str(&line)?;
+        let [src, dest] = [src, dest]
+            .map(|name| Rc::clone(names.entry(name.clone().into_owned()).or_insert_with(|| name.into_owned().into())));
+        let array = list.map(|StoredList { at, length, keep, new }| {
+            let list = lists.entry(Rc::clone(&src)).or_default();
+            *list = list.with(keep, &new);
+            Box::new(EmbeddedList::restored(at, length, list.clone()))
+        });
+        let fate = |(at, name): (u64, Cow<'_, str>)| {
+            let fate = Fate::ALL.into_iter().find(|fate| fate.name() == name);
+            let unknown = || io::Error::other(format!("unknown message fate {name:?}"));
+            fate.map(|fate| (Time::from_nanos(at), fate)).ok_or_else(unknown)
+        };
+        let fates: smallvec::SmallVec<_> = fates.into_iter().map(fate).collect::<io::Result<_>>()?;
+        let is_ignored = fates.iter().any(|(_, fate)| *fate == Fate::Ignored);
+        let (body, sent) = (body.get().into(), Time::from_nanos(sent));
+        let record = MessageRecord { id, src, dest, body, array, sent, fates, is_duplicated: twice };
+        match (is_transfer, is_ignored) {
+            (true, _) => transfers.push(record),
+            (false, true) => ignored.push(record),
+            (false, false) => records.push(record),
+        }
+    }
+    let mute = |StoredMute { at_ns, node, line, reason, unknown }| {
+        let (at, node) = (Time::from_nanos(at_ns), String::into(node));
+        MuteRecord { at, node, line, reason, unknown }
+    };
+    let mutes = header.muted.into_iter().map(mute).collect();
+    let crash = |StoredCrash { at_ns, node, status, wrote }| {
+        let (at, node) = (Time::from_nanos(at_ns), node.into());
+        CrashRecord { at, node, status, stderr_excerpt: wrote }
+    };
+    let crashes = header.died.into_iter().map(crash).collect();
+    let ends = header.missing_from_ns.map(|end| end.map(Time::from_nanos));
+    let journal = Journal::stored(Time::from_nanos(header.zero_ns), records, ignored, mutes, header.threads, ends);
+    let journal = journal.with_stored_transfers(transfers);
+    let setting = header.setting;
+    let stderr = header.stderr.into_iter().map(StoredStderr::restored).collect();
+    Ok(StoredJournal { setting, journal: journal.with_crashes(crashes).with_stderr(stderr), ignored: ignored_keys })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HEADER: &str = concat!(
+        r#"{"workload":"echo","nodes":["n0"],"concurrency":1,"models":[],"zero_ns":0,"threads":[],"#,
+        r#""missing_from_ns":[null,null],"muted":[]}"#,
+        "\n"
+    );
+    const MESSAGE: &str = concat!(r#"{"id":0,"src":"c1","dest":"n0","sent":0,"fates":[],"body":{}}"#, "\n");
+
+    fn excess(text: impl Read, limits: Limits) -> Option<Excess> {
+        read_within(text, limits).err().map(|error| error.downcast().expect("only a limit is exceeded"))
+    }
+
+    #[test]
+    fn a_journal_is_read_up_to_its_limits_and_refused_beyond_them() {
+        let text = format!("{HEADER}{}", MESSAGE.repeat(3));
+        let exact = Limits { text_bytes: text.len() as u64, messages: 3 };
+        let text_bytes = exact.text_bytes - 1;
+        assert_eq!(excess(text.as_bytes(), exact), None);
+        assert_eq!(excess(text.as_bytes(), Limits { text_bytes, ..exact }), Some(Excess::Text(text_bytes)));
+        assert_eq!(excess(text.as_bytes(), Limits { messages: 2, ..exact }), Some(Excess::Messages(2)));
+    }
+
+    #[test]
+    fn an_endless_line_is_refused() {
+        let limits = Limits { text_bytes: 1 << 16, messages: MAX_MESSAGES };
+        for start in ["", HEADER] {
+            assert_eq!(excess(start.as_bytes().chain(io::repeat(b' ')), limits), Some(Excess::Text(1 << 16)));
+        }
+    }
+
+    #[test]
+    fn a_journal_survives_a_round_trip() {
+        let record = |id: u64, body: &str, array: Option<EmbeddedList>, fates: &[(u64, Fate)]| MessageRecord {
+            id,
+            src: "n0".into(),
+            dest: "n1".into(),
+            body: body.into(),
+            array: array.map(Box::new),
+            sent: Time::from_millis(id),
+            fates: fates.iter().map(|(at, fate)| (Time::from_millis(*at), *fate)).collect(),
+            is_duplicated: fates.len() > 1,
+        };
+        let array = |count: i64| Some(EmbeddedList::restored(7, 100, (0..count).collect()));
+        let records = vec![
+            record(0, r#"{"é":"\n", "n":1.50}"#, None, &[(5, Fate::Delivered), (6, Fate::Partitioned)]),
+            record(1, r#"{"list":[]}"#, array(40), &[(5, Fate::Lost)]),
+            record(2, r#"{"list":[]}"#, array(60), &[]),
+            record(3, r#"{"list":[]}"#, array(50), &[(9, Fate::Discarded)]),
+        ];
+        let unheard = vec![record(4, "{}", None, &[(4, Fate::Ignored)])];
+        let (reason, unknown) = ("bad".to_owned(), Some("c4".to_owned()));
+        let mutes =
+            vec![MuteRecord { at: Time::from_millis(3), node: "n0".into(), line: "oops".into(), reason, unknown }];
+        let ends = [None, Some(Time::from_millis(9))];
+        let journal = Journal::stored(Time::from_millis(2), records, unheard, mutes, vec![(3, 0)], ends);
+        let (status, wrote) = ("exit status: 1".into(), vec!["KeyError: 4".into()]);
+        let crash = CrashRecord { at: Time::from_millis(8), node: "n1".into(), status, stderr_excerpt: wrote };
+        let times = vec![Time::from_millis(7), Time::from_millis(7), Time::from_millis(8)];
+        let traces = vec![(times[1], vec!["  File \"n.py\", line 4".into(), "KeyError: 4".into()])];
+        let stderr = Stderr { text: "<a>\n\nKeyError: 4\n".into(), times, left: 1, traces };
+        let journal = journal.with_crashes(vec![crash]).with_stderr(vec![("n1".into(), stderr)]);
+        let workload = gossip_gloomers_simulator::workload::WorkloadKind::Broadcast;
+        let (nodes, models) = (vec!["n0".into(), "n1".into()], vec!["serializable".into()]);
+        let setting = RunInfo {
+            is_flooded: false,
+            has_power_loss: false,
+            workload,
+            nodes,
+            concurrency: 4,
+            models,
+            is_total: true,
+            excuses_kills: true,
+            tested: "./node".into(),
+            client_programs: None,
+            violations: Vec::new(),
+        };
+        let file = compress(&serialize(&setting, &journal).expect("all bodies are JSON"));
+        let stored = read(&*file).expect("the file is a valid journal");
+        assert_eq!((stored.setting, stored.ignored), (setting, None));
+        assert_eq!(format!("{:?}", stored.journal), format!("{journal:?}"));
+        assert!(read(&file[..file.len() / 2]).is_err());
+    }
+}

@@ -1,0 +1,92 @@
+//! Explains a flood: which message the nodes sent again and again, and along which path.
+
+use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet};
+
+use gossip_gloomers_checker::quote::truncate_chars;
+use gossip_gloomers_simulator::network::MessageRecord;
+
+use crate::explain::evidence::Evidence;
+use crate::explain::requests::message_step;
+use crate::explain::{Explanation, Topic};
+
+/// The number of copies from which one message is named. Otherwise the flood is described by its message type.
+const MIN_COPIES: usize = 10;
+/// The maximum number of messages in the path that is shown.
+const MAX_HOPS: usize = 6;
+/// The maximum number of characters quoted from a body.
+const MAX_BODY: usize = 100;
+
+/// Explains the flood that cut the test short, if there was one.
+pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
+    if !evidence.setting.is_flooded {
+        return None;
+    }
+    let all: Vec<_> = evidence.server_messages().filter(|record| evidence.is_node(&record.src)).collect();
+    // Acknowledgments only follow a flood, unless they far outnumber the other messages.
+    let requests: Vec<_> = all.iter().copied().filter(|record| record.member("in_reply_to").is_none()).collect();
+    let candidates = if 3 * requests.len() >= all.len() { &requests } else { &all };
+    let (kind, of_kind) = most_common(candidates, MessageRecord::kind)?;
+    let kind = kind.map_or_else(|| "without a type".to_owned(), |kind| format!("of type `{kind}`"));
+    let (content, copies) = most_common(&of_kind, |record| (record.content(), record.array.is_some()))?;
+    // The content of a message omits its long list, so messages with such lists may differ.
+    let (messages, what) = match content {
+        (body, false) if copies.len() >= MIN_COPIES => {
+            let what = format!("{} {} times", truncate_chars(&body, MAX_BODY), copies.len());
+            let others = if copies.len() < of_kind.len() {
+                format!(" (among {} messages {kind})", of_kind.len())
+            } else {
+                String::new()
+            };
+            (copies, what + &others)
+        }
+        _ => {
+            let what = format!("{} messages {kind}", of_kind.len());
+            (of_kind, what)
+        }
+    };
+    let at_least = if evidence.truncated_at().is_some() { "in the recorded part of the test, " } else { "" };
+    let (hops, route) = if let Some(hops) = cycle(&messages) {
+        let nodes: Vec<&str> = hops.iter().chain(&hops[..1]).map(|hop| &*hop.src).collect();
+        (hops, format!(". They went around {}", nodes.join(" → ")))
+    } else {
+        // The first copies may be legitimate, so show two from the middle of the flood.
+        let later = &messages[messages.len() / 2..];
+        let on_one_link = later.iter().filter(|it| (&it.src, &it.dest) == (&later[0].src, &later[0].dest));
+        (on_one_link.copied().take(2).collect(), String::new())
+    };
+    let steps = hops.iter().map(|hop| message_step(evidence, hop, "")).collect();
+    Some(Explanation::new(Topic::Flood, format!("{at_least}the nodes sent {what}{route}"), steps))
+}
+
+/// Returns the most common key and the messages that have it. Ties go to the key that occurs first.
+fn most_common<'a, K: Eq + std::hash::Hash>(
+    messages: &[&'a MessageRecord],
+    key: impl Fn(&MessageRecord) -> K,
+) -> Option<(K, Vec<&'a MessageRecord>)> {
+    let mut groups: HashMap<K, Vec<&MessageRecord>> = HashMap::new();
+    for message in messages {
+        groups.entry(key(message)).or_default().push(message);
+    }
+    groups.into_iter().max_by_key(|(_, group)| (group.len(), Reverse(group[0].id)))
+}
+
+/// Finds messages that lead from a node back to that node, each sent after the previous one had arrived. `messages` is
+/// in send order.
+fn cycle<'a>(messages: &[&'a MessageRecord]) -> Option<Vec<&'a MessageRecord>> {
+    let senders: HashSet<&str> = messages.iter().map(|message| &*message.src).collect();
+    let continues = |message: &&MessageRecord| message.has_arrived() && senders.contains(&*message.dest);
+    let mut path = vec![messages.iter().copied().find(continues)?];
+    loop {
+        let last = *path.last()?;
+        // The first message comes from the handler of the client's request, which is not part of the loop.
+        if let Some(start) = path[1..].iter().position(|hop| hop.src == last.dest) {
+            return Some(path.split_off(1 + start)).filter(|cycle| cycle.len() <= MAX_HOPS);
+        }
+        let arrived = last.arrivals().next()?;
+        let later = messages.iter().copied().filter(|it| it.id > last.id && it.src == last.dest && it.sent >= arrived);
+        let mut later = later.filter(continues);
+        let closing = later.clone().find(|next| path[1..].iter().any(|hop| hop.src == next.dest));
+        path.push(closing.or_else(|| later.next())?);
+    }
+}

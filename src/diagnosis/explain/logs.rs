@@ -1,0 +1,440 @@
+//! Explains anomalies in the kafka workload: which entries an offset holds, who sent and polled them, and which sends a
+//! poll skipped.
+
+mod index;
+
+use std::collections::{HashMap, HashSet};
+use std::slice::from_ref;
+
+use gossip_gloomers_checker::check::kafka::{KafkaReport, LogCase, MessagePair};
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::{Op, OpKind};
+use index::{LogIndex, PolledEntry};
+use serde_json::Value as Json;
+
+use crate::explain::bodies::TracedItem;
+use crate::explain::evidence::{Evidence, Exchange, OpPair};
+use crate::explain::journey::TracedValue;
+use crate::explain::requests::local_reply;
+use crate::explain::transactions::parts;
+use crate::explain::words::list;
+use crate::explain::{
+    ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, PollExchange, Remark, Topic, calls,
+};
+
+/// The maximum number of operations listed for one log entry.
+const MAX_LISTED: usize = 2;
+
+/// Explains all anomalies, starting with those that are most likely to be the root cause.
+#[expect(clippy::wildcard_enum_match_arm, reason = "all other cases are about poll results")]
+pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedAnomalies {
+    let mut all = Vec::new();
+    for (anomaly, case) in
+        report.anomalies().flat_map(|name| report.meaningful_cases(name).map(move |case| (name, case)))
+    {
+        let mut add = |rank: u8, key, messages| all.push((rank, anomaly.name(), case, key, messages));
+        match case {
+            LogCase::InconsistentOffsets { key, values, .. } => add(0, key, &values[..]),
+            LogCase::Duplicate { key, value, .. } => add(0, key, from_ref(value)),
+            LogCase::LostWrite { key, value, .. } => add(1, key, from_ref(value)),
+            LogCase::AbortedRead { key, value, .. }
+            | LogCase::RealtimeCycle { key, value, .. }
+            | LogCase::PrecommittedRead { key, value, .. } => add(2, key, from_ref(value)),
+            LogCase::Sequence(MessagePair { key, skipped, .. }) => add(2, key, skipped),
+            LogCase::Unseen(unseen) => {
+                for (key, _, messages) in &unseen.by_key {
+                    messages.chunks(1).for_each(|message| add(3, key, message));
+                }
+            }
+            LogCase::CycleExists { .. } | LogCase::EmptyGraph => {}
+        }
+    }
+    if all.is_empty() {
+        return ExplainedAnomalies::default();
+    }
+    all.sort_by_key(|(rank, ..)| *rank);
+    let (calls, polls_by_log) = (calls::all(evidence), polls_by_log(evidence));
+    let findings = calls::findings(evidence, &calls);
+    let last_poll = evidence.history.pairs().filter(|(begin, _)| begin.f == "poll").last();
+    let index = &LogIndex::of(evidence);
+    let traced = all.iter().take(MAX_EXPLAINED).map(|(.., case, key, messages)| (*key, traced_message(case, messages)));
+    let mut subjects = subjects(index, &traced.collect::<Vec<_>>()).into_iter();
+    ExplainedAnomalies::first(all, |(_, anomaly, case, key, messages)| {
+        let subject = subjects.next().expect("every case has a narrative, so only the first cases are explained");
+        let (title, value, mut steps) = narrate(index, case, key, messages, subject)?;
+        let sends: Vec<_> = messages.iter().flat_map(|message| index.sends(key, message)).collect();
+        // An entry that no poll returned should have been in the last poll.
+        let last = last_poll.filter(|_| matches!(case, LogCase::Unseen(_)));
+        let mut findings = calls::about(evidence, &calls, &findings, &[&sends[..], last.as_slice()].concat());
+        findings.retain(|it| !it.is_stale() || calls::is_for(&it.key, &text(key)));
+        steps.extend(findings.first().map(|finding| finding.step.clone()));
+        let unstored = |message| {
+            let item = TracedItem::keyed(key, message);
+            index.sends(key, message).into_iter().find_map(|op| calls::never_stored(evidence, &calls, op, &item))
+        };
+        let polls = polls_by_log.get(&text(key)).map_or(&[][..], Vec::as_slice);
+        let of_polls = || match case {
+            LogCase::InconsistentOffsets { .. } => two_owners(evidence, &sends),
+            LogCase::Duplicate { .. } => early_offset_hint(polls),
+            _ => unsorted(polls)
+                .or_else(|| skipped_offset_hint(index, polls, key, value?))
+                .or_else(|| early_offset_hint(polls)),
+        };
+        let hints = messages.iter().find_map(unstored).or_else(of_polls).into_iter().chain(calls::hints(&findings));
+        let hints = hints.collect();
+        Some(Explanation {
+            key: Some(text(key)),
+            value: value.map(Value::to_json),
+            hints,
+            ..Explanation::new(Topic::Anomaly(anomaly), title, steps)
+        })
+    })
+}
+
+/// Returns the key and argument of each micro-operation with this name.
+fn steps_of<'a>(op: &Op, name: &'a str) -> impl Iterator<Item = (Value, Value)> + use<'a> {
+    parts(op).filter(move |[f, ..]| f.as_keyword() == Some(name)).map(|[_, key, argument]| (key, argument))
+}
+
+fn pair(value: &Value) -> Option<(i64, Value)> {
+    let mut parts = value.items()?;
+    Some((parts.next()?.as_int()?, parts.next()?.into_owned()))
+}
+
+/// Returns the key, offset and value of each entry that an operation sent. Only acknowledged sends have an offset.
+fn sent(op: &Op) -> impl Iterator<Item = (Value, Option<i64>, Value)> {
+    steps_of(op, "send").map(|(key, argument)| match pair(&argument) {
+        Some((offset, message)) => (key, Some(offset), message),
+        None => (key, None, argument),
+    })
+}
+
+/// Returns the key, offset and value of each entry that an operation polled.
+fn polled(op: &Op) -> Vec<(Value, i64, Value)> {
+    let mut all = Vec::new();
+    for (logs, _) in steps_of(op, "poll") {
+        for (key, messages) in logs.entries().unwrap_or_default() {
+            let messages = messages.items().into_iter().flatten().filter_map(|message| pair(&message));
+            all.extend(messages.map(|(offset, message)| (key.clone(), offset, message)));
+        }
+    }
+    all
+}
+
+/// Returns the values that an operation sends.
+pub(super) fn items(op: &Op) -> Vec<TracedItem> {
+    sent(op).map(|(key, _, message)| TracedItem::keyed(&key, &message)).collect()
+}
+
+/// Returns the message whose path between the servers helps to explain a case: the first one that a poll missed.
+fn traced_message<'c>(case: &LogCase, messages: &'c [Value]) -> Option<&'c Value> {
+    messages.first().filter(|_| matches!(case, LogCase::LostWrite { .. } | LogCase::Sequence(_) | LogCase::Unseen(_)))
+}
+
+/// Traces log entries through the messages between servers, in a single pass over the journal. The result has one
+/// element for each `(key, message)` pair, which is `None` if the pair has no message.
+fn subjects<'a>(index: &LogIndex<'a>, entries: &[(&Value, Option<&Value>)]) -> Vec<Option<TracedValue<'a>>> {
+    let present = entries.iter().filter_map(|(key, message)| Some((*key, (*message)?)));
+    let (wanted, adds): (Vec<_>, Vec<_>) =
+        present.map(|(key, message)| (TracedItem::keyed(key, message), index.sends(key, message))).unzip();
+    let traced = if wanted.is_empty() { Vec::new() } else { TracedValue::of(index.evidence, items, &wanted, &adds) };
+    let mut traced = traced.into_iter();
+    entries.iter().map(|(_, message)| message.and_then(|_| traced.next())).collect()
+}
+
+/// Explains the path of a log entry. Returns `None` if no client sent it.
+pub(super) fn journey(evidence: &Evidence<'_>, key: &Value, message: &Value) -> Option<Explanation> {
+    // The workload's keys are numeric strings, but users type them without quotes.
+    let key = &key.as_int().map_or_else(|| key.clone(), |number| Value::str(number.to_string()));
+    let index = &LogIndex::of(evidence);
+    let subject = subjects(index, &[(key, Some(message))]).pop()?.filter(|it| !it.adds.is_empty())?;
+    let mut explanation = subject.explain_path(evidence, &text(message));
+    explanation.key = Some(text(key));
+    explanation.steps.extend(poll_steps(index, key, message, None));
+    Some(explanation)
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_json(), str::to_owned)
+}
+
+/// Lists the sends of an entry and the offsets that they were assigned.
+fn send_steps(index: &LogIndex<'_>, key: &Value, message: &Value) -> Vec<ExplanationStep> {
+    let step = |(begin, end): OpPair<'_>| {
+        let op = end.unwrap_or(begin);
+        let offset = offset(op, key, message).map_or_else(String::new, |offset| format!(" at offset {offset}"));
+        let verb = match op.kind {
+            OpKind::Ok => "acknowledged",
+            OpKind::Fail => "rejected",
+            OpKind::Info | OpKind::Invoke => "gave no definite reply to",
+        };
+        ExplanationStep::from_op(index.evidence, op, |node| {
+            format!("{node} {verb} value {} for log {}{offset}", text(message), text(key))
+        })
+    };
+    index.sends(key, message).into_iter().take(MAX_LISTED).map(step).collect()
+}
+
+/// Returns the offset that an operation's send was assigned.
+fn offset(op: &Op, key: &Value, message: &Value) -> Option<i64> {
+    sent(op).find(|(log, _, other)| log == key && other == message)?.1
+}
+
+/// Lists, for each node, the first poll that returned an offset and value that satisfy `is_wanted`.
+fn polls(
+    index: &LogIndex<'_>,
+    key: &Value,
+    is_wanted: impl Fn(i64, &Value) -> bool,
+) -> impl Iterator<Item = ExplanationStep> {
+    let (evidence, mut nodes) = (index.evidence, HashSet::new());
+    let wanted = index.polled(key).filter(move |entry| is_wanted(entry.offset, &entry.message));
+    wanted.filter_map(move |PolledEntry { op, offset, message, .. }| {
+        let words = |node: &str| format!("A poll on {node} returned value {} at offset {offset}", text(message));
+        nodes.insert(evidence.node_of(op)).then(|| ExplanationStep::from_op(evidence, op, words))
+    })
+}
+
+/// Lists the first polls that returned an entry, or states that none did.
+fn poll_steps(index: &LogIndex<'_>, key: &Value, message: &Value, offset: Option<i64>) -> Vec<ExplanationStep> {
+    let polls = polls(index, key, |at, other| other == message && offset.is_none_or(|offset| offset == at));
+    let steps: Vec<_> = polls.take(MAX_LISTED).collect();
+    if steps.is_empty() { vec![Remark::NotPolled { value: text(message), offset }.step()] } else { steps }
+}
+
+/// The title of an explanation, the entry that it is about, and its steps.
+type Narrative<'c> = (String, Option<&'c Value>, Vec<ExplanationStep>);
+
+/// Describes a case. `subject` is the trace of the case's [`traced_message`].
+fn narrate<'c>(
+    index: &LogIndex<'_>,
+    case: &'c LogCase,
+    key: &Value,
+    messages: &'c [Value],
+    subject: Option<TracedValue<'_>>,
+) -> Option<Narrative<'c>> {
+    let ended = |op: &Op, what: &str| ExplanationStep::from_op(index.evidence, op, |node| format!("{what} on {node}"));
+    Some(match case {
+        LogCase::InconsistentOffsets { key, offset, values, .. } => {
+            let title = format!("offset {offset} of log {} holds values {}", text(key), list(values.iter().map(text)));
+            let each = values.iter().flat_map(|message| {
+                let sends = send_steps(index, key, message).into_iter();
+                sends.chain(poll_steps(index, key, message, Some(*offset)))
+            });
+            (title, None, each.collect())
+        }
+        LogCase::Duplicate { key, value, offsets } => {
+            let title = format!("value {} appears in log {} at offsets {}", text(value), text(key), list(offsets));
+            let polls = offsets.iter().flat_map(|offset| poll_steps(index, key, value, Some(*offset)));
+            (title, Some(value), send_steps(index, key, value).into_iter().chain(polls).collect())
+        }
+        LogCase::LostWrite { key, value, max_read, .. } => {
+            let title = format!("value {} in log {} was lost: polls moved past it", text(value), text(key));
+            (title, Some(value), never_polled(index, key, value, subject, max_read.as_deref()))
+        }
+        LogCase::AbortedRead { key, value, reader, .. } => {
+            let title = format!("value {} in log {} was polled although its send failed", text(value), text(key));
+            let mut steps = send_steps(index, key, value);
+            steps.push(ended(reader, &format!("A poll returned value {}", text(value))));
+            (title, Some(value), steps)
+        }
+        LogCase::RealtimeCycle { key, value, sent, polled } => {
+            let title = format!("value {} in log {} was polled before it was sent", text(value), text(key));
+            (title, Some(value), vec![ended(polled, "The poll completed"), ended(sent, "The send completed")])
+        }
+        LogCase::PrecommittedRead { key, value, op } => {
+            let title = format!("value {} in log {} was polled by the operation that sent it", text(value), text(key));
+            (title, Some(value), vec![ended(op, "The operation completed")])
+        }
+        LogCase::Sequence(sequence) => narrate_skip(index, sequence, subject),
+        LogCase::Unseen(_) => {
+            let message = messages.first()?;
+            let title = format!("value {} in log {} was acknowledged but never polled", text(message), text(key));
+            (title, Some(message), never_polled(index, key, message, subject, None))
+        }
+        LogCase::CycleExists { .. } | LogCase::EmptyGraph => return None,
+    })
+}
+
+/// Explains a poll that skipped entries or went backward, and shows the sends of the skipped entries.
+fn narrate_skip<'c>(
+    index: &LogIndex<'_>,
+    sequence: &'c MessagePair,
+    subject: Option<TracedValue<'_>>,
+) -> Narrative<'c> {
+    let MessagePair { key, values: [first, second], skipped, ops, .. } = sequence;
+    let (evidence, log) = (index.evidence, text(key));
+    let title = if skipped.is_empty() {
+        format!("in log {log}, value {} followed {}, although its offset is not higher", text(second), text(first))
+    } else {
+        format!(
+            "in log {log}, value {} directly followed {}, skipping {}",
+            text(second),
+            text(first),
+            list(skipped.iter().map(text))
+        )
+    };
+    let mut steps = Vec::new();
+    for message in skipped.iter().take(MAX_LISTED) {
+        steps.extend(send_steps(index, key, message));
+    }
+    if let (Some(message), Some(op)) = (skipped.first(), ops.last()) {
+        let (node, until) = (evidence.node_of(op), op.time / 1_000);
+        let subject = subject.filter(|subject| subject.is_traceable);
+        let lacks = |subject: &TracedValue<'_>| subject.journey.had(node).is_none_or(|(at, _)| evidence.us(at) > until);
+        if let Some(subject) = subject.filter(lacks) {
+            steps.extend(subject.journey.explain_missing(evidence, node, &format!("value {}", text(message)), until));
+        }
+    }
+    for op in ops {
+        let of_log: Vec<_> = polled(op).into_iter().filter(|(other, ..)| other == key).collect();
+        // A long list is truncated when printed, so start it at the skipped entries.
+        let gap = of_log.iter().position(|(.., message)| message == first).filter(|_| ops.len() == 1);
+        let of_log = of_log.into_iter().skip(gap.unwrap_or_default());
+        let of_log: Vec<_> =
+            of_log.map(|(_, offset, message)| format!("{} (offset {offset})", text(&message))).collect();
+        let sends: Vec<_> = sent(op).filter(|(other, ..)| other == key).map(|(.., message)| text(&message)).collect();
+        let what = match (of_log.is_empty(), sends.is_empty()) {
+            (false, _) => {
+                format!("polled {}{}", if gap > Some(0) { "earlier entries, then " } else { "" }, list(of_log))
+            }
+            (true, false) => format!("sent {}", list(sends)),
+            (true, true) => "polled nothing from this log".to_owned(),
+        };
+        let process = op.process.to_value();
+        steps.push(ExplanationStep::from_op(evidence, op, |node| format!("Process {process} on {node} {what}")));
+    }
+    (title, skipped.first(), steps)
+}
+
+/// Returns a hint if two nodes assigned the same offset locally, although other sends do involve another server.
+fn two_owners(evidence: &Evidence<'_>, sends: &[OpPair<'_>]) -> Option<Hint> {
+    let is_done = |send: &OpPair<'_>| send.0.f == "send" && send.1.is_some_and(|end| end.kind == OpKind::Ok);
+    let [one, other] =
+        [sends.first()?, sends.get(1)?].map(|it| local_reply(evidence, *it).filter(|_| is_done(it)).and(it.1));
+    let (one, other) = one.zip(other).filter(|(one, other)| evidence.node_of(one) != evidence.node_of(other))?;
+    let place = |end: &Op| sent(end).next().map(|(_, offset, _)| offset);
+    (place(one) == place(other)).then_some(())?;
+    let mut all = evidence.history.pairs().filter(is_done).take(MAX_EXPLAINED);
+    let asked =
+        all.find(|send| local_reply(evidence, *send).is_none()).filter(|_| evidence.truncated_at().is_none())?;
+    let nodes = [one, other].map(|end| evidence.node_of(end).to_owned());
+    Some(Hint::TwoOwners { nodes, ops: [one.index, other.index], forwarded_op: asked.1?.index })
+}
+
+/// Returns a hint if a poll reply skipped an entry's offset but included later offsets.
+fn skipped_offset_hint(index: &LogIndex<'_>, polls: &[Poll], key: &Value, message: &Value) -> Option<Hint> {
+    let end = index.sends(key, message).into_iter().find_map(|(_, end)| end.filter(|it| it.kind == OpKind::Ok))?;
+    let offset = offset(end, key, message)?;
+    let mut passing = polls.iter().filter_map(|poll| {
+        let is_left_out = || poll.exchange.from <= offset && !poll.returned.contains(&offset);
+        Some((poll, *poll.returned.iter().find(|at| **at > offset).filter(|_| is_left_out())?))
+    });
+    // Use the last such poll: if it started after the send completed, the entry was not merely late.
+    let (first, next) = passing.next()?;
+    let begun = passing.next_back().map_or(first, |(last, _)| last).begun;
+    let poll = first.exchange.clone();
+    Some(if begun < end.time && polls.iter().any(|poll| poll.returned.contains(&offset)) {
+        Hint::PollAcrossGap { poll, offset, next }
+    } else {
+        Hint::OffsetLeftOut { poll, offset, next }
+    })
+}
+
+/// Returns a hint if a poll reply starts before the requested offset.
+fn early_offset_hint(polls: &[Poll]) -> Option<Hint> {
+    polls.iter().find_map(|Poll { exchange, returned, .. }| {
+        let first = *returned.first().filter(|first| **first < exchange.from)?;
+        Some(Hint::OffsetsTooEarly { poll: exchange.clone(), first })
+    })
+}
+
+/// Returns a hint if the offsets in a poll reply are not ascending.
+fn unsorted(polls: &[Poll]) -> Option<Hint> {
+    polls.iter().find_map(|Poll { exchange, returned, .. }| {
+        let (high, low) = returned.iter().zip(returned.iter().skip(1)).find(|(one, next)| one > next)?;
+        let is_sorted_as_text = returned.len() > 2 && returned.is_sorted_by_key(i64::to_string);
+        Some(Hint::OffsetsOutOfOrder { poll: exchange.clone(), high: *high, low: *low, is_sorted_as_text })
+    })
+}
+
+/// A poll of one log.
+struct Poll {
+    exchange: PollExchange,
+    /// The invocation time in nanoseconds.
+    begun: i64,
+    /// The offsets in the reply.
+    returned: Vec<i64>,
+}
+
+/// Returns the polls that got a reply, grouped by log.
+fn polls_by_log(evidence: &Evidence<'_>) -> HashMap<String, Vec<Poll>> {
+    let mut polls: HashMap<_, Vec<_>> = HashMap::new();
+    for (begin, end) in evidence.history.pairs().filter(|(it, _)| matches!(&*it.f, "poll" | "txn")) {
+        let Exchange { requests, replies } = evidence.exchange(begin, end);
+        let Some((request, reply)) = requests.iter().zip(replies).find(|(it, _)| it.kind().as_deref() == Some("poll"))
+        else {
+            continue;
+        };
+        let (Some(offsets), Some(Json::Object(logs))) = (request.member("offsets"), reply.member("msgs")) else {
+            continue;
+        };
+        if reply.member("in_reply_to") != request.member("msg_id") {
+            continue;
+        }
+        for (log, pairs) in logs {
+            let Some(from) = offsets[&log].as_i64() else { continue };
+            let returned = pairs.as_array().into_iter().flatten().filter_map(|pair| pair[0].as_i64()).collect();
+            let node = request.dest.to_string();
+            let exchange = PollExchange { node, log: log.clone(), from, request: request.id, reply: reply.id };
+            polls.entry(log).or_default().push(Poll { exchange, begun: begin.time, returned });
+        }
+    }
+    polls
+}
+
+/// Explains why no poll returned an acknowledged entry.
+fn never_polled(
+    index: &LogIndex<'_>,
+    key: &Value,
+    message: &Value,
+    subject: Option<TracedValue<'_>>,
+    max_read: Option<&Op>,
+) -> Vec<ExplanationStep> {
+    let evidence = index.evidence;
+    let mut steps = send_steps(index, key, message);
+    let adds = index.sends(key, message);
+    let name = text(message);
+    let phrase = format!("value {name}");
+    let acknowledged = adds.iter().find_map(|(_, end)| end.filter(|end| end.kind == OpKind::Ok));
+    if let Some(end) = acknowledged {
+        let own = offset(end, key, message);
+        steps.extend(polls(index, key, |at, other| Some(at) == own && other != message).next());
+        let (node, at) = (evidence.node_of(end), end.time / 1_000);
+        steps.extend(evidence.faults().kill_of(node, at, i64::MAX).map(|it| ExplanationStep::outage(evidence, it)));
+    }
+    if let Some(subject) = subject.filter(|subject| subject.is_traceable) {
+        if let Some(op) = max_read {
+            let node = evidence.node_of(op);
+            if subject.journey.had(node).is_none() {
+                steps.extend(subject.journey.explain_missing(evidence, node, &phrase, op.time / 1_000));
+            }
+        } else {
+            steps.extend(subject.journey.holder_steps(evidence, &phrase));
+        }
+    } else if evidence.server_messages().any(|it| evidence.is_node(&it.src) && evidence.is_node(&it.dest)) {
+        steps.push(Remark::LogsNotVisible.step());
+    }
+    if let Some(op) = max_read {
+        let beyond = polled(op).into_iter().filter(|(log, ..)| log == key).map(|(_, offset, _)| offset).max();
+        let beyond = beyond.map_or("moved on".to_owned(), |offset| format!("reached offset {offset}"));
+        steps.push(ExplanationStep::from_op(evidence, op, |node| {
+            format!("A poll on {node} {beyond} without returning {phrase}")
+        }));
+    }
+    let last_poll = evidence.successes().rfind(|op| op.f == "poll").filter(|_| max_read.is_none());
+    steps.extend(last_poll.map(|op| {
+        ExplanationStep::from_op(evidence, op, |node| format!("The last poll, on {node}, did not return {phrase}"))
+    }));
+    steps.push(Remark::InNoPoll { value: name, polls: index.nonempty_polls }.step());
+    steps
+}

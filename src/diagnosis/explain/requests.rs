@@ -1,0 +1,371 @@
+//! Explains individual operations: whether the request reached the node, what the node did next, and what happened to
+//! its reply. Also picks one example of each kind of failed operation.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use gossip_gloomers_checker::check::stats;
+use gossip_gloomers_checker::history::{Op, OpKind};
+use gossip_gloomers_checker::quote::truncate_chars;
+use gossip_gloomers_simulator::network::{Fate, MessageRecord};
+
+use crate::explain::clients::on_node;
+use crate::explain::evidence::{Evidence, OpPair, span};
+use crate::explain::faults::Outage;
+use crate::explain::words::{duration, seconds};
+use crate::explain::{
+    Claim, Explanation, ExplanationStep, LocalReply, MAX_EXPLAINED, OutcomeCount, Remark, Topic, sort_by_time,
+};
+use crate::explain::{hosts, sockets};
+
+/// The maximum number of a node's messages that the explanation of an operation lists.
+const MAX_LISTED: usize = 5;
+/// The maximum number of characters quoted from a body.
+const MAX_BODY: usize = 100;
+/// The maximum number of characters quoted from an error. It is generous because the end is often the useful part.
+const MAX_ERROR: usize = 300;
+
+/// Explains the first unsuccessful operation for each combination of operation name and error.
+///
+/// The first list holds the operations that fail the test, either because every operation must succeed or because no
+/// operation with that name succeeded. The second list holds the rest. Errors that a correct node may return are
+/// included only if they fail the test by themselves.
+pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
+    let stats = stats::check(evidence.history);
+    let hopeless: Vec<_> = stats.never_succeeded().map(|(f, _)| f).collect();
+    let is_decisive = |op: &Op| evidence.setting.is_total || hopeless.iter().any(|f| *f == &*op.f);
+    let mut kinds: Vec<(&Op, String, usize)> = Vec::new();
+    let mut indices = HashMap::new();
+    for end in evidence.history.pairs().filter_map(|(_, end)| end).filter(|end| end.kind != OpKind::Ok) {
+        // A client program reports a definite failure for any request that a correct server may reject.
+        let is_rejected = end.kind == OpKind::Fail && evidence.client_of(end).is_some();
+        let is_notable = |error: &String| is_decisive(end) || !is_rejected && !is_ordinary(error);
+        let Some(error) = error_of(end).filter(is_notable) else { continue };
+        let index = *indices.entry((&*end.f, error.clone())).or_insert(kinds.len());
+        match kinds.get_mut(index) {
+            Some((.., count)) => *count += 1,
+            None => kinds.push((end, error, 1)),
+        }
+    }
+    let unusual: HashSet<_> = kinds.iter().filter(|(_, error, _)| !is_ordinary(error)).map(|(op, ..)| &op.f).collect();
+    kinds.retain(|(op, error, _)| evidence.setting.is_total || !is_ordinary(error) || !unusual.contains(&op.f));
+    kinds.sort_by_key(|(.., count)| std::cmp::Reverse(*count));
+    let [mut decisive, mut others] = [Vec::new(), Vec::new()];
+    for (first, error, count) in kinds.into_iter().take(MAX_EXPLAINED) {
+        let Some(mut explanation) = operation(evidence, first.index) else { continue };
+        explanation.symptom = format!("{} {error}", first.f);
+        if count > 1 {
+            let all = evidence.history.pairs().filter(|(begin, _)| begin.f == first.f).count();
+            explanation.title = if count == all {
+                format!("none of the {all} {} operations succeeded ({error}). The first was:", first.f)
+            } else {
+                format!("{count} of {all} {} operations did not succeed ({error}). The first was:", first.f)
+            };
+        }
+        if is_decisive(first) { &mut decisive } else { &mut others }.push(explanation);
+    }
+    [decisive, others]
+}
+
+/// Returns the name of an operation's error. For a malformed reply, returns only what is wrong with the reply.
+pub(super) fn error_of(end: &Op) -> Option<String> {
+    let error = end.error.as_ref()?;
+    let first = error.items().and_then(|mut items| items.next());
+    let name = error.as_keyword().or_else(|| first.as_ref()?.as_keyword()).or_else(|| error.as_str());
+    let fault = end.extra("exception").and_then(|exception| exception.get("data")?.get("fault")?.as_str());
+    Some(truncate_chars(&fault.or(name).map_or_else(|| error.to_json(), str::to_owned), MAX_ERROR))
+}
+
+/// Returns whether a correct node may return this error to reject a request.
+fn is_ordinary(error: &str) -> bool {
+    ["key-does-not-exist", "key-already-exists", "precondition-failed", "txn-conflict"].contains(&error)
+}
+
+/// Explains the operation whose invocation or completion has this index. Returns `None` if it is not a client
+/// operation.
+pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanation> {
+    let (begin, end) = evidence.pair(index)?;
+    let node = evidence.node_of(begin);
+    let from = begin.time / 1_000;
+    let until = end.map_or(evidence.end_us(), |end| end.time / 1_000);
+    let exchange = evidence.exchange(begin, end);
+    let what = truncate_chars(&begin.value.to_json(), MAX_BODY);
+    let what = if begin.value.is_nil() { begin.f.to_string() } else { format!("{} {what}", begin.f) };
+    let (client, on_node) = (evidence.client_of(begin).map_or("A client", String::as_str), on_node(evidence, node));
+    let sentence = format!("{client} invoked {what}{on_node} (operation {}).", begin.index);
+    let mut steps = vec![ExplanationStep::operation(begin, node, sentence)];
+    let is_kept = evidence.truncated_at().is_none_or(|end| until < end);
+    steps.extend((!is_kept).then(|| Remark::JournalIncomplete.step()));
+    for request in exchange.requests.iter().filter(|_| is_kept) {
+        let (node, kind) = (&*request.dest, request.kind().unwrap_or_else(|| "client's".to_owned()));
+        let Some(at) = request.arrivals().next() else {
+            steps.push(unreached(evidence, request, node, &kind, until));
+            continue;
+        };
+        let at = evidence.us(at);
+        let waited = duration(at - evidence.us(request.sent));
+        let id = request.id;
+        let sentence = format!("{node} received the {kind} request after {waited} (message {id}).");
+        steps.push(
+            ExplanationStep::of(Claim::Sent { to: node.to_owned(), fate: Some(Fate::Delivered) }, sentence)
+                .at(at)
+                .with([id]),
+        );
+        let number = request.member("msg_id");
+        let is_reply_to_request = |record: &&&MessageRecord| number.is_some() && record.member("in_reply_to") == number;
+        let reply = exchange.replies.iter().find(is_reply_to_request);
+        // Messages sent at the same instant as the reply belong to this request. Messages sent at the instant of a
+        // timeout may instead belong to the next request, which can arrive at that instant.
+        let replied_at = reply.map_or(until, |reply| evidence.us(reply.sent) + 1);
+        let sent = requests_between(evidence, node, at, replied_at);
+        let is_concurrent = |other: &OpPair<'_>| {
+            let is_other = other.0.index != begin.index && evidence.node_of(other.0) == node;
+            is_other && *span(*other).start() < replied_at && *span(*other).end() > at
+        };
+        if sent.iter().any(|step| !step.messages.is_empty()) && evidence.history.pairs().any(|it| is_concurrent(&it)) {
+            steps.push(Remark::ConcurrentRequests { node: node.to_owned() }.step());
+        }
+        steps.extend(sent);
+        if let Some(reply) = reply {
+            let (sent, kind) = (evidence.us(reply.sent), reply.kind().unwrap_or_default());
+            let took = duration(sent - at);
+            let sentence = format!("{node} replied with `{kind}` after {took} (message {}).", reply.id);
+            steps.push(ExplanationStep::sent(evidence, reply, sentence).on(node));
+        } else {
+            steps.extend(unanswered(evidence, request, node, at, until));
+        }
+    }
+    // A request that never arrived names the outages itself.
+    let has_arrived = is_kept && exchange.requests.iter().any(|request| request.has_arrived());
+    let outages = evidence.faults().outages_of(node, from, until).filter(|_| has_arrived);
+    steps.extend(outages.map(|outage| ExplanationStep::outage(evidence, outage)));
+    steps.extend(hosts::steps(evidence, |other| other == node, from..=until));
+    let outcome = match end {
+        None => format!("{what} never completed"),
+        Some(end) => {
+            let error = error_of(end).map_or(String::new(), |error| format!(" ({error})"));
+            let took = duration(until - from);
+            let kind = end.kind.name();
+            let sentence = format!("The operation completed as {kind}{error} after {took} (operation {}).", end.index);
+            steps.push(ExplanationStep::operation(end, node, sentence));
+            format!("{what}{on_node} completed as {kind}{error} after {took}")
+        }
+    };
+    sort_by_time(&mut steps);
+    if evidence.client_of(begin).is_some() {
+        sockets::add_context(evidence, &mut steps);
+    }
+    let topic = if end.is_some_and(|end| end.kind == OpKind::Ok) { Topic::Operation } else { Topic::NoSuccess };
+    Some(Explanation::new(topic, outcome, steps))
+}
+
+/// Explains why a request did not reach its node.
+fn unreached(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, kind: &str, until: i64) -> ExplanationStep {
+    let sent = evidence.us(request.sent);
+    let outages: Vec<_> = evidence.faults().outages_of(node, sent, until).map(Outage::describe).collect();
+    let why = if outages.is_empty() { String::new() } else { format!(": {}", outages.join("; ")) };
+    let sentence = format!("The {kind} request (message {}) never reached {node}{why}.", request.id);
+    ExplanationStep::sent(evidence, request, sentence)
+}
+
+/// Lists the requests that a node sent to other servers during `from..to`, and what happened to them.
+fn requests_between(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> Vec<ExplanationStep> {
+    let records = evidence.journal.records();
+    let first = records.partition_point(|record| evidence.us(record.sent) < from);
+    let later = records[first..].iter().take_while(|record| evidence.us(record.sent) < to);
+    // The node's replies to other servers are unrelated to the client's request.
+    let own = later.filter(|record| &*record.src == node && evidence.is_between_servers(record));
+    let sent: Vec<_> = own.filter(|record| record.member("in_reply_to").is_none()).collect();
+    let mut steps = Vec::new();
+    for record in sent.iter().take(MAX_LISTED) {
+        let Some(reply) = reply_to(evidence, &records[first..], record) else {
+            let came = record.arrivals().next().is_some_and(|at| evidence.us(at) <= to);
+            let is_ignored = came && evidence.truncated_at().is_none() && record.member("msg_id").is_some();
+            steps.push(message_step(evidence, record, if is_ignored { ". No reply arrived" } else { "" }));
+            continue;
+        };
+        steps.push(message_step(evidence, record, ""));
+        if !reply.has_arrived() {
+            steps.push(message_step(evidence, reply, ""));
+        } else if reply.kind().as_deref() == Some("error") {
+            steps.push(message_step(evidence, reply, &format!(". It contained {}", error_text(reply))));
+        }
+    }
+    if sent.len() > MAX_LISTED {
+        let count = sent.len() - MAX_LISTED;
+        steps.push(Remark::MoreMessages { node: node.to_owned(), count, until_us: to }.step());
+    }
+    steps
+}
+
+/// Formats an error reply, such as `code 20, "key does not exist"`.
+fn error_text(error: &MessageRecord) -> String {
+    let code = error.member("code").map_or_else(|| "no error code".to_owned(), |code| format!("code {code}"));
+    error.member("text").map_or_else(|| code.clone(), |text| truncate_chars(&format!("{code}, {text}"), MAX_BODY))
+}
+
+/// Finds the reply to `call` in `later`. Returns `None` if the call has no `msg_id` or was not delivered.
+pub(super) fn reply_to<'a>(
+    evidence: &Evidence<'_>,
+    later: &'a [MessageRecord],
+    call: &MessageRecord,
+) -> Option<&'a MessageRecord> {
+    let number = call.member("msg_id")?;
+    let arrived = call.arrivals().next()?;
+    let from = later.partition_point(|record| record.sent < arrived);
+    let mut replies = later[from..].iter().filter(|record| record.src == call.dest && record.dest == call.src);
+    replies.find(|record| evidence.is_between_servers(record) && record.member("in_reply_to").as_ref() == Some(&number))
+}
+
+/// Returns a step such as "n1 sent `put` to n0 (message 259). It was delivered at 6.03 s.", with `more` appended.
+pub(super) fn message_step(evidence: &Evidence<'_>, record: &MessageRecord, more: &str) -> ExplanationStep {
+    let MessageRecord { id, src, dest, .. } = record;
+    let kind = record.kind().map_or_else(|| "an untyped message".to_owned(), |kind| format!("`{kind}`"));
+    let sentence =
+        format!("{src} sent {kind} to {dest} (message {id}). It was {}{more}.", describe_fate(evidence, record));
+    ExplanationStep::sent(evidence, record, sentence).on(src)
+}
+
+/// Describes a message's fate in words that can follow "It was", such as `delivered at 1.31 s`.
+pub(super) fn describe_fate(evidence: &Evidence<'_>, record: &MessageRecord) -> String {
+    if record.has_arrived() {
+        let times: Vec<_> = record.arrivals().map(|at| seconds(evidence.us(at))).collect();
+        return format!("delivered at {}", times.join(" and again at "));
+    }
+    match record.fates.first() {
+        Some((at, Fate::Partitioned)) => {
+            let cut = evidence.faults().partition_at(&record.src, &record.dest, evidence.us(*at));
+            cut.map_or_else(|| "dropped by a partition".to_owned(), |cut| format!("dropped by {}", cut.describe()))
+        }
+        Some((_, Fate::Lost)) => "dropped by the network".to_owned(),
+        Some((_, Fate::Discarded)) => "discarded because the receiver had been killed".to_owned(),
+        Some((_, Fate::Ignored)) => format!("ignored because {} was muted", record.src),
+        Some((_, Fate::Delivered)) | None => "still in flight when the test ended".to_owned(),
+    }
+}
+
+/// Explains why a client got no reply before its timeout.
+fn unanswered(
+    evidence: &Evidence<'_>,
+    request: &MessageRecord,
+    node: &str,
+    at: i64,
+    until: i64,
+) -> Vec<ExplanationStep> {
+    let number = request.member("msg_id");
+    let records = evidence.journal.records().iter().chain(evidence.journal.ignored_messages());
+    let own = records.filter(|record| &*record.src == node && evidence.us(record.sent) >= at);
+    let is_reply = |record: &&MessageRecord| number.is_some() && record.member("in_reply_to") == number;
+    let reply = own.filter(is_reply).find(|record| record.dest == request.src);
+    let mute = evidence.journal.mutes().iter().find(|mute| &*mute.node == node && evidence.us(mute.at) <= until);
+    if let Some(mute) = mute {
+        let time_us = evidence.us(mute.at);
+        return vec![Remark::MutedBeforeAnswer { node: node.to_owned(), time_us }.step().at(time_us).on(node)];
+    }
+    let death = evidence.journal.crashes().iter().find(|death| &*death.node == node && evidence.us(death.at) <= until);
+    if let (None, Some(death)) = (reply, death) {
+        let (time_us, status) = (evidence.us(death.at), death.status.clone());
+        return vec![Remark::ExitedBeforeAnswer { node: node.to_owned(), time_us, status }.step().on(node)];
+    }
+    match reply {
+        Some(reply) => {
+            let sentence = format!("{node} replied, but the client had already timed out (message {}).", reply.id);
+            vec![ExplanationStep::sent(evidence, reply, sentence).on(node)]
+        }
+        None if evidence.journal.truncated_at()[0].is_some() => vec![Remark::JournalIncomplete.step()],
+        None => vec![
+            misdirected(evidence, request, node, at, until)
+                .unwrap_or_else(|| Remark::NeverAnswered { node: node.to_owned(), request: request.id }.step()),
+        ],
+    }
+}
+
+/// Finds a message that the node sent to the waiting client with a missing or wrong `in_reply_to`.
+fn misdirected(
+    evidence: &Evidence<'_>,
+    request: &MessageRecord,
+    node: &str,
+    at: i64,
+    until: i64,
+) -> Option<ExplanationStep> {
+    let records = evidence.journal.records();
+    let asked: HashSet<String> = records
+        .iter()
+        .filter(|record| record.src == request.src)
+        .filter_map(|record| Some(record.member("msg_id")?.to_string()))
+        .collect();
+    let number = |record: &MessageRecord| record.member("in_reply_to").map(|number| number.to_string());
+    let reply = records.iter().find(|record| {
+        let is_within = (at..=until).contains(&evidence.us(record.sent));
+        let is_for_client = &*record.src == node && record.dest == request.src;
+        is_within && is_for_client && number(record).is_none_or(|number| !asked.contains(&number))
+    })?;
+    let kind = reply.kind().map_or_else(|| "a message".to_owned(), |kind| format!("`{kind}`"));
+    let given =
+        number(reply).map_or_else(|| "without in_reply_to".to_owned(), |number| format!("with in_reply_to {number}"));
+    let expected = request.member("msg_id").map_or_else(String::new, |number| format!(", which is {number}"));
+    let sentence = format!(
+        "{node} sent {kind} {given} (message {}), so the client did not recognize it as the reply. Set in_reply_to to \
+         the request's msg_id{expected}.",
+        reply.id
+    );
+    Some(ExplanationStep::sent(evidence, reply, sentence).on(node))
+}
+
+/// Summarizes a node's faults, messages and operations.
+pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
+    let node = evidence.setting.nodes.iter().find(|node| *node == name)?;
+    let mut steps = hosts::steps(evidence, |other| other == node, i64::MIN..=i64::MAX);
+    let outages = evidence.faults().outages_of(node, i64::MIN, i64::MAX);
+    steps.extend(outages.map(|outage| ExplanationStep::outage(evidence, outage)));
+    for cut in evidence.faults().partitions.iter().filter(|cut| {
+        evidence.setting.nodes.iter().any(|other| cut.is_between(other, node) || cut.is_between(node, other))
+    }) {
+        steps.push(Remark::CutOff { cut: cut.clone() }.step().at(cut.from_us).on(node));
+    }
+    for mute in evidence.journal.mutes().iter().filter(|mute| &*mute.node == node.as_str()) {
+        let at = evidence.us(mute.at);
+        steps.push(Remark::Muted { time_us: at, reason: mute.reason.clone() }.step().at(at).on(node));
+    }
+    steps.sort_by_key(ExplanationStep::order);
+    let mut kinds: BTreeMap<(bool, String), [usize; 2]> = BTreeMap::new();
+    let own = evidence.journal.records().iter();
+    for record in own.filter(|record| &*record.src == node.as_str() || &*record.dest == node.as_str()) {
+        let entry = kinds.entry((&*record.src == node.as_str(), record.kind().unwrap_or_default())).or_default();
+        entry[0] += 1;
+        entry[1] += usize::from(record.has_arrived());
+    }
+    for ((is_sender, message_type), [count, arrived]) in kinds {
+        steps.push(Remark::Traffic { node: node.clone(), is_sender, message_type, count, arrived }.step());
+    }
+    steps.extend(evidence.truncated_at().map(|_| Remark::JournalIncomplete.step()));
+    let ends = evidence.history.pairs().filter(|(begin, _)| evidence.node_of(begin) == node.as_str());
+    let mut outcomes: BTreeMap<(&str, &str), usize> = BTreeMap::new();
+    for (begin, end) in ends {
+        let kind = end.map_or("unfinished", |end| end.kind.name());
+        *outcomes.entry((&begin.f, kind)).or_default() += 1;
+    }
+    let counts = outcomes.into_iter().map(|((f, outcome), count)| OutcomeCount { f: f.to_owned(), outcome, count });
+    steps.push(Remark::Outcomes { node: node.clone(), counts: counts.collect() }.step());
+    let title = format!("summary of {node}'s activity");
+    Some(Explanation::new(Topic::Node, title, steps))
+}
+
+/// Returns the operation's reply if the node sent it without waiting for another server.
+pub(super) fn local_reply(evidence: &Evidence<'_>, (begin, end): OpPair<'_>) -> Option<LocalReply> {
+    let exchange = evidence.exchange(begin, end);
+    let (request, reply) = (exchange.requests.first()?, exchange.replies.last()?);
+    let (from, to) = (request.arrivals().next()?, reply.sent);
+    let node = &request.dest;
+    let is_during = |record: &MessageRecord| {
+        record.dest == *node && record.sent >= from && record.arrivals().any(|arrived| arrived <= to)
+    };
+    let has_received = evidence.server_messages().chain(evidence.journal.transfers()).any(is_during);
+    let is_kept = evidence.truncated_at().is_none_or(|end| evidence.us(to) < end);
+    let took_us = evidence.us(to) - evidence.us(from);
+    (is_kept && !has_received && evidence.setting.nodes.len() > 1).then(|| LocalReply {
+        node: node.to_string(),
+        request: request.id,
+        reply: reply.id,
+        took_us,
+    })
+}

@@ -1,0 +1,30 @@
+//! The third layer of the workbench: explains a failed test, finds its source lines, and shrinks it.
+//!
+//! Outside of tests, a module depends only on modules that are declared above it.
+
+#![forbid(unsafe_code)]
+#![allow(
+    missing_docs,
+    unreachable_pub,
+    clippy::missing_errors_doc,
+    clippy::missing_panics_doc,
+    clippy::must_use_candidate,
+    clippy::return_self_not_must_use,
+    reason = "`pub` marks the items that the workbench's modules and crates share, not an API for users"
+)]
+
+pub mod explain;
+
+#[cfg_attr(
+    not(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64"))),
+    allow(dead_code, reason = "only traced programs can be replayed")
+)]
+pub mod locate;
+
+pub mod workers;
+
+pub mod trials;
+
+pub mod shrink;
+
+pub mod experiments;

@@ -1,0 +1,165 @@
+//! Replays a test up to an instant, and writes the processes of one node to core files for a debugger.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use gossip_gloomers_inspector::{Inspector, Language, write_core_file};
+use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers_simulator::cluster::probe::{Observer, Probe, Stop, StoppedThread, Threads};
+use gossip_gloomers_simulator::network::MessageRecord;
+use gossip_gloomers_simulator::runner::TestConfig;
+
+use super::recorder::{Moment, Recorder};
+use super::replay::{self, Diverged};
+use super::sends;
+use crate::explain::Evidence;
+
+/// An instant at which a replay can stop.
+#[derive(Debug, Clone, Copy)]
+pub enum Instant<'a> {
+    /// After everything that happens before this time, when all threads are blocked.
+    Before(Time),
+    /// When a thread of a node makes the system call that writes this message.
+    Sending(&'a MessageRecord),
+}
+
+/// The core file of one process.
+#[derive(Debug)]
+pub struct CoreFile {
+    /// The path of the file.
+    pub path: PathBuf,
+    /// The program that the process executed.
+    pub executable: PathBuf,
+    /// The language of the program, or `None` if the program has no debug information or an unknown runtime.
+    pub language: Option<Language>,
+}
+
+/// The reason why no core file was written.
+#[derive(Debug, thiserror::Error)]
+pub enum CoreError {
+    /// The replay differs from the test.
+    #[error(transparent)]
+    Diverged(#[from] Diverged),
+    /// The message cannot be matched with a system call.
+    #[error("the system call that wrote this message is not known; use --at with the time of the message")]
+    UnknownWrite,
+    /// The test ends before the instant.
+    #[error("the test ended before that instant")]
+    NotReached,
+    /// The node has no process at the instant.
+    #[error("the node was not running at that instant")]
+    NotRunning,
+    /// A file cannot be written.
+    #[error("cannot write {}: {source}", .path.display())]
+    Io {
+        /// The path of the file.
+        path: PathBuf,
+        /// The underlying error.
+        source: io::Error,
+    },
+}
+
+/// Writes a core file for each process that `node` has at `instant`. The paths start with `prefix`.
+///
+/// The test is replayed twice. The first replay checks that the whole test repeats itself, and finds out which system
+/// call wrote the message. The second replay ends at the instant.
+///
+/// # Errors
+/// Fails if the replay differs from the test or does not reach the instant, or if a file cannot be written.
+pub fn write(
+    config: &TestConfig,
+    evidence: &Evidence<'_>,
+    (node, instant): (usize, Instant<'_>),
+    prefix: &Path,
+) -> Result<Vec<CoreFile>, CoreError> {
+    let writing = if let Instant::Sending(record) = instant { sends::moment(evidence, record) } else { None };
+    let recorder = Rc::new(RefCell::new(Recorder::new(writing.into_iter().collect(), BTreeSet::new())));
+    replay::repeat(config, evidence.journal, recorder.clone())?;
+    let trigger = match instant {
+        Instant::Before(time) => Trigger::Before(time),
+        Instant::Sending(record) => {
+            let ordinal = sends::write_of(evidence, &recorder.borrow(), record).map(|write| write.ordinal);
+            let (moment, writes_left) = writing.zip(ordinal).ok_or(CoreError::UnknownWrite)?;
+            Trigger::Write { moment, writes_left }
+        }
+    };
+    let dumper = Rc::new(RefCell::new(Dumper { node, trigger, prefix: prefix.to_owned(), result: None }));
+    // The replay fails by design, because the probe interrupts it.
+    replay::run(config, dumper.clone()).ok();
+    dumper.borrow_mut().result.take().unwrap_or(Err(CoreError::NotReached))
+}
+
+#[derive(Debug)]
+enum Trigger {
+    Before(Time),
+    Write { moment: Moment, writes_left: usize },
+}
+
+/// A [`Probe`] that writes the core files when its trigger fires.
+#[derive(Debug)]
+struct Dumper {
+    node: usize,
+    trigger: Trigger,
+    prefix: PathBuf,
+    result: Option<Result<Vec<CoreFile>, CoreError>>,
+}
+
+impl Dumper {
+    /// Writes the processes of the node. `current` is the thread that debuggers should select.
+    fn dump(&self, threads: Threads<'_>, current: Option<&StoppedThread>) -> Result<Vec<CoreFile>, CoreError> {
+        let (threads, mut inspector) = (threads(self.node), Inspector::default());
+        let mut processes: Vec<_> = threads
+            .chunk_by(|one, other| one.pid == other.pid)
+            .map(|threads| (threads, inspector.language(threads[0].pid).ok()))
+            .collect();
+        // Leave out the shell of a wrapper script.
+        if processes.iter().any(|(_, language)| language.is_some()) {
+            processes.retain(|(_, language)| language.is_some());
+        }
+        let write = |(number, (threads, language)): (usize, &(&[StoppedThread], _))| {
+            let mut registers: Vec<_> = threads.iter().map(|thread| (thread.id, &thread.registers[..])).collect();
+            registers.sort_by_key(|(id, _)| current.is_none_or(|current| current.id != *id));
+            let suffix = if number == 0 { String::new() } else { format!("-{}", number + 1) };
+            let path = PathBuf::from(format!("{}{suffix}.core", self.prefix.display()));
+            match write_core_file(threads[0].pid, &registers, &path) {
+                Ok(executable) => Ok(CoreFile { path, executable, language: *language }),
+                Err(source) => {
+                    std::fs::remove_file(&path).ok();
+                    Err(CoreError::Io { path, source })
+                }
+            }
+        };
+        if processes.is_empty() {
+            Err(CoreError::NotRunning)
+        } else {
+            processes.iter().enumerate().map(write).collect()
+        }
+    }
+}
+
+impl Observer for Dumper {
+    fn on_write(&mut self, stop: &Stop<'_>, _: usize) {
+        let Trigger::Write { moment, writes_left } = &mut self.trigger else { return };
+        if *moment == (stop.now, stop.node) && self.result.is_none() {
+            match writes_left.checked_sub(1) {
+                Some(left) => *writes_left = left,
+                None => self.result = Some(self.dump(stop.threads, Some(&stop.thread))),
+            }
+        }
+    }
+}
+
+impl Probe for Dumper {
+    fn on_idle(&mut self, next: Time, threads: Threads<'_>) {
+        if matches!(self.trigger, Trigger::Before(time) if time <= next) && self.result.is_none() {
+            self.result = Some(self.dump(threads, None));
+        }
+    }
+
+    fn is_done(&self) -> bool {
+        self.result.is_some()
+    }
+}

@@ -1,0 +1,46 @@
+//! Reruns a test with a probe, and checks that the replay repeats the test.
+
+use std::rc::Rc;
+
+use gossip_gloomers_simulator::cluster::probe::SharedProbe;
+use gossip_gloomers_simulator::network::{Journal, MessageRecord};
+use gossip_gloomers_simulator::runner::{HostResources, Outcome, TestConfig, TestError, Watch, execute};
+
+/// The error for a replay that did not repeat its test.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "a replay of the test sent different messages; the program or its environment has changed, or the program \
+     is not deterministic"
+)]
+pub struct Diverged;
+
+/// Ends a replay when its probe is done.
+struct UntilDone(SharedProbe);
+
+impl Watch for UntilDone {
+    fn is_interrupted(&self) -> bool {
+        self.0.borrow().is_done()
+    }
+}
+
+/// Runs a test with a probe, without writing a run folder.
+pub(super) fn run(config: &TestConfig, probe: SharedProbe) -> Result<Outcome, TestError> {
+    let files = probe.borrow().kept_files();
+    let host = HostResources { files, probe: Some(Rc::clone(&probe)), ..HostResources::default() };
+    execute(config, &host, &mut UntilDone(probe))
+}
+
+/// Like [`run`], but fails unless the replay sends every message and all socket data in `journal`, at the same time.
+/// The journal has the clients' traffic too. The replay may be longer if the user stopped the test.
+pub(super) fn repeat(config: &TestConfig, journal: &Journal, probe: SharedProbe) -> Result<(), Diverged> {
+    let replay = run(config, probe).map_err(|_| Diverged)?;
+    let is_same = |(one, other): (&MessageRecord, &MessageRecord)| {
+        (one.sent, &one.src, &one.dest) == (other.sent, &other.src, &other.dest)
+            && one.body_prefix(usize::MAX) == other.body_prefix(usize::MAX)
+    };
+    let is_prefix = |records: &[MessageRecord], replayed: &[MessageRecord]| {
+        records.len() <= replayed.len() && records.iter().zip(replayed).all(is_same)
+    };
+    let has_same_messages = is_prefix(journal.records(), replay.journal.records());
+    (has_same_messages && is_prefix(journal.transfers(), replay.journal.transfers())).then_some(()).ok_or(Diverged)
+}

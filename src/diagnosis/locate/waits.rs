@@ -1,0 +1,122 @@
+//! Finds the places at which the threads of a stuck node wait.
+//!
+//! Every node has threads that wait, such as its main loop. A place is reported only if more threads wait there than
+//! did while the node was healthy, and if some already waited there a little earlier.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use gossip_gloomers_inspector::{Frame, Stack, TaskKind};
+use gossip_gloomers_simulator::runner::TestConfig;
+
+use super::recorder::{Moment, Recorder};
+use super::sources::Sources;
+use crate::explain::{Evidence, Site, SiteEvent, Suspicion};
+
+/// The time between the two snapshots of a stuck node, in microseconds.
+const CONFIRMATION_US: i64 = 700_000;
+/// The maximum number of places that are shown for one node.
+const MAX_GROUPS: usize = 4;
+
+/// The moments at which a suspected node is inspected.
+struct Snapshots {
+    /// Three moments while the node was healthy. Their median is robust against a wait that one of them happens to see.
+    healthy: [Moment; 3],
+    earlier: Moment,
+    stuck: Moment,
+}
+
+impl Snapshots {
+    fn of(evidence: &Evidence<'_>, Suspicion { node, healthy_until_us, stuck_at_us }: &Suspicion) -> Self {
+        let node = evidence.node_index(node).expect("only nodes are suspected");
+        let at = |us: i64| (evidence.time(us), node);
+        let earlier = (stuck_at_us - CONFIRMATION_US).max(healthy_until_us.midpoint(*stuck_at_us));
+        Self {
+            healthy: [1, 2, 3].map(|third| at(healthy_until_us * third / 3)),
+            earlier: at(earlier),
+            stuck: at(*stuck_at_us),
+        }
+    }
+}
+
+/// Returns the moments at which the suspected nodes must be inspected.
+pub(super) fn moments(evidence: &Evidence<'_>, suspicions: &[Suspicion]) -> BTreeSet<Moment> {
+    let all = suspicions.iter().map(|suspicion| Snapshots::of(evidence, suspicion));
+    all.flat_map(|it| it.healthy.into_iter().chain([it.earlier, it.stuck])).collect()
+}
+
+/// Returns the places at which the suspected nodes wait, those with the most tasks first.
+pub(super) fn sites(
+    evidence: &Evidence<'_>,
+    suspicions: &[Suspicion],
+    recorder: &Recorder,
+    sources: &mut Sources,
+) -> Vec<Site> {
+    let (mut sites, mut seen) = (Vec::new(), BTreeSet::new());
+    for suspicion in suspicions.iter().filter(|it| seen.insert((&it.node, it.stuck_at_us))) {
+        let Snapshots { healthy, earlier, stuck } = Snapshots::of(evidence, suspicion);
+        let [earlier, stuck] = [earlier, stuck].map(|moment| groups(recorder.tasks_before(moment)));
+        let healthy = healthy.map(|moment| groups(recorder.tasks_before(moment)));
+        let is_new = |(key, stacks): &(GroupKey<'_>, Vec<&Stack>)| {
+            let mut counts = healthy.each_ref().map(|groups| groups.get(key).map_or(0, Vec::len));
+            counts.sort_unstable();
+            earlier.contains_key(key) && stacks.len() > counts[1]
+        };
+        let new = stuck.into_iter().filter(is_new).collect();
+        sites.extend(largest(new, &suspicion.node, suspicion.stuck_at_us, sources));
+    }
+    sites
+}
+
+/// Returns the places at which a node waits at the end of a test that could not start. The node was never healthy, so
+/// no place is left out. The time counts from the start of the test.
+pub(super) fn last_sites(config: &TestConfig, recorder: &Recorder, sources: &mut Sources) -> Vec<Site> {
+    let Some(((time, node), tasks)) = recorder.last_snapshot() else { return Vec::new() };
+    let time_us = (time.as_nanos() / 1_000).cast_signed();
+    if time_us < CONFIRMATION_US {
+        // The test failed at once, for example because of a wrong reply, so the node has not hung.
+        return Vec::new();
+    }
+    largest(groups(tasks).into_iter().collect(), &config.hosts()[*node], time_us, sources)
+}
+
+/// Returns the moment at which a client program was found to hang, if one did.
+pub(super) fn of_hung_client(evidence: &Evidence<'_>) -> Option<Moment> {
+    let failure = evidence.setting.client_programs.as_ref()?.failure.as_ref()?;
+    Some((evidence.time(failure.hung_at_us?), evidence.host_index(&failure.name)?))
+}
+
+/// Returns all places at which a hanging client program waits.
+pub(super) fn client_sites(evidence: &Evidence<'_>, recorder: &Recorder, sources: &mut Sources) -> Vec<Site> {
+    let Some(moment @ (time, host)) = of_hung_client(evidence) else { return Vec::new() };
+    let groups = groups(recorder.tasks_before(moment)).into_iter().collect();
+    largest(groups, &evidence.setting.hosts()[host], evidence.us(time), sources)
+}
+
+/// Returns the sites of the groups with the most tasks. The caller is included if all tasks of a group have the same.
+fn largest(mut groups: Vec<(GroupKey<'_>, Vec<&Stack>)>, node: &str, time_us: i64, sources: &mut Sources) -> Vec<Site> {
+    groups.sort_by_key(|(_, stacks)| Reverse(stacks.len()));
+    let site = |((kind, frame), stacks): (GroupKey<'_>, Vec<&Stack>)| {
+        let task = match kind {
+            TaskKind::Thread => "thread",
+            TaskKind::Goroutine => "goroutine",
+            TaskKind::Coroutine => "coroutine",
+        };
+        let caller = stacks[0].get(1).filter(|caller| stacks.iter().all(|stack| stack.get(1) == Some(caller)));
+        let places = std::iter::once(frame).chain(caller).map(|frame| sources.place(frame)).collect();
+        let event = SiteEvent::Waiting { node: node.to_owned(), time_us, count: stacks.len(), task: task.to_owned() };
+        Site { event, places }
+    };
+    groups.into_iter().take(MAX_GROUPS).map(site).collect()
+}
+
+/// The kind of a task and its innermost frame in the program's own code.
+type GroupKey<'a> = (TaskKind, &'a Frame);
+
+fn groups(tasks: &[(TaskKind, Stack)]) -> BTreeMap<GroupKey<'_>, Vec<&Stack>> {
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (kind, stack) in tasks.iter().filter(|(_, stack)| !stack.is_empty()) {
+        groups.entry((*kind, &stack[0])).or_default().push(stack);
+    }
+    groups
+}

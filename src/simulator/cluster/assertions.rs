@@ -1,0 +1,300 @@
+//! Collects the assertions that programs make with an Antithesis SDK.
+//!
+//! An SDK writes JSON lines to the file that [`OUTPUT_VARIABLE`] names. Each process reports an assertion when its
+//! condition is first true and when it is first false. Some SDKs also write a *catalog*, which declares every assertion
+//! in the program. In virtual time the tracer captures the writes, and in real time [`files`] reads them.
+
+#[cfg(feature = "command")]
+pub(super) mod files;
+mod line;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use gossip_gloomers_checker::quote::{one_line, quote};
+use gossip_gloomers_runtime::time::Time;
+use line::Report;
+use serde::{Deserialize, Serialize};
+
+/// The environment variable that tells an SDK where to write.
+pub const OUTPUT_VARIABLE: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
+
+/// The maximum number of distinct assertions that are kept. Only messages that contain values come near it.
+pub const MAX_ASSERTIONS: usize = 10_000;
+/// The maximum number of distinct violated assertions that are kept, which is as many as a report explains. It applies
+/// separately, so that assertions that hold cannot crowd out a violation.
+const MAX_VIOLATED: usize = 100;
+/// The maximum length of a line that is read, in bytes. Only an assertion's details can make a line that long.
+const MAX_LINE_BYTES: usize = 4 << 20;
+
+/// The claim that an assertion makes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Kind {
+    /// The condition is true at least once.
+    Sometimes,
+    /// The line runs at least once.
+    Reachable,
+    /// The line runs at least once, and the condition is always true.
+    Always,
+    /// The condition is always true.
+    AlwaysOrUnreachable,
+    /// The line never runs.
+    Unreachable,
+}
+
+impl Kind {
+    /// Returns the name used in reports.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Sometimes => "sometimes",
+            Self::Reachable => "reachable",
+            Self::Always => "always",
+            Self::AlwaysOrUnreachable => "always-or-unreachable",
+            Self::Unreachable => "unreachable",
+        }
+    }
+
+    /// Returns whether some test is expected to reach the assertion.
+    pub const fn must_be_reached(self) -> bool {
+        matches!(self, Self::Sometimes | Self::Reachable | Self::Always)
+    }
+}
+
+/// Identifies an assertion across hosts, processes and tests. As in the SDKs, the place in the code is no part of it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Assertion {
+    pub kind: Kind,
+    pub message: String,
+}
+
+/// Formats the assertion on one line, such as `always "the balance is not negative"`.
+impl fmt::Display for Assertion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} \"{}\"", self.kind.name(), one_line(&self.message))
+    }
+}
+
+/// The place of an assertion in the source code, as the SDK reports it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Location {
+    pub file: String,
+    pub line: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub function: Option<String>,
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", one_line(&self.file), self.line)
+    }
+}
+
+/// One assertion's coverage in a test.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Usage {
+    pub location: Option<Location>,
+    /// Whether the assertion's line ran, with a true condition in the case of [`Kind::Sometimes`].
+    pub is_reached: bool,
+}
+
+/// The first violation of an assertion: an `always` whose condition was false, or an `unreachable` that was reached.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Violation {
+    pub assertion: Assertion,
+    pub host: String,
+    /// The time in microseconds since the start of the history. It is negative before the first operation.
+    pub time_us: i64,
+    /// The values that the program attached, as JSON. Long details are cut off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub details: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<Location>,
+    /// The other hosts that violated the assertion later.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_hosts: Vec<String>,
+}
+
+/// Formats a clause such as `n1 violated the assertion always "the balance is not negative"`.
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} violated the assertion {}", self.host, self.assertion)
+    }
+}
+
+impl Violation {
+    /// Returns the clause with the assertion's location and the start of its details.
+    pub fn in_full(&self) -> String {
+        let location = self.location.as_ref().map(|location| format!(" at {location}")).unwrap_or_default();
+        let details = self.details.as_ref().map(|details| format!(" with {}", quote(details))).unwrap_or_default();
+        format!("{self}{location}{details}")
+    }
+}
+
+/// The assertions of one test.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Assertions {
+    /// The assertions that were evaluated or declared in a catalog.
+    pub known: BTreeMap<Assertion, Usage>,
+    /// The violations, in time order.
+    pub violations: Vec<Violation>,
+    /// Whether any assertion was evaluated.
+    pub has_evaluations: bool,
+    /// Whether there were more than [`MAX_ASSERTIONS`], so that `known` is incomplete.
+    pub is_truncated: bool,
+    /// The number of lines that could not be read, and a description of the first.
+    unreadable: Option<(usize, String)>,
+    /// Whether one of those lines is an assertion, which may have been violated.
+    pub has_unreadable_assertion: bool,
+}
+
+impl Assertions {
+    /// Returns notes for the user about assertions that are missing.
+    pub fn notes(&self) -> Vec<String> {
+        let unreadable = self.unreadable.as_ref().map(|(count, first)| match count {
+            1 => format!("a line in ${OUTPUT_VARIABLE} was ignored: {first}"),
+            _ => format!("{count} lines in ${OUTPUT_VARIABLE} were ignored; first, {first}"),
+        });
+        let none = (!self.has_evaluations).then(|| {
+            if self.known.is_empty() {
+                format!(
+                    "--assertions is set, but no assertion was read; check that the program uses an Antithesis SDK, \
+                     that its build does not disable the SDK, and that it inherits ${OUTPUT_VARIABLE}"
+                )
+            } else {
+                "the programs declared assertions, but evaluated none of them".to_owned()
+            }
+        });
+        let truncated = self.is_truncated.then(|| {
+            format!(
+                "the programs have more than {MAX_ASSERTIONS} different assertions, and the rest were checked but not \
+                 counted; put values in an assertion's details, not in its message"
+            )
+        });
+        [unreadable, none, truncated].into_iter().flatten().collect()
+    }
+}
+
+/// Turns the bytes that hosts write into [`Assertions`].
+#[derive(Debug)]
+pub(super) struct Collector {
+    hosts: Vec<String>,
+    /// The unfinished line of each host and writer, with the time of its last byte. A writer is a thread or a file.
+    unfinished: BTreeMap<(usize, usize), (Time, Vec<u8>)>,
+    /// The times of the violations are measured from the origin of the cluster's clock.
+    assertions: Assertions,
+}
+
+impl Collector {
+    pub(super) fn new(hosts: Vec<String>) -> Self {
+        Self { hosts, unfinished: BTreeMap::new(), assertions: Assertions::default() }
+    }
+
+    /// Consumes the next bytes from one of a host's writers.
+    pub(super) fn feed(&mut self, host: usize, writer: usize, now: Time, bytes: &[u8]) {
+        let mut line = self.unfinished.remove(&(host, writer)).map(|(_, line)| line).unwrap_or_default();
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+            let text = piece.strip_suffix(b"\n");
+            // Keep one extra byte, so that an overlong line can be detected.
+            line.extend(text.unwrap_or(piece).iter().take(MAX_LINE_BYTES + 1 - line.len()));
+            if text.is_some() {
+                self.read(host, now, &std::mem::take(&mut line));
+            }
+        }
+        if !line.is_empty() {
+            self.unfinished.insert((host, writer), (now, line));
+        }
+    }
+
+    /// Reads the unfinished lines of a host whose processes have all ended.
+    pub(super) fn end(&mut self, host: usize) {
+        let writers: Vec<_> = self.unfinished.range((host, 0)..(host + 1, 0)).map(|(key, _)| *key).collect();
+        for writer in writers {
+            let (at, line) = self.unfinished.remove(&writer).expect("the key was just found");
+            self.read(host, at, &line);
+        }
+    }
+
+    /// Returns the assertions. `zero` is the start of the history.
+    pub(super) fn take(&mut self, zero: Time) -> Assertions {
+        (0..self.hosts.len()).for_each(|host| self.end(host));
+        let mut assertions = std::mem::take(&mut self.assertions);
+        assertions.violations.sort_by_key(|violation| violation.time_us);
+        assertions.violations.iter_mut().for_each(|violation| violation.time_us -= micros(zero));
+        assertions
+    }
+
+    fn read(&mut self, host: usize, now: Time, line: &[u8]) {
+        let text = String::from_utf8_lossy(line);
+        let report = if line.len() > MAX_LINE_BYTES {
+            Err(format!("more than {} MiB", MAX_LINE_BYTES >> 20))
+        } else {
+            line::parse(&text)
+        };
+        match report {
+            Ok(Some(report)) => self.record(host, now, report),
+            Ok(None) => {}
+            Err(problem) => {
+                let first = || (0, format!("{} wrote {problem}: {}", self.hosts[host], quote(&text)));
+                self.assertions.unreadable.get_or_insert_with(first).0 += 1;
+                self.assertions.has_unreadable_assertion |= text.contains(line::KEY);
+            }
+        }
+    }
+
+    fn record(&mut self, host: usize, now: Time, Report { assertion, condition, location, details }: Report) {
+        let Assertions { known, violations, has_evaluations, is_truncated, .. } = &mut self.assertions;
+        *has_evaluations |= condition.is_some();
+        let (is_reached, is_violated) = condition.map_or((false, false), |condition| match assertion.kind {
+            Kind::Sometimes => (condition, false),
+            Kind::Reachable => (true, false),
+            Kind::Always | Kind::AlwaysOrUnreachable => (true, !condition),
+            // The SDKs disagree about the condition that they report for this kind.
+            Kind::Unreachable => (true, true),
+        });
+        if known.len() < MAX_ASSERTIONS || known.contains_key(&assertion) {
+            let new = || Usage { location: location.clone(), is_reached: false };
+            known.entry(assertion.clone()).or_insert_with(new).is_reached |= is_reached;
+        } else {
+            *is_truncated = true;
+        }
+        if !is_violated {
+            return;
+        }
+        let host = self.hosts[host].clone();
+        if let Some(first) = violations.iter_mut().find(|first| first.assertion == assertion) {
+            if first.host != host && !first.other_hosts.contains(&host) {
+                first.other_hosts.push(host);
+            }
+        } else if violations.len() < MAX_VIOLATED {
+            let time_us = micros(now);
+            violations.push(Violation { assertion, host, time_us, details, location, other_hosts: Vec::new() });
+        }
+    }
+}
+
+fn micros(time: Time) -> i64 {
+    i64::try_from(time.as_nanos() / 1000).expect("u64::MAX / 1000 fits in an i64")
+}
+
+/// Recognizes what the Python SDK prints on stdout in each process that imports it: a notice and an empty line.
+#[derive(Debug, Default)]
+pub(super) struct NoticeFilter {
+    /// The number of notices whose empty line has not come yet. Another process may print between the two.
+    open: usize,
+}
+
+impl NoticeFilter {
+    /// Returns whether the next line on a program's stdout comes from the SDK.
+    pub(super) fn removes(&mut self, line: &[u8]) -> bool {
+        let is_notice = line.starts_with(b"Assertion output will be sent to: \"") && line.ends_with(b"\"");
+        let is_its_end = line.is_empty() && self.open > 0;
+        self.open = self.open + usize::from(is_notice) - usize::from(is_its_end);
+        is_notice || is_its_end
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,144 @@
+//! Extracts crash causes and data race reports from a program's stderr.
+
+mod frames;
+mod traces;
+
+use std::fmt::{self, Display, Formatter};
+use std::rc::Rc;
+
+use frames::StackFrame;
+use gossip_gloomers_checker::quote::truncate_chars;
+use gossip_gloomers_runtime::time::Time;
+use traces::access;
+
+use crate::network::Stderr;
+
+pub(super) use traces::TraceParser;
+
+/// The maximum length of a displayed line, in characters.
+const MAX_CHARS: usize = 200;
+
+/// Returns the lines that explain why a program exited: the error messages and source locations of its final stack
+/// trace, or its last line if there is no such trace.
+#[must_use]
+pub fn excerpt(lines: &[String]) -> Vec<String> {
+    let mut traces = TraceParser::default();
+    for line in lines {
+        traces.read(Time::ZERO, line);
+    }
+    let shown = match traces.last().filter(|last| last.is_last()) {
+        Some(trace) => &*trace.lines,
+        None => lines.iter().rposition(|line| !line.trim().is_empty()).map_or(&[][..], |last| &lines[last..=last]),
+    };
+    let cut_cause = |line: &String| match StackFrame::of(line) {
+        Some(_) => line.clone(),
+        None => truncate_chars(line.trim_end(), MAX_CHARS),
+    };
+    shown.iter().map(cut_cause).collect()
+}
+
+/// Returns the cause of a crash and its source location, given the program's stderr. Returns `None` if stderr is empty.
+#[must_use]
+pub fn cause(lines: &[String]) -> Option<String> {
+    let lines = excerpt(lines);
+    if let Some(race) = race(&lines) {
+        return Some(format!("data race: {race}"));
+    }
+    let mut causes = lines.iter().filter(|line| StackFrame::of(line).is_none()).map(|line| line.trim());
+    let location = lines.iter().rev().find_map(|line| StackFrame::of(line)?.location);
+    let (first, last) = (causes.next()?, causes.next_back());
+    let between = if first.ends_with(':') { " " } else { "; " };
+    let cause = last.map_or_else(|| first.to_owned(), |last| format!("{first}{between}{last}"));
+    Some(location.map_or_else(|| cause.clone(), |location| format!("{cause} ({location})")))
+}
+
+/// Returns the location in the user's own code at which the trace in a program's stderr ends, as in `/src/main.go:33`.
+#[must_use]
+pub fn own_location(lines: &[String]) -> Option<String> {
+    let frame = excerpt(lines).iter().rev().filter_map(|line| StackFrame::of(line)).find(|it| it.location.is_some())?;
+    frame.location.filter(|_| frame.is_user_code)
+}
+
+/// Returns the cause without digits, so that crashes compare equal if they differ only in ports, addresses or thread
+/// IDs.
+#[must_use]
+pub fn cause_signature(lines: &[String]) -> String {
+    cause(lines).unwrap_or_default().replace(|letter: char| letter.is_ascii_digit(), "")
+}
+
+/// Two unsynchronized accesses to the same memory, as reported by a race detector.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Race([Access; 2]);
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Access {
+    location: Option<String>,
+    kind: &'static str,
+}
+
+/// Parses the lines of a trace as a data race report. Returns `None` for any other trace.
+#[must_use]
+pub fn race(lines: &[String]) -> Option<Race> {
+    let mut accesses: Vec<Access> = Vec::new();
+    for line in lines {
+        match (access(line), accesses.last_mut()) {
+            (Some(kind), _) => accesses.push(Access { location: None, kind }),
+            (None, Some(last)) => last.location = last.location.take().or_else(|| StackFrame::of(line)?.location),
+            (None, None) => {}
+        }
+    }
+    let mut race: [Access; 2] = accesses.try_into().ok()?;
+    // The order of the two accesses varies from run to run.
+    race.sort();
+    Some(Race(race))
+}
+
+impl Display for Race {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let location = |access: &Access| access.location.clone().unwrap_or_else(|| "an unknown place".to_owned());
+        let [first, second] = &self.0;
+        write!(f, "{} at {}, {} at {}", first.kind, location(first), second.kind, location(second))
+    }
+}
+
+/// A data race, and the nodes that reported it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DataRace {
+    /// The two conflicting accesses.
+    pub race: Race,
+    /// The IDs of the nodes that reported the race.
+    pub nodes: Vec<Rc<str>>,
+    /// When the race was first reported.
+    pub at: Time,
+}
+
+impl DataRace {
+    /// Formats the race, as in `data race in n0, n1: write at /src/main.go:18, read at /src/main.go:34`.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        format!("data race in {}: {}", self.nodes.join(", "), self.race)
+    }
+}
+
+/// Returns the distinct data races that the nodes reported on stderr.
+#[must_use]
+pub fn data_races(stderr: &[(Rc<str>, Stderr)]) -> Vec<DataRace> {
+    let mut races: Vec<DataRace> = Vec::new();
+    let traces = stderr.iter().flat_map(|(node, stderr)| stderr.traces.iter().map(move |trace| (node, trace)));
+    for (node, (at, lines)) in traces {
+        let Some(race) = race(lines) else { continue };
+        match races.iter_mut().find(|known| known.race == race) {
+            Some(known) => {
+                known.at = known.at.min(*at);
+                if known.nodes.last() != Some(node) {
+                    known.nodes.push(Rc::clone(node));
+                }
+            }
+            None => races.push(DataRace { race, nodes: vec![Rc::clone(node)], at: *at }),
+        }
+    }
+    races
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,289 @@
+//! Runs any executable as a cluster of processes in real time, using a single poll loop and no threads.
+//!
+//! epoll rounds its timeout up to whole milliseconds, which would make every delivery late. The loop therefore sleeps
+//! in `ppoll`, which has nanosecond resolution, on the epoll descriptor itself, and uses epoll only to fetch events.
+
+#![expect(clippy::disallowed_methods, reason = "this module provides the real clock to the test")]
+
+mod child;
+pub mod filter;
+pub mod interrupts;
+mod reaper;
+
+use std::collections::VecDeque;
+use std::io;
+use std::os::fd::{AsFd as _, AsRawFd as _};
+use std::time::Instant;
+
+use child::Child;
+use gossip_gloomers_runtime::time::{Duration, Time};
+use mio::unix::SourceFd;
+use mio::{Events, Interest, Poll, Token};
+use reaper::Reaper;
+use rustix::event::{PollFd, PollFlags, Timespec};
+use rustix::process::Signal;
+
+use crate::cluster::assertions::Assertions;
+use crate::cluster::assertions::files::OutputFiles;
+use crate::cluster::program::{Launch, log};
+use crate::cluster::{Cluster, Halt, OutputTail, OwnCluster, Status};
+use crate::network::Stderr;
+
+pub use interrupts::{SignalGuard, SignalHandlers};
+
+/// The maximum number of events fetched from the kernel at once. The rest wait for the next iteration.
+const MAX_EVENTS: usize = 256;
+/// The number of bytes read from a pipe at once: the default capacity of a Linux pipe.
+const READ_SIZE: usize = 64 << 10;
+/// Writes to the nodes are held back for batching if the next event is due within this time, which is about the cost of
+/// a system call.
+const COALESCING_WINDOW: Duration = Duration::from_micros(10);
+/// The maximum time that a delivery is held back for batching.
+const MAX_COALESCING: Duration = Duration::from_micros(40);
+const INTERRUPTED: Token = Token(usize::MAX);
+const CHILD_ENDED: Token = Token(usize::MAX - 1);
+
+/// The pipes of a node.
+#[derive(Debug, Clone, Copy)]
+enum Pipe {
+    Stdin,
+    Stdout,
+    Stderr,
+}
+
+const PIPES: [Pipe; 3] = [Pipe::Stdin, Pipe::Stdout, Pipe::Stderr];
+
+fn tokens(node: usize) -> [Token; 3] {
+    [Token(node * 3), Token(node * 3 + 1), Token(node * 3 + 2)]
+}
+
+/// A [`Cluster`] of processes. They are killed when the cluster is dropped, or by the reaper if this process is killed.
+pub struct Processes<'a> {
+    launch: Launch,
+    names: Vec<String>,
+    children: Vec<Option<Child>>,
+    /// The nodes that have exited and have not been reported yet.
+    dead: VecDeque<usize>,
+    /// `None` if the reaper could not be started, for example because there is no shell.
+    reaper: Option<Reaper>,
+    poll: Poll,
+    events: Events,
+    started: Instant,
+    /// The time at which the oldest unwritten delivery was queued.
+    unwritten: Option<Time>,
+    chunk: Vec<u8>,
+    assertions: Option<OutputFiles>,
+    interrupts: &'a SignalHandlers,
+    _caught: SignalGuard<'a>,
+}
+
+impl<'a> Processes<'a> {
+    /// Creates a cluster with the given node IDs, without starting any node. While the cluster exists, Ctrl-C makes
+    /// [`Cluster::wait`] return an error.
+    pub fn new(launch: Launch, names: Vec<String>, interrupts: &'a SignalHandlers) -> io::Result<Self> {
+        let poll = Poll::new()?;
+        for (pipe, token) in [(interrupts.pipe(), INTERRUPTED), (interrupts.children(), CHILD_ENDED)] {
+            poll.registry().register(&mut SourceFd(&pipe.as_raw_fd()), token, Interest::READABLE)?;
+        }
+        let children = names.iter().map(|_| None).collect();
+        let assertions = launch.assertions.then(|| OutputFiles::create(&names)).transpose()?;
+        Ok(Self {
+            launch,
+            names,
+            children,
+            dead: VecDeque::new(),
+            reaper: Reaper::start().ok(),
+            poll,
+            events: Events::with_capacity(MAX_EVENTS),
+            started: Instant::now(),
+            unwritten: None,
+            chunk: vec![0; READ_SIZE],
+            assertions,
+            interrupts,
+            _caught: interrupts.catch(),
+        })
+    }
+
+    /// Handles pending events, reading a bounded amount from each pipe. Returns whether the test has anything to react
+    /// to.
+    fn handle_events(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<bool, Halt> {
+        let Self { poll, events, children, dead, chunk, started, interrupts, .. } = self;
+        match poll.poll(events, Some(Duration::ZERO)) {
+            Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error.into()),
+            Ok(()) | Err(_) => {}
+        }
+        let mut has_activity = false;
+        for event in events.iter() {
+            if event.token() == INTERRUPTED {
+                if interrupts.take() {
+                    return Err(Halt::Interrupted);
+                }
+                continue;
+            }
+            if event.token() == CHILD_ENDED {
+                interrupts.take_children();
+                for (node, child) in children.iter_mut().enumerate() {
+                    if child.as_mut().is_some_and(|child| child.has_just_exited(chunk, since(*started))) {
+                        dead.push_back(node);
+                    }
+                }
+                has_activity |= !dead.is_empty();
+                continue;
+            }
+            let (node, pipe) = (event.token().0 / 3, PIPES[event.token().0 % 3]);
+            let Some(child) = children.get_mut(node).and_then(Option::as_mut) else { continue };
+            match pipe {
+                Pipe::Stdin => has_activity |= child.on_writable(),
+                Pipe::Stdout => child.stdout.ready = true,
+                Pipe::Stderr => child.stderr.ready = true,
+            }
+        }
+        for (node, child) in children.iter_mut().enumerate() {
+            let Some(child) = child else { continue };
+            if child.stdout.ready {
+                has_activity = true;
+                child.read_stdout(chunk, &mut |line| on_line(node, since(*started), line));
+            }
+            if child.stderr.ready {
+                child.read_stderr(chunk, since(*started));
+            }
+        }
+        Ok(has_activity)
+    }
+}
+
+fn since(started: Instant) -> Time {
+    Time::ZERO + started.elapsed()
+}
+
+impl Cluster for Processes<'_> {
+    fn now(&self) -> Time {
+        since(self.started)
+    }
+
+    fn start(&mut self, node: usize) -> io::Result<()> {
+        self.kill(node);
+        let name = &self.names[node];
+        let log = self.children[node].take().map_or_else(|| self.launch.log(name), |child| child.log);
+        let assertions = self.assertions.as_ref().map(|files| files.path(node));
+        let child = self.children[node].insert(Child::spawn(&self.launch, name, assertions.as_deref(), log)?);
+        if let Some(reaper) = &mut self.reaper {
+            reaper.watch(child.group());
+        }
+        child.register(self.poll.registry(), tokens(node))
+    }
+
+    fn accepts(&self, node: usize) -> bool {
+        self.children[node].as_ref().is_none_or(Child::accepts)
+    }
+
+    fn deliver(&mut self, node: usize, line: &[u8]) {
+        if let Some(child) = &mut self.children[node] {
+            child.deliver(line);
+            self.unwritten.get_or_insert_with(|| since(self.started));
+        }
+    }
+
+    fn wait(&mut self, until: Option<Time>, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<(), Halt> {
+        if let (Some(oldest), Some(until)) = (self.unwritten, until) {
+            let now = self.now();
+            if until < now + COALESCING_WINDOW && now < oldest + MAX_COALESCING {
+                return Ok(());
+            }
+        }
+        if self.unwritten.take().is_some() {
+            self.children.iter_mut().flatten().for_each(Child::flush);
+        }
+        loop {
+            let next_poll = self.assertions.as_mut().map(|files| files.poll(since(self.started)));
+            if self.handle_events(on_line)? {
+                return Ok(());
+            }
+            let left = until.map(|until| until.since(self.now()));
+            if left == Some(Duration::ZERO) {
+                return Ok(());
+            }
+            if self.children.iter().flatten().any(|child| child.stderr.ready) {
+                continue;
+            }
+            let left = left.into_iter().chain(next_poll.map(|next| next.since(self.now()))).min();
+            let left = left.and_then(|left| Timespec::try_from(left).ok());
+            let mut epoll = [PollFd::from_borrowed_fd(self.poll.registry().as_fd(), PollFlags::IN)];
+            match rustix::event::poll(&mut epoll, left.as_ref()) {
+                Ok(_) | Err(rustix::io::Errno::INTR) => {}
+                Err(error) => return Err(io::Error::from(error).into()),
+            }
+        }
+    }
+
+    fn kill(&mut self, node: usize) {
+        let now = self.now();
+        if let Some(child) = &mut self.children[node] {
+            child.kill(self.reaper.as_mut(), &mut self.chunk, now);
+        }
+        if let Some(files) = &mut self.assertions {
+            files.end(node, now);
+        }
+    }
+
+    fn pause(&mut self, node: usize) {
+        if let Some(child) = &self.children[node] {
+            child.signal(Signal::STOP);
+        }
+    }
+
+    fn resume(&mut self, node: usize) {
+        if let Some(child) = &self.children[node] {
+            child.signal(Signal::CONT);
+        }
+    }
+
+    fn status(&mut self, node: usize) -> Status {
+        let Some(child) = &mut self.children[node] else { return Status::Dead("never started".into()) };
+        if child.has_just_exited(&mut self.chunk, since(self.started)) {
+            self.dead.push_back(node);
+        }
+        child.status()
+    }
+
+    fn unfinished(&self, node: usize) -> &[u8] {
+        self.children[node].as_ref().map_or(&[], Child::unfinished)
+    }
+
+    fn output_tail(&self, node: usize) -> OutputTail {
+        self.children[node].as_ref().map(Child::output_tail).unwrap_or_default()
+    }
+
+    fn stderr(&self, node: usize) -> Stderr {
+        self.children[node].as_ref().map(|child| child.log.capture.kept()).unwrap_or_default()
+    }
+
+    fn take_dead(&mut self) -> Option<usize> {
+        self.dead.pop_front()
+    }
+
+    fn remarks(&self) -> Vec<String> {
+        let logs = self.names.iter().zip(&self.children);
+        log::incomplete_logs(logs.filter_map(|(name, child)| Some((name.as_str(), &child.as_ref()?.log))))
+    }
+}
+
+impl OwnCluster for Processes<'_> {
+    fn take_assertions(&mut self, zero: Time) -> Option<Assertions> {
+        let files = self.assertions.as_mut()?;
+        (0..self.names.len()).for_each(|node| files.end(node, since(self.started)));
+        Some(files.take(zero))
+    }
+}
+
+impl Drop for Processes<'_> {
+    fn drop(&mut self) {
+        let now = self.now();
+        for child in self.children.iter_mut().flatten() {
+            child.kill(self.reaper.as_mut(), &mut self.chunk, now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

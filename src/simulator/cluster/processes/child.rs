@@ -1,0 +1,193 @@
+//! A node's process and its three non-blocking pipes.
+
+use std::io;
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::Path;
+use std::process::ExitStatus;
+
+use gossip_gloomers_runtime::time::Time;
+use mio::unix::pipe::{Receiver, Sender};
+use mio::{Interest, Registry, Token};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, WaitIdStatus, kill_process_group, waitid};
+
+use super::reaper::Reaper;
+use crate::cluster::program::Launch;
+use crate::cluster::program::executable::ExecMode;
+use crate::cluster::program::log::Log;
+use crate::cluster::program::output::{MAX_STDERR_LINE, Output, READS_TO_DRAIN, flush};
+use crate::cluster::{OutputTail, Status};
+use crate::network::LineSplitter;
+
+/// The number of queued bytes that triggers an immediate write: the default capacity of a Linux pipe.
+const FLUSH_THRESHOLD: usize = 64 << 10;
+/// The maximum number of consecutive reads from one node's stdout (1 MiB), so that a flood cannot starve other nodes.
+const STDOUT_READS: usize = 16;
+/// The maximum number of consecutive reads from one node's stderr, which is not urgent.
+const STDERR_READS: usize = 1;
+
+/// The life cycle of a process.
+#[derive(Clone, Copy)]
+enum ChildState {
+    Running,
+    /// The process has exited but has not been reaped yet, so its process group ID cannot be reused. The group may
+    /// still have other members.
+    Exited(ExitStatus),
+    /// The whole group has been killed, and the process has been reaped.
+    Reaped(ExitStatus),
+}
+
+pub(super) struct Child {
+    process: std::process::Child,
+    state: ChildState,
+    stdin: Option<Sender>,
+    /// The bytes that have not been written to stdin yet.
+    outgoing: Vec<u8>,
+    /// Whether the stdin pipe is full.
+    stdin_full: bool,
+    pub(super) stdout: Output,
+    pub(super) stderr: Output,
+    pub(super) log: Log,
+    by: ExecMode,
+}
+
+impl Child {
+    /// Starts a node that appends to the given log.
+    pub(super) fn spawn(launch: &Launch, name: &str, assertions: Option<&Path>, mut log: Log) -> io::Result<Self> {
+        let (mut process, by) = launch.spawn(name, assertions)?;
+        log.capture.restart();
+        Ok(Self {
+            state: ChildState::Running,
+            stdin: process.stdin.take().map(Sender::from),
+            outgoing: Vec::new(),
+            stdin_full: false,
+            stdout: Output::stdout(process.stdout.take().map(Receiver::from), launch.assertions),
+            stderr: Output::new(process.stderr.take().map(Receiver::from), LineSplitter::up_to(MAX_STDERR_LINE)),
+            log,
+            by,
+            process,
+        })
+    }
+
+    /// Registers the pipes for polling.
+    pub(super) fn register(
+        &mut self,
+        registry: &Registry,
+        [on_stdin, on_stdout, on_stderr]: [Token; 3],
+    ) -> io::Result<()> {
+        if let Some(pipe) = &mut self.stdin {
+            pipe.set_nonblocking(true)?;
+            registry.register(pipe, on_stdin, Interest::WRITABLE)?;
+        }
+        for (pipe, token) in [(&mut self.stdout.pipe, on_stdout), (&mut self.stderr.pipe, on_stderr)] {
+            if let Some(pipe) = pipe {
+                pipe.set_nonblocking(true)?;
+                registry.register(pipe, token, Interest::READABLE)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the process ID, which is also the ID of the process group.
+    pub(super) fn group(&self) -> Pid {
+        Pid::from_child(&self.process)
+    }
+
+    pub(super) fn accepts(&self) -> bool {
+        !self.stdin_full
+    }
+
+    /// Queues a line for the next [`Child::flush`], or flushes immediately if the buffer is full.
+    pub(super) fn deliver(&mut self, line: &[u8]) {
+        self.outgoing.extend_from_slice(line);
+        if self.outgoing.len() >= FLUSH_THRESHOLD {
+            self.flush();
+        }
+    }
+
+    /// Writes as much of the queue as the pipe accepts. The queue is discarded if the node has closed its stdin.
+    pub(super) fn flush(&mut self) {
+        if !self.stdin_full {
+            self.stdin_full = flush(&mut self.stdin, &mut self.outgoing).is_full;
+        }
+    }
+
+    /// Handles stdin becoming writable. Returns whether the node was blocked and can now accept input again.
+    pub(super) fn on_writable(&mut self) -> bool {
+        let was_full = std::mem::take(&mut self.stdin_full);
+        self.flush();
+        was_full && !self.stdin_full
+    }
+
+    pub(super) fn read_stdout(&mut self, chunk: &mut [u8], on_line: &mut dyn FnMut(&[u8])) {
+        self.stdout.read(STDOUT_READS, chunk, |_| {}, on_line);
+    }
+
+    pub(super) fn read_stderr(&mut self, chunk: &mut [u8], now: Time) {
+        self.stderr.read_stderr(STDERR_READS, chunk, &mut self.log, now);
+    }
+
+    /// Returns whether the process has exited since the last call. If so, also reads the rest of its stderr.
+    pub(super) fn has_just_exited(&mut self, chunk: &mut [u8], now: Time) -> bool {
+        let ChildState::Running = self.state else { return false };
+        let ended = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let Ok(Some(status)) = waitid(WaitId::Pid(self.group()), ended) else { return false };
+        self.state = ChildState::Exited(exit_status(&status));
+        self.stderr.read_stderr(READS_TO_DRAIN, chunk, &mut self.log, now);
+        self.stdout.ready = true;
+        true
+    }
+
+    /// Returns the last observed status of the process.
+    pub(super) fn status(&self) -> Status {
+        match self.state {
+            ChildState::Running => Status::Alive,
+            ChildState::Exited(status) | ChildState::Reaped(status) => self.by.dead(status),
+        }
+    }
+
+    /// Kills the process group, even if the process itself has already exited.
+    pub(super) fn kill(&mut self, reaper: Option<&mut Reaper>, chunk: &mut [u8], now: Time) {
+        let own = match self.state {
+            ChildState::Running => None,
+            ChildState::Exited(status) => Some(status),
+            ChildState::Reaped(_) => return,
+        };
+        kill_process_group(self.group(), Signal::KILL).ok();
+        self.process.kill().ok();
+        if let Some(reaper) = reaper {
+            reaper.forget(self.group());
+        }
+        let status = self.process.wait().unwrap_or_default();
+        self.state = ChildState::Reaped(own.unwrap_or(status));
+        self.stderr.read_stderr(READS_TO_DRAIN, chunk, &mut self.log, now);
+        self.stdout.read(READS_TO_DRAIN, chunk, |_| {}, |_| {});
+        self.stdin = None;
+        self.stdout.close();
+        self.stderr.close();
+    }
+
+    /// Sends a signal to the process group, unless the process has exited.
+    pub(super) fn signal(&self, signal: Signal) {
+        if let ChildState::Running = self.state {
+            // This is safe even if the process has just exited, because its ID is not reused until it is reaped.
+            kill_process_group(self.group(), signal).ok();
+        }
+    }
+
+    pub(super) fn unfinished(&self) -> &[u8] {
+        self.stdout.lines.unfinished()
+    }
+
+    pub(super) fn output_tail(&self) -> OutputTail {
+        OutputTail { stdout: self.stdout.recent.lines(), stderr: self.log.capture.tail(&self.stderr.recent) }
+    }
+}
+
+fn exit_status(status: &WaitIdStatus) -> ExitStatus {
+    let dumped = if status.dumped() { 0x80 } else { 0 };
+    ExitStatus::from_raw(match (status.exit_status(), status.terminating_signal()) {
+        (Some(code), _) => code << 8,
+        (None, Some(signal)) => signal | dumped,
+        (None, None) => 0,
+    })
+}

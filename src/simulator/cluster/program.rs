@@ -1,0 +1,132 @@
+//! Starts a program as a node and captures its output. Used both in real time and in virtual time.
+
+pub mod executable;
+mod folders;
+pub(super) mod kept_files;
+pub(super) mod log;
+pub(super) mod output;
+pub(super) mod stderr_capture;
+
+use std::io;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{self, Command, Stdio};
+
+use super::assertions::OUTPUT_VARIABLE;
+use executable::{ExecMode, spawn, spawn_prepared};
+use log::{Log, LogFile};
+use stderr_capture::StderrCapture;
+
+pub use executable::executable;
+pub use folders::{DATA_DIR_VARIABLE, Folders};
+pub use gossip_gloomers_tracer::folders::file_name;
+
+/// The settings for starting a node's process.
+#[derive(Debug)]
+pub struct Launch {
+    /// The executable, as returned by [`executable`].
+    pub program: PathBuf,
+    /// The arguments, which are the same for every node.
+    pub arguments: Vec<String>,
+    /// An existing folder in which each node's stderr is saved as `<node>.log`; `None` to write no log files.
+    pub logs: Option<PathBuf>,
+    /// Whether to copy the nodes' stderr to our own.
+    pub log_stderr: bool,
+    /// The nodes' data folders, which survive restarts.
+    pub folders: Folders,
+    /// Whether each node also receives its data folder as `--data-dir`.
+    pub durable: bool,
+    /// The folder that receives the other files that the nodes have written in virtual time; `None` to discard them.
+    pub files: Option<PathBuf>,
+    /// The program that the clients' hosts run instead of the nodes' program.
+    pub client: Option<ClientLaunch>,
+    /// Whether to collect the [assertions](super::assertions) of all programs.
+    pub assertions: bool,
+}
+
+/// The settings for starting a client program.
+#[derive(Debug)]
+pub struct ClientLaunch {
+    /// The names of the hosts that run the program.
+    pub hosts: Vec<String>,
+    /// The executable, as returned by [`executable`].
+    pub program: PathBuf,
+    pub arguments: Vec<String>,
+}
+
+impl Launch {
+    /// Returns settings for nodes that leave no files behind.
+    pub fn new(program: PathBuf, arguments: Vec<String>) -> Self {
+        Self {
+            program,
+            arguments,
+            logs: None,
+            log_stderr: false,
+            folders: Folders::temporary(),
+            durable: false,
+            files: None,
+            client: None,
+            assertions: false,
+        }
+    }
+
+    /// Starts a node in the system's temporary directory. It has piped standard streams, and its own process group so
+    /// that its subprocesses can be killed with it. `assertions` is the file to which it writes its assertions.
+    pub(in crate::cluster) fn spawn(
+        &self,
+        name: &str,
+        assertions: Option<&Path>,
+    ) -> io::Result<(process::Child, ExecMode)> {
+        let folder = self.folders.of(name);
+        // Ignore errors: most nodes never use the folder, and those that do will report the problem themselves.
+        std::fs::create_dir_all(&folder).ok();
+        spawn(self.program_of(name), |command| {
+            command.envs(assertions.map(|file| (OUTPUT_VARIABLE, file)));
+            self.prepare(name, &folder, command.current_dir(std::env::temp_dir()));
+        })
+    }
+
+    /// Like [`spawn`](Self::spawn), for a node that knows its data folder as `folder`. `prepare` must set the
+    /// working directory, and may add hooks that run in the child process before `exec`.
+    pub(in crate::cluster) fn spawn_prepared(
+        &self,
+        name: &str,
+        folder: &Path,
+        prepare: impl Fn(&mut Command),
+    ) -> io::Result<(process::Child, ExecMode)> {
+        spawn_prepared(self.program_of(name), |command| {
+            self.prepare(name, folder, command);
+            prepare(command);
+        })
+    }
+
+    /// Returns the client program if the host with this name runs it.
+    fn client_on(&self, name: &str) -> Option<&ClientLaunch> {
+        self.client.as_ref().filter(|client| client.hosts.iter().any(|host| host == name))
+    }
+
+    fn program_of(&self, name: &str) -> &Path {
+        self.client_on(name).map_or(&self.program, |client| &client.program)
+    }
+
+    fn prepare(&self, name: &str, folder: &Path, command: &mut Command) {
+        let client = self.client_on(name);
+        command.args(client.map_or(&self.arguments, |client| &client.arguments));
+        if self.durable && client.is_none() {
+            command.arg("--data-dir").arg(folder);
+        }
+        command
+            .env(DATA_DIR_VARIABLE, folder)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .process_group(0);
+    }
+
+    /// Opens the log of a node.
+    pub(in crate::cluster) fn log(&self, name: &str) -> Log {
+        let open = |logs: &PathBuf| LogFile::open(&logs.join(format!("{}.log", file_name(name))));
+        let file = self.logs.as_ref().map_or_else(LogFile::discard, open);
+        Log { file, capture: StderrCapture::new(name, self.log_stderr) }
+    }
+}

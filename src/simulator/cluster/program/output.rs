@@ -1,0 +1,157 @@
+//! Non-blocking I/O on a program's pipes, keeping the last lines of its output.
+
+use std::collections::VecDeque;
+use std::io::{self, Read as _, Write as _};
+
+use gossip_gloomers_runtime::time::Time;
+use mio::unix::pipe::{Receiver, Sender};
+
+use super::log::Log;
+use crate::cluster::assertions::NoticeFilter;
+use crate::network::LineSplitter;
+
+/// The number of lines kept from each of stdout and stderr for a crash report.
+const TAIL_LINES: usize = 32;
+/// The maximum length of a kept line, in bytes.
+const MAX_TAIL_LINE_BYTES: usize = 1_000;
+/// The number of 64 KiB reads that is enough to drain any pipe: Linux limits a pipe's capacity to 1 MiB.
+pub(in crate::cluster) const READS_TO_DRAIN: usize = 16;
+/// The length in bytes at which lines on stderr are truncated.
+pub(in crate::cluster) const MAX_STDERR_LINE: usize = 64 << 10;
+
+/// The result of [`flush`].
+pub(in crate::cluster) struct Flushed {
+    /// The number of bytes written.
+    pub(in crate::cluster) bytes: usize,
+    /// Whether the pipe was full.
+    pub(in crate::cluster) is_full: bool,
+}
+
+/// Writes as much of the queue as the pipe accepts. If the reader has closed the pipe, drops the pipe and the queue.
+pub(in crate::cluster) fn flush(stdin: &mut Option<Sender>, queue: &mut Vec<u8>) -> Flushed {
+    let (mut bytes, mut is_full) = (0, false);
+    while bytes < queue.len() && !is_full {
+        let Some(pipe) = stdin else { break };
+        match pipe.write(&queue[bytes..]) {
+            Ok(count) => bytes += count,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => is_full = true,
+            Err(_) => *stdin = None,
+        }
+    }
+    queue.drain(..bytes);
+    if stdin.is_none() {
+        queue.clear();
+    }
+    Flushed { bytes, is_full }
+}
+
+/// A node's stdout or stderr.
+pub(in crate::cluster) struct Output {
+    pub(in crate::cluster) pipe: Option<Receiver>,
+    /// Whether there may be more to read.
+    pub(in crate::cluster) ready: bool,
+    pub(in crate::cluster) lines: LineSplitter,
+    pub(in crate::cluster) recent: RecentLines,
+    notices: Option<NoticeFilter>,
+}
+
+impl Output {
+    pub(in crate::cluster) fn new(pipe: Option<Receiver>, lines: LineSplitter) -> Self {
+        Self { pipe, ready: false, lines, recent: RecentLines::default(), notices: None }
+    }
+
+    /// Creates a program's stdout. If the program's assertions are collected, the notices of its SDK are left out.
+    pub(in crate::cluster) fn stdout(pipe: Option<Receiver>, has_assertions: bool) -> Self {
+        Self { notices: has_assertions.then(NoticeFilter::default), ..Self::new(pipe, LineSplitter::default()) }
+    }
+
+    /// Reads stderr into a node's log. Returns the number of bytes read.
+    pub(in crate::cluster) fn read_stderr(
+        &mut self,
+        reads: usize,
+        chunk: &mut [u8],
+        log: &mut Log,
+        now: Time,
+    ) -> usize {
+        let (mut count, Log { file, capture }) = (0, log);
+        let write = |bytes: &[u8]| {
+            count += bytes.len();
+            file.write(bytes);
+        };
+        self.read(reads, chunk, write, |line| capture.record_line(now, line));
+        count
+    }
+
+    /// Reads at most `reads` times; `ready` stays set if there may be more.
+    pub(in crate::cluster) fn read(
+        &mut self,
+        reads: usize,
+        chunk: &mut [u8],
+        mut on_bytes: impl FnMut(&[u8]),
+        mut on_line: impl FnMut(&[u8]),
+    ) {
+        let Self { pipe, ready, lines, recent, notices } = self;
+        let mut on_line = |line: &[u8]| {
+            if !notices.as_mut().is_some_and(|notices| notices.removes(line)) {
+                recent.keep(line);
+                on_line(line);
+            }
+        };
+        *ready = pipe.is_some();
+        for _ in 0..reads {
+            let Some(open) = pipe else { return };
+            match open.read(chunk) {
+                Ok(count @ 1..) => {
+                    on_bytes(&chunk[..count]);
+                    lines.feed(&chunk[..count], &mut on_line);
+                }
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    *ready = false;
+                    return;
+                }
+                Ok(0) | Err(_) => {
+                    lines.finish(&mut on_line);
+                    (*pipe, *ready) = (None, false);
+                }
+            }
+        }
+    }
+
+    pub(in crate::cluster) fn close(&mut self) {
+        (self.pipe, self.ready) = (None, false);
+    }
+}
+
+/// The last lines of a stream.
+#[derive(Default)]
+pub(in crate::cluster) struct RecentLines(VecDeque<Vec<u8>>);
+
+impl RecentLines {
+    pub(super) fn keep(&mut self, line: &[u8]) {
+        let line = &line[..line.len().min(MAX_TAIL_LINE_BYTES)];
+        let mut kept =
+            if self.0.len() == TAIL_LINES { self.0.pop_front().expect("the queue is full") } else { Vec::new() };
+        kept.clear();
+        kept.extend_from_slice(line);
+        self.0.push_back(kept);
+    }
+
+    pub(in crate::cluster) fn lines(&self) -> Vec<String> {
+        self.0.iter().map(|line| printable(line)).collect()
+    }
+}
+
+/// Escapes control characters, which a terminal might otherwise interpret.
+pub(super) fn printable(line: &[u8]) -> String {
+    let text = String::from_utf8_lossy(line);
+    if line.iter().all(|byte| (b' '..=b'~').contains(byte)) {
+        return text.into_owned();
+    }
+    let mut printable = String::with_capacity(text.len());
+    for c in text.chars() {
+        if c.is_control() && c != '\t' { printable.extend(c.escape_default()) } else { printable.push(c) }
+    }
+    printable
+}

@@ -1,0 +1,90 @@
+//! Captures a node's stderr in memory: the first lines with their timestamps, and the stack traces.
+
+use gossip_gloomers_checker::terminal;
+use gossip_gloomers_runtime::time::Time;
+
+use super::output::{RecentLines, printable};
+use crate::cluster::crash_output::{TraceParser, cause};
+use crate::network::Stderr;
+
+/// The maximum number of bytes kept per node, so that even 25 nodes that log every message use only 25 MiB.
+const MAX_KEPT: usize = 1 << 20;
+/// The memory that a line uses in addition to its text, in bytes.
+const OVERHEAD: usize = size_of::<Time>();
+
+pub(in crate::cluster) struct StderrCapture {
+    node: String,
+    /// Whether lines are copied to our own stderr.
+    copied: bool,
+    kept: Stderr,
+    traces: TraceParser,
+}
+
+impl StderrCapture {
+    pub(super) fn new(node: &str, copied: bool) -> Self {
+        Self { node: node.to_owned(), copied, kept: Stderr::default(), traces: TraceParser::default() }
+    }
+
+    /// Notes that the node has restarted, so that the following lines come from a new process.
+    pub(in crate::cluster) fn restart(&mut self) {
+        self.traces.restart();
+    }
+
+    /// Records a line that the node wrote.
+    pub(super) fn record_line(&mut self, now: Time, line: &[u8]) {
+        if self.copied {
+            terminal::print_stderr_line(format_args!("{} stderr: {}", self.node, String::from_utf8_lossy(line)));
+        }
+        let line = printable(line);
+        self.traces.read(now, &line);
+        let Stderr { text, times, left, .. } = &mut self.kept;
+        if *left > 0 || text.len() + line.len() + OVERHEAD * times.len() > MAX_KEPT {
+            *left += 1;
+            return;
+        }
+        text.push_str(&line);
+        text.push('\n');
+        times.push(now);
+    }
+
+    /// Returns the last lines of the current process. If the final stack trace is too long for them to show the cause,
+    /// returns the trace's cause and location instead.
+    pub(in crate::cluster) fn tail(&self, recent: &RecentLines) -> Vec<String> {
+        let lines = recent.lines();
+        let last = self.traces.last().filter(|last| last.is_last() && cause(&last.lines) != cause(&lines));
+        last.map_or(lines, |last| last.lines.clone())
+    }
+
+    pub(in crate::cluster) fn kept(&self) -> Stderr {
+        let traces = self.traces.found().into_iter().map(|trace| (trace.at, trace.lines));
+        Stderr { traces: traces.collect(), ..self.kept.clone() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_lines_and_the_cause_of_a_long_trace_are_kept() {
+        let mut capture = StderrCapture::new("n1", false);
+        let mut recent = RecentLines::default();
+        let mut record_line = |capture: &mut StderrCapture, second: u64, lines: &[&str]| {
+            for line in lines {
+                recent.keep(line.as_bytes());
+                capture.record_line(Time::from_millis(second * 1_000), line.as_bytes());
+            }
+            capture.tail(&recent)
+        };
+        assert_eq!(record_line(&mut capture, 1, &["started"]), ["started"]);
+        let crash = ["panic: no such node", "", "goroutine 1 [running]:", "main.main()", "\t/src/main.go:9 +0x1d"];
+        assert_eq!(record_line(&mut capture, 2, &crash)[1..], crash);
+        let frame = "\t/usr/lib/go-1.19/src/runtime/proc.go:250 +0x212";
+        assert_eq!(record_line(&mut capture, 2, &vec![frame; MAX_KEPT / frame.len()]), [crash[0], crash[4]]);
+        let Stderr { text, times, left, traces } = capture.kept();
+        assert_eq!((text.lines().count(), times[0], times[1]), (times.len(), Time::from_millis(1_000), traces[0].0));
+        assert!(text.starts_with("started\npanic: no such node\n") && text.len() < MAX_KEPT && left > 0);
+        capture.restart();
+        assert_eq!(record_line(&mut capture, 3, &["again"]).last().map(String::as_str), Some("again"));
+    }
+}

@@ -1,0 +1,552 @@
+//! Runs programs in virtual time, by intercepting the system calls that block, read the clock or return random bytes.
+//!
+//! The programs run unmodified under ptrace, with only one thread running at a time across all nodes. Computation takes
+//! no virtual time. When every thread is blocked, time jumps to the next event. Deliveries precede timeouts that are
+//! due at the same instant. See `docs/programs-in-virtual-time.md` for the limits of determinism.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::io;
+use std::path::Path;
+use std::process::Command;
+use std::rc::Rc;
+
+use gossip_gloomers_runtime::time::{Duration, Time};
+use gossip_gloomers_tracer::{self as tracer, Tracer, explain_refusal, folders};
+use mio::unix::pipe::{Receiver, Sender};
+
+use crate::cluster::assertions::{Assertions, Collector, OUTPUT_VARIABLE};
+use crate::cluster::probe::SharedProbe;
+use crate::cluster::program::Launch;
+use crate::cluster::program::executable::ExecMode;
+use crate::cluster::program::kept_files::RunFiles;
+use crate::cluster::program::log::{Log, incomplete_logs};
+use crate::cluster::program::output::{MAX_STDERR_LINE, Output, flush};
+use crate::cluster::{Cluster, DiskFault, Flooded, Halt, OutputTail, OwnCluster, Skew, Status};
+use crate::network::jitter::{Delays, ProgramDelays};
+use crate::network::{Fate, LineSplitter, MAX_LINE_BYTES, SocketLinks, Stderr, Transfer};
+
+#[cfg(feature = "command")]
+pub use gossip_gloomers_tracer::{block_sigchld, unblock_sigchld_on_spawn};
+
+/// Whether programs can be traced on this platform.
+pub const IS_POSSIBLE: bool = true;
+/// The pipe capacity in bytes: the most that Linux grants unprivileged users, because we cannot read while a program
+/// runs.
+const PIPE_CAPACITY: usize = 1 << 20;
+/// The number of unread bytes at which a node stops accepting input, like a real-time process whose stdin pipe is full.
+const MAX_UNREAD: usize = 64 << 10;
+/// The maximum number of lines that the nodes may write per second of virtual time. This is ten times the rate of an
+/// inefficient broadcast implementation, and simulating that many lines takes about ten seconds of real time. A higher
+/// rate is treated as an endless flood. The runner recognizes most floods sooner, by other signs.
+const MAX_LINES: u64 = 100_000;
+/// The maximum number of bytes that a program may write to stdout without a newline. Endless output could otherwise
+/// keep virtual time from advancing. A shorter line that exceeds the limit for lines only mutes its node.
+const MAX_UNENDED_BYTES: usize = 2 * MAX_LINE_BYTES;
+/// The number of message bytes that can be written, routed and parsed in one unit of [`Cluster::work`].
+const BYTES_PER_WORK: u64 = 10;
+
+/// The variables that a shell changes from one command to the next. Programs do not inherit them, because the size of
+/// the environment can shift a garbage collection, and with it the whole schedule of a replay.
+const VOLATILE_VARIABLES: [&str; 4] = ["_", "OLDPWD", "PWD", "SHLVL"];
+
+/// A cluster of programs in virtual time. They are killed when it is dropped, or by the kernel if this process exits.
+pub struct TracedCluster {
+    tracer: Tracer,
+    /// This field follows `tracer`, so that the files are moved only after all programs have ended.
+    _files: RunFiles,
+    /// The source of the nodes' wake-up delays and stalls.
+    delays: Delays,
+    launch: Launch,
+    names: Vec<String>,
+    hosts: Vec<NodeIo>,
+    dead: VecDeque<usize>,
+    /// The start of the current one-second window, and the number of lines that the nodes have written in it.
+    lines: (Time, u64),
+    /// The total size of all lines delivered to the nodes or read from their stdout, in bytes.
+    piped_bytes: u64,
+    chunk: Vec<u8>,
+    /// A note on the first power failure that could not be applied to the real files.
+    power_error: Option<String>,
+    probe: Option<SharedProbe>,
+    /// The tracer feeds the collector while the programs run.
+    assertions: Option<Rc<RefCell<Collector>>>,
+}
+
+/// The I/O state of one node.
+struct NodeIo {
+    pipes: Option<Pipes>,
+    log: Option<Log>,
+    by: ExecMode,
+    /// The lag with which a slow node reads its input.
+    lag: Duration,
+    /// The simulated delay of the node's next wake-up.
+    waking: Duration,
+}
+
+struct Pipes {
+    stdin: Option<Sender>,
+    /// The queued input lines, each with the time at which it is due.
+    lines: VecDeque<(Time, Vec<u8>)>,
+    /// The bytes that are due but have not been written to stdin yet.
+    outgoing: Vec<u8>,
+    stdout: Output,
+    stderr: Output,
+}
+
+/// The result of reading the nodes' output.
+#[derive(Default)]
+struct Drained {
+    bytes: usize,
+    lines: u64,
+    /// Whether any node has exited.
+    has_ended: bool,
+    /// A node whose unfinished line has exceeded [`MAX_UNENDED_BYTES`].
+    endless: Option<usize>,
+}
+
+impl tracer::Links for SocketLinks {
+    fn latency(&mut self, from: usize, to: usize) -> Option<Duration> {
+        Self::latency(self, from, to)
+    }
+
+    fn is_partitioned(&self, from: usize, to: usize) -> bool {
+        Self::is_cut(self, from, to)
+    }
+}
+
+impl std::fmt::Debug for TracedCluster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TracedCluster").field("names", &self.names).finish_non_exhaustive()
+    }
+}
+
+impl TracedCluster {
+    /// Creates a cluster with the given node IDs, without starting any node. Each thread may have its own cluster.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the operating system cannot create a timer or a temporary folder.
+    pub fn new(launch: Launch, names: Vec<String>, seed: u64) -> io::Result<Self> {
+        let zero = Duration::ZERO;
+        let host = || NodeIo { pipes: None, log: None, by: ExecMode::System, lag: zero, waking: zero };
+        let files = RunFiles::of(&launch);
+        let explain =
+            |error| io::Error::other(format!("cannot set up virtual time in {}: {error}", files.path().display()));
+        let mut tracer = Tracer::new(names.clone(), seed, files.path(), &launch.program).map_err(explain)?;
+        let assertions = launch.assertions.then(|| Rc::new(RefCell::new(Collector::new(names.clone()))));
+        if let Some(collector) = assertions.clone() {
+            tracer
+                .capture(move |it| collector.borrow_mut().feed(it.node, it.thread, it.at, it.bytes))
+                .map_err(explain)?;
+        }
+        Ok(Self {
+            tracer,
+            _files: files,
+            delays: Delays::default(),
+            launch,
+            hosts: names.iter().map(|_| host()).collect(),
+            names,
+            dead: VecDeque::new(),
+            lines: (Time::ZERO, 0),
+            piped_bytes: 0,
+            chunk: vec![0; PIPE_CAPACITY],
+            power_error: None,
+            probe: None,
+            assertions,
+        })
+    }
+
+    /// Lets a probe look at the programs' threads. Call this before any node is started.
+    #[must_use]
+    pub fn probed_by(mut self, probe: Option<SharedProbe>) -> Self {
+        if let Some(probe) = probe.clone() {
+            self.tracer.observe(probe);
+        }
+        self.probe = probe;
+        self
+    }
+
+    /// Advances the clock while all threads are blocked.
+    fn advance_to(&mut self, time: Time) {
+        if let Some(probe) = &self.probe {
+            probe.borrow_mut().on_idle(time, &|node| self.tracer.stopped_threads(node));
+        }
+        self.tracer.advance_to(time);
+    }
+
+    /// Runs threads until all of them are blocked, or until one is preempted.
+    fn run(&mut self) -> io::Result<()> {
+        self.tracer.run().inspect_err(|_| {
+            if let Some((probe, (node, thread))) = self.probe.as_ref().zip(self.tracer.busy_thread()) {
+                probe.borrow_mut().on_busy(node, &thread);
+            }
+        })
+    }
+
+    /// Writes the lines that are due to the nodes' stdin. Returns whether anything was written.
+    fn feed(&mut self) -> bool {
+        let mut any = false;
+        for (node, host) in self.hosts.iter_mut().enumerate() {
+            let Some(pipes) = &mut host.pipes else { continue };
+            let before = pipes.outgoing.len();
+            while pipes.lines.front().is_some_and(|(due, _)| *due <= self.tracer.now())
+                && let Some((_, line)) = pipes.lines.pop_front()
+            {
+                pipes.outgoing.extend_from_slice(&line);
+            }
+            if pipes.outgoing.len() > before {
+                host.waking = self.delays.waking();
+                self.tracer.set_wake_latency(node, host.waking);
+            }
+            if flush(&mut pipes.stdin, &mut pipes.outgoing).bytes > 0 {
+                self.tracer.notify_input(node);
+                any = true;
+            }
+        }
+        any
+    }
+
+    /// Reads the output of every node that has run.
+    fn drain(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Drained {
+        let (mut drained, now) = (Drained::default(), self.tracer.now());
+        for node in 0..self.hosts.len() {
+            if !self.tracer.has_run(node) {
+                continue;
+            }
+            let (lines, mut bytes) = (&mut drained.lines, 0);
+            drained.bytes += self.read(node, &mut |line| {
+                *lines += 1;
+                bytes += line.len() as u64;
+                on_line(node, now, line);
+            });
+            self.piped_bytes += bytes;
+            if self.hosts[node].pipes.as_ref().is_some_and(|pipes| pipes.stdout.lines.unended() > MAX_UNENDED_BYTES) {
+                drained.endless = Some(node);
+            }
+            if bytes > 0 {
+                self.tracer.end_startup(node);
+            }
+        }
+        self.dead.extend(self.tracer.take_exited());
+        drained.has_ended = !self.dead.is_empty();
+        drained
+    }
+
+    /// Counts lines of output, and fails if they exceed [`MAX_LINES`] within one second.
+    fn count_lines(&mut self, lines: u64) -> Result<(), Halt> {
+        if self.tracer.now().since(self.lines.0) >= Duration::from_secs(1) {
+            self.lines = (self.tracer.now(), 0);
+        }
+        self.lines.1 += lines;
+        if self.lines.1 <= MAX_LINES {
+            return Ok(());
+        }
+        let evidence = format!("within one second, they sent more than {MAX_LINES} messages");
+        Err(Halt::Io(io::Error::other(Flooded(evidence))))
+    }
+
+    /// Reads one node's output. Returns the number of bytes read.
+    fn read(&mut self, node: usize, on_line: &mut dyn FnMut(&[u8])) -> usize {
+        let NodeIo { pipes: Some(pipes), log: Some(log), .. } = &mut self.hosts[node] else { return 0 };
+        // One read empties a pipe. If the node has exited, a second read detects the end of the stream.
+        let reads = if self.tracer.status(node) == tracer::Status::Alive { 1 } else { 2 };
+        let mut bytes = 0;
+        let on_bytes = |read: &[u8]| {
+            bytes += read.len();
+            if let Some(probe) = &self.probe {
+                probe.borrow_mut().on_output(node, self.tracer.now(), read);
+            }
+        };
+        pipes.stdout.read(reads, &mut self.chunk, on_bytes, on_line);
+        bytes + pipes.stderr.read_stderr(reads, &mut self.chunk, log, self.tracer.now())
+    }
+
+    /// Returns when the next queued line is due at any node.
+    fn next_line(&self) -> Option<Time> {
+        self.hosts.iter().filter_map(|host| Some(host.pipes.as_ref()?.lines.front()?.0)).min()
+    }
+}
+
+impl Cluster for TracedCluster {
+    fn now(&self) -> Time {
+        self.tracer.now()
+    }
+
+    fn start(&mut self, node: usize) -> io::Result<()> {
+        self.kill(node);
+        let folder = Path::new(folders::TMP).join(folders::NODES).join(folders::file_name(&self.names[node]));
+        let trace = self.tracer.prepare(node)?;
+        let environment = self.probe.as_ref().map(|probe| probe.borrow().environment()).unwrap_or_default();
+        let assertions = self.launch.assertions.then(|| (OUTPUT_VARIABLE, self.tracer.captured_file(node)));
+        let prepare = |command: &mut Command| {
+            for variable in VOLATILE_VARIABLES {
+                command.env_remove(variable);
+            }
+            trace(command.envs(environment.iter().cloned()).envs(assertions.clone()));
+        };
+        let (mut process, by) =
+            self.launch.spawn_prepared(&self.names[node], &folder, prepare).map_err(explain_refusal)?;
+        let started = self.tracer.start(node, &process);
+        let host = &mut self.hosts[node];
+        host.by = by;
+        host.log.get_or_insert_with(|| self.launch.log(&self.names[node])).capture.restart();
+        let stdin = process.stdin.take().map(Sender::from);
+        let stdout = process.stdout.take().map(Receiver::from);
+        let stderr = process.stderr.take().map(Receiver::from);
+        if let Some(pipe) = &stdin {
+            pipe.set_nonblocking(true)?;
+            rustix::pipe::fcntl_setpipe_size(pipe, PIPE_CAPACITY).ok();
+        }
+        for pipe in stdout.iter().chain(&stderr) {
+            pipe.set_nonblocking(true)?;
+            rustix::pipe::fcntl_setpipe_size(pipe, PIPE_CAPACITY).ok();
+        }
+        host.pipes = Some(Pipes {
+            stdin,
+            lines: VecDeque::new(),
+            outgoing: Vec::new(),
+            stdout: Output::stdout(stdout, self.launch.assertions),
+            stderr: Output::new(stderr, LineSplitter::up_to(MAX_STDERR_LINE)),
+        });
+        started
+    }
+
+    fn accepts(&self, node: usize) -> bool {
+        self.hosts[node].pipes.as_ref().is_none_or(|pipes| {
+            let waiting: usize = pipes.lines.iter().map(|(_, line)| line.len()).sum();
+            waiting == 0 && pipes.outgoing.is_empty() || waiting + pipes.outgoing.len() < MAX_UNREAD
+        })
+    }
+
+    fn deliver(&mut self, node: usize, line: &[u8]) {
+        let now = self.tracer.now();
+        let host = &mut self.hosts[node];
+        let Some(pipes) = &mut host.pipes else { return };
+        let due = match pipes.lines.back() {
+            None => self.delays.node(node, now + host.lag + host.waking),
+            Some((last, _)) => (*last).max(now + host.lag),
+        };
+        self.piped_bytes += line.len() as u64;
+        pipes.lines.push_back((due, line.to_vec()));
+    }
+
+    fn wait(&mut self, until: Option<Time>, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<(), Halt> {
+        loop {
+            self.feed();
+            self.run()?;
+            let drained = self.drain(on_line);
+            if let Some(node) = drained.endless {
+                let (name, limit) = (&self.names[node], MAX_UNENDED_BYTES >> 20);
+                return Err(
+                    io::Error::other(format!("{name} wrote over {limit} MiB to stdout without a newline")).into()
+                );
+            }
+            if drained.lines > 0 || drained.has_ended {
+                return self.count_lines(drained.lines);
+            }
+            // Threads that were blocked on a full pipe must run before time advances.
+            if drained.bytes > 0 && self.tracer.has_untracked_threads() || self.feed() {
+                continue;
+            }
+            if until.is_some_and(|until| until <= self.tracer.now()) {
+                return Ok(());
+            }
+            let next = self.tracer.next_due().into_iter().chain(self.next_line()).min();
+            let is_anyone_ready = self.tracer.has_ready_threads();
+            match next.filter(|next| is_anyone_ready || until.is_none_or(|until| *next < until)) {
+                // A thread that is computing is always runnable.
+                _ if is_anyone_ready => {
+                    if next.is_some_and(|next| next <= self.tracer.now()) && !self.feed() {
+                        self.tracer.wake_due()?;
+                    }
+                    // Computation takes real time, so let the caller check whether the test was interrupted.
+                    return Ok(());
+                }
+                Some(next) => {
+                    self.advance_to(next);
+                    if !self.feed() {
+                        self.tracer.wake_due()?;
+                    }
+                }
+                None => {
+                    let Some(until) = until else {
+                        return Err(Halt::Io(io::Error::other(super::ALL_IDLE)));
+                    };
+                    self.advance_to(until);
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    fn kill(&mut self, node: usize) {
+        self.tracer.kill(node);
+        self.read(node, &mut |_| {});
+        if let Some(collector) = &self.assertions {
+            collector.borrow_mut().end(node);
+        }
+        if let Some(pipes) = &mut self.hosts[node].pipes {
+            pipes.stdin = None;
+            pipes.lines.clear();
+            pipes.outgoing.clear();
+            pipes.stdout.close();
+            pipes.stderr.close();
+        }
+    }
+
+    fn pause(&mut self, node: usize) {
+        self.tracer.set_paused(node, true);
+    }
+
+    fn resume(&mut self, node: usize) {
+        self.tracer.set_paused(node, false);
+    }
+
+    fn slow(&mut self, node: usize, lag: Duration) {
+        let now = self.tracer.now();
+        let host = &mut self.hosts[node];
+        host.lag = lag;
+        // Lines must stay in order when the lag shrinks.
+        for (due, _) in host.pipes.iter_mut().flat_map(|pipes| &mut pipes.lines) {
+            *due = (*due).min(now + lag);
+        }
+        self.tracer.set_lag(node, lag);
+    }
+
+    fn set_clock_back(&mut self, node: usize, back: Duration) {
+        self.tracer.set_clock_back(node, back);
+    }
+
+    fn skew(&mut self, node: usize, skew: Skew) {
+        self.tracer.skew(node, skew.faster_ppm, skew.ahead);
+    }
+
+    fn set_processors(&mut self, processors: u32) {
+        self.tracer.set_cpus(processors);
+    }
+
+    fn lose_power_at_kills(&mut self) {
+        self.tracer.simulate_power_failures();
+    }
+
+    fn cut_power(&mut self, node: usize) -> Vec<String> {
+        self.tracer.cut_power(node).unwrap_or_else(|error| {
+            let name = &self.names[node];
+            self.power_error
+                .get_or_insert(format!("a power failure of {name} could not be simulated in full: {error}"));
+            Vec::new()
+        })
+    }
+
+    fn set_disk_fault(&mut self, node: usize, fault: Option<DiskFault>) {
+        let convert = |fault| match fault {
+            DiskFault::Error => tracer::DiskFault::Error,
+            DiskFault::Full => tracer::DiskFault::Full,
+            DiskFault::SyncError => tracer::DiskFault::SyncError,
+            DiskFault::Stall => tracer::DiskFault::Stall,
+        };
+        self.tracer.set_disk_fault(node, fault.map(convert));
+    }
+
+    fn has_seen_disk_error(&self, node: usize) -> bool {
+        self.tracer.has_seen_disk_error(node)
+    }
+
+    fn delay(&mut self, delays: Delays) {
+        self.delays = delays;
+        self.tracer.set_stalls(self.delays.stalls());
+        match self.delays.for_programs() {
+            Some(ProgramDelays { packet, sync, call }) => self.tracer.set_pace(tracer::Pace { packet, sync, call }),
+            None => self.tracer.clear_pace(),
+        }
+        for host in &mut self.hosts {
+            host.waking = self.delays.waking();
+        }
+    }
+
+    fn wire(&mut self, links: &SocketLinks) {
+        self.tracer.set_links(links.clone());
+    }
+
+    fn transfers(&mut self) -> Vec<Transfer> {
+        let now = self.tracer.now();
+        let transfer = |transfer: tracer::Transfer| {
+            let end = match transfer.fate {
+                tracer::TransferOutcome::Arrives(at) if at > now => None,
+                tracer::TransferOutcome::Arrives(at) => Some((at, Fate::Delivered)),
+                tracer::TransferOutcome::Partitioned => Some((transfer.sent, Fate::Partitioned)),
+                tracer::TransferOutcome::Dropped => Some((transfer.sent, Fate::Lost)),
+            };
+            let tracer::Transfer { from, to, port, bytes, sent, .. } = transfer;
+            Transfer { from, to, port, bytes, sent, end }
+        };
+        self.tracer.take_transfers().into_iter().map(transfer).collect()
+    }
+
+    fn status(&mut self, node: usize) -> Status {
+        match self.tracer.status(node) {
+            tracer::Status::NeverStarted => Status::Dead("never started".into()),
+            tracer::Status::Alive => Status::Alive,
+            tracer::Status::Exited(status) => {
+                match (self.hosts[node].by.dead(status), self.tracer.describe_unsupported_feature(node)) {
+                    (Status::Dead(how), Some(missed)) if !status.success() => Status::Dead(format!("{how}; {missed}")),
+                    (dead, _) => dead,
+                }
+            }
+        }
+    }
+
+    fn unfinished(&self, node: usize) -> &[u8] {
+        self.hosts[node].pipes.as_ref().map_or(&[], |pipes| pipes.stdout.lines.unfinished())
+    }
+
+    fn held_up(&self, node: usize) -> Option<String> {
+        self.tracer.describe_untrapped_call(node).or_else(|| self.tracer.describe_unsupported_feature(node))
+    }
+
+    fn output_tail(&self, node: usize) -> OutputTail {
+        let NodeIo { pipes: Some(pipes), log: Some(log), .. } = &self.hosts[node] else { return OutputTail::default() };
+        OutputTail { stdout: pipes.stdout.recent.lines(), stderr: log.capture.tail(&pipes.stderr.recent) }
+    }
+
+    fn stderr(&self, node: usize) -> Stderr {
+        self.hosts[node].log.as_ref().map(|log| log.capture.kept()).unwrap_or_default()
+    }
+
+    fn take_dead(&mut self) -> Option<usize> {
+        self.dead.pop_front()
+    }
+
+    fn is_exact(&self) -> bool {
+        self.tracer.is_exact()
+    }
+
+    fn work(&self) -> u64 {
+        self.tracer.work() + self.piped_bytes / BYTES_PER_WORK
+    }
+
+    fn remarks(&self) -> Vec<String> {
+        let logs = self.names.iter().zip(&self.hosts);
+        let mut remarks = incomplete_logs(logs.filter_map(|(name, host)| Some((name.as_str(), host.log.as_ref()?))));
+        remarks.extend(self.tracer.warnings().into_iter().chain(self.power_error.clone()));
+        remarks
+    }
+}
+
+impl OwnCluster for TracedCluster {
+    fn take_assertions(&mut self, zero: Time) -> Option<Assertions> {
+        self.assertions.as_ref().map(|collector| collector.borrow_mut().take(zero))
+    }
+}
+
+impl Drop for TracedCluster {
+    fn drop(&mut self) {
+        if let Some(probe) = &self.probe {
+            probe.borrow_mut().on_drop(self.tracer.now(), &|node| self.tracer.stopped_threads(node));
+        }
+        for node in 0..self.hosts.len() {
+            self.kill(node);
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! Implements `--checker`: runs a user's program on the history, and turns its answer into a report.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use gossip_gloomers_checker::check::{CheckReport, Paragraph, SearchBudget, Verdict, Violation};
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::{History, Op};
+use gossip_gloomers_checker::quote::{MAX_QUOTE, one_line, quote, truncate_chars};
+use gossip_gloomers_runtime::time::Duration;
+use serde::Deserialize;
+use serde_json::Value as Json;
+
+use super::{AddedReport, Check, anomaly_name};
+use crate::cluster::crash_output::cause;
+use crate::cluster::processes::filter::{self, FilterError, Filtered};
+
+/// The time limit if the budget counts steps, which a program does not have. It is the default of `--check-timeout`.
+const DEFAULT_TIME_LIMIT: Duration = Duration::from_secs(60);
+
+/// The maximum length of an anomaly's name, in characters. The name is the label of a line in reports.
+const MAX_NAME: usize = 60;
+/// The maximum number of distinct anomalies in an answer. They are kinds of failure, and all are part of the signature.
+const MAX_ANOMALIES: usize = 20;
+/// The number of findings that are kept for each anomaly. A report explains at most 100 findings.
+const MAX_CASES: usize = 5;
+/// The number of operations that are kept for each finding, so that its explanation fits on a screen.
+const MAX_OPS: usize = 20;
+/// The number of lines that are kept from the start of a message and from the end of stderr, for the same reason.
+const MAX_LINES: usize = 20;
+
+/// The anomaly name that the JSON of explanations, and thus the HTML report, uses for the result of the experiments.
+const RESERVED_NAME: &str = "cause";
+
+/// The JSON object that a checker program prints.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Answer {
+    valid: Json,
+    /// An absent list may be `null`, which is how Go prints an empty slice.
+    findings: Option<Vec<Finding>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with \"anomaly\" and \"message\"")]
+struct Finding {
+    anomaly: String,
+    message: String,
+    ops: Option<Vec<u64>>,
+}
+
+/// The reason why a checker program gave no usable answer. Each message is worded to follow the program's name.
+#[derive(Debug, thiserror::Error)]
+enum AnswerError {
+    #[error(transparent)]
+    Run(FilterError),
+    #[error("did not finish within {} s (see --check-timeout)", .0.as_secs_f64())]
+    TimedOut(Duration),
+    #[error("printed nothing on stdout")]
+    Empty,
+    #[error("must print one JSON object on stdout, and its logs on stderr, but it printed: {0}")]
+    NotAnObject(String),
+    #[error("printed a malformed answer ({problem}): {text}")]
+    Malformed { problem: String, text: String },
+    #[error("must set \"valid\" to true, false or \"unknown\", not to {0}")]
+    BadVerdict(String),
+    #[error("contradicts itself: it calls the history valid, but has findings")]
+    ValidWithFindings,
+    #[error(
+        "named an anomaly \"{0}\"; a name has 1 to {MAX_NAME} letters, digits, hyphens, underscores and single spaces, \
+         and is not \"{RESERVED_NAME}\""
+    )]
+    BadName(String),
+    #[error("named more than {MAX_ANOMALIES} different anomalies; put values into the message, not into the name")]
+    TooManyAnomalies,
+    #[error("named operation {0}, but no entry of the history has that index")]
+    UnknownOperation(u64),
+}
+
+/// The verdict and the findings of a checker program.
+#[derive(Debug)]
+pub struct CheckerReport {
+    verdict: Verdict,
+    /// The anomalies, in the order of their first findings. Empty if and only if the history is valid.
+    anomalies: Vec<Cases>,
+    /// The reason why the program gave no usable answer.
+    error: Option<String>,
+    /// The last lines of the program's stderr.
+    stderr: Vec<String>,
+}
+
+/// The findings of one anomaly.
+#[derive(Debug)]
+struct Cases {
+    /// The first findings: at least one, and at most [`MAX_CASES`].
+    first: Vec<Paragraph>,
+    count: usize,
+}
+
+/// Runs a checker program on a history.
+pub(super) fn check(program: &Path, history: &History, budget: &SearchBudget) -> AddedReport {
+    let limit = budget.time_limit().unwrap_or(DEFAULT_TIME_LIMIT);
+    let output = filter::run(program, history.ops().iter().map(json_line), limit);
+    AddedReport { check: Check::Checker, report: Box::new(CheckerReport::of(output, history)) }
+}
+
+/// Formats an entry as JSON. Keys such as `final?` keep their question mark, so `gloomers check` can read the line.
+fn json_line(op: &Op) -> String {
+    let Value::Tagged(_, fields) = op.to_value() else { unreachable!("an operation is a tagged map") };
+    let Value::Map(mut fields) = *fields else { unreachable!("an operation is a tagged map") };
+    for (key, _) in &mut fields {
+        if let Some(name) = key.as_keyword() {
+            *key = Value::str(name);
+        }
+    }
+    Value::Map(fields).to_json()
+}
+
+impl CheckerReport {
+    fn of(Filtered { stdout, stderr }: Filtered, history: &History) -> Self {
+        let stderr = String::from_utf8_lossy(&stderr);
+        let mut stderr: Vec<_> = stderr.trim_end().lines().rev().take(MAX_LINES).map(printable).collect();
+        stderr.reverse();
+        let answer = match stdout {
+            Ok(stdout) => read_answer(&String::from_utf8_lossy(&stdout), history),
+            Err(FilterError::TimedOut(limit)) => Err(AnswerError::TimedOut(limit)),
+            Err(error) => Err(AnswerError::Run(error)),
+        };
+        match answer {
+            Ok((verdict, anomalies)) => Self { verdict, anomalies, error: None, stderr },
+            Err(error) => {
+                let error = format!("the checker program {error}");
+                let heading = stderr.first().map(|_| "Its stderr ends with:".to_owned());
+                let details = heading.into_iter().chain(stderr.iter().map(|line| format!("  {line}")));
+                let anomalies = vec![Cases::single("undecided", error.clone(), details.collect())];
+                Self { verdict: Verdict::Unknown, anomalies, error: Some(error), stderr }
+            }
+        }
+    }
+
+    /// Returns whether the program gave no usable answer, as opposed to the answer "unknown".
+    pub const fn is_broken(&self) -> bool {
+        self.error.is_some()
+    }
+}
+
+/// Validates a program's stdout, and returns its verdict and its findings.
+fn read_answer(stdout: &str, history: &History) -> Result<(Verdict, Vec<Cases>), AnswerError> {
+    let text = stdout.trim();
+    if !text.starts_with('{') {
+        return Err(if text.is_empty() { AnswerError::Empty } else { AnswerError::NotAnObject(quote(text)) });
+    }
+    let Answer { valid, findings } = serde_json::from_str(text)
+        .map_err(|error| AnswerError::Malformed { problem: quote(&error.to_string()), text: quote(text) })?;
+    let verdict = match valid.as_bool() {
+        Some(valid) => Verdict::from(valid),
+        None if valid == "unknown" => Verdict::Unknown,
+        None => return Err(AnswerError::BadVerdict(quote(&valid.to_string()))),
+    };
+    let findings = findings.unwrap_or_default();
+    let unexplained = |name| {
+        let title = format!("the checker program answered \"{}\" and gave no findings", verdict.word());
+        vec![Cases::single(name, title, Vec::new())]
+    };
+    let anomalies = match (verdict, findings.is_empty()) {
+        (Verdict::True, true) => Vec::new(),
+        (Verdict::True, false) => return Err(AnswerError::ValidWithFindings),
+        (Verdict::Unknown, true) => unexplained("undecided"),
+        (Verdict::False, true) => unexplained("invalid"),
+        (Verdict::Unknown | Verdict::False, false) => by_anomaly(findings, history)?,
+    };
+    Ok((verdict, anomalies))
+}
+
+/// Validates the findings, and groups them by anomaly.
+fn by_anomaly(findings: Vec<Finding>, history: &History) -> Result<Vec<Cases>, AnswerError> {
+    // The indices of a stored history need not be its positions.
+    let indices: BTreeSet<_> = history.ops().iter().map(|op| op.index).collect();
+    if let Some(index) = findings.iter().flat_map(|it| it.ops.iter().flatten()).find(|it| !indices.contains(it)) {
+        return Err(AnswerError::UnknownOperation(*index));
+    }
+    if let Some(finding) = findings.iter().find(|finding| !is_name(&finding.anomaly)) {
+        return Err(AnswerError::BadName(quote(&finding.anomaly)));
+    }
+    if findings.iter().map(|finding| &finding.anomaly).collect::<BTreeSet<_>>().len() > MAX_ANOMALIES {
+        return Err(AnswerError::TooManyAnomalies);
+    }
+    let mut anomalies = Vec::<Cases>::new();
+    for finding in findings {
+        if let Some(cases) = anomalies.iter_mut().find(|cases| cases.first[0].anomaly == finding.anomaly) {
+            cases.count += 1;
+            cases.first.extend((cases.count <= MAX_CASES).then(|| finding.into_paragraph()));
+        } else {
+            anomalies.push(Cases { first: vec![finding.into_paragraph()], count: 1 });
+        }
+    }
+    Ok(anomalies)
+}
+
+/// Returns whether `name` can be the label of a line without looking like another part of a report.
+fn is_name(name: &str) -> bool {
+    let is_word = |word: &str| !word.is_empty() && word.chars().all(|c| c.is_alphanumeric() || matches!(c, '-' | '_'));
+    name.split(' ').all(is_word) && name.chars().count() <= MAX_NAME && name != RESERVED_NAME
+}
+
+/// Escapes and shortens a line of the program's.
+fn printable(line: &str) -> String {
+    one_line(&truncate_chars(line, MAX_QUOTE)).into_owned()
+}
+
+impl Finding {
+    fn into_paragraph(self) -> Paragraph {
+        let mut lines = self.message.trim().lines();
+        let title = printable(lines.next().unwrap_or("the checker program gave no message"));
+        let mut details: Vec<_> = lines.by_ref().take(MAX_LINES - 1).map(printable).collect();
+        let mut ops = self.ops.unwrap_or_default();
+        for (count, noun) in [(lines.count(), "line"), (ops.len().saturating_sub(MAX_OPS), "operation")] {
+            details.extend((count > 0).then(|| format!("… {count} more {noun}{}", if count == 1 { "" } else { "s" })));
+        }
+        ops.truncate(MAX_OPS);
+        Paragraph { anomaly: anomaly_name(&self.anomaly), label: None, title, details, ops }
+    }
+}
+
+impl Cases {
+    /// Creates a finding that gloomers reports in the program's place.
+    fn single(anomaly: &'static str, title: String, details: Vec<String>) -> Self {
+        Self { first: vec![Paragraph { anomaly, label: None, title, details, ops: Vec::new() }], count: 1 }
+    }
+}
+
+impl CheckReport for CheckerReport {
+    fn verdict(&self) -> Verdict {
+        self.verdict
+    }
+
+    fn to_edn(&self) -> Value {
+        let error = self.error.as_deref().map(|error| ("error", Value::str(error)));
+        let stderr = ("stderr", Value::lines(self.stderr.clone()));
+        Value::record([("valid?", self.verdict.to_value())].into_iter().chain(error).chain([stderr]))
+    }
+
+    fn violations(&self) -> Vec<Violation> {
+        let violation = |Cases { first, count }: &Cases| {
+            let Paragraph { anomaly, title, .. } = &first[0];
+            let sentence = match (self.is_broken(), count) {
+                (true, _) => {
+                    cause(&self.stderr).map_or_else(|| title.clone(), |it| format!("{title}; it wrote to stderr: {it}"))
+                }
+                (false, 1) => format!("{anomaly}: {title}"),
+                (false, _) => format!("{anomaly}: {title} (and {} more)", count - 1),
+            };
+            Violation { anomaly, count: *count, sentence }
+        };
+        self.anomalies.iter().map(violation).collect()
+    }
+
+    fn paragraphs(&self) -> Vec<Paragraph> {
+        self.anomalies.iter().flat_map(|cases| cases.first.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,278 @@
+//! The checks of a run, and the outcome of each: a verdict, a reason, and the files that contain details.
+
+use gossip_gloomers_checker::check::stats::StatsReport;
+use gossip_gloomers_checker::check::{CheckReport, Verdict, Violation};
+use gossip_gloomers_checker::edn::Value;
+
+use super::Results;
+use crate::cluster::crash_output::DataRace;
+use crate::network::{Muted, TrailingText};
+use crate::runner::{Convergence, Divergence, ExtendedResults};
+
+/// The anomaly name used when the replicas could not be compared, for example because a node did not reply.
+const NOT_COMPARED: &str = "not-compared";
+
+/// The checks of a run. Maelstrom's checks come first, in the order of its results map, followed by the
+/// [added checks](Self::ADDED), the assertions and two checks for stored histories. The rest are
+/// [strict](Self::is_strict).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Check {
+    /// Plots, which are always valid.
+    Perf,
+    /// The timeline, which is always valid.
+    Timeline,
+    /// [`Results::exceptions`]
+    Exceptions,
+    /// [`Results::stats`]
+    Stats,
+    /// [`Results::availability`]
+    Availability,
+    /// [`Results::net`]
+    Net,
+    /// [`Results::workload`]
+    Workload,
+    /// The program that `--checker` names.
+    Checker,
+    /// [`Results::assertions`]
+    Assertions,
+    /// Whether a stored history is free of [`CheckReport::requested_violations`].
+    Reads,
+    /// Whether a stored history, or that of client programs, gave the checker anything to check.
+    Coverage,
+    /// The workload checks that Maelstrom does not have; see [`CheckReport::extended_verdict`].
+    Gloomers,
+    /// Whether the replicas had converged at the end.
+    Converged,
+    /// Whether no node was muted for printing an invalid line.
+    Muted,
+    /// Whether no node printed anything after a message on the same line.
+    Unread,
+    /// Whether no node reported a data race.
+    Races,
+    /// Whether the test ran to completion.
+    Completed,
+    /// Whether the run gave the checker anything to check.
+    Evidence,
+    /// Whether the nodes kept serving clients once all faults had healed.
+    Progress,
+    /// Whether all final reads succeeded and returned the same values.
+    FinalReads,
+}
+
+impl Check {
+    /// The checks that options add to a test; see [`Results::added`].
+    pub const ADDED: [Self; 1] = [Self::Checker];
+
+    /// Returns the name used in results and reports.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Perf => "perf",
+            Self::Timeline => "timeline",
+            Self::Exceptions => "exceptions",
+            Self::Stats => "stats",
+            Self::Availability => "availability",
+            Self::Net => "net",
+            Self::Workload => "workload",
+            Self::Checker => "checker",
+            Self::Assertions => "assertions",
+            Self::Reads => "reads",
+            Self::Coverage => "coverage",
+            Self::Gloomers => "gloomers",
+            Self::Converged => "converged",
+            Self::Muted => "muted",
+            Self::Unread => "unread",
+            Self::Races => "races",
+            Self::Completed => "completed",
+            Self::Evidence => "evidence",
+            Self::Progress => "progress",
+            Self::FinalReads => "final-reads",
+        }
+    }
+
+    /// Returns whether the check affects the verdict only with `--strict`.
+    pub const fn is_strict(self) -> bool {
+        use Check::{
+            Assertions, Availability, Checker, Coverage, Exceptions, Net, Perf, Reads, Stats, Timeline, Workload,
+        };
+        !matches!(
+            self,
+            Perf | Timeline
+                | Exceptions
+                | Stats
+                | Availability
+                | Net
+                | Workload
+                | Checker
+                | Assertions
+                | Reads
+                | Coverage
+        )
+    }
+
+    /// Returns whether failing this check adds a caveat to a valid verdict, even without `--strict`.
+    pub const fn is_caveat(self) -> bool {
+        matches!(self, Self::Completed | Self::Evidence | Self::Progress)
+    }
+
+    /// Orders failed checks so that a cause comes before its effects: a muted node loses values, and lost values make
+    /// replicas differ.
+    pub(super) const fn rank(self) -> u8 {
+        match self {
+            Self::Assertions | Self::Completed => 0,
+            Self::Muted => 1,
+            Self::Races => 2,
+            Self::Workload | Self::Checker => 3,
+            Self::Progress => 4,
+            Self::Reads | Self::Gloomers => 5,
+            Self::Converged => 6,
+            Self::Evidence | Self::Coverage => 7,
+            Self::FinalReads => 8,
+            Self::Stats => 9,
+            Self::Availability => 10,
+            Self::Unread => 11,
+            Self::Perf | Self::Timeline | Self::Exceptions | Self::Net => 12,
+        }
+    }
+}
+
+/// The outcome of one check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CheckOutcome {
+    /// The check.
+    pub check: Check,
+    /// The check's verdict.
+    pub verdict: Verdict,
+    /// The names of the anomalies that the check found.
+    pub anomalies: Vec<&'static str>,
+    /// The reason why the check did not pass; empty if it passed.
+    pub why: String,
+    /// The files in the run's folder that contain details.
+    pub look_at: Vec<String>,
+}
+
+impl CheckOutcome {
+    /// Returns an outcome that is a failure if there are any violations.
+    pub(super) fn of(check: Check, violations: &[Violation], look_at: &[&str]) -> Self {
+        Self {
+            check,
+            verdict: Verdict::from(violations.is_empty()),
+            anomalies: violations.iter().map(|violation| violation.anomaly).collect(),
+            why: violations.iter().map(|violation| &*violation.sentence).collect::<Vec<_>>().join("; "),
+            look_at: look_at.iter().map(|name| (*name).to_owned()).collect(),
+        }
+    }
+
+    /// Returns the reason, shortened to a few words if the summary prints the details elsewhere.
+    pub fn brief(&self) -> &str {
+        match self.check {
+            Check::Muted => "a node was muted",
+            Check::Unread => "a node printed extra output after a message",
+            Check::Converged if self.anomalies == [NOT_COMPARED] => "the replicas could not be compared",
+            Check::Converged => "the replicas differ",
+            Check::Perf
+            | Check::Timeline
+            | Check::Exceptions
+            | Check::Stats
+            | Check::Availability
+            | Check::Net
+            | Check::Workload
+            | Check::Checker
+            | Check::Assertions
+            | Check::Reads
+            | Check::Coverage
+            | Check::Gloomers
+            | Check::Races
+            | Check::Completed
+            | Check::Evidence
+            | Check::Progress
+            | Check::FinalReads => &self.why,
+        }
+    }
+
+    pub(super) fn to_edn(&self) -> Value {
+        let anomalies = Value::Vector(self.anomalies.iter().map(|anomaly| Value::str(*anomaly)).collect());
+        Value::record([
+            ("check", self.check.name().into()),
+            ("anomalies", anomalies),
+            ("why", self.why.as_str().into()),
+        ])
+    }
+}
+
+/// Creates a single occurrence of an anomaly.
+pub(super) const fn violation(anomaly: &'static str, sentence: String) -> Violation {
+    Violation { anomaly, count: 1, sentence }
+}
+
+/// Returns the outcome of every check that depends only on the results, including the strict checks.
+pub(super) fn of_results(results: &Results) -> Vec<CheckOutcome> {
+    let mut outcomes: Vec<_> = results.reports().map(|(check, report)| of_report(check, report, results)).collect();
+    outcomes.extend(results.added.iter().map(|added| of_report(added.check, &*added.report, results)));
+    outcomes.extend(results.assertions.iter().map(|report| of_report(Check::Assertions, report, results)));
+    outcomes.extend(of_workload(results.strict_workload.as_deref().unwrap_or(&*results.workload)));
+    outcomes.extend(results.extended.iter().flat_map(of_run));
+    outcomes
+}
+
+/// Returns the outcome of one of Maelstrom's checks, or of an added check.
+fn of_report(check: Check, report: &dyn CheckReport, results: &Results) -> CheckOutcome {
+    let look_at = if matches!(check, Check::Stats | Check::Availability | Check::Exceptions) {
+        ["history.txt", "report.html", "node-logs"]
+    } else {
+        ["report.html", "history.txt", "results.edn"]
+    };
+    let mut outcome =
+        CheckOutcome { verdict: report.verdict(), ..CheckOutcome::of(check, &report.violations(), &look_at) };
+    let extended = results.extended.as_ref();
+    if check == Check::Stats {
+        outcome.why = with_reasons(&results.stats, extended);
+    }
+    if check == Check::Workload && !outcome.why.is_empty() {
+        // Stale reads can explain an invalid verdict, but they are harmless in a valid run.
+        let outdated = extended.into_iter().flat_map(|extended| &extended.stale_readers);
+        outcome.why.extend(outdated.map(|outdated| format!("; {outdated}")));
+    }
+    outcome
+}
+
+/// Describes each kind of operation that never succeeded, with its errors.
+fn with_reasons(stats: &StatsReport, extended: Option<&ExtendedResults>) -> String {
+    let sentences = stats.never_succeeded().zip(stats.violations()).map(|((f, _), violation)| {
+        let errors = extended.into_iter().flat_map(|extended| extended.errors.iter());
+        let reasons: Vec<_> = errors.filter(|error| error.f == f).map(ToString::to_string).collect();
+        let colon = if reasons.is_empty() { "" } else { ": " };
+        format!("{}{colon}{}", violation.sentence, reasons.join("; "))
+    });
+    sentences.collect::<Vec<_>>().join("; ")
+}
+
+/// Returns the workload's strict check, which covers only violations that Maelstrom does not report.
+fn of_workload(report: &dyn CheckReport) -> Option<CheckOutcome> {
+    let violations =
+        if report.extended_verdict()? == Verdict::False { report.extended_violations() } else { Vec::new() };
+    Some(CheckOutcome::of(Check::Gloomers, &violations, &["results.edn", "report.html"]))
+}
+
+/// Returns the strict checks that apply to every workload: convergence, muted nodes, unread output and data races.
+fn of_run(extended: &ExtendedResults) -> Vec<CheckOutcome> {
+    let ExtendedResults { muted, trailing_text: unread, races, convergence, .. } = extended;
+    let converged = convergence.as_ref().map(|convergence| {
+        let violations = match convergence {
+            Convergence::Equal => Vec::new(),
+            Convergence::Different(first) => {
+                let anomaly = if matches!(first, Divergence::Values { .. }) { "different" } else { NOT_COMPARED };
+                vec![violation(anomaly, format!("the replicas did not converge ({first})"))]
+            }
+        };
+        CheckOutcome::of(Check::Converged, &violations, &["results.edn", "node-logs"])
+    });
+    let outcome = |check: Check, sentences: Vec<String>, look_at: &[&str]| {
+        let violations: Vec<_> = sentences.into_iter().map(|sentence| violation(check.name(), sentence)).collect();
+        CheckOutcome::of(check, &violations, look_at)
+    };
+    let look_at = muted.iter().map(|muted| format!("node-logs/{}.log", muted.node)).collect();
+    let muted = CheckOutcome { look_at, ..outcome(Check::Muted, muted.iter().map(Muted::in_words).collect(), &[]) };
+    let unread = outcome(Check::Unread, unread.iter().map(TrailingText::describe).collect(), &[]);
+    let races = outcome(Check::Races, races.iter().map(DataRace::describe).collect(), &["report.html", "node-logs"]);
+    converged.into_iter().chain([muted, unread, races]).collect()
+}

@@ -1,0 +1,73 @@
+//! Checks that a run exercised the nodes enough to reveal the bugs that its workload looks for.
+
+use gossip_gloomers_checker::check::{CheckError, CheckReport, txn};
+
+use super::checks::violation;
+use super::failure::describe;
+use super::{Check, CheckOutcome, Results, progress};
+use crate::network::jitter::Jitter;
+use crate::runner::{Outcome, OverlapRemedy, Remark, RequestResult, TestConfig};
+
+/// The anomaly name for a history in which no operation succeeded.
+pub(super) const NO_SUCCESS: &str = "no-operation-succeeded";
+
+/// Fails if the test was cut short.
+pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
+    let cut_short = outcome.aborted_by.as_ref().map(|error| {
+        let (anomaly, description) = describe(error);
+        violation(anomaly, format!("the test was cut short: {description}"))
+    });
+    CheckOutcome::of(Check::Completed, cut_short.as_slice(), &["report.html", "node-logs"])
+}
+
+/// Fails if the checker had nothing to check.
+pub(super) fn check(outcome: &Outcome, config: &TestConfig, results: &Results, has_stalled: bool) -> CheckOutcome {
+    let log = &outcome.requests;
+    // A client program's final operations may fail for a good reason, such as an empty queue.
+    let final_phase = if config.client.is_some() { &[] } else { &log.requests[log.final_phase.clone()] };
+    // Question the cluster's recovery only if `--check-progress` did not test it and the progress check found no stall.
+    let may_recover = !has_stalled && !config.rules.checks_progress;
+    let missing = if results.stats.total.ok == 0 {
+        Some(violation(NO_SUCCESS, "no operation succeeded, so nothing was checked".to_owned()))
+    } else if !final_phase.is_empty() && final_phase.iter().all(|request| request.result != RequestResult::Success) {
+        let sentence = "no final read succeeded, so there is no evidence that acknowledged writes survived";
+        Some(violation("no-final-read", sentence.to_owned()))
+    } else if let Some(since) = progress::unserved_after_heal(log, config).filter(|_| may_recover) {
+        let since = since.as_secs_f64();
+        let sentence = format!(
+            "no operation succeeded after {since:.2} s, even once the faults had healed; \
+             use --check-progress to test whether the cluster recovers"
+        );
+        Some(violation("no-success-after-heal", sentence))
+    } else {
+        // A history that is too large to search is not the nodes' fault, but a self-contradictory history is.
+        let error = results.check_error().filter(|error| !matches!(error, CheckError::TooManyEdges { .. }));
+        error.map(|error| violation("uncheckable-replies", format!("the replies cannot be checked: {error}")))
+    };
+    CheckOutcome::of(Check::Evidence, missing.as_slice(), &["history.txt", "report.html", "node-logs"])
+}
+
+/// Returns a remark for each part of the requested property that was not checked.
+pub(super) fn unchecked(report: &dyn CheckReport, config: &TestConfig) -> impl Iterator<Item = Remark> {
+    let models = &config.consistency_models;
+    let is_default = models.iter().all(|model| model == txn::DEFAULT_MODEL);
+    let unused = config.workload.unused_models(models).filter(|_| !is_default);
+    unused.into_iter().chain(report.caveats()).map(Remark::NotChecked)
+}
+
+/// Returns a remark if the workload looks for races but no two requests in the main phase overlapped.
+pub(super) fn missing_overlap(outcome: &Outcome, config: &TestConfig) -> Option<Remark> {
+    let requests = &outcome.requests.requests[..outcome.requests.main_phase];
+    // Requests are sorted by completion time, so a request that overlaps any earlier one also overlaps its predecessor.
+    let overlaps = requests.windows(2).any(|pair| pair[1].sent < pair[0].ended);
+    if overlaps || requests.len() < 2 || !config.workload.descriptor().data.needs_overlap() {
+        return None;
+    }
+    Some(Remark::NoOverlap(if config.concurrency == 1 {
+        OverlapRemedy::Concurrency
+    } else if config.virtual_time && config.jitter == Jitter::None {
+        OverlapRemedy::Jitter
+    } else {
+        OverlapRemedy::Rate
+    }))
+}

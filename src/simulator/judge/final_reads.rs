@@ -1,0 +1,56 @@
+//! Checks the final read that every client performs ten seconds after the faults heal.
+//!
+//! The replica comparison cannot replace this check, because the comparison happens another ten seconds later and does
+//! not look for lost values.
+
+use std::collections::BTreeSet;
+
+use gossip_gloomers_checker::check::{Verdict, Violation};
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::{History, Op, OpKind};
+
+use super::checks::violation;
+use super::{Check, CheckOutcome, Layout, Results};
+use crate::runner::TestConfig;
+use crate::workload::Agreement;
+
+/// Fails if a final read did not succeed, if two final reads differ, or if all of them lack an acknowledged value.
+/// Returns `None` if the workload does not require agreement, if a client program chose the final operations, or if
+/// the checker has already rejected the history.
+pub(super) fn check(history: &History, config: &TestConfig, results: &Results) -> Option<CheckOutcome> {
+    let expected =
+        if config.client.is_some() { Agreement::None } else { config.workload.descriptor().swarm.final_reads };
+    (expected != Agreement::None && results.workload.verdict() != Verdict::False).then(|| {
+        CheckOutcome::of(Check::FinalReads, first_violation(history, config, expected).as_slice(), &["history.txt"])
+    })
+}
+
+fn first_violation(history: &History, config: &TestConfig, expected: Agreement) -> Option<Violation> {
+    let reads: Vec<_> = history.pairs().filter(|(invocation, _)| invocation.f == "read").collect();
+    let final_reads = &reads[reads.len().checked_sub(config.concurrency)?..];
+    let node = |op: &Op| &config.nodes[Layout::of(config).node_of(op).expect("a client performed the operation")];
+    let mut first: Option<(&str, BTreeSet<i64>)> = None;
+    for (invocation, completion) in final_reads {
+        let Some(completion) = completion.filter(|completion| completion.kind == OpKind::Ok) else {
+            return Some(violation("failed", format!("the final read on {} did not succeed", node(invocation))));
+        };
+        let read = contents(&completion.value);
+        let (other, agreed) = first.get_or_insert_with(|| (node(invocation), read.clone()));
+        if let Some(value) = agreed.symmetric_difference(&read).next() {
+            let sentence = format!("the final reads on {other} and {} disagree about {value}", node(invocation));
+            return Some(violation("disagree", sentence));
+        }
+    }
+    let (_, agreed) = first.filter(|_| expected == Agreement::Complete)?;
+    let mut writes = history.client_ops().map(|(_, op)| op).filter(|op| op.f != "read" && op.kind == OpKind::Ok);
+    let lost = writes.find(|op| op.value.as_int().is_some_and(|value| !agreed.contains(&value)))?;
+    Some(violation("lost", format!("{} acknowledged {}, but no final read returned it", node(lost), lost.value)))
+}
+
+/// Returns the elements of a set, or the single value of a counter.
+fn contents(value: &Value) -> BTreeSet<i64> {
+    match value.items() {
+        Some(items) => items.filter_map(|item| item.as_int()).collect(),
+        None => value.as_int().into_iter().collect(),
+    }
+}

@@ -1,0 +1,290 @@
+//! The results of a run: every checker's report, plus the measurements that Maelstrom does not take.
+
+use std::any::Any;
+use std::path::Path;
+
+#[cfg(feature = "command")]
+use super::checker::{self, CheckerReport};
+use gossip_gloomers_checker::check::availability::{self, AvailabilityReport};
+use gossip_gloomers_checker::check::exceptions::{self, ExceptionsReport};
+use gossip_gloomers_checker::check::net::{self, NetReport};
+use gossip_gloomers_checker::check::stats::{self, StatsReport};
+use gossip_gloomers_checker::check::{CheckError, CheckReport, CheckerOptions, SearchBudget, Verdict};
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::History;
+use gossip_gloomers_runtime::time::Duration;
+
+use super::{AddedReport, AssertionsReport, Check};
+use crate::cluster::crash_output::DataRace;
+use crate::network::Delivery;
+use crate::runner::{Convergence, ExtendedResults, Throughput};
+use crate::workload::WorkloadKind;
+
+/// The reports of all checkers on one run.
+#[derive(Debug)]
+pub struct Results {
+    /// The exceptions that clients recorded.
+    pub exceptions: ExceptionsReport,
+    /// Operation counts by outcome.
+    pub stats: StatsReport,
+    /// Whether enough operations succeeded.
+    pub availability: AvailabilityReport,
+    /// Message counts; `None` for a stored history, which does not record them.
+    pub net: Option<NetReport>,
+    /// The workload checker's report.
+    pub workload: Box<dyn CheckReport>,
+    /// The report to use for the strict checks, if it differs from [`Results::workload`].
+    pub strict_workload: Option<Box<dyn CheckReport>>,
+    /// The reports of the checks that options added to the test.
+    pub added: Vec<AddedReport>,
+    /// The report on the programs' assertions; `None` without `--assertions`.
+    pub assertions: Option<AssertionsReport>,
+    /// The measurements that Maelstrom does not report; `None` for a stored history.
+    pub extended: Option<ExtendedResults>,
+}
+
+/// Runs the workload's checker. If the checker cannot reach a verdict, its error serves as the report.
+pub(super) fn report(workload: WorkloadKind, history: &History, options: &CheckerOptions) -> Box<dyn CheckReport> {
+    workload.check(history, options).unwrap_or_else(|problem| Box::new(problem))
+}
+
+/// Runs the checker program, if there is one.
+#[cfg(feature = "command")]
+pub(super) fn checker_report(program: Option<&Path>, history: &History, budget: &SearchBudget) -> Option<AddedReport> {
+    program.map(|program| checker::check(program, history, budget))
+}
+
+#[cfg(not(feature = "command"))]
+pub(super) fn checker_report(program: Option<&Path>, _: &History, _: &SearchBudget) -> Option<AddedReport> {
+    program.map(|_| unreachable!("only a command line can name a checker program"))
+}
+
+impl Results {
+    /// Combines the workload checker's report with the checks that apply to every workload.
+    pub(super) fn with_report(
+        workload: Box<dyn CheckReport>,
+        history: &History,
+        options: &CheckerOptions,
+        counts: Option<&net::Counts>,
+    ) -> Self {
+        Self {
+            exceptions: exceptions::check(history),
+            stats: stats::check(history),
+            availability: availability::check(history, options.availability),
+            net: counts.map(|counts| net::check(counts, history.invocation_count())),
+            workload,
+            strict_workload: None,
+            added: Vec::new(),
+            assertions: None,
+            extended: None,
+        }
+    }
+
+    /// Returns the workload checker's report if it has type `T`.
+    pub(super) fn workload_as<T: Any>(&self) -> Option<&T> {
+        (&*self.workload as &dyn Any).downcast_ref()
+    }
+
+    /// Returns the error that kept the workload checker from reaching a verdict, if any.
+    pub(super) fn check_error(&self) -> Option<&CheckError> {
+        self.workload_as()
+    }
+
+    /// Returns whether a checker program was run and gave no usable answer.
+    #[cfg(feature = "command")]
+    pub fn has_broken_checker(&self) -> bool {
+        self.added.iter().filter_map(|it| (&*it.report as &dyn Any).downcast_ref()).any(CheckerReport::is_broken)
+    }
+
+    /// Returns the report of each of Maelstrom's checks.
+    pub fn reports(&self) -> impl Iterator<Item = (Check, &dyn CheckReport)> {
+        let plots = [(Check::Perf, &Plots::Perf), (Check::Timeline, &Plots::Timeline)];
+        let plots = plots.map(|(check, plots)| (check, plots as &dyn CheckReport));
+        let before: [(Check, &dyn CheckReport); 3] = [
+            (Check::Exceptions, &self.exceptions),
+            (Check::Stats, &self.stats),
+            (Check::Availability, &self.availability),
+        ];
+        let net = self.net.as_ref().map(|net| (Check::Net, net as &dyn CheckReport));
+        plots.into_iter().chain(before).chain(net).chain([(Check::Workload, &*self.workload)])
+    }
+
+    /// Returns whether client programs performed the run's operations.
+    pub fn has_client_programs(&self) -> bool {
+        self.extended.as_ref().is_some_and(|extended| extended.throughput.counts_turns)
+    }
+
+    /// Returns Maelstrom's verdict on the run.
+    pub fn verdict(&self) -> Verdict {
+        self.reports().map(|(_, report)| report.verdict()).fold(Verdict::True, Verdict::merge)
+    }
+
+    /// Returns the entry of each report in the results map.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&'static str, Value)> {
+        let added = self.added.iter().map(|added| (added.check.name(), added.to_edn()));
+        let assertions = self.assertions.iter().map(|report| (Check::Assertions.name(), report.to_edn()));
+        self.reports().map(|(check, report)| (check.name(), report.to_edn())).chain(added).chain(assertions)
+    }
+
+    /// Returns the full results map, with the `judged` entries under `:gloomers` and `verdict` as `:valid?`.
+    pub(super) fn to_edn(&self, judged: Vec<(&'static str, Value)>, verdict: Verdict) -> Value {
+        let extended = self.extended.as_ref().map(|extended| (Check::Gloomers.name(), extended.to_edn(judged)));
+        Value::record(self.entries().chain(extended).chain([("valid?", verdict.to_value())]))
+    }
+}
+
+/// Maelstrom's plotting checkers, which are always valid.
+#[derive(Debug)]
+enum Plots {
+    Perf,
+    Timeline,
+}
+
+impl CheckReport for Plots {
+    fn verdict(&self) -> Verdict {
+        Verdict::True
+    }
+
+    fn to_edn(&self) -> Value {
+        let plot = || Value::record([("valid?", true.into())]);
+        match self {
+            Self::Perf => Value::record([("latency-graph", plot()), ("rate-graph", plot()), ("valid?", true.into())]),
+            Self::Timeline => plot(),
+        }
+    }
+}
+
+impl ExtendedResults {
+    fn to_edn(&self, judged: Vec<(&'static str, Value)>) -> Value {
+        let delivery = match self.delivery {
+            Delivery::Held => "held",
+            Delivery::Free => "free",
+        };
+        let muted = self.muted.iter().map(|muted| {
+            Value::record([
+                ("node", Value::str(&*muted.node)),
+                ("line", Value::str(muted.line.as_str())),
+                ("reason", Value::str(muted.reason.to_string())),
+            ])
+        });
+        let unread = self.trailing_text.iter().map(|unread| {
+            Value::record([
+                ("node", Value::str(&*unread.node)),
+                ("lines", Value::count(unread.lines)),
+                ("first", Value::str(unread.first.as_str())),
+            ])
+        });
+        let errors = self.errors.iter().map(|error| {
+            Value::record([
+                ("f", Value::Keyword(error.f.clone())),
+                ("count", Value::count(error.count)),
+                ("example", Value::str(error.example.as_str())),
+            ])
+        });
+        let outdated = self.stale_readers.iter().map(|outdated| Value::str(outdated.to_string()));
+        let clock = if self.virtual_time { "virtual" } else { "real" };
+        let seed = i64::try_from(self.seed).map_or_else(|_| Value::Big(self.seed.to_string().into()), Value::Int);
+        let [mean, p99, max] = self.lateness.in_ms().map(Value::Float);
+        let converged = match &self.convergence {
+            None => Vec::new(),
+            Some(Convergence::Equal) => vec![("converged", true.into())],
+            Some(Convergence::Different(first)) => vec![("converged", false.into()), ("difference", first.to_edn())],
+        };
+        let entries = [
+            ("seed", seed),
+            ("clock", Value::keyword(clock)),
+            ("main-phase", main_phase(&self.throughput)),
+            ("delivery", Value::keyword(delivery)),
+            ("delivery-error", Value::record([("mean", mean), ("p99", p99), ("max", max)])),
+            ("muted", Value::Vector(muted.collect())),
+            ("unread", Value::Vector(unread.collect())),
+            ("operation-errors", Value::Vector(errors.collect())),
+            ("stale-reads", Value::Vector(outdated.collect())),
+        ];
+        let cut_short = self.abort_reason.as_ref().map(|failure| ("cut-short", Value::str(failure.as_str())));
+        let remarks = [("remarks", Value::lines(self.remarks.iter().map(ToString::to_string).collect()))];
+        let cause = self.cause.clone().map(|cause| ("cause", cause));
+        let races = self.races.iter().map(|DataRace { race, nodes, .. }| {
+            let nodes = nodes.iter().map(|node| Value::str(&**node));
+            Value::record([("nodes", Value::Vector(nodes.collect())), ("accesses", Value::str(race.to_string()))])
+        });
+        let races = (!self.races.is_empty()).then(|| ("races", Value::Vector(races.collect())));
+        let entries = entries.into_iter().chain(converged).chain(races).chain(cut_short).chain(cause).chain(remarks);
+        Value::record(entries.chain(judged))
+    }
+}
+
+/// Returns the `:main-phase` entry. Times are in seconds.
+fn main_phase(throughput: &Throughput) -> Value {
+    let Throughput { requested: asked, invoked: begun, duration: lasted, saturated, .. } = throughput;
+    let seconds = |time: &Duration| Value::Float((time.as_secs_f64() * 1e3).round() / 1e3);
+    let shortfall = throughput.shortfall().map(|why| ("shortfall", Value::str(why)));
+    let entries = [
+        ("lasted", seconds(lasted)),
+        ("asked", Value::Float(*asked)),
+        ("begun", Value::Int(i64::try_from(*begun).unwrap_or(i64::MAX))),
+        ("saturated", seconds(saturated)),
+    ];
+    Value::record(entries.into_iter().chain(shortfall))
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_gloomers_checker::check::testing::history;
+
+    use super::*;
+    use crate::judge::Assessment;
+    use crate::judge::testing::judge_history;
+
+    fn judged(history: &History) -> Assessment {
+        judge_history(
+            WorkloadKind::UniqueIds,
+            history,
+            &CheckerOptions::default(),
+            Some(&net::Counts::default()),
+            false,
+        )
+    }
+
+    #[test]
+    fn the_results_map_has_maelstroms_key_order() {
+        let history = history(&["0 invoke generate nil", "0 ok generate 1"]);
+        let judged = judged(&history);
+        let (edn, results) = (judged.to_edn(), judged.results);
+        let keys: Vec<_> = edn.entries().expect("a map").iter().map(|(key, _)| key.to_string()).collect();
+        let expected = [":perf", ":timeline", ":exceptions", ":stats", ":availability", ":net", ":workload", ":valid?"];
+        assert_eq!(keys, expected);
+        assert_eq!(results.verdict(), Verdict::True);
+    }
+
+    #[test]
+    fn a_checker_that_cannot_decide_makes_the_run_unknown() {
+        let history =
+            history(&["0 invoke generate nil", "0 ok generate 1", "0 invoke generate nil", "0 ok generate \"a\""]);
+        let results = judged(&history).results;
+        let workload = results.workload.to_edn().to_string();
+        assert_eq!(workload, "{:valid? :unknown, :error \"\\\"a\\\" and 1 cannot be compared\"}");
+        assert_eq!(results.verdict(), Verdict::Unknown);
+    }
+
+    #[test]
+    fn unpaired_operations_make_the_verdict_unknown() {
+        let stray = ["0 invoke generate nil", "0 ok generate 1", "0 ok generate 2"];
+        let twice = ["0 invoke generate nil", "0 invoke generate nil", "0 ok generate 1"];
+        for (lines, why) in [(stray, "has no pending operation"), (twice, "is still pending")] {
+            let results = judged(&history(&lines)).results;
+            assert_eq!(results.verdict(), Verdict::Unknown);
+            let why_not = &results.workload.violations()[0].sentence;
+            assert!(why_not.contains("index") && why_not.contains(why), "{why_not}");
+        }
+    }
+
+    #[test]
+    fn false_outranks_unknown() {
+        let unknown = ["0 invoke generate nil", "0 ok generate 1", "0 invoke generate nil", "0 ok generate :a"];
+        let history = history(&[&unknown[..], &["0 invoke read nil", "0 fail read nil"]].concat());
+        let results = judged(&history).results;
+        assert_eq!((results.workload.verdict(), results.stats.verdict()), (Verdict::Unknown, Verdict::False));
+        assert_eq!(results.verdict(), Verdict::False);
+    }
+}

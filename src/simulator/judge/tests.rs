@@ -1,0 +1,218 @@
+//! Tests the judge on built-in nodes that are made to break down after their first requests.
+
+use gossip_gloomers_runtime::engine::{EngineConfig, StateMachine};
+use gossip_gloomers_runtime::raft::checked::SharedInvariants;
+use gossip_gloomers_runtime::time::{Duration, Time};
+use serde_json::{Value as Json, json};
+
+use super::*;
+use crate::cluster::simulated::cluster_with_factory;
+use crate::nemesis::Fault;
+use crate::network::jitter::Jitter;
+use crate::runner::{HostResources, NodeSource, OverlapRemedy, Remark, Rules, Unwatched, execute};
+use crate::scenario::Scenario;
+use crate::workload::WorkloadKind;
+
+const SWARM: Rules = Rules { is_strict: true, excuses_faults: true, checks_progress: true };
+
+/// How a broken node handles a client request.
+#[derive(Debug, Clone, Copy)]
+enum Breakdown {
+    Ignores,
+    Replies { code: i64 },
+}
+
+/// A node that breaks down after one second, for the request types that `is_hit` selects.
+struct BreaksDown {
+    engine: Box<dyn StateMachine>,
+    how: Breakdown,
+    is_hit: fn(&str) -> bool,
+}
+
+impl StateMachine for BreaksDown {
+    fn on_lines(&mut self, buffer: &mut [u8], lines: usize, now: Time) {
+        let message: Json = serde_json::from_slice(&buffer[..lines]).expect("a message");
+        let is_request = message["src"].as_str().is_some_and(|src| src.starts_with('c'));
+        if !is_request || now < Time::from_millis(1_000) || !message["body"]["type"].as_str().is_some_and(self.is_hit) {
+            return self.engine.on_lines(buffer, lines, now);
+        }
+        if let Breakdown::Replies { code } = self.how {
+            let body = json!({"type": "error", "code": code, "in_reply_to": message["body"]["msg_id"]});
+            let reply = json!({"src": message["dest"], "dest": message["src"], "body": body});
+            self.engine.output().extend_from_slice(format!("{reply}\n").as_bytes());
+        }
+    }
+
+    fn on_deadline(&mut self, now: Time) {
+        self.engine.on_deadline(now);
+    }
+
+    fn next_deadline(&self) -> Option<Time> {
+        self.engine.next_deadline()
+    }
+
+    fn output(&mut self) -> &mut Vec<u8> {
+        self.engine.output()
+    }
+}
+
+fn config(workload: WorkloadKind, rules: Rules) -> TestConfig {
+    TestConfig {
+        workload,
+        nodes: TestConfig::numbered_nodes(2),
+        concurrency: 4,
+        rate: 100.0,
+        time_limit: Duration::from_secs(2),
+        consistency_models: vec!["read-committed".to_owned()],
+        virtual_time: true,
+        rules,
+        ..TestConfig::default()
+    }
+}
+
+fn breaking(config: TestConfig, how: Breakdown, is_hit: fn(&str) -> bool) -> TestConfig {
+    let program = *config.workload.node().expect("a built-in node");
+    let subject = NodeSource::engines(move |count, seed, _| {
+        Ok(cluster_with_factory(count, seed, move |_, incarnation, seed| {
+            let engine = program.engine(
+                &[],
+                EngineConfig { incarnation, seed, options: () },
+                None,
+                &SharedInvariants::default(),
+            );
+            Box::new(BreaksDown { engine: engine.expect("there are no arguments"), how, is_hit })
+        }))
+    });
+    TestConfig { subject, ..config }
+}
+
+fn assessed(config: &TestConfig) -> Assessment {
+    assess(
+        &execute(config, &HostResources::default(), &mut Unwatched).expect("the test runs"),
+        config,
+        SearchBudget::Steps,
+    )
+}
+
+fn failed(assessment: &Assessment) -> Vec<Check> {
+    assessment.checks.iter().filter(|it| it.verdict == Verdict::False).map(|it| it.check).collect()
+}
+
+#[test]
+fn a_cluster_that_stops_working_fails_the_swarm_rules_in_every_workload() {
+    for workload in WorkloadKind::MAELSTROM {
+        let healthy = assessed(&config(workload, SWARM));
+        assert_eq!(healthy.verdict, Verdict::True, "{workload:?}: {:?}", healthy.checks);
+        // Error codes 22 (precondition-failed) and 30 (txn-conflict) are those that correct nodes send most often.
+        for how in [11, 13, 22, 30].map(|code| Breakdown::Replies { code }).into_iter().chain([Breakdown::Ignores]) {
+            let broken = assessed(&breaking(config(workload, SWARM), how, |_| true));
+            assert!(failed(&broken).contains(&Check::Progress), "{workload:?}, {how:?}: {:?}", broken.checks);
+        }
+    }
+}
+
+#[test]
+fn a_cluster_that_still_reads_but_no_longer_writes_makes_no_progress() {
+    use WorkloadKind::{Broadcast, GCounter, Kafka, LinKv};
+    let (of_nodes, of_cluster) = ("failing-operation", "no-progress");
+    for (workload, anomaly) in [(Broadcast, of_nodes), (GCounter, of_nodes), (Kafka, of_cluster), (LinKv, of_cluster)] {
+        let is_write = |kind: &str| matches!(kind, "broadcast" | "add" | "send" | "write" | "cas");
+        let broken = assessed(&breaking(config(workload, SWARM), Breakdown::Replies { code: 11 }, is_write));
+        let signature = broken.failure().map(|failure| failure.signature);
+        assert_eq!(signature, Some(Signature::new("progress", [anomaly])), "{workload:?}");
+    }
+}
+
+#[test]
+fn without_strict_a_stall_adds_a_caveat_to_maelstroms_verdict() {
+    let plain = assessed(&breaking(config(WorkloadKind::GSet, Rules::default()), Breakdown::Ignores, |_| true));
+    assert_eq!((plain.verdict, plain.strict_verdict(), plain.failure()), (Verdict::True, Verdict::False, None));
+    assert_eq!((plain.caveat().map(|caveat| caveat.check), plain.word()), (Some(Check::Progress), "stalled"));
+    assert!(plain.warnings.iter().any(|warning| warning.anomalies == ["no-final-read"]), "{:?}", plain.warnings);
+}
+
+#[test]
+fn a_stall_is_found_even_if_the_test_ends_soon_afterwards_during_a_partition() {
+    for workload in WorkloadKind::MAELSTROM {
+        let config = TestConfig { nemesis: vec![Fault::Partition], ..config(workload, Rules::default()) };
+        let has_stalled = |config| assessed(&config).warnings.iter().any(|warning| warning.check == Check::Progress);
+        assert!(has_stalled(breaking(config.clone(), Breakdown::Replies { code: 13 }, |_| true)), "{workload:?}");
+        assert!(!has_stalled(config), "{workload:?}");
+    }
+}
+
+#[test]
+fn a_register_that_declines_every_cas_is_excused_only_in_a_short_test() {
+    let fails = |seconds| {
+        let config = TestConfig { time_limit: Duration::from_secs(seconds), ..config(WorkloadKind::LinKv, SWARM) };
+        // The pause delays the first operation until after the breakdown.
+        let scenario = Scenario::parse(
+            "[[step]]\nat = \"0s\"\ndo = \"pause n0 n1\"\n[[step]]\nat = \"1s\"\ndo = \"resume\"\n",
+            &config.nodes,
+        );
+        let config = TestConfig { scenario: scenario.expect("a scenario").0, ..config };
+        failed(&assessed(&breaking(config, Breakdown::Replies { code: 22 }, |kind| kind == "cas")))
+            .contains(&Check::Stats)
+    };
+    assert_eq!([fails(2), fails(8)], [false, true]);
+}
+
+#[test]
+fn a_test_without_operations_is_inconclusive() {
+    let idle = assessed(&TestConfig { rate: 0.0, ..config(WorkloadKind::Echo, Rules::default()) });
+    assert_eq!((idle.verdict, idle.word()), (Verdict::True, "inconclusive"));
+}
+
+#[test]
+fn the_fault_free_period_leaves_the_history_of_a_workload_with_final_reads_unchanged() {
+    let history = |workload, rules| {
+        let config = TestConfig { nemesis: vec![Fault::Partition], ..config(workload, rules) };
+        execute(&config, &HostResources::default(), &mut Unwatched).expect("the test runs").history
+    };
+    for workload in WorkloadKind::MAELSTROM {
+        let (plain, longer) = (history(workload, Rules::default()), history(workload, SWARM));
+        assert!(longer.ops().starts_with(plain.ops()), "{workload:?}");
+        assert_eq!(longer == plain, workload.descriptor().data.has_final_state(), "{workload:?}");
+    }
+}
+
+#[test]
+fn data_lost_by_killed_nodes_is_excused_only_on_request() {
+    let judged = |seed, excuses_faults| {
+        let config = config(WorkloadKind::Broadcast, Rules { excuses_faults, ..Rules::default() });
+        let nemesis_interval = Duration::from_millis(300);
+        assessed(&TestConfig { nemesis: vec![Fault::Kill], nemesis_interval, seed, ..config }).verdict
+    };
+    let seed = (0..20).find(|seed| judged(*seed, false) == Verdict::False).expect("a killed node loses a value");
+    assert_ne!(judged(seed, true), Verdict::False);
+}
+
+#[test]
+fn raft_without_disks_may_stall_only_if_half_of_its_nodes_lose_their_state() {
+    let verdict = |killed: &str, breaks_down| {
+        let config =
+            TestConfig { nodes: TestConfig::numbered_nodes(3), concurrency: 6, ..config(WorkloadKind::LinKv, SWARM) };
+        let scenario = format!("[[step]]\nat = \"1.5s\"\ndo = \"kill {killed}\"\n");
+        let config =
+            TestConfig { scenario: Scenario::parse(&scenario, &config.nodes).expect("a scenario").0, ..config };
+        assessed(&if breaks_down { breaking(config, Breakdown::Ignores, |kind| kind != "init") } else { config })
+            .verdict
+    };
+    assert_eq!([verdict("n0 n1", false), verdict("n0", false)], [Verdict::True; 2]);
+    assert_eq!(verdict("n0", true), Verdict::False);
+}
+
+#[test]
+fn a_test_whose_operations_never_overlap_names_the_option_that_helps() {
+    let remedy = |config: TestConfig| {
+        let remarks = assessed(&config).results.extended.expect("a run").remarks;
+        remarks.into_iter().find_map(|remark| if let Remark::NoOverlap(remedy) = remark { Some(remedy) } else { None })
+    };
+    let counter = config(WorkloadKind::PnCounter, Rules::default());
+    let jittery = TestConfig { jitter: Jitter::Quiet, ..counter.clone() };
+    assert_eq!(remedy(counter), Some(OverlapRemedy::Jitter));
+    assert_eq!(remedy(TestConfig { concurrency: 1, ..jittery.clone() }), Some(OverlapRemedy::Concurrency));
+    assert_eq!(remedy(TestConfig { rate: 2.0, ..jittery.clone() }), Some(OverlapRemedy::Rate));
+    assert_eq!(remedy(jittery), None);
+    assert_eq!(remedy(config(WorkloadKind::Broadcast, Rules::default())), None, "broadcast does not look for races");
+}

@@ -1,0 +1,588 @@
+//! The simulated network: registered participants, messages in flight, and message counts (protocol §6, §7).
+//!
+//! The network is a state machine that reads no clock and performs no I/O. Each receiver (the nodes, followed by the
+//! services) has a queue. Each client has a mailbox, which it reads while it waits for a reply. Message bodies are
+//! passed through as text.
+
+mod client_programs;
+mod counts;
+mod inbox;
+pub mod jitter;
+mod journal;
+mod latency;
+mod line;
+mod message_faults;
+mod socket_links;
+
+use std::collections::{HashMap, VecDeque};
+use std::io::Write as _;
+use std::rc::Rc;
+
+use chacha20::ChaCha8Rng;
+use counts::{count_received, count_sent};
+use gossip_gloomers_checker::edn::ListCache;
+use gossip_gloomers_checker::quote::quote;
+use gossip_gloomers_runtime::time::Time;
+use inbox::Inbox;
+use journal::Slot;
+use smallvec::SmallVec;
+
+use crate::network::jitter::{Delays, stream};
+pub use gossip_gloomers_checker::check::net::{Counts, Traffic};
+pub use inbox::Delivery;
+pub use journal::{CrashRecord, Endpoint, Fate, Journal, MessageRecord, MuteRecord, Stderr, Transfer};
+pub use latency::{Latencies, Latency, Shape};
+pub use line::MAX_LINE_BYTES;
+pub use line::{BadLine, EmbeddedList, LineSplitter};
+pub use message_faults::MessageFault;
+pub use socket_links::SocketLinks;
+
+/// A message in flight.
+#[derive(Debug, Clone)]
+#[cfg_attr(test, derive(Default))]
+pub struct Message {
+    /// The message ID. IDs are assigned from 0 in the order of sending, across the whole network.
+    pub id: u64,
+    /// The sender, as given in the message's `src` field.
+    pub src: Rc<str>,
+    /// The receiver.
+    pub dest: Rc<str>,
+    /// The body, as the text of a JSON object.
+    pub body: Rc<str>,
+    /// The long list of integers in the body, if there is one.
+    pub array: Option<EmbeddedList>,
+    /// The ID of the receiving client, if the message is addressed to a client.
+    pub client: Option<usize>,
+    /// The index of the receiver, if the message is addressed to a node or a service.
+    pub receiver: Option<usize>,
+    /// When the message was sent.
+    sent: Time,
+    /// When the message's latency has elapsed.
+    deadline: Time,
+    /// The index of the sender, unless it is a client.
+    from: Option<usize>,
+    /// The message's entry in the journal, if it was recorded.
+    slot: Option<Slot>,
+}
+
+impl Message {
+    /// Formats the message as `n0 -> n1 {...}`.
+    pub fn describe(&self) -> String {
+        let body = self.array.as_ref().map(|array| array.elide(&self.body));
+        format!("{} -> {} {}", self.src, self.dest, body.as_deref().unwrap_or(&self.body))
+    }
+
+    /// Appends the message to a buffer as a line of input for a node, including the newline.
+    pub fn write(&self, line: &mut Vec<u8>) {
+        // Writing to a `Vec` cannot fail.
+        write!(line, "{{\"id\":{},\"src\":", self.id).ok();
+        serde_json::to_writer(&mut *line, &*self.src).ok();
+        line.extend_from_slice(b",\"dest\":");
+        serde_json::to_writer(&mut *line, &*self.dest).ok();
+        line.extend_from_slice(b",\"body\":");
+        line.extend_from_slice(self.body.as_bytes());
+        line.extend_from_slice(b"}\n");
+    }
+}
+
+/// The latency, delivery model and random faults of the network.
+#[derive(Debug, Clone, Copy)]
+pub struct Conditions {
+    /// One-way latency between servers.
+    pub latency: Latency,
+    /// The delivery model.
+    pub delivery: Delivery,
+    /// The probability that a message between servers is dropped, until the final heal. Always 0 in Maelstrom.
+    pub loss: f64,
+    /// The probability that a message between servers is duplicated, until the final heal. Always 0 in Maelstrom.
+    pub duplication: f64,
+}
+
+/// A node whose output is ignored because it printed an invalid line (protocol §1.7).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Muted {
+    /// The node's ID.
+    pub node: Rc<str>,
+    /// The offending line, shortened and escaped.
+    pub line: String,
+    /// The reason why the line is invalid.
+    pub reason: BadLine,
+    /// Whether the line was addressed to a client that had already been replaced.
+    pub late_reply: bool,
+}
+
+impl Muted {
+    /// Describes the event in one sentence.
+    #[must_use]
+    pub fn in_words(&self) -> String {
+        format!("Node {} was muted because it printed {}: {}", self.node, self.reason, self.line)
+    }
+}
+
+/// A node that printed extra text after a message on the same line. The extra text is ignored (protocol §1.7).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TrailingText {
+    /// The node's ID.
+    pub node: Rc<str>,
+    /// The number of such lines.
+    pub lines: usize,
+    /// The extra text on the first such line, shortened and escaped.
+    pub first: String,
+}
+
+impl TrailingText {
+    /// Formats a warning for the user.
+    pub fn describe(&self) -> String {
+        let Self { node, lines, first } = self;
+        let lines = if *lines == 1 { "on one line".to_owned() } else { format!("on {lines} lines") };
+        format!("Node {node} printed extra text after a message {lines}. The text was ignored. First case: {first}")
+    }
+}
+
+/// The ID of the random stream reserved for message loss and duplication.
+const FAULT_STREAM: u64 = 100;
+/// The ID of the random stream reserved for traffic on the nodes' own sockets.
+const SOCKET_STREAM: u64 = 101;
+
+/// The number of lines that are kept from a node's output after an invalid line.
+const TRACE_LINES: usize = 3;
+/// The maximum length of each of those lines, in bytes.
+const TRACE_BYTES: usize = 200;
+
+/// The participant that a name refers to.
+#[derive(Debug, Clone, Copy)]
+enum Participant {
+    Receiver(usize),
+    Client(usize),
+}
+
+#[derive(Debug)]
+struct Receiver {
+    name: Rc<str>,
+    inbox: Inbox,
+    /// The first `src` other than its own name that this receiver used in a message.
+    spoofed_src: Option<Rc<str>>,
+    /// The output that followed the line that muted this receiver; `None` if it is not muted.
+    muted: Option<MutedOutput>,
+}
+
+/// The last lines that a node printed after an invalid line. They are kept because the invalid line may be the start of
+/// a stack trace, and explains little on its own.
+#[derive(Debug, Default)]
+struct MutedOutput {
+    lines: VecDeque<String>,
+    /// Whether the node has since printed a line that looks like a message, after which no more lines are kept.
+    is_over: bool,
+}
+
+impl MutedOutput {
+    fn keep(&mut self, line: &[u8]) {
+        self.is_over |= line.starts_with(b"{");
+        if self.is_over {
+            return;
+        }
+        if self.lines.len() == TRACE_LINES {
+            self.lines.pop_front();
+        }
+        let start = &line[..line.len().min(TRACE_BYTES)];
+        self.lines.push_back(String::from_utf8_lossy(start).replace(char::is_control, " ").trim_end().to_owned());
+    }
+}
+
+/// The network of one test.
+#[derive(Debug)]
+pub struct Network {
+    conditions: Conditions,
+    links: SocketLinks,
+    latencies: Latencies,
+    /// The random number generator for message faults. It is separate so that faults do not change the latencies.
+    fault_rng: ChaCha8Rng,
+    /// The scripted faults, keyed by sender, receiver and the message's sequence number on that link, starting at 1.
+    planned: HashMap<(usize, usize, u32), MessageFault>,
+    delays: Delays,
+    participants: HashMap<Rc<str>, Participant>,
+    receivers: Vec<Receiver>,
+    /// For each receiver, when its next message is due. Cached because the router checks all receivers in every
+    /// iteration of the event loop.
+    due: Vec<Option<Time>>,
+    mail: Vec<VecDeque<Message>>,
+    next_id: u64,
+    /// The body of the latest message, which subsequent messages with an identical body share. This saves memory
+    /// because the same long `topology` body goes to every node.
+    latest_body: Rc<str>,
+    muted: Vec<Muted>,
+    unread: Vec<TrailingText>,
+    counts: Counts,
+    /// The message journal, or `None` after [`Network::take_journal`].
+    journal: Option<Journal>,
+    /// The long integer lists that nodes have printed, cached so that only new elements need to be parsed.
+    lists: ListCache,
+    /// Log lines for sent and received messages, if enabled (protocol §6.7).
+    log: Vec<String>,
+    log_send: bool,
+    log_recv: bool,
+}
+
+impl Network {
+    /// Creates a network with no participants. The seed determines all its random choices.
+    pub fn new(conditions: Conditions, seed: u64) -> Self {
+        Self {
+            links: SocketLinks::new(conditions.latency, stream(seed, SOCKET_STREAM)),
+            conditions,
+            latencies: Latencies::new(conditions.latency, seed),
+            fault_rng: stream(seed, FAULT_STREAM),
+            planned: HashMap::new(),
+            delays: Delays::default(),
+            participants: HashMap::new(),
+            receivers: Vec::new(),
+            due: Vec::new(),
+            mail: Vec::new(),
+            next_id: 0,
+            latest_body: Rc::from(""),
+            muted: Vec::new(),
+            unread: Vec::new(),
+            counts: Counts::default(),
+            journal: Some(Journal::default()),
+            lists: ListCache::default(),
+            log: Vec::new(),
+            log_send: false,
+            log_recv: false,
+        }
+    }
+
+    /// Enables or disables the logging of sent and of received messages. See [`Network::drain_log`].
+    pub fn log(&mut self, send: bool, recv: bool) {
+        (self.log_send, self.log_recv) = (send, recv);
+    }
+
+    /// Adds the scheduling delays of a real machine to deliveries.
+    pub fn delay(&mut self, delays: Delays) {
+        self.delays = delays;
+    }
+
+    /// Registers a node or a service and returns its index. Indices are assigned consecutively from 0.
+    pub fn add_receiver(&mut self, name: &str) -> usize {
+        let index = self.receivers.len();
+        let name: Rc<str> = name.into();
+        self.participants.insert(Rc::clone(&name), Participant::Receiver(index));
+        let inbox = Inbox::new(self.conditions.delivery);
+        self.receivers.push(Receiver { name, inbox, spoofed_src: None, muted: None });
+        self.due.push(None);
+        index
+    }
+
+    /// Registers a client under the next name (`c0`, `c1`, ...) and returns its numeric ID. IDs are never reused.
+    pub fn open_client(&mut self) -> usize {
+        let number = self.mail.len();
+        self.mail.push(VecDeque::new());
+        self.participants.insert(client_name(number).into(), Participant::Client(number));
+        number
+    }
+
+    /// Unregisters a client. From now on, a node that sends it a message is muted.
+    pub fn close_client(&mut self, number: usize) {
+        self.participants.remove(client_name(number).as_str());
+        self.mail[number].clear();
+    }
+
+    /// Returns the name of a receiver.
+    pub fn name(&self, receiver: usize) -> &Rc<str> {
+        &self.receivers[receiver].name
+    }
+
+    /// Parses and sends a line that `node` printed, given without its newline.
+    ///
+    /// An invalid line mutes the node and returns an error. Later lines from a muted node are ignored and return
+    /// `None`.
+    pub fn accept(&mut self, node: usize, line: &[u8], now: Time) -> Result<Option<Message>, &Muted> {
+        if let Some(trace) = &mut self.receivers[node].muted {
+            trace.keep(line);
+            let id = self.next_id;
+            if let Some(journal) = &mut self.journal {
+                journal.ignored(|| ignored_record(line, id, now));
+            }
+            return Ok(None);
+        }
+        // Plain validation is much faster than the lossy conversion.
+        let line = str::from_utf8(line).map_or_else(|_| String::from_utf8_lossy(line), Into::into);
+        let sent = line::parse_with(&line, &mut self.lists).and_then(|envelope| {
+            let sent = self.route(&envelope.src, &envelope.dest, envelope.body, envelope.array, now)?;
+            if !envelope.rest.is_empty() {
+                self.note_unread(node, envelope.rest);
+            }
+            let Receiver { name, spoofed_src, .. } = &mut self.receivers[node];
+            if spoofed_src.is_none() && sent.src != *name {
+                *spoofed_src = Some(Rc::clone(&sent.src));
+            }
+            Ok(sent)
+        });
+        let reason = match sent {
+            Ok(sent) => return Ok(Some(sent)),
+            Err(reason) => reason,
+        };
+        let late_reply = matches!(&reason, BadLine::UnknownDest(dest) if self.was_client(dest));
+        let receiver = &mut self.receivers[node];
+        receiver.muted = Some(MutedOutput::default());
+        let muted = Muted { node: Rc::clone(&receiver.name), line: quote(&line), reason, late_reply };
+        if let Some(journal) = &mut self.journal {
+            journal.muted(now, &muted);
+        }
+        self.muted.push(muted);
+        Err(self.muted.last().expect("an entry was just pushed"))
+    }
+
+    fn note_unread(&mut self, node: usize, rest: &str) {
+        let name = &self.receivers[node].name;
+        match self.unread.iter_mut().find(|unread| unread.node == *name) {
+            Some(unread) => unread.lines += 1,
+            None => self.unread.push(TrailingText { node: Rc::clone(name), lines: 1, first: quote(rest) }),
+        }
+    }
+
+    /// Sends a message between registered participants. `body` is the text of a JSON object (protocol §6.2).
+    pub fn send(&mut self, src: &str, dest: &str, body: &str, now: Time) -> Result<Message, BadLine> {
+        self.route(src, dest, body, None, now)
+    }
+
+    fn route(
+        &mut self,
+        src: &str,
+        dest: &str,
+        body: &str,
+        array: Option<EmbeddedList>,
+        now: Time,
+    ) -> Result<Message, BadLine> {
+        let Some((dest, to)) = self.participants.get_key_value(dest) else {
+            return Err(BadLine::UnknownDest(quote(dest)));
+        };
+        let Some((src, from)) = self.participants.get_key_value(src) else {
+            return Err(BadLine::UnknownSrc(quote(src)));
+        };
+        let (src, dest, to) = (Rc::clone(src), Rc::clone(dest), *to);
+        let from = match *from {
+            Participant::Receiver(index) => Some(index),
+            Participant::Client(_) => None,
+        };
+        let client = touches_client(&src, &dest);
+        let deadline = if client { now } else { now + self.latencies.next_latency() };
+        if *self.latest_body != *body {
+            self.latest_body = body.into();
+        }
+        let (id, body) = (self.next_id, Rc::clone(&self.latest_body));
+        let (to_end, receiver, addressee) = match to {
+            Participant::Receiver(index) => (Endpoint::Receiver(index), Some(index), None),
+            Participant::Client(number) => (Endpoint::Clients, None, Some(number)),
+        };
+        let ends = [from.map_or(Endpoint::Clients, Endpoint::Receiver), to_end];
+        let record = || MessageRecord {
+            id,
+            src: Rc::clone(&src),
+            dest: Rc::clone(&dest),
+            body: array.as_ref().map_or_else(|| Rc::clone(&body), |array| array.elide(&body).into()),
+            array: array.clone().map(Box::new),
+            sent: now,
+            fates: SmallVec::new(),
+            is_duplicated: false,
+        };
+        let slot = self.journal.as_mut().and_then(|journal| journal.sent(ends, client, record));
+        let mut message =
+            Message { id, src, dest, body, array, client: addressee, receiver, sent: now, deadline, from, slot };
+        let sent = message.clone();
+        self.next_id += 1;
+        count_sent(&mut self.counts, client);
+        if self.log_send {
+            self.log.push(log_line(":send", &message));
+        }
+        let fault = if client { None } else { self.pick_fault(ends) };
+        if fault == Some(MessageFault::Dropped) {
+            self.settle(slot, now, Fate::Lost);
+            return Ok(sent);
+        }
+        if let Some(MessageFault::Delayed(latency)) = fault {
+            message.deadline = now + latency;
+        }
+        match to {
+            Participant::Client(number) => self.mail[number].push_back(message),
+            Participant::Receiver(index) => {
+                if fault == Some(MessageFault::Duplicated) {
+                    self.receivers[index].inbox.push(message.clone(), now, &mut self.delays);
+                    if let (Some(journal), Some(slot)) = (&mut self.journal, slot) {
+                        journal.duplicate(slot);
+                    }
+                }
+                self.receivers[index].inbox.push(message, now, &mut self.delays);
+                self.on_inbox_changed(index, now, Fate::Partitioned);
+            }
+        }
+        Ok(sent)
+    }
+
+    /// Removes the next message for `receiver` if it is due by `now`, and returns it with its due time.
+    pub fn take(&mut self, receiver: usize, now: Time) -> Option<(Time, Message)> {
+        let taken = self.receivers[receiver].inbox.take(now, &mut self.delays);
+        self.on_inbox_changed(receiver, now, Fate::Partitioned);
+        let taken = taken?;
+        self.received(&taken.1, now);
+        Some(taken)
+    }
+
+    /// Returns when the next message for `receiver` is due.
+    pub fn due(&self, receiver: usize) -> Option<Time> {
+        self.due[receiver]
+    }
+
+    /// Returns the messages in flight to a receiver with their due times, in order of delivery.
+    pub fn in_flight(&self, receiver: usize) -> impl Iterator<Item = (Time, &Message)> {
+        self.receivers[receiver].inbox.waiting()
+    }
+
+    /// Removes the next message from the mailbox of a waiting client. The message counts as received at `now`.
+    pub fn take_mail(&mut self, client: usize, now: Time) -> Option<Message> {
+        let message = self.mail[client].pop_front()?;
+        self.received(&message, now);
+        Some(message)
+    }
+
+    /// Returns the links for the nodes' own sockets, which are subject to the same faults as messages.
+    pub fn socket_links(&self) -> &SocketLinks {
+        &self.links
+    }
+
+    /// Partitions the network: each receiver drops messages from the senders listed at its index, and from no others.
+    pub fn cut(&mut self, grudges: &[Vec<usize>]) {
+        self.links.cut(grudges);
+        for (index, receiver) in self.receivers.iter_mut().enumerate() {
+            receiver.inbox.block(grudges.get(index).map_or(&[], Vec::as_slice));
+        }
+    }
+
+    /// Returns the message counts so far.
+    pub fn counts(&self) -> Counts {
+        self.counts
+    }
+
+    /// Returns the journal and stops recording. `zero` is the start of the history.
+    pub fn take_journal(&mut self, zero: Time) -> Journal {
+        let mut journal = self.journal.take().unwrap_or_default();
+        journal.zero = zero;
+        journal
+    }
+
+    /// Records in the journal which client thread uses this client.
+    pub fn assign(&mut self, client: usize, thread: usize) {
+        if let Some(journal) = &mut self.journal {
+            journal.assign(client, thread);
+        }
+    }
+
+    /// Resets a receiver whose node is restarting: discards its queue and unmutes it.
+    pub fn restart(&mut self, receiver: usize, now: Time) {
+        self.receivers[receiver].inbox.clear();
+        self.receivers[receiver].muted = None;
+        self.on_inbox_changed(receiver, now, Fate::Discarded);
+    }
+
+    /// Updates a receiver's cached due time, and records `fate` for the messages that its inbox has dropped.
+    fn on_inbox_changed(&mut self, receiver: usize, now: Time, fate: Fate) {
+        let inbox = &mut self.receivers[receiver].inbox;
+        self.due[receiver] = inbox.due();
+        let dropped = inbox.dropped();
+        if let Some(journal) = &mut self.journal {
+            dropped.for_each(|slot| journal.settle(slot, now, fate));
+        }
+    }
+
+    fn settle(&mut self, slot: Option<Slot>, now: Time, fate: Fate) {
+        if let (Some(journal), Some(slot)) = (&mut self.journal, slot) {
+            journal.settle(slot, now, fate);
+        }
+    }
+
+    /// Returns the muted nodes, in the order in which they were muted.
+    pub fn muted(&self) -> &[Muted] {
+        &self.muted
+    }
+
+    /// Returns a remark for each node that sent a message with another participant's name as `src`.
+    pub fn spoofing_remarks(&self) -> impl Iterator<Item = String> {
+        self.receivers.iter().filter_map(|Receiver { name, spoofed_src, .. }| {
+            let other = spoofed_src.as_ref()?;
+            Some(format!("{name} sent messages with src set to {other}, so replies go to {other}, as in Maelstrom"))
+        })
+    }
+
+    /// Returns a remark for each muted node. The remark quotes the last lines that the node printed after its invalid
+    /// line.
+    pub fn traces(&self) -> impl Iterator<Item = String> {
+        self.receivers.iter().filter_map(|receiver| {
+            let lines = &receiver.muted.as_ref()?.lines;
+            let last = lines.iter().map(String::as_str).collect::<Vec<_>>().join(" / ");
+            (!lines.is_empty()).then(|| format!("the output that muted {} ends with: {last}", receiver.name))
+        })
+    }
+
+    /// Returns the reason why a node is currently muted, if it is.
+    pub fn muted_now(&self, node: usize) -> Option<&Muted> {
+        let Receiver { name, muted, .. } = &self.receivers[node];
+        self.muted.iter().rev().find(|why| muted.is_some() && why.node == *name)
+    }
+
+    /// Returns the nodes that printed extra text after a message, in order of first occurrence.
+    pub fn unread(&self) -> &[TrailingText] {
+        &self.unread
+    }
+
+    /// Removes and returns the log lines enabled by [`Network::log`].
+    pub fn drain_log(&mut self) -> impl Iterator<Item = String> {
+        self.log.drain(..)
+    }
+
+    fn received(&mut self, message: &Message, now: Time) {
+        assert!(message.sent <= now, "message {} was delivered before it was sent", message.id);
+        self.settle(message.slot, now, Fate::Delivered);
+        count_received(&mut self.counts, touches_client(&message.src, &message.dest));
+        if self.log_recv {
+            self.log.push(log_line(":recv", message));
+        }
+    }
+
+    fn was_client(&self, name: &str) -> bool {
+        client_id(name).is_some_and(|number| number < self.mail.len() && name == client_name(number))
+    }
+}
+
+/// Builds a journal record for a line from a muted node. `id` is the number of messages sent before it.
+fn ignored_record(line: &[u8], id: u64, now: Time) -> Option<MessageRecord> {
+    let line = String::from_utf8_lossy(line);
+    let line::Envelope { src, dest, body, .. } = line::parse(&line).ok()?;
+    let fates = std::iter::once((now, Fate::Ignored)).collect();
+    let (src, dest, body) = (src.into(), dest.into(), body.into());
+    Some(MessageRecord { id, src, dest, body, array: None, sent: now, fates, is_duplicated: false })
+}
+
+/// Returns the name of the client with this ID, such as `c3`.
+pub fn client_name(number: usize) -> String {
+    format!("c{number}")
+}
+
+/// Parses the ID from a client's name.
+pub fn client_id(name: &str) -> Option<usize> {
+    name.strip_prefix('c')?.parse().ok()
+}
+
+/// Returns whether the sender or the receiver is a client, judging only by the first character of each name (protocol
+/// §1.1).
+fn touches_client(src: &str, dest: &str) -> bool {
+    src.starts_with('c') || dest.starts_with('c')
+}
+
+fn log_line(event: &str, message: &Message) -> String {
+    let mut line = event.as_bytes().to_vec();
+    line.push(b' ');
+    message.write(&mut line);
+    line.pop();
+    String::from_utf8_lossy(&line).into_owned()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,133 @@
+//! The message queue of one receiver, and a model of the Maelstrom thread that drains it.
+//!
+//! Maelstrom runs one thread per node. The thread takes the message with the earliest deadline and drops it if a
+//! partition blocks its sender. Otherwise it sleeps until the deadline *while holding the message*, and then delivers
+//! it (protocol §6.4). No other message reaches the node in the meantime. [`Delivery::Held`] models that thread,
+//! whereas [`Delivery::Free`] delivers each message at its own deadline.
+
+use std::collections::BTreeMap;
+
+use gossip_gloomers_runtime::time::{Duration, Time};
+
+use super::Message;
+use super::journal::Slot;
+use crate::network::jitter::Delays;
+
+/// The delivery model: how messages leave a receiver's queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Delivery {
+    /// Messages are delivered one at a time, as in Maelstrom. Each blocks the queue until its latency has elapsed.
+    #[default]
+    Held,
+    /// Each message is delivered at its own deadline, which is also when partitions are checked.
+    Free,
+}
+
+/// The time that Maelstrom's thread takes to wake up and read its clock. This delay turns a latency of exactly 100 ms
+/// into a sleep of 99 whole milliseconds, as observed in real runs (protocol §6.3).
+const WAKING: Duration = Duration::from_micros(50);
+
+#[derive(Debug)]
+pub(super) struct Inbox {
+    delivery: Delivery,
+    /// The queued messages, ordered by deadline and then by the order of sending.
+    queue: BTreeMap<(Time, u64), Message>,
+    /// The number of messages pushed so far, which breaks ties between equal deadlines.
+    pushed: u64,
+    /// With `Held` delivery, the message that the thread is holding and its delivery time; `None` only if the queue is
+    /// empty.
+    held: Option<(Time, Message)>,
+    /// The indices of the senders whose messages are dropped because of a partition.
+    blocked: Vec<usize>,
+    /// The messages that were dropped since the last call to [`Inbox::dropped`].
+    dropped: Vec<Slot>,
+}
+
+impl Inbox {
+    pub(super) fn new(delivery: Delivery) -> Self {
+        let (queue, blocked, dropped) = (BTreeMap::new(), Vec::new(), Vec::new());
+        Self { delivery, queue, pushed: 0, held: None, blocked, dropped }
+    }
+
+    /// Replaces the set of blocked senders.
+    pub(super) fn block(&mut self, senders: &[usize]) {
+        senders.clone_into(&mut self.blocked);
+    }
+
+    /// Drops every message.
+    pub(super) fn clear(&mut self) {
+        let queued = std::mem::take(&mut self.queue).into_values();
+        self.dropped.extend(queued.chain(self.held.take().map(|(_, held)| held)).filter_map(|message| message.slot));
+    }
+
+    /// Returns the messages that were dropped since the last call.
+    pub(super) fn dropped(&mut self) -> std::vec::Drain<'_, Slot> {
+        self.dropped.drain(..)
+    }
+
+    pub(super) fn push(&mut self, mut message: Message, now: Time, delays: &mut Delays) {
+        assert!(message.sent <= message.deadline, "message {} has a negative latency", message.id);
+        if self.delivery == Delivery::Free {
+            message.deadline = delays.delivery(message.deadline, true);
+        }
+        self.queue.insert((message.deadline, self.pushed), message);
+        self.pushed += 1;
+        self.hold(now, delays);
+    }
+
+    /// Removes the next message if it is due by `now`, and returns it with its due time.
+    pub(super) fn take(&mut self, now: Time, delays: &mut Delays) -> Option<(Time, Message)> {
+        match self.delivery {
+            Delivery::Held => {
+                let taken = self.held.take_if(|(due, _)| *due <= now)?;
+                self.hold(now, delays);
+                Some(taken)
+            }
+            Delivery::Free => {
+                while self.due()? <= now {
+                    let ((due, _), message) = self.queue.pop_first()?;
+                    if !self.is_blocked(&message) {
+                        return Some((due, message));
+                    }
+                    self.dropped.extend(message.slot);
+                }
+                None
+            }
+        }
+    }
+
+    /// Returns when [`Inbox::take`] will next deliver or drop a message.
+    pub(super) fn due(&self) -> Option<Time> {
+        match self.delivery {
+            Delivery::Held => self.held.as_ref().map(|(due, _)| *due),
+            Delivery::Free => self.queue.first_key_value().map(|((deadline, _), _)| *deadline),
+        }
+    }
+
+    /// Returns the undelivered messages with their due times, in order of delivery.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = (Time, &Message)> {
+        let held = self.held.iter().map(|(due, message)| (*due, message));
+        held.chain(self.queue.iter().map(|((due, _), message)| (*due, message)))
+    }
+
+    /// With `Held` delivery, lets an idle thread take the next message that is not blocked by a partition.
+    fn hold(&mut self, now: Time, delays: &mut Delays) {
+        if self.delivery == Delivery::Free {
+            return;
+        }
+        while self.held.is_none() {
+            let Some((_, message)) = self.queue.pop_first() else { return };
+            if self.is_blocked(&message) {
+                self.dropped.extend(message.slot);
+            } else {
+                let sleep = message.deadline.since(now + WAKING).as_millis();
+                let sleep = Duration::from_millis(u64::try_from(sleep).unwrap_or(u64::MAX));
+                self.held = Some((delays.delivery(now + sleep, !sleep.is_zero()), message));
+            }
+        }
+    }
+
+    fn is_blocked(&self, message: &Message) -> bool {
+        message.from.is_some_and(|from| self.blocked.contains(&from))
+    }
+}

@@ -1,0 +1,390 @@
+//! The configuration of a test: its nodes, clients, network, faults and requirements.
+//!
+//! The command line, the test kit, the swarm and the challenges all build a [`TestConfig`]. This module is the only
+//! place where a configuration is validated.
+
+use std::collections::HashSet;
+use std::ops::Range;
+use std::path::PathBuf;
+
+use gossip_gloomers_checker::check::{Availability, txn};
+use gossip_gloomers_runtime::time::Duration;
+
+use super::{ClientProgram, NodeSource};
+use crate::nemesis::Fault;
+use crate::network::jitter::Jitter;
+use crate::network::{Conditions, Delivery, Latency, Shape};
+use crate::scenario::{Scenario, ScenarioAction, format_duration};
+use crate::services::Services;
+use crate::workload::client::INIT_TIMEOUT;
+use crate::workload::topology::Topology;
+use crate::workload::{WorkloadKind, WorkloadOptions};
+
+/// The upper bound on durations, about thirty years. Twice this value still fits in every clock.
+const MAX_DURATION: Duration = Duration::from_secs(1_000_000_000);
+/// The maximum number of nodes in a test, which bounds memory use.
+pub const MAX_NODES: usize = 10_000;
+/// The maximum number of operations in a test in virtual time, whose history must fit in memory.
+const MAX_VIRTUAL_OPERATIONS: f64 = 2e7;
+/// The maximum number of client threads. Each thread uses a client and at least one client ID.
+const MAX_THREADS: usize = 100_000;
+/// The maximum number of active keys. All are held in memory, although nearly all operations use only about twenty of
+/// them.
+const MAX_KEYS: u64 = 1_000_000;
+/// The maximum number of operations in a transaction. At this length, a message is about a megabyte long.
+const MAX_TXN_LENGTH: u64 = 10_000;
+/// The maximum number of CPUs that a program can see: the number of bits in one word of an affinity mask.
+const MAX_PROCESSORS: u32 = 64;
+/// The valid nemesis intervals. Below a millisecond, the test would do nothing but inject faults.
+const NEMESIS_INTERVALS: Range<Duration> = Duration::from_millis(1)..MAX_DURATION;
+/// The valid client timeouts. Below a millisecond, even a local reply arrives too late on a real machine.
+const CLIENT_TIMEOUTS: Range<Duration> = Duration::from_millis(1)..MAX_DURATION;
+
+/// The configuration of one test. The defaults are Maelstrom's, in real time. Use [`problems`] to validate it.
+///
+/// [`problems`]: Self::problems
+#[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent option")]
+pub struct TestConfig {
+    /// The workload to run.
+    pub workload: WorkloadKind,
+    /// The nodes under test.
+    pub subject: NodeSource,
+    /// The node IDs, in order.
+    pub nodes: Vec<String>,
+    /// The command-line arguments passed to each node.
+    pub arguments: Vec<String>,
+    /// The program that performs the operations; `None` for the workload's built-in clients.
+    pub client: Option<ClientProgram>,
+    /// A program that checks the history, in addition to the workload's checker.
+    pub checker: Option<PathBuf>,
+    /// Whether to read the assertions that the programs make with an Antithesis SDK.
+    pub assertions: bool,
+    /// The number of client threads. With a client program, each is a process on a host of its own.
+    pub concurrency: usize,
+    /// The target number of operations per second, across all clients.
+    pub rate: f64,
+    /// The length of the main phase.
+    pub time_limit: Duration,
+    /// How long a node may take to reply to `init`.
+    pub init_timeout: Duration,
+    /// How long a client waits for a reply; `None` for the workload's own timeout.
+    pub client_timeout: Option<Duration>,
+    /// Latency between servers.
+    pub latency: Latency,
+    /// The delivery model of the network.
+    pub delivery: Delivery,
+    /// The probability that a message between servers is dropped.
+    pub loss: f64,
+    /// The probability that a message between servers is duplicated.
+    pub duplication: f64,
+    /// The topology that the broadcast workload sends to the nodes.
+    pub topology: Topology,
+    /// The kinds of fault that the nemesis injects.
+    pub nemesis: Vec<Fault>,
+    /// The mean time between nemesis operations.
+    pub nemesis_interval: Duration,
+    /// The part of the main phase that passes before the first nemesis operation.
+    pub warm_up: Duration,
+    /// Scripted faults and requests, in addition to those of the nemesis and the workload.
+    pub scenario: Scenario,
+    /// The fraction of operations that must succeed; `None` if availability is not checked.
+    pub availability: Option<Availability>,
+    /// The names of the consistency models that transactions must satisfy.
+    pub consistency_models: Vec<String>,
+    /// The number of keys in use at any one time, in the transaction and log workloads.
+    pub key_count: u64,
+    /// The maximum number of operations in a transaction.
+    pub max_txn_length: u64,
+    /// The number of writes after which a key is retired.
+    pub max_writes_per_key: u64,
+    /// Whether each node gets a data folder that survives restarts.
+    pub durable: bool,
+    /// Whether the test runs on a simulated clock that jumps from event to event. Clock skew, slow nodes and the final
+    /// comparison of the replicas all require virtual time.
+    pub virtual_time: bool,
+    /// The simulated scheduling delays. Virtual time only.
+    pub jitter: Jitter,
+    /// The number of CPUs that programs see in virtual time. With more than one, threads are also preempted while they
+    /// compute.
+    pub processors: u32,
+    /// Whether killing a program may discard writes to its data folder that it has not synced.
+    pub power_loss: bool,
+    /// The options that make the verdict stricter or more lenient than Maelstrom's.
+    pub rules: Rules,
+    /// The seed of all random choices.
+    pub seed: u64,
+}
+
+/// Options that make the verdict stricter or more lenient than Maelstrom's. All are off by default.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Rules {
+    /// `--strict`: findings that Maelstrom does not report fail the test.
+    pub is_strict: bool,
+    /// `--excuse-faults`: findings that the faults can cause in a correct program do not fail the test.
+    pub excuses_faults: bool,
+    /// `--check-progress`: the test ends with a fault-free period in which the cluster must make progress.
+    pub checks_progress: bool,
+}
+
+impl Default for TestConfig {
+    fn default() -> Self {
+        Self {
+            workload: WorkloadKind::LinKv,
+            subject: NodeSource::Builtin,
+            nodes: (1..=5).map(|number| format!("n{number}")).collect(),
+            arguments: Vec::new(),
+            client: None,
+            checker: None,
+            assertions: false,
+            concurrency: 5,
+            rate: 5.0,
+            time_limit: Duration::from_secs(60),
+            init_timeout: INIT_TIMEOUT,
+            client_timeout: None,
+            latency: Latency { shape: Shape::Constant, mean_ms: 0 },
+            delivery: Delivery::Held,
+            loss: 0.0,
+            duplication: 0.0,
+            topology: Topology::Grid,
+            nemesis: Vec::new(),
+            nemesis_interval: Duration::from_secs(10),
+            warm_up: Duration::ZERO,
+            scenario: Scenario::default(),
+            availability: None,
+            consistency_models: vec![txn::DEFAULT_MODEL.to_owned()],
+            key_count: 10,
+            max_txn_length: 4,
+            max_writes_per_key: 16,
+            durable: false,
+            virtual_time: false,
+            jitter: Jitter::None,
+            processors: 1,
+            power_loss: false,
+            rules: Rules::default(),
+            seed: 0,
+        }
+    }
+}
+
+/// A reason why a configuration is invalid.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ConfigProblem {
+    /// An option has an invalid value. Holds the option's name and its requirement, worded to follow "must".
+    Value(&'static str, String),
+    /// A consistency model is unknown. Holds the error message.
+    Models(String),
+    /// A random latency distribution was requested with a mean of zero.
+    NoLatency,
+    /// Options conflict with each other. Holds an error message that names them.
+    Conflict(String),
+}
+
+/// Returns the requirement for an option's value, in the style of Maelstrom's messages ("Must be …").
+pub fn requirement(option: &str) -> String {
+    format!("Must {}", must(option))
+}
+
+/// Returns the requirement for an option's value, worded to follow "must".
+fn must(option: &str) -> String {
+    let positive = |max: u64| format!("be a positive integer, at most {max}");
+    match option {
+        "node-count" => positive(MAX_NODES as u64),
+        "concurrency" => {
+            format!("be a positive integer, optionally followed by n (per node), and at most {MAX_THREADS} in total")
+        }
+        "rate" => "be a non-negative number".to_owned(),
+        "time-limit" => positive(MAX_DURATION.as_secs()),
+        "init-timeout" => "be a positive number of seconds".to_owned(),
+        "warm-up" => "be a number of seconds, at least 0 and less than one billion".to_owned(),
+        "latency" => format!("be an integer from 0 to {}, in milliseconds", u32::MAX),
+        "nemesis-interval" | "client-timeout" => {
+            "be a number of seconds, at least 0.001 and less than one billion".to_owned()
+        }
+        "availability" => "be total, or a number from 0 to 1".to_owned(),
+        "key-count" => positive(MAX_KEYS),
+        "max-txn-length" => positive(MAX_TXN_LENGTH),
+        "processors" => positive(MAX_PROCESSORS.into()),
+        "loss" | "duplication" => "be a number from 0 to 1".to_owned(),
+        _ => positive(u64::MAX),
+    }
+}
+
+impl TestConfig {
+    /// Returns the node IDs that `--node-count` generates: n0, n1, and so on.
+    pub fn numbered_nodes(count: usize) -> Vec<String> {
+        (0..count).map(|index| format!("n{index}")).collect()
+    }
+
+    /// Returns the options that the workload needs.
+    pub const fn workload_options(&self) -> WorkloadOptions {
+        WorkloadOptions {
+            topology: self.topology,
+            latency: Duration::from_millis(self.latency.mean_ms),
+            key_count: self.key_count,
+            max_txn_length: self.max_txn_length,
+            max_writes_per_key: self.max_writes_per_key,
+        }
+    }
+
+    /// Returns whether the test injects any fault.
+    pub fn has_faults(&self) -> bool {
+        let has_steps = self.scenario.steps().iter().any(|step| !matches!(step.action, ScenarioAction::Send { .. }));
+        !self.nemesis.is_empty() || self.loss > 0.0 || self.duplication > 0.0 || has_steps
+    }
+
+    /// Returns whether the nodes get disks unless `--durable=false` is given. The nemesis may kill all nodes at once,
+    /// and without disks the built-in nodes would then lose acknowledged writes. A disk fault needs a disk.
+    pub fn has_disks_by_default(&self) -> bool {
+        let needs_disks = self.nemesis.contains(&Fault::Kill) || self.has_disk_faults();
+        self.subject == NodeSource::Builtin && needs_disks && self.workload.has_durable_node()
+    }
+
+    /// Returns the kinds of fault that the nemesis or the scenario may inject. A kind may appear more than once.
+    pub fn planned_faults(&self) -> impl Iterator<Item = Fault> {
+        let scripted = self.scenario.steps().iter().filter_map(|step| step.action.fault());
+        self.nemesis.iter().copied().chain(scripted)
+    }
+
+    /// Returns whether the nemesis or the scenario has a disk fault.
+    pub fn has_disk_faults(&self) -> bool {
+        self.planned_faults().any(Fault::is_of_disks)
+    }
+
+    /// Returns the timeout of a request that the workbench makes for itself, such as `topology`, given its `default`.
+    /// `--client-timeout` can only lengthen it, because a timeout of such a request ends or fails the test.
+    pub(super) fn own_request_timeout(&self, default: Duration) -> Duration {
+        default.max(self.client_timeout.unwrap_or_default())
+    }
+
+    /// Returns the settings of the simulated network.
+    pub(super) const fn conditions(&self) -> Conditions {
+        let Self { latency, delivery, loss, duplication, .. } = *self;
+        Conditions { latency, delivery, loss, duplication }
+    }
+
+    /// Returns all problems with this configuration, except those that [`TestConfig::workload_problems`] reports.
+    pub fn problems(&self) -> Vec<ConfigProblem> {
+        let is_probability = |number: f64| (0.0..=1.0).contains(&number);
+        let shortest = Duration::from_nanos(1);
+        let available = match self.availability {
+            Some(Availability::AtLeast(share)) => is_probability(share),
+            Some(Availability::Total) | None => true,
+        };
+        let values = [
+            ("node-count", (1..=MAX_NODES).contains(&self.nodes.len())),
+            ("concurrency", (1..=MAX_THREADS).contains(&self.concurrency)),
+            ("rate", self.rate.is_finite() && self.rate >= 0.0),
+            ("time-limit", (shortest..=MAX_DURATION).contains(&self.time_limit)),
+            ("init-timeout", (shortest..MAX_DURATION).contains(&self.init_timeout)),
+            ("client-timeout", self.client_timeout.is_none_or(|timeout| CLIENT_TIMEOUTS.contains(&timeout))),
+            ("warm-up", self.warm_up < MAX_DURATION),
+            ("latency", u32::try_from(self.latency.mean_ms).is_ok()),
+            ("nemesis-interval", NEMESIS_INTERVALS.contains(&self.nemesis_interval)),
+            ("availability", available),
+            ("key-count", (1..=MAX_KEYS).contains(&self.key_count)),
+            ("max-txn-length", (1..=MAX_TXN_LENGTH).contains(&self.max_txn_length)),
+            ("max-writes-per-key", self.max_writes_per_key > 0),
+            ("processors", (1..=MAX_PROCESSORS).contains(&self.processors)),
+            ("loss", is_probability(self.loss)),
+            ("duplication", is_probability(self.duplication)),
+        ];
+        let wrong = values.into_iter().filter(|(_, good)| !good);
+        let mut problems: Vec<_> = wrong.map(|(name, _)| ConfigProblem::Value(name, must(name))).collect();
+        let models = WorkloadKind::check_models(Some(self.workload), &self.consistency_models);
+        problems.extend(models.err().map(|problem| ConfigProblem::Models(problem.to_string())));
+        problems.extend(self.conflicts().into_iter().map(ConfigProblem::Conflict));
+        problems
+    }
+
+    /// Returns a message for each invalid node name and each conflict between options.
+    fn conflicts(&self) -> Vec<String> {
+        let mut conflicts = self.program_conflicts();
+        let mut seen = HashSet::new();
+        for id in &self.nodes {
+            if let Some(problem) = name_problem(id) {
+                conflicts.push(problem);
+            } else if !seen.insert(id) {
+                conflicts.push(format!("There are two nodes named \"{id}\""));
+            }
+        }
+        if !self.virtual_time {
+            let why = "real processes use the machine's own speed and clock";
+            let beyond = self.nemesis.iter().filter(|fault| fault.is_virtual());
+            conflicts.extend(beyond.map(|fault| format!("--nemesis {} needs --virtual-time: {why}", fault.name())));
+            if self.jitter != Jitter::None {
+                let why = "real processes are subject to the machine's own jitter";
+                conflicts.push(format!("--jitter {} needs --virtual-time: {why}", self.jitter.name()));
+            }
+            if self.power_loss {
+                conflicts.push("--power-loss needs --virtual-time: file writes are not traced in real time".to_owned());
+            }
+            if self.processors != 1 {
+                let why = "real processes use the machine's own CPUs";
+                conflicts.push(format!("--processors {} needs --virtual-time: {why}", self.processors));
+            }
+        }
+        for step in self.scenario.steps() {
+            let virtual_only = step.action.fault().is_some_and(Fault::is_virtual) && !self.virtual_time;
+            // A step that selects a message by its sequence number applies regardless of its time.
+            let is_timed = !matches!(step.action, ScenarioAction::Message { number: Some(_), .. });
+            let why = if step.at >= self.time_limit && is_timed {
+                format!("must come before the end of the main phase (--time-limit {})", self.time_limit.as_secs_f64())
+            } else if virtual_only {
+                "needs --virtual-time".to_owned()
+            } else {
+                continue;
+            };
+            conflicts.push(format!("--scenario: \"{}\" at {} {why}", step.text, format_duration(step.at)));
+        }
+        if let Some(fault) = self.planned_faults().find(|fault| fault.is_of_disks())
+            && self.subject == NodeSource::Builtin
+        {
+            let (fault, workload) = (fault.name(), self.workload.name());
+            if !self.workload.has_durable_node() {
+                conflicts
+                    .push(format!("The {fault} fault needs a disk, but the built-in {workload} node stores nothing"));
+            } else if !self.durable {
+                conflicts.push(format!("The {fault} fault needs a disk, which --durable=false takes from the nodes"));
+            }
+        }
+        if !self.nemesis.is_empty() && !self.warm_up.is_zero() && self.warm_up >= self.time_limit {
+            let [warm_up, limit] = [self.warm_up, self.time_limit].map(|time| time.as_secs_f64());
+            conflicts.push(format!("--warm-up {warm_up} leaves no time for faults within --time-limit {limit}"));
+        }
+        let operations = self.rate * self.time_limit.as_secs_f64();
+        if self.virtual_time && operations > MAX_VIRTUAL_OPERATIONS {
+            conflicts.push(format!(
+                "--rate and --time-limit would generate {operations:.0} operations, but a test in virtual time is \
+                 limited to {MAX_VIRTUAL_OPERATIONS:.0}"
+            ));
+        }
+        conflicts
+    }
+
+    /// Returns the problems with the latency distribution and the workload. Requires that [`Self::problems`] found
+    /// none.
+    pub fn workload_problems(&self) -> Vec<ConfigProblem> {
+        let Latency { shape, mean_ms } = self.latency;
+        let no_latency = (mean_ms == 0 && shape != Shape::Constant).then_some(ConfigProblem::NoLatency);
+        let fits = self.clients().fits(self.nodes.len(), self.concurrency);
+        no_latency.into_iter().chain(fits.err().map(|error| ConfigProblem::Conflict(error.to_string()))).collect()
+    }
+}
+
+/// Returns an error message if `id` cannot be used as a node ID.
+///
+/// Most IDs that begin with `c` are allowed. Like Maelstrom, we treat such a node as a client when counting messages
+/// and choosing latencies.
+fn name_problem(id: &str) -> Option<String> {
+    if id.is_empty() {
+        return Some("A node name is empty; check for two commas in a row".to_owned());
+    }
+    if Services::NAMES.contains(&id) {
+        return Some(format!("A node cannot be named \"{id}\": that is the name of a service"));
+    }
+    let number = id.strip_prefix('c')?;
+    let is_client = number.bytes().all(|byte| byte.is_ascii_digit()) && (number == "0" || !number.starts_with('0'));
+    (is_client && !number.is_empty())
+        .then(|| format!("A node cannot be named \"{id}\": c0, c1, c2, ... are reserved for clients"))
+}

@@ -1,0 +1,152 @@
+//! Disk faults and power failures.
+//!
+//! A node that exits after it was given an injected disk error is *fail-stop*: it has not crashed, but counts as down,
+//! like a killed node. It is restarted as soon as its disk works again. A restart always ends the node's disk fault,
+//! because a node that cannot reply to `init` aborts the test.
+
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::quote::{one_line, truncate_chars};
+
+use super::Test;
+use super::remark::{NodeEvent, Remark};
+use crate::cluster::DiskFault;
+use crate::nemesis::{FAIL_STOP, UNDONE};
+
+/// The maximum number of undone changes that are recorded for one power failure. The rest are only counted, because a
+/// database may have thousands of unsynced files.
+pub(super) const MAX_UNDONE: usize = 8;
+
+/// The maximum length of the description of one undone change, in characters. It contains the node's file names.
+pub(super) const MAX_UNDONE_CHARS: usize = 200;
+
+/// The maximum number of events that one remark describes. The history has all of them.
+pub(super) const MAX_REMARKED: usize = 3;
+
+/// The state of the nodes' disks, and the events that their faults have caused.
+#[derive(Debug)]
+pub(super) struct Disks {
+    /// For each node, the active fault of its disk.
+    faults: Vec<Option<DiskFault>>,
+    /// The fail-stop nodes that have not been restarted yet.
+    stopped: Vec<usize>,
+    /// Whether any disk has ever stalled.
+    has_stalled: bool,
+    /// The changes that the current kill's power failures undid, by node name.
+    undone: Vec<(Value, Value)>,
+    fail_stops: Events,
+    /// The power failures that undid something.
+    power_failures: Events,
+}
+
+/// The first few events of one kind, and the number of later ones.
+#[derive(Debug, Default)]
+struct Events {
+    first: Vec<NodeEvent>,
+    more: usize,
+}
+
+impl Events {
+    fn push(&mut self, event: NodeEvent) {
+        if self.first.len() < MAX_REMARKED {
+            self.first.push(event);
+        } else {
+            self.more += 1;
+        }
+    }
+
+    fn remark(&self, remark: fn(Vec<NodeEvent>, usize) -> Remark) -> Option<Remark> {
+        (!self.first.is_empty()).then(|| remark(self.first.clone(), self.more))
+    }
+}
+
+impl Disks {
+    pub(super) fn new(nodes: usize) -> Self {
+        Self {
+            faults: vec![None; nodes],
+            stopped: Vec::new(),
+            has_stalled: false,
+            undone: Vec::new(),
+            fail_stops: Events::default(),
+            power_failures: Events::default(),
+        }
+    }
+
+    pub(super) const fn has_stalled(&self) -> bool {
+        self.has_stalled
+    }
+
+    /// Returns the fail-stop nodes whose disks work again.
+    pub(super) fn restartable(&self) -> Vec<usize> {
+        self.stopped.iter().copied().filter(|node| self.faults[*node].is_none()).collect()
+    }
+
+    /// Returns the field of the history that lists what the current kill undid, if it undid anything.
+    pub(super) fn take_undone(&mut self) -> Option<(Value, Value)> {
+        (!self.undone.is_empty()).then(|| (Value::keyword(UNDONE), Value::Map(std::mem::take(&mut self.undone))))
+    }
+
+    /// Returns one remark about the fail-stop nodes and one about the power failures, if there were any.
+    pub(super) fn remarks(&self) -> impl Iterator<Item = Remark> {
+        self.fail_stops.remark(Remark::FailStops).into_iter().chain(self.power_failures.remark(Remark::PowerFailures))
+    }
+}
+
+impl Test<'_> {
+    /// Starts a disk fault on a node. Returns the outcome for the history.
+    pub(super) fn break_disk(&mut self, node: usize, fault: DiskFault) -> &'static str {
+        if !self.is_running(node) {
+            return "not-running";
+        }
+        self.disks.faults[node] = Some(fault);
+        self.disks.has_stalled |= fault == DiskFault::Stall;
+        self.router.cluster.set_disk_fault(node, Some(fault));
+        "failing"
+    }
+
+    /// Ends this disk fault if the node has it. Returns the outcome for the history.
+    pub(super) fn repair_disk(&mut self, node: usize, fault: DiskFault) -> &'static str {
+        if self.disks.faults[node].take_if(|active| *active == fault).is_none() {
+            return "unaffected";
+        }
+        self.router.cluster.set_disk_fault(node, None);
+        "restored"
+    }
+
+    /// Ends the disk fault of a node that is about to restart.
+    pub(super) fn reset_disk(&mut self, node: usize) {
+        self.disks.stopped.retain(|stopped| *stopped != node);
+        if let Some(fault) = self.disks.faults[node] {
+            self.repair_disk(node, fault);
+        }
+    }
+
+    /// Records the nodes that have just exited after a disk error.
+    pub(super) fn record_fail_stops(&mut self) {
+        for (node, status) in std::mem::take(&mut self.router.fail_stops) {
+            let name = &self.config.nodes[node];
+            self.disks.stopped.push(node);
+            self.disks.fail_stops.push(NodeEvent { node: name.clone(), at: self.elapsed(), details: vec![status] });
+            self.record_nemesis(FAIL_STOP, Value::Nil);
+            self.record_nemesis(FAIL_STOP, Value::Map(vec![(Value::str(name.as_str()), Value::keyword("exited"))]));
+        }
+    }
+
+    /// Simulates a power failure on a node that was just killed, and keeps what it undid for the history.
+    pub(super) fn cut_power(&mut self, node: usize) {
+        let changes = self.router.cluster.cut_power(node);
+        if changes.is_empty() {
+            return;
+        }
+        let printable = |change: &String| truncate_chars(&one_line(change), MAX_UNDONE_CHARS);
+        let mut details: Vec<_> = changes.iter().take(MAX_UNDONE).map(printable).collect();
+        match changes.len() - details.len() {
+            0 => {}
+            1 => details.push("1 more change".to_owned()),
+            more => details.push(format!("{more} more changes")),
+        }
+        let name = &self.config.nodes[node];
+        let listed = Value::Vector(details.iter().map(|change| Value::str(change.as_str())).collect());
+        self.disks.undone.push((Value::str(name.as_str()), listed));
+        self.disks.power_failures.push(NodeEvent { node: name.clone(), at: self.elapsed(), details });
+    }
+}

@@ -1,0 +1,96 @@
+//! The fault-free period at the end of a test, in which clients check that the cluster still makes progress.
+//!
+//! The period runs if `--check-progress` is given. In virtual time, it also runs if the last requests of the test
+//! failed.
+//!
+//! New writes can repair the damage done by a fault: a node that forwards its whole state with each new value would
+//! never appear to lose a value. The period therefore comes after the final reads and the replica comparison, and is
+//! not recorded in the history. The exception is `--check-progress` with a workload that has neither final reads nor a
+//! comparison, where the period is the last part of the history.
+
+use gossip_gloomers_runtime::time::{Duration, Time};
+
+use super::outcome::{client_failure, is_requested};
+use super::{Convergence, Divergence, Outcome, RECOVERY, Test, TestError};
+use crate::generator::Stagger;
+
+/// Operations are paced in rounds, and rounds are grouped into batches. This is the number of rounds in a batch, chosen
+/// so that a batch outlasts the default client timeout of 5 s.
+const ROUNDS_PER_BATCH: u32 = 6;
+
+/// The maximum number of batches. Another batch runs as long as the latest request of any operation type failed on any
+/// node, so a node that fails only occasionally gets many chances to succeed.
+const MAX_BATCHES: u32 = 5;
+
+/// The minimum number of operations in a round. With more client threads than this, each thread invokes about one
+/// operation per round.
+const MIN_OPERATIONS_PER_ROUND: u32 = 10;
+
+/// A round lasts one second plus this many mean latencies, up to [`MAX_ROUND`], so that optimistic retries do not
+/// starve each other on a slow network.
+const LATENCIES_PER_ROUND: u64 = 20;
+const MAX_ROUND: Duration = Duration::from_secs(5);
+
+impl Test<'_> {
+    /// Heals all faults, lets the nodes recover, and then runs batches of operations.
+    pub(super) fn run_fault_free_period(&mut self) -> Result<(), TestError> {
+        if !self.log.fault_free.covers(self.elapsed()..self.elapsed(), RECOVERY) {
+            self.recover()?;
+        }
+        let round = Duration::from_millis(1_000 + LATENCIES_PER_ROUND * self.config.latency.mean_ms).min(MAX_ROUND);
+        let threads = u32::try_from(self.config.concurrency).expect("the number of threads is bounded");
+        let mut clients = Stagger::new(round / threads.max(MIN_OPERATIONS_PER_ROUND));
+        let data = self.config.workload.descriptor().data;
+        for _ in 0..MAX_BATCHES {
+            self.run_operations_until(self.router.cluster.now() + ROUNDS_PER_BATCH * round, &mut clients)?;
+            if self.log.last_results().all(|result| result.is_healthy(data)) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Invokes operations until `end`, then waits for them to complete.
+    fn run_operations_until(&mut self, end: Time, clients: &mut Stagger) -> Result<(), TestError> {
+        loop {
+            self.handle_replies()?;
+            let now = self.router.cluster.now();
+            if now >= end {
+                return self.drain();
+            }
+            if now < clients.due() {
+                self.turn(Some(clients.due().min(end)))?;
+            } else if let Some((thread, invocation)) = self.workload.next(&self.workers.threads, now, &mut self.rng) {
+                clients.dispatched(now, &mut self.rng);
+                self.begin(thread, invocation);
+            } else {
+                self.turn(Some(end))?;
+            }
+        }
+    }
+
+    /// Compares the replicas and, if `is_required` or if the last requests failed, runs the fault-free period.
+    ///
+    /// The history is already closed. A node that crashes now is not among the outcome's crashes, so the crash is
+    /// recorded in the request log.
+    pub(super) fn run_post_checks(&mut self, outcome: &mut Outcome, is_required: bool) {
+        let is_suspect = self.config.virtual_time && self.log.last_results().any(|result| !result.is_served());
+        if self.config.virtual_time {
+            outcome.extended.convergence = self.compare(outcome.history.ops());
+        }
+        let can_continue =
+            !matches!(outcome.extended.convergence, Some(Convergence::Different(Divergence::Aborted(_))));
+        if (is_required || is_suspect) && can_continue {
+            match self.run_fault_free_period() {
+                Err(error) if is_requested(&error) || client_failure(&error).is_some() => {
+                    outcome.extended.abort_reason = Some(error.to_string()).filter(|_| !is_requested(&error));
+                    outcome.aborted_by = Some(error);
+                }
+                result => self.log.aborted = result.err().map(|error| error.to_string()),
+            }
+        }
+        if let Some(crash) = self.crashes().first() {
+            self.log.aborted = Some(format!("{} crashed ({})", crash.node, crash.status));
+        }
+    }
+}

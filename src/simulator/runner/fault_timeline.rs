@@ -1,0 +1,91 @@
+//! Tracks when faults are active, to find the periods in which the cluster is expected to make progress.
+
+use std::ops::Range;
+
+use gossip_gloomers_runtime::time::Duration;
+
+use crate::nemesis::{Fault, FaultTransition};
+
+/// A source of faults that can be switched on and off.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum FaultSource {
+    Nemesis(Fault),
+    /// Random loss or duplication.
+    Network,
+    /// A fault without a duration.
+    Instant,
+}
+
+/// Tracks the periods of a test in which no fault is active.
+#[derive(Debug, Clone, Default)]
+pub struct FaultTimeline {
+    active: Vec<FaultSource>,
+    /// When the last fault healed; `None` before the first fault.
+    healed: Option<Duration>,
+    /// The completed fault-free periods, as start and end times. The first period has no start time.
+    past: Vec<(Option<Duration>, Duration)>,
+}
+
+impl FaultTimeline {
+    /// Records that the nemesis injects or heals a fault.
+    pub fn on_transition(&mut self, turn: FaultTransition, now: Duration) {
+        // A partition of either kind replaces the previous one, and healing either kind restores the whole network.
+        let fault = if turn.fault() == Fault::OneWay { Fault::Partition } else { turn.fault() };
+        self.set(FaultSource::Nemesis(fault), matches!(turn, FaultTransition::Begins(_)), now);
+    }
+
+    /// Records whether the network drops or duplicates messages at random from now on.
+    pub fn on_network(&mut self, is_faulty: bool, now: Duration) {
+        self.set(FaultSource::Network, is_faulty, now);
+    }
+
+    /// Records a fault without a duration: one that affects a single message, or the restart after a fail-stop.
+    pub fn on_instant(&mut self, now: Duration) {
+        self.set(FaultSource::Instant, true, now);
+        self.set(FaultSource::Instant, false, now);
+    }
+
+    fn set(&mut self, source: FaultSource, is_active: bool, now: Duration) {
+        let was_free = self.active.is_empty();
+        self.active.retain(|other| *other != source);
+        self.active.extend(is_active.then_some(source));
+        match (was_free, self.active.is_empty()) {
+            (true, false) => self.past.push((self.healed, now)),
+            (false, true) => self.healed = Some(now),
+            (true, true) | (false, false) => {}
+        }
+    }
+
+    /// Returns whether no fault was active during `span` or within `margin` before it.
+    pub fn covers(&self, span: Range<Duration>, margin: Duration) -> bool {
+        let first_to_reach = self.past.get(self.past.partition_point(|(_, end)| *end < span.end));
+        let healed = first_to_reach.map(|(healed, _)| *healed).or(self.active.is_empty().then_some(self.healed));
+        healed.is_some_and(|healed| healed.is_none_or(|healed| healed + margin <= span.start))
+    }
+
+    /// Returns whether any fault has been injected.
+    pub const fn had_faults(&self) -> bool {
+        !self.past.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_span_is_fault_free_only_a_margin_after_the_last_of_overlapping_faults() {
+        let at = Duration::from_secs;
+        let mut free = FaultTimeline::default();
+        free.on_transition(FaultTransition::Begins(Fault::OneWay), at(5));
+        free.on_network(true, at(6));
+        free.on_transition(FaultTransition::Ends(Fault::Partition), at(7));
+        free.on_network(false, at(8));
+        free.on_transition(FaultTransition::Ends(Fault::Kill), at(9));
+        free.on_instant(at(30));
+        free.on_transition(FaultTransition::Begins(Fault::Pause), at(50));
+        let covers = |from, to| free.covers(at(from)..at(to), at(10));
+        assert!(covers(0, 5) && covers(18, 30) && covers(40, 45));
+        assert!(!covers(4, 6) && !covers(17, 20) && !covers(29, 31) && !covers(39, 45) && !covers(70, 71));
+    }
+}

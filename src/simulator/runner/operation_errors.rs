@@ -1,0 +1,107 @@
+//! Groups failed operations by reason, with a count and an example for each group.
+
+use std::borrow::Cow;
+use std::fmt::{self, Display};
+
+use gossip_gloomers_checker::history::{self, Op, OpKind};
+use gossip_gloomers_checker::quote::quote;
+
+use crate::workload::client::FailureReason;
+
+/// The maximum number of distinct reasons, so that a node that keeps producing new ones cannot flood the summary.
+const MAX_REASONS: usize = 40;
+
+/// The errors of operations, grouped by reason.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct OperationErrors(Vec<OperationError>);
+
+/// A group of operations of the same type that failed for the same reason.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OperationError {
+    /// The operation type, such as `read`.
+    pub f: Cow<'static, str>,
+    /// The number of operations in the group.
+    pub count: usize,
+    /// The error message of the first operation in the group.
+    pub example: String,
+    /// Whether a correct node may return this error.
+    pub is_expected: bool,
+    kind: String,
+}
+
+impl OperationErrors {
+    /// Records a failed operation.
+    pub fn note(&mut self, f: &'static str, reason: &FailureReason) {
+        self.add(f.into(), reason.kind(), || (reason.to_string(), reason.is_ordinary()));
+    }
+
+    /// Records a completion that a client program reported, unless it is a success. Errors that differ only in their
+    /// numbers have the same reason.
+    pub fn note_reported(&mut self, op: &Op) {
+        if op.kind == OpKind::Ok {
+            return;
+        }
+        let error =
+            op.error.as_ref().map(|error| quote(&history::name(error).map_or_else(|| error.to_json(), str::to_owned)));
+        let example = error.map_or_else(|| op.kind.name().to_owned(), |error| format!("{} ({error})", op.kind.name()));
+        let kind = example.replace(|letter: char| letter.is_ascii_digit(), "");
+        self.add(op.f.clone(), kind, || (example, op.kind == OpKind::Fail));
+    }
+
+    /// Counts an error. For the first error of a group, `describe` returns the example and whether it is expected.
+    fn add(&mut self, f: Cow<'static, str>, kind: String, describe: impl FnOnce() -> (String, bool)) {
+        let kind = if self.0.len() < MAX_REASONS { kind } else { "other".to_owned() };
+        if let Some(error) = self.0.iter_mut().find(|error| error.f == f && error.kind == kind) {
+            error.count += 1;
+        } else {
+            let (example, is_expected) = describe();
+            self.0.push(OperationError { f, count: 1, example, is_expected, kind });
+        }
+    }
+
+    /// Returns the groups in order of first occurrence.
+    pub fn iter(&self) -> impl Iterator<Item = &OperationError> {
+        self.0.iter()
+    }
+}
+
+impl Display for OperationError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} × {}: {}", self.count, self.f, self.example)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_gloomers_checker::edn::Value;
+
+    use super::*;
+    use crate::workload::client::TimeoutHints;
+
+    #[test]
+    fn each_operation_and_reason_has_a_count_and_its_first_example() {
+        let mut errors = OperationErrors::default();
+        let error = |text: &str| FailureReason::Error { code: Some(11), text: text.into() };
+        errors.note("read", &error("no leader"));
+        errors.note("write", &error("no leader"));
+        errors.note("read", &error("still no leader"));
+        errors.note("read", &FailureReason::Timeout(TimeoutHints::default()));
+        let text: Vec<_> = errors.iter().map(ToString::to_string).collect();
+        let expected = [
+            "2 × read: error 11 (temporarily-unavailable): no leader",
+            "1 × write: error 11 (temporarily-unavailable): no leader",
+            "1 × read: no reply within 0 s",
+        ];
+        assert_eq!(text, expected);
+    }
+
+    #[test]
+    fn the_number_of_groups_is_bounded_and_every_error_is_counted() {
+        let mut errors = OperationErrors::default();
+        for code in 0..1_000 {
+            errors.note("read", &FailureReason::Error { code: Some(code), text: Value::Nil });
+        }
+        assert_eq!(errors.iter().count(), MAX_REASONS + 1);
+        assert_eq!(errors.iter().map(|error| error.count).sum::<usize>(), 1_000);
+    }
+}

@@ -1,0 +1,166 @@
+//! The outcome of running a test, before it is judged.
+
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::History;
+use gossip_gloomers_runtime::time::Duration;
+use serde::{Deserialize, Serialize};
+
+use super::{Convergence, Lateness, OperationErrors, Remark, RequestLog, StaleReader, Throughput};
+use crate::cluster::assertions::Assertions;
+use crate::cluster::crash_output::DataRace;
+use crate::cluster::{Halt, OutputTail};
+use crate::nemesis::NemesisAction;
+use crate::network::{Counts, Delivery, Journal, Muted, TrailingText};
+
+/// A node that exited or crashed before the end of the test.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Crash {
+    /// The node's ID.
+    pub node: String,
+    /// A description of the exit status.
+    pub status: String,
+    /// When the crash was detected, measured from the start of the history.
+    pub after: Duration,
+    /// The last lines of the node's output.
+    pub output_tail: OutputTail,
+}
+
+/// The data recorded by a test that ran to completion or was aborted midway.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// The error that aborted the test after its first operation. If set, faults may still be active and the final
+    /// operations may be missing.
+    pub aborted_by: Option<TestError>,
+    /// The operations of the clients and the nemesis.
+    pub history: History,
+    /// Message counts.
+    pub counts: Counts,
+    /// The nodes that crashed. If there are any, the test has a history but no verdict, and the exit code is 255.
+    pub crashes: Vec<Crash>,
+    /// The recorded messages, up to the journal's size limits.
+    pub journal: Journal,
+    /// The clients' requests and their results.
+    pub requests: RequestLog,
+    /// The estimated cost of the test, in approximate microseconds on an idle machine.
+    pub work: u64,
+    /// Additional results that Maelstrom does not record.
+    pub extended: ExtendedResults,
+}
+
+/// The results that a test records in addition to Maelstrom's. They are stored under the `:gloomers` key.
+#[derive(Debug, Clone, Default)]
+pub struct ExtendedResults {
+    /// The seed of every random choice.
+    pub seed: u64,
+    /// Whether the test ran in virtual time.
+    pub virtual_time: bool,
+    /// Whether the test ran in virtual time and never depended on the real clock.
+    pub is_exact: bool,
+    /// Whether running again with the same seed reproduces the test.
+    pub is_reproducible: bool,
+    /// The delivery model of the network.
+    pub delivery: Delivery,
+    /// How many of the requested operations were invoked in the main phase.
+    pub throughput: Throughput,
+    /// How late the workbench delivered messages. This measures the machine, not the nodes.
+    pub lateness: Lateness,
+    /// The nodes whose output was ignored after they printed an invalid line.
+    pub muted: Vec<Muted>,
+    /// The nodes that printed extra text after a message on the same line. The extra text was ignored.
+    pub trailing_text: Vec<TrailingText>,
+    /// The data races that a race detector in the nodes reported on stderr.
+    pub races: Vec<DataRace>,
+    /// The programs' assertions; `None` without `--assertions`.
+    pub assertions: Option<Assertions>,
+    /// The failed operations, grouped by type and reason.
+    pub errors: OperationErrors,
+    /// The nodes whose last read from seq-kv was stale.
+    pub stale_readers: Vec<StaleReader>,
+    /// Whether all replicas were equal at the end; `None` if they were not compared.
+    pub convergence: Option<Convergence>,
+    /// The reason why the test was aborted, if it was.
+    pub abort_reason: Option<String>,
+    /// Notes about the run that do not affect the verdict.
+    pub remarks: Vec<Remark>,
+    /// The bodies of the scenario's requests, which are not in the history.
+    pub sent: Vec<String>,
+    /// The cause of a failure, if the experiments found one.
+    pub cause: Option<Value>,
+    /// The nemesis operations, with their times.
+    pub faults: Vec<(Duration, NemesisAction)>,
+}
+
+/// The failure of a client program.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientFailure {
+    /// The name of the client's host.
+    pub name: String,
+    /// A description of the problem, worded to follow the name.
+    pub what: String,
+    /// When the client was found to hang, if it was, in microseconds since the start of the history.
+    pub hung_at_us: Option<i64>,
+}
+
+/// An error that prevented a test from running to completion. The exit code is 255.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TestError {
+    /// A node could not be started.
+    #[error("could not start {node}: {source}")]
+    Start {
+        /// The node's ID.
+        node: String,
+        /// The underlying error.
+        source: std::io::Error,
+    },
+    /// A node did not reply correctly to `init` or to the setup request.
+    #[error("{node} {what}")]
+    Unready {
+        /// The node's ID.
+        node: String,
+        /// A description of the problem, worded to follow the node's ID.
+        what: String,
+        /// The last lines of the node's output.
+        output_tail: OutputTail,
+    },
+    /// A client program exited, hung or broke the rules of its protocol.
+    #[error("the client {} {}", .0.name, .0.what)]
+    #[doc(hidden)]
+    Client(ClientFailure, OutputTail),
+    /// Every node has crashed. The test still has an outcome, which describes each crash.
+    #[error("every node has crashed")]
+    Deserted,
+    /// The configuration is invalid, or the program cannot be run.
+    #[error("{0}")]
+    InvalidConfig(String),
+    /// The test was stopped.
+    #[error(transparent)]
+    Halt(#[from] Halt),
+}
+
+// `TestError` is part of the test kit's API, so the functions below are not methods.
+
+/// Returns the node or client that caused the error, and the last lines of its output.
+pub fn culprit(error: &TestError) -> Option<(&str, &OutputTail)> {
+    match error {
+        TestError::Unready { node: name, output_tail, .. }
+        | TestError::Client(ClientFailure { name, .. }, output_tail) => Some((name, output_tail)),
+        TestError::Start { .. } | TestError::Deserted | TestError::InvalidConfig(_) | TestError::Halt(_) => None,
+    }
+}
+
+/// Returns the failure of the client program that ended the test, if one did.
+pub const fn client_failure(error: &TestError) -> Option<&ClientFailure> {
+    if let TestError::Client(failure, _) = error { Some(failure) } else { None }
+}
+
+/// Returns whether the user or the caller stopped the test, in which case the nodes are not at fault.
+pub const fn is_requested(error: &TestError) -> bool {
+    matches!(error, TestError::Halt(Halt::Interrupted | Halt::Stopped))
+}
+
+/// Returns whether the nodes flooded the network.
+pub fn is_flood(error: &TestError) -> bool {
+    let TestError::Halt(Halt::Io(error)) = error else { return false };
+    error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<crate::cluster::Flooded>)
+}

@@ -1,0 +1,89 @@
+//! Remarks: notes about a run that are worth knowing but do not affect its verdict.
+
+use std::fmt;
+
+use gossip_gloomers_checker::check::Caveat;
+use gossip_gloomers_runtime::time::Duration;
+
+/// A remark on a run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Remark {
+    /// A program ran in virtual time and never depended on the real clock.
+    Exact,
+    /// The nemesis partitioned the network, but no message was dropped.
+    PartitionsDroppedNothing,
+    /// The workload looks for races, but no two operations were concurrent.
+    NoOverlap(OverlapRemedy),
+    /// A part of the requested property was not checked.
+    NotChecked(Caveat),
+    /// Nodes exited after injected disk errors. Holds the first exits, each with its status, and the number of others.
+    FailStops(Vec<NodeEvent>, usize),
+    /// Power failures undid changes. Holds the first failures, each with its changes, and the number of others.
+    PowerFailures(Vec<NodeEvent>, usize),
+    /// A preformatted message from the cluster, the network, the run's folder or the explanations.
+    Reported(String),
+}
+
+/// Something that a fault did to a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeEvent {
+    /// The node's ID.
+    pub node: String,
+    /// The time, measured from the start of the history.
+    pub at: Duration,
+    /// Phrases that describe the event.
+    pub details: Vec<String>,
+}
+
+/// Formats events as `n0 at 1.20 s (details)`, followed by the number of other events.
+fn list(events: &[NodeEvent], more: usize) -> String {
+    let describe = |it: &NodeEvent| format!("{} at {:.2} s ({})", it.node, it.at.as_secs_f64(), it.details.join(", "));
+    let more = (more > 0).then(|| format!("and {more} more in history.edn"));
+    events.iter().map(describe).chain(more).collect::<Vec<_>>().join("; ")
+}
+
+/// The option to change so that operations overlap.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OverlapRemedy {
+    /// There is only one client thread.
+    Concurrency,
+    /// Operations take no virtual time.
+    Jitter,
+    /// Operations are too far apart.
+    Rate,
+}
+
+impl Remark {
+    /// Returns whether human-readable reports show this remark. Those reports show a replay command in place of
+    /// [`Remark::Exact`].
+    pub fn is_shown(&self) -> bool {
+        *self != Self::Exact
+    }
+}
+
+impl fmt::Display for Remark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Exact => f.write_str("the run never depended on the real clock, so the same seed reproduces it"),
+            Self::PartitionsDroppedNothing => {
+                f.write_str("the partitions did not drop any messages; try more nodes or a longer test")
+            }
+            Self::NoOverlap(remedy) => {
+                let remedy = match remedy {
+                    OverlapRemedy::Concurrency => "add clients with --concurrency",
+                    OverlapRemedy::Jitter => "use --jitter quiet so that operations take time",
+                    OverlapRemedy::Rate => "raise --rate",
+                };
+                write!(f, "no two operations overlapped, so this test could not find a race between them; {remedy}")
+            }
+            Self::NotChecked(caveat) => caveat.fmt(f),
+            Self::FailStops(first, more) => {
+                write!(f, "nodes exited after injected disk errors, which is not a crash: {}", list(first, *more))
+            }
+            Self::PowerFailures(first, more) => {
+                write!(f, "simulated power failures undid unsynced changes on {}", list(first, *more))
+            }
+            Self::Reported(sentence) => f.write_str(sentence),
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! A log of client requests and their results, from which the judge decides whether the cluster made progress.
+//!
+//! The history is not enough for that decision: in some workloads it does not distinguish a timeout from an error
+//! reply, it contains operations that never reach a node, and it ends before the replicas are compared.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use gossip_gloomers_runtime::time::Duration;
+
+use super::fault_timeline::FaultTimeline;
+use crate::workload::Data;
+use crate::workload::client::FailureReason;
+
+/// The requests of one test. Times are measured from the start of the history.
+#[derive(Debug, Clone, Default)]
+pub struct RequestLog {
+    /// All requests, in order of completion.
+    pub requests: Vec<RequestRecord>,
+    /// The number of requests in the main phase, which come first in `requests`.
+    pub main_phase: usize,
+    /// The range of `requests` that belongs to the final phase.
+    pub final_phase: Range<usize>,
+    /// The periods in which no fault was active.
+    pub fault_free: FaultTimeline,
+    /// A crash or other error that occurred after the history was closed.
+    pub aborted: Option<String>,
+}
+
+impl RequestLog {
+    /// Returns the result of each node's last request for each operation type.
+    pub(super) fn last_results(&self) -> impl Iterator<Item = RequestResult> {
+        let mut seen = BTreeSet::new();
+        self.requests.iter().rev().filter(move |it| seen.insert((it.node, it.f))).map(|request| request.result)
+    }
+}
+
+/// One request from a client to a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RequestRecord {
+    /// The index of the node.
+    pub node: usize,
+    /// The operation that the request belongs to; `None` for a request that compares the replicas.
+    pub f: Option<&'static str>,
+    /// When the client sent the request.
+    pub sent: Duration,
+    /// When the reply arrived or the request timed out.
+    pub ended: Duration,
+    /// The result of the request.
+    pub result: RequestResult,
+}
+
+/// The result of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequestResult {
+    /// The node executed the request successfully.
+    Success,
+    /// The node executed the request and returned an expected error, as when a `cas` finds a different value.
+    Declined,
+    /// The node returned some other definite error, as when a follower rejects a request that only the leader can
+    /// serve.
+    Refused,
+    /// The node replied with an indefinite error, such as `crash`, or with a malformed body.
+    Error,
+    /// No reply arrived in time.
+    Timeout,
+}
+
+impl RequestResult {
+    /// Classifies a failed request. `is_regular` returns whether an error code is an expected result of the operation.
+    pub(super) fn of_failure(reason: &FailureReason, is_regular: impl Fn(i64) -> bool) -> Self {
+        match reason {
+            FailureReason::Timeout(_) => Self::Timeout,
+            FailureReason::Error { code: Some(code), .. } if is_regular(*code) => Self::Declined,
+            _ if reason.is_definite() => Self::Refused,
+            FailureReason::Error { .. } | FailureReason::Malformed { .. } => Self::Error,
+        }
+    }
+
+    /// Returns whether a healthy node may keep returning this result in a workload with this kind of data.
+    pub const fn is_healthy(self, data: Data) -> bool {
+        self.is_served() || matches!(self, Self::Refused) && data.may_have_leader()
+    }
+
+    /// Returns whether the node executed the request.
+    pub const fn is_served(self) -> bool {
+        matches!(self, Self::Success | Self::Declined)
+    }
+}

@@ -1,0 +1,441 @@
+//! Moves messages between the network, the clients, the services and the nodes.
+
+use std::collections::VecDeque;
+
+use gossip_gloomers_checker::json;
+use gossip_gloomers_checker::quote::quote;
+use gossip_gloomers_runtime::time::{Duration, Time};
+
+use super::flood::{Flood, FloodDetector};
+use super::{Lateness, Watch};
+use crate::cluster::{Cluster, Halt, Status};
+use crate::network::{BadLine, MAX_LINE_BYTES, Message, Network, client_id, client_name};
+use crate::services::Services;
+use crate::workload::client::{Client, ClientReply, PartialLine, Request, StrayMessage};
+
+/// If a node completed a line this recently, partial output means that it is still writing, not that it omitted a
+/// newline.
+const MID_LINE_GRACE: Duration = Duration::from_millis(500);
+
+/// The weights of [`Router::work`], in nanoseconds on an idle machine: per node in each turn of the event loop, per
+/// line that a node prints, and per byte of such a line. They include the later cost of checking the history.
+const WORK_PER_NODE_TURN: u64 = 150;
+const WORK_PER_LINE: u64 = 8_000;
+const WORK_PER_BYTE: u64 = 15;
+
+/// Something that a client program did.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum ClientEvent {
+    Line(Vec<u8>),
+    Exit,
+}
+
+/// The event loop of a test. Each iteration, or turn, delivers the messages that are due and waits for more.
+pub(super) struct Router<'a> {
+    pub(super) network: Network,
+    pub(super) services: Services,
+    pub(super) cluster: &'a mut dyn Cluster,
+    pub(super) watch: &'a mut dyn Watch,
+    pub(super) lateness: Lateness,
+    /// For each node, whether the nemesis has killed it or it has exited after an injected disk error. Nothing is
+    /// delivered to such a node.
+    pub(super) down: Vec<bool>,
+    /// The exits after an injected disk error that are not in the history yet, each with its node and its exit status.
+    pub(super) fail_stops: Vec<(usize, String)>,
+    /// For each node, whether the nemesis has paused it.
+    pub(super) paused: Vec<bool>,
+    /// For each node, when its crash was detected.
+    pub(super) crashed_at: Vec<Option<Time>>,
+    /// All clients, including closed ones, indexed by client ID.
+    clients: Vec<Client>,
+    /// The number of client programs. They have the first client IDs, and their hosts follow the nodes in the cluster.
+    programs: usize,
+    /// The events that have not been handled yet, each with the ID of its client program.
+    pub(super) client_events: VecDeque<(usize, ClientEvent)>,
+    /// The IDs of the clients that are waiting for a reply.
+    waiting: Vec<usize>,
+    /// The completed requests that have not been handled yet, each with its client ID.
+    replies: VecDeque<(usize, ClientReply)>,
+    /// A reusable buffer for serializing messages.
+    line: Vec<u8>,
+    /// For each node, when it last completed a line of output.
+    last_line: Vec<Option<Time>>,
+    /// The estimated cost of routing so far, in nanoseconds.
+    work_ns: u64,
+    /// Present only in virtual time. A test in real time ends on time even if its nodes flood the network.
+    pub(super) flood: Option<FloodDetector>,
+}
+
+impl<'a> Router<'a> {
+    pub(super) fn new(
+        mut network: Network,
+        services: Services,
+        nodes: &[String],
+        cluster: &'a mut dyn Cluster,
+        watch: &'a mut dyn Watch,
+    ) -> Self {
+        for name in nodes.iter().map(String::as_str).chain(Services::NAMES) {
+            network.add_receiver(name);
+        }
+        Self {
+            network,
+            services,
+            cluster,
+            watch,
+            lateness: Lateness::default(),
+            down: vec![false; nodes.len()],
+            fail_stops: Vec::new(),
+            paused: vec![false; nodes.len()],
+            crashed_at: vec![None; nodes.len()],
+            clients: Vec::new(),
+            programs: 0,
+            client_events: VecDeque::new(),
+            waiting: Vec::new(),
+            replies: VecDeque::new(),
+            line: Vec::new(),
+            last_line: vec![None; nodes.len()],
+            work_ns: 0,
+            flood: None,
+        }
+    }
+
+    pub(super) fn nodes(&self) -> usize {
+        self.down.len()
+    }
+
+    /// Returns the cost of the test so far, in approximate microseconds on an idle machine. The cost is estimated from
+    /// event counts, not measured.
+    pub(super) fn work(&self) -> u64 {
+        self.work_ns / 1_000 + self.cluster.work()
+    }
+
+    pub(super) fn open_client(&mut self, owner: usize, node: usize) -> usize {
+        let id = self.network.open_client();
+        self.clients.push(Client::new(owner, node, &client_name(id)));
+        id
+    }
+
+    /// Registers the client programs with the network, so that each client has the name of its host.
+    pub(super) fn open_client_programs(&mut self, count: usize) {
+        assert!(self.clients.is_empty(), "the client programs are the first clients");
+        self.programs = count;
+        for index in 0..count {
+            let client = self.open_client(index, index % self.nodes());
+            self.network.assign(client, index);
+        }
+    }
+
+    /// Writes a line to the stdin of a client program.
+    pub(super) fn tell_client(&mut self, id: usize, line: &str) {
+        self.cluster.deliver(self.nodes() + id, &[line.as_bytes(), b"\n"].concat());
+    }
+
+    /// Sends a message that a client program printed.
+    pub(super) fn send_for_client(&mut self, id: usize, line: &str) -> Result<(), BadLine> {
+        self.flood.iter_mut().for_each(FloodDetector::on_request);
+        self.network.accept_from_client(id, line, self.cluster.now())
+    }
+
+    pub(super) fn close_client(&mut self, id: usize) {
+        self.network.close_client(id);
+        self.waiting.retain(|waiting| *waiting != id);
+        self.replies.retain(|(replied, _)| *replied != id);
+        self.clients[id].close();
+    }
+
+    /// Sends a request from a client. [`Router::next_reply`] later returns the result.
+    pub(super) fn send_request(&mut self, id: usize, request: &Request) {
+        let now = self.cluster.now();
+        let client = &mut self.clients[id];
+        let body = client.start_request(request, now);
+        let node = std::rc::Rc::clone(self.network.name(client.node));
+        let sent = self.network.send(&client_name(id), &node, &body, now);
+        assert!(sent.is_ok(), "an open client and a node are both registered with the network");
+        self.flood.iter_mut().for_each(FloodDetector::on_request);
+        self.waiting.push(id);
+        self.read_mail(id, now);
+    }
+
+    fn read_mail(&mut self, id: usize, now: Time) {
+        let Self { network, clients, waiting, replies, .. } = self;
+        read_mail(network, clients, waiting, replies, id, now);
+    }
+
+    /// Returns an unexpected message that a client noticed while waiting for this node, if any.
+    pub(super) fn stray(&self, node: usize) -> Option<&StrayMessage> {
+        let clients = self.waiting.iter().map(|id| &self.clients[*id]);
+        clients.filter(|client| client.node == node).find_map(Client::stray)
+    }
+
+    /// Returns whether any completed request or any event of a client program is waiting to be handled.
+    pub(super) fn has_replies(&self) -> bool {
+        !self.replies.is_empty() || !self.client_events.is_empty()
+    }
+
+    /// Returns the next completed request as the client's owner, the client's ID and the result.
+    pub(super) fn next_reply(&mut self) -> Option<(usize, usize, ClientReply)> {
+        let (id, reply) = self.replies.pop_front()?;
+        Some((self.clients[id].owner, id, reply))
+    }
+
+    /// Fails if the user has interrupted the test.
+    pub(super) fn check_interrupt(&self) -> Result<(), Halt> {
+        if self.watch.is_interrupted() { Err(Halt::Interrupted) } else { Ok(()) }
+    }
+
+    /// Delivers the messages that are due. Then, unless a completed request is waiting, waits until `until` or the next
+    /// event. The nodes' output is read even if `until` has already passed.
+    pub(super) fn turn(&mut self, until: Option<Time>) -> Result<(), Halt> {
+        self.check_interrupt()?;
+        let (now, work) = (self.cluster.now(), self.work());
+        self.flood.as_mut().map_or(Ok(()), |flood| flood.check(now, work)).map_err(Flood::into_error)?;
+        if self.watch.work_limit().is_some_and(|limit| work > limit) {
+            return Err(Halt::Stopped);
+        }
+        self.work_ns += WORK_PER_NODE_TURN * self.nodes() as u64;
+        self.deliver_due();
+        let now = self.cluster.now();
+        self.expire(now);
+        let services = self.nodes()..self.nodes() + Services::NAMES.len();
+        let due = (0..self.nodes())
+            .filter_map(|node| self.network.due(node).filter(|_| self.can_deliver_to(node)))
+            .chain(services.filter_map(|service| self.network.due(service)))
+            .chain(self.waiting.iter().filter_map(|&id| self.clients[id].deadline()))
+            .chain(until)
+            .min();
+        if !self.has_replies() {
+            let Self { network, cluster, watch, clients, waiting, replies, last_line, work_ns, client_events, .. } =
+                self;
+            let (flood, down, paused) = (&mut self.flood, &self.down, &self.paused);
+            cluster.wait(due, &mut |node, now, line| {
+                *work_ns += WORK_PER_LINE + WORK_PER_BYTE * line.len() as u64;
+                if let Some(client) = node.checked_sub(down.len()) {
+                    client_events.push_back((client, ClientEvent::Line(line.to_vec())));
+                    return;
+                }
+                last_line[node] = Some(now);
+                match network.accept(node, line, now) {
+                    Ok(Some(sent)) => {
+                        if let Some(flood) = flood
+                            && let Some(to) = sent.receiver.filter(|to| *to < down.len())
+                        {
+                            let links = network.socket_links();
+                            if down[to] || paused[to] || links.is_cut(node, to) || links.is_cut(to, node) {
+                                flood.on_unanswerable_message([node, to], &sent.body, now);
+                            } else {
+                                flood.on_message([node, to], &sent.body, now);
+                            }
+                        }
+                        note_misdirected(node, &sent, clients, waiting);
+                        if let Some(client) = sent.client {
+                            read_mail(network, clients, waiting, replies, client, now);
+                        }
+                    }
+                    Ok(None) => {}
+                    Err(muted) => watch.on_muted(muted),
+                }
+            })?;
+            assert!(self.cluster.now() >= now, "the cluster's clock went backwards");
+            self.deliver_due();
+        }
+        self.handle_exits();
+        for line in self.network.drain_log() {
+            self.watch.on_message(&line);
+        }
+        Ok(())
+    }
+
+    fn handle_exits(&mut self) {
+        while let Some(node) = self.cluster.take_dead() {
+            if let Some(client) = node.checked_sub(self.nodes()) {
+                self.client_events.push_back((client, ClientEvent::Exit));
+                continue;
+            }
+            if self.down[node] {
+                // The nemesis killed the node at the same moment and will restart it.
+                continue;
+            }
+            if self.cluster.has_seen_disk_error(node)
+                && let Status::Dead(status) = self.cluster.status(node)
+            {
+                // Exiting is a correct reaction to a disk error. The kill ends the processes that the node left behind.
+                self.cluster.kill(node);
+                self.down[node] = true;
+                self.fail_stops.push((node, status));
+                continue;
+            }
+            self.crashed_at[node] = Some(self.cluster.now());
+            if let Status::Dead(status) = self.cluster.status(node) {
+                self.watch.on_death(self.network.name(node), &status, &self.cluster.output_tail(node));
+            }
+        }
+    }
+
+    /// Delivers every due message to the services, and to the nodes and client programs that can accept input. Services
+    /// go first because their replies may be due immediately.
+    pub(super) fn deliver_due(&mut self) {
+        for service in 0..Services::NAMES.len() {
+            self.serve(service);
+        }
+        for node in 0..self.nodes() {
+            let is_due = |router: &Self| router.network.due(node).is_some_and(|due| due <= router.cluster.now());
+            while is_due(self) && self.can_deliver_to(node) {
+                let now = self.cluster.now();
+                let Some((due, message)) = self.network.take(node, now) else { break };
+                assert!(due <= now, "a message was delivered before it was due");
+                self.lateness.add(now.since(due));
+                self.line.clear();
+                message.write(&mut self.line);
+                self.cluster.deliver(node, &self.line);
+            }
+        }
+        for client in 0..self.programs {
+            let host = self.nodes() + client;
+            while self.cluster.accepts(host)
+                && let Some(message) = self.network.take_mail(client, self.cluster.now())
+            {
+                self.line.clear();
+                message.write(&mut self.line);
+                self.cluster.deliver(host, &self.line);
+            }
+        }
+    }
+
+    fn serve(&mut self, service: usize) {
+        let receiver = self.nodes() + service;
+        loop {
+            let now = self.cluster.now();
+            let Some((_, message)) = self.network.take(receiver, now) else { return };
+            if let Some(body) = self.services.handle(service, &message.src, &message.body, now) {
+                let sent = self.network.send(&message.dest, &message.src, &body, now);
+                // Sending fails if a node used a client's ID as `src` and that client has since been closed.
+                drop(sent);
+            }
+        }
+    }
+
+    /// Returns whether every node has crashed. Crashed nodes are never restarted.
+    pub(super) fn have_all_crashed(&self) -> bool {
+        self.crashed_at.iter().all(Option::is_some)
+    }
+
+    fn can_deliver_to(&self, node: usize) -> bool {
+        !self.down[node] && self.cluster.accepts(node)
+    }
+
+    fn expire(&mut self, now: Time) {
+        let Self { clients, waiting, replies, cluster, last_line, .. } = self;
+        waiting.retain(|&id| {
+            let client = &mut clients[id];
+            let node = client.node;
+            let is_mid_line = last_line[node].is_some_and(|ended| now.since(ended) < MID_LINE_GRACE);
+            let reply = client.expire(now, || if is_mid_line { None } else { unfinished(cluster.unfinished(node)) });
+            let waits = reply.is_none();
+            replies.extend(reply.map(|reply| (id, reply)));
+            waits
+        });
+    }
+}
+
+/// Describes a node's output after its last newline, if there is any.
+fn unfinished(bytes: &[u8]) -> Option<PartialLine> {
+    let is_whole = bytes.len() <= MAX_LINE_BYTES;
+    (!bytes.is_empty()).then(|| PartialLine {
+        bytes: bytes.len(),
+        is_whole,
+        text: quote(&String::from_utf8_lossy(bytes)),
+    })
+}
+
+/// Returns whether a message replies to a request that its recipient never sent or that has already completed. Such a
+/// reply may have been meant for another client.
+fn is_stray(node: usize, sent: &Message, clients: &[Client]) -> bool {
+    // Servers number their own requests, so a reply to a server may have a client's `msg_id` by chance.
+    if sent.receiver.is_some() && client_id(&sent.src).is_none() {
+        return false;
+    }
+    let short = sent.array.as_ref().map(|array| array.elide(&sent.body));
+    let body = short.as_deref().unwrap_or(&sent.body);
+    if !body.contains("in_reply_to") {
+        return false;
+    }
+    let receiver = sent.client.or_else(|| client_id(&sent.dest)).and_then(|id| clients.get(id));
+    let Some(receiver) = receiver.filter(|receiver| receiver.node == node) else { return true };
+    let members = json::members(body).unwrap_or_default();
+    let in_reply_to = members.iter().find(|(key, _)| key == "in_reply_to").and_then(|(_, id)| id.get().parse().ok());
+    !in_reply_to.is_some_and(|id| receiver.expects(id))
+}
+
+/// Reports a stray reply to the other clients that are waiting for this node, since it may have been meant for them.
+fn note_misdirected(node: usize, sent: &Message, clients: &mut [Client], waiting: &[usize]) {
+    let others = |id: &&usize| sent.client != Some(**id) && clients[**id].node == node;
+    let others: Vec<usize> = waiting.iter().filter(others).copied().collect();
+    if others.is_empty() || !is_stray(node, sent, clients) {
+        return;
+    }
+    for id in others {
+        clients[id].note_misdirected(&sent.src, &sent.dest, &sent.body, sent.array.as_ref());
+    }
+}
+
+/// Reads a waiting client's mailbox until the reply is found.
+fn read_mail(
+    network: &mut Network,
+    clients: &mut [Client],
+    waiting: &mut Vec<usize>,
+    replies: &mut VecDeque<(usize, ClientReply)>,
+    id: usize,
+    now: Time,
+) {
+    let client = &mut clients[id];
+    while client.deadline().is_some()
+        && let Some(message) = network.take_mail(id, now)
+    {
+        if let Some(reply) = client.receive(&message.src, &message.body, message.array.as_ref()) {
+            replies.push_back((id, reply));
+            waiting.retain(|waiting| *waiting != id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::workload::client::Schema;
+
+    #[test]
+    fn a_reply_to_an_outstanding_request_is_not_stray() {
+        let reply = Schema { kind: "echo_ok", fields: &[] };
+        let request = Request { body: "{}".into(), reply, timeout: Duration::from_secs(5) };
+        let client = |node, replied| {
+            let mut client = Client::new(0, node, "c0");
+            for id in 1..=5 {
+                client.start_request(&request, Time::ZERO);
+                if id <= replied {
+                    client.receive(&"n0".into(), &format!(r#"{{"in_reply_to":{id}}}"#), None).expect("a reply");
+                }
+            }
+            client
+        };
+        let clients = [client(0, 4), client(0, 5), client(1, 4)];
+        let to = |dest: &str, body: &str| {
+            let mut message = Message::default();
+            message.client = client_id(dest).filter(|id| *id < 2);
+            (message.src, message.dest, message.body) = ("n0".into(), dest.into(), body.into());
+            message
+        };
+        for (dest, body, expected) in [
+            ("c0", r#"{"type":"echo_ok","in_reply_to":5}"#, false),
+            ("c0", r#"{"type":"echo_ok","in_reply_to":3}"#, false),
+            ("c0", r#"{"type":"echo_ok","in_reply_to":6}"#, true),
+            ("c0", r#"{"type":"echo_ok","in_reply_to":"5"}"#, true),
+            ("c1", r#"{"type":"echo_ok","in_reply_to":5}"#, true),
+            ("c2", r#"{"type":"echo_ok","in_reply_to":5}"#, true),
+            ("c3", r#"{"type":"echo_ok","in_reply_to":5}"#, true),
+            ("n1", r#"{"type":"echo_ok","in_reply_to":5}"#, true),
+            ("n1", r#"{"type":"gossip"}"#, false),
+        ] {
+            assert_eq!(is_stray(0, &to(dest, body), &clients), expected, "{dest}: {body}");
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! The startup of a test: starts the nodes, then sends each one `init` and the workload's setup request.
+
+use gossip_gloomers_runtime::time::{Duration, Time};
+
+use super::{NodeSource, Phase, Test, TestError};
+use crate::cluster::Status;
+use crate::workload::client::{ClientReply, Request, Schema, TimeoutHints};
+
+/// How often to check whether a node has exited while its reply to `init` is outstanding.
+const STATUS_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The expected reply to `init`.
+const INIT_OK: Schema = Schema { kind: "init_ok", fields: &[] };
+
+/// Tracks one request to every node. The requests are staggered, as they would be on a real machine.
+#[derive(Debug)]
+struct RequestRound {
+    /// The nodes that have not been sent the request yet, with their send times, latest first.
+    due: Vec<(Time, usize)>,
+    /// For each node, whether its reply is outstanding.
+    awaited: Vec<bool>,
+}
+
+impl RequestRound {
+    /// Schedules a request to each node, at `start` plus a delay.
+    fn new(nodes: usize, start: Time, mut delay: impl FnMut() -> Duration) -> Self {
+        let mut due: Vec<_> = (0..nodes).map(|node| (start + delay(), node)).collect();
+        due.sort_unstable_by(|a, b| b.cmp(a));
+        Self { due, awaited: vec![false; nodes] }
+    }
+
+    /// Returns the next node whose request is due, and marks its reply as outstanding.
+    fn next(&mut self, now: Time) -> Option<usize> {
+        let (_, node) = self.due.pop_if(|(at, _)| *at <= now)?;
+        self.awaited[node] = true;
+        Some(node)
+    }
+
+    /// Returns when the next request is due.
+    fn next_due(&self) -> Option<Time> {
+        self.due.last().map(|(at, _)| *at)
+    }
+
+    fn on_reply(&mut self, node: usize) {
+        self.awaited[node] = false;
+    }
+
+    /// Returns the nodes whose reply is outstanding.
+    fn awaited(&self) -> Vec<usize> {
+        (0..self.awaited.len()).filter(|node| self.awaited[*node]).collect()
+    }
+
+    /// Returns whether all nodes have replied.
+    fn is_over(&self) -> bool {
+        self.due.is_empty() && !self.awaited.contains(&true)
+    }
+}
+
+impl Test<'_> {
+    /// Starts all nodes and waits until each has replied to `init`. Time zero of the history is set at that point.
+    pub(super) fn start(&mut self) -> Result<(), TestError> {
+        self.router.watch.on_phase(Phase::Starting);
+        let start = self.router.cluster.now();
+        let mut round = RequestRound::new(self.config.nodes.len(), start, || self.delays.starting());
+        while !round.is_over() {
+            while let Some(node) = round.next(self.router.cluster.now()) {
+                self.router.check_interrupt()?;
+                self.launch(node)?;
+                self.router.deliver_due();
+            }
+            let next_check = self.router.cluster.now() + STATUS_INTERVAL;
+            self.router.turn(Some(round.next_due().map_or(next_check, |due| due.min(next_check))))?;
+            while let Some((node, client, reply)) = self.router.next_reply() {
+                self.router.close_client(client);
+                if let Some(what) = self.init_problem(node, reply) {
+                    return Err(self.startup_error(node, what));
+                }
+                round.on_reply(node);
+            }
+            self.check_can_reply("init", &round)?;
+        }
+        self.recorder.zero = self.router.cluster.now();
+        Ok(())
+    }
+
+    /// Starts a node and sends it `init` from a new client. Returns the ID of the client.
+    pub(super) fn launch(&mut self, node: usize) -> Result<usize, TestError> {
+        let name = &self.config.nodes[node];
+        self.router.cluster.start(node).map_err(|source| TestError::Start { node: name.clone(), source })?;
+        let (id, ids) = (serde_json::Value::from(name.as_str()), &self.node_ids);
+        let body = format!("{{\"type\":\"init\",\"node_id\":{id},\"node_ids\":{ids}}}");
+        let client = self.router.open_client(node, node);
+        self.router.send_request(client, &Request { body, reply: INIT_OK, timeout: self.config.init_timeout });
+        Ok(client)
+    }
+
+    /// Opens another client for each node and sends the workload's setup request from it.
+    pub(super) fn set_up(&mut self) -> Result<(), TestError> {
+        self.router.watch.on_phase(Phase::SettingUp);
+        let clients: Vec<usize> =
+            (0..self.config.nodes.len()).map(|node| self.router.open_client(node, node)).collect();
+        let Some(mut request) = self.workload.set_up(&self.config.nodes) else { return Ok(()) };
+        request.timeout = self.config.own_request_timeout(request.timeout);
+        let request_type = request.reply.kind.trim_end_matches("_ok");
+        let start = self.router.cluster.now();
+        let mut round = RequestRound::new(clients.len(), start, || self.delays.setting_up());
+        while !round.is_over() {
+            while let Some(node) = round.next(self.router.cluster.now()) {
+                self.router.check_interrupt()?;
+                self.router.send_request(clients[node], &request);
+            }
+            self.router.turn(round.next_due())?;
+            while let Some((node, _, reply)) = self.router.next_reply() {
+                if let Err(reason) = reply.validate(|members| request.reply.violation(members)) {
+                    return Err(self.startup_error(node, reason.describe_request(request_type)));
+                }
+                round.on_reply(node);
+            }
+            self.check_can_reply(request_type, &round)?;
+        }
+        Ok(())
+    }
+
+    /// Fails if a node can no longer send an outstanding reply because it is muted or has exited.
+    fn check_can_reply(&mut self, request_type: &str, round: &RequestRound) -> Result<(), TestError> {
+        for node in round.awaited() {
+            if let Some(muted) = self.router.network.muted_now(node) {
+                return Err(self.startup_error(node, format!("cannot reply to {request_type}: {}", muted.in_words())));
+            }
+            if let Status::Dead(status) = self.router.cluster.status(node) {
+                let stray = self.router.stray(node).map(|stray| format!("; {stray}")).unwrap_or_default();
+                let is_server = matches!(self.config.subject, NodeSource::Server(_));
+                let event = if is_server { "it was ready".to_owned() } else { format!("replying to {request_type}") };
+                return Err(self.unready_error(node, format!("exited ({status}) before {event}{stray}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the reply to `init`, of which only the type matters (protocol §1.6). Returns a description of the
+    /// problem, worded to follow the node's name.
+    pub(super) fn init_problem(&self, node: usize, reply: ClientReply) -> Option<String> {
+        let has_no_hints = |silence: &TimeoutHints| silence.stray.is_none() && silence.unfinished.is_none();
+        let is_silent = matches!(&reply, ClientReply::TimedOut(silence) if has_no_hints(silence));
+        if is_silent && matches!(self.config.subject, NodeSource::Server(_)) {
+            let seconds = self.config.init_timeout.as_secs_f64();
+            return Some(format!(
+                "was not ready within {seconds} s; if it needs more time, use --init-timeout SECONDS"
+            ));
+        }
+        let reason = reply.validate(|members| INIT_OK.wrong_type(members)).err()?;
+        let printed = !self.router.cluster.output_tail(node).stdout.is_empty();
+        let hint = match (is_silent, printed) {
+            (true, false) => {
+                "; it wrote nothing to stdout (text that is still in its output buffer does not count). If it needs \
+                 more time to start, use --init-timeout SECONDS"
+            }
+            (true, true) => "; if it needs more time to start, use --init-timeout SECONDS",
+            (false, _) => "",
+        };
+        let held_up = self.router.cluster.held_up(node).map(|what| format!("; {what}"));
+        Some(reason.describe_request("init") + held_up.as_deref().unwrap_or(hint))
+    }
+
+    /// Builds the error for a node that failed to initialize, adding its exit status if it has exited.
+    pub(super) fn startup_error(&mut self, node: usize, mut what: String) -> TestError {
+        if let Status::Dead(status) = self.router.cluster.status(node) {
+            what = format!("{what}; it has exited ({status})");
+        }
+        self.unready_error(node, what)
+    }
+
+    fn unready_error(&self, node: usize, what: String) -> TestError {
+        let output_tail = self.router.cluster.output_tail(node);
+        TestError::Unready { node: self.config.nodes[node].clone(), what, output_tail }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_are_sent_in_time_order_and_all_nodes_must_reply() {
+        let mut delays = [30, 10, 20].map(Duration::from_millis).into_iter();
+        let mut round = RequestRound::new(3, Time::from_millis(5), || delays.next().expect("one delay per node"));
+        assert_eq!(round.next(Time::from_millis(14)), None);
+        assert_eq!(round.next_due(), Some(Time::from_millis(15)));
+        let now = Time::from_millis(25);
+        assert_eq!([round.next(now), round.next(now), round.next(now)], [Some(1), Some(2), None]);
+        round.on_reply(1);
+        assert_eq!(round.awaited(), [2]);
+        round.on_reply(2);
+        assert!(round.awaited().is_empty() && !round.is_over(), "one request has not been sent yet");
+        assert_eq!(round.next(Time::from_millis(35)), Some(0));
+        round.on_reply(0);
+        assert!(round.is_over());
+    }
+}

@@ -1,0 +1,67 @@
+//! Errors from parsing scenario files and actions.
+
+use gossip_gloomers_checker::format::NewerVersion;
+use thiserror::Error;
+
+use super::ACTIONS;
+
+/// The reason why a scenario file is invalid.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum ScenarioError {
+    /// The file is not TOML, or does not have the structure of a scenario.
+    #[error("{}", .0.to_string().trim_end())]
+    Toml(Box<toml::de::Error>),
+    #[error(transparent)]
+    Version(#[from] NewerVersion),
+    /// A step is invalid. Steps are numbered from 1, in file order.
+    #[error("step {number}: {error}")]
+    Step { number: usize, error: ActionError },
+}
+
+impl From<toml::de::Error> for ScenarioError {
+    fn from(error: toml::de::Error) -> Self {
+        Self::Toml(Box::new(error))
+    }
+}
+
+/// The reason why an action or its time is invalid.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum ActionError {
+    #[error("unknown command {0:?}; the commands are:\n{ACTIONS}")]
+    UnknownCommand(String),
+    /// Arguments are missing or malformed.
+    #[error("expected {expected}, such as `{example}`")]
+    Usage { expected: &'static str, example: String },
+    #[error("{0} takes no arguments, because it ends the fault on all nodes")]
+    UnexpectedArguments(String),
+    #[error("there is no node {name:?}; the nodes are {}", known.join(", "))]
+    UnknownNode { name: String, known: Vec<String> },
+    #[error("{0} is on two sides of the partition")]
+    NodeOnTwoSides(String),
+    #[error("expected a time, such as 1.62s, 100ms or 250us")]
+    MissingDuration,
+    #[error("{0:?} is not a time; write it with a unit, such as 1.62s, 100ms or 250us")]
+    Duration(String),
+    #[error("{0:?} is not a probability from 0 to 1, such as 0.1")]
+    Probability(String),
+    #[error("{0:?} is not a clock rate from 0.5 to 1.5")]
+    ClockRate(String),
+    #[error("a clock cannot be set back by {0:?}; the limit is one year")]
+    JumpBack(String),
+    #[error("{0:?} is not a message number; messages are counted from 1")]
+    MessageNumber(String),
+    #[error("{body} is not a JSON object: {error}")]
+    Json { body: String, error: String },
+    #[error("unexpected text after the request: {0}")]
+    TrailingText(String),
+    #[error("the request {0} has no \"type\"")]
+    MissingType(String),
+    #[error("omit \"msg_id\", because the client adds its own")]
+    ExplicitMessageId,
+}
+
+impl ActionError {
+    pub(super) fn usage(expected: &'static str, example: impl Into<String>) -> Self {
+        Self::Usage { expected, example: example.into() }
+    }
+}

@@ -1,0 +1,83 @@
+//! Maelstrom's services: seq-kv, lin-kv, lww-kv and lin-tso (protocol §8).
+//!
+//! Each service is a state machine that takes a request and returns at most one reply, using the seed for its random
+//! choices. Latency and queueing are handled by the network. seq-kv and lww-kv choose how stale a reply is exactly as
+//! Maelstrom does: fresher replies would hide bugs in the nodes, and staler ones would fail correct nodes.
+
+mod last_write;
+mod request;
+mod sequential;
+
+use std::collections::BTreeMap;
+
+use chacha20::ChaCha8Rng;
+use gossip_gloomers_runtime::time::Time;
+use last_write::LastWriteWins;
+use request::{JsonText, Operation, Reply, ServiceRequest};
+use sequential::Sequential;
+
+/// A read from seq-kv that returned an overwritten value, which sequential consistency allows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StaleRead {
+    /// When the state that was read was created.
+    pub state: Time,
+    /// When the read happened.
+    pub read: Time,
+}
+
+/// All services of one test.
+#[derive(Debug)]
+pub struct Services {
+    rng: ChaCha8Rng,
+    linearizable: BTreeMap<String, JsonText>,
+    sequential: Sequential,
+    last_write: LastWriteWins,
+    timestamp: u64,
+}
+
+impl Services {
+    /// The node IDs of the services.
+    pub const NAMES: [&'static str; 4] = ["lin-kv", "seq-kv", "lww-kv", "lin-tso"];
+
+    /// Creates empty services that use `rng` for their random choices.
+    #[must_use]
+    pub fn new(rng: ChaCha8Rng) -> Self {
+        Self {
+            rng,
+            linearizable: BTreeMap::new(),
+            sequential: Sequential::default(),
+            last_write: LastWriteWins::default(),
+            timestamp: 0,
+        }
+    }
+
+    /// Handles a request from `caller` to the service at index `service` in [`Services::NAMES`]. Returns the body of
+    /// the reply, or `None` if the request's type is unknown.
+    pub fn handle(&mut self, service: usize, caller: &str, body: &str, now: Time) -> Option<String> {
+        let request = request::parse(body)?;
+        let reply = match (service, &request.operation) {
+            (3, Operation::Timestamp) => {
+                self.timestamp += 1;
+                Reply::Timestamp(self.timestamp - 1)
+            }
+            (3, _) | (_, Operation::Timestamp) => return None,
+            (0, _) => self.handle_linearizable(&request),
+            (1, _) => self.sequential.handle(caller, &request, now, &mut self.rng),
+            _ => self.last_write.handle(&request, &mut self.rng),
+        };
+        Some(reply.body(&request.msg_id))
+    }
+
+    /// Returns the callers whose last read of some seq-kv key was stale.
+    pub fn stale_reads(&self) -> impl Iterator<Item = (&str, StaleRead)> {
+        self.sequential.stale_reads()
+    }
+
+    fn handle_linearizable(&mut self, request: &ServiceRequest) -> Reply {
+        let (written, reply) = request.operation.apply(self.linearizable.get(&request.key), true);
+        if let Some(value) = written {
+            self.linearizable.insert(request.key.clone(), value);
+        }
+        reply
+    }
+}

@@ -1,0 +1,42 @@
+//! The broadcast workload: a value that is sent to one node must reach all nodes.
+
+use gossip_gloomers_checker::check::keyed_sets;
+use gossip_gloomers_runtime::nodes::program;
+
+use super::add_and_read::{AddAndRead, AddRequests};
+use super::roles::Role;
+use super::shape::{is_list_or_nil, is_read};
+use super::{Agreement, Data, Descriptor, LossOnKill, SwarmRules};
+use crate::workload::client::{ErrorPolicy, is_list};
+
+pub(super) const BROADCAST: Descriptor = Descriptor {
+    name: "broadcast",
+    about: "challenge 3: spread each value to all nodes",
+    begin: Some(|options| Box::new(AddAndRead::new(MESSAGES, Some(options.topology)))),
+    operations: ":broadcast with a value and :read of a list",
+    owns: |op| op.f == "broadcast" || is_read(op, is_list_or_nil),
+    check: |history, options| keyed_sets::check(history, &options.sent),
+    data: Data::Set,
+    bodies: &[
+        ("topology", &[("topology", Role::Other)]),
+        ("broadcast", &[("message", Role::Values)]),
+        ("read_ok", &[("messages", Role::Values)]),
+    ],
+    node: Some(&program::BROADCAST),
+    swarm: SwarmRules {
+        large_clusters: true,
+        loss: LossOnKill::Values,
+        final_reads: Agreement::Complete,
+        ..SwarmRules::DEFAULT
+    },
+};
+
+const MESSAGES: AddRequests = AddRequests {
+    add: "broadcast",
+    operand: "message",
+    added: "broadcast_ok",
+    contents: &[("messages", is_list)],
+    generate: |added, _| Some(added),
+    error_policy: ErrorPolicy { maps_errors: true, idempotent: &["read"], reusable: false },
+    marks_final: true,
+};

@@ -1,0 +1,21 @@
+//! The mutex workload, in which client programs acquire and release locks.
+
+use gossip_gloomers_checker::check::linearizable::mutex;
+use gossip_gloomers_checker::history::OpKind;
+
+use super::{Data, Descriptor, SwarmRules};
+
+pub(super) const MUTEX: Descriptor = Descriptor {
+    name: "mutex",
+    about: "locks that have one holder at a time; needs --client",
+    begin: None,
+    operations: ":acquire and :release, with no value or the name of a lock",
+    owns: |op| {
+        matches!(&*op.f, "acquire" | "release") && (op.kind != OpKind::Invoke || mutex::lock_name(&op.value).is_some())
+    },
+    check: |history, options| Ok(Box::new(mutex::check(history, &options.budget))),
+    data: Data::Opaque,
+    bodies: &[],
+    node: None,
+    swarm: SwarmRules::FOR_CLIENT_PROGRAMS,
+};

@@ -1,0 +1,230 @@
+//! Verifies that a stored history belongs to the requested workload. Checkers ignore unknown operations, so an empty
+//! history, or a history from another workload, would otherwise be reported as valid.
+
+mod fields;
+
+use std::collections::BTreeMap;
+
+use thiserror::Error;
+
+pub use fields::{BadField, with_initial_as_nil};
+
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::{History, Op, OpKind};
+use gossip_gloomers_checker::quote::{quote, truncate_chars};
+
+use super::{Data, Descriptor, WorkloadKind};
+
+/// The maximum length of a quoted value, in characters.
+const MAX_QUOTED: usize = 60;
+
+/// The reason why a history cannot be checked as this workload.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum WrongWorkload {
+    /// The history has no client operations.
+    #[error("it contains no client operations, so there is nothing to check")]
+    Empty,
+    /// An operation has a missing, contradictory or unsupported field.
+    #[error(transparent)]
+    Field(#[from] BadField),
+    /// An operation does not belong to the workload.
+    #[error("{op} at index {index} does not belong to the {workload} workload, which expects {known}{others}")]
+    Operation {
+        /// The index of the operation.
+        index: u64,
+        /// The operation.
+        op: String,
+        /// The workload.
+        workload: &'static str,
+        /// A description of the operations that the workload expects.
+        known: &'static str,
+        /// A clause that suggests the workloads that the history does match. It may be empty.
+        others: String,
+    },
+}
+
+/// Prepares a stored history for the checker of its workload.
+///
+/// # Errors
+/// Fails if the history is empty, contains operations of another workload, or has fields that cannot be used.
+pub fn prepared(workload: WorkloadKind, history: History) -> Result<History, WrongWorkload> {
+    let history = completed(workload, fields::normalized(workload.descriptor().data, history)?);
+    admit(workload, &history)?;
+    Ok(history)
+}
+
+/// Checks that all operations in a history belong to the workload.
+fn admit(workload: WorkloadKind, history: &History) -> Result<(), WrongWorkload> {
+    let foreign = |kind: WorkloadKind| history.client_ops().map(|(_, op)| op).find(|op| !(kind.descriptor().owns)(op));
+    if history.client_ops().next().is_none() {
+        return Err(WrongWorkload::Empty);
+    }
+    let Some(op) = foreign(workload) else { return Ok(()) };
+    let others = WorkloadKind::all().filter(|kind| *kind != WorkloadKind::Custom && foreign(*kind).is_none());
+    let others: Vec<_> = others.map(WorkloadKind::name).collect();
+    let others = if others.is_empty() { String::new() } else { format!("; try -w {}", others.join(" or -w ")) };
+    let &Descriptor { name: workload, operations: known, .. } = workload.descriptor();
+    let text =
+        format!(":{} :{} {}", op.kind.name(), quote(&op.f), truncate_chars(&quote(&op.value.to_string()), MAX_QUOTED));
+    Err(WrongWorkload::Operation { index: op.index, op: text, workload, known, others })
+}
+
+/// Adds the keys or invocations that the workload's checker needs and that other tools may omit.
+fn completed(workload: WorkloadKind, history: History) -> History {
+    let adapted = match workload.descriptor().data {
+        Data::Registers => with_key(&history),
+        Data::Lists | Data::Versions => with_invocations(&history),
+        Data::Nothing | Data::Ids | Data::Set | Data::Counter | Data::Logs | Data::Opaque => None,
+    };
+    adapted.unwrap_or(history)
+}
+
+/// If the history is for a single register, so that its operations have no keys, returns a copy in which every
+/// operation has the key `register`.
+fn with_key(history: &History) -> Option<History> {
+    let is_one = |value: &Value| value.items().is_none() && value.entries().is_none();
+    let is_single = |op: &Op| match &*op.f {
+        "read" | "write" => is_one(&op.value),
+        "cas" => count(&op.value) == Some(2) && each(&op.value, is_one),
+        _ => false,
+    };
+    let keyed = |op: &Op| {
+        let value = Value::Vector(vec![Value::keyword("register"), op.value.clone()]);
+        if op.is_client() { Op { value, ..op.clone() } } else { op.clone() }
+    };
+    history.client_ops().all(|(_, op)| is_single(op)).then(|| history.ops().iter().map(keyed).collect())
+}
+
+/// If the history has no invocations, returns a copy with invocations added. Each invocation is placed as early as its
+/// process allows, so that the copy implies no real-time order that the original lacks.
+fn with_invocations(history: &History) -> Option<History> {
+    if history.invocation_count() > 0 {
+        return None;
+    }
+    let mut invocations: BTreeMap<usize, Vec<Op>> = BTreeMap::new();
+    let mut free = BTreeMap::new();
+    for (position, op) in history.client_ops() {
+        let begin = free.insert(op.process, position + 1).unwrap_or_default();
+        invocations.entry(begin).or_default().push(Op { kind: OpKind::Invoke, ..op.clone() });
+    }
+    let ops = history.ops().iter().enumerate();
+    Some(ops.flat_map(|(at, op)| invocations.remove(&at).into_iter().flatten().chain([op.clone()])).collect())
+}
+
+/// Returns whether an operation is a read whose result, if it has one, satisfies `passes`.
+pub(super) fn is_read(op: &Op, passes: fn(&Value) -> bool) -> bool {
+    op.f == "read" && (op.kind != OpKind::Ok || passes(&op.value))
+}
+
+/// Returns whether an operation is a transaction that consists only of writes whose name equals `write`, and reads
+/// whose results satisfy `passes`.
+pub(super) fn is_txn(op: &Op, write: &str, passes: fn(&Value) -> bool) -> bool {
+    let is_step = |step: &Value| {
+        let of_read = || verb(step) == Some("r") && item(step, 2).is_some_and(|value| passes(&value));
+        count(step) == Some(3) && (verb(step) == Some(write) || of_read())
+    };
+    op.f == "txn" && each(&op.value, is_step)
+}
+
+pub(super) fn is_list_or_nil(value: &Value) -> bool {
+    value.is_nil() || value.items().is_some()
+}
+
+/// Returns whether a value is a list whose elements all satisfy `passes`.
+pub(super) fn each(value: &Value, passes: impl Fn(&Value) -> bool) -> bool {
+    value.items().is_some_and(|mut items| items.all(|item| passes(&item)))
+}
+
+pub(super) fn count(value: &Value) -> Option<usize> {
+    value.items().map(|items| items.len())
+}
+
+/// Returns the element at an index of a list.
+pub fn item(value: &Value, place: usize) -> Option<std::borrow::Cow<'_, Value>> {
+    value.items()?.nth(place)
+}
+
+/// Returns the keyword that starts a micro-operation, such as `r` or `append`.
+pub fn verb(step: &Value) -> Option<&str> {
+    if let Value::Vector(parts) | Value::List(parts) = step { parts.first()?.as_keyword() } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_gloomers_checker::check::testing::history;
+
+    use super::*;
+
+    fn refused(workload: WorkloadKind, lines: &[&str]) -> String {
+        admit(workload, &history(lines)).expect_err("foreign").to_string()
+    }
+
+    /// A sample history for each workload.
+    const SAMPLES: [(WorkloadKind, &[&str]); 13] = [
+        (WorkloadKind::Echo, &["0 invoke echo 1", "0 ok echo {:echo 1}"]),
+        (WorkloadKind::UniqueIds, &["0 invoke generate nil", "0 ok generate 1"]),
+        (WorkloadKind::Broadcast, &["0 invoke broadcast 1", "0 ok broadcast 1", "0 invoke read nil", "0 ok read [1]"]),
+        (WorkloadKind::GSet, &["0 invoke add 1", "0 ok add 1", "0 invoke read nil", "0 ok read [1]"]),
+        (WorkloadKind::PnCounter, &["0 invoke add -1", "0 ok add -1", "0 invoke read nil", "0 ok read -1"]),
+        (WorkloadKind::GCounter, &["0 invoke add 1", "0 info add 1", "5 invoke read nil", "5 ok read 1"]),
+        (
+            WorkloadKind::Kafka,
+            &["0 invoke send [[:send \"9\" 1]]", "0 ok send [[:send \"9\" [0 1]]]", "0 invoke crash nil"],
+        ),
+        (WorkloadKind::LinKv, &["0 invoke cas [0 [1 2]]", "0 fail cas [0 [1 2]]", "0 invoke read [0 nil]"]),
+        (
+            WorkloadKind::TxnListAppend,
+            &["0 invoke txn [[:append 1 1] [:r 1 nil]]", "0 ok txn [[:append 1 1] [:r 1 [1]]]"],
+        ),
+        (WorkloadKind::TxnRwRegister, &["0 invoke txn [[:w 1 1] [:r 1 nil]]", "0 ok txn [[:w 1 1] [:r 1 1]]"]),
+        (WorkloadKind::Bank, &["0 invoke transfer {:from 0, :to 1, :amount 2}", "1 ok read {0 1, 1 nil}"]),
+        (WorkloadKind::Mutex, &["0 invoke acquire nil", "0 ok acquire {:token 7}", "0 invoke release [1 nil]"]),
+        (WorkloadKind::Queue, &["0 invoke enqueue 1", "1 ok dequeue nil", "2 info drain nil", "3 ok drain []"]),
+    ];
+
+    #[test]
+    fn only_its_own_workload_accepts_a_history() {
+        for (own, lines) in SAMPLES {
+            for (other, _) in SAMPLES {
+                // A g-counter history is also a valid pn-counter history.
+                let both = own == WorkloadKind::GCounter && other == WorkloadKind::PnCounter;
+                assert_eq!(admit(other, &history(lines)).is_ok(), own == other || both, "{own:?} as {other:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn malformed_values_of_locks_queues_and_banks_are_rejected() {
+        let cases = [
+            (WorkloadKind::Mutex, "0 invoke acquire {:lock 1}"),
+            (WorkloadKind::Mutex, "0 invoke release [1]"),
+            (WorkloadKind::Queue, "0 invoke enqueue nil"),
+            (WorkloadKind::Queue, "0 ok drain nil"),
+            (WorkloadKind::Bank, "0 invoke transfer {:from 0, :amount 1}"),
+            (WorkloadKind::Bank, "0 invoke transfer {:from 0, :to 1, :amount 0.5}"),
+            (WorkloadKind::Bank, "0 ok read nil"),
+            (WorkloadKind::Bank, "0 ok read [[0 5] [1 5]]"),
+            (WorkloadKind::Bank, "0 ok read {0 \"5\"}"),
+        ];
+        for (workload, line) in cases {
+            assert!(admit(workload, &history(&[line])).is_err(), "{line}");
+        }
+    }
+
+    #[test]
+    fn the_error_names_the_operation_and_the_workloads_that_have_it() {
+        let error = refused(WorkloadKind::LinKv, SAMPLES[2].1);
+        let wanted = ":invoke :broadcast 1 at index 0 does not belong to the lin-kv workload, which expects \
+                      :read [key value], :write [key value] and :cas [key [from to]]; try -w broadcast";
+        assert_eq!(error, wanted);
+        let long = format!("0 invoke dance {:?}", "x".repeat(1_000));
+        assert!(refused(WorkloadKind::Echo, &[&long]).len() < 200, "the quoted value is shortened");
+    }
+
+    #[test]
+    fn a_history_without_client_operations_is_rejected() {
+        assert_eq!(admit(WorkloadKind::Echo, &history(&[])), Err(WrongWorkload::Empty));
+        let nemesis = history(&[":nemesis info start-partition :one"]);
+        assert_eq!(admit(WorkloadKind::Broadcast, &nemesis), Err(WrongWorkload::Empty));
+    }
+}

@@ -1,0 +1,46 @@
+//! The unique-ids workload: no two requests may get the same ID.
+
+use chacha20::ChaCha8Rng;
+use gossip_gloomers_checker::check::unique_ids;
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_runtime::nodes::program;
+use gossip_gloomers_runtime::time::Time;
+
+use super::roles::Role;
+use super::{ClientAction, Data, Descriptor, Invocation, SwarmRules, Workload, field};
+use crate::generator::Threads;
+use crate::workload::client::{ErrorPolicy, Request, is_anything};
+
+pub(super) const UNIQUE_IDS: Descriptor = Descriptor {
+    name: "unique-ids",
+    about: "challenge 2: generate globally unique IDs",
+    begin: Some(|_| Box::new(UniqueIds)),
+    operations: ":generate",
+    owns: |op| op.f == "generate",
+    check: |history, _| Ok(Box::new(unique_ids::check(history)?)),
+    data: Data::Ids,
+    bodies: &[("generate_ok", &[("id", Role::Values)])],
+    node: Some(&program::UNIQUE_IDS),
+    swarm: SwarmRules { large_clusters: true, ..SwarmRules::DEFAULT },
+};
+
+#[derive(Debug)]
+struct UniqueIds;
+
+impl Workload for UniqueIds {
+    fn next(&mut self, threads: &Threads, _: Time, _: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
+        Some((threads.round_robin()?, Invocation::new("generate", Value::Nil)))
+    }
+
+    fn begin(&mut self, _: usize, _: &Invocation) -> ClientAction {
+        ClientAction::Send(Request::new("{\"type\":\"generate\"}", "generate_ok", &[("id", is_anything)]))
+    }
+
+    fn on_reply(&mut self, _: usize, _: &Invocation, reply: Vec<(Box<str>, Value)>) -> ClientAction {
+        ClientAction::Complete(field(reply, "id"))
+    }
+
+    fn error_policy(&self) -> ErrorPolicy {
+        ErrorPolicy { maps_errors: true, idempotent: &[], reusable: true }
+    }
+}
