@@ -21,6 +21,10 @@ pub mod explain;
 )]
 pub mod locate;
 
+pub mod findings;
+
+pub mod diagnose;
+
 pub mod workers;
 
 pub mod trials;

@@ -1,15 +1,14 @@
-//! The `gloomers` commands and their exit statuses (protocol §4.7).
+//! The `gloomers` commands.
 
 mod challenges;
 mod check;
 mod completions;
 mod debug;
-mod determinism;
-mod experiments;
 mod explain;
 mod manual;
 pub mod options;
 mod output;
+mod phases;
 mod progress;
 mod prompt;
 mod server;
@@ -17,6 +16,7 @@ mod slow_start;
 mod stored_run;
 mod supervisor;
 mod swarm;
+mod test;
 
 use std::ffi::OsString;
 use std::fmt::Display;
@@ -27,33 +27,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
-use gossip_gloomers_checker::quote::one_line;
-use gossip_gloomers_checker::terminal::{self, write_line};
-use gossip_gloomers_diagnosis::locate::Locations;
-use gossip_gloomers_simulator::cluster::Halt;
-use gossip_gloomers_simulator::cluster::crash_output::excerpt;
-use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
-use gossip_gloomers_simulator::judge::Judgement;
-use gossip_gloomers_simulator::runner::activity::Activity;
-use gossip_gloomers_simulator::runner::culprit;
-use gossip_gloomers_simulator::runner::{HostResources, NodeSource, Outcome, TestConfig, TestError, execute};
+use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
-use crate::cli::options::{
-    Rejection, TestArguments, TestOptions, did_you_mean, heading, parse, suggest_command, workloads,
-};
+use crate::cli::options::{Rejection, TestArguments, did_you_mean, heading, parse, suggest_command, workloads};
 use crate::cli::output::{HANGING_INDENT, ReportWriter, warn, wrap_message};
-use crate::cli::progress::TestProgress;
-use crate::report::finish::{BROKEN, FailedTest, INTERRUPTED, VALID, finish, report_broken};
-use crate::report::screen::{Color, Screen};
-use crate::report::store::{ERROR, ROOT, RunFolder};
-use crate::report::stored_test;
-
-/// The exit status for invalid arguments.
-pub const BAD_ARGUMENTS: u8 = 254;
-
-/// The exit status when `--check-determinism` finds that two runs of a test differ.
-pub const NONDETERMINISTIC: u8 = 3;
+use crate::exit_status::{BAD_ARGUMENTS, BROKEN, INTERRUPTED, VALID};
+use crate::report::screen::Screen;
+use crate::report::store::ROOT;
 
 /// The width of the label column in lines such as `seed            1`.
 const LABEL_WIDTH: usize = 16;
@@ -218,7 +199,7 @@ fn run_supervised(command: ReportingCommand, output: &mut Output<'_>) -> io::Res
 /// Runs a command and returns its exit status.
 fn run(command: ReportingCommand, output: &mut Output<'_>) -> io::Result<u8> {
     match command {
-        ReportingCommand::Test(arguments) => test(&arguments, output),
+        ReportingCommand::Test(arguments) => test::test(&arguments, output),
         ReportingCommand::Check(arguments) => check::check(&arguments, output),
         ReportingCommand::Explain(arguments) => explain::explain(&arguments, output),
         ReportingCommand::Debug(arguments) => debug::debug(&arguments, output),
@@ -254,189 +235,9 @@ fn reject(rejection: &Rejection, output: &mut Output<'_>) -> io::Result<u8> {
     Ok(status)
 }
 
-fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Result<u8> {
-    let mut options = match options::read(arguments) {
-        Ok(options) => options,
-        Err(rejection) => return reject(&rejection, output),
-    };
-    for note in options.notes.iter().filter(|_| !options.report.json) {
-        output.print(note)?;
-    }
-    if options.quiet {
-        supervisor::be_quiet();
-    }
-    let interrupts = SignalHandlers::new()?;
-    let first = options.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
-    for number in 0..options.test_count {
-        options.config.seed = first.wrapping_add(number);
-        let (status, store, _) = run_test(&options, &interrupts, output)?;
-        let repeated = store.filter(|_| options.check_determinism && status != INTERRUPTED);
-        let status = match repeated {
-            Some(first) => check_determinism(&options, &interrupts, &first, status, output)?,
-            None => status,
-        };
-        if status != VALID {
-            return Ok(status);
-        }
-    }
-    Ok(VALID)
-}
-
-/// Runs a test a second time and compares the two runs. Returns `status`, the exit status of the first run, unless the
-/// runs differ or the second one does not finish.
-fn check_determinism(
-    options: &TestOptions,
-    interrupts: &SignalHandlers,
-    first: &RunFolder,
-    status: u8,
-    output: &mut Output<'_>,
-) -> io::Result<u8> {
-    let mut again = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
-    let (status_again, second, is_inexact) = run_test(options, interrupts, &mut again)?;
-    let Some(second) = second.filter(|_| status_again != INTERRUPTED) else { return Ok(status_again) };
-    let activity = Activity::begin("comparing the two runs");
-    let difference = determinism::compare([first.folder(), second.folder()])?;
-    drop(activity);
-    let message = match &difference {
-        None => "a second run was identical, byte for byte".to_owned(),
-        Some(difference) => {
-            let remark = if is_inexact { ", which depended on real time," } else { "" };
-            format!("a second run ({}){remark} differs in {difference}", second.folder().display())
-        }
-    };
-    // With --json, stdout contains only results.
-    let out: &mut dyn Write = if options.report.json { &mut terminal::Stderr::default() } else { output.writer };
-    let mut lines = message.lines();
-    let summary = format!("{:<LABEL_WIDTH$}{}", "determinism", lines.next().expect("the message is not empty"));
-    writeln!(out, "{}", output.screen.wrap(&summary, LABEL_WIDTH))?;
-    // The remaining lines quote the two files, so they are not wrapped.
-    lines.try_for_each(|line| write_line(out, line))?;
-    Ok(if difference.is_some() { NONDETERMINISTIC } else { status })
-}
-
-/// Runs a test and prints its report. Returns the exit status, the run folder if the test was started, and whether
-/// the run is known to have depended on real time.
-fn run_test(
-    options: &TestOptions,
-    interrupts: &SignalHandlers,
-    output: &mut Output<'_>,
-) -> io::Result<(u8, Option<RunFolder>, bool)> {
-    let TestOptions { config, report, .. } = options;
-    if !report.json {
-        let color = if config.subject == NodeSource::Builtin { Color::Yellow } else { Color::Plain };
-        print_tested(&output.screen.paint(color, &config.describe_nodes()), output.writer)?;
-        writeln!(output.writer, "{:<LABEL_WIDTH$}{}", "seed", config.seed)?;
-        output.writer.flush()?;
-    }
-    if let Err(why) = config.resolved() {
-        report_aborted(options, &why.to_string(), output)?;
-        return Ok((BROKEN, None, false));
-    }
-    let mut store = create_store(output, config);
-    let ran = run_in_folder(options, &store, interrupts);
-    let is_inexact = ran.as_ref().is_ok_and(|outcome| !outcome.extended.is_exact);
-    let status = match ran {
-        Ok(outcome) => {
-            let find = |failed: &FailedTest<'_>| experiments::cause(options, interrupts, failed);
-            let status = finish(outcome, config, report, &mut store, (output.writer, output.screen), &find)?.status;
-            // Ctrl-C may have skipped experiments without changing the verdict. No further run may follow.
-            if interrupts::is_raised() { INTERRUPTED } else { status }
-        }
-        Err(TestError::Halt(Halt::Interrupted)) => {
-            report_aborted(options, "Interrupted. All nodes have been stopped.", output)?;
-            INTERRUPTED
-        }
-        Err(failure) => {
-            store.write(ERROR, |file| writeln!(file, "{failure}"));
-            let mut written = Vec::new();
-            if let Some((node, output_tail)) = culprit(&failure)
-                && !output_tail.stderr.is_empty()
-            {
-                written.push(format!("{} wrote to stderr:", one_line(node)));
-                written.extend(output_tail.stderr.iter().map(|line| format!("    {line}")));
-            }
-            let activity = Activity::begin("replaying the test to find source lines");
-            let places: Vec<_> = Locations::of_error(config, &failure).lines().collect();
-            drop(activity);
-            written.extend(places.iter().map(|line| one_line(line).into_owned()));
-            let signature = Judgement::of_error(&failure).failure().map(|failure| failure.signature);
-            report_broken(config, report, (&failure.to_string(), signature.as_ref()), &written, output.writer)?;
-            if !report.json {
-                print_failure(&failure, &places, &store, output)?;
-            }
-            BROKEN
-        }
-    };
-    Ok((status, Some(store), is_inexact))
-}
-
 /// Prints the first line of a result, which names the program under test. Prints nothing if the program is unknown.
 fn print_tested(tested: &str, out: &mut dyn Write) -> io::Result<()> {
     if tested.is_empty() { Ok(()) } else { writeln!(out, "{:<LABEL_WIDTH$}{tested}", "tested") }
-}
-
-/// Reports, in every requested format, why a test ended without a verdict.
-fn report_aborted(
-    TestOptions { config, report, .. }: &TestOptions,
-    reason: &str,
-    output: &mut Output<'_>,
-) -> io::Result<()> {
-    report_broken(config, report, (reason, None), &[], output.writer)?;
-    if report.json { Ok(()) } else { output.print(reason) }
-}
-
-/// Prints why a test could not be run, followed by the stderr output of the node that caused the failure and the
-/// `places` in its source code.
-fn print_failure(failure: &TestError, places: &[String], store: &RunFolder, output: &mut Output<'_>) -> io::Result<()> {
-    output.print(format_args!("The test could not be run: {failure}"))?;
-    if let Some((node, output_tail)) = culprit(&failure)
-        && let lines @ [_, ..] = &*excerpt(&output_tail.stderr)
-    {
-        output.print(format_args!("{node} wrote to stderr:"))?;
-        lines.iter().try_for_each(|line| write_line(output.writer, format_args!("    {line}")))?;
-    }
-    places.iter().try_for_each(|line| write_line(output.writer, one_line(line)))?;
-    let logs = store.node_logs();
-    let has_text =
-        |log: io::Result<std::fs::DirEntry>| log.and_then(|log| log.metadata()).is_ok_and(|file| file.len() > 0);
-    if std::fs::read_dir(&logs).is_ok_and(|mut files| files.any(has_text)) {
-        output.print(format_args!("The nodes' full stderr output is in {}", logs.display()))?;
-    }
-    Ok(())
-}
-
-/// Creates the run folder, and warns immediately if that fails.
-fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolder {
-    let store = RunFolder::create(output.store, config.workload.name());
-    for why in store.write_errors() {
-        warn(why);
-    }
-    store
-}
-
-/// Runs a test and shows its progress. The nodes' logs and data go into the run folder.
-fn run_in_folder(options: &TestOptions, store: &RunFolder, interrupts: &SignalHandlers) -> Result<Outcome, TestError> {
-    let (logs, data, files) = (Some(store.node_logs()), Some(store.path("data")), Some(store.path("files")));
-    let host =
-        HostResources { logs, data, files, log_stderr: options.log_stderr, interrupts: Some(interrupts), probe: None };
-    let mut progress = TestProgress::new(options).until(interrupts.catch());
-    if options.config.virtual_time {
-        progress = progress.in_virtual_time();
-    }
-    let ran = execute(&options.config, &host, &mut progress);
-    progress.note_slow_start(&options.config);
-    save_scenario(&progress, store);
-    ran
-}
-
-/// Saves the actions entered at the prompt as a scenario file in the run folder.
-fn save_scenario(progress: &TestProgress<'_>, store: &RunFolder) {
-    let Some(scenario) = progress.scenario() else { return };
-    let path = store.path(stored_test::SCENARIO);
-    match std::fs::write(&path, scenario.to_toml()) {
-        Ok(()) => warn(format_args!("Saved this session to {}. Replay it with --scenario FILE.", path.display())),
-        Err(error) => warn(format_args!("Cannot save this session to {}: {error}", path.display())),
-    }
 }
 
 #[cfg(test)]

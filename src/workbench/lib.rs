@@ -8,6 +8,11 @@
 pub mod simulation;
 
 #[cfg(feature = "command")]
+mod exit_status;
+#[cfg(feature = "command")]
+mod time_limit;
+
+#[cfg(feature = "command")]
 mod report;
 
 #[cfg(feature = "command")]

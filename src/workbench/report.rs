@@ -1,5 +1,7 @@
 //! Reports on a run: the printed summary, JSON, `JUnit` XML, Markdown, `report.html` and the index of all runs.
 //!
+//! These modules only render results. They never judge a history, replay a test or run an experiment.
+//!
 //! `report.html` depends only on the history, the message journal and the results, so in virtual time the same seed
 //! produces the same bytes. A chart that omits data states how much it omits.
 
@@ -7,23 +9,25 @@ pub mod cause;
 pub mod challenges;
 pub mod escape;
 mod faults;
-pub mod findings;
-pub mod finish;
 pub mod junit;
 pub mod markdown;
+pub mod no_verdict;
 mod operations;
+pub mod options;
 mod page;
+pub mod print;
 #[cfg(test)]
 mod recorded_runs;
+mod render;
+pub mod run_report;
 pub mod screen;
 pub mod store;
 pub mod stored_test;
 pub mod summary;
 
+use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_simulator::judge::{Assessment, Results};
 use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
-
-use crate::report::findings::Findings;
 
 /// The data that `report.html` is generated from: a finished run and its analysis.
 #[derive(Debug, Clone, Copy)]

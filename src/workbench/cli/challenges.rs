@@ -20,8 +20,8 @@ use run::{ChallengeRun, ChallengeRunner, NotRun};
 use super::options::{Rejection, jitter};
 use super::output::{warn, wrap_message};
 use super::{Output, reject};
+use crate::exit_status::{BROKEN, INTERRUPTED, VALID};
 use crate::report::challenges::{ALL, Challenge, ClassTable, Table, TableFormat};
-use crate::report::finish::{BROKEN, INTERRUPTED, VALID};
 use crate::report::junit::{self, Case, Suite};
 use crate::report::screen::Screen;
 

@@ -11,6 +11,7 @@ use gossip_gloomers_checker::history::{self, History, decoded, open};
 use gossip_gloomers_checker::quote::{one_line, quote};
 use gossip_gloomers_checker::text_file;
 use gossip_gloomers_diagnosis::explain::Evidence;
+use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::locate::Locations;
 use gossip_gloomers_simulator::cluster::program::executable;
 use gossip_gloomers_simulator::judge::{Note, StoredJudgement, StoredRules, judge_stored};
@@ -19,14 +20,17 @@ use gossip_gloomers_simulator::workload::{Data, WorkloadKind, shape};
 
 use super::output::warn;
 use super::stored_run::{RunError, folder_of, messages};
-use super::{BAD_ARGUMENTS, Output, print_tested, reject};
+use super::{Output, print_tested, reject};
 use crate::cli::options::{
     ArgumentError, JudgementArguments, Rejection, ValueError, judgement, workload_named, workloads,
 };
-use crate::report::findings::Findings;
-use crate::report::finish::{ReportOptions, print_json_error, print_report, status_of, time_limit};
+use crate::exit_status::{BAD_ARGUMENTS, status_of};
+use crate::report::no_verdict::print_json_error;
+use crate::report::options::ReportOptions;
+use crate::report::print::print_report;
 use crate::report::screen::Screen;
 use crate::report::summary::{SummaryContext, closing, summary, warning_lines};
+use crate::time_limit::time_limit;
 
 /// The history file names to look for in a folder, in order of preference. `history.txt` comes last because it has no
 /// timestamps.

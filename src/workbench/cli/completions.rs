@@ -10,7 +10,7 @@ use gossip_gloomers_simulator::workload::WorkloadKind;
 use gossip_gloomers_simulator::workload::topology::Topology;
 
 use super::{Gloomers, Output};
-use crate::report::finish::VALID;
+use crate::exit_status::VALID;
 
 /// Print a shell completion script
 #[derive(Debug, Args)]

@@ -15,10 +15,10 @@ use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::scenario::parse_duration;
 
+use super::Output;
 use super::check::{HistoryError, file, history};
 use super::stored_run::{self, RunError, folder_of};
-use super::{BAD_ARGUMENTS, Output};
-use crate::report::finish::{BROKEN, VALID};
+use crate::exit_status::{BAD_ARGUMENTS, BROKEN, VALID};
 
 /// Replay a stored run up to an instant, and save a node there for its debugger
 #[derive(Debug, Args)]

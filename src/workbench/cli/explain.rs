@@ -10,6 +10,7 @@ use gossip_gloomers_checker::json;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::text_file;
 use gossip_gloomers_diagnosis::explain::{Evidence, Explanation, Question};
+use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::locate::Locations;
 use gossip_gloomers_diagnosis::locate::unreached::{self, UnreachedError};
 use gossip_gloomers_runtime::time::Duration;
@@ -20,11 +21,12 @@ use serde::Serialize;
 use super::check::{HistoryError, file, history};
 use super::output::warn;
 use super::stored_run::{self, RunError, folder_of};
-use super::{BAD_ARGUMENTS, Output, print_tested};
+use super::{Output, print_tested};
+use crate::exit_status::{BAD_ARGUMENTS, VALID};
 use crate::report::cause;
-use crate::report::findings::Findings;
-use crate::report::finish::{VALID, print_lines, time_limit};
+use crate::report::print::print_lines;
 use crate::report::store::{ERROR, MINIMAL_TEST};
+use crate::time_limit::time_limit;
 
 /// The time limit for the checker's search for violations. It matches the default of `--check-timeout`.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(60);

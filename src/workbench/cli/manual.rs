@@ -5,8 +5,8 @@ use std::io;
 use clap::{Args, CommandFactory as _};
 use clap_mangen::Man;
 
-use super::{BAD_ARGUMENTS, Gloomers, Output};
-use crate::report::finish::VALID;
+use super::{Gloomers, Output};
+use crate::exit_status::{BAD_ARGUMENTS, VALID};
 
 /// Print the manual page for gloomers or one of its commands, in roff format
 #[derive(Debug, Args)]

@@ -26,7 +26,7 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::runner::{TestConfig, TestError};
 
 use crate::cli::{Command, ReportingCommand, command};
-use crate::report::finish::ReportOptions;
+use crate::report::options::ReportOptions;
 use crate::simulation::Simulation;
 
 /// The validated options of `gloomers test`.

@@ -24,7 +24,7 @@ use gossip_gloomers_simulator::runner::activity;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::output::warn;
-use crate::report::finish::INTERRUPTED;
+use crate::exit_status::INTERRUPTED;
 
 /// How often the supervisor checks for a signal and for progress that is due.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

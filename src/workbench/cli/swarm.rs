@@ -25,7 +25,7 @@ use super::options::{
 };
 use super::output::warn;
 use super::{Output, reject};
-use crate::report::finish::{BROKEN, INTERRUPTED, status_of};
+use crate::exit_status::{BROKEN, INTERRUPTED, status_of};
 use crate::report::{junit, markdown};
 use crate::swarm::{DEFAULT_SEEDS, FailedCase, Seeds, Shard, Swarm, SwarmPhase, SwarmReport, print_command_on_panic};
 

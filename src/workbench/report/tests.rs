@@ -213,7 +213,7 @@ fn written(mut network: Network, history: &str, remarks: &[String]) -> impl Fn(&
     let config = &TestOptions::parse(line.split_whitespace().map(OsString::from)).expect("a valid command line").config;
     let (counts, journal) = (network.counts(), network.take_journal(Time::from_millis(2)));
     let outcome = &Outcome { history: history.parse().expect("a history"), counts, journal, ..Outcome::default() };
-    let run = Run { outcome, assessment: None, config, remarks, findings: &super::findings::Findings::default() };
+    let run = Run { outcome, assessment: None, config, remarks, findings: &Findings::default() };
     store.write_html_report(&run);
     assert!(store.write_errors().is_empty(), "{:?}", store.write_errors());
     move |name| {

@@ -16,7 +16,7 @@ use gossip_gloomers_simulator::judge::Failure;
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::undecided::UndecidedCase;
-use crate::report::finish::time_limit;
+use crate::time_limit::time_limit;
 
 /// The maximum number of runs used to shrink one failure of the built-in nodes.
 pub const MAX_TRIES: usize = 300;

@@ -9,9 +9,8 @@ use gossip_gloomers_simulator::network::{Delivery, Latency, Shape};
 use gossip_gloomers_simulator::runner::{HostResources, TestConfig, Unwatched, execute};
 
 use super::*;
-use crate::cli::BAD_ARGUMENTS;
 use crate::cli::tests::gloomers;
-use crate::report::finish::VALID;
+use crate::exit_status::{BAD_ARGUMENTS, VALID};
 
 fn swarm(workload: WorkloadKind, seeds: u64, jobs: usize) -> Swarm {
     let swarm = Swarm::of(workload);

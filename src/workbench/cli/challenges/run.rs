@@ -14,10 +14,12 @@ use gossip_gloomers_simulator::runner::{HostResources, TestConfig, TestError, Un
 use super::programs::{Program, Programs};
 use crate::cli::options::TestOptions;
 use crate::cli::output::warn;
-use crate::cli::{Output, create_store, run_in_folder};
+use crate::cli::{Output, phases};
+use crate::exit_status::{BROKEN, INTERRUPTED, INVALID, VALID};
 use crate::report::challenges::{Challenge, ChallengeResult, Grade, Shortcoming};
-use crate::report::finish::{BROKEN, INTERRUPTED, INVALID, RunPath, VALID, finish};
 use crate::report::junit::{Case, CaseResult, FailureDetails};
+use crate::report::options::RunPath;
+use crate::report::run_report::RunReport;
 use crate::report::screen::Screen;
 
 /// The settings shared by all challenges of one command.
@@ -179,22 +181,28 @@ fn run_as_test(
     if let Err(why) = options.config.executable() {
         return Ok(Err(NotRun::Failed(why.to_string())));
     }
-    let mut store = create_store(output, &options.config);
-    let outcome = match run_in_folder(&options, &store, interrupts) {
+    let mut store = phases::create_store(output, &options.config);
+    let outcome = match phases::run(&options, &store, interrupts) {
         Ok(outcome) => outcome,
         Err(TestError::Halt(Halt::Interrupted)) => return Ok(Err(NotRun::Interrupted)),
         Err(failure) => return Ok(Err(NotRun::Failed(failure.to_string()))),
     };
     let shortcoming = Shortcoming::of(&outcome.history, outcome.extended.convergence.as_ref());
     let missing_before = store.write_errors().len();
-    let finished =
-        finish(outcome, &options.config, &options.report, &mut store, (printed, Screen::Redirected), &|_| None)?;
+    let test = phases::record(&options.config, outcome, &mut store);
+    let judgement = phases::judge(&test, &options.report);
+    let diagnosis = phases::diagnose(&test, &judgement, &mut store);
+    let report = RunReport::new(&test, judgement, diagnosis, None, &options.report, &mut store);
+    report.render(&options.report, &mut store, printed, Screen::Redirected)?;
     for why in &store.write_errors()[missing_before..] {
         warn(why);
     }
-    Ok(match (finished.status, finished.assessment) {
+    Ok(match (report.status(), report.judgement.assessment()) {
         (INTERRUPTED, _) => Err(NotRun::Interrupted),
-        (_, Err(why)) => Err(NotRun::Failed(format!("{why}; see {}", store.folder().display()))),
-        (_, Ok(assessment)) => Ok(ChallengeResult::of(challenge, &assessment, shortcoming)),
+        (_, None) => {
+            let crashes = report.broken.expect("a test without a verdict has a description of its crashes");
+            Err(NotRun::Failed(format!("{crashes}; see {}", store.folder().display())))
+        }
+        (_, Some(assessment)) => Ok(ChallengeResult::of(challenge, assessment, shortcoming)),
     })
 }

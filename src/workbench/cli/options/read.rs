@@ -20,7 +20,7 @@ use gossip_gloomers_simulator::workload::topology::Topology;
 use super::arguments::{JudgementArguments, TestArguments};
 use super::groups::SharedArguments;
 use super::{ArgumentError, Rejection, TestOptions, ValueError, did_you_mean};
-use crate::report::finish::ReportOptions;
+use crate::report::options::ReportOptions;
 
 /// The accepted values of `--check-timeout`, in seconds.
 const CHECK_TIMEOUT_RANGE: Range<f64> = 0.0..1e9;

@@ -5,12 +5,13 @@ use std::path::Path;
 
 use gossip_gloomers_checker::check::CheckReport;
 use gossip_gloomers_checker::quote::shell_word;
-use gossip_gloomers_diagnosis::explain::words::counted;
-use gossip_gloomers_diagnosis::explain::{
+use gossip_gloomers_simulator::judge::{AddedFindings, Results};
+
+use crate::explain::words::counted;
+use crate::explain::{
     Evidence, ExplainedAnomalies, Explanation, Hint, ReportLine, Topic, cost, failed_check, violated_assertions,
 };
-use gossip_gloomers_diagnosis::locate::Locations;
-use gossip_gloomers_simulator::judge::{AddedFindings, Results};
+use crate::locate::Locations;
 
 /// The maximum number of explanations in a short report, not counting the cause.
 const MAX_SHOWN: usize = 3;
@@ -228,9 +229,8 @@ impl From<Vec<Explanation>> for Findings {
 
 #[cfg(test)]
 mod tests {
-    use gossip_gloomers_diagnosis::explain::ExplanationStep;
-
     use super::*;
+    use crate::explain::ExplanationStep;
 
     fn explanation(topic: Topic, title: &str) -> Explanation {
         Explanation::new(topic, title.to_owned(), vec![ExplanationStep::remark(title).at(0)])

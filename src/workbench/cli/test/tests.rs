@@ -1,17 +1,20 @@
-//! Tests the report, files and exit status that `finish` produces for synthetic outcomes.
+//! Tests the report, files and exit status that the phases of a test produce for synthetic outcomes.
 
 use std::ffi::OsString;
 use std::path::Path;
 
-use gossip_gloomers_diagnosis::experiments::{Deviation, Trace};
-use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::cluster::OutputTail;
+use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_checker::edn::{self, Value};
+use gossip_gloomers_diagnosis::experiments::{Cause, Deviation, Trace};
+use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::cluster::crash_output::excerpt;
+use gossip_gloomers_simulator::cluster::{Halt, OutputTail};
 use gossip_gloomers_simulator::network::{BadLine, CrashRecord, Journal, Muted};
-use gossip_gloomers_simulator::runner::{Crash, ExtendedResults};
+use gossip_gloomers_simulator::runner::{Crash, ExtendedResults, Outcome, Remark, TestConfig, TestError};
 
 use super::*;
-use crate::cli::options::TestOptions;
+use crate::exit_status::{INVALID, UNKNOWN};
+use crate::report::run_report::{FoundCause, REPRODUCE};
 
 fn options(line: &str) -> TestOptions {
     let line = format!("{line} --seed 7");
@@ -24,20 +27,23 @@ fn outcome() -> Outcome {
     Outcome { history: lines.parse().expect("a history"), ..Outcome::default() }
 }
 
+/// Takes an outcome through the phases that follow a run. Returns the exit status, the printed text and the results.
+fn reported(outcome: Outcome, line: &str, cause: Option<Cause>, store: &mut RunFolder) -> (u8, String, Value) {
+    let TestOptions { config, report: options, .. } = options(line);
+    let test = phases::record(&config, outcome, store);
+    let judgement = phases::judge(&test, &options);
+    let diagnosis = phases::diagnose(&test, &judgement, store);
+    let cause = cause.map(|cause| FoundCause { cause, minimal: None });
+    let report = RunReport::new(&test, judgement, diagnosis, cause, &options, store);
+    let mut text = Vec::new();
+    report.render(&options, store, &mut text, Screen::Redirected).expect("written");
+    (report.status(), String::from_utf8(text).expect("text"), report.edn)
+}
+
 fn finished(outcome: Outcome, line: &str) -> (u8, String, tempfile::TempDir) {
     let root = tempfile::tempdir().expect("a folder");
-    let mut store = RunFolder::create(root.path(), "unique-ids");
-    let mut text = Vec::new();
-    let Finished { status, .. } = finish(
-        outcome,
-        &options(line).config,
-        &options(line).report,
-        &mut store,
-        (&mut text, Screen::Redirected),
-        &|_| None,
-    )
-    .expect("written");
-    (status, String::from_utf8(text).expect("text"), root)
+    let (status, text, _) = reported(outcome, line, None, &mut RunFolder::create(root.path(), "unique-ids"));
+    (status, text, root)
 }
 
 /// Returns an outcome in which the given nodes crashed, each with the given last line on stderr.
@@ -95,27 +101,23 @@ fn a_failure_is_reported_as_verdict_then_command_then_figures_then_closing_line(
 
 #[test]
 fn a_minimal_test_replaces_the_original_in_the_command() {
-    let TestOptions { config, report, .. } = options("-w unique-ids --virtual-time");
-    let minimal = TestConfig { rate: 2.0, ..config.clone() };
-    let find = |_: &FailedTest<'_>| {
-        Some(Cause {
-            machine_faults: Vec::new(),
-            are_machine_faults_known: true,
-            needs: Vec::new(),
-            is_minimal: true,
-            others_are_valid: true,
-            config: minimal.clone(),
-            trace: Trace::default(),
-            latency: None,
-            deviation: Deviation::Operations,
-            is_cut_short: false,
-            runs: 1,
-        })
+    let line = "-w unique-ids --virtual-time";
+    let minimal = TestConfig { rate: 2.0, ..options(line).config };
+    let cause = Cause {
+        machine_faults: Vec::new(),
+        are_machine_faults_known: true,
+        needs: Vec::new(),
+        is_minimal: true,
+        others_are_valid: true,
+        config: minimal.clone(),
+        trace: Trace::default(),
+        latency: None,
+        deviation: Deviation::Operations,
+        is_cut_short: false,
+        runs: 1,
     };
-    let (root, mut text) = (tempfile::tempdir().expect("a folder"), Vec::new());
-    let mut store = RunFolder::create(root.path(), "unique-ids");
-    finish(duplicate_ids(), &config, &report, &mut store, (&mut text, Screen::Redirected), &find).expect("written");
-    let text = String::from_utf8(text).expect("text");
+    let root = tempfile::tempdir().expect("a folder");
+    let (_, text, _) = reported(duplicate_ids(), line, Some(cause), &mut RunFolder::create(root.path(), "unique-ids"));
     let title = "To reproduce the failure in a minimal test:";
     assert_order(&text, &["verdict", "cause: ", title, &minimal.command(None), "operations", "Analysis invalid!"]);
     assert_eq!(text.matches("gloomers test").count(), 1, "{text}");
@@ -182,23 +184,13 @@ fn the_summary_lists_remarks_and_files_that_could_not_be_written() {
     store.record_error("cannot write history.edn: no room".into());
     let mut noted = outcome();
     noted.extended.remarks.push(Remark::Reported("the log of n1 holds the first 64 MiB".into()));
-    let mut text = Vec::new();
     let line = "-w unique-ids --junit /nonexistent/junit.xml";
-    let Finished { status, assessment, .. } = finish(
-        noted,
-        &options(line).config,
-        &options(line).report,
-        &mut store,
-        (&mut text, Screen::Redirected),
-        &|_| None,
-    )
-    .expect("written");
-    let text = String::from_utf8(text).expect("text");
+    let (status, text, results) = reported(noted, line, None, &mut store);
     assert_eq!(status, VALID, "{text}");
     assert!(text.contains("note            the log of n1 holds the first 64 MiB\n"), "{text}");
     assert!(text.contains("missing         cannot write history.edn: no room\n"), "{text}");
     assert!(text.contains("missing         cannot write /nonexistent/junit.xml: "), "{text}");
-    let results = assessment.expect("a verdict").to_edn().to_string();
+    let results = results.to_string();
     assert!(results.contains(":remarks [\"the log of n1 holds the first 64 MiB\"]"), "{results}");
 }
 
@@ -249,13 +241,4 @@ fn a_strict_finding_is_a_warning_directly_above_the_closing_line() {
     let (_, warning) = text.split_once("\n\nwarning         ").expect("a warning");
     let expected = "9; Maelstrom ignores this, but --strict would fail the test Everything looks good!";
     assert!(unwrapped(warning).contains(expected), "{text}");
-}
-
-#[test]
-fn source_text_that_does_not_fit_beside_its_place_gets_its_own_line() {
-    let step = |source: &str| format!("           n0 ended at node.py:3    {source}");
-    assert_eq!(wrap_step(Screen::Redirected, &step("exit(1)")), step("exit(1)"));
-    let long = format!("exit({})", ["1"; 30].join(", "));
-    let expected = format!("           n0 ended at node.py:3\n               {long}");
-    assert_eq!(wrap_step(Screen::Redirected, &step(&long)), expected);
 }

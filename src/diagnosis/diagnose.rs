@@ -1,0 +1,97 @@
+//! Diagnoses a finished test: explains its findings, and replays it to find the source lines behind them.
+
+use gossip_gloomers_checker::check::{Availability, Verdict};
+use gossip_gloomers_simulator::judge::Judgement;
+use gossip_gloomers_simulator::runner::activity::Activity;
+use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig, client_failure, is_flood, is_requested};
+
+use crate::explain::{ClientPrograms, Evidence, RunInfo, silent_nodes};
+use crate::findings::Findings;
+use crate::locate::{self, Locations};
+
+/// A test that has run, with everything that it recorded.
+#[derive(Debug)]
+pub struct FinishedTest<'a> {
+    /// The test's configuration.
+    pub config: &'a TestConfig,
+    /// The history, the message journal and the measurements.
+    pub outcome: Outcome,
+    /// The facts about the test that explanations need. They are stored with the journal.
+    pub setting: RunInfo,
+}
+
+impl<'a> FinishedTest<'a> {
+    /// Wraps the outcome of a test, and adds a remark to it for each node that stayed silent.
+    pub fn new(config: &'a TestConfig, mut outcome: Outcome) -> Self {
+        let setting = setting(config, &outcome);
+        if outcome.crashes.is_empty() {
+            let silent = silent_nodes(&Evidence::new(&setting, &outcome.history, &outcome.journal));
+            outcome.extended.remarks.extend(silent.into_iter().map(Remark::Reported));
+        }
+        Self { config, outcome, setting }
+    }
+
+    /// Returns the records from which explanations are derived.
+    pub fn evidence(&self) -> Evidence<'_> {
+        Evidence::new(&self.setting, &self.outcome.history, &self.outcome.journal)
+    }
+
+    /// Returns whether the user or the caller stopped the test.
+    fn was_stopped(&self) -> bool {
+        self.outcome.aborted_by.as_ref().is_some_and(is_requested)
+    }
+}
+
+/// The explanation of a verdict.
+#[derive(Debug, Default)]
+pub struct Diagnosis {
+    /// Whether the test showed a problem. A test that was stopped shows one only if its partial history is invalid.
+    pub has_failed: bool,
+    /// The explanations, with their source lines.
+    pub findings: Findings,
+    /// The places in the program's source code that a replay found.
+    pub locations: Locations,
+}
+
+/// Explains why a test did not pass. The diagnosis of a test that passed is empty.
+pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
+    let FinishedTest { config, outcome, .. } = test;
+    let activity = Activity::begin("explaining the result");
+    let (evidence, assessment) = (test.evidence(), judgement.assessment());
+    let has_passed = assessment.is_some_and(|it| it.verdict == Verdict::True && it.caveat().is_none());
+    let mut findings = if has_passed {
+        Findings::default()
+    } else {
+        Findings::of(&evidence, assessment.map(|it| &it.results), config.rules.is_strict)
+    };
+    if let Some(assessment) = assessment.filter(|_| outcome.aborted_by.is_none()) {
+        findings.add_failed_checks(&evidence, assessment.not_passed().map(|check| check.why.clone()));
+    }
+    if has_passed || test.was_stopped() {
+        return Diagnosis { has_failed: judgement.verdict() == Verdict::False, findings, ..Diagnosis::default() };
+    }
+    let _activity = activity.then("replaying the test to find source lines");
+    let locations = Locations::find(config, &evidence, &findings.explanations, outcome.aborted_by.is_some());
+    findings.add_locations(&evidence, &locations);
+    Diagnosis { has_failed: true, findings, locations }
+}
+
+/// Extracts the part of the configuration that explanations need.
+fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
+    RunInfo {
+        workload: config.workload,
+        nodes: config.nodes.clone(),
+        concurrency: config.concurrency,
+        models: config.consistency_models.clone(),
+        is_total: config.availability == Some(Availability::Total),
+        excuses_kills: config.excuses_kills(),
+        is_flooded: outcome.aborted_by.as_ref().is_some_and(is_flood),
+        has_power_loss: config.power_loss,
+        tested: config.describe_nodes(),
+        client_programs: config.client.as_ref().map(|_| ClientPrograms {
+            hosts: config.client_hosts(),
+            failure: outcome.aborted_by.as_ref().and_then(client_failure).cloned(),
+        }),
+        violations: locate::assertions::violations(config, outcome),
+    }
+}

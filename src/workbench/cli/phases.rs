@@ -1,0 +1,77 @@
+//! The phases of a test that has a run folder. Each phase stores its result at once, so that Ctrl-C in a later phase
+//! does not lose it.
+
+use gossip_gloomers_diagnosis::diagnose::{self, Diagnosis, FinishedTest};
+use gossip_gloomers_diagnosis::{explain, locate};
+use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
+use gossip_gloomers_simulator::judge::{self, Judgement};
+use gossip_gloomers_simulator::runner::activity::Activity;
+use gossip_gloomers_simulator::runner::{HostResources, Outcome, Remark, TestConfig, TestError, execute};
+
+use super::Output;
+use super::options::TestOptions;
+use super::output::warn;
+use super::progress::TestProgress;
+use crate::report::options::ReportOptions;
+use crate::report::store::RunFolder;
+use crate::report::stored_test;
+use crate::time_limit::time_limit;
+
+/// Creates the run folder, and warns immediately if that fails.
+pub(super) fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolder {
+    let store = RunFolder::create(output.store, config.workload.name());
+    for why in store.write_errors() {
+        warn(why);
+    }
+    store
+}
+
+/// Runs a test and shows its progress. The nodes' logs and data go into the run folder.
+pub(super) fn run(options: &TestOptions, store: &RunFolder, interrupts: &SignalHandlers) -> Result<Outcome, TestError> {
+    let (logs, data, files) = (Some(store.node_logs()), Some(store.path("data")), Some(store.path("files")));
+    let host =
+        HostResources { logs, data, files, log_stderr: options.log_stderr, interrupts: Some(interrupts), probe: None };
+    let mut progress = TestProgress::new(options).until(interrupts.catch());
+    if options.config.virtual_time {
+        progress = progress.in_virtual_time();
+    }
+    let ran = execute(&options.config, &host, &mut progress);
+    progress.note_slow_start(&options.config);
+    save_scenario(&progress, store);
+    ran
+}
+
+/// Saves the actions entered at the prompt as a scenario file in the run folder.
+fn save_scenario(progress: &TestProgress<'_>, store: &RunFolder) {
+    let Some(scenario) = progress.scenario() else { return };
+    let path = store.path(stored_test::SCENARIO);
+    match std::fs::write(&path, scenario.to_toml()) {
+        Ok(()) => warn(format_args!("Saved this session to {}. Replay it with --scenario FILE.", path.display())),
+        Err(error) => warn(format_args!("Cannot save this session to {}: {error}", path.display())),
+    }
+}
+
+/// Stores the history and the message journal of a test that has run.
+pub(super) fn record<'a>(config: &'a TestConfig, mut outcome: Outcome, store: &mut RunFolder) -> FinishedTest<'a> {
+    let _activity = Activity::begin("writing the history");
+    outcome.extended.remarks.extend(store.write_history(&outcome.history).map(Remark::Reported));
+    let test = FinishedTest::new(config, outcome);
+    store.write_journal(explain::file::serialize(&test.setting, &test.outcome.journal));
+    stored_test::write(config, store);
+    test
+}
+
+/// Checks a test. If a node crashed, the history is not checked. If the test was cut short, the partial history is.
+pub(super) fn judge(test: &FinishedTest<'_>, options: &ReportOptions) -> Judgement {
+    let _activity = Activity::begin("checking the history");
+    judge::judge(&test.outcome, test.config, time_limit(options.check_timeout))
+}
+
+/// Explains the verdict, and stores the source lines that a replay found.
+pub(super) fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement, store: &mut RunFolder) -> Diagnosis {
+    let diagnosis = diagnose::diagnose(test, judgement);
+    if !diagnosis.locations.is_empty() {
+        store.write(locate::FILE_NAME, |file| Ok(serde_json::to_writer(file, &diagnosis.locations)?));
+    }
+    diagnosis
+}

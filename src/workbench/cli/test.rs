@@ -1,0 +1,129 @@
+//! `gloomers test`: configures a test, runs it, judges it, diagnoses a failure and renders the result.
+
+mod determinism;
+mod experiments;
+mod not_run;
+
+use std::io::{self, Write};
+
+use gossip_gloomers_checker::terminal::{self, write_line};
+use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
+use gossip_gloomers_simulator::runner::NodeSource;
+use gossip_gloomers_simulator::runner::activity::Activity;
+
+use super::options::{self, TestArguments, TestOptions};
+use super::{LABEL_WIDTH, Output, phases, print_tested, reject, supervisor};
+use crate::exit_status::{BROKEN, INTERRUPTED, NONDETERMINISTIC, VALID};
+use crate::report::run_report::RunReport;
+use crate::report::screen::{Color, Screen};
+use crate::report::store::RunFolder;
+
+/// Configures the tests that the arguments ask for, and runs them until one is not valid. Returns the exit status.
+pub(super) fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Result<u8> {
+    let mut options = match options::read(arguments) {
+        Ok(options) => options,
+        Err(rejection) => return reject(&rejection, output),
+    };
+    for note in options.notes.iter().filter(|_| !options.report.json) {
+        output.print(note)?;
+    }
+    if options.quiet {
+        supervisor::be_quiet();
+    }
+    let interrupts = SignalHandlers::new()?;
+    let first = options.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
+    for number in 0..options.test_count {
+        options.config.seed = first.wrapping_add(number);
+        let run = run_test(&options, &interrupts, output)?;
+        let status = match run.store.filter(|_| options.check_determinism && run.status != INTERRUPTED) {
+            Some(first) => check_determinism(&options, &interrupts, &first, run.status, output)?,
+            None => run.status,
+        };
+        if status != VALID {
+            return Ok(status);
+        }
+    }
+    Ok(VALID)
+}
+
+/// Takes one configured test through its phases: run, record, judge, diagnose and render.
+fn run_test(options: &TestOptions, interrupts: &SignalHandlers, output: &mut Output<'_>) -> io::Result<TestRun> {
+    print_heading(options, output)?;
+    if let Err(why) = options.config.resolved() {
+        not_run::report_aborted(options, &why.to_string(), output)?;
+        return Ok(TestRun { status: BROKEN, store: None, is_inexact: false });
+    }
+    let mut store = phases::create_store(output, &options.config);
+    let outcome = match phases::run(options, &store, interrupts) {
+        Ok(outcome) => outcome,
+        Err(error) => {
+            let status = not_run::report_error(options, &error, &mut store, output)?;
+            return Ok(TestRun { status, store: Some(store), is_inexact: false });
+        }
+    };
+    let test = phases::record(&options.config, outcome, &mut store);
+    let judgement = phases::judge(&test, &options.report);
+    let diagnosis = phases::diagnose(&test, &judgement, &mut store);
+    let cause = experiments::find_cause(options, interrupts, &test, &judgement, &diagnosis, &mut store);
+    let report = RunReport::new(&test, judgement, diagnosis, cause, &options.report, &mut store);
+    report.render(&options.report, &mut store, output.writer, output.screen)?;
+    // Ctrl-C may have skipped experiments without changing the verdict. No further run may follow.
+    let status = if interrupts::is_raised() { INTERRUPTED } else { report.status() };
+    Ok(TestRun { status, store: Some(store), is_inexact: !test.outcome.extended.is_exact })
+}
+
+/// The result of one run of a test.
+struct TestRun {
+    /// The exit status.
+    status: u8,
+    /// The run's folder, if the test was started.
+    store: Option<RunFolder>,
+    /// Whether the run is known to have depended on real time.
+    is_inexact: bool,
+}
+
+/// Prints the program under test and the seed, unless stdout is reserved for JSON.
+fn print_heading(TestOptions { config, report, .. }: &TestOptions, output: &mut Output<'_>) -> io::Result<()> {
+    if report.json {
+        return Ok(());
+    }
+    let color = if config.subject == NodeSource::Builtin { Color::Yellow } else { Color::Plain };
+    print_tested(&output.screen.paint(color, &config.describe_nodes()), output.writer)?;
+    writeln!(output.writer, "{:<LABEL_WIDTH$}{}", "seed", config.seed)?;
+    output.writer.flush()
+}
+
+/// Runs a test a second time and compares the two runs. Returns `status`, the exit status of the first run, unless the
+/// runs differ or the second one does not finish.
+fn check_determinism(
+    options: &TestOptions,
+    interrupts: &SignalHandlers,
+    first: &RunFolder,
+    status: u8,
+    output: &mut Output<'_>,
+) -> io::Result<u8> {
+    let mut again = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
+    let TestRun { status: status_again, store: second, is_inexact } = run_test(options, interrupts, &mut again)?;
+    let Some(second) = second.filter(|_| status_again != INTERRUPTED) else { return Ok(status_again) };
+    let activity = Activity::begin("comparing the two runs");
+    let difference = determinism::compare([first.folder(), second.folder()])?;
+    drop(activity);
+    let message = match &difference {
+        None => "a second run was identical, byte for byte".to_owned(),
+        Some(difference) => {
+            let remark = if is_inexact { ", which depended on real time," } else { "" };
+            format!("a second run ({}){remark} differs in {difference}", second.folder().display())
+        }
+    };
+    // With --json, stdout contains only results.
+    let out: &mut dyn Write = if options.report.json { &mut terminal::Stderr::default() } else { output.writer };
+    let mut lines = message.lines();
+    let summary = format!("{:<LABEL_WIDTH$}{}", "determinism", lines.next().expect("the message is not empty"));
+    writeln!(out, "{}", output.screen.wrap(&summary, LABEL_WIDTH))?;
+    // The remaining lines quote the two files, so they are not wrapped.
+    lines.try_for_each(|line| write_line(out, line))?;
+    Ok(if difference.is_some() { NONDETERMINISTIC } else { status })
+}
+
+#[cfg(test)]
+mod tests;

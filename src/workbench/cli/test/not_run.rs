@@ -1,0 +1,80 @@
+//! Reports a test that ended before its first operation.
+
+use std::io::{self, Write as _};
+
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::terminal::write_line;
+use gossip_gloomers_diagnosis::locate::Locations;
+use gossip_gloomers_simulator::cluster::Halt;
+use gossip_gloomers_simulator::cluster::crash_output::excerpt;
+use gossip_gloomers_simulator::judge::Judgement;
+use gossip_gloomers_simulator::runner::activity::Activity;
+use gossip_gloomers_simulator::runner::{TestError, culprit};
+
+use crate::cli::Output;
+use crate::cli::options::TestOptions;
+use crate::exit_status::{BROKEN, INTERRUPTED};
+use crate::report::no_verdict::report_broken;
+use crate::report::store::{ERROR, RunFolder};
+
+/// Stores and reports the error that kept a test from running. Returns the exit status.
+pub(super) fn report_error(
+    options: &TestOptions,
+    failure: &TestError,
+    store: &mut RunFolder,
+    output: &mut Output<'_>,
+) -> io::Result<u8> {
+    if matches!(failure, TestError::Halt(Halt::Interrupted)) {
+        report_aborted(options, "Interrupted. All nodes have been stopped.", output)?;
+        return Ok(INTERRUPTED);
+    }
+    let TestOptions { config, report, .. } = options;
+    store.write(ERROR, |file| writeln!(file, "{failure}"));
+    let mut written = Vec::new();
+    if let Some((node, output_tail)) = culprit(failure)
+        && !output_tail.stderr.is_empty()
+    {
+        written.push(format!("{} wrote to stderr:", one_line(node)));
+        written.extend(output_tail.stderr.iter().map(|line| format!("    {line}")));
+    }
+    let activity = Activity::begin("replaying the test to find source lines");
+    let places: Vec<_> = Locations::of_error(config, failure).lines().collect();
+    drop(activity);
+    written.extend(places.iter().map(|line| one_line(line).into_owned()));
+    let signature = Judgement::of_error(failure).failure().map(|failure| failure.signature);
+    report_broken(config, report, (&failure.to_string(), signature.as_ref()), &written, output.writer)?;
+    if !report.json {
+        print_failure(failure, &places, store, output)?;
+    }
+    Ok(BROKEN)
+}
+
+/// Reports, in every requested format, why a test ended without a verdict.
+pub(super) fn report_aborted(
+    TestOptions { config, report, .. }: &TestOptions,
+    reason: &str,
+    output: &mut Output<'_>,
+) -> io::Result<()> {
+    report_broken(config, report, (reason, None), &[], output.writer)?;
+    if report.json { Ok(()) } else { output.print(reason) }
+}
+
+/// Prints why a test could not be run, followed by the stderr output of the node that caused the failure and the
+/// `places` in its source code.
+fn print_failure(failure: &TestError, places: &[String], store: &RunFolder, output: &mut Output<'_>) -> io::Result<()> {
+    output.print(format_args!("The test could not be run: {failure}"))?;
+    if let Some((node, output_tail)) = culprit(failure)
+        && let lines @ [_, ..] = &*excerpt(&output_tail.stderr)
+    {
+        output.print(format_args!("{node} wrote to stderr:"))?;
+        lines.iter().try_for_each(|line| write_line(output.writer, format_args!("    {line}")))?;
+    }
+    places.iter().try_for_each(|line| write_line(output.writer, one_line(line)))?;
+    let logs = store.node_logs();
+    let has_text =
+        |log: io::Result<std::fs::DirEntry>| log.and_then(|log| log.metadata()).is_ok_and(|file| file.len() > 0);
+    if std::fs::read_dir(&logs).is_ok_and(|mut files| files.any(has_text)) {
+        output.print(format_args!("The nodes' full stderr output is in {}", logs.display()))?;
+    }
+    Ok(())
+}

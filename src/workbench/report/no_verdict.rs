@@ -1,0 +1,52 @@
+//! Reports a test or a history that has no verdict.
+
+use std::io::{self, Write};
+
+use gossip_gloomers_checker::check::CheckReport as _;
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::terminal;
+use gossip_gloomers_simulator::judge::{AssertionsReport, Check, Signature};
+use gossip_gloomers_simulator::runner::TestConfig;
+
+use super::junit::{self, Suite};
+use super::markdown::RunSummary;
+use super::options::ReportOptions;
+use super::screen::Screen;
+
+/// Reports a test that has no verdict in the requested formats: JSON, `JUnit` XML and Markdown. `why` is the reason,
+/// and `details` are further lines of explanation.
+pub fn report_broken(
+    config: &TestConfig,
+    report: &ReportOptions,
+    (why, signature): (&str, Option<&Signature>),
+    details: &[String],
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    let suite = Suite::of_run(config, None, &[], Some(why), details);
+    let markdown = RunSummary { config, assessment: None, broken: Some(why), explained: details };
+    let written = [junit::write(&[suite], report.junit.as_deref()), markdown.write(report.markdown.as_deref())];
+    for error in written.into_iter().flatten() {
+        terminal::print_stderr_line(Screen::Redirected.wrap(&error, 2));
+    }
+    if report.json { writeln!(out, "{}", error_to_edn(why, signature, None, None).to_json()) } else { Ok(()) }
+}
+
+/// Prints the JSON document for a test or history that has no verdict.
+pub fn print_json_error(why: &str, out: &mut dyn Write) -> io::Result<()> {
+    writeln!(out, "{}", error_to_edn(why, None, None, None).to_json())
+}
+
+/// Returns the results map for a test that has no verdict.
+pub(super) fn error_to_edn(
+    why: &str,
+    signature: Option<&Signature>,
+    cause: Option<Value>,
+    assertions: Option<AssertionsReport>,
+) -> Value {
+    let extension = signature.map(|signature| {
+        let cause = cause.map(|cause| ("cause", cause));
+        ("gloomers", Value::record(cause.into_iter().chain([("signature", signature.to_edn())])))
+    });
+    let assertions = assertions.map(|report| (Check::Assertions.name(), report.to_edn()));
+    Value::record([("valid?", Value::Nil), ("error", Value::str(why))].into_iter().chain(assertions).chain(extension))
+}

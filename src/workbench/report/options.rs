@@ -1,0 +1,44 @@
+//! The options that select a run's reports.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Options that control how results are reported.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReportOptions {
+    /// Whether to print the results as JSON and nothing else.
+    pub json: bool,
+    /// Whether to print the full results map before the summary.
+    pub verbose: bool,
+    /// The file to write a `JUnit` XML report to.
+    pub junit: Option<PathBuf>,
+    /// The file to append a Markdown summary to.
+    pub markdown: Option<PathBuf>,
+    /// The time limit for the checkers' searches.
+    pub check_timeout: Duration,
+    /// The path by which suggested commands refer to the run.
+    pub run_path: RunPath,
+}
+
+/// The path by which a report refers to its run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum RunPath {
+    /// The `latest` link.
+    #[default]
+    Latest,
+    /// The run's own folder, for when later runs will move the `latest` link.
+    Folder,
+}
+
+impl Default for ReportOptions {
+    fn default() -> Self {
+        Self {
+            json: false,
+            verbose: false,
+            junit: None,
+            markdown: None,
+            check_timeout: Duration::from_secs(60),
+            run_path: RunPath::Latest,
+        }
+    }
+}

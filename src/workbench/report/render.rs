@@ -1,0 +1,152 @@
+//! Renders the result of a test in each output format.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+
+use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_checker::terminal;
+use gossip_gloomers_diagnosis::explain::ReportLine;
+use gossip_gloomers_diagnosis::explain::words::counted;
+use gossip_gloomers_simulator::cluster::can_trace;
+use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome};
+use gossip_gloomers_simulator::network::{Muted, TrailingText};
+use gossip_gloomers_simulator::runner::Remark;
+use gossip_gloomers_simulator::runner::activity::Activity;
+
+use super::Run;
+use super::challenges::Challenge;
+use super::junit::{self, Suite};
+use super::markdown::RunSummary;
+use super::options::ReportOptions;
+use super::print::print_report;
+use super::run_report::{RunReport, seconds};
+use super::screen::Screen;
+use super::store::RunFolder;
+use super::summary::{SummaryContext, closing, crash_summary, summary, warnings};
+
+impl RunReport<'_> {
+    /// Writes the run's files and prints its report to `out`. A file that cannot be written is listed in the report and
+    /// has no other effect.
+    pub fn render(
+        &self,
+        options: &ReportOptions,
+        store: &mut RunFolder,
+        out: &mut dyn Write,
+        screen: Screen,
+    ) -> io::Result<()> {
+        self.write_files(options, store);
+        if !options.json {
+            return self.print(options, store, out, screen);
+        }
+        writeln!(out, "{}", self.edn.to_json())?;
+        for why in store.write_errors() {
+            terminal::print_stderr_line(Screen::Redirected.wrap(why, 2));
+        }
+        Ok(())
+    }
+
+    /// Writes the results, the HTML report, and the `JUnit` and Markdown files if they were requested.
+    pub fn write_files(&self, options: &ReportOptions, store: &mut RunFolder) {
+        let _activity = Activity::begin("writing the report");
+        let Self { outcome, config, findings, .. } = self;
+        let (assessment, broken) = (self.judgement.assessment(), self.broken.as_deref());
+        if assessment.is_some() {
+            store.write_results(&self.edn);
+        }
+        store.write_html_report(&Run { outcome, assessment, config, remarks: &self.html_remarks(), findings });
+        let explained = &ReportLine::texts(&self.explained);
+        let checks = assessment.map_or(&[][..], |assessment| &assessment.checks);
+        let mut suite = Suite::of_run(config, assessment.map(|_| seconds(outcome)), checks, broken, explained);
+        suite.output.extend(assessment.into_iter().flat_map(|it| self.errors().chain(advisory_findings(it))));
+        let markdown = RunSummary { config, assessment, broken, explained };
+        let errors = [junit::write(&[suite], options.junit.as_deref()), markdown.write(options.markdown.as_deref())];
+        errors.into_iter().flatten().for_each(|error| store.record_error(error));
+    }
+
+    /// Returns the errors that operations ended with. Expected errors are omitted if the test is valid.
+    fn errors(&self) -> impl Iterator<Item = String> {
+        let is_valid = self.judgement.verdict() == Verdict::True;
+        let errors = self.outcome.extended.errors.iter();
+        errors.filter(move |error| !is_valid || !error.is_expected).map(ToString::to_string)
+    }
+
+    /// Returns the remarks on a test in which nodes crashed.
+    fn remarks_without_verdict(&self) -> impl Iterator<Item = String> {
+        let cut_short = self.outcome.aborted_by.iter().map(|error| format!("the test was cut short: {error}"));
+        cut_short.chain(visible_remarks(&self.outcome.extended.remarks))
+    }
+
+    /// Returns the lines that the HTML report shows next to the verdict.
+    fn html_remarks(&self) -> Vec<String> {
+        let Some(assessment) = self.judgement.assessment() else {
+            return self
+                .broken
+                .iter()
+                .map(|crashes| format!("{crashes}."))
+                .chain(self.remarks_without_verdict())
+                .collect();
+        };
+        let extended = assessment.results.extended.as_ref().expect("a run has extended results");
+        let short = extended.throughput.shortfall().map(|why| format!("The test was shorter than requested: {why}."));
+        let is_listed_separately = |outcome: &&CheckOutcome| matches!(outcome.check, Check::Muted | Check::Unread);
+        let failed = assessment.not_passed().filter(|outcome| !is_listed_separately(outcome));
+        (self.broken.iter().cloned().chain(short))
+            .chain(extended.muted.iter().map(Muted::in_words))
+            .chain(extended.trailing_text.iter().map(TrailingText::describe))
+            .chain(failed.map(|it| format!("{} check ({}): {}", it.check.name(), it.verdict.word(), it.why)))
+            .chain(advisory_findings(assessment))
+            .chain(self.errors())
+            .chain(visible_remarks(&extended.remarks))
+            .collect()
+    }
+
+    /// Prints the human-readable report.
+    fn print(&self, options: &ReportOptions, store: &RunFolder, out: &mut dyn Write, screen: Screen) -> io::Result<()> {
+        let Self { outcome, config, has_command, .. } = *self;
+        let facts = SummaryContext {
+            has_command,
+            is_measured: Challenge::measures(config),
+            folder: Some(store.folder().to_owned()),
+            html_report: Some(store.path("report.html")).filter(|path| path.is_file()),
+            write_errors: store.write_errors().to_vec(),
+            ..SummaryContext::default()
+        };
+        let Some(assessment) = self.judgement.assessment() else {
+            let facts = SummaryContext { notes: self.remarks_without_verdict().collect(), ..facts };
+            let summary = crash_summary(&self.crashed_nodes(), &facts, screen);
+            let closing = "There is no verdict: the history is not checked after a crash.";
+            return print_report(out, screen, None, &self.explained, &summary, closing);
+        };
+        let mut explained = self.explained.clone();
+        if assessment.verdict == Verdict::False && !config.virtual_time && config.has_faults() && can_trace().is_ok() {
+            let hint = "Run the test with --virtual-time to find out which fault or message causes the failure.";
+            explained.extend([ReportLine::Blank, ReportLine::Title(hint.to_owned())]);
+        }
+        let summary = summary(assessment, &SummaryContext { cut_short: self.broken.clone(), ..facts }, screen);
+        let closing = closing(assessment, outcome.aborted_by.as_ref(), screen);
+        print_report(out, screen, options.verbose.then_some(&self.edn), &explained, &summary, &closing)
+    }
+
+    /// Describes the crashed nodes in a few words: "n2", "3 nodes" or "every node".
+    fn crashed_nodes(&self) -> String {
+        let nodes: BTreeSet<&str> = self.outcome.crashes.iter().map(|crash| &*crash.node).collect();
+        match nodes.len() {
+            1 => nodes.into_iter().collect(),
+            count if nodes.iter().any(|name| !self.config.nodes.iter().any(|node| node == name)) => {
+                counted(count, "host")
+            }
+            count if count == self.config.nodes.len() => "every node".to_owned(),
+            count => counted(count, "node"),
+        }
+    }
+}
+
+/// Returns one sentence for each finding that does not affect the verdict, starting with the caveat.
+fn advisory_findings(assessment: &Assessment) -> impl Iterator<Item = String> {
+    let caveat = assessment.caveat().map(|caveat| format!("Maelstrom's rules pass this run, but {}", caveat.why));
+    caveat.into_iter().chain(warnings(assessment))
+}
+
+fn visible_remarks(remarks: &[Remark]) -> impl Iterator<Item = String> {
+    remarks.iter().filter(|remark| remark.is_shown()).map(ToString::to_string)
+}

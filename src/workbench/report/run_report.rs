@@ -1,0 +1,145 @@
+//! Assembles the result of a test: the one value that every output format renders.
+
+use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_diagnosis::diagnose::{Diagnosis, FinishedTest};
+use gossip_gloomers_diagnosis::experiments::Cause;
+use gossip_gloomers_diagnosis::explain::{ReportLine, summarize_crashes};
+use gossip_gloomers_diagnosis::findings::Findings;
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::judge::{AssertionsReport, Failure, Judgement};
+use gossip_gloomers_simulator::runner::{ClientFailure, Outcome, TestConfig, TestError, client_failure};
+
+use super::cause;
+use super::no_verdict::error_to_edn;
+use super::options::{ReportOptions, RunPath};
+use super::store::RunFolder;
+use crate::exit_status::{BROKEN, status_of, status_of_error};
+
+/// The line that introduces a command that reproduces a failure exactly.
+pub const REPRODUCE: &str = "To reproduce the failure:";
+
+/// The result of the search for a failure's cause.
+#[derive(Debug)]
+pub struct FoundCause {
+    /// The faults that the failure needs, and the minimal test.
+    pub cause: Cause,
+    /// The explanations of the minimal test, if that is another test and it failed in the same way.
+    pub minimal: Option<Findings>,
+}
+
+/// The content of a run's reports.
+#[derive(Debug)]
+pub struct RunReport<'a> {
+    /// The test's configuration.
+    pub config: &'a TestConfig,
+    /// The history, the message journal and the measurements.
+    pub outcome: &'a Outcome,
+    /// The checks and the verdict, or the failure that prevented them.
+    pub judgement: Judgement,
+    /// A description of the crashes, or the warning that the test was cut short.
+    pub broken: Option<String>,
+    /// All explanations, including the cause.
+    pub findings: Findings,
+    /// The most important explanations, followed by the command that reproduces the failure.
+    pub explained: Vec<ReportLine>,
+    /// Whether `explained` ends with a command that reproduces the run.
+    pub has_command: bool,
+    /// The results map, or an error map if a node crashed.
+    pub edn: Value,
+}
+
+impl<'a> RunReport<'a> {
+    /// Combines the results of a test's phases. The scenario files that the printed commands refer to are written to
+    /// `store`.
+    pub fn new(
+        test: &'a FinishedTest<'a>,
+        mut judgement: Judgement,
+        Diagnosis { has_failed, mut findings, .. }: Diagnosis,
+        found: Option<FoundCause>,
+        options: &ReportOptions,
+        store: &mut RunFolder,
+    ) -> Self {
+        let FinishedTest { config, outcome, .. } = test;
+        let (mut cause, mut reproduction) = (None, None);
+        if let Some(FoundCause { cause: found, minimal }) = found {
+            let explanation = cause::explain(&found, store);
+            if let Some(command) = &explanation.command {
+                cause = Some(cause::to_edn(&found, command));
+                let is_reduced = found.is_minimal && found.config != **config;
+                let title = if is_reduced { "To reproduce the failure in a minimal test:" } else { REPRODUCE };
+                reproduction = Some((title, command.clone()));
+            }
+            findings.add_cause(explanation, minimal.as_ref());
+        }
+        if reproduction.is_none() && has_failed {
+            reproduction = Some(original_test(outcome, judgement.verdict(), config, store));
+        }
+        let (edn, broken) = match &mut judgement {
+            Judgement::Checked(assessment) => {
+                assessment.results.extended.as_mut().expect("a run has extended results").cause = cause;
+                (assessment.to_edn(), outcome.aborted_by.as_ref().map(|error| cut_short(error, seconds(outcome))))
+            }
+            Judgement::Broken(failure) => {
+                let crashes = summarize_crashes(&test.evidence());
+                let assertions = AssertionsReport::of(outcome, config);
+                (error_to_edn(&crashes, Some(&failure.signature), cause, assertions), Some(crashes))
+            }
+        };
+        let run = if options.run_path == RunPath::Folder { store.folder().to_owned() } else { store.latest() };
+        let (mut explained, has_command) = (findings.short_report(&run), reproduction.is_some());
+        if let Some((title, command)) = reproduction {
+            explained.extend([
+                ReportLine::Blank,
+                ReportLine::Title(title.to_owned()),
+                ReportLine::Command(one_line(&command).into_owned()),
+            ]);
+        }
+        Self { config, outcome, judgement, broken, findings, explained, has_command, edn }
+    }
+
+    /// Returns the exit status for this test alone.
+    pub fn status(&self) -> u8 {
+        let judged = self.judgement.assessment().map_or(BROKEN, |assessment| status_of(assessment.verdict));
+        self.outcome.aborted_by.as_ref().map_or(judged, status_of_error)
+    }
+}
+
+/// Returns an introductory line and the command that reruns the original, unshrunk test.
+fn original_test(
+    outcome: &Outcome,
+    verdict: Verdict,
+    config: &TestConfig,
+    store: &mut RunFolder,
+) -> (&'static str, String) {
+    let scenario = &config.scenario;
+    let file = (!scenario.steps().is_empty()).then(|| store.share("scenario.toml", &scenario.to_toml()));
+    let title = match (outcome.extended.is_reproducible, verdict) {
+        (false, _) => "To run the test again with the same seed and options:",
+        // A stalled or inconclusive run exits with 0, so there is no failure to reproduce.
+        (true, Verdict::True) => "To replay this run:",
+        (true, Verdict::False | Verdict::Unknown) => REPRODUCE,
+    };
+    (title, config.command(file.as_deref()))
+}
+
+/// Returns the duration of the history in seconds.
+pub(super) fn seconds(outcome: &Outcome) -> f64 {
+    outcome.history.ops().last().map_or(0.0, |op| Duration::from_nanos(op.time.unsigned_abs()).as_secs_f64())
+}
+
+/// Returns the warning for a test that `error` cut short after `seconds`.
+fn cut_short(error: &TestError, seconds: f64) -> String {
+    if let Some(ClientFailure { name, .. }) = client_failure(error) {
+        return format!(
+            "The test ended early, because the client {name} failed. The history so far was checked. If it lacks the \
+             final operations, a value that appears lost may only be delayed."
+        );
+    }
+    format!(
+        "The test ended early, after {seconds:.1} s ({}). The partial history was checked, but faults were not healed \
+         and the final operations are missing, so a value that appears lost may only be delayed.",
+        Failure::of_error(error)
+    )
+}
