@@ -9,16 +9,16 @@ mod faults;
 mod layout;
 mod scenario;
 pub(crate) mod schema;
-mod stopping;
+pub(crate) mod stopping;
 mod swarm;
 mod test;
 mod text;
 
 use std::path::Path;
-use std::process::Command;
 
 use gossip_gloomers::simulation::Workload;
 
+use crate::executables::script;
 use crate::prose::mentions;
 
 /// Runs `gloomers` in `folder` and returns its exit code and its stdout followed by its stderr.
@@ -32,14 +32,6 @@ fn gloomers(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {
 /// Counts the messages in `output`. An indented line continues the previous message.
 fn count_messages(output: &str) -> usize {
     output.lines().filter(|line| !line.starts_with(' ')).count()
-}
-
-/// Writes an executable shell script.
-fn script(path: &Path, lines: &str) {
-    // Write the file from a child process. If this process had it open for writing while another test forked, executing
-    // it would fail with ETXTBSY.
-    let write = "printf '#!/bin/sh\\n%s\\n' \"$2\" >\"$1\" && chmod +x \"$1\"";
-    assert!(Command::new("sh").args(["-c", write, "sh"]).arg(path).arg(lines).status().expect("a shell").success());
 }
 
 /// Runs `gloomers` in an empty folder and asserts that it creates no files.

@@ -11,7 +11,7 @@ mod misleading;
 mod mistakes;
 mod oracle;
 mod programs;
-pub(crate) mod run;
+mod run;
 mod sets;
 mod source_lines;
 mod workloads;

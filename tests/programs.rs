@@ -25,13 +25,15 @@ mod workloads;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use gossip_gloomers::simulation::{Fault, Simulation, Workload};
 
+use crate::binary::TRACING_FORBIDDEN;
+use crate::patience::with_slack;
 use crate::prose::mentions;
 use crate::skip::skip;
+use crate::{executables, tools};
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/programs");
 
@@ -57,9 +59,6 @@ impl Run {
         self.reports("pass this run's seed to --seed to replay it")
     }
 }
-
-/// The error on a system that forbids tracing.
-const TRACING_FORBIDDEN: &str = "this system does not allow tracing processes";
 
 /// Runs `gloomers test` with `options` in a temporary folder. `arguments` are passed to `program`.
 fn run(program: &Path, seed: u64, options: &str, arguments: &[&Path]) -> Run {
@@ -98,74 +97,76 @@ fn run_with(
     }
 }
 
-/// Whether the system allows tracing, probed once by running the built-in echo node as an external program.
-static CAN_TRACE: LazyLock<bool> = LazyLock::new(|| {
-    let gloomers = Path::new(env!("CARGO_BIN_EXE_gloomers"));
-    let first = run(gloomers, 1, "-w echo --node-count 1 --time-limit 1", &["node".as_ref(), "echo".as_ref()]);
-    first.status != 255 || !first.reports(TRACING_FORBIDDEN)
-});
-
 /// Returns whether the system allows tracing, and prints a skip notice if it does not.
 fn can_trace() -> bool {
-    if !*CAN_TRACE {
-        skip("programs in virtual time", "ptrace");
-    }
-    *CAN_TRACE
+    crate::binary::can_trace("programs in virtual time")
 }
 
-/// Builds the program `name` from `tests/programs` if necessary, and returns a temporary folder and the executable.
+/// Returns an empty temporary folder, and the executable of the program `name` from `tests/programs`. All tests share
+/// the executable.
 ///
 /// Returns `None` and prints a skip notice if the language is not installed or tracing is forbidden.
 fn program(name: &str) -> Option<(tempfile::TempDir, PathBuf)> {
     if !can_trace() {
         return None;
     }
-    let source = Path::new(SOURCES).join(name);
-    let folder = tempfile::tempdir().expect("create a temporary folder");
-    if source.extension().is_some_and(|extension| extension == "rs") {
-        // The only Rust program is an example of this crate, which a full `cargo test` builds.
-        let built = Path::new(env!("CARGO_BIN_EXE_gloomers")).with_file_name("examples").join("first_node");
-        if !built.exists() {
-            skip(&format!("{name} in virtual time"), "built-examples");
+    let (source, subject) = (Path::new(SOURCES).join(name), format!("{name} in virtual time"));
+    let has = |tool| tools::has(&subject, tool);
+    let build = |tool, line: &str| has(tool).then(|| build(tool, line, &[name]));
+    let launcher = |command: &str| {
+        format!("cat >node <<'END'\n#!/bin/sh\n{CD_TO_SCRIPT_FOLDER} && exec {command}\nEND\nchmod +x node")
+    };
+    let executable = match name.rsplit_once('.').expect("has an extension").1 {
+        "py" => has("python3").then_some(source),
+        "rb" => has("ruby").then_some(source),
+        "js" => has("node").then_some(source),
+        "c" => compile_c(name, ""),
+        "go" => build("go", GO_BUILD),
+        "java" => {
+            let class = source.file_stem().expect("the file is named after its class").display();
+            build("javac", &format!("javac -d . \"$1\" && {}", launcher(&format!("java {class}"))))
         }
-        return built.exists().then_some((folder, built));
-    }
-    let mut built = folder.path().join("node");
-    let (language, builds): (&str, Option<Vec<&str>>) = match name.rsplit_once('.').expect("has an extension").1 {
-        "c" => ("cc", Some(vec!["-O1", "-pthread", "-o"])),
-        "go" => ("go", Some(vec!["build", "-o"])),
-        "java" => ("javac", Some(vec!["-d"])),
-        "py" => ("python3", None),
-        "rb" => ("ruby", None),
-        "js" => ("node", None),
-        "ts" => (ESBUILD, Some(vec!["--format=esm", "--log-level=error"])),
+        "ts" => {
+            let compile = r#""$TOOL" --format=esm --log-level=error "$1" >node.mjs"#;
+            build(ESBUILD, &format!("{compile} && {}", launcher("node node.mjs"))).filter(|_| has("node"))
+        }
+        // The only Rust program is an example of this crate.
+        "rs" => example("first_node"),
         other => panic!("no language for .{other}"),
     };
-    let is_installed = ["--version", "version"].iter().any(|argument| {
-        let output = Command::new(language).arg(argument).output();
-        output.is_ok_and(|output| output.status.success())
-    });
-    if !is_installed {
-        skip(&format!("{name} in virtual time"), language.rsplit('/').next().unwrap_or(language));
-        return None;
+    Some((tempfile::tempdir().expect("create a temporary folder"), executable?))
+}
+
+/// The shell command that builds a Go program, for [`build`].
+const GO_BUILD: &str = r#"go build -o node "$@""#;
+
+/// Builds files of `tests/programs` as [`executables::build`] does. The build must succeed.
+fn build(tool: &str, line: &str, names: &[&str]) -> PathBuf {
+    let sources: Vec<_> = names.iter().map(|name| Path::new(SOURCES).join(name)).collect();
+    executables::build(tool, line, &sources).unwrap_or_else(|error| panic!("{error}"))
+}
+
+/// Returns an example of this crate. Returns `None` and prints a skip notice if only this test program was built.
+fn example(name: &str) -> Option<PathBuf> {
+    let built = Path::new(env!("CARGO_BIN_EXE_gloomers")).with_file_name("examples").join(name);
+    if !built.exists() {
+        skip(&format!("the example {name} in virtual time"), "built-examples");
     }
-    let Some(arguments) = builds else { return Some((folder, source)) };
-    let mut compiler = Command::new(language);
-    compiler.args(arguments);
-    if language == ESBUILD {
-        let output = compiler.arg(&source).output().expect("run the compiler");
-        assert!(output.status.success(), "{language} failed to build {name}");
-        std::fs::write(folder.path().join("node.mjs"), output.stdout).expect("write the file");
-        let built = script(folder.path(), &format!("{CD_TO_SCRIPT_FOLDER} && exec node node.mjs"));
-        return Some((folder, built));
-    }
-    let status = compiler.arg(&built).arg(&source).status().expect("run the compiler");
-    assert!(status.success(), "{language} failed to build {name}");
-    if language == "javac" {
-        let class = source.file_stem().expect("the file is named after its class").display();
-        built = script(&built, &format!("{CD_TO_SCRIPT_FOLDER} && exec java {class}"));
-    }
-    Some((folder, built))
+    built.exists().then_some(built)
+}
+
+/// Returns a command that runs `gloomers` on a system that forbids one system call.
+fn forbidding(call: libc::c_long) -> Option<Command> {
+    let mut command = tools::command(program("forbidden.c")?.1);
+    command.arg(call.to_string()).arg(env!("CARGO_BIN_EXE_gloomers"));
+    Some(command)
+}
+
+/// Creates a temporary folder that a run shares with the machine. A run has its own view of `/tmp`.
+///
+/// Returns `None` and prints a skip notice if there is no such place.
+fn shared_folder() -> Option<tempfile::TempDir> {
+    tempfile::tempdir_in("/var/tmp").inspect_err(|_| skip("files outside a run", "a writable /var/tmp")).ok()
 }
 
 /// The command with which docs/getting-started.md starts a node's launcher script.
@@ -179,8 +180,7 @@ fn script(folder: &Path, lines: &str) -> PathBuf {
 /// Writes an executable file to `folder` and returns its path.
 fn executable(folder: &Path, bytes: &[u8]) -> PathBuf {
     let file = folder.join("node.sh");
-    std::fs::write(&file, bytes).expect("write the file");
-    std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("chmod");
+    executables::write(&file, bytes);
     file
 }
 
@@ -254,7 +254,7 @@ fn a_built_in_node_sends_as_many_messages_traced_as_in_process() {
     let gloomers = Path::new(env!("CARGO_BIN_EXE_gloomers"));
     let program = run(gloomers, 3, options, &["node".as_ref(), "broadcast".as_ref()]);
     let folder = tempfile::tempdir().expect("create a temporary folder");
-    let in_process = Command::new(gloomers)
+    let in_process = crate::binary::command()
         .current_dir(folder.path())
         .args(["test", "--quiet", "--virtual-time", "--seed", "3"])
         .args(options.split_whitespace())
@@ -290,19 +290,36 @@ const ECHO: &str = "-w echo --node-count 1 --time-limit 2";
 /// Options of an echo test without jitter, for programs that check exact times.
 const EXACT_ECHO: &str = "-w echo --node-count 1 --time-limit 2 --jitter none";
 
-/// Compiles the C program `name` into `folder`. Returns `None` and prints a skip notice if compilation fails.
-fn compile_c(folder: &Path, name: &str, options: &[&str]) -> Option<PathBuf> {
-    let program = folder.join(name.trim_end_matches(".c"));
-    let mut command = Command::new("cc");
-    command.args(["-O1", "-pthread"]).arg("-o").arg(&program).arg(Path::new(SOURCES).join(name)).args(options);
-    let output = command.output();
-    if !output.is_ok_and(|output| output.status.success()) {
-        // Static linking and sanitizers need libraries that a C compiler may lack.
-        let special = options.iter().find(|option| **option == "-static" || option.starts_with("-fsanitize"));
-        skip(&format!("{name} in virtual time"), &format!("cc{}", special.unwrap_or(&"")));
+/// Compiles the C or C++ program `name` with further options. Returns `None` and prints a skip notice if the compiler
+/// or a library is missing.
+fn compile_c(name: &str, options: &str) -> Option<PathBuf> {
+    let (subject, source) = (format!("{name} in virtual time"), Path::new(SOURCES).join(name));
+    let compiler = if source.extension().is_some_and(|extension| extension == "cc") { "c++" } else { "cc" };
+    if !tools::has(&subject, compiler) {
         return None;
     }
-    Some(program)
+    let built = executables::build(compiler, &format!(r#""$TOOL" -O1 -pthread -o node "$1" {options}"#), &[source]);
+    // Static linking and sanitizers need libraries that a compiler may lack.
+    let special = options.split(' ').find(|option| *option == "-static" || option.starts_with("-fsanitize"));
+    let fail = |error: &String| skip(&subject, &format!("{compiler}{}", special.expect(error)));
+    built.inspect_err(fail).ok()
+}
+
+/// How often a program that disagrees with virtual time is run again on the real kernel, whose results now and then
+/// depend on scheduling or on its choice of ports.
+const RERUNS: usize = 5;
+
+/// Asserts that the C program `name` can print the `simulated` facts on the real kernel too. A program whose facts
+/// depend on timeouts multiplies them by `SLACK`.
+fn assert_linux_agrees(name: &str, simulated: &str) {
+    let on_linux = |slack| {
+        let options = if slack == 1 { String::new() } else { format!("-DSLACK={slack}") };
+        let program = compile_c(name, &options).expect("the program was compiled before");
+        let run = || String::from_utf8_lossy(&tools::command(&program).output().expect("run it").stderr).into_owned();
+        (0..RERUNS).map(|_| run()).find(|real| real == simulated).unwrap_or_else(run)
+    };
+    assert!(simulated.ends_with("all facts told\n"), "{simulated}");
+    assert_eq!(simulated, with_slack(on_linux, |real| real == simulated));
 }
 
 #[test]
@@ -311,8 +328,8 @@ fn static_binaries_and_programs_started_by_scripts_are_supported() {
         return;
     }
     let folder = tempfile::tempdir().expect("create a temporary folder");
-    let Some(echo) = compile_c(folder.path(), "node_echo.c", &["-static"]) else { return };
-    let Some(calls) = compile_c(folder.path(), "calls.c", &["-static"]) else { return };
+    let Some(echo) = compile_c("node_echo.c", "-static") else { return };
+    let Some(calls) = compile_c("calls.c", "-static") else { return };
     let node = echo.display();
     for lines in
         [format!("exec {node}"), node.to_string(), format!("cat | {node} | cat"), format!("(exec {node}); true")]
@@ -390,9 +407,9 @@ fn a_spinning_thread_does_not_starve_a_thread_that_it_woke() {
 
 #[test]
 fn a_call_that_blocks_in_real_time_stalls_only_its_node_and_is_reported() {
-    // The run would have its own view of a file in /tmp, with its own locks.
-    let file = tempfile::NamedTempFile::new_in("/var/tmp").expect("create a temporary file");
-    file.as_file().lock().expect("lock the file");
+    let Some(folder) = shared_folder() else { return };
+    let file = tempfile::NamedTempFile::new_in(&folder).expect("create a temporary file");
+    rustix::fs::flock(&file, rustix::fs::FlockOperation::LockExclusive).expect("lock the file");
     let Some(run) = run_trouble("locks", &[file.path()]) else { return };
     assert_eq!(run.status, 255);
     let expected = "is blocked in flock, which takes real time; run without --virtual-time";
@@ -426,12 +443,11 @@ fn a_node_that_does_not_read_stdin_does_not_block_the_workbench() {
 
 #[test]
 fn a_system_that_forbids_tracing_is_reported() {
-    let Some((_folder, forbidden)) = program("forbidden.c") else { return };
-    let Some((_other, echo)) = program("node_echo.c") else { return };
+    let Some((_folder, echo)) = program("node_echo.c") else { return };
     let run_without = |call: libc::c_long| {
         let folder = tempfile::tempdir().expect("create a temporary folder");
-        let mut command = Command::new(&forbidden);
-        command.arg(call.to_string()).arg(env!("CARGO_BIN_EXE_gloomers")).args(["test", "--quiet", "--virtual-time"]);
+        let mut command = forbidding(call).expect("C programs can run here");
+        command.args(["test", "--quiet", "--virtual-time"]);
         command.args(ECHO.split(' ')).arg("--bin").arg(&echo).current_dir(folder.path());
         let output = command.output().expect("run the program");
         (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
@@ -488,7 +504,9 @@ fn kill_pause_slow_and_skew_faults_are_deterministic() {
 #[test]
 fn concurrent_simulations_of_a_program_do_not_affect_each_other() {
     let Some((_folder, node)) = program("node_asyncio.py") else { return };
-    let simulation = Simulation::of_program(&node).nodes(3).rate(20.0).time_limit(Duration::from_secs(5));
+    let python = tools::PYTHON.as_ref().expect("Python is installed");
+    let simulation = Simulation::of_program(python).arguments(["-B", node.to_str().expect("a path in UTF-8")]);
+    let simulation = simulation.nodes(3).rate(20.0).time_limit(Duration::from_secs(5));
     let simulation = simulation.faults(&[Fault::Partition, Fault::Pause], Duration::from_secs(2)).seed(4);
     let run = || {
         let report = simulation.run(Workload::Broadcast).expect("tracing is allowed");
@@ -567,11 +585,9 @@ fn the_determinism_check_passes_or_shows_the_first_difference() {
     let repeated = run(&same, 1, options, &[]);
     assert_eq!(repeated.status, 0, "{}", repeated.stdout);
     assert!(repeated.reports("a second run was identical, byte for byte"), "{}", repeated.stdout);
-    let script = folder.path().join("node.sh");
     let reply = r#"{"src":"n0","dest":"c0","body":{"type":"init_ok","in_reply_to":1,"x":"'$used'"}}"#;
-    let node = format!("#!/bin/sh\nread line\nread used < /proc/self/schedstat\necho '{reply}'\nread line\n");
-    std::fs::write(&script, node).expect("write the file");
-    std::fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).expect("chmod");
+    let script =
+        script(folder.path(), &format!("read line\nread used < /proc/self/schedstat\necho '{reply}'\nread line"));
     let other = run(&script, 1, "-w echo --node-count 1 --time-limit 1 --check-determinism", &[]);
     assert_eq!(other.status, 3, "{}", other.stdout);
     assert!(other.reports(") differs in messages.jsonl.zst, line 3 run 1"), "{}", other.stdout);

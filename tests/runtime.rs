@@ -11,6 +11,7 @@ mod hostile_input;
 mod kv;
 mod no_alloc;
 mod own_records;
+mod patience;
 mod protocol;
 mod replicas;
 mod skip;

@@ -407,7 +407,7 @@ fn nodes_keep_their_disks_when_they_are_killed_in_virtual_time() {
 #[test]
 fn each_process_gets_a_data_directory_in_the_run_folder() {
     let folder = tempfile::tempdir().expect("create a folder");
-    let stdout = unique_ids(folder.path(), "--time-limit 1 --nemesis-interval 0.5 --quiet");
+    let stdout = unique_ids(folder.path(), "--time-limit 1 --nemesis-interval 0.5 --init-timeout 120 --quiet");
     assert!(!stdout.contains("more than once"), "{stdout}");
     for node in ["n0", "n1"] {
         let data = folder.path().join("store/latest/data").join(node);

@@ -3,9 +3,11 @@
 mod binary;
 mod challenges;
 mod command_line;
+mod executables;
 mod explain;
 mod golden;
 mod main_phase;
+mod patience;
 mod programs;
 mod prose;
 mod protocol;
@@ -14,5 +16,6 @@ mod report;
 mod services;
 mod simulation;
 mod skip;
+mod tools;
 mod transcripts;
 mod virtual_time;

@@ -2,15 +2,15 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
-use super::{mentions, script};
+use super::script;
+use crate::tools;
+
+const SUBJECT: &str = "the GitHub action";
 
 /// Runs the action in `folder`, with `programs` first on the `PATH`. Returns its exit code and output.
 fn action(folder: &Path, programs: &Path, inputs: &[(&str, &str)]) -> (Option<i32>, String) {
-    let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default());
-    let mut bash = Command::new("bash");
-    bash.envs(crate::binary::PATIENT);
+    let (mut bash, path) = (tools::command("bash"), tools::path_with(programs));
     bash.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/action.sh")).current_dir(folder).env("PATH", path);
     bash.env("GITHUB_STEP_SUMMARY", "summary.md").env("GLOOMERS_BIN", "./node");
     let output = bash.envs(inputs.iter().map(|(name, value)| (format!("GLOOMERS_{name}"), value))).output();
@@ -28,6 +28,9 @@ fn record_calls(inputs: &[(&str, &str)]) -> (Option<i32>, String, String) {
 
 #[test]
 fn arguments_are_split_as_in_a_shell_but_not_expanded() {
+    if !tools::has(SUBJECT, "bash") {
+        return;
+    }
     for (arguments, expected) in [
         ("--name \"a b\"\n--fast\n", "[--name][a b][--fast]"),
         ("a\r\nb \\\r\n c # d\r\ne#f", "[a][b][c][e#f]"),
@@ -43,6 +46,9 @@ fn arguments_are_split_as_in_a_shell_but_not_expanded() {
 
 #[test]
 fn a_test_line_may_contain_quotes_a_comment_and_node_arguments() {
+    if !tools::has(SUBJECT, "bash") {
+        return;
+    }
     let tests = "# it's a list\r\necho --nodes 'a b' # it's one\r\n\r\nkafka -- --own\r\n";
     let (status, text, calls) = record_calls(&[("TESTS", tests), ("ARGUMENTS", "--all")]);
     let calls: Vec<_> = calls.lines().collect();
@@ -53,6 +59,9 @@ fn a_test_line_may_contain_quotes_a_comment_and_node_arguments() {
 
 #[test]
 fn a_backslash_continues_a_line_unless_it_is_escaped_or_in_a_comment() {
+    if !tools::has(SUBJECT, "bash") {
+        return;
+    }
     let tests = "echo \\\r\n  --rate 1\\\n0 # a \\\nkafka a\\\\\ng-set \\";
     let (status, text, calls) = record_calls(&[("TESTS", tests)]);
     let starts: Vec<_> = calls.lines().filter_map(|call| call.split("[--bin]").next()).collect();
@@ -62,6 +71,9 @@ fn a_backslash_continues_a_line_unless_it_is_escaped_or_in_a_comment() {
 
 #[test]
 fn an_unclosed_quote_and_a_merge_without_reports_are_errors() {
+    if !tools::has(SUBJECT, "bash") {
+        return;
+    }
     for inputs in [
         [("TESTS", "echo"), ("ARGUMENTS", "it's")],
         [("TESTS", "echo \"a"), ("ARGUMENTS", "")],
@@ -74,8 +86,10 @@ fn an_unclosed_quote_and_a_merge_without_reports_are_errors() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 fn the_first_failure_is_replayed_even_if_the_program_path_has_special_characters() {
+    if !tools::has(SUBJECT, "bash") || !crate::binary::can_trace(SUBJECT) {
+        return;
+    }
     let folder = tempfile::tempdir().expect("a temporary folder");
     let programs = Path::new(env!("CARGO_BIN_EXE_gloomers")).parent().expect("a folder");
     let name = "a | `b` 'c' $(d)\n    gloomers test";
@@ -85,9 +99,6 @@ fn the_first_failure_is_replayed_even_if_the_program_path_has_special_characters
     for (bin, tests, seeds) in [(name, "challenges --only 1", "0"), (&node, "echo --node-count 1 --time-limit 2", "1")]
     {
         let (status, text) = action(folder.path(), programs, &[("BIN", bin), ("TESTS", tests), ("SEEDS", seeds)]);
-        if mentions(&text, "does not allow tracing processes") {
-            return crate::skip::skip("the action in virtual time", "ptrace");
-        }
         let summary = fs::read_to_string(folder.path().join("summary.md")).expect("a summary");
         assert!(status == Some(1) && summary.contains("\n- **workload**: "), "{text}\n{summary}");
         fs::remove_file(folder.path().join("summary.md")).expect("the summary exists");

@@ -1,14 +1,13 @@
 //! Tests `--checker`, which judges a history with a user's program.
 
 use std::fs;
-use std::process::Command;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::schema::Schema;
 use super::{gloomers, mentions, script};
-use crate::skip::skip;
+use crate::{executables, tools};
 
 const TEST: &str = "test -w echo --virtual-time --seed 1 --node-count 1 --time-limit 2 --checker checker";
 const SWARM: &str = "swarm -w echo --node-count 1 --time-limit 1 --rate 5 --nemesis none --quiet --checker checker";
@@ -58,8 +57,8 @@ fn the_documented_checker_finds_stale_reads_only_in_a_replicated_counter() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/workloads/fresh_reads.py");
     let source = fs::read_to_string(path).expect("the example exists");
     assert!(include_str!("../../docs/your-own-checker.md").contains(&source), "the page shows another program");
-    if !Command::new("python3").arg("--version").output().is_ok_and(|output| output.status.success()) {
-        return skip("the example checker", "python3");
+    if !tools::has("the example checker", "python3") {
+        return;
     }
     let fixture = Fixture::new(&format!("exec '{path}'"));
     let test = "test -w g-counter --virtual-time --seed 1 --time-limit 5 --experiments 0 --checker checker";
@@ -124,12 +123,18 @@ fn a_checker_may_read_and_write_in_any_order() {
 #[cfg(target_os = "linux")]
 fn no_child_of_a_checker_survives_its_exit_or_its_time_limit() {
     for (end, limit, status, phrase) in
-        [(r#"echo '{"valid": true}'"#, 600, 0, "verdict valid"), ("wait", 1, 2, "did not finish within 1 s")]
+        [(r#"echo '{"valid": true}'"#, 600, 0, "verdict valid"), ("wait", 1, 2, "did not finish within LIMIT s")]
     {
-        let fixture = Fixture::new(&format!("sleep 600 & echo $! >child; {end}"));
-        fixture.write_history(200);
-        fixture.expect(&format!("check history --checker checker --check-timeout {limit}"), status, &[phrase]);
-        super::stopping::await_exit(&fixture.read("child"));
+        let check = |slack: u32| {
+            let fixture = Fixture::new(&format!("sleep 600 & echo $! >new; mv new child; {end}"));
+            fixture.write_history(200);
+            let limit = limit * slack;
+            let phrase = phrase.replace("LIMIT", &limit.to_string());
+            fixture.expect(&format!("check history --checker checker --check-timeout {limit}"), status, &[&phrase]);
+            fs::read_to_string(fixture.0.path().join("child"))
+        };
+        let child = crate::patience::with_slack(check, Result::is_ok);
+        super::stopping::await_exit(&child.expect("the checker starts its child"));
     }
 }
 
@@ -169,16 +174,13 @@ fn a_swarm_names_an_undecided_seed_and_does_not_pass_if_the_checker_failed() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 fn a_checker_does_not_inherit_the_signal_mask_of_a_tracer() {
+    if !crate::binary::can_trace("the signal mask of a checker") {
+        return;
+    }
     let fixture = Fixture::new("");
     // A shell would reset the mask. This script only prints its own status, so it is never valid.
-    let write = "printf '#!/usr/bin/env -S grep -h SigBlk: /proc/self/status\\n' >checker";
-    assert!(Command::new("sh").args(["-c", write]).current_dir(&fixture.0).status().expect("a shell").success());
-    let line = format!("{SWARM} --seeds 1 --bin {} -- node echo", env!("CARGO_BIN_EXE_gloomers"));
-    let (status, text) = fixture.run(&line);
-    if status == Some(254) || mentions(&text, "does not allow tracing processes") {
-        return skip("the signal mask of a checker", "ptrace");
-    }
+    executables::write(&fixture.0.path().join("checker"), "#!/usr/bin/env -S grep -h SigBlk: /proc/self/status\n");
+    let (_, text) = fixture.run(&format!("{SWARM} --seeds 1 --bin {} -- node echo", env!("CARGO_BIN_EXE_gloomers")));
     assert!(text.contains("SigBlk:\\t0000000000000000"), "{text}");
 }

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use serde_json::Value;
 
@@ -18,8 +17,7 @@ fn command_lines_from_earlier_releases_keep_their_exit_codes() {
     }
     for line in include_str!("../earlier/command_lines.txt").lines().filter(|line| !line.starts_with('#')) {
         let (status, words) = line.split_once(' ').expect("a status and a command");
-        let output = Command::new("/bin/sh")
-            .envs(crate::binary::PATIENT)
+        let output = crate::tools::command("/bin/sh")
             .args(["-c", &format!("exec \"$BINS\"/gloomers {words}")])
             .env("BINS", Path::new(env!("CARGO_BIN_EXE_gloomers")).parent().expect("a folder"))
             .env("EARLIER", EARLIER)

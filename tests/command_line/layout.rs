@@ -98,7 +98,7 @@ fn a_crash_report_is_wrapped() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     write_crashing_node(&folder.path().join("echo"));
     for (line, status) in [
-        ("test -w echo --seed 1 --node-count 1 --time-limit 2 --rate 20 --bin ./echo", 255),
+        ("test -w echo --seed 1 --node-count 1 --time-limit 2 --rate 20 --init-timeout 120 --bin ./echo", 255),
         ("explain", 0),
         ("challenges --only 1 --real --bin-dir .", 255),
     ] {
@@ -108,15 +108,14 @@ fn a_crash_report_is_wrapped() {
 }
 
 #[test]
-#[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 fn a_crash_is_printed_before_the_command_that_reproduces_it() {
+    if !crate::binary::can_trace("a crash in virtual time") {
+        return;
+    }
     let folder = tempfile::tempdir().expect("a temporary folder");
     write_crashing_node(&folder.path().join("echo"));
     let line = "test -w echo --quiet --virtual-time --seed 1 --node-count 2 --time-limit 2 --bin ./echo";
     let output = run(folder.path(), line, 255);
-    if mentions(&output, "does not allow tracing processes") {
-        return crate::skip::skip("a crash in virtual time", "ptrace");
-    }
     assert_order(&output, &["verdict ", "crashed: ", "To reproduce the failure", "gloomers test ", "results "]);
     let replay = run(folder.path(), &format!("{} --quiet --experiments 0", commands(&output)[0]), 255);
     assert!(mentions(&replay, "the index is out of range"), "{replay}");

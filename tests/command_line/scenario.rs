@@ -2,7 +2,9 @@
 
 use std::io::{Read as _, Write as _};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
+
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::mentions;
 
@@ -131,8 +133,7 @@ fn ctrl_c_at_the_prompt_ends_the_test() {
         stderr.read_exact(&mut byte).expect("a prompt");
         all.push(byte[0]);
     }
-    let signalled = Command::new("kill").args(["-INT", &child.id().to_string()]).status().expect("kill is installed");
-    assert!(signalled.success());
+    kill_process(Pid::from_child(&child), Signal::INT).expect("gloomers is running");
     assert_eq!(child.wait().expect("gloomers exits").code(), Some(130));
     assert!(folder.path().join("store/latest/history.edn").exists(), "the partial history should be saved");
 }

@@ -1,19 +1,15 @@
 //! Tests that every command can be stopped and shows progress in the meantime.
 
-#![expect(clippy::disallowed_methods, reason = "the tests wait for other processes")]
-
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread;
-use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{gloomers, mentions, script};
-
-/// The number of 10 ms polls after which a test is considered to hang.
-const MAX_POLLS: u32 = 12_000;
+use crate::binary::can_trace;
+use crate::patience::{poll_until, with_slack};
 
 /// A running `gloomers`, which is killed if the test fails.
 struct Running(Child);
@@ -58,9 +54,12 @@ impl Drop for Running {
     }
 }
 
-fn poll_until<T>(event: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-    let mut polls = (0..MAX_POLLS).inspect(|_| thread::sleep(Duration::from_millis(10)));
-    polls.find_map(|_| poll()).unwrap_or_else(|| panic!("timed out waiting for {event}"))
+/// Returns whether the command line of any process contains `marker`.
+#[cfg(target_os = "linux")]
+pub(crate) fn is_running_with(marker: &str) -> bool {
+    let processes = std::fs::read_dir("/proc").expect("list the processes").flatten();
+    let mut commands = processes.filter_map(|it| std::fs::read_to_string(it.path().join("cmdline")).ok());
+    commands.any(|command| command.contains(marker))
 }
 
 /// Waits until the process with this ID has exited. An orphan may remain as a zombie.
@@ -92,11 +91,16 @@ fn a_phase_that_never_looks_for_signals_shows_progress_and_exits_with_130() {
 
 #[test]
 fn starting_many_nodes_can_be_interrupted() {
-    let folder = folder();
-    let test = Running::start(folder.path(), "1000", "test -w echo --node-count 10000 --time-limit 1 --virtual-time");
-    poll_until("the test to start", || folder.path().join("store/current").exists().then_some(()));
-    assert_eq!(test.stop(Signal::INT), Some(130));
-    assert!(!folder.path().join("store/latest").exists(), "the test ran to its end");
+    // The signal may come after the start. The time limit ensures that the test is still running then.
+    let has_history = |_| {
+        let folder = folder();
+        let line = "test -w echo --node-count 10000 --time-limit 1000000 --virtual-time";
+        let test = Running::start(folder.path(), "1000", line);
+        poll_until("the test to start", || folder.path().join("store/current").exists().then_some(()));
+        assert_eq!(test.stop(Signal::INT), Some(130));
+        folder.path().join("store/latest").exists()
+    };
+    assert!(!with_slack(has_history, |has_history| !has_history), "the signal took effect only after the start");
 }
 
 #[test]
@@ -107,23 +111,22 @@ fn a_report_that_outlasts_the_grace_period_is_abandoned_but_the_history_is_kept(
     let line = "test -w echo --node-count 1 --time-limit 1 --rate 100 --virtual-time --seed 1 --junit junit";
     let mut test = Running::start(folder.path(), "0", line);
     test.await_line("writing the report (");
+    let has_history = || gloomers(folder.path(), &["check", "store/latest", "-w", "echo"]).0 == Some(0);
+    poll_until("the history", || has_history().then_some(()));
     assert_eq!(test.stop(Signal::TERM), Some(130));
-    assert_eq!(gloomers(folder.path(), &["check", "store/latest", "-w", "echo"]).0, Some(0));
+    assert!(has_history());
 }
 
 #[test]
 #[cfg(target_os = "linux")]
 fn no_node_or_temporary_folder_outlives_a_forced_exit() {
-    for line in ["test -w echo --node-count 1 --init-timeout 1000", "swarm -w echo --node-count 1 --seeds 1"] {
+    let swarm = can_trace("the forced exit of a swarm").then_some("swarm -w echo --node-count 1 --seeds 1000");
+    for line in std::iter::once("test -w echo --node-count 1 --init-timeout 1000").chain(swarm) {
         let folder = folder();
         // The node is recognized by its last argument. The loop keeps the tracer busy.
         let marker = format!("{}/spinning", folder.path().display());
         script(&folder.path().join("node"), &format!("exec sh -c 'while :; do :; done' {marker}"));
-        let is_running = || {
-            let processes = std::fs::read_dir("/proc").expect("list the processes").flatten();
-            let mut commands = processes.filter_map(|it| std::fs::read_to_string(it.path().join("cmdline")).ok());
-            commands.any(|command| command.contains(&marker))
-        };
+        let is_running = || is_running_with(&marker);
         let running = Running::start(folder.path(), "0", &format!("{line} --bin ./node"));
         poll_until("the node", || is_running().then_some(()));
         assert_eq!(running.stop(Signal::INT), Some(130), "{line}");
@@ -135,8 +138,10 @@ fn no_node_or_temporary_folder_outlives_a_forced_exit() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 fn a_flood_is_recognized_before_it_reaches_the_limit_on_messages() {
+    if !can_trace("a flood in virtual time") {
+        return;
+    }
     let folder = folder();
     script(&folder.path().join("node"), r#"while :; do echo '{"src":"n0","dest":"n0","body":{}}'; done"#);
     let line = "test -w echo --node-count 1 --virtual-time --jitter none --seed 1 --quiet --bin ./node";

@@ -88,7 +88,7 @@ fn a_swarm_stops_at_a_failure_and_the_next_swarm_runs_that_seed_first() {
 
 #[test]
 fn a_failure_is_printed_as_soon_as_it_is_found() {
-    let line = format!("swarm {FAILING} --time-budget 60s -- --max-staleness 3600s").replace(" --quiet", "");
+    let line = format!("swarm {FAILING} --time-budget 600s -- --max-staleness 3600s").replace(" --quiet", "");
     let mut command = crate::binary::command();
     let command = command.args(line.split(' ')).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut swarm = command.spawn().expect("gloomers starts");

@@ -5,12 +5,10 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use tempfile::TempDir;
 
 use super::{gloomers, mentions};
-use crate::skip::skip;
 
 /// A string with line breaks, terminal escapes, GitHub workflow commands, markup and shell syntax. It contains no slash
 /// or comma, so it is also usable as a file name and as a node name.
@@ -25,17 +23,10 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Option<Self> {
-        if !Command::new("python3").arg("--version").output().is_ok_and(|output| output.status.success()) {
-            skip("hostile text", "python3");
+        if !crate::binary::can_trace_python("hostile text") {
             return None;
         }
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let probe = ["test", "-w", "echo", "--virtual-time", "--bin", "/usr/bin/true"];
-        let (status, text) = gloomers(folder.path(), &probe);
-        if status == Some(254) || mentions(&text, "does not allow tracing processes") {
-            skip("hostile text", "ptrace");
-            return None;
-        }
         let node = format!("./{HOSTILE}/node.py");
         fs::create_dir(folder.path().join(HOSTILE)).expect("a folder");
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/command_line/hostile_text.py");

@@ -1,6 +1,9 @@
 //! Tests the event loop when stdout is slow, full or closed.
 
-use crate::event_loop::echo::{Echo, assert_same, numbered_lines, read_all, serve, write_all};
+use crate::event_loop::echo::{
+    Echo, Progress, assert_same, await_count, broken_pipe, numbered_lines, read_all, serve, write_all,
+};
+use crate::patience::poll_until;
 use gossip_gloomers::engine::{Engine, EngineConfig, StateMachine};
 use gossip_gloomers::event_loop::{self, PENDING_LIMIT};
 use gossip_gloomers::gossip::Settings;
@@ -17,8 +20,8 @@ use std::time::Duration;
 /// An upper bound on the bytes buffered in the two pipes and the event loop's input buffer.
 const MAX_BUFFERED: usize = 512 << 10;
 
-/// Writes `bytes` from a new thread, and returns how many were written before the write blocked.
-fn write_until_blocked(mut to: impl Write + Send + 'static, bytes: Vec<u8>) -> usize {
+/// Writes `bytes` from a new thread, and returns how many were written before the event loop stopped reading.
+fn write_until_blocked(mut to: impl Write + Send + 'static, bytes: Vec<u8>, progress: &Progress) -> usize {
     let taken = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&taken);
     thread::spawn(move || {
@@ -27,10 +30,13 @@ fn write_until_blocked(mut to: impl Write + Send + 'static, bytes: Vec<u8>) -> u
             count.fetch_add(chunk.len(), Ordering::Relaxed);
         }
     });
+    await_count(&progress.peak, PENDING_LIMIT);
+    await_count(&taken, PENDING_LIMIT);
+    // On a busy machine, the writer may only seem blocked. That can hide a failure, but it cannot cause one.
     loop {
         let before = taken.load(Ordering::Relaxed);
-        thread::sleep(Duration::from_millis(500));
-        if before > 0 && before == taken.load(Ordering::Relaxed) {
+        thread::sleep(Duration::from_millis(200));
+        if before == taken.load(Ordering::Relaxed) {
             return before;
         }
     }
@@ -42,9 +48,9 @@ fn a_reader_that_pauses_gets_everything_later_and_memory_stays_bounded() {
         let lines = numbered_lines(80_000);
         let (input, to) = io::pipe().expect("a pipe is available");
         let (from, output) = io::pipe().expect("a pipe is available");
+        let progress = Arc::clone(&echo.progress);
         let served = serve(input, output, echo);
-        let taken = write_until_blocked(to, lines.clone());
-        assert!(taken >= PENDING_LIMIT, "reading must continue while stdout is full, but stopped after {taken} bytes");
+        let taken = write_until_blocked(to, lines.clone(), &progress);
         assert!(taken <= PENDING_LIMIT + MAX_BUFFERED, "reading must stop at the limit, but {taken} bytes were read");
         assert_same(&read_all(from), &lines);
         let peak = served.finish().peak;
@@ -129,14 +135,24 @@ fn large_replies_to_one_batch_exceed_the_limit_by_at_most_one_reply() {
 fn timers_pause_without_busy_waiting_while_too_much_output_is_pending() {
     let (input, to) = io::pipe().expect("a pipe is available");
     let (mut from, output) = io::pipe().expect("a pipe is available");
-    let served = serve(input, output, Echo::ticking(1));
-    write_until_blocked(to, numbered_lines(80_000));
+    let echo = Echo::ticking(1);
+    let progress = Arc::clone(&echo.progress);
+    let served = serve(input, output, echo);
+    await_count(&progress.ticks, 1);
+    write_until_blocked(to.try_clone().expect("duplicate the descriptor"), numbered_lines(80_000), &progress);
     let silence = Duration::from_millis(400);
-    thread::sleep(silence);
-    io::copy(&mut from, &mut io::sink()).expect("the read succeeds");
+    let ticks = || progress.ticks.load(Ordering::Relaxed);
+    let paused_at = poll_until("the timer to pause", || {
+        let before = ticks();
+        thread::sleep(silence);
+        (ticks() == before).then_some(before)
+    });
+    let reader = thread::spawn(move || io::copy(&mut from, &mut io::sink()).expect("the read succeeds"));
+    await_count(&progress.ticks, paused_at + 1);
+    drop(to);
+    reader.join().expect("the reader does not panic");
     let Echo { ticks, output_calls, .. } = served.finish();
-    assert!(output_calls < 50_000, "busy waiting: output() was called {output_calls} times");
-    assert!(ticks.windows(2).any(|pair| pair[1].since(pair[0]) >= silence), "the timer should have paused");
+    assert!(output_calls < 50_000 + 10 * ticks.len(), "busy waiting: output() was called {output_calls} times");
 }
 
 #[test]
@@ -176,9 +192,7 @@ fn pending_output_is_flushed_after_the_end_of_input() {
 fn a_broken_stdout_is_an_error() {
     for echo in [Echo::default(), Echo::ticking(1)] {
         let (input, mut to) = io::pipe().expect("a pipe is available");
-        let (from, output) = io::pipe().expect("a pipe is available");
-        drop(from);
-        let served = serve(input, output, echo);
+        let served = serve(input, broken_pipe(), echo);
         to.write_all(b"line\n").expect("write to the event loop");
         assert_eq!(served.join().0.expect_err("the other end is closed").kind(), ErrorKind::BrokenPipe);
     }

@@ -1,40 +1,39 @@
 //! Tests the event loop in a child process, on its real stdin and stdout.
 
-use crate::event_loop::echo::{Echo, TIMEOUT};
+use crate::event_loop::echo::Echo;
+use crate::patience::poll_until;
 use rustix::fs::{OFlags, fcntl_getfl};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::thread;
-use std::time::Duration;
 
 /// The text that the test harness prints before it runs the test that acts as the node.
 const PREAMBLE: &[u8] = b"\nrunning 1 test\n";
+
+/// The environment variable that makes [`the_node_itself`] act as a node.
+const AS_NODE: &str = "GLOOMERS_TEST_AS_NODE";
 
 /// Returns a command that runs this test binary as an echo node.
 fn node() -> Command {
     let mut command = Command::new(std::env::current_exe().expect("locate the test binary"));
     command.args(["event_loop::children::the_node_itself", "--exact", "--ignored", "--nocapture", "--quiet"]);
+    command.env(AS_NODE, "yes");
     command
 }
 
 #[test]
 #[ignore = "not a test: other tests run it as a child process"]
 fn the_node_itself() {
-    let served = gossip_gloomers::event_loop::run(&mut Echo::default());
-    std::process::exit(i32::from(served.is_err()));
+    // `cargo test -- --ignored` gets here too, and must neither read stdin nor exit.
+    if std::env::var_os(AS_NODE).is_some() {
+        let served = gossip_gloomers::event_loop::run(&mut Echo::default());
+        std::process::exit(i32::from(served.is_err()));
+    }
 }
 
 /// Waits for `child` to exit.
 fn exit(mut child: Child) -> ExitStatus {
-    for _ in 0..TIMEOUT.as_millis() {
-        if let Some(status) = child.try_wait().expect("run the child process") {
-            return status;
-        }
-        thread::sleep(Duration::from_millis(1));
-    }
-    child.kill().expect("run the child process");
-    panic!("the node did not exit");
+    poll_until("the node to exit", || child.try_wait().expect("run the child process"))
 }
 
 #[test]
@@ -79,7 +78,8 @@ fn a_broken_stdout_makes_the_process_fail_silently() {
     to.write_all(b"line\n").expect("write to the event loop");
     assert!(lines.any(|line| line.expect("the read succeeds") == "line"));
     drop(lines);
-    to.write_all(b"line\n").expect("write to the event loop");
+    // A process that another test starts at this moment holds the read end until it calls `exec`.
+    poll_until("the node to close stdin", || to.write_all(b"line\n").err());
     assert_eq!(exit(child).code(), Some(1));
     let mut output = String::new();
     stderr.read_to_string(&mut output).expect("the read succeeds");

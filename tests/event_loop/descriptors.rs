@@ -1,6 +1,7 @@
 //! Tests the event loop on pipes, sockets, files, terminals and `/dev/null`, with input split at arbitrary points.
 
 use crate::event_loop::echo::{Echo, assert_same, numbered_lines, read_all, serve, write_all};
+use crate::skip::skip;
 use proptest::prelude::*;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use std::fs::File;
@@ -102,22 +103,23 @@ fn input_and_output_can_be_dev_null() {
     serve(input, File::create("/dev/null").expect("open /dev/null"), Echo::default()).finish();
 }
 
-/// Opens a pseudoterminal and returns the user's end and the program's end.
-fn terminal() -> (File, File) {
-    let ours = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("open a pseudoterminal");
+/// Opens a pseudoterminal and returns the user's end and the program's end, unless the system has none.
+fn terminal() -> Option<(File, File)> {
+    let ours = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY);
+    let ours = ours.inspect_err(|_| skip("the event loop on a terminal", "pseudoterminals")).ok()?;
     grantpt(&ours).expect("grant access to the terminal");
     unlockpt(&ours).expect("unlock the terminal");
     let name = ptsname(&ours, Vec::new()).expect("get the terminal's name");
     let theirs = std::ffi::OsStr::from_bytes(name.as_bytes());
     let theirs = File::options().read(true).write(true).open(theirs).expect("open a pseudoterminal");
-    (File::from(ours), theirs)
+    Some((File::from(ours), theirs))
 }
 
 #[test]
 fn a_line_buffered_terminal_can_be_both_input_and_output() {
     for mut echo in [Echo::default(), Echo::ticking(1)] {
         echo.prompt = "> ";
-        let (mut ours, theirs) = terminal();
+        let Some((mut ours, theirs)) = terminal() else { return };
         let stdin: OwnedFd = theirs.try_clone().expect("duplicate the descriptor").into();
         let served = serve(stdin, theirs, echo);
         // Send three lines in one write, followed by Ctrl-D to end the input.
@@ -138,7 +140,7 @@ fn a_line_buffered_terminal_can_be_both_input_and_output() {
 
 #[test]
 fn a_terminal_hangup_ends_the_event_loop() {
-    let (ours, theirs) = terminal();
+    let Some((ours, theirs)) = terminal() else { return };
     let served = serve(theirs, File::create("/dev/null").expect("open /dev/null"), Echo::ticking(1));
     drop(ours);
     served.finish();

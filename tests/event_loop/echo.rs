@@ -6,11 +6,27 @@ use gossip_gloomers::time::{Duration, Time};
 use gossip_gloomers::wire::PADDING;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
-/// How long to wait before assuming that a test has hung.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::patience::{HANG_LIMIT, poll_until};
+
+/// What a test can see of an [`Echo`] while its event loop is running.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// The number of deadlines that have fired.
+    pub(crate) ticks: AtomicUsize,
+    /// The largest size that the output buffer has reached, in bytes.
+    pub(crate) peak: AtomicUsize,
+}
+
+/// Waits until a counter of [`Progress`] is at least `minimum`.
+#[track_caller]
+pub(crate) fn await_count(counter: &AtomicUsize, minimum: usize) {
+    poll_until("the event loop to make progress", || (counter.load(Ordering::Relaxed) >= minimum).then_some(()));
+}
 
 /// A state machine that echoes each line and can set periodic deadlines.
 #[derive(Debug, Default)]
@@ -33,6 +49,7 @@ pub(crate) struct Echo {
     pub(crate) buffer: usize,
     /// The lengths of the lines that were skipped as too long.
     pub(crate) oversize: Vec<u64>,
+    pub(crate) progress: Arc<Progress>,
 }
 
 impl Echo {
@@ -54,7 +71,7 @@ impl StateMachine for Echo {
             self.output.extend_from_slice(self.prompt.as_bytes());
             self.output.extend_from_slice(line);
             if line.starts_with(Self::ARM_TIMER.as_bytes()) {
-                self.armed = Some(now + TIMEOUT);
+                self.armed = Some(now + HANG_LIMIT);
             } else {
                 self.armed = self.armed.and(Some(now));
             }
@@ -62,12 +79,14 @@ impl StateMachine for Echo {
         // Overwrite the input, as in-place parsing would.
         buffer[..lines].fill(b'\n');
         self.peak = self.peak.max(self.output.len());
+        self.progress.peak.store(self.peak, Ordering::Relaxed);
         self.buffer = buffer.len();
     }
 
     fn on_deadline(&mut self, now: Time) {
         assert!(self.next_deadline().is_some_and(|at| at <= now), "fired early");
         self.ticks.push(now);
+        self.progress.ticks.store(self.ticks.len(), Ordering::Relaxed);
         self.armed = None;
         self.next = now + self.period.unwrap_or_default();
     }
@@ -105,7 +124,7 @@ pub(crate) fn serve(input: impl Into<OwnedFd>, output: impl Into<OwnedFd>, mut e
 impl RunningLoop {
     /// Waits for the event loop to return, and returns its result and the state machine.
     pub(crate) fn join(self) -> (io::Result<()>, Echo) {
-        self.0.recv_timeout(TIMEOUT).expect("the event loop returns")
+        self.0.recv_timeout(HANG_LIMIT).expect("the event loop returns")
     }
 
     /// Waits for the event loop to return successfully, and returns the state machine.
@@ -114,6 +133,14 @@ impl RunningLoop {
         served.expect("the event loop succeeds");
         echo
     }
+}
+
+/// Returns the write end of a pipe that nobody reads.
+pub(crate) fn broken_pipe() -> io::PipeWriter {
+    let (_, mut output) = io::pipe().expect("a pipe is available");
+    // A process that another test starts at this moment holds the read end until it calls `exec`.
+    while output.write(b"\n").is_ok() {}
+    output
 }
 
 /// Writes all of `bytes` from a thread, then closes the descriptor.

@@ -1,6 +1,7 @@
 //! Tests that the event loop restores each descriptor's `O_NONBLOCK` flag when it returns.
 
-use crate::event_loop::echo::{Echo, TIMEOUT, serve};
+use crate::event_loop::echo::{Echo, broken_pipe, serve};
+use crate::patience::HANG_LIMIT;
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::fd::{AsFd, OwnedFd};
@@ -47,7 +48,7 @@ fn reads_block_while_no_deadline_is_pending_and_timers_still_fire_afterward() {
         round_trip(Echo::ARM_TIMER);
         assert!(!is_blocking(&input));
         while !is_blocking(&input) {
-            assert!(start.elapsed() < TIMEOUT, "the loop still polls");
+            assert!(start.elapsed() < HANG_LIMIT, "the loop still polls");
             thread::sleep(Duration::from_millis(20));
             round_trip("line");
         }
@@ -59,8 +60,7 @@ fn reads_block_while_no_deadline_is_pending_and_timers_still_fire_afterward() {
 #[test]
 fn blocking_mode_is_restored_after_an_error() {
     let (input, mut to) = io::pipe().expect("a pipe is available");
-    let (from, output) = io::pipe().expect("a pipe is available");
-    drop(from);
+    let output = broken_pipe();
     let served = serve(clone(&input), clone(&output), Echo::ticking(1));
     to.write_all(b"line\n").expect("write to the event loop");
     served.join().0.expect_err("the other end is closed");

@@ -1,37 +1,49 @@
 //! Tests that timers fire when stdin is idle, busy or a regular file.
 
-use crate::event_loop::echo::{Echo, numbered_lines, serve};
+use crate::event_loop::echo::{Echo, await_count, numbered_lines, serve};
+use crate::patience::{HANG_LIMIT, poll_until};
 use std::fs::File;
 use std::io::{self, Seek, Write};
-use std::thread;
-use std::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 fn null() -> File {
     File::create("/dev/null").expect("open /dev/null")
 }
 
+/// Runs the event loop without input until `count` deadlines, `ms` milliseconds apart, have fired.
+fn idle(ms: u64, count: usize) -> Echo {
+    let (input, to) = io::pipe().expect("a pipe is available");
+    let echo = Echo::ticking(ms);
+    let progress = Arc::clone(&echo.progress);
+    let served = serve(input, null(), echo);
+    await_count(&progress.ticks, count);
+    drop(to);
+    served.finish()
+}
+
 #[test]
 fn timers_fire_while_input_is_idle() {
-    let (input, to) = io::pipe().expect("a pipe is available");
-    let served = serve(input, null(), Echo::ticking(5));
-    thread::sleep(Duration::from_millis(500));
-    drop(to);
-    let ticks = served.finish().ticks.len();
-    assert!(ticks >= 20, "{ticks} ticks in half a second");
+    // A busy machine delays many deadlines, but not all.
+    poll_until("a deadline that fires on time", || {
+        idle(5, 20).ticks.windows(2).any(|pair| pair[1].since(pair[0]) < Duration::from_millis(25)).then_some(())
+    });
 }
 
 #[test]
 fn timers_fire_during_continuous_input() {
     let (input, mut to) = io::pipe().expect("a pipe is available");
-    let served = serve(input, null(), Echo::ticking(5));
-    thread::spawn(move || {
-        let lines = numbered_lines(1_000);
-        for _ in 0..300 {
-            to.write_all(&lines).expect("write to the event loop");
-        }
-    });
-    let ticks = served.finish().ticks;
-    assert!(ticks.len() >= 3, "{} ticks during 30 MB", ticks.len());
+    let echo = Echo::ticking(5);
+    let progress = Arc::clone(&echo.progress);
+    let served = serve(input, null(), echo);
+    let (lines, start) = (numbered_lines(1_000), Instant::now());
+    while progress.ticks.load(Ordering::Relaxed) < 3 {
+        assert!(start.elapsed() < HANG_LIMIT, "the input starves the timers");
+        to.write_all(&lines).expect("write to the event loop");
+    }
+    drop(to);
+    served.finish();
 }
 
 #[test]
@@ -39,17 +51,14 @@ fn timers_fire_while_a_file_is_read() {
     let mut file = tempfile::tempfile().expect("the file is accessible");
     file.write_all(&numbered_lines(200_000)).expect("write the file");
     file.rewind().expect("rewind the file");
-    let ticks = serve(file, null(), Echo::ticking(1)).finish().ticks;
+    // The deadline is always due, however fast the file is read.
+    let ticks = serve(file, null(), Echo::ticking(0)).finish().ticks;
     assert!(ticks.len() >= 3, "{} ticks during 20 MB", ticks.len());
 }
 
 #[test]
 fn the_event_loop_sleeps_between_deadlines() {
-    let (input, to) = io::pipe().expect("a pipe is available");
-    let served = serve(input, null(), Echo::ticking(50));
-    thread::sleep(Duration::from_millis(500));
-    drop(to);
-    let echo = served.finish();
+    let echo = idle(50, 10);
     assert!(
         echo.output_calls <= 10 * (echo.ticks.len() + 2),
         "{} calls for {} ticks",

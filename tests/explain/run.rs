@@ -1,12 +1,8 @@
 //! Runs deliberately buggy programs in virtual time and reads the explanations that `gloomers` produces.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::LazyLock;
 
 use serde_json::Value;
-
-use crate::skip::skip;
 
 pub(crate) const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs");
 
@@ -17,23 +13,9 @@ pub(crate) struct Run {
     pub(crate) printed: String,
 }
 
-/// The prerequisite that this machine is missing, if any.
-static MISSING: LazyLock<Option<&str>> = LazyLock::new(|| {
-    let python = Command::new("python3").arg("--version").output();
-    if !python.is_ok_and(|output| output.status.success()) {
-        return Some("python3");
-    }
-    let run = Run::of("broadcast_once.py", "-w broadcast --node-count 1 --time-limit 1", 1);
-    let is_forbidden = run.status == 255 && run.printed.contains("does not allow tracing processes");
-    is_forbidden.then_some("ptrace")
-});
-
 /// Returns whether the test programs can run here, and prints a skip notice if they cannot.
 pub(crate) fn is_possible() -> bool {
-    if let Some(prerequisite) = *MISSING {
-        skip("explanations of programs", prerequisite);
-    }
-    MISSING.is_none()
+    crate::binary::can_trace_python("explanations of programs")
 }
 
 impl Run {
@@ -54,7 +36,6 @@ impl Run {
         let jitter = (!options.contains("--jitter")).then_some(["--jitter", "none"]);
         let output = crate::binary::command()
             .current_dir(folder.path())
-            .env("PYTHONDONTWRITEBYTECODE", "1")
             .args(["test", "--quiet", "--experiments", &experiments.to_string(), "--seed", &seed.to_string(), "--bin"])
             .arg(Path::new(SOURCES).join(program))
             .args(jitter.into_iter().flatten())

@@ -4,13 +4,12 @@
 //! variables `PYTHONS` and `GOS` list the interpreters and compilers to test with, separated by spaces.
 
 use std::fs;
-use std::process::Command;
 
 use serde_json::Value;
 
-use crate::explain::run::is_possible;
+use crate::binary::can_trace;
 use crate::prose::mentions;
-use crate::skip::skip;
+use crate::{executables, tools};
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/source_lines");
 
@@ -21,33 +20,27 @@ struct Program {
 }
 
 impl Program {
-    /// Runs a shell command that creates `node` from `$SOURCE`. Returns `None` if the tool cannot be used.
+    /// Runs a shell command that creates `node` from the source `$1`. Returns `None` if the tool cannot be used.
     fn build(file: &str, tool: &str, command: &str) -> Option<Self> {
-        if Command::new(tool).arg("--version").output().is_err() {
-            skip("source lines", tool);
+        if !tools::has("source lines", tool) || !can_trace("source lines") {
             return None;
         }
         let (folder, source) = (tempfile::tempdir().expect("a temporary folder"), format!("{SOURCES}/{file}"));
-        let mut shell = Command::new("sh");
-        shell.args(["-c", command]).env("SOURCE", &source).env("TOOL", tool).current_dir(folder.path());
-        assert!(shell.status().expect("a shell").success(), "{command}");
-        is_possible().then_some(Self { folder, source })
+        let built = executables::build(tool, command, &[source.as_str().into()]).expect("the program builds");
+        executables::copy(&built, &folder.path().join("node"));
+        Some(Self { folder, source })
     }
 
     fn python(file: &str, python: &str) -> Option<Self> {
-        Self::build(
-            file,
-            python,
-            r#"printf '#!/bin/sh\nexec "%s" -B "%s" "$@"\n' "$TOOL" "$SOURCE" >node; chmod +x node"#,
-        )
+        Self::build(file, python, r#"printf '#!/bin/sh\nexec "%s" -B "%s" "$@"\n' "$TOOL" "$1" >node; chmod +x node"#)
     }
 
     fn go(go: &str) -> Option<Self> {
-        Self::build("node.go", go, r#""$TOOL" build -o node "$SOURCE""#)
+        Self::build("node.go", go, r#""$TOOL" build -o node "$1""#)
     }
 
     fn c() -> Option<Self> {
-        Self::build("node.c", "cc", r#"cc -g -pthread -o node "$SOURCE""#)
+        Self::build("node.c", "cc", r#"cc -g -pthread -o node "$1""#)
     }
 
     /// Returns the number and the text of the line that has a bug.
@@ -113,7 +106,7 @@ fn a_node_that_never_starts_leads_to_its_line() {
 
 #[test]
 fn a_race_leads_to_thread_switches_and_to_the_line_at_which_a_thread_was_suspended() {
-    let Some(program) = Program::build("race.c", "cc", r#"cc -g -pthread -o node "$SOURCE""#) else { return };
+    let Some(program) = Program::build("race.c", "cc", r#"cc -g -pthread -o node "$1""#) else { return };
     let printed = program.gloomers(
         "test -w unique-ids --node-count 1 --concurrency 4 --rate 2000 --time-limit 1 --processors 4 --jitter none \
          --virtual-time --seed 1 --bin ./node",
@@ -142,7 +135,7 @@ fn a_replay_finds_the_source_lines_of_a_passing_test_unless_the_program_has_chan
     assert_eq!(["explain --op 0", "explain --op 0 --replay"].map(has_place), [false, true]);
 
     let script = program.folder.path().join("node");
-    fs::write(&script, "#!/bin/sh\n").expect("replace the program");
+    executables::script(&script, "");
     for line in ["explain --op 0 --replay", "explain --unreached", "debug --op 0"] {
         let printed = program.gloomers(line);
         assert!(mentions(&printed, "sent different messages") && !printed.contains(&program.source), "{printed}");
@@ -152,14 +145,13 @@ fn a_replay_finds_the_source_lines_of_a_passing_test_unless_the_program_has_chan
 /// Stops a replay as it sends the wrong reply, and asserts that the printed debugger command shows the faulty line.
 fn assert_debugger_shows_the_wrong_reply(program: Option<Program>, debugger: &str, script: &str) {
     let Some(program) = program else { return };
-    if Command::new(debugger).arg("--help").output().is_err() {
-        return skip("core files", debugger);
+    if !tools::has("core files", debugger) {
+        return;
     }
     program.test("lies");
     let printed = program.gloomers("debug --op 5");
     let command = printed.lines().last().filter(|line| line.starts_with(debugger)).expect(&printed);
-    let mut shell = Command::new("sh");
-    let output = shell.args(["-c", &script.replace("COMMAND", command)]).current_dir(program.folder.path()).output();
+    let output = crate::binary::shell(program.folder.path(), &script.replace("COMMAND", command)).output();
     let output = output.expect("a shell");
     let place = program.place("lies");
     let (_, place) = place.rsplit_once('/').expect("an absolute path");
@@ -224,8 +216,8 @@ fn hangs_wrong_replies_floods_and_crashes_in_go_lead_to_their_line() {
 
 #[test]
 fn hangs_and_wrong_replies_in_c_cpp_and_rust_lead_to_their_line() {
-    let cpp = Program::build("node.c", "c++", r#"c++ -x c++ -g -O2 -pthread -o node "$SOURCE""#);
-    let rust = Program::build("node.rs", "rustc", r#"rustc -g --edition 2021 -o node "$SOURCE""#);
+    let cpp = Program::build("node.c", "c++", r#"c++ -x c++ -g -O2 -pthread -o node "$1""#);
+    let rust = Program::build("node.rs", "rustc", r#"rustc -g --edition 2021 -o node "$1""#);
     for program in [Program::c(), cpp, rust].iter().flatten() {
         for bug in ["hangs", "lies"] {
             program.assert_finds(bug);
@@ -240,8 +232,8 @@ fn a_segmentation_fault_leads_to_its_line() {
 
 #[test]
 fn a_program_without_debug_information_gets_a_remedy_and_no_place() {
-    let c = Program::build("node.c", "cc", r#"cc -pthread -o node "$SOURCE""#);
-    let go = Program::build("node.go", "go", r#"go build -ldflags '-s -w' -o node "$SOURCE""#);
+    let c = Program::build("node.c", "cc", r#"cc -pthread -o node "$1""#);
+    let go = Program::build("node.go", "go", r#"go build -ldflags '-s -w' -o node "$1""#);
     for program in [c, go].iter().flatten() {
         let printed = program.test("hangs");
         assert!(
@@ -253,7 +245,7 @@ fn a_program_without_debug_information_gets_a_remedy_and_no_place() {
 
 #[test]
 fn a_stored_run_keeps_its_source_text_and_prints_it_as_text() {
-    let command = r#"(echo '#!/usr/bin/env python3'; sed "s/.x1b/$(printf '\033')/" "$SOURCE") >node; chmod +x node"#;
+    let command = r#"(echo '#!/usr/bin/env python3'; sed "s/.x1b/$(printf '\033')/" "$1") >node; chmod +x node"#;
     let Some(program) = Program::build("node.py", "python3", command) else { return };
     program.test("lies");
     fs::remove_file(program.folder.path().join("node")).expect("remove the program");

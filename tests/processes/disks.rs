@@ -6,14 +6,15 @@ use std::fmt::Write as _;
 
 use serde_json::json;
 
-use crate::run::{Run, gloomers};
+use crate::patience::with_slack;
+use crate::run::{Run, gloomers, time_limit};
 
 /// Options shared by all workloads. The nodes are up most of the time, so most requests can get a reply.
 const OPTIONS: &str = "--node-count 5 --concurrency 2n --rate 40 --durable --scenario kills.toml";
 
-/// Returns a scenario that kills all nodes once per second and restarts them 100 ms later.
-fn kills(seconds: u32) -> String {
-    (1..seconds).fold(String::new(), |mut steps, second| {
+/// Returns a scenario that kills all nodes every `slack` seconds and restarts them 100 ms later.
+fn kills(seconds: u32, slack: u32) -> String {
+    (1..seconds).map(|second| second * slack).fold(String::new(), |mut steps, second| {
         let step = |at: &str, action: &str| format!("[[step]]\nat = \"{second}{at}s\"\ndo = \"{action}\"\n");
         write!(steps, "{}{}", step("", "kill n0 n1 n2 n3 n4"), step(".1", "start"))
             .expect("writing to a String cannot fail");
@@ -23,30 +24,39 @@ fn kills(seconds: u32) -> String {
 
 fn assert_durable(workload: &str) {
     let seconds = std::env::var("SECONDS").ok().and_then(|seconds| seconds.parse().ok()).unwrap_or(6);
-    let folder = tempfile::tempdir().expect("create a temporary folder");
-    std::fs::write(folder.path().join("kills.toml"), kills(seconds)).expect("write the scenario");
-    let run = Run::finish(gloomers(&folder, &format!("-w {workload} {OPTIONS} --time-limit {seconds}")), folder);
+    let attempt = |slack| {
+        let folder = tempfile::tempdir().expect("create a temporary folder");
+        std::fs::write(folder.path().join("kills.toml"), kills(seconds, slack)).expect("write the scenario");
+        let options = format!("-w {workload} {OPTIONS} {} --client-timeout {slack}", time_limit(seconds, slack));
+        Run::finish(gloomers(&folder, &options), folder)
+    };
+    let run = with_slack(attempt, |run| run.entries(":type :ok") > 0);
     // On a busy machine, few operations may succeed between kills. That is not data loss, so `unknown` is accepted.
     assert_ne!(run.result("/workload/valid"), json!(false), "{}", run.stdout);
     assert!(run.count("/stats/ok-count") > 0, "{}", run.stdout);
 }
 
-pub(crate) fn disks_keep_broadcast_values() {
+#[test]
+fn disks_keep_broadcast_values() {
     assert_durable("broadcast");
 }
 
-pub(crate) fn disks_keep_logs() {
+#[test]
+fn disks_keep_logs() {
     assert_durable("kafka");
 }
 
-pub(crate) fn disks_keep_counters() {
+#[test]
+fn disks_keep_counters() {
     assert_durable("pn-counter");
 }
 
-pub(crate) fn disks_keep_registers() {
+#[test]
+fn disks_keep_registers() {
     assert_durable("lin-kv");
 }
 
-pub(crate) fn disks_keep_transactions() {
+#[test]
+fn disks_keep_transactions() {
     assert_durable("txn-list-append");
 }

@@ -1,37 +1,32 @@
 //! Tests problems on the host: files that cannot be executed, full disks, and a closed stdout.
 
-use std::fs::{self, OpenOptions, Permissions};
-use std::os::unix::fs::PermissionsExt as _;
-use std::process::{Command, Stdio};
+use std::fs::{self, OpenOptions};
+use std::process::Stdio;
 use std::thread;
 
 use serde_json::json;
-use tempfile::TempDir;
 
-use crate::broken;
+use crate::executables;
+use crate::patience::with_slack;
 use crate::prose::mentions;
-use crate::run::{Run, gloomers, gloomers_on_broken};
+use crate::run::{BROKEN_NODE, Run, gloomers, gloomers_on_broken, time_limit};
 
-const ECHO: &str = "-w echo --node-count 1 --time-limit 1 --rate 20";
-const IDS: &str = "-w unique-ids --node-count 1 --time-limit 1 --rate 50";
-const VIRTUAL: &str = "-w echo --virtual-time --node-count 1 --time-limit 1 --rate 20";
+const ECHO: &str = "-w echo --node-count 1 --rate 100";
+const IDS: &str = "-w unique-ids --node-count 1 --rate 100";
+const VIRTUAL: &str = "-w echo --virtual-time --node-count 1 --rate 20";
 
-fn write(folder: &TempDir, name: &str, text: &str, mode: u32) {
-    let path = folder.path().join(name);
-    fs::write(&path, text).expect("write the file");
-    fs::set_permissions(&path, Permissions::from_mode(mode)).expect("set the permissions");
+#[test]
+fn a_file_without_a_shebang_is_run_as_a_shell_script() {
+    let attempt = |slack| {
+        let folder = tempfile::tempdir().expect("create a temporary folder");
+        executables::write(&folder.path().join("node"), format!("exec '{}' \"$1\"\n", BROKEN_NODE.display()));
+        Run::finish(gloomers(&folder, &format!("{ECHO} {} --bin ./node -- none", time_limit(1, slack))), folder)
+    };
+    with_slack(attempt, Run::has_enough_operations).assert_verdict(true, 0);
 }
 
-pub(crate) fn a_file_without_a_shebang_is_run_as_a_shell_script() {
-    let folder = tempfile::tempdir().expect("create a temporary folder");
-    let test_binary = std::env::current_exe().expect("locate the test binary");
-    write(&folder, "node", &format!("exec '{}' {} \"$1\"\n", test_binary.display(), broken::FLAG), 0o755);
-    let mut command = gloomers(&folder, ECHO);
-    command.args(["--bin", "./node", "--", "none"]);
-    Run::finish(command, folder).assert_verdict(true, 0);
-}
-
-pub(crate) fn a_file_that_cannot_be_executed_ends_the_test_before_it_starts() {
+#[test]
+fn a_file_that_cannot_be_executed_ends_the_test_before_it_starts() {
     for (name, expected) in [
         ("none", "./none cannot be executed: no such file; "),
         ("folder", "./folder cannot be executed: it is a folder; "),
@@ -40,8 +35,8 @@ pub(crate) fn a_file_that_cannot_be_executed_ends_the_test_before_it_starts() {
     ] {
         let folder = tempfile::tempdir().expect("create a temporary folder");
         fs::create_dir(folder.path().join("folder")).expect("create the folder");
-        write(&folder, "plain", "#!/bin/sh\n", 0o644);
-        write(&folder, "lost", "#!/no/python\n", 0o755);
+        fs::write(folder.path().join("plain"), "#!/bin/sh\n").expect("write the file");
+        executables::write(&folder.path().join("lost"), "#!/no/python\n");
         let mut command = gloomers(&folder, ECHO);
         command.arg("--bin").arg(format!("./{name}"));
         let run = Run::finish(command, folder);
@@ -52,11 +47,14 @@ pub(crate) fn a_file_that_cannot_be_executed_ends_the_test_before_it_starts() {
 }
 
 /// Asserts that the verdict is reported on stderr and in the exit status when writes to `stdout` fail.
-fn assert_reported_on_stderr(options: &str, stdout: Stdio, verdict: &str, status: i32) {
-    let folder = tempfile::tempdir().expect("create a temporary folder");
-    let mut command = gloomers_on_broken(&folder, "repeats-ids", options);
-    command.stdout(stdout);
-    let run = Run::finish(command, folder);
+fn assert_reported_on_stderr(options: &str, stdout: fn() -> Stdio, verdict: &str, status: i32) {
+    let attempt = |slack| {
+        let folder = tempfile::tempdir().expect("create a temporary folder");
+        let mut command = gloomers_on_broken(&folder, "repeats-ids", &format!("{options} {}", time_limit(1, slack)));
+        command.stdout(stdout());
+        Run::finish(command, folder)
+    };
+    let run = with_slack(attempt, Run::has_enough_operations);
     assert_eq!(run.status, Some(status), "{}", run.stderr);
     assert!(run.stderr.contains("Cannot write to stdout ("), "{}", run.stderr);
     assert!(run.stderr.contains(&format!("verdict         {verdict}")), "{}", run.stderr);
@@ -69,24 +67,28 @@ fn closed() -> Stdio {
     writer.into()
 }
 
-pub(crate) fn a_stdout_that_cannot_be_written_does_not_affect_the_verdict() {
-    let full = || OpenOptions::new().write(true).open("/dev/full").expect("open /dev/full").into();
+#[test]
+fn a_stdout_that_cannot_be_written_does_not_affect_the_verdict() {
+    let full: fn() -> Stdio = || OpenOptions::new().write(true).open("/dev/full").expect("open /dev/full").into();
     thread::scope(|scope| {
-        scope.spawn(|| assert_reported_on_stderr(ECHO, closed(), "valid", 0));
-        scope.spawn(|| assert_reported_on_stderr(IDS, closed(), "invalid", 1));
+        scope.spawn(|| assert_reported_on_stderr(ECHO, closed, "valid", 0));
+        scope.spawn(|| assert_reported_on_stderr(IDS, closed, "invalid", 1));
         if cfg!(target_os = "linux") {
-            scope.spawn(move || assert_reported_on_stderr(ECHO, full(), "valid", 0));
+            scope.spawn(move || assert_reported_on_stderr(ECHO, full, "valid", 0));
         }
     });
 }
 
-pub(crate) fn a_store_that_cannot_be_created_does_not_affect_the_verdict() {
+#[test]
+fn a_store_that_cannot_be_created_does_not_affect_the_verdict() {
     for options in [ECHO, VIRTUAL] {
-        let folder = tempfile::tempdir().expect("create a temporary folder");
-        write(&folder, "store", "not a folder", 0o644);
-        let mut command = gloomers(&folder, options);
-        command.args(["--junit", "/nonexistent/junit.xml"]);
-        let run = Run::finish(command, folder);
+        let attempt = |slack| {
+            let folder = tempfile::tempdir().expect("create a temporary folder");
+            fs::write(folder.path().join("store"), "not a folder").expect("write the file");
+            let options = format!("{options} {} --junit /nonexistent/junit.xml", time_limit(1, slack));
+            Run::finish(gloomers(&folder, &options), folder)
+        };
+        let run = with_slack(attempt, |run| !run.reports("operations 0 "));
         assert_eq!(run.status, Some(0), "{}{}", run.stdout, run.stderr);
         assert!(run.reports("verdict         valid"), "{}", run.stdout);
         let missing = "missing no files were saved: cannot create store/echo: ";
@@ -94,13 +96,13 @@ pub(crate) fn a_store_that_cannot_be_created_does_not_affect_the_verdict() {
     }
 }
 
-pub(crate) fn a_file_that_is_too_large_for_the_disk_does_not_affect_the_verdict() {
+#[test]
+fn a_file_that_is_too_large_for_the_disk_does_not_affect_the_verdict() {
     let folder = tempfile::tempdir().expect("create a temporary folder");
     // The limit, in 512-byte blocks, is large enough for every file except the report.
-    let script = format!("ulimit -f 32; exec '{}' test {VIRTUAL}", env!("CARGO_BIN_EXE_gloomers"));
-    let mut command = Command::new("/bin/sh");
-    command.envs(crate::binary::PATIENT);
-    command.args(["-c", &script]).current_dir(folder.path()).stdout(Stdio::piped());
+    let script = format!("ulimit -f 32; exec gloomers test {VIRTUAL} --time-limit 1");
+    let mut command = crate::binary::shell(folder.path(), &script);
+    command.stdout(Stdio::piped());
     let run = Run::finish(command, folder);
     run.assert_verdict(true, 0);
     let mut missing = run.stdout.split("\nmissing         cannot write ").skip(1);

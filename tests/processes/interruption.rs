@@ -1,36 +1,21 @@
 //! Tests runs that are interrupted by Ctrl-C or other signals.
 
-use std::fs::File;
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
-use std::process::{Child, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
 
-use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
-use crate::broken;
-use crate::run::{Run, gloomers, gloomers_on_broken};
+use crate::broken::WITNESS_VARIABLE;
+use crate::patience::{poll_until, with_slack};
+use crate::run::{Run, gloomers, gloomers_on_broken, time_limit};
 
-/// How long to wait for any event, in milliseconds.
-const TIMEOUT_MS: u32 = 40_000;
 const NODES: usize = 3;
-
-/// Calls `poll` every 10 ms until it returns a value. Panics after [`TIMEOUT_MS`].
-#[expect(clippy::disallowed_methods, reason = "sleeps between polls of other processes")]
-fn poll_until<T>(event: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-    for _ in 0..TIMEOUT_MS / 10 {
-        if let Some(value) = poll() {
-            return value;
-        }
-        thread::sleep(Duration::from_millis(10));
-    }
-    panic!("timed out waiting for {event}");
-}
 
 /// Reads the process IDs of all nodes from their logs. Returns `None` until all nodes are running.
 fn nodes(store: &Path) -> Option<Vec<Pid>> {
@@ -42,9 +27,10 @@ fn nodes(store: &Path) -> Option<Vec<Pid>> {
     (0..NODES).map(pid).collect()
 }
 
-pub(crate) fn ctrl_c_kills_every_node() {
+#[test]
+fn ctrl_c_kills_every_node() {
     let folder = tempfile::tempdir().expect("create a temporary folder");
-    let mut gloomers = gloomers_on_broken(&folder, "none", "-w echo --node-count 3 --time-limit 60 --rate 20")
+    let mut gloomers = gloomers_on_broken(&folder, "none", "-w echo --node-count 3 --time-limit 600 --rate 20")
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
@@ -89,20 +75,45 @@ fn assert_cut_short(arguments: &str) {
     assert!(run.file("report.html").expect("read the report").contains("The test ended early"));
 }
 
-pub(crate) fn a_test_interrupted_by_ctrl_c_is_checked_and_marked() {
-    assert_cut_short("-w echo --node-count 3 --time-limit 60 --rate 100");
+#[test]
+fn a_test_interrupted_by_ctrl_c_is_checked_and_marked() {
+    assert_cut_short("-w echo --node-count 3 --time-limit 600 --rate 100");
 }
 
-pub(crate) fn a_test_interrupted_in_virtual_time_is_checked_and_marked() {
+#[test]
+fn a_test_interrupted_in_virtual_time_is_checked_and_marked() {
     assert_cut_short("-w broadcast --node-count 5 --time-limit 4000 --rate 1000 --virtual-time");
 }
 
-/// Waits until no process holds the lock.
-fn await_lock(lock: &File) {
-    poll_until("all node processes to exit", || flock(lock, FlockOperation::NonBlockingLockExclusive).ok());
+/// A socket to which every process of the broken nodes stays connected until it exits.
+struct Witness(UnixListener);
+
+impl Witness {
+    /// Listens in `folder`, and tells the nodes of `gloomers` where.
+    fn of(gloomers: &mut Command, folder: &Path) -> Self {
+        let path = folder.join("witness");
+        gloomers.env(WITNESS_VARIABLE, &path);
+        let listener = UnixListener::bind(path).expect("listen on a socket");
+        listener.set_nonblocking(true).expect("make the socket nonblocking");
+        Self(listener)
+    }
+
+    /// Waits until `count` processes have started.
+    fn await_starts(&self, count: usize) -> Vec<UnixStream> {
+        (0..count).map(|_| poll_until("a process to start", || self.0.accept().ok()).0).collect()
+    }
 }
 
-pub(crate) fn no_node_outlives_a_killed_workbench() {
+/// Waits until the processes that connected to a [`Witness`] have exited.
+fn await_exits(processes: Vec<UnixStream>) {
+    for mut process in processes {
+        process.set_nonblocking(true).expect("make the socket nonblocking");
+        poll_until("a process of a node to exit", || process.read(&mut [0]).ok());
+    }
+}
+
+#[test]
+fn no_node_outlives_a_killed_workbench() {
     // A shell's background job ignores SIGQUIT, and so would its children. They do not inherit a handler, so install
     // one that does what the signal does by default.
     signal_hook::flag::register_conditional_default(Signal::QUIT.as_raw(), Arc::new(true.into()))
@@ -111,28 +122,31 @@ pub(crate) fn no_node_outlives_a_killed_workbench() {
         for signal in [Signal::KILL, Signal::QUIT, Signal::USR1, Signal::ABORT] {
             scope.spawn(move || {
                 let folder = tempfile::tempdir().expect("create a temporary folder");
-                let path = folder.path().join("lock");
-                let lock = File::create(&path).expect("create the lock file");
-                let arguments = "-w echo --node-count 3 --time-limit 60 --rate 20";
+                let arguments = "-w echo --node-count 3 --time-limit 600 --rate 20";
                 let mut command = gloomers_on_broken(&folder, "ignores-the-end", arguments);
-                command.env(broken::LOCK_VARIABLE, &path).stdout(Stdio::null()).stderr(Stdio::null());
-                let mut gloomers = command.spawn().expect("run gloomers");
+                let witness = Witness::of(&mut command, folder.path());
+                let mut gloomers = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("run gloomers");
+                // Each node has a child.
+                let processes = witness.await_starts(2 * NODES);
                 poll_until("the nodes to start", || nodes(&folder.path().join("store")));
-                assert!(flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err(), "no node holds the lock");
                 kill_process(Pid::from_child(&gloomers), signal).expect("send the signal");
                 assert_eq!(gloomers.wait().expect("wait for the child process").signal(), Some(signal.as_raw()));
-                await_lock(&lock);
+                await_exits(processes);
             });
         }
     });
 }
 
-pub(crate) fn children_of_a_node_do_not_outlive_the_test() {
-    let folder = tempfile::tempdir().expect("create a temporary folder");
-    let path = folder.path().join("lock");
-    let lock = File::create(&path).expect("create the lock file");
-    let mut command = gloomers_on_broken(&folder, "leaves-a-child", "-w echo --node-count 1 --time-limit 2 --rate 50");
-    command.env(broken::LOCK_VARIABLE, &path);
-    Run::finish(command, folder).assert_no_verdict();
-    await_lock(&lock);
+#[test]
+fn children_of_a_node_do_not_outlive_the_test() {
+    let attempt = |slack| {
+        let folder = tempfile::tempdir().expect("create a temporary folder");
+        let options = format!("-w echo --node-count 1 --rate 50 --client-timeout {slack} {}", time_limit(2, slack));
+        let mut command = gloomers_on_broken(&folder, "leaves-a-child", &options);
+        let witness = Witness::of(&mut command, folder.path());
+        let run = Run::finish(command, folder);
+        await_exits(witness.await_starts(2));
+        run
+    };
+    with_slack(attempt, |run| run.reports("n0 crashed")).assert_no_verdict();
 }

@@ -1,12 +1,14 @@
 //! Runs `gloomers test` in a temporary folder and collects its output.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::broken;
+use crate::executables;
+use crate::patience::{HANG_LIMIT, with_slack};
 use crate::prose::mentions;
 
 /// The output of a run.
@@ -17,20 +19,42 @@ pub(crate) struct Run {
     folder: TempDir,
 }
 
-/// Builds a `gloomers test` command that runs in `folder`.
+/// The number of operations that a run needs before a test can conclude anything from it.
+const MIN_OPERATIONS: usize = 30;
+
+/// The executable of `broken_node.rs`.
+pub(crate) static BROKEN_NODE: LazyLock<PathBuf> = LazyLock::new(|| {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes");
+    let sources = ["broken_node.rs", "broken.rs"].map(|name| folder.join(name));
+    let example = Path::new(crate::binary::GLOOMERS).with_file_name("examples").join("broken_node");
+    let modified = |path: &PathBuf| path.metadata().and_then(|file| file.modified()).ok();
+    if sources.iter().all(|source| modified(source) < modified(&example)) {
+        return example;
+    }
+    // `cargo test --test processes` builds no examples.
+    let rustc = std::env::var("RUSTC").unwrap_or_else(|_| "rustc".into());
+    executables::build(&rustc, r#""$TOOL" --edition 2024 -o node "$1""#, &sources).expect("the node compiles")
+});
+
+/// Builds a `gloomers test` command that runs in `folder`. Only a hang exceeds its timeouts, unless `arguments` shorten
+/// them.
 pub(crate) fn gloomers(folder: &TempDir, arguments: &str) -> Command {
-    let mut command = crate::binary::command();
-    command.arg("test").args(arguments.split_whitespace()).current_dir(folder.path());
-    command.stdin(Stdio::null()).stdout(Stdio::piped());
+    let (mut command, limit) = (crate::binary::command(), HANG_LIMIT.as_secs().to_string());
+    command.args(["test", "--init-timeout", &limit, "--client-timeout", &limit]).args(arguments.split_whitespace());
+    command.current_dir(folder.path()).stdin(Stdio::null()).stdout(Stdio::piped());
     command
 }
 
-/// Like [`gloomers`], but tests the [`broken`] node with the given bug.
+/// Like [`gloomers`], but tests the [`BROKEN_NODE`] with the given bug.
 pub(crate) fn gloomers_on_broken(folder: &TempDir, bug: &str, arguments: &str) -> Command {
-    let test_binary = std::env::current_exe().expect("locate the test binary");
     let mut command = gloomers(folder, arguments);
-    command.arg("--bin").arg(test_binary).args(["--", broken::FLAG, bug]);
+    command.arg("--bin").arg(&*BROKEN_NODE).args(["--", bug]);
     command
+}
+
+/// Returns the option for a time limit of `seconds`, or more with `slack`.
+pub(crate) fn time_limit(seconds: u32, slack: u32) -> String {
+    format!("--time-limit {}", seconds * slack)
 }
 
 impl Run {
@@ -44,6 +68,28 @@ impl Run {
     pub(crate) fn of_broken(bug: &str, arguments: &str) -> Self {
         let folder = tempfile::tempdir().expect("create a temporary folder");
         Self::finish(gloomers_on_broken(&folder, bug, arguments), folder)
+    }
+
+    /// Runs the built-in node for `seconds`, or for longer if it takes that to get enough operations and a fault.
+    pub(crate) fn lasting(seconds: u32, arguments: &str) -> Self {
+        let had_fault = |run: &Self| !arguments.contains("--nemesis-interval") || run.entries(":process :nemesis") > 2;
+        let attempt = |slack| Self::of(&format!("{} {arguments}", time_limit(seconds, slack)));
+        with_slack(attempt, |run| run.has_enough_operations() && had_fault(run))
+    }
+
+    /// Runs a broken node for `seconds`, or for longer if it takes that to get enough operations.
+    pub(crate) fn of_broken_lasting(seconds: u32, bug: &str, arguments: &str) -> Self {
+        let attempt = |slack| Self::of_broken(bug, &format!("{} {arguments}", time_limit(seconds, slack)));
+        with_slack(attempt, Self::has_enough_operations)
+    }
+
+    pub(crate) fn has_enough_operations(&self) -> bool {
+        self.entries(":type :invoke") >= MIN_OPERATIONS
+    }
+
+    /// Counts the lines of the history that contain `text`.
+    pub(crate) fn entries(&self, text: &str) -> usize {
+        self.file("history.edn").unwrap_or_default().lines().filter(|line| line.contains(text)).count()
     }
 
     /// Runs `command`, which must have been built for `folder`, to completion.

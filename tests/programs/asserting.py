@@ -46,8 +46,8 @@ def handle(node: str, count: int) -> None:
     if MODE == "covers" and count == 1:
         OUTPUT.write(line("sometimes", False, "never true"))
         OUTPUT.write(line("reachability", False, "only declared", hit=False))
-        coin = os.urandom(1)[0] % 2
-        OUTPUT.write(line("sometimes", coin == 0, "heads") + line("sometimes", coin == 1, "tails"))
+        coin = os.environ["COIN"]
+        OUTPUT.write(line("sometimes", coin == "heads", "heads") + line("sometimes", coin == "tails", "tails"))
 
 
 def take_turns() -> None:

@@ -2,14 +2,14 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use serde_json::{Value, json};
 
 use super::swarm::{shell, text};
-use super::{mentions, program, run, run_with};
+use super::{forbidding, mentions, program, run, run_with};
 use crate::command_line::schema::Schema;
-use crate::skip::skip;
+use crate::patience::with_slack;
+use crate::{executables, tools};
 
 const ECHO: &str = "-w echo --node-count 2 --time-limit 2 --assertions";
 /// The message of the assertion that `asserting.py` violates, as a terminal shows it.
@@ -18,7 +18,7 @@ const ESCAPED: &str = r#"always "the <b>count</b> is\n\u{1b}[31msmall""#;
 /// Returns a temporary folder that holds the program `name` as `./node`.
 fn folder_with(name: &str) -> Option<tempfile::TempDir> {
     let (folder, source) = program(name)?;
-    fs::copy(source, folder.path().join("node")).expect("copy the program");
+    executables::copy(&source, &folder.path().join("node"));
     Some(folder)
 }
 
@@ -82,20 +82,21 @@ fn a_violation_is_reported_even_if_the_node_then_crashes_or_never_starts() {
 #[test]
 fn real_time_reads_the_last_line_of_a_node_that_crashes() {
     let Some(folder) = folder_with("asserting.py") else { return };
-    let options = "-w echo --node-count 2 --time-limit 1 --rate 20 --client-timeout 0.1 --assertions --json --quiet";
-    let results = results(&gloomers(folder.path(), &format!("test {options} --bin ./node -- crashes")).1);
+    let test = |slack| {
+        let options = "-w echo --node-count 2 --rate 20 --init-timeout 120 --assertions --json --quiet";
+        let limits = format!("--time-limit {slack} --client-timeout {}", f64::from(slack) / 10.0);
+        gloomers(folder.path(), &format!("test {options} {limits} --bin ./node -- crashes")).1
+    };
+    let log = folder.path().join("store/latest/node-logs/n1.log");
+    let results = results(&with_slack(test, |_| fs::read_to_string(&log).is_ok_and(|log| log.contains("giving up"))));
     assert_eq!(results["assertions"]["violations"][0]["details"], r#"{"count": 2}"#, "{results}");
     assert_eq!(results["gloomers"]["signature"]["check"], "assertions");
 }
 
 #[test]
 fn no_way_of_writing_and_no_fault_loses_an_assertion_with_or_without_namespaces() {
-    let (Some((folder, node)), Some((_forbidden, forbidden))) = (program("asserting.py"), program("forbidden.c"))
-    else {
-        return;
-    };
-    let mut without_namespaces = Command::new(forbidden);
-    without_namespaces.arg(libc::SYS_unshare.to_string()).arg(env!("CARGO_BIN_EXE_gloomers"));
+    let Some((folder, node)) = program("asserting.py") else { return };
+    let Some(without_namespaces) = forbidding(libc::SYS_unshare) else { return };
     let options = "-w echo --node-count 1 --time-limit 2 --nemesis kill,disk-error --nemesis-interval 0.5 --power-loss \
                    --assertions --experiments 0";
     for command in [crate::binary::command(), without_namespaces] {
@@ -130,12 +131,12 @@ fn the_assertions_of_a_client_are_the_only_checker_of_a_custom_workload() {
 #[test]
 fn merged_shards_list_only_the_assertions_that_no_seed_reached() {
     let Some(folder) = folder_with("asserting.py") else { return };
-    let swarm = "swarm -w echo --node-count 1 --time-limit 1 --nemesis partition --first-seed 2 --seeds 2 --assertions \
-                 --bin ./node";
+    let swarm = "swarm -w echo --node-count 1 --time-limit 1 --nemesis partition --seeds 2 --assertions --bin ./node";
     let unreached = |report: &str| ["heads", "tails", "never true\"", "only declared"].map(|it| report.contains(it));
-    for shard in [1, 2] {
-        let (_, report) = gloomers(folder.path(), &format!("{swarm} --shard {shard}/2 --json {shard}.json -- covers"));
-        assert!(matches!(unreached(&report), [heads, tails, true, true] if heads != tails), "{report}");
+    for (shard, side) in [(1, "heads"), (2, "tails")] {
+        let line = format!("{swarm} --shard {shard}/2 --json {shard}.json -- covers");
+        let report = text(&shell(folder.path(), &format!("COIN={side} gloomers {line}")));
+        assert_eq!(unreached(&report), [side != "heads", side != "tails", true, true], "{report}");
     }
     let (status, report) = gloomers(folder.path(), "swarm merge 1.json 2.json --markdown all.md");
     assert_eq!((status, unreached(&report)), (0, [false, false, true, true]), "{report}");
@@ -161,8 +162,8 @@ fn a_swarm_shrinks_a_violation_to_a_test_that_violates_the_same_assertion() {
 #[ignore = "needs the Python package antithesis"]
 fn each_kind_of_assertion_of_the_python_sdk_is_read_in_virtual_and_in_real_time() {
     let Some(folder) = folder_with("antithesis_sdk.py") else { return };
-    if !shell(folder.path(), "python3 -c 'import antithesis'").status.success() {
-        return skip("the Antithesis SDK for Python", "antithesis");
+    if !tools::has_module("the Antithesis SDK for Python", "antithesis") {
+        return;
     }
     for clock in ["--virtual-time", ""] {
         let test = format!("test {ECHO} {clock} --rate 20 --experiments 0 --json --quiet --bin ./node");

@@ -24,7 +24,7 @@ fn row<'a>(table: &'a str, name: &str) -> Vec<&'a str> {
 fn programs_in_a_folder_are_matched_to_challenges_by_name() {
     let Some((folder, source)) = program("node_asyncio.py") else { return };
     std::fs::create_dir(folder.path().join("bin")).expect("create the folder");
-    std::fs::copy(source, folder.path().join("bin/maelstrom-echo-1.py")).expect("copy the program");
+    crate::executables::copy(&source, &folder.path().join("bin/maelstrom-echo-1.py"));
     std::fs::write(folder.path().join("bin/broadcast-2"), "").expect("write the file");
     let (status, table) = challenges(folder.path(), &["--bin-dir", "bin"]);
     assert_eq!(status, 0, "{table}");

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{Run, SOURCES, can_trace, program};
+use super::{Run, SOURCES, program};
 
 /// A server that keeps its set in memory, and one that keeps it in a file.
 const VOLATILE: &str = "./set_server.py $NODE";
@@ -13,8 +13,7 @@ struct Folder(tempfile::TempDir);
 
 impl Folder {
     fn new() -> Option<Self> {
-        program("set_client.py").filter(|_| can_trace())?;
-        let folder = tempfile::tempdir().expect("create a temporary folder");
+        let (folder, _) = program("set_client.py")?;
         for name in ["set_client.py", "set_server.py"] {
             std::os::unix::fs::symlink(Path::new(SOURCES).join(name), folder.path().join(name)).expect("link a file");
         }
@@ -23,9 +22,7 @@ impl Folder {
 
     /// Runs a command line of gloomers in a shell.
     fn run(&self, line: &str) -> Run {
-        let mut shell = std::process::Command::new("sh");
-        shell.args(["-c", &format!(r#"gloomers() {{ "$0" "$@"; }}; {line}"#), env!("CARGO_BIN_EXE_gloomers")]);
-        let output = shell.current_dir(self.0.path()).output().expect("run gloomers");
+        let output = crate::binary::shell(self.0.path(), line).output().expect("run gloomers");
         Run {
             status: output.status.code().expect("gloomers is not killed by a signal"),
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -97,7 +94,8 @@ fn a_client_talks_to_nodes_in_virtual_and_in_real_time() {
         "gloomers test -w g-set --quiet --client set_client.py --client-arg messages --node-count 2 --time-limit 1";
     assert_reports(&folder.run(&format!("{test} --virtual-time --nemesis partition --strict")), 0, &["0 fail, 0 info"]);
     // A test in real time that runs to its end takes over ten seconds.
-    let run = folder.run(&format!("{} --rate 100 --time-limit 60", test.replace("messages", "messages-until-crash")));
+    let test = test.replace("messages", "messages-until-crash");
+    let run = folder.run(&format!("{test} --rate 100 --time-limit 120 --init-timeout 120 --client-timeout 120"));
     assert_reports(&run, 255, &["c1 crashed"]);
     assert!(run.history.contains(":type :ok"), "{}", run.history);
 }

@@ -1,28 +1,20 @@
 //! Tests the HTTP and RESP clients in `examples/systems` against mock servers. Most claims are in `clients.py`.
 
 use std::path::Path;
-use std::process::Command;
 
 use super::systems::{SYSTEMS, has_tomllib};
 use super::{Run, SOURCES, can_trace, run, script};
-use crate::skip::skip;
+use crate::tools;
 
-/// Returns whether `program` runs with `argument`, and prints a skip notice if it does not.
-fn is_installed(program: &str, argument: &str) -> bool {
-    let runs = Command::new(program).arg(argument).output().is_ok_and(|output| output.status.success());
-    if !runs {
-        skip("the clients of the example systems", program);
-    }
-    runs
-}
+const SUBJECT: &str = "the clients of the example systems";
 
 /// Asserts that the tests of one class in `clients.py` pass.
 fn assert_passes(class: &str) {
-    if !is_installed("python3", "--version") {
+    if !tools::has(SUBJECT, "python3") {
         return;
     }
     let tests = Path::new(SOURCES).join("clients.py");
-    let output = Command::new("python3").arg("-B").arg(tests).arg(class).output().expect("run Python");
+    let output = tools::command("python3").arg("-B").arg(tests).arg(class).output().expect("run Python");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
@@ -33,7 +25,7 @@ fn the_python_http_client_follows_rfc_9112() {
 
 #[test]
 fn the_go_http_client_follows_rfc_9112() {
-    if is_installed("go", "version") {
+    if tools::has(SUBJECT, "go") {
         assert_passes("GoHttp");
     }
 }

@@ -1,11 +1,10 @@
 //! Checks that system calls, clocks and random sources behave correctly in virtual time.
 
 use std::path::Path;
-use std::process::Command;
 
 use gossip_gloomers::simulation::{Simulation, Workload};
 
-use super::{ECHO, EXACT_ECHO, compile_c, program, run, run_trouble, run_trouble_with};
+use super::{ECHO, EXACT_ECHO, assert_linux_agrees, compile_c, program, run, run_trouble, run_trouble_with};
 use crate::skip::skip;
 
 #[test]
@@ -26,16 +25,13 @@ fn the_test_kit_runs_sed_as_a_node() {
 fn system_calls_return_the_same_results_as_in_real_time() {
     let Some((_folder, kernel)) = program("kernel.c") else { return };
     let Some((_other, echo)) = program("node_echo.c") else { return };
-    let real = Command::new(&kernel).output().expect("run the program");
-    let real = String::from_utf8_lossy(&real.stderr).into_owned();
-    assert!(real.ends_with("all facts told\n"), "{real}");
     let first = run(&kernel, 1, ECHO, &[&echo]);
-    assert_eq!(first.log, real);
+    assert_linux_agrees("kernel.c", &first.log);
     assert!(first.status == 0 && first.is_deterministic(), "{}", first.stdout);
     // The random bytes come from the seed.
     let random_log = |seed| run(&kernel, seed, ECHO, &[&echo, Path::new("shows what is random")]).log;
     let random = random_log(1);
-    assert!(random.len() > real.len() && random_log(1) == random && random_log(2) != random, "{random}");
+    assert!(random.len() > first.log.len() && random_log(1) == random && random_log(2) != random, "{random}");
 }
 
 #[test]
@@ -63,9 +59,9 @@ fn loops_that_poll_the_clock_terminate() {
 
 #[test]
 fn cpp_random_device_is_seeded() {
-    let Some((folder, echo)) = program("node_echo.c") else { return };
-    for options in [&["-lstdc++"][..], &["-lstdc++", "-static"]] {
-        let Some(node) = compile_c(folder.path(), "random_device.cc", options) else { continue };
+    let Some((_folder, echo)) = program("node_echo.c") else { return };
+    for options in ["", "-static"] {
+        let Some(node) = compile_c("random_device.cc", options) else { continue };
         let [first, again, other] = [1, 1, 2].map(|seed| run(&node, seed, ECHO, &[&echo]).log);
         assert!(first == again && first != other, "{options:?}: {first}{again}{other}");
     }
@@ -74,12 +70,12 @@ fn cpp_random_device_is_seeded() {
 #[test]
 #[cfg(target_arch = "x86_64")]
 fn rdrand_and_rdseed_are_seeded_or_reported() {
-    let Some((folder, echo)) = program("node_echo.c") else { return };
+    let Some((_folder, echo)) = program("node_echo.c") else { return };
     let warning = "may get random numbers from the CPU (RDRAND, RDSEED)";
-    let Some(node) = compile_c(folder.path(), "random_instructions.c", &["-DMORE"]) else { return };
+    let Some(node) = compile_c("random_instructions.c", "-DMORE") else { return };
     let many = run(&node, 1, ECHO, &[&echo]);
     assert!(many.status == 0 && many.reports(warning) && !many.is_deterministic(), "{}", many.stdout);
-    let Some(node) = compile_c(folder.path(), "random_instructions.c", &[]) else { return };
+    let Some(node) = compile_c("random_instructions.c", "") else { return };
     let [first, again, other] = [1, 1, 2].map(|seed| run(&node, seed, ECHO, &[&echo]));
     if first.reports(warning) {
         skip("RDRAND from the seed", "hardware breakpoints");

@@ -103,12 +103,12 @@ def processes():
     thread = threading.Thread(target=time.sleep, args=(100,), daemon=True)
     thread.start()
     time.sleep(1)
-    own = os.getpid()
-    log("processes", *(int(name) - own for name in os.listdir("/proc") if name.isdigit()))
-    log("threads", *(int(name) - own for name in os.listdir("/proc/self/task")))
+    roles = {os.getpid(): "node", child.pid: "child", thread.native_id: "thread"}
+    log("processes", *(roles.get(int(name), name) for name in os.listdir("/proc") if name.isdigit()))
+    log("threads", *(roles.get(int(name), name) for name in os.listdir("/proc/self/task")))
     proc = os.open("/proc", os.O_RDONLY)
     pid, command, state, parent = os.read(os.open(f"{child.pid}/stat", os.O_RDONLY, dir_fd=proc), 4096).split()[:4]
-    log("child", int(pid) - own, command.decode(), state.decode(), int(parent) - own)
+    log("child", roles.get(int(pid)), command.decode(), state.decode(), roles.get(int(parent)))
     with socket.create_server(("127.0.0.1", 0x1234)), socket.create_connection(("127.0.0.1", 0x1234)):
         rows = [row.split() for row in Path("/proc/net/tcp").read_text().splitlines()[1:]]
         log("sockets", rows[0][1], rows[0][3], rows[1][2], rows[1][3], len(rows))
@@ -119,7 +119,7 @@ def processes():
 def computes():
     threading.Thread(target=time.sleep, args=(100,), daemon=True).start()
     began = time.monotonic()
-    log(sum(number * number % 7 for number in range(8_000_000)), time.monotonic() - began)
+    log(sum(number * number % 7 for number in range(int(sys.argv[2]))), time.monotonic() - began)
 
 
 def spins():

@@ -3,12 +3,11 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::{ECHO, SOURCES, can_trace, program, run};
-use crate::skip::skip;
+use super::{ECHO, GO_BUILD, build, can_trace, program, run, shared_folder};
+use crate::tools;
 
 /// A program in `tests/programs/racy` and a test that exposes its race. The argument `fixed` removes the race.
 #[derive(Debug, Clone, Copy)]
@@ -60,15 +59,8 @@ struct Programs {
 impl Programs {
     fn build() -> Option<Self> {
         let folder = can_trace().then(|| tempfile::tempdir().expect("create a temporary folder"))?;
-        let go = folder.path().join("racy");
-        let mut compiler = Command::new("go");
-        compiler.args(["build", "-o"]).arg(&go).args(["node.go", "counter.go", "kafka.go", "registers.go"]);
-        let built = compiler.current_dir(Path::new(SOURCES).join("racy")).status();
-        match &built {
-            Ok(status) => assert!(status.success(), "go failed to build the racy nodes"),
-            Err(_) => skip("racy nodes in Go", "go"),
-        }
-        Some(Self { folder, go: built.is_ok().then_some(go) })
+        let sources = ["racy/node.go", "racy/counter.go", "racy/kafka.go", "racy/registers.go"];
+        Some(Self { folder, go: tools::has("racy nodes in Go", "go").then(|| build("go", GO_BUILD, &sources)) })
     }
 
     /// Tests `race` with additional options and node arguments, and returns the exit status.
@@ -165,13 +157,13 @@ fn final_reads_take_no_time_however_often_they_call_a_service() {
 fn a_cache_that_the_first_run_fills_does_not_change_the_second() {
     let Some((_, source)) = program("racy/registers_files.py") else { return };
     // A cache in /tmp would be private to each run.
-    let folder = tempfile::tempdir_in("/var/tmp").expect("create a temporary folder");
+    let Some(folder) = shared_folder() else { return };
     for file in [source.with_file_name("threaded.py"), source] {
         fs::copy(&file, folder.path().join(file.file_name().expect("a file name"))).expect("copy the program");
     }
     // The trailing `true` stops the shell from calling `exec`, so the node has two processes from the start.
     let lines = format!(
-        "{} && env -u PYTHONDONTWRITEBYTECODE python3 registers_files.py fixed; true",
+        "{} && env -u PYTHONDONTWRITEBYTECODE -u PYTHONPYCACHEPREFIX python3 registers_files.py fixed; true",
         super::CD_TO_SCRIPT_FOLDER
     );
     let options = "-w lin-kv --node-count 1 --concurrency 4 --rate 200 --time-limit 1 --check-determinism";

@@ -7,7 +7,6 @@ use std::fmt::Write as _;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Mutex;
 use std::thread;
 
@@ -93,18 +92,10 @@ fn mirror(programs: &Path, tree: &Path) -> PathBuf {
 
 /// Runs a block's commands in order, and describes the first mismatch with the page.
 fn run(block: &str, programs: &Path) -> Option<String> {
-    let (tree, path) = (tempfile::tempdir().expect("create a folder"), tempfile::tempdir().expect("create a folder"));
+    let tree = tempfile::tempdir().expect("create a folder");
     let here = mirror(programs, tree.path());
-    symlink(env!("CARGO_BIN_EXE_gloomers"), path.path().join("gloomers")).expect("create a symlink");
-    let search_path = format!("{}:{}", path.path().display(), std::env::var("PATH").expect("PATH is set"));
     commands(block).into_iter().find_map(|(command, shown)| {
-        let mut shell = Command::new("sh");
-        shell.envs(crate::binary::PATIENT);
-        shell.args(["-c", command]).current_dir(&here);
-        shell.env("PATH", &search_path).env("PYTHONDONTWRITEBYTECODE", "1");
-        // Cargo's library path adds system calls to every program start, which would cut the search for a cause short.
-        shell.env_remove("LD_LIBRARY_PATH");
-        let output = shell.output().expect("run sh");
+        let output = crate::binary::shell(&here, command).output().expect("run sh");
         let printed = [output.stdout, output.stderr].concat();
         // The programs are symlinks here. In their real folder, source files are printed with relative paths.
         let folder = format!("{}/", programs.components().as_path().display());

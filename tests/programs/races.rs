@@ -1,9 +1,9 @@
 //! Tests data races in virtual time, both those reported by race detectors and those triggered by a seed.
 
 use std::path::Path;
-use std::process::Command;
 
 use super::{SOURCES, can_trace, compile_c, program, run};
+use crate::executables;
 use crate::skip::skip;
 
 #[test]
@@ -11,16 +11,10 @@ fn a_data_race_is_reported_with_both_locations_and_fails_a_strict_test() {
     if !can_trace() {
         return;
     }
-    let folder = tempfile::tempdir().expect("create a temporary folder");
-    let thread_sanitizer = compile_c(folder.path(), "races.c", &["-g", "-fsanitize=thread"]);
-    let go = folder.path().join("races-go");
-    let mut build = Command::new("go");
-    build.args(["build", "-race", "-o"]).arg(&go).arg(Path::new(SOURCES).join("races.go"));
-    let has_go = build.output().is_ok_and(|output| output.status.success());
-    if !has_go {
-        skip("Go's race detector in virtual time", "go-race");
-    }
-    for (program, line) in [(thread_sanitizer, "races.c:11"), (has_go.then_some(go), "races.go:26")] {
+    let thread_sanitizer = compile_c("races.c", "-g -fsanitize=thread");
+    let go = executables::build("go", r#"go build -race -o node "$1""#, &[Path::new(SOURCES).join("races.go")]);
+    let go = go.inspect_err(|_| skip("Go's race detector in virtual time", "go-race")).ok();
+    for (program, line) in [(thread_sanitizer, "races.c:11"), (go, "races.go:26")] {
         let Some(program) = program else { continue };
         let options = "-w echo --node-count 2 --time-limit 2";
         let place = Path::new(SOURCES).join(line);

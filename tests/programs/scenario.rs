@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use super::mentions;
 use super::swarm::{shell, text};
-use super::{can_trace, mentions};
+use crate::binary::can_trace_python;
 
 const TEST: &str = "gloomers test --quiet -w broadcast --virtual-time --seed 1 --node-count 5 --rate 10 --time-limit 5 \
                     --latency 100";
@@ -14,7 +15,7 @@ fn history(folder: &Path) -> String {
 
 #[test]
 fn an_interactive_session_is_explained_and_its_scenario_replays_it() {
-    if !can_trace() {
+    if !can_trace_python("scenarios with programs") {
         return;
     }
     let programs = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs");
@@ -41,7 +42,7 @@ fn an_interactive_session_is_explained_and_its_scenario_replays_it() {
 
 #[test]
 fn until_shows_the_last_line_of_each_program() {
-    if !can_trace() {
+    if !can_trace_python("scenarios with programs") {
         return;
     }
     let folder = tempfile::tempdir().expect("create a temporary folder");

@@ -2,22 +2,18 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
-use super::{Run, program, run, run_with};
+use super::{Run, forbidding, program, run, run_with, shared_folder};
 use crate::skip::skip;
+use crate::tools;
 
 const ECHO: &str = "-w echo --node-count 1 --time-limit 1";
 const NO_NAMESPACES: &str = "Namespaces are unavailable here";
 
 /// Runs `machine.py` in `folder`, on a system that forbids namespaces unless `allows_namespaces` is set.
 fn run_machine(folder: &Path, allows_namespaces: bool, options: &str, arguments: &[&Path]) -> Option<Run> {
-    let ((_node, node), (_forbidden, forbidden)) = (program("machine.py")?, program("forbidden.c")?);
-    let mut command = crate::binary::command();
-    if !allows_namespaces {
-        command = Command::new(forbidden);
-        command.arg(libc::SYS_unshare.to_string()).arg(env!("CARGO_BIN_EXE_gloomers"));
-    }
+    let (_node, node) = program("machine.py")?;
+    let command = if allows_namespaces { crate::binary::command() } else { forbidding(libc::SYS_unshare)? };
     let run = run_with(command, folder, &node, 1, options, arguments);
     assert_eq!(run.status, 0, "{}{}", run.stdout, run.log);
     Some(run)
@@ -86,7 +82,7 @@ fn each_node_has_its_own_system_v_ipc_or_the_result_says_that_it_has_not() {
 
 #[test]
 fn a_write_that_connects_two_runs_is_reported() {
-    let outside = tempfile::tempdir_in("/var/tmp").expect("create a temporary folder");
+    let Some(outside) = shared_folder() else { return };
     let inside = tempfile::tempdir_in("/tmp").expect("create a temporary folder");
     for (folder, expected) in [(&outside, "is not private to this test"), (&inside, "n0 changed")] {
         let file = folder.path().join("state");
@@ -111,14 +107,20 @@ fn a_node_has_its_own_name_and_interfaces() {
 
 #[test]
 fn proc_shows_only_the_processes_and_sockets_of_the_node() {
-    let expected = "processes 0 1\nthreads 0 2\nchild 1 (sleep) S 0\nsockets 0100007F:1234 0A 0100007F:1234 01 2\n";
+    let expected = "processes node child\nthreads node thread\nchild child (sleep) S node\n\
+                    sockets 0100007F:1234 0A 0100007F:1234 01 2\n";
     assert_sees("processes", "-w echo --node-count 2 --time-limit 1", expected);
 }
 
 #[test]
 fn a_long_computation_takes_no_time_and_leaves_the_run_exact() {
     let Some((_folder, node)) = program("machine.py") else { return };
-    let run = run(&node, 1, &format!("{ECHO} --jitter none"), &["computes".as_ref()]);
+    // The tracer first examines a thread after 0.1 s of processor time and interrupts it after 4 s, so compute for about
+    // half a second, whatever the speed of the machine.
+    let sample = "import time; began = time.process_time(); sum(n * n % 7 for n in range(500_000)); \
+                  print(round(500_000 * 0.5 / (time.process_time() - began)))";
+    let rounds = tools::probe(&format!("python3 -c '{sample}'")).expect("Python is installed");
+    let run = run(&node, 1, &format!("{ECHO} --jitter none"), &["computes", rounds.trim()].map(Path::new));
     assert!(run.is_deterministic() && run.log.ends_with(" 0.0\n"), "{}{}", run.stdout, run.log);
 }
 

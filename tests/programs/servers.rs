@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use super::systems::SYSTEMS;
 use super::{Run, can_trace, run};
 use crate::prose::mentions;
 use crate::skip::skip;
+use crate::tools;
 
 const POSTGRES: &str = "-w txn-list-append --node-count 1 --concurrency 10 --key-count 4 --strict --experiments 0 \
                         --consistency-models serializable";
@@ -21,18 +21,15 @@ const NATS: &str = "-w g-set --node-count 3 --latency 5 --rate 10 --time-limit 1
 
 /// Returns the path of the adapter `name` if the shell command `probe` finds its server and Python has its `driver`.
 fn adapter(name: &str, server: &str, probe: &str, driver: &str) -> Option<PathBuf> {
-    let import = format!("python3 -c 'import {driver}'");
-    for (prerequisite, command) in [(server.to_owned(), probe), (format!("python3-{driver}"), import.as_str())] {
-        if !Command::new("sh").args(["-c", command]).output().is_ok_and(|output| output.status.success()) {
-            skip(name, &prerequisite);
-            return None;
-        }
+    if tools::probe(probe).is_none() {
+        skip(name, server);
+        return None;
     }
-    can_trace().then(|| Path::new(SYSTEMS).join(name))
+    (tools::has_module(name, driver) && can_trace()).then(|| Path::new(SYSTEMS).join(name))
 }
 
 fn nats() -> Option<PathBuf> {
-    adapter("nats_jetstream.py", "nats-server", r#"PATH=$PATH:/usr/sbin; "${NATS:-nats-server}" --version"#, "nats")
+    adapter("nats_jetstream.py", "nats-server", r#""${NATS:-nats-server}" --version"#, "nats")
 }
 
 /// The Postgres adapter, and a template that was made outside the test.
@@ -48,7 +45,7 @@ impl Postgres {
         let adapter = adapter("postgres.py", "postgres", probe, "pg8000")?;
         let folder = tempfile::tempdir().expect("create a temporary folder");
         let template = folder.path().join("template");
-        let output = Command::new(&adapter).arg("--make-template").arg(&template).output().expect("run the adapter");
+        let output = tools::command(&adapter).arg("--make-template").arg(&template).output().expect("run the adapter");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         Some(Self { adapter, template, _folder: folder })
     }

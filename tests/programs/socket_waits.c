@@ -21,13 +21,19 @@
 
 #define SAY(...) fprintf(stderr, __VA_ARGS__)
 
+// On a busy machine, the test compiles this program with longer timeouts.
+#ifndef SLACK
+#define SLACK 1
+#endif
+
 // More than all buffers hold.
-enum { SIZE = 24 << 20, PATIENCE_MS = 30 };
+enum { SIZE = 24 << 20, PATIENCE_MS = 30 * SLACK };
 static char block[SIZE];
 static volatile sig_atomic_t signals;
 
 static void count_signal(int signal) { signals++; }
 static void settle(void) { usleep(PATIENCE_MS * 1000); }
+static struct timeval duration(int ms) { return (struct timeval){ms / 1000, ms % 1000 * 1000}; }
 static long now_ms(void) {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
@@ -38,12 +44,13 @@ static const char *outcome(long result, long size) {
     return result < 0 ? strerrorname_np(errno) : result == size ? "all" : result ? "a part" : "nothing";
 }
 static void be_patient(int fd, int option) {
-    setsockopt(fd, SOL_SOCKET, option, &(struct timeval){0, PATIENCE_MS * 1000}, sizeof(struct timeval));
+    struct timeval patience = duration(PATIENCE_MS);
+    setsockopt(fd, SOL_SOCKET, option, &patience, sizeof patience);
 }
 // Raises SIGALRM repeatedly, so that one of the signals finds the next call blocked. A period of 0 stops the signals.
 static void interrupt_every(int ms, int flags) {
     sigaction(SIGALRM, &(struct sigaction){.sa_handler = count_signal, .sa_flags = flags}, 0);
-    setitimer(ITIMER_REAL, &(struct itimerval){{0, ms * 1000}, {0, ms * 1000}}, 0);
+    setitimer(ITIMER_REAL, &(struct itimerval){duration(ms), duration(ms)}, 0);
 }
 
 static struct sockaddr_in address;

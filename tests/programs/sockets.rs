@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 
-use super::{EXACT_ECHO, program, run, run_trouble};
+use super::{EXACT_ECHO, RERUNS, assert_linux_agrees, program, run, run_trouble};
 
 #[test]
 fn socket_calls_return_the_same_results_as_in_real_time() {
@@ -15,20 +15,14 @@ fn socket_calls_return_the_same_results_as_in_real_time() {
 fn assert_same_facts(name: &str) {
     let Some((_folder, sockets)) = program(name) else { return };
     let Some((_other, echo)) = program("node_echo.c") else { return };
-    let real = Command::new(&sockets).output().expect("run the program");
-    let real = String::from_utf8_lossy(&real.stderr).into_owned();
-    assert!(real.ends_with("all facts told\n"), "{real}");
     // The program polls for data that it has just sent, which Linux delivers at once.
     let run = run(&sockets, 1, EXACT_ECHO, &[&echo]);
-    assert_eq!(run.log, real);
+    assert_linux_agrees(name, &run.log);
     assert!(run.status == 0 && run.is_deterministic(), "{}", run.stdout);
 }
 
 /// The number of sequences per run of `socket_sequences.c`.
 const BATCH: usize = 200;
-/// How often a sequence that differs is run again on the real kernel, whose results now and then depend on scheduling
-/// or on its choice of ports.
-const RERUNS: usize = 5;
 
 /// Splits the output of `socket_sequences.c` into its sequences.
 fn sequences(log: &str) -> Vec<String> {

@@ -2,18 +2,18 @@
 //! reproduce it, and the fixed program must pass the same seeds.
 
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::{Output, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::{can_trace, mentions, program};
+use crate::command_line::stopping::is_running_with;
+use crate::executables;
+use crate::patience::poll_until;
 
 /// Runs a shell command in `folder`, with the `gloomers` binary on the `PATH`.
 pub(super) fn shell(folder: &Path, line: &str) -> Output {
-    let gloomers = Path::new(env!("CARGO_BIN_EXE_gloomers")).parent().expect("the binary is in a folder");
-    let others = std::env::var("PATH").unwrap_or_default();
-    let path = format!("{}:{others}", gloomers.display());
-    let mut shell = Command::new("/bin/sh");
-    shell.envs(crate::binary::PATIENT);
-    shell.args(["-c", line]).env("PATH", path).current_dir(folder).output().expect("run the shell")
+    crate::binary::shell(folder, line).output().expect("run the shell")
 }
 
 /// Returns stdout followed by stderr.
@@ -37,7 +37,7 @@ fn first_shrunk_test(report: &str) -> Option<(&str, &str)> {
 fn assert_bug_found(name: &str, options: &str, anomaly: &str, fix: &str) {
     let Some((folder, source)) = program(name) else { return };
     // This file name checks that the printed command is quoted for the shell.
-    std::fs::copy(source, folder.path().join("it's my node")).expect("copy the program");
+    executables::copy(&source, &folder.path().join("it's my node"));
     let swarm = format!("gloomers swarm {options} --quiet --bin \"./it's my node\"");
     let found = shell(folder.path(), &swarm);
     let report = text(&found);
@@ -87,9 +87,8 @@ fn a_crash_is_a_failure_that_quotes_stderr() {
         return;
     }
     let folder = tempfile::tempdir().expect("create a temporary folder");
-    let script = "#!/bin/sh\nread line\necho 'no such table' >&2\nexit 3\n";
-    std::fs::write(folder.path().join("node.sh"), script).expect("write the file");
-    let swarm = "chmod +x node.sh; gloomers swarm -w echo --bin ./node.sh --seeds 1 --node-count 1 --quiet";
+    executables::script(&folder.path().join("node.sh"), "read line\necho 'no such table' >&2\nexit 3");
+    let swarm = "gloomers swarm -w echo --bin ./node.sh --seeds 1 --node-count 1 --quiet";
     let report = text(&shell(folder.path(), swarm));
     let failure = "n0 exited (exit status: 3) before replying to init; it wrote to stderr: no such table";
     assert!(mentions(&report, failure), "{report}");
@@ -109,11 +108,17 @@ fn a_program_that_cannot_be_executed_aborts_the_swarm_with_an_error() {
 #[test]
 fn ctrl_c_stops_a_swarm_and_kills_its_nodes() {
     let Some((folder, source)) = program("broken_broadcast.py") else { return };
-    std::fs::copy(source, folder.path().join("a_node_to_be_interrupted")).expect("copy the program");
-    // The brackets stop `pgrep` from matching the shell's own command line.
-    let swarm = "gloomers swarm -w broadcast --bin ./a_node_to_be_interrupted --quiet & \
-                 while ! pgrep -f 'python3 .*interrupte[d]' >/dev/null; do sleep 0.05; done; \
-                 kill -INT $!; wait $!; echo status $?; pgrep -f 'python3 .*interrupte[d]'";
-    let report = text(&shell(folder.path(), swarm));
-    assert!(report.contains("Interrupted after ") && report.trim_end().ends_with("\nstatus 130"), "{report}");
+    // Only the nodes have this path in their command line, because the swarm is given the script.
+    let node = folder.path().join("node.py");
+    executables::copy(&source, &node);
+    executables::script(&folder.path().join("node"), &format!("exec '{}'", node.display()));
+    let mut swarm = crate::binary::command();
+    swarm.args("swarm -w broadcast --bin ./node --quiet".split(' ')).current_dir(&folder).stdout(Stdio::piped());
+    let swarm = swarm.spawn().expect("gloomers starts");
+    let marker = node.to_str().expect("a path in UTF-8");
+    poll_until("a node", || is_running_with(marker).then_some(()));
+    kill_process(Pid::from_child(&swarm), Signal::INT).expect("the swarm is running");
+    let output = swarm.wait_with_output().expect("the swarm exits");
+    assert!(output.status.code() == Some(130) && text(&output).contains("Interrupted after "), "{output:?}");
+    assert!(!is_running_with(marker), "a node is still running");
 }

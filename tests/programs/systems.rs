@@ -1,12 +1,11 @@
 //! Tests third-party servers, which run as nodes through the adapters in `examples/systems`.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use serde_json::{Value as Json, json};
 
-use super::{Run, can_trace, program, run};
-use crate::skip::skip;
+use super::{GO_BUILD, Run, build, can_trace, run};
+use crate::tools;
 
 pub(super) const SYSTEMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/systems");
 const FAULTS: &str = "--rate 10 --nemesis partition,kill,pause --nemesis-interval 5 --experiments 0";
@@ -14,12 +13,8 @@ const FAULTS: &str = "--rate 10 --nemesis partition,kill,pause --nemesis-interva
 /// Returns the path of the adapter `name` if its server is installed. The environment variable `variable` overrides the
 /// command `server`.
 fn adapter(name: &str, variable: &str, server: &str) -> Option<PathBuf> {
-    let server = std::env::var_os(variable).unwrap_or(server.into());
-    if !Command::new(&server).arg("--version").output().is_ok_and(|output| output.status.success()) {
-        skip(name, &server.to_string_lossy());
-        return None;
-    }
-    can_trace().then(|| Path::new(SYSTEMS).join(name))
+    let server = std::env::var(variable).unwrap_or(server.into());
+    (tools::has(name, &server) && tools::has(name, "python3") && can_trace()).then(|| Path::new(SYSTEMS).join(name))
 }
 
 /// Runs etcd with the options used in the documentation.
@@ -121,10 +116,10 @@ fn etcd_gives_the_same_history_in_a_hundred_runs_on_two_threads() {
 #[ignore = "slow; run by .ci/thorough"]
 fn etcd_survives_power_failures_with_the_toml_and_go_adapters() {
     let Some(described) = adapter("etcd.toml", "ETCD", "etcd") else { return };
-    let Some((_folder, go)) = program("node.go") else { return };
-    let mut build = Command::new("go");
-    build.args(["build", "-o"]).arg(&go).args(["adapter.go", "etcd.go"]).current_dir(SYSTEMS);
-    assert!(build.status().expect("run go build").success());
+    if !has_tomllib() || !tools::has("etcd.go", "go") {
+        return;
+    }
+    let go = build("go", GO_BUILD, &["../../examples/systems/adapter.go", "../../examples/systems/etcd.go"]);
     for node in [described, go] {
         (1..=10).for_each(|seed| assert_valid(&node, seed, "-w lin-kv --node-count 3 --latency 5 --power-loss"));
     }
@@ -132,11 +127,7 @@ fn etcd_survives_power_failures_with_the_toml_and_go_adapters() {
 
 /// Returns whether Python has `tomllib`, which `described.py` needs, and prints a skip notice if it does not.
 pub(super) fn has_tomllib() -> bool {
-    let reads = Command::new("python3").args(["-c", "import tomllib"]).output().is_ok_and(|ran| ran.status.success());
-    if !reads {
-        skip("descriptions of servers", "python3-tomllib");
-    }
-    reads
+    tools::has_module("descriptions of servers", "tomllib")
 }
 
 #[test]
@@ -168,7 +159,7 @@ fn errors_in_a_server_description_are_reported() {
         std::fs::write(&file, include_str!("../../examples/systems/redis.toml").replace(original, typo))
             .expect("write the file");
         let output =
-            Command::new(Path::new(SYSTEMS).join("described.py")).arg(file.path()).output().expect("run the program");
+            tools::command(Path::new(SYSTEMS).join("described.py")).arg(file.path()).output().expect("run the program");
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && stderr.contains(expected), "{stderr}");
     }

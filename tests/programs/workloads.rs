@@ -4,8 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use super::swarm::{shell, text};
-use super::{can_trace, mentions};
+use super::{can_trace, example, mentions};
 use crate::skip::skip;
+use crate::{executables, tools};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -37,7 +38,7 @@ impl Folder {
     /// Returns `None` and prints a skip notice if a prerequisite is missing.
     fn new(needs: &Needs) -> Option<Self> {
         let folder = tempfile::tempdir().expect("create a temporary folder");
-        if let Some((missing, _)) = needs.iter().find(|(_, probe)| !shell(folder.path(), probe).status.success()) {
+        if let Some((missing, _)) = needs.iter().find(|(_, probe)| tools::probe(probe).is_none()) {
             skip("examples/workloads", missing);
             return None;
         }
@@ -183,11 +184,8 @@ fn a_redis_lease_has_two_holders_after_a_pause_and_one_without_faults() {
 #[ignore = "slow; run by .ci/thorough"]
 fn the_lock_service_has_one_holder_under_partitions_and_kills() {
     let Some(folder) = Folder::new(NEEDS_GO) else { return };
-    let service = Path::new(env!("CARGO_BIN_EXE_gloomers")).with_file_name("examples").join("lock_service");
-    if !service.exists() {
-        return skip("the lock service", "built-examples");
-    }
-    fs::copy(service, folder.0.path().join("service")).expect("copy the service");
+    let Some(service) = example("lock_service") else { return };
+    executables::copy(&service, &folder.0.path().join("service"));
     folder.run("go build -o client examples/workloads/client.go examples/workloads/lock_service.go", 0);
     let lock = "-w mutex --client ./client --bin ./service --concurrency 3 --rate 20 --time-limit 30 \
                 --client-timeout 0.5 --nemesis partition,kill";

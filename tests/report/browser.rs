@@ -2,18 +2,17 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
-use std::process::{ChildStdin, Command, Stdio};
+use std::process::{ChildStdin, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::Duration;
 
 use serde_json::{Value as Json, json};
 
+use crate::patience::HANG_LIMIT;
+
 /// Executable names under which Chromium may be installed.
 const NAMES: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
-/// Maximum time to wait for a message from the browser.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Shell script that runs the browser with the protocol's pipes on descriptors 3 and 4, and then removes its profile.
 const LAUNCH_SCRIPT: &str = r#"
@@ -35,7 +34,7 @@ struct Process {
 
 impl Process {
     fn start(name: &str) -> Option<Self> {
-        let mut command = Command::new("sh");
+        let mut command = crate::tools::command("/bin/sh");
         // The sandbox does not work as root, as in containers; the pages are trusted.
         command.args([
             "-c",
@@ -57,7 +56,7 @@ impl Process {
         let mut browser = Self { calls: process.stdin.take().expect("a pipe"), messages, last_id: 0 };
         // Check that it responds: on some systems the executable is a stub that only prints installation instructions.
         let id = browser.send(json!({ "method": "Browser.getVersion" }))?;
-        (browser.messages.recv_timeout(TIMEOUT).ok()?["id"] == id).then_some(browser)
+        (browser.messages.recv_timeout(HANG_LIMIT).ok()?["id"] == id).then_some(browser)
     }
 
     /// Sends a call and returns its ID, or `None` if the browser has exited.
@@ -112,7 +111,7 @@ impl Browser {
     /// Returns the next response or the next event for this tab. Skips events for other tabs.
     fn read(&mut self) -> Json {
         loop {
-            let message = self.process.messages.recv_timeout(TIMEOUT).expect("the browser responds in time");
+            let message = self.process.messages.recv_timeout(HANG_LIMIT).expect("the browser responds in time");
             if message.get("id").is_some() || message["sessionId"] == self.session {
                 return message;
             }

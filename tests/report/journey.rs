@@ -5,7 +5,6 @@ use serde_json::{Value as Json, json};
 use crate::report::Store;
 use crate::report::browser::Browser;
 use crate::report::page::{assert_no_errors, center_of, open_report, settle};
-use crate::skip::skip;
 
 /// The failing test from `docs/debugging.md`. Jitter is off so that its timestamps do not depend on the timing model.
 const FAILURE: &str = "-w broadcast --bin PROGRAM --seed 1 --jitter none \
@@ -13,8 +12,7 @@ const FAILURE: &str = "-w broadcast --bin PROGRAM --seed 1 --jitter none \
                        --nemesis partition --nemesis-interval 3";
 
 fn failed_run() -> Option<Store> {
-    if cfg!(not(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))) {
-        skip("the report of a program in virtual time", "Linux");
+    if !crate::binary::can_trace_python("the report of a program in virtual time") {
         return None;
     }
     let program = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs/broadcast_once.py");

@@ -1,8 +1,9 @@
-//! Tests the size, load time and panning performance of a report with very many messages.
+//! Measures the size, load time and panning performance of reports. These figures depend on the machine, so only
+//! `.ci/thorough` checks them.
 
 use serde_json::json;
 
-use crate::report::page::{assert_no_errors, center_of, open_report, settle};
+use crate::report::page::{CHALLENGE_3D, assert_no_errors, center_of, open_report, settle};
 use crate::report::{Store, print_uncaptured};
 
 /// Options for a run with more than [`MIN_MESSAGES`] messages.
@@ -16,6 +17,20 @@ const MAX_LOAD_MS: f64 = 5_000.0;
 const FRAMES: u64 = 120;
 /// Maximum number of DOM elements. The report needs far fewer, but one element per message would far exceed this.
 const MAX_ELEMENTS: u64 = 3_000;
+
+/// Maximum load time in milliseconds for the report of [`CHALLENGE_3D`]. Loading usually takes a fifth of this.
+const MAX_ORDINARY_LOAD_MS: f64 = 3_000.0;
+
+#[test]
+#[ignore = "a benchmark: run by .ci/thorough"]
+fn an_ordinary_report_opens_quickly() {
+    let store = Store::with_run(CHALLENGE_3D);
+    let Some(mut browser) = open_report(&store) else { return };
+    let load_ms = browser.evaluate("performance.getEntriesByType('navigation')[0].loadEventEnd");
+    let load_ms = load_ms.as_f64().expect("a time");
+    print_uncaptured(&format!("the report loaded in {load_ms:.0} ms"));
+    assert!(load_ms < MAX_ORDINARY_LOAD_MS, "{load_ms} ms");
+}
 
 #[test]
 #[ignore = "slow: run by .ci/thorough"]

@@ -2,15 +2,12 @@
 
 use serde_json::json;
 
+use crate::patience::poll_until;
+use crate::report::Store;
 use crate::report::browser::Browser;
-use crate::report::{Store, print_uncaptured};
 use crate::skip::skip;
 
-/// Maximum load time in milliseconds for the report of [`CHALLENGE_3D`]. Loading usually takes a fifth of this; the
-/// margin is for busy machines.
-const MAX_LOAD_MS: f64 = 3_000.0;
-
-const CHALLENGE_3D: &str = "-w broadcast --node-count 25 --time-limit 20 --rate 100 --latency 100 --seed 1";
+pub(super) const CHALLENGE_3D: &str = "-w broadcast --node-count 25 --time-limit 20 --rate 100 --latency 100 --seed 1";
 
 /// Opens the report of the latest run in a browser. Returns `None` if no browser is installed.
 pub(crate) fn open_report(store: &Store) -> Option<Browser> {
@@ -46,13 +43,9 @@ pub(crate) fn center_of(selector: &str) -> String {
 }
 
 #[test]
-fn a_report_opens_quickly_and_its_metrics_equal_the_results() {
+fn the_metrics_of_a_report_equal_the_results() {
     let store = Store::with_run(CHALLENGE_3D);
     let Some(mut browser) = open_report(&store) else { return };
-    let load_ms = browser.evaluate("performance.getEntriesByType('navigation')[0].loadEventEnd");
-    let load_ms = load_ms.as_f64().expect("a time");
-    print_uncaptured(&format!("the report loaded in {load_ms:.0} ms"));
-    assert!(load_ms < MAX_LOAD_MS, "{load_ms} ms");
     let results = store.results();
     for (figure, pointer) in [
         ("ok-count", "/stats/ok-count"),
@@ -185,8 +178,7 @@ fn the_diagram_can_be_zoomed_and_filtered_by_type_and_node() {
     assert!((width(&mut browser) - whole / 2.0).abs() < 1.0);
     browser.click(&center_of("#diagram"));
     browser.wheel(&center_of("#diagram"), -500);
-    browser.evaluate("new Promise((done) => setTimeout(done, 200))");
-    assert!(width(&mut browser) < whole / 3.0, "the wheel should zoom once the diagram has the focus");
+    poll_until("the wheel to zoom the focused diagram", || (width(&mut browser) < whole / 3.0).then_some(()));
 
     browser.click(&center_of("#zoom-all"));
     let everything = browser.evaluate("diagram.chosen.length").as_u64().expect("a count");

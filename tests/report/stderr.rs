@@ -1,6 +1,6 @@
 //! Tests how the report shows the nodes' stderr.
 
-use crate::explain::run::is_possible;
+use crate::binary::can_trace_python;
 use crate::report::Store;
 use crate::report::page::{assert_no_errors, open_report};
 
@@ -9,7 +9,7 @@ const CRASHING_READER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explai
 
 #[test]
 fn a_message_is_shown_with_the_stderr_that_its_receiver_wrote_on_delivery() {
-    if !is_possible() {
+    if !can_trace_python("the report of a program in virtual time") {
         return;
     }
     let store =

@@ -2,29 +2,16 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use serde_json::json;
 
+use crate::patience::poll_until;
 use crate::report::Store;
 use crate::report::page::{assert_no_errors, center_of, open_report, settle};
 
-/// Maximum time to wait for a download.
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Waits until an SVG file has been downloaded completely, and returns its contents.
-#[expect(clippy::disallowed_methods, reason = "the test has to poll for the download")]
 fn await_download(file: &Path) -> String {
-    let start = Instant::now();
-    loop {
-        if let Ok(text) = fs::read_to_string(file)
-            && text.ends_with("</svg>")
-        {
-            return text;
-        }
-        assert!(start.elapsed() < DOWNLOAD_TIMEOUT, "{} was not downloaded in time", file.display());
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    poll_until("a download", || fs::read_to_string(file).ok().filter(|text| text.ends_with("</svg>")))
 }
 
 #[test]

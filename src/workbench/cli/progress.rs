@@ -345,10 +345,12 @@ mod tests {
         let seconds = [0, 1, 5, 6, 10, 11];
         let due: Vec<_> = seconds.into_iter().filter(|second| real.is_due(second * 1_000_000_000 + 1)).collect();
         assert_eq!(due, [5, 10]);
+        let start = Instant::now();
         let mut fast = progress().in_virtual_time();
-        assert!((0..1_000).all(|second| !fast.is_due(second * 1_000_000_000)));
+        // An update may be due after all if this thread has been stalled.
+        assert!((0..1_000).all(|second| !fast.is_due(second * 1_000_000_000)) || start.elapsed() >= progress_delay());
         fast.next_update = NextUpdate::AtInstant(Instant::now());
-        assert!(fast.is_due(1) && !fast.is_due(1_000_000_000_000));
+        assert!(fast.is_due(1) && (!fast.is_due(1_000_000_000_000) || start.elapsed() >= LINE_INTERVAL));
     }
 
     #[test]

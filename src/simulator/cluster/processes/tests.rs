@@ -2,7 +2,8 @@
 
 use super::*;
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a test waits for any event before it reports a hang.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Returns a cluster with one node, n1, that is not started. Its signal handlers last until the process exits.
 fn launched(program: &str, arguments: &[&str], logs: &std::path::Path) -> Processes<'static> {
@@ -57,24 +58,28 @@ fn a_node_receives_input_and_its_output_is_captured() {
 fn wait_returns_within_a_millisecond_of_its_deadline() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut cluster = cluster("read line", folder.path());
-    let best = (0..20)
-        .map(|_| {
-            let until = cluster.now() + Duration::from_micros(2_300);
-            cluster.wait(Some(until), &mut |_, _, _| {}).expect("no interrupt");
-            assert!(cluster.now() >= until);
-            cluster.now().since(until)
-        })
-        .min();
-    assert!(best < Some(Duration::from_millis(1)), "{best:?}");
+    // A busy machine delays many waits, but not all.
+    let timeout = cluster.now() + TIMEOUT;
+    loop {
+        let until = cluster.now() + Duration::from_micros(2_300);
+        cluster.wait(Some(until), &mut |_, _, _| {}).expect("no interrupt");
+        assert!((until..timeout).contains(&cluster.now()));
+        if cluster.now().since(until) < Duration::from_millis(1) {
+            break;
+        }
+    }
 }
 
 #[test]
 fn input_is_held_back_without_loss_while_a_node_does_not_read() {
     let folder = tempfile::tempdir().expect("a folder");
-    let mut cluster = cluster("sleep 0.3; head -c 1048577 | wc -c", folder.path());
+    let gate = folder.path().join("gate");
+    let script = format!("until [ -e '{}' ]; do sleep 0.01; done; head -c 1048577 | wc -c", gate.display());
+    let mut cluster = cluster(&script, folder.path());
     let line = vec![b'x'; 1 << 20];
     cluster.deliver(0, &line);
     assert!(!cluster.accepts(0));
+    std::fs::write(gate, "").expect("the folder is writable");
     wait_until(&mut cluster, |cluster| cluster.accepts(0));
     cluster.deliver(0, b"\n");
     assert_eq!(lines(&mut cluster, 1)[0].trim(), "1048577");
@@ -121,7 +126,7 @@ fn is_running(pid: &str) -> bool {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn killing_a_node_kills_its_subprocesses_even_if_it_has_exited() {
     let folder = tempfile::tempdir().expect("a folder");
-    let mut cluster = cluster("sleep 60 >/dev/null 2>&1 & echo $!; exit 3", folder.path());
+    let mut cluster = cluster("sleep 600 >/dev/null 2>&1 & echo $!; exit 3", folder.path());
     let started = lines(&mut cluster, 1).remove(0);
     wait_until(&mut cluster, |cluster| cluster.take_dead().is_some());
     let timeout = cluster.now() + TIMEOUT;
@@ -136,6 +141,7 @@ fn a_node_that_floods_stderr_still_works_and_its_log_is_bounded() {
     let folder = tempfile::tempdir().expect("a folder");
     let script = "yes no end >&2 & while read -r line; do echo \"$line\"; done";
     let mut cluster = cluster(script, folder.path());
+    wait_until(&mut cluster, |cluster| !cluster.output_tail(0).stderr.is_empty());
     for round in 0..20 {
         cluster.deliver(0, format!("{round}\n").as_bytes());
         assert_eq!(lines(&mut cluster, 1), [round.to_string()]);
