@@ -208,6 +208,20 @@ fn the_readme_and_the_front_page_show_the_first_node() {
     assert!(read(&Path::new(ROOT).join("README.md")).contains(code), "README.md must show:\n{code}");
 }
 
+#[test]
+fn every_part_of_the_thorough_checks_is_a_nightly_job() {
+    let [script, workflow] =
+        [".ci/thorough", ".github/workflows/nightly.yml"].map(|path| read(&Path::new(ROOT).join(path)));
+    let list = |text: &str, start: &str, end: char| -> Vec<String> {
+        let (list, _) = text.split_once(start).and_then(|(_, rest)| rest.split_once(end)).expect(start);
+        list.replace(',', " ").split_whitespace().map(str::to_owned).collect()
+    };
+    let defined: Vec<_> =
+        script.lines().filter_map(|line| Some(line.strip_prefix("part_")?.split_once('(')?.0)).collect();
+    assert_eq!(list(&script, "\nparts=(", ')'), defined);
+    assert_eq!(list(&workflow, " part: [", ']'), defined);
+}
+
 /// Returns the protocol sections that `text` cites. Recognizes `protocol §8.3`, `protocol §1.3 to §1.5` and `protocol
 /// §2.4, §10`, even when a citation spans several comment lines.
 fn cited(text: &str) -> Vec<String> {

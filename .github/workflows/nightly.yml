@@ -1,4 +1,4 @@
-# Checks that are too slow to run on every change: .ci/thorough and .ci/arm.
+# Checks that are too slow to run on every change: one job for each part of .ci/thorough, and one for .ci/arm.
 name: Nightly
 on:
   schedule:
@@ -11,12 +11,18 @@ jobs:
   thorough:
     runs-on: ubuntu-24.04
     timeout-minutes: 350
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [tests, servers, workloads, source-lines, swarms, disks, compile-errors, benchmarks, semver, platforms, packages]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
           fetch-depth: 0 # .ci/semver needs the commit of the last release
-      - run: .ci/thorough
+      - run: .ci/thorough "$PART"
+        env:
+          PART: ${{ matrix.part }}
   emulated-arm:
     runs-on: ubuntu-24.04
     container: rust:1-bookworm # zizmor: ignore[unpinned-images] it only runs tests, with the newest compiler
