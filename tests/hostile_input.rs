@@ -1,206 +1,17 @@
-//! Tests nodes with invalid input. A node must never panic, exit, or print a line that Maelstrom would reject.
-//!
-//! After the invalid input, each test checks that the node still replies to a valid request.
+//! Tests node processes with invalid input. A node must keep running, and its errors must quote only the start of a
+//! rejected input and state its full length.
 
-mod corpus;
-mod generators;
-mod quoting;
-mod replication;
+use std::io::Write as _;
+use std::process::{Command, Stdio};
 
-use std::time::Duration;
-
-use crate::host::{Host, init, line};
-use crate::protocol::{self, Participants, SentMessage, is_valid_reply, messages};
-use corpus::corpus;
-use generators::{gossip, json, request, source};
-use gossip_gloomers::node::Node;
-use gossip_gloomers::nodes::{Broadcast, Echo, UniqueIds};
-use proptest::prelude::*;
 use serde_json::Value;
 
-/// Asserts that all messages come from `n0` and are addressed to known participants.
-fn assert_addressed(sent: &[SentMessage]) {
-    let mut participants = Participants::new(["n0", "n1", "n2"]);
-    for message in sent {
-        // A reply goes to whoever sent the request, so accept its destination as a client.
-        if message.integer("in_reply_to").is_some() {
-            participants.add(&message.dest);
-        }
-    }
-    participants.assert_addressed("n0", sent);
-}
-
-/// A node, together with a valid request that it must reply to after any input.
-struct NodeUnderTest<N: Node> {
-    host: Host<N>,
-    valid: &'static str,
-    request_count: i64,
-}
-
-impl<N: Node<Options: Default>> NodeUnderTest<N> {
-    fn new(valid: &'static str) -> Self {
-        Self { host: Host::started(), valid, request_count: 0 }
-    }
-
-    fn feed(&mut self, lines: &[u8]) -> Vec<SentMessage> {
-        let mut sent = self.host.deliver_bytes(lines);
-        sent.extend(self.host.advance(Duration::from_millis(3)));
-        assert_addressed(&sent);
-        sent
-    }
-
-    /// # Panics
-    /// If the node does not reply correctly to the valid request.
-    fn assert_responsive(&mut self) {
-        self.request_count += 1;
-        let body = format!(r#"{{"msg_id":{},{}}}"#, self.request_count, self.valid);
-        let request: Value = serde_json::from_str(&body).expect("the request is valid JSON");
-        let sent = self.host.deliver(&line("c99", "n0", &body));
-        assert!(sent.len() == 1 && sent[0].dest == "c99" && is_valid_reply(&request, &sent[0]), "{sent:?}");
-    }
-}
-
-/// Returns an echo node, a unique-ids node and a broadcast node.
-fn nodes_under_test() -> (NodeUnderTest<Echo>, NodeUnderTest<UniqueIds>, NodeUnderTest<Broadcast>) {
-    (
-        NodeUnderTest::new(r#""type":"echo","echo":{"a":[1,"b"]}"#),
-        NodeUnderTest::new(r#""type":"generate""#),
-        NodeUnderTest::new(r#""type":"read""#),
-    )
-}
-
-/// Feeds each part to every node, and asserts after each part that the node is still responsive.
-fn assert_survived(parts: &[Vec<u8>]) {
-    let (mut echo, mut ids, mut broadcast) = nodes_under_test();
-    for part in parts {
-        echo.feed(part);
-        echo.assert_responsive();
-        ids.feed(part);
-        ids.assert_responsive();
-        broadcast.feed(part);
-        broadcast.assert_responsive();
-    }
-    broadcast.host.advance(Duration::from_secs(60));
-    broadcast.assert_responsive();
-}
-
-#[test]
-fn a_node_survives_every_bad_line() {
-    assert_survived(&corpus());
-}
-
-#[test]
-fn a_node_survives_bad_lines_with_either_line_ending() {
-    let ended: Vec<_> = corpus().into_iter().map(|line| [line.as_slice(), b"\r\n"].concat()).collect();
-    assert_survived(&ended);
-    assert_survived(&[ended.concat()]);
-}
-
-#[test]
-fn a_node_survives_bad_lines_before_init() {
-    for bad in corpus() {
-        let mut host = Host::<Broadcast>::new();
-        let sent = host.deliver_bytes(&bad);
-        assert!(sent.iter().all(|reply| ["init_ok", "error"].contains(&reply.kind())), "{sent:?}");
-        host.deliver(&init("c0", "n0", &["n0", "n1", "n2"]));
-        let mut sent = host.deliver(&line("c99", "n0", r#"{"type":"read","msg_id":1}"#));
-        sent.retain(|message| message.dest == "c99");
-        assert_eq!(sent.iter().map(SentMessage::kind).collect::<Vec<_>>(), ["read_ok"]);
-    }
-}
-
-#[test]
-fn very_long_strings_are_echoed_intact() {
-    let (mut echo, _, mut broadcast) = nodes_under_test();
-    for filler in ["x", "\\n", "\u{e9}", "\\u00e9"] {
-        let giant = filler.repeat(10_000_000 / filler.len());
-        let sent = echo.feed(line("c1", "n0", &format!(r#"{{"type":"echo","msg_id":1,"echo":"{giant}"}}"#)).as_bytes());
-        let expected: String = serde_json::from_str(&format!("\"{giant}\"")).expect("the text is a valid JSON string");
-        assert_eq!(sent[0].body["echo"].as_str().map(str::len), Some(expected.len()));
-        assert!(sent[0].body["echo"] == *expected);
-        echo.assert_responsive();
-        broadcast.feed(line("c1", "n0", &format!(r#"{{"type":"{giant}","msg_id":1}}"#)).as_bytes());
-        broadcast.feed(line(&giant, "n0", r#"{"type":"read","msg_id":1}"#).as_bytes());
-        broadcast.assert_responsive();
-    }
-}
-
-#[test]
-fn values_are_echoed_unchanged() {
-    let (mut echo, ..) = nodes_under_test();
-    for value in [
-        "-0.0",
-        "5e-324",
-        "1.7976931348623157e308",
-        "-9223372036854775808",
-        "18446744073709551615",
-        r#""\u0000\u001f\"\\/""#,
-    ] {
-        let sent = echo.feed(line("c1", "n0", &format!(r#"{{"type":"echo","msg_id":1,"echo":{value}}}"#)).as_bytes());
-        let number = |value: &Value| value.to_string().parse::<f64>().ok();
-        let expected: Value = serde_json::from_str(value).expect("the value is valid JSON");
-        let echoed = &sent[0].body["echo"];
-        assert!(
-            *echoed == expected || number(echoed).is_some_and(|echoed| Some(echoed) == number(&expected)),
-            "{value}: {echoed}"
-        );
-    }
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
-
-    #[test]
-    fn a_node_survives_any_bytes(lines in prop::collection::vec(any::<u8>(), 0..2000)) {
-        assert_survived(&[lines]);
-    }
-
-    #[test]
-    fn a_node_survives_any_json(lines in prop::collection::vec(json(), 0..20)) {
-        assert_survived(&[lines.join("\n").as_bytes().to_vec()]);
-    }
-
-    #[test]
-    fn a_node_survives_any_request(lines in prop::collection::vec((source(), request()), 0..20)) {
-        let lines: String = lines.iter().map(|(src, body)| line(src, "n0", body)).collect();
-        assert_survived(&[lines.as_bytes().to_vec()]);
-    }
-
-    #[test]
-    fn a_node_survives_messages_with_corrupted_bytes(
-        body in prop_oneof![request(), gossip()],
-        changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
-    ) {
-        let mut line = line("n1", "n0", &body).into_bytes();
-        for (at, byte) in changes {
-            let at = at.index(line.len());
-            line[at] = byte;
-        }
-        assert_survived(&[line]);
-    }
-
-    #[test]
-    fn a_replica_survives_invalid_values_in_every_field(
-        messages in prop::collection::vec((source(), gossip(), 0..700_u64, any::<bool>()), 1..40),
-    ) {
-        let mut node = NodeUnderTest::<Broadcast>::new(r#""type":"read""#);
-        for (number, (src, body, pause_ms, broadcasts)) in messages.into_iter().enumerate() {
-            node.feed(line(src, "n0", &body).as_bytes());
-            if broadcasts {
-                let body = format!(r#"{{"type":"broadcast","message":{number},"msg_id":1}}"#);
-                node.feed(line("c3", "n0", &body).as_bytes());
-            }
-            let sent = node.host.advance(Duration::from_millis(pause_ms));
-            assert_addressed(&sent);
-        }
-        node.assert_responsive();
-        node.host.advance(Duration::from_secs(20));
-        node.assert_responsive();
-    }
-}
+use crate::corpus::{GIANT, MAX_OUTPUT, corpus, giant};
+use crate::host::{init, line};
+use crate::protocol::{self, SentMessage, assert_addressed, is_valid_reply, messages};
 
 /// Runs a node binary with the given input and returns the messages that it prints.
-fn output(program: &str, input: &[u8]) -> Vec<SentMessage> {
+fn sent_by(program: &str, input: &[u8]) -> Vec<SentMessage> {
     let sent = messages(&protocol::output_of(program, input));
     assert_addressed(&sent);
     sent
@@ -217,7 +28,7 @@ fn node_processes_survive_the_whole_corpus_in_one_burst() {
     ] {
         // The final line is sent without a newline.
         let valid = line("c99", "n0", body);
-        let sent = output(
+        let sent = sent_by(
             program,
             &[start.as_bytes(), &garbage, start.as_bytes(), &garbage, valid.trim_end().as_bytes()].concat(),
         );
@@ -236,31 +47,96 @@ fn a_node_process_survives_very_long_lines_and_carriage_returns() {
         + "\n"
         + &line("c1", "n0", &giant);
     let text = text.replace('\n', "\r\n") + &line("c2", "n0", r#"{"type":"echo","msg_id":2,"echo":2}"#);
-    let sent = output(env!("CARGO_BIN_EXE_echo"), text.as_bytes());
+    let sent = sent_by(env!("CARGO_BIN_EXE_echo"), text.as_bytes());
     let sizes: Vec<_> =
         sent.iter().map(|reply| reply.body.get("echo").map_or(0, |echo| echo.to_string().len())).collect();
     assert_eq!(sizes, [0, 10_000_002, 10_000_002, 1]);
 }
 
+/// Runs a program with the given input and returns its stdout and stderr.
+fn output(program: &str, arguments: &[&str], input: String) -> (String, String) {
+    let mut command = Command::new(program);
+    command.args(arguments).env("RUST_LOG", "trace");
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the program starts");
+    let mut to = child.stdin.take().expect("stdin is piped");
+    let writer = std::thread::Builder::new().spawn(move || to.write_all(input.as_bytes()));
+    let output = child.wait_with_output().expect("the program exits at EOF");
+    // A program that rejects its arguments does not read its input.
+    let _ = writer.expect("spawn a thread").join().expect("the writer does not panic");
+    let text = |bytes| String::from_utf8(bytes).expect("UTF-8");
+    (text(output.stdout), text(output.stderr))
+}
+
+/// Sends `init` followed by the long line `bad`, and asserts that the error is short and includes the length.
+fn assert_brief(program: &str, bad: &str) {
+    let start = init("c0", "n0", &["n0"]);
+    let (stdout, stderr) = output(program, &[], format!("{start}{bad}"));
+    let shown: String = bad.chars().filter(|character| *character != 'é').collect();
+    assert!(!stderr.is_empty(), "{shown} is not reported");
+    assert!(
+        stderr.len() <= MAX_OUTPUT && stdout.len() <= MAX_OUTPUT,
+        "{shown}: {} and {} bytes",
+        stdout.len(),
+        stderr.len()
+    );
+    let length = stderr.split(|character: char| !character.is_ascii_digit()).filter_map(|digits| digits.parse().ok());
+    assert!(
+        length.max().is_some_and(|length: usize| length >= GIANT),
+        "{shown}: the error does not state the length: {stderr}"
+    );
+}
+
 #[test]
-fn the_test_parser_rejects_what_maelstrom_rejects() {
-    for bad in [
-        "",
-        "x",
-        "[]",
-        "7",
-        "{}",
-        r#"{"src":"n0","body":{"type":"x"}}"#,
-        r#"{"src":"n0","dest":7,"body":{"type":"x"}}"#,
-        r#"{"src":"n0","dest":"c1","body":7}"#,
-        r#"{"src":"n0","dest":"c1","extra":1,"body":{"type":"x"}}"#,
-        r#"{"src":"n0","dest":"c1","body":{"type":"x","type":"y"}}"#,
-        r#"{"src":"n0","dest":"c1","body":{"type":"x"}} {}"#,
-        r#"{"src":"n0","dest":"c1","body":{"type":"x","in_reply_to":1.0}}"#,
-        "{\"src\":\"n0\",\"dest\":\"c1\",\"body\":{\"type\":\"\t\"}}",
+fn every_rejection_is_brief_on_stderr_and_in_the_reply() {
+    let giant = giant();
+    let body = |body: &str| line("c1", "n0", &body.replace('#', &giant));
+    let (kafka, counter, txn) =
+        (env!("CARGO_BIN_EXE_kafka"), env!("CARGO_BIN_EXE_pn-counter"), env!("CARGO_BIN_EXE_txn"));
+    for (program, bad) in [
+        (counter, body(r##"{"type":"#","msg_id":1}"##)),
+        (counter, body(r##"{"type":"#"}"##)),
+        (counter, body(r##"{"type":"add","delta":"#","msg_id":1}"##)),
+        (counter, line(&giant, "n0", r#"{"type":"read","msg_id":1}"#)),
+        (counter, line(&giant, "n0", &format!(r#"{{"type":"{giant}","msg_id":1}}"#))),
+        (counter, line("n1", &giant, &format!(r#"{{"type":"{giant}","msg_id":1}}"#))),
+        (counter, format!("{giant}\n")),
+        (counter, format!("{{\"src\":\"{giant}\"}}\n")),
+        (counter, format!("{{\"src\":\"c1\",\"dest\":\"n0\",\"body\":\"{giant}\"}}\n")),
+        (kafka, body(r##"{"type":"#","msg_id":1}"##)),
+        (txn, body(r##"{"type":"#","txn":"#","msg_id":1}"##)),
     ] {
-        assert!(protocol::message(bad).is_err(), "{bad}");
+        assert_brief(program, &bad);
     }
-    let valid = protocol::message(r#"{"src":"n0","dest":"c1","body":{"type":"x","in_reply_to":1}}"#);
-    assert_eq!(valid.map(|message| message.integer("in_reply_to")), Ok(Some(1)));
+}
+
+#[test]
+fn a_rejected_init_and_a_rejected_argument_are_reported_briefly() {
+    let (giant, program) = (giant(), env!("CARGO_BIN_EXE_broadcast"));
+    for bad in [
+        line("c0", &giant, r#"{"type":"init","node_id":"n0","node_ids":["n0"],"msg_id":1}"#),
+        line("c0", "n0", &format!(r#"{{"type":"init","node_id":"{giant}","node_ids":["{giant}"],"msg_id":1}}"#)),
+        line("c0", "n0", &format!(r#"{{"type":"init","node_id":"n0","node_ids":["n0","{giant}"],"msg_id":1}}"#)),
+        line("c0", "n0", &format!(r#"{{"type":"init","node_id":"{giant}","node_ids":["n0"],"msg_id":1}}"#)),
+        line(&giant, "n0", r#"{"type":"init","node_id":"n0","node_ids":["n0"],"msg_id":1}"#),
+    ] {
+        let (stdout, stderr) = output(program, &[], bad);
+        assert!(
+            !stderr.is_empty() && stderr.len() <= MAX_OUTPUT && stdout.len() <= MAX_OUTPUT,
+            "{stdout:.300} {stderr:.300}"
+        );
+    }
+    let long = "é".repeat(50_000);
+    for (program, arguments) in [
+        (program, [long.as_str()].as_slice()),
+        (program, &["--max-staleness", &long]),
+        (env!("CARGO_BIN_EXE_echo"), &[&long]),
+    ] {
+        let (_, stderr) = output(program, arguments, String::new());
+        assert!(stderr.contains("100000 bytes") && stderr.len() <= MAX_OUTPUT, "{stderr:.300}");
+    }
 }

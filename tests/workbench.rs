@@ -10,6 +10,7 @@ mod main_phase;
 mod patience;
 mod programs;
 mod prose;
+#[path = "../src/runtime/tests/protocol.rs"]
 mod protocol;
 mod recordings;
 mod report;

@@ -3,7 +3,7 @@
 //! Benchmark IDs have the form `subject/case/contender`. Each case compares our code with a naive baseline. Both
 //! versions do the complete job, and their results are checked against each other before they are timed.
 
-#[path = "../../tests/bare_node.rs"]
+#[path = "../../src/runtime/tests/bare_node.rs"]
 mod bare_node;
 mod codec;
 mod contender;

@@ -122,6 +122,18 @@ impl Participants {
     }
 }
 
+/// Asserts that all messages come from `n0` and are addressed to known participants.
+pub(crate) fn assert_addressed(sent: &[SentMessage]) {
+    let mut participants = Participants::new(["n0", "n1", "n2"]);
+    for message in sent {
+        // A reply goes to whoever sent the request, so accept its destination as a client.
+        if message.integer("in_reply_to").is_some() {
+            participants.add(&message.dest);
+        }
+    }
+    participants.assert_addressed("n0", sent);
+}
+
 /// Returns whether `reply` is a valid reply to `request`: it has the right type and fields, and no other fields.
 pub(crate) fn is_valid_reply(request: &Value, reply: &SentMessage) -> bool {
     let field = |key: &str| reply.body.get(key);

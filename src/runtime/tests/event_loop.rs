@@ -7,5 +7,4 @@ mod descriptors;
 mod echo;
 mod flags;
 mod long_lines;
-mod served;
 mod timers;

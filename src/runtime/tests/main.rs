@@ -1,0 +1,21 @@
+//! Integration tests that run the runtime in this process: the event loop, the engine, the replicated logs and the
+//! built-in nodes. They compute a lot, so they belong to this crate, which is optimized in tests. `tests/nodes.rs` at
+//! the root of the repository tests the nodes as processes.
+
+mod allocations;
+mod bare_node;
+mod bounds;
+mod engine;
+mod event_loop;
+mod g_counter;
+mod host;
+mod hostile_input;
+mod kv;
+mod no_alloc;
+mod own_records;
+#[path = "../../../tests/patience.rs"]
+mod patience;
+mod protocol;
+mod replicas;
+#[path = "../../../tests/skip.rs"]
+mod skip;
