@@ -28,7 +28,7 @@ pub(crate) fn shell(folder: &Path, line: &str) -> Command {
     shell
 }
 
-/// Returns whether programs can run in virtual time here. If they cannot, reports that the test of `subject` is skipped.
+/// Returns whether programs can run in virtual time here. If not, reports that the test of `subject` is skipped.
 #[track_caller]
 pub(crate) fn can_trace(subject: &str) -> bool {
     static IS_ALLOWED: LazyLock<bool> = LazyLock::new(|| {

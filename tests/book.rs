@@ -79,7 +79,15 @@ fn rust_nodes_in_the_docs_match_the_tested_examples() {
 
 #[test]
 fn every_cargo_target_named_in_the_docs_exists() {
-    let packages = [".", "benches", "benches/contenders/storage", "benches/figures", "benches/race", "benches/suite"];
+    let packages = [
+        ".",
+        "src/runtime",
+        "benches",
+        "benches/contenders/storage",
+        "benches/figures",
+        "benches/race",
+        "benches/suite",
+    ];
     let manifests = packages.map(|folder| fs::read_to_string(Path::new(ROOT).join(folder).join("Cargo.toml")));
     let manifests = manifests.map(|text| text.expect("a manifest")).concat();
     let exists = |name: &str| {

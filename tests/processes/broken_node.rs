@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use broken::{EXIT_STATUS, GARBAGE, GOOD_REQUESTS, LAST_GARBAGE_LINE, WITNESS_VARIABLE};
 
-/// Maximum lifetime of a process that deliberately does not exit, so that a failed test does not leak it for long. It is
-/// longer than a test waits for an exit.
+/// Maximum lifetime of a process that deliberately does not exit, so that a failed test does not leak it for long. It
+/// is longer than a test waits for an exit.
 const MAX_LIFETIME: Duration = Duration::from_secs(300);
 
 /// A line from the workbench, which writes compact JSON.

@@ -167,13 +167,13 @@ fn a_bad_init_reply_is_diagnosed() {
 #[test]
 fn a_bad_topology_reply_is_diagnosed() {
     let options = "-w broadcast --node-count 1 --time-limit 2";
-    let reason = with_slack(|_| abort_reason("refuses-topology", options), |reason| !reason.contains("did not reply"));
+    let reason = abort_reason("refuses-topology", options);
     assert!(
         reason.ends_with("n0 replied to topology with error 10 (not-supported): topology not supported"),
         "{reason}"
     );
-    let reason = abort_reason("ignores-topology", options);
-    assert!(reason.ends_with("n0 did not reply to topology within 5 s"), "{reason}");
+    let reason = abort_reason("ignores-topology", &format!("{options} --client-timeout 1"));
+    assert!(reason.ends_with("n0 did not reply to topology within 1 s"), "{reason}");
 }
 
 #[test]

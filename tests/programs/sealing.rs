@@ -115,8 +115,8 @@ fn proc_shows_only_the_processes_and_sockets_of_the_node() {
 #[test]
 fn a_long_computation_takes_no_time_and_leaves_the_run_exact() {
     let Some((_folder, node)) = program("machine.py") else { return };
-    // The tracer first examines a thread after 0.1 s of processor time and interrupts it after 4 s, so compute for about
-    // half a second, whatever the speed of the machine.
+    // The tracer first examines a thread after 0.1 s of processor time and interrupts it after 4 s, so compute for
+    // about half a second, whatever the speed of the machine.
     let sample = "import time; began = time.process_time(); sum(n * n % 7 for n in range(500_000)); \
                   print(round(500_000 * 0.5 / (time.process_time() - began)))";
     let rounds = tools::probe(&format!("python3 -c '{sample}'")).expect("Python is installed");
