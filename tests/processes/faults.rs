@@ -172,8 +172,8 @@ fn a_bad_topology_reply_is_diagnosed() {
         reason.ends_with("n0 replied to topology with error 10 (not-supported): topology not supported"),
         "{reason}"
     );
-    let reason = abort_reason("ignores-topology", &format!("{options} --client-timeout 1"));
-    assert!(reason.ends_with("n0 did not reply to topology within 1 s"), "{reason}");
+    let reason = abort_reason("ignores-topology", &format!("{options} --client-timeout 5"));
+    assert!(reason.ends_with("n0 did not reply to topology within 5 s"), "{reason}");
 }
 
 #[test]
