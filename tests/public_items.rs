@@ -342,7 +342,8 @@ fn the_public_items_match_the_list() {
 fn every_public_item_of_an_earlier_release_still_exists() {
     let list = |path: &str| read(&Path::new(ROOT).join("tests").join(path));
     let present = list("public_items.txt");
-    let released = ["37cb4ea", "dc6be48"].map(|release| list(&format!("earlier/{release}/public_items.txt"))).concat();
+    let commits = ["37cb4ea", "dc6be48", "26c0c50"];
+    let released = commits.map(|release| list(&format!("earlier/{release}/public_items.txt"))).concat();
     // These types appear in signatures but were never exported, so no program can refer to them by name.
     let released = released.replace("&Wires", "&SocketLinks").replace("&Moment", "&TestSnapshot");
     let present: BTreeSet<_> = present.lines().map(normalize).collect();

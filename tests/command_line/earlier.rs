@@ -9,18 +9,20 @@ use super::{gloomers, mentions};
 
 const EARLIER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/earlier");
 
-#[test]
-fn command_lines_from_earlier_releases_keep_their_exit_codes() {
+/// Runs each command line in a shell, all in one folder, and checks the exit status in front of it.
+fn assert_exit_codes(lines: &str) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     for (name, text) in [("nodes.txt", "a\nb\n"), ("kill.toml", "[[step]]\nat = '1s'\ndo = 'kill n1'\n")] {
         fs::write(folder.path().join(name), text).expect("the folder is writable");
     }
-    for line in include_str!("../earlier/command_lines.txt").lines().filter(|line| !line.starts_with('#')) {
+    for line in lines.lines().filter(|line| !line.starts_with('#')) {
         let (status, words) = line.split_once(' ').expect("a status and a command");
         let output = crate::tools::command("/bin/sh")
             .args(["-c", &format!("exec \"$BINS\"/gloomers {words}")])
             .env("BINS", Path::new(env!("CARGO_BIN_EXE_gloomers")).parent().expect("a folder"))
             .env("EARLIER", EARLIER)
+            .env("PROGRAMS", format!("{EARLIER}/26c0c50/programs"))
+            .env("SWARM", "swarm --seeds 1 --time-limit 2 --node-count 2 --quiet")
             .env("SHORT", "test --virtual-time --time-limit 5 --seed 5")
             .current_dir(folder.path())
             .output()
@@ -30,21 +32,94 @@ fn command_lines_from_earlier_releases_keep_their_exit_codes() {
 }
 
 #[test]
+fn command_lines_from_earlier_releases_keep_their_exit_codes() {
+    assert_exit_codes(include_str!("../earlier/command_lines.txt"));
+}
+
+#[test]
+#[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
+fn command_lines_that_trace_programs_keep_their_exit_codes() {
+    if crate::explain::run::is_possible() {
+        assert_exit_codes(include_str!("../earlier/traced_command_lines.txt"));
+    }
+}
+
+#[test]
 fn run_folders_from_earlier_releases_can_be_checked_and_explained() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    // These details can only come from the stored message journal and the stored cause.
-    for (release, lost, details) in [
-        ("37cb4ea", 4, &["message 43", "[n0 n1 | n2]"][..]),
-        ("dc6be48", 3, &["message 25", "the 2nd message from n2 to n0 (gossip) is lost", "/cause.toml"]),
+    // These details can only come from the stored message journal, cause, minimal test and source lines.
+    for (path, lost, details) in [
+        ("37cb4ea/run", 4, &["message 43", "[n0 n1 | n2]"][..]),
+        ("dc6be48/run", 3, &["message 25", "the 2nd message from n2 to n0 (gossip) is lost", "/cause.toml"]),
+        ("26c0c50/run", 0, &["[n0 | n1]", "the 1st message from n1 to n0 (news) is dropped", "in the minimal test"]),
+        ("26c0c50/python", 0, &["`news` (message 11) was sent at broadcast_once.py:12 in broadcast"]),
     ] {
-        let run = format!("{EARLIER}/{release}/run");
+        let run = format!("{EARLIER}/{path}");
         let (status, results) = gloomers(folder.path(), &["check", &run, "-w", "broadcast", "--json"]);
         let results: Value = serde_json::from_str(&results).unwrap_or_else(|error| panic!("{error}: {results}"));
-        assert_eq!((status, &results["workload"]["lost"][0]), (Some(1), &Value::from(lost)), "{release}");
+        assert_eq!((status, &results["workload"]["lost"][0]), (Some(1), &Value::from(lost)), "{path}");
 
         let (status, text) = gloomers(folder.path(), &["explain", &run]);
-        assert!(status == Some(0) && details.iter().all(|detail| mentions(&text, detail)), "{release}: {text}");
+        assert!(status == Some(0) && details.iter().all(|detail| mentions(&text, detail)), "{path}: {text}");
     }
+}
+
+#[test]
+fn a_run_of_26c0c50_with_client_programs_keeps_its_assertions_and_its_checkers_findings() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let (status, text) = gloomers(folder.path(), &["explain", &format!("{EARLIER}/26c0c50/clients")]);
+    let details = ["c1 violated always \"the door is shut\"", "client.sh:1", "a client knocked", "c1 invoked knock 1"];
+    assert!(status == Some(0) && details.iter().all(|detail| mentions(&text, detail)), "{text}");
+}
+
+/// Copies a run folder of 26c0c50 to `to`.
+fn copy_run(name: &str, to: &Path) {
+    let copied = Command::new("cp").arg("-R").arg(format!("{EARLIER}/26c0c50/{name}")).arg(to).status();
+    assert!(copied.expect("cp starts").success());
+}
+
+#[test]
+#[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
+fn the_runs_of_26c0c50_can_be_replayed() {
+    if !crate::explain::run::is_possible() {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    for (run, operation) in [("run", "5"), ("clients", "1")] {
+        copy_run(run, &folder.path().join(run));
+        let test = folder.path().join(run).join("test.json");
+        let programs = Value::from(format!("{EARLIER}/26c0c50/programs")).to_string();
+        let moved = fs::read_to_string(&test).expect("a test").replace("/tmp/example", programs.trim_matches('"'));
+        fs::write(test, moved).expect("the folder is writable");
+        let (status, text) = gloomers(folder.path(), &["debug", run, "--op", operation]);
+        assert!(status == Some(0) && mentions(&text, "The replay stopped at"), "{run}: {text}");
+    }
+}
+
+#[test]
+fn the_index_of_a_store_shows_the_figures_of_a_run_of_26c0c50() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let runs = folder.path().join("store/broadcast");
+    fs::create_dir_all(&runs).expect("the folder is writable");
+    copy_run("run", &runs.join("20260101T000000.000+0000"));
+    let (status, text) = gloomers(folder.path(), &["test", "-w", "echo", "--virtual-time", "--time-limit", "1"]);
+    assert_eq!(status, Some(0), "{text}");
+    let index = fs::read_to_string(folder.path().join("store/index.html")).expect("an index");
+    assert!(index.contains(">10227<"), "the stable latency is missing: {index}");
+}
+
+#[test]
+fn a_scenario_of_26c0c50_injects_every_kind_of_fault() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let scenario = format!("{EARLIER}/26c0c50/every_action.toml");
+    let line = "test -w broadcast --virtual-time --seed 3 --node-count 3 --time-limit 4 --durable --scenario";
+    let words: Vec<_> = line.split_whitespace().chain([scenario.as_str()]).collect();
+    let (status, text) = gloomers(folder.path(), &words);
+    assert!(status == Some(0) && mentions(&text, "extra request to n1"), "{text}");
+    let history = fs::read_to_string(folder.path().join("store/latest/history.txt")).expect("a history");
+    let faults = ":start-partition :start-one-way :kill :pause :start-slow :start-skew :start-clock-back \
+                  :start-disk-error :start-disk-full :start-fsync-error :start-disk-stall";
+    assert!(faults.split(' ').all(|fault| history.contains(fault)), "{history}");
 }
 
 #[test]
@@ -63,24 +138,37 @@ fn the_scenarios_of_dc6be48_inject_their_faults() {
 }
 
 #[test]
-fn the_shard_reports_of_dc6be48_are_merged_with_all_their_failures() {
+fn shard_reports_from_earlier_releases_are_merged_with_all_their_failures() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let [first, second] = [1, 2].map(|shard| format!("{EARLIER}/dc6be48/shard-{shard}.json"));
-    let (status, text) = gloomers(folder.path(), &["swarm", "merge", &first, &second, "--json", "all.json"]);
-    assert_eq!(status, Some(1), "{text}");
-    assert_eq!(failed_seeds(&folder.path().join("all.json")), [1, 3, 6]);
+    for release in ["dc6be48", "26c0c50"] {
+        let [first, second] = [1, 2].map(|shard| format!("{EARLIER}/{release}/shard-{shard}.json"));
+        let (status, text) = gloomers(folder.path(), &["swarm", "merge", &first, &second, "--json", "all.json"]);
+        assert_eq!(status, Some(1), "{release}: {text}");
+        assert_eq!(failed_seeds(&folder.path().join("all.json")), [1, 3, 6], "{release}");
+    }
 }
 
 #[test]
-fn a_swarm_runs_the_seeds_in_a_corpus_of_dc6be48() {
+fn the_shard_reports_of_26c0c50_keep_their_assertions_and_undecided_tests() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    fs::copy(format!("{EARLIER}/dc6be48/corpus"), folder.path().join("corpus")).expect("the folder is writable");
+    let [first, second] = [1, 2].map(|shard| format!("{EARLIER}/26c0c50/client-shard-{shard}.json"));
+    let (status, text) = gloomers(folder.path(), &["swarm", "merge", &first, &second]);
+    let details = ["1 known, 0 never reached", "the checker program failed"];
+    assert!(status == Some(2) && details.iter().all(|detail| mentions(&text, detail)), "{text}");
+}
+
+#[test]
+fn a_swarm_runs_the_seeds_in_corpora_from_earlier_releases() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let line = "swarm -w broadcast --quiet --time-limit 2 --node-count 2-3 --first-seed 100 --seeds 1 --corpus corpus \
                 --json all.json -- --max-staleness 3600s";
-    let (status, text) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
-    assert_eq!(status, Some(1), "{text}");
-    let seeds = failed_seeds(&folder.path().join("all.json"));
-    assert!(seeds.contains(&1) && seeds.contains(&3), "{text}");
+    for release in ["dc6be48", "26c0c50"] {
+        fs::copy(format!("{EARLIER}/{release}/corpus"), folder.path().join("corpus")).expect("the folder is writable");
+        let (status, text) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
+        assert_eq!(status, Some(1), "{release}: {text}");
+        let seeds = failed_seeds(&folder.path().join("all.json"));
+        assert!(seeds.contains(&1) && seeds.contains(&3), "{release}: {text}");
+    }
 }
 
 /// Returns the seeds of the failures in a swarm's JSON report.
