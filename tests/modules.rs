@@ -1,26 +1,32 @@
-//! Checks that the module dependency graph, derived from the sources, has no cycles.
+//! Checks that the sibling modules in every folder of every crate in `src` have no import cycle.
 //!
-//! The graph covers the top-level modules of each crate in `src`, excluding test code.
-//! `cargo test --test repository graph -- --nocapture` prints it in topological order, one module per line.
+//! The imports are read from the sources, excluding test code. A module includes its submodules, and an import of a
+//! re-exported item counts as an import of the module that defines the item. Cargo forbids cycles among the crates.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-/// The one permitted cycle: a node's handlers receive an outbox, and an outbox is generic over its node.
-const ALLOWED_CYCLE: [&str; 2] = ["runtime::node", "runtime::outbox"];
-
-/// Each crate's folder, and the path prefix that other crates use to refer to it.
-const CRATES: [(&str, &str); 7] = [
-    ("runtime", "gossip_gloomers_runtime::"),
-    ("tracer", "gossip_gloomers_tracer::"),
-    ("inspector", "gossip_gloomers_inspector::"),
-    ("checker", "gossip_gloomers_checker::"),
-    ("simulator", "gossip_gloomers_simulator::"),
-    ("diagnosis", "gossip_gloomers_diagnosis::"),
-    ("workbench", "gossip_gloomers_workbench::"),
+/// The permitted cycles. Each is a folder, and the modules in that folder that may import each other.
+const ALLOWED_CYCLES: [(&str, &str); 4] = [
+    // A node's handlers receive an outbox, and an outbox is generic over its node.
+    ("runtime", "node outbox"),
+    // The results hold the reports of the added checks, and a check's outcome is read from the results.
+    ("simulator/judge", "added assertions checker checks results"),
+    // The configuration holds its programs, whose files add methods to it. The outcome holds the comparison of the
+    // replicas, which can fail with the outcome's error.
+    ("simulator/runner", "config convergence outcome programs subject"),
+    // `descriptor.rs` both defines what each workload describes, and lists the workloads.
+    (
+        "simulator/workload",
+        "bank broadcast counter custom descriptor echo g_set kafka lin_kv mutex queue roles shape txn unique_ids",
+    ),
 ];
 
-type Graph = BTreeMap<String, BTreeSet<String>>;
+/// The name under which the file `foo.rs` appears in the graph of the folder `foo`.
+const PARENT: &str = "super";
+
+/// For each module in a folder, the modules that it imports, each with one of the paths that it uses.
+type Graph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, String>>;
 
 /// Returns a file's code without comments and tests, and the names of the test modules that it declares.
 fn code(text: &str) -> (String, Vec<&str>) {
@@ -42,130 +48,198 @@ fn code(text: &str) -> (String, Vec<&str>) {
     (code, tests)
 }
 
-/// Returns the modules that `code` refers to after `prefix`, each qualified with `folder`.
-fn referenced<'a>(code: &'a str, prefix: &'a str, folder: &'a str) -> impl Iterator<Item = String> + 'a {
-    code.match_indices(prefix).filter_map(move |(at, found)| {
-        let name = code[at + found.len()..].split(|c: char| !c.is_alphanumeric() && c != '_').next()?;
-        name.starts_with(char::is_lowercase).then(|| format!("{folder}::{name}"))
-    })
+/// Splits the identifier at the start of `text` from the rest.
+fn identifier(text: &str) -> (&str, &str) {
+    text.split_at(text.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len()))
 }
 
-/// Appends the top-level module name, path and code for `file` and each of its submodules to `sources`.
-fn collect(module: &str, file: &Path, sources: &mut Vec<(String, PathBuf, String)>) {
-    let text = std::fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
-    let (code, tests) = code(&text);
-    sources.push((module.to_owned(), file.to_owned(), code));
-    let Ok(entries) = file.with_extension("").read_dir() else { return };
-    for path in entries.map(|entry| entry.expect("readable").path()) {
-        let name = path.file_stem().and_then(|name| name.to_str()).expect("UTF-8");
-        if path.extension().is_some_and(|extension| extension == "rs") && !tests.contains(&name) {
-            collect(module, &path, sources);
+/// Appends the paths of a tree such as `a::{b, c::D as E}` to `paths`, each with the name that it would bind in a `use`
+/// declaration. Returns the text after the tree.
+fn expand<'a>(prefix: &str, text: &'a str, paths: &mut Vec<(String, String)>) -> &'a str {
+    if let Some(mut rest) = text.strip_prefix('{') {
+        loop {
+            rest = expand(prefix, rest.trim_start(), paths).trim_start();
+            let Some(next) = rest.strip_prefix(',') else { return rest.strip_prefix('}').unwrap_or(rest) };
+            rest = next;
         }
+    }
+    let (segment, rest) = identifier(text);
+    if let Some(rest) = rest.strip_prefix("::") {
+        return expand(&format!("{prefix}{segment}::"), rest, paths);
+    }
+    let path = format!("{prefix}{segment}");
+    let last = path.trim_end_matches("::self").rsplit("::").next().unwrap_or_default();
+    let (alias, rest) = rest.strip_prefix(" as ").map_or(("", rest), identifier);
+    let name = if alias.is_empty() { last } else { alias };
+    paths.push((path.clone(), name.to_owned()));
+    rest
+}
+
+/// A source file without its tests.
+struct Module {
+    code: String,
+    /// Every path in the code that has several segments.
+    paths: BTreeSet<String>,
+    /// The path behind each name that a `use` declaration binds.
+    bindings: BTreeMap<String, String>,
+}
+
+impl Module {
+    fn of(code: String) -> Self {
+        let (mut paths, mut bindings, mut rest) = (BTreeSet::new(), BTreeMap::new(), code.as_str());
+        while let Some(separator) = rest.find("::") {
+            let before = rest[..separator].trim_end_matches(|c: char| c.is_alphanumeric() || c == '_');
+            let mut found = Vec::new();
+            rest = expand("", &rest[before.len()..], &mut found);
+            for (path, name) in found {
+                if before.ends_with("use ") && identifier(&path).0 != name {
+                    bindings.insert(name, path.clone());
+                }
+                paths.insert(path);
+            }
+        }
+        Self { code, paths, bindings }
     }
 }
 
-/// Returns the top-level module name, path and non-test code of every source file.
-fn sources() -> Vec<(String, PathBuf, String)> {
-    let mut sources = Vec::new();
-    for (prefix, _) in CRATES {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(prefix);
-        for entry in folder.read_dir().expect("a folder") {
-            let path = entry.expect("readable").path();
+/// The modules of all crates, by names such as `runtime/wire/json`.
+struct Sources(BTreeMap<String, Module>);
+
+impl Sources {
+    fn read() -> Self {
+        let mut sources = Self(BTreeMap::new());
+        for entry in Path::new(env!("CARGO_MANIFEST_DIR")).join("src").read_dir().expect("a folder") {
+            let folder = entry.expect("readable").path();
+            if folder.join("lib.rs").exists() {
+                sources.add(&folder.file_name().expect("a name").to_string_lossy(), &folder.join("lib.rs"), &folder);
+            }
+        }
+        sources
+    }
+
+    /// Adds the module in `file`, and its submodules in `folder`.
+    fn add(&mut self, module: &str, file: &Path, folder: &Path) {
+        let text = std::fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
+        let (code, tests) = code(&text);
+        self.0.insert(module.to_owned(), Module::of(code));
+        for path in folder.read_dir().into_iter().flatten().map(|entry| entry.expect("readable").path()) {
             let name = path.file_stem().and_then(|name| name.to_str()).expect("UTF-8");
-            let is_module = path.extension().is_some_and(|extension| extension == "rs");
-            if is_module && name != "lib" {
-                collect(&format!("{prefix}::{name}"), &path, &mut sources);
+            if path.extension().is_some_and(|extension| extension == "rs") && path != file && !tests.contains(&name) {
+                self.add(&format!("{module}/{name}"), &path, &path.with_extension(""));
             }
         }
     }
-    sources
-}
 
-fn graph() -> Graph {
-    let mut graph = Graph::new();
-    for (module, _, code) in sources() {
-        let own = module.split("::").next().unwrap_or_default();
-        let others = CRATES.iter().flat_map(|(folder, prefix)| referenced(&code, prefix, folder));
-        let dependencies = referenced(&code, "crate::", own).chain(others).filter(|used| *used != module);
-        graph.entry(module.clone()).or_default().extend(dependencies);
-    }
-    let modules: BTreeSet<_> = graph.keys().cloned().collect();
-    for dependencies in graph.values_mut() {
-        dependencies.retain(|used| modules.contains(used));
-    }
-    graph
-}
-
-/// Returns the dependencies among a module's own file and its direct submodules.
-fn file_graph(module: &str) -> Graph {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(module);
-    let parent = folder.with_extension("rs");
-    let files = sources().into_iter().filter(|(_, file, _)| *file == parent || file.parent() == Some(&folder));
-    let stem = |file: &Path| file.file_stem().expect("a file name").to_string_lossy().into_owned();
-    let files: BTreeMap<_, _> = files.map(|(_, file, code)| (stem(&file), code)).collect();
-    let parent = stem(&parent);
-    let is_separator = |c: char| !c.is_alphanumeric() && c != '_';
-    let mut graph = Graph::new();
-    for (name, code) in &files {
-        let dependencies = graph.entry(name.clone()).or_default();
-        if *name == parent {
-            let prefixes = code.split(|c| c != ':' && is_separator(c)).filter_map(|path| path.split_once("::"));
-            dependencies.extend(prefixes.map(|(first, _)| first.to_owned()).filter(|first| files.contains_key(first)));
+    /// Returns the module that `path` leads to from the module `from`. A path into another crate leads nowhere, and so
+    /// ends in the module that imports the item.
+    fn resolve<'a>(&'a self, from: &'a str, path: &str) -> &'a str {
+        let mut module = from;
+        for segment in path.split("::") {
+            module = match (segment, self.0.get_key_value(&format!("{module}/{segment}"))) {
+                ("self", _) => module,
+                ("crate", _) => identifier(module).0,
+                ("super", _) => module.rsplit_once('/').map_or(module, |(parent, _)| parent),
+                (_, Some((child, _))) => child,
+                (_, None) => {
+                    let Some(bound) = self.0[module].bindings.get(segment) else { break };
+                    let origin = self.resolve(module, bound);
+                    if !origin.ends_with(&format!("/{segment}")) {
+                        return origin;
+                    }
+                    origin
+                }
+            };
         }
-        for rest in code.split("super::").skip(1).filter(|_| *name != parent) {
-            let group = rest.strip_prefix('{').and_then(|rest| rest.split('}').next());
-            for path in group.map_or(vec![rest], |group| group.split(',').map(str::trim).collect()) {
-                // Anything that is not a sibling module is an item of the parent.
-                let first = path.split(is_separator).next().filter(|first| !first.is_empty());
-                dependencies
-                    .extend(first.map(|first| if files.contains_key(first) { first } else { &parent }.to_owned()));
-            }
+        module
+    }
+
+    /// Returns the imports among the modules in a folder and their [`PARENT`].
+    fn graph(&self, folder: &str) -> Graph<'_> {
+        fn member<'a>(folder: &str, module: &'a str) -> Option<&'a str> {
+            let rest = module.strip_prefix(folder)?;
+            if rest.is_empty() { Some(PARENT) } else { Some(identifier(rest.strip_prefix('/')?).0) }
+        }
+        let mut graph = Graph::new();
+        for (name, module) in &self.0 {
+            let Some(from) = member(folder, name) else { continue };
+            let imports =
+                module.paths.iter().filter_map(|path| Some((member(folder, self.resolve(name, path))?, path)));
+            let imports = imports.filter(|(to, _)| *to != from).map(|(to, path)| (to, path.clone()));
+            graph.entry(from).or_default().extend(imports);
+        }
+        graph
+    }
+
+    /// Like [`Self::graph`], but without the parent, which usually both declares shared types and calls its submodules.
+    fn siblings(&self, folder: &str) -> Graph<'_> {
+        let mut graph = self.graph(folder);
+        graph.remove(PARENT);
+        graph
+    }
+}
+
+/// Returns the imports that are part of a cycle, each as the importing and the imported module.
+fn cyclic_imports<'a>(graph: &Graph<'a>) -> Vec<(&'a str, &'a str)> {
+    let imports = |module: &str| graph.get(module).into_iter().flat_map(BTreeMap::keys).copied();
+    let leads_back = |(from, to): &(&'a str, &'a str)| {
+        let (mut reached, mut next) = (BTreeSet::new(), vec![*to]);
+        while let Some(module) = next.pop() {
+            next.extend(imports(module).filter(|import| reached.insert(*import)));
+        }
+        reached.contains(from)
+    };
+    graph.keys().flat_map(|from| imports(from).map(move |to| (*from, to))).filter(leads_back).collect()
+}
+
+#[test]
+fn no_folder_has_an_import_cycle_except_the_permitted_ones() {
+    let (sources, mut problems) = (Sources::read(), Vec::new());
+    let mut found = Vec::new();
+    for folder in sources.0.keys() {
+        let graph = sources.siblings(folder);
+        let imports = cyclic_imports(&graph);
+        let modules: BTreeSet<_> = imports.iter().map(|(from, _)| *from).collect();
+        let modules = Vec::from_iter(modules).join(" ");
+        if ALLOWED_CYCLES.contains(&(folder, &modules)) {
+            found.push(folder.as_str());
+        } else {
+            problems.extend(imports.iter().map(|(from, to)| format!("{folder}/{from} -> {to}: {}", graph[from][to])));
         }
     }
-    graph
+    assert!(problems.is_empty(), "these imports form cycles:\n{}", problems.join("\n"));
+    assert_eq!(found, ALLOWED_CYCLES.map(|(folder, _)| folder), "a permitted cycle no longer exists");
 }
 
-/// Prints the graph in topological order, and panics if it has a cycle.
-#[expect(clippy::print_stdout, reason = "the tests print the graph on request")]
-fn assert_acyclic(mut graph: Graph) {
-    let mut done = BTreeSet::new();
-    while !graph.is_empty() {
-        let ready =
-            graph.iter().find(|(_, dependencies)| dependencies.is_subset(&done)).map(|(module, _)| module.clone());
-        let Some(module) = ready else {
-            let remaining: Vec<_> = graph
-                .iter()
-                .map(|(module, dependencies)| format!("{module} -> {:?}", &(dependencies - &done)))
-                .collect();
-            panic!("these modules form a cycle:\n{}", remaining.join("\n"));
-        };
-        let dependencies = graph.remove(&module).unwrap_or_default();
-        println!("{module:<22} {}", dependencies.into_iter().collect::<Vec<_>>().join(" "));
-        done.insert(module);
+#[test]
+fn the_gossip_files_have_no_import_cycle_through_their_parent() {
+    assert_eq!(cyclic_imports(&Sources::read().graph("runtime/gossip")), []);
+}
+
+#[test]
+fn a_cycle_is_found_however_its_imports_are_written() {
+    let cycle = |import: &str| {
+        let files = [
+            ("c", "mod f;"),
+            ("c/f", "pub use a::{A, Other as Renamed}; use std::fmt::Debug; pub struct Shared;"),
+            ("c/f/a", "use super::b::B;"),
+            ("c/f/b", ""),
+            ("c/f/b/inner", import),
+        ];
+        let sources = Sources(files.map(|(name, code)| (name.to_owned(), Module::of(code.to_owned()))).into());
+        cyclic_imports(&sources.siblings("c/f")) == [("a", "b"), ("b", "a")]
+    };
+    for import in [
+        "use crate::f::a::A;",
+        "use super::super::a;",
+        "use crate::f::{\n    Shared, b::{self, B},\n    A,\n};",
+        "use crate::f::Renamed;",
+        "use crate::f; fn g() { f::a::g::<u8>() }",
+    ] {
+        assert!(cycle(import), "{import}");
     }
-}
-
-#[test]
-fn the_module_graph_has_no_cycle() {
-    let mut graph = graph();
-    for (half, other) in [(0, 1), (1, 0)] {
-        graph.get_mut(ALLOWED_CYCLE[half]).expect("both modules are in the graph").remove(ALLOWED_CYCLE[other]);
+    for import in ["use crate::f::{Debug, Shared};", "use super::B;", "use other::f::a::A;"] {
+        assert!(!cycle(import), "{import}");
     }
-    assert_acyclic(graph);
-}
-
-#[test]
-fn the_gossip_files_have_no_import_cycle() {
-    assert_acyclic(file_graph("runtime/gossip"));
-}
-
-/// The imports of `ptrace.rs` itself are exempt: it defines `Tracer`, whose fields have types from submodules that also
-/// add methods to `Tracer`.
-#[test]
-fn the_ptrace_submodules_have_no_import_cycle() {
-    let mut graph = file_graph("tracer/ptrace");
-    graph.get_mut("ptrace").expect("the parent file is in the graph").clear();
-    assert_acyclic(graph);
 }
 
 /// Each `match` on the workload is one more place to change when a workload is added. Only the workload's
@@ -174,19 +248,13 @@ fn the_ptrace_submodules_have_no_import_cycle() {
 fn only_descriptors_match_on_the_workload() {
     // Exceptions: the default for `--workload`, and the workload of challenge 3d. `Custom` stands for the absence
     // of a workload.
-    const EXCEPTIONS: [(&str, &str); 2] = [("runner/config.rs", "LinKv"), ("report/challenges.rs", "Broadcast")];
-    for (module, file, code) in sources() {
-        let variants = code.match_indices("WorkloadKind::").map(|(at, found)| &code[at + found.len()..]);
-        for rest in variants.filter(|_| module != "simulator::workload") {
+    const EXCEPTIONS: [(&str, &str); 2] = [("runner/config", "LinKv"), ("report/challenges", "Broadcast")];
+    for (module, Module { code, .. }) in Sources::read().0 {
+        for rest in code.split("WorkloadKind::").skip(1).filter(|_| !module.starts_with("simulator/workload")) {
             let name = rest.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
             let is_variant = name.starts_with(char::is_uppercase) && name.contains(char::is_lowercase);
-            let is_exception =
-                EXCEPTIONS.iter().any(|(place, referenced)| file.ends_with(place) && name == *referenced);
-            assert!(
-                !is_variant || is_exception || name == "Custom",
-                "{} refers to the workload {name}",
-                file.display()
-            );
+            let is_exception = EXCEPTIONS.iter().any(|(place, variant)| module.ends_with(place) && name == *variant);
+            assert!(!is_variant || is_exception || name == "Custom", "{module} refers to the workload {name}");
         }
     }
 }
@@ -198,6 +266,4 @@ fn code_is_distinguished_from_tests() {
     let (code, tests) = code(text);
     assert_eq!(code, "use crate::a::B;\nuse gossip_gloomers_runtime::e::F;\n");
     assert_eq!(tests, ["f"]);
-    assert!(referenced(&code, "crate::", "runtime").eq(["runtime::a"]));
-    assert!(referenced(&code, CRATES[0].1, "runtime").eq(["runtime::e"]));
 }

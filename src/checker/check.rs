@@ -69,10 +69,13 @@ pub use verdict::{CheckReport, Paragraph, Quantiles, Verdict, Violation};
 use crate::edn::{Incomparable, Value};
 use crate::history::{Op, Unpaired};
 use crate::json;
-use crate::quote::quote;
+use crate::quote::{quote, truncate_chars};
 
 /// The number of cases of one anomaly that the mutex, queue and bank checkers explain. More would repeat the first.
 const MAX_EXAMPLES: usize = 3;
+
+/// The maximum length of a whole list of values, in characters.
+const MAX_LIST_CHARS: usize = 160;
 
 /// Settings shared by all checkers.
 #[derive(Debug, Clone, Default)]
@@ -152,6 +155,12 @@ impl CheckReport for CheckError {
 /// Formats a value as JSON for a message. A node may have produced the value, so it is escaped and truncated.
 pub fn quoted(value: &Value) -> String {
     quote(&value.to_json())
+}
+
+/// Joins values with `separator` and truncates the result to [`MAX_LIST_CHARS`].
+fn brief_list<T: AsRef<str>>(values: &[T], separator: &str) -> String {
+    let values: Vec<&str> = values.iter().map(AsRef::as_ref).collect();
+    truncate_chars(&values.join(separator), MAX_LIST_CHARS)
 }
 
 /// Returns `part / whole` as a 32-bit float, the precision that Maelstrom reports.

@@ -30,9 +30,11 @@ mod journey;
 mod logs;
 mod losses;
 mod muted;
+mod operations;
 mod registers;
 mod remarks;
 mod requests;
+mod run_info;
 mod sets;
 mod sites;
 mod sockets;
@@ -49,11 +51,10 @@ use std::mem::{Discriminant, discriminant};
 
 use serde::Serialize;
 
-pub use assertions::{LocatedViolation, violated_assertions};
-pub use clients::ClientPrograms;
+pub use assertions::violated_assertions;
 pub use cost::cost;
 pub use crashes::summarize_crashes;
-pub use evidence::{Evidence, RunInfo};
+pub use evidence::Evidence;
 pub use facts::{
     BatchValue, LocalReply, MessageAt, MessageFrom, NodeAdds, OutcomeCount, PollExchange, QuotedOp, ServiceCall,
     Transaction, TypeCount, Witness,
@@ -61,6 +62,7 @@ pub use facts::{
 pub use faults::{Faults, Outage, OutageKind, PartitionSpan};
 pub use hints::Hint;
 pub use remarks::{BadWrite, Remark};
+pub use run_info::{ClientPrograms, LocatedViolation, RunInfo};
 pub use sites::SOURCE_SEPARATOR;
 pub use sites::{Place, Site, SiteEvent};
 pub use stuck::silent_nodes;

@@ -7,9 +7,11 @@ mod bound;
 mod decode;
 mod deserialize;
 mod json;
+mod malformed;
 mod quote;
 mod reader;
 mod requests;
+mod scalars;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -19,15 +21,15 @@ mod writer;
 pub(crate) use bound::MAX_RECEIVED_OPERATION;
 pub use bound::{Bound, MAX_LINE, MAX_REPLY, REPLY_TOO_LARGE, REQUEST, TooLarge};
 pub use decode::{Decode, DecodeError, Field, Requests, missing};
-pub use deserialize::Malformed;
 pub use json::{Entries, Items, Json};
+pub use malformed::Malformed;
 pub(crate) use quote::ErrorText;
 pub use quote::{MAX_ERROR_TEXT, MAX_QUOTE, Quote};
 pub use reader::{MAX_DEPTH, Message, Reader, Unreadable};
+pub(crate) use scalars::{needs_escape, write_int, write_signed, write_str};
 pub(crate) use text::{Array, elements};
 pub(crate) use value::is_value;
 pub use writer::{Encode, Line, Raw};
-pub(crate) use writer::{needs_escape, write_int, write_signed, write_str};
 
 /// Number of bytes that must follow the lines in a buffer that is parsed in place. The parser ignores their contents
 /// and leaves them unchanged.

@@ -7,6 +7,7 @@
 pub mod assertions;
 pub mod builtin;
 pub mod crash_output;
+mod folders;
 #[cfg_attr(
     not(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64"))),
     allow(dead_code, reason = "probes observe only traced programs")

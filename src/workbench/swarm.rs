@@ -9,6 +9,7 @@ mod case;
 mod coverage;
 mod generate;
 mod report;
+mod rows;
 mod seeds;
 mod undecided;
 

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
-use super::verdict::brief_list;
+use super::brief_list;
 use super::{CheckError, CheckReport, MAX_EXAMPLES, Paragraph, Verdict, Violation, in_words, quoted};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};

@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use super::queue::EXACTLY_ONCE;
-use super::verdict::brief_list;
+use super::brief_list;
 
 /// A part of a requested property that was not checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,8 +23,8 @@ pub enum Caveat {
     MaybeDequeued(usize),
     /// This many undelivered messages do not count as lost, because they were acknowledged after the final drain began.
     EnqueuedAfterDrain(usize),
-    /// This many messages were duplicated, which the queue's consistency model allows.
-    AllowedDuplicates(usize),
+    /// This many messages were duplicated, which the queue's consistency model allows and the named model forbids.
+    AllowedDuplicates(usize, &'static str),
 }
 
 /// The part of a consistency model that is not checked.
@@ -81,10 +80,10 @@ impl fmt::Display for Caveat {
                 "{count} of the messages may still be in the queue, because no successful drain began after their \
                  enqueue"
             ),
-            Self::AllowedDuplicates(count) => write!(
+            Self::AllowedDuplicates(count, model) => write!(
                 f,
                 "the queue duplicated {count} of the messages, which is a failure only with --consistency-models \
-                 {EXACTLY_ONCE}"
+                 {model}"
             ),
             Self::CounterRange => f.write_str(
                 "the adds have too many possible sums, so some reads were only checked against the minimum and \

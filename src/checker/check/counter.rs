@@ -8,7 +8,7 @@ mod reads;
 
 pub use reads::NonFinalReads;
 
-use super::verdict::brief_list;
+use super::brief_list;
 use super::{Caveat, CheckError, CheckReport, Paragraph, Verdict, Violation, quoted};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};

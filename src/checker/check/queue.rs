@@ -299,7 +299,7 @@ impl CheckReport for QueueReport {
         let caveats = [
             (maybe_taken > 0).then_some(Caveat::MaybeDequeued(maybe_taken)),
             (remaining > 0).then_some(Caveat::EnqueuedAfterDrain(remaining)),
-            (duplicated > 0 && !self.is_exactly_once).then_some(Caveat::AllowedDuplicates(duplicated)),
+            (duplicated > 0 && !self.is_exactly_once).then_some(Caveat::AllowedDuplicates(duplicated, EXACTLY_ONCE)),
         ];
         caveats.into_iter().flatten().collect()
     }

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::fmt;
 
-use super::{Caveat, quoted};
+use super::{Caveat, MAX_LIST_CHARS, quoted};
 use crate::edn::Value;
 use crate::quote::truncate_chars;
 
@@ -177,8 +177,6 @@ pub struct Violation {
 const MAX_VALUES: usize = 8;
 /// The maximum length of one listed value, in characters.
 const MAX_VALUE_CHARS: usize = 60;
-/// The maximum length of a whole list of values, in characters.
-const MAX_LIST_CHARS: usize = 160;
 
 impl Violation {
     /// Creates the reason for an unknown verdict on a history that gives no evidence about `property`.
@@ -208,12 +206,6 @@ impl Violation {
 pub(super) fn in_words(report: &impl CheckReport) -> (&'static str, Value) {
     let of_one = |all: &[Paragraph]| (all[0].anomaly, all.iter().map(|it| Value::lines(it.lines())).collect());
     ("in-words", Value::record(report.paragraphs().chunk_by(|one, next| one.anomaly == next.anomaly).map(of_one)))
-}
-
-/// Joins values with `separator` and truncates the result to [`MAX_LIST_CHARS`].
-pub(super) fn brief_list<T: AsRef<str>>(values: &[T], separator: &str) -> String {
-    let values: Vec<&str> = values.iter().map(AsRef::as_ref).collect();
-    truncate_chars(&values.join(separator), MAX_LIST_CHARS)
 }
 
 /// Quantiles of latencies in milliseconds, at the levels that Maelstrom reports.

@@ -1,24 +1,15 @@
 //! Explains violated assertions: the host, the time, the source line, the details, and what had just happened.
 
-use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::cluster::assertions::Violation;
-use serde::{Deserialize, Serialize};
-
 use crate::explain::crashes::last_received;
 use crate::explain::evidence::Evidence;
+use crate::explain::run_info::LocatedViolation;
 use crate::explain::words::seconds;
 use crate::explain::{Explanation, ExplanationStep, Place, Remark, Site, SiteEvent, Topic, hosts, sort_by_time};
+use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers_simulator::cluster::assertions::Violation;
 
 /// A host's last input is listed only if it came within this time before the violation.
 const MAX_INPUT_AGE_US: i64 = 50_000;
-
-/// A violation with its place in the source code. It is stored with the run, because the sources may change later.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LocatedViolation {
-    pub violation: Violation,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub place: Option<Place>,
-}
 
 /// Returns one explanation for each violated assertion, in time order.
 pub fn violated_assertions(evidence: &Evidence<'_>) -> Vec<Explanation> {

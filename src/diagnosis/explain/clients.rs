@@ -3,58 +3,17 @@
 //! A built-in client has one node, but a client program may use any. The node of an operation is therefore taken from
 //! the messages and the socket data that the client sent during the operation.
 
-use std::collections::BTreeMap;
-
+use crate::explain::evidence::{Evidence, OpPair};
+use crate::explain::operations::error_of;
+use crate::explain::{Explanation, ExplanationStep, Topic, sort_by_time};
 use gossip_gloomers_checker::history::{Op, OpKind, Process};
 use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_simulator::runner::ClientFailure;
-use serde::{Deserialize, Serialize};
-
-use crate::explain::evidence::{Evidence, OpPair, span};
-use crate::explain::requests::error_of;
-use crate::explain::{Explanation, ExplanationStep, Topic, sort_by_time};
 
 /// The maximum number of operations that are listed for one anomaly.
 const MAX_OPERATIONS: usize = 8;
 /// The maximum number of characters quoted from an operation's value.
 const MAX_VALUE: usize = 160;
-
-/// The client programs of a run.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClientPrograms {
-    /// The names of their hosts.
-    pub hosts: Vec<String>,
-    /// The failure that ended the test.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failure: Option<ClientFailure>,
-}
-
-/// For each client, the nodes that it sent anything to, with the times in microseconds, in the order of time.
-#[derive(Debug)]
-pub(super) struct Contacts(BTreeMap<String, Vec<(i64, usize)>>);
-
-impl Contacts {
-    pub(super) fn of(evidence: &Evidence<'_>) -> Self {
-        let mut by_client: BTreeMap<String, Vec<_>> = BTreeMap::new();
-        let sent = evidence.journal.records().iter().chain(evidence.journal.transfers());
-        for record in sent.filter(|record| evidence.is_client(&record.src)) {
-            let contact = evidence.node_index(&record.dest).map(|node| (evidence.us(record.sent), node));
-            by_client.entry(record.src.to_string()).or_default().extend(contact);
-        }
-        for contacts in by_client.values_mut() {
-            contacts.sort_unstable();
-        }
-        Self(by_client)
-    }
-
-    /// Returns the node of an operation, if its client contacted exactly one.
-    pub(super) fn only_node(&self, client: &str, operation: OpPair<'_>) -> Option<usize> {
-        let (contacts, during) = (self.0.get(client)?, span(operation));
-        let later = &contacts[contacts.partition_point(|(at, _)| at < during.start())..];
-        let mut nodes = later.iter().take_while(|(at, _)| at <= during.end()).map(|(_, node)| *node);
-        nodes.next().filter(|first| nodes.all(|node| node == *first))
-    }
-}
 
 /// Returns whether the node of every successful operation is known, as the explanations that trace values require.
 pub(super) fn are_nodes_known(evidence: &Evidence<'_>) -> bool {

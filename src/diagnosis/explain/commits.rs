@@ -10,11 +10,11 @@ use crate::explain::Hint;
 use crate::explain::bodies::TracedItem;
 use crate::explain::calls::{self, KvCall};
 use crate::explain::evidence::{Evidence, OpPair};
-use crate::explain::transactions::{items, parts};
+use crate::explain::operations::{parts, written_items};
 
 /// Returns the first hint that matches the service calls of these transactions.
 pub(super) fn hints(evidence: &Evidence<'_>, calls: &[KvCall<'_>], named: &[OpPair<'_>]) -> Vec<Hint> {
-    let mut writes = named.iter().flat_map(|txn| items(txn.0).into_iter().map(move |item| (*txn, item)));
+    let mut writes = named.iter().flat_map(|txn| written_items(txn.0).into_iter().map(move |item| (*txn, item)));
     let hint = writes.find_map(|(txn, item)| {
         aborted(evidence, calls, txn, &item).or_else(|| calls::never_stored(evidence, calls, txn, &item))
     });
@@ -39,7 +39,7 @@ fn aborted(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: OpPair<'_>, item:
 /// Returns a hint if a retried transaction stored a map of all keys, and the map has a value that the transaction's
 /// reads omit.
 fn retried(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: OpPair<'_>) -> Option<Hint> {
-    let (reader, own, attempts) = (txn.1?, items(txn.0), calls::during(evidence, calls, txn));
+    let (reader, own, attempts) = (txn.1?, written_items(txn.0), calls::during(evidence, calls, txn));
     let mut attempts = attempts.into_iter().filter(|call| own.last().is_some_and(|item| call.has(item)));
     let (failed, stored) =
         (attempts.next().filter(|it| it.stored().is_none())?, attempts.find(|it| it.stored().is_some())?);
@@ -60,7 +60,8 @@ fn retried(evidence: &Evidence<'_>, calls: &[KvCall<'_>], txn: OpPair<'_>) -> Op
 /// conflicting call in between.
 fn interleaved(evidence: &Evidence<'_>, calls: &[KvCall<'_>], named: &[OpPair<'_>]) -> Option<Hint> {
     let of = |txn: &OpPair<'_>| {
-        let (keys, writes): (Vec<_>, _) = (parts(txn.0).map(|[_, key, _]| key.to_json()).collect(), items(txn.0));
+        let (keys, writes): (Vec<_>, _) =
+            (parts(txn.0).map(|[_, key, _]| key.to_json()).collect(), written_items(txn.0));
         let is_own = |call: &&KvCall<'_>| match call.stored() {
             Some(_) => writes.iter().any(|item| call.has(item)),
             None => call.action == calls::CallKind::Read && keys.iter().any(|key| calls::is_for(&call.key, key)),

@@ -1,8 +1,7 @@
 //! The inputs to explanations, and the lookups that link them, such as from an operation to its messages.
 
-use std::borrow::Borrow;
 use std::cell::OnceCell;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::RangeInclusive;
 
 use gossip_gloomers_checker::check::sent_values;
@@ -11,66 +10,12 @@ use gossip_gloomers_checker::history::{History, Op, OpKind, Process};
 use gossip_gloomers_checker::json;
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::{Journal, MessageRecord, client_id};
-use gossip_gloomers_simulator::workload::WorkloadKind;
 use gossip_gloomers_simulator::workload::roles::{ENVELOPE, Roles};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::explain::assertions::LocatedViolation;
 use crate::explain::bodies::{ClientValues, TracedItem, ValuePaths};
-use crate::explain::clients::{ClientPrograms, Contacts};
 use crate::explain::facts::MessageAt;
 use crate::explain::faults::Faults;
-
-/// The part of the test configuration and of the outcome that explanations need.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
-pub struct RunInfo {
-    /// The workload.
-    #[serde(serialize_with = "name", deserialize_with = "named")]
-    pub workload: WorkloadKind,
-    /// The names of the nodes.
-    pub nodes: Vec<String>,
-    /// The number of client threads.
-    pub concurrency: usize,
-    /// The consistency models that transactions must satisfy.
-    pub models: Vec<String>,
-    /// Whether every operation must succeed.
-    #[serde(default)]
-    pub is_total: bool,
-    /// Whether the checker tolerated the loss of values on killed nodes.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub excuses_kills: bool,
-    /// Whether the test was cut short because the nodes flooded the network.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_flooded: bool,
-    /// Whether each kill simulated a power failure.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_power_loss: bool,
-    /// A description of the program under test, or empty if unknown.
-    #[serde(default)]
-    pub tested: String,
-    /// The assertions that the programs violated.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub violations: Vec<LocatedViolation>,
-    /// The client programs, if the test had them in place of the built-in clients.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub client_programs: Option<ClientPrograms>,
-}
-
-impl RunInfo {
-    /// Returns the names of the nodes, followed by those of the client programs.
-    pub fn hosts(&self) -> Vec<String> {
-        self.nodes.iter().chain(self.client_programs.iter().flat_map(|clients| &clients.hosts)).cloned().collect()
-    }
-}
-
-fn name<S: Serializer>(workload: impl Borrow<WorkloadKind>, to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_str(workload.borrow().name())
-}
-
-fn named<'de, D: Deserializer<'de>>(from: D) -> Result<WorkloadKind, D::Error> {
-    WorkloadKind::named(&String::deserialize(from)?).map_err(serde::de::Error::custom)
-}
+use crate::explain::run_info::RunInfo;
 
 /// The configuration, history and journal of one run.
 #[derive(Debug)]
@@ -108,6 +53,33 @@ pub(super) fn span((begin, end): OpPair<'_>) -> RangeInclusive<i64> {
 pub(super) struct Exchange<'a> {
     pub(super) requests: Vec<&'a MessageRecord>,
     pub(super) replies: Vec<&'a MessageRecord>,
+}
+
+/// For each client, the nodes that it sent anything to, with the times in microseconds, in the order of time.
+#[derive(Debug)]
+struct Contacts(BTreeMap<String, Vec<(i64, usize)>>);
+
+impl Contacts {
+    fn of(evidence: &Evidence<'_>) -> Self {
+        let mut by_client: BTreeMap<String, Vec<_>> = BTreeMap::new();
+        let sent = evidence.journal.records().iter().chain(evidence.journal.transfers());
+        for record in sent.filter(|record| evidence.is_client(&record.src)) {
+            let contact = evidence.node_index(&record.dest).map(|node| (evidence.us(record.sent), node));
+            by_client.entry(record.src.to_string()).or_default().extend(contact);
+        }
+        for contacts in by_client.values_mut() {
+            contacts.sort_unstable();
+        }
+        Self(by_client)
+    }
+
+    /// Returns the node of an operation, if its client contacted exactly one.
+    fn only_node(&self, client: &str, operation: OpPair<'_>) -> Option<usize> {
+        let (contacts, during) = (self.0.get(client)?, span(operation));
+        let later = &contacts[contacts.partition_point(|(at, _)| at < during.start())..];
+        let mut nodes = later.iter().take_while(|(at, _)| at <= during.end()).map(|(_, node)| *node);
+        nodes.next().filter(|first| nodes.all(|node| node == *first))
+    }
 }
 
 impl<'a> Evidence<'a> {

@@ -22,7 +22,7 @@ use ruzstd::decoding::StreamingDecoder;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::explain::evidence::RunInfo;
+use crate::explain::run_info::RunInfo;
 
 pub use compress::compress;
 

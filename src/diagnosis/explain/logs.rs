@@ -15,8 +15,8 @@ use serde_json::Value as Json;
 use crate::explain::bodies::TracedItem;
 use crate::explain::evidence::{Evidence, Exchange, OpPair};
 use crate::explain::journey::TracedValue;
+use crate::explain::operations::parts;
 use crate::explain::requests::local_reply;
-use crate::explain::transactions::parts;
 use crate::explain::words::list;
 use crate::explain::{
     ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, PollExchange, Remark, Topic, calls,

@@ -13,7 +13,7 @@ use serde_json::Map;
 
 use crate::explain::evidence::Evidence;
 use crate::explain::journey::{Journey, TracedValue};
-use crate::explain::sets::{has, items};
+use crate::explain::operations::{added_items, has};
 use crate::explain::{BatchValue, Claim, ExplanationStep, Hint, Witness, stuck};
 
 /// A sender that has been silent for less than this multiple of its longest retry interval may just be backing off.
@@ -51,7 +51,7 @@ pub(super) fn replaced(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
         |it: &&MessageRecord| &*it.dest == node && it.arrivals().any(|at| (shown..=until).contains(&evidence.us(at)));
     let carriers: HashSet<u64> = journey.carriers.iter().map(|carrier| carrier.id).collect();
     let is_without = |it: &&MessageRecord| !carriers.contains(&it.id);
-    let holds_values = |it: &&MessageRecord| it.kind().is_some_and(|kind| evidence.paths(items).are_in(&kind));
+    let holds_values = |it: &&MessageRecord| it.kind().is_some_and(|kind| evidence.paths(added_items).are_in(&kind));
     let without = evidence.server_messages().filter(is_between).filter(is_without).find(holds_values)?;
     let hint = Hint::ValueReplaced {
         node: node.to_owned(),
@@ -89,7 +89,8 @@ pub(super) fn not_forwarded<'a>(evidence: &Evidence<'a>, journey: &Journey<'_>, 
         let has_it = journey.had(&it.src).is_some_and(|(since, _)| since < it.sent);
         has_it && journey.had(&it.dest).is_none() && it.has_arrived() && evidence.is_node(&it.dest)
     };
-    let carrying = |it: &'a MessageRecord| Some((it, it.kind().filter(|kind| evidence.paths(items).are_in(kind))?));
+    let carrying =
+        |it: &'a MessageRecord| Some((it, it.kind().filter(|kind| evidence.paths(added_items).are_in(kind))?));
     let all = evidence.server_messages().filter(is_without).filter_map(carrying);
     let (record @ MessageRecord { src, dest, .. }, kind) = all.min_by_key(|(it, _)| origin != Some(&*it.src))?;
     let since = journey.had(src).map_or(record.sent, |(since, _)| since);
@@ -111,7 +112,7 @@ pub(super) fn in_batch(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
     };
     let batch = lists(record).find(|list| list.contains(value)).filter(|batch| batch.len() <= MAX_BATCH)?;
     let earlier = evidence.successes().filter(|op| op.time / 1_000 < evidence.us(at) && evidence.node_of(op) == node);
-    let added: Vec<_> = earlier.filter(|op| !items(op).is_empty()).map(|op| op.value.clone()).collect();
+    let added: Vec<_> = earlier.filter(|op| !added_items(op).is_empty()).map(|op| op.value.clone()).collect();
     let came =
         evidence.server_messages().filter(|it| &*it.dest == node && it.id != record.id && it.kind() == record.kind());
     let came: Vec<_> = came.filter(|it| it.arrivals().any(|came| came <= at)).collect();

@@ -9,7 +9,8 @@ use serde_json::Value as Json;
 
 use crate::explain::calls::{self, CallKind, Finding, KvCall};
 use crate::explain::evidence::{Evidence, OpPair, span};
-use crate::explain::requests::{error_of, local_reply, message_step};
+use crate::explain::operations::error_of;
+use crate::explain::requests::{local_reply, message_step};
 use crate::explain::words::{counted, duration, seconds};
 use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, Remark, Topic};
 

@@ -11,6 +11,7 @@ use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 use crate::explain::clients::on_node;
 use crate::explain::evidence::{Evidence, OpPair, span};
 use crate::explain::faults::Outage;
+use crate::explain::operations::error_of;
 use crate::explain::words::{duration, seconds};
 use crate::explain::{
     Claim, Explanation, ExplanationStep, LocalReply, MAX_EXPLAINED, OutcomeCount, Remark, Topic, sort_by_time,
@@ -21,8 +22,6 @@ use crate::explain::{hosts, sockets};
 const MAX_LISTED: usize = 5;
 /// The maximum number of characters quoted from a body.
 const MAX_BODY: usize = 100;
-/// The maximum number of characters quoted from an error. It is generous because the end is often the useful part.
-const MAX_ERROR: usize = 300;
 
 /// Explains the first unsuccessful operation for each combination of operation name and error.
 ///
@@ -64,15 +63,6 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
         if is_decisive(first) { &mut decisive } else { &mut others }.push(explanation);
     }
     [decisive, others]
-}
-
-/// Returns the name of an operation's error. For a malformed reply, returns only what is wrong with the reply.
-pub(super) fn error_of(end: &Op) -> Option<String> {
-    let error = end.error.as_ref()?;
-    let first = error.items().and_then(|mut items| items.next());
-    let name = error.as_keyword().or_else(|| first.as_ref()?.as_keyword()).or_else(|| error.as_str());
-    let fault = end.extra("exception").and_then(|exception| exception.get("data")?.get("fault")?.as_str());
-    Some(truncate_chars(&fault.or(name).map_or_else(|| error.to_json(), str::to_owned), MAX_ERROR))
 }
 
 /// Returns whether a correct node may return this error to reject a request.

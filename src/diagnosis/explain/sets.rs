@@ -9,6 +9,7 @@ use gossip_gloomers_simulator::network::Fate;
 use crate::explain::bodies::TracedItem;
 use crate::explain::evidence::Evidence;
 use crate::explain::journey::TracedValue;
+use crate::explain::operations::{added_items, has};
 use crate::explain::words::{duration, list, seconds, times};
 use crate::explain::{
     Claim, ExplainedAnomalies, Explanation, ExplanationStep, MAX_EXPLAINED, MessageFrom, Remark, Topic, losses,
@@ -50,19 +51,14 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &SetReport) -> ExplainedAno
     cases
 }
 
-/// Returns the values that an operation sends.
-pub(super) fn items(op: &Op) -> Vec<TracedItem> {
-    if matches!(&*op.f, "add" | "broadcast") { vec![TracedItem::of(&op.value)] } else { Vec::new() }
-}
-
 /// Traces each of the values through the cluster.
 pub(super) fn subjects<'e>(evidence: &'e Evidence<'_>, values: &[Value]) -> Vec<TracedValue<'e>> {
     let wanted: Vec<_> = values.iter().map(TracedItem::of).collect();
     let adds = |value: &Value| {
-        evidence.history.pairs().filter(|(add, _)| add.value == *value && !items(add).is_empty()).collect()
+        evidence.history.pairs().filter(|(add, _)| add.value == *value && !added_items(add).is_empty()).collect()
     };
     let adds: Vec<Vec<_>> = values.iter().map(adds).collect();
-    TracedValue::of(evidence, items, &wanted, &adds)
+    TracedValue::of(evidence, added_items, &wanted, &adds)
 }
 
 /// Explains a value's anomaly, if it has one, and its path from the first request to the reads. Returns an empty list
@@ -74,13 +70,6 @@ pub(super) fn journey(evidence: &Evidence<'_>, value: &Value) -> Vec<Explanation
     let report = set_full::check(evidence.history).map(|report| report.without_invented(&evidence.scenario_values()));
     let wrong = report.iter().flat_map(wrong).find(|(other, _)| *other == value).map(|(_, how)| element.explain(how));
     wrong.into_iter().chain([element.explain_path()]).collect()
-}
-
-pub(super) fn has(read: &Op, value: &Value) -> bool {
-    match (&read.value, value) {
-        (Value::Ints(ints), Value::Int(wanted)) => ints.iter().any(|int| int == *wanted),
-        (list, _) => list.items().is_some_and(|mut items| items.any(|item| *item == *value)),
-    }
 }
 
 /// Returns an element of the read that differs from `value` only in its JSON type, such as `"4"` instead of `4`.

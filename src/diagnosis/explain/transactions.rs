@@ -13,6 +13,7 @@ use gossip_gloomers_simulator::workload::Data;
 use crate::explain::bodies::TracedItem;
 use crate::explain::evidence::Evidence;
 use crate::explain::journey::TracedValue;
+use crate::explain::operations::{parts, steps, writes, written_items};
 use crate::explain::remarks::describe_cycle;
 use crate::explain::words::seconds;
 use crate::explain::{
@@ -233,28 +234,6 @@ fn fork(lists: &[Value; 2]) -> Option<ExplanationStep> {
     Some(Remark::Fork { elements: [parted.next()?, parted.next()?] }.step())
 }
 
-/// Returns the name, key and value of each micro-operation.
-pub(super) fn parts(op: &Op) -> impl Iterator<Item = [Value; 3]> + use<> {
-    let read = |step: &Value| {
-        let mut parts = step.items()?.map(std::borrow::Cow::into_owned);
-        Some([parts.next()?, parts.next().unwrap_or_default(), parts.next().unwrap_or_default()])
-    };
-    let steps: Vec<_> = op.value.items().into_iter().flatten().filter_map(|step| read(&step)).collect();
-    steps.into_iter()
-}
-
-/// Returns whether each step of a transaction is a read, with the step's key and value. Unlike [`parts`], this copies
-/// nothing, so it is cheap enough for searching the whole history.
-fn steps(op: &Op) -> impl Iterator<Item = (bool, &Value, &Value)> {
-    fn elements(value: &Value) -> &[Value] {
-        if let Value::Vector(all) | Value::List(all) | Value::Set(all) = value { all } else { &[] }
-    }
-    elements(&op.value).iter().filter_map(|step| {
-        let [f, key, value] = elements(step) else { return None };
-        Some((f.as_keyword() == Some("r"), key, value))
-    })
-}
-
 /// Returns the first transaction that read `value` from `key`.
 fn reader<'a>(evidence: &Evidence<'a>, key: &Value, value: &Value) -> Option<&'a Op> {
     evidence.successes().find(|op| steps(op).any(|step| step == (true, key, value)))
@@ -286,15 +265,6 @@ fn lost_append(evidence: &Evidence<'_>, name: &str, op: &Op, edge: &CycleEdge) -
     })
 }
 
-/// Returns the key and value of each write in a transaction.
-fn writes(op: &Op) -> impl Iterator<Item = (&Value, &Value)> {
-    steps(op).filter(|(is_read, ..)| !is_read).map(|(_, key, value)| (key, value))
-}
-
-pub(super) fn items(op: &Op) -> Vec<TracedItem> {
-    writes(op).map(|(key, value)| TracedItem::keyed(key, value)).collect()
-}
-
 /// The paths of some writes through the cluster, each with its key and value.
 struct TracedWrites<'a>(Vec<((Value, Value), TracedValue<'a>)>);
 
@@ -315,7 +285,7 @@ impl<'a> TracedWrites<'a> {
             }
         }
         let keyed: Vec<_> = wanted.iter().map(|(key, value)| TracedItem::keyed(key, value)).collect();
-        Self(wanted.into_iter().zip(TracedValue::of(evidence, items, &keyed, &adds)).collect())
+        Self(wanted.into_iter().zip(TracedValue::of(evidence, written_items, &keyed, &adds)).collect())
     }
 
     /// Returns the path of a wanted write, or `None` if no transaction requested that write.

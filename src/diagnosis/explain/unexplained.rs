@@ -6,7 +6,7 @@ use gossip_gloomers_simulator::network::MessageRecord;
 
 use crate::explain::clients::on_node;
 use crate::explain::evidence::{Evidence, OpPair};
-use crate::explain::requests::error_of;
+use crate::explain::operations::error_of;
 use crate::explain::{Explanation, ExplanationStep, Topic};
 
 /// The maximum number of operations that are quoted for a failed check.

@@ -4,8 +4,8 @@ use std::fmt;
 
 use serde::de::{self, Visitor};
 
-use super::deserialize::Malformed;
 use super::json::Json;
+use super::malformed::Malformed;
 
 /// The reason a body could not be decoded as a request. The engine replies with the corresponding error code.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use std::fmt;
 use simd_json::{Node, StaticNode};
 use smallvec::SmallVec;
 
-use super::deserialize::Malformed;
-use super::writer::{write_f64, write_int, write_signed, write_str};
+use super::malformed::Malformed;
+use super::scalars::{write_f64, write_int, write_signed, write_str};
 
 /// A JSON value borrowed from an input line. It is only a reference, so copying it is cheap.
 ///

@@ -2,8 +2,6 @@
 //!
 //! A [`Line`] is terminated when it is dropped, so an incomplete line can never reach stdout.
 
-use std::io::Write as _;
-
 use memchr::memmem;
 use serde::Serialize;
 
@@ -11,6 +9,7 @@ use super::ErrorCode;
 use super::bound::MAX_LINE;
 use super::json::Json;
 use super::quote::{ErrorText, Quote};
+use super::scalars::{first_escaped, write_signed, write_text};
 use super::value::is_value;
 
 /// A value that can be written as JSON: any `Serialize` type, [`Json`] or [`Raw`].
@@ -203,140 +202,6 @@ impl Drop for Line<'_> {
             self.out.truncate(self.start);
         }
     }
-}
-
-/// Appends the decimal digits of `number`.
-#[inline(always)]
-#[expect(clippy::inline_always, reason = "the call would be a quarter of the cost of an integer in a gossip message")]
-pub(crate) fn write_int(out: &mut Vec<u8>, number: u64) {
-    match u32::try_from(number) {
-        Ok(number) if number < 100_000_000 => {
-            let (digits, len) = eight_digits(number);
-            let end = out.len() + len;
-            // Copying a fixed eight bytes compiles to a single store.
-            out.extend_from_slice(&digits);
-            out.truncate(end);
-        }
-        Ok(_) | Err(_) => write_long(out, number),
-    }
-}
-
-/// Appends a signed integer in decimal.
-#[inline]
-pub(crate) fn write_signed(out: &mut Vec<u8>, number: i64) {
-    if number < 0 {
-        out.push(b'-');
-    }
-    write_int(out, number.unsigned_abs());
-}
-
-fn write_long(out: &mut Vec<u8>, number: u64) {
-    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
-}
-
-/// Returns the decimal digits of a number below 10^8, and how many there are. The number is split into groups of four
-/// digits, then pairs, then single digits, in parallel within one word (Khuong 2017).
-#[inline]
-const fn eight_digits(number: u32) -> ([u8; 8], usize) {
-    const PAIRS: u64 = 0x0000_007f_0000_007f;
-    const DIGITS: u64 = 0x000f_000f_000f_000f;
-    const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
-    let fours = (number / 10_000) as u64 | ((number % 10_000) as u64) << 32;
-    let upper = (fours * 10_486) >> 20 & PAIRS;
-    let pairs = (fours << 16) - upper * ((100 << 16) - 1);
-    let tens = (pairs * 103) >> 10 & DIGITS;
-    let digits = (pairs << 8) - tens * ((10 << 8) - 1);
-    // Never treat the last digit as a leading zero.
-    let leading = (digits | 1 << 56).trailing_zeros() / 8;
-    (((digits + ZEROS) >> (8 * leading)).to_le_bytes(), 8 - leading as usize)
-}
-
-/// Appends the shortest decimal that round-trips to `number`. JSON has no infinity or NaN, so those become `null`.
-pub(crate) fn write_f64(out: &mut Vec<u8>, number: f64) {
-    if number.is_finite() {
-        write!(out, "{number:?}").expect("writing to a Vec cannot fail");
-    } else {
-        out.extend_from_slice(b"null");
-    }
-}
-
-/// Maps each byte to the character that follows the backslash in its JSON escape (`u` for a numeric escape), or to 0 if
-/// the byte needs no escaping.
-const ESCAPES: [u8; 256] = {
-    let mut table = [0; 256];
-    let mut control = 0;
-    while control < 0x20 {
-        table[control] = b'u';
-        control += 1;
-    }
-    table[0x08] = b'b';
-    table[b'\t' as usize] = b't';
-    table[b'\n' as usize] = b'n';
-    table[0x0c] = b'f';
-    table[b'\r' as usize] = b'r';
-    table[b'"' as usize] = b'"';
-    table[b'\\' as usize] = b'\\';
-    table
-};
-
-/// Returns whether a byte must be escaped in a JSON string.
-pub(crate) const fn needs_escape(byte: u8) -> bool {
-    ESCAPES[byte as usize] != 0
-}
-
-/// Appends `text` as a JSON string.
-pub(crate) fn write_str(out: &mut Vec<u8>, text: &str) {
-    out.push(b'"');
-    write_text(out, text);
-    out.push(b'"');
-}
-
-/// Appends `text` with JSON escaping, but without quotes.
-#[inline]
-fn write_text(out: &mut Vec<u8>, text: &str) {
-    let bytes = text.as_bytes();
-    match first_escaped(bytes) {
-        None => out.extend_from_slice(bytes),
-        Some(at) => write_escaped(out, bytes, at),
-    }
-}
-
-/// Appends `rest` with JSON escaping. `at` is the index of the first byte that needs an escape.
-#[cold]
-fn write_escaped(out: &mut Vec<u8>, mut rest: &[u8], mut at: usize) {
-    loop {
-        let escape = ESCAPES[usize::from(rest[at])];
-        out.extend_from_slice(&rest[..at]);
-        out.extend_from_slice(&[b'\\', escape]);
-        if escape == b'u' {
-            write!(out, "{:04x}", rest[at]).expect("writing to a Vec cannot fail");
-        }
-        rest = &rest[at + 1..];
-        let Some(next) = first_escaped(rest) else { break };
-        at = next;
-    }
-    out.extend_from_slice(rest);
-}
-
-/// Returns the index of the first byte that needs an escape.
-fn first_escaped(bytes: &[u8]) -> Option<usize> {
-    let (words, _) = bytes.as_chunks();
-    let plain = 8 * words.iter().position(|word| !is_plain(*word)).unwrap_or(words.len());
-    bytes[plain..].iter().position(|byte| needs_escape(*byte)).map(|at| plain + at)
-}
-
-/// Returns whether none of the eight bytes needs an escape. Subtracting a limit from all bytes at once sets the high
-/// bit of each byte that is below the limit (Mycroft 1987).
-const fn is_plain(word: [u8; 8]) -> bool {
-    const ONES: u64 = u64::from_le_bytes([1; 8]);
-    const HIGH: u64 = ONES << 7;
-    const fn has_below(word: u64, limit: u8) -> u64 {
-        word.wrapping_sub(ONES * limit as u64) & !word
-    }
-    let word = u64::from_le_bytes(word);
-    let quotes = word ^ (ONES * b'"' as u64);
-    let backslashes = word ^ (ONES * b'\\' as u64);
-    (has_below(word, b' ') | has_below(quotes, 1) | has_below(backslashes, 1)) & HIGH == 0
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! Starts a program as a node and captures its output. Used both in real time and in virtual time.
 
 pub mod executable;
-mod folders;
 pub(super) mod kept_files;
 pub(super) mod log;
 pub(super) mod output;
+mod recent_lines;
 pub(super) mod stderr_capture;
 
 use std::io;
@@ -17,8 +17,8 @@ use executable::{ExecMode, spawn, spawn_prepared};
 use log::{Log, LogFile};
 use stderr_capture::StderrCapture;
 
+pub use super::folders::{DATA_DIR_VARIABLE, Folders};
 pub use executable::executable;
-pub use folders::{DATA_DIR_VARIABLE, Folders};
 pub use gossip_gloomers_tracer::folders::file_name;
 
 /// The settings for starting a node's process.

@@ -6,7 +6,7 @@ use std::fmt;
 use gossip_gloomers_simulator::cluster::assertions::{Assertion, Assertions, Kind, Location, MAX_ASSERTIONS};
 use serde::{Deserialize, Serialize};
 
-use super::report::write_row;
+use super::rows::write_row;
 use crate::report::markdown;
 
 /// The maximum number of unreached assertions that are printed. The JSON report has all of them.

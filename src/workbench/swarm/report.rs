@@ -5,7 +5,6 @@ use std::fmt::{self, Write as _};
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::format::Version;
-use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_diagnosis::shrink::FaultKind;
 use gossip_gloomers_simulator::judge::{Failure, Signature};
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -13,18 +12,15 @@ use serde::{Deserialize, Serialize};
 
 use super::case::{CaseOutcome, ShrunkFailure};
 use super::coverage::Coverage;
-use super::seeds::UNLIMITED;
+use super::rows::{write_command, write_row};
+use super::seeds::{SwarmCase, UNLIMITED};
 use super::undecided::UndecidedCase;
 use super::{Seeds, Swarm};
 use crate::report::junit::{self, CaseResult, FailureDetails, Suite};
 use crate::report::markdown;
-use crate::report::screen::Screen;
 
 /// The `expect` message for writes to a string.
 const INFALLIBLE: &str = "writing to a String cannot fail";
-
-/// The width of the label column in the printed report.
-const LABEL_WIDTH: usize = 16;
 
 /// The maximum number of worst-performing tests that are kept for each metric.
 const MAX_WORST: usize = 3;
@@ -32,20 +28,6 @@ const MAX_WORST: usize = 3;
 const MAX_PRINTED: usize = 10;
 /// The maximum number of additional failures that are listed by seed only.
 const MAX_SEEDS: usize = 20;
-
-/// A test, identified by its seed and by the command that reproduces it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SwarmCase {
-    pub seed: u64,
-    /// The command, quoted for a shell.
-    pub command: String,
-}
-
-impl SwarmCase {
-    pub(super) fn of(config: &TestConfig) -> Self {
-        Self { seed: config.seed, command: config.command(None) }
-    }
-}
 
 /// A test that failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,17 +69,6 @@ impl fmt::Display for FailedCase {
         self.notes().try_for_each(|note| write_row(f, "  note", note))?;
         writeln!(f)
     }
-}
-
-/// Writes a label and its text. Long text wraps within the text column.
-pub(super) fn write_row(f: &mut fmt::Formatter<'_>, label: &str, text: impl fmt::Display) -> fmt::Result {
-    let row = format!("{label:<width$} {text}", width = LABEL_WIDTH - 1);
-    writeln!(f, "{}", Screen::Redirected.wrap(&row, LABEL_WIDTH))
-}
-
-/// Writes a command on a line of its own, unwrapped so that it can be copied.
-fn write_command(f: &mut fmt::Formatter<'_>, command: &str) -> fmt::Result {
-    writeln!(f, "    {}", one_line(command))
 }
 
 /// Formats a count followed by a noun with a regular plural.

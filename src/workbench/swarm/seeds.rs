@@ -5,6 +5,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use gossip_gloomers_simulator::runner::TestConfig;
+
 /// The maximum number of shards.
 pub const MAX_SHARDS: u64 = 100_000;
 
@@ -100,6 +102,20 @@ impl Seeds {
             let index: u64 = index;
             (index % total == number - 1).then_some(seed)
         })
+    }
+}
+
+/// A test, identified by its seed and by the command that reproduces it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SwarmCase {
+    pub seed: u64,
+    /// The command, quoted for a shell.
+    pub command: String,
+}
+
+impl SwarmCase {
+    pub(super) fn of(config: &TestConfig) -> Self {
+        Self { seed: config.seed, command: config.command(None) }
     }
 }
 

@@ -5,7 +5,7 @@ use gossip_gloomers_simulator::judge::{AssertionsReport, Assessment, Check};
 use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 
-use super::report::SwarmCase;
+use super::seeds::SwarmCase;
 use crate::report::junit::{CaseResult, FailureDetails};
 use crate::report::markdown;
 

@@ -81,7 +81,10 @@ fn duplicates_are_invalid_only_for_exactly_once() {
     let history =
         run(&["0 ok enqueue 1", "0 info enqueue 2", "1 ok enqueue 2", "2 ok dequeue 1", "2 ok drain [1 2 2]"]);
     let default = check(&history, &[]);
-    assert_eq!((default.verdict(), default.caveats()), (Verdict::True, vec![Caveat::AllowedDuplicates(1)]));
+    assert_eq!(
+        (default.verdict(), default.caveats()),
+        (Verdict::True, vec![Caveat::AllowedDuplicates(1, EXACTLY_ONCE)])
+    );
     let strict = check(&history, &[EXACTLY_ONCE.to_owned()]);
     assert_eq!(summary(&strict), "invalid: 1 message was duplicated: 1");
     assert_eq!(strict.paragraphs()[0].ops, [7, 9]);

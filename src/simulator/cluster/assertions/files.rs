@@ -13,7 +13,8 @@ use std::path::PathBuf;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::{Assertions, Collector};
-use crate::cluster::program::{Folders, file_name};
+use crate::cluster::folders::Folders;
+use gossip_gloomers_tracer::folders::file_name;
 
 /// How often the files are read. It is the resolution with which reports print times.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -1,19 +1,15 @@
 //! Non-blocking I/O on a program's pipes, keeping the last lines of its output.
 
-use std::collections::VecDeque;
 use std::io::{self, Read as _, Write as _};
 
 use gossip_gloomers_runtime::time::Time;
 use mio::unix::pipe::{Receiver, Sender};
 
 use super::log::Log;
+use super::recent_lines::RecentLines;
 use crate::cluster::assertions::NoticeFilter;
 use crate::network::LineSplitter;
 
-/// The number of lines kept from each of stdout and stderr for a crash report.
-const TAIL_LINES: usize = 32;
-/// The maximum length of a kept line, in bytes.
-const MAX_TAIL_LINE_BYTES: usize = 1_000;
 /// The number of 64 KiB reads that is enough to drain any pipe: Linux limits a pipe's capacity to 1 MiB.
 pub(in crate::cluster) const READS_TO_DRAIN: usize = 16;
 /// The length in bytes at which lines on stderr are truncated.
@@ -122,36 +118,4 @@ impl Output {
     pub(in crate::cluster) fn close(&mut self) {
         (self.pipe, self.ready) = (None, false);
     }
-}
-
-/// The last lines of a stream.
-#[derive(Default)]
-pub(in crate::cluster) struct RecentLines(VecDeque<Vec<u8>>);
-
-impl RecentLines {
-    pub(super) fn keep(&mut self, line: &[u8]) {
-        let line = &line[..line.len().min(MAX_TAIL_LINE_BYTES)];
-        let mut kept =
-            if self.0.len() == TAIL_LINES { self.0.pop_front().expect("the queue is full") } else { Vec::new() };
-        kept.clear();
-        kept.extend_from_slice(line);
-        self.0.push_back(kept);
-    }
-
-    pub(in crate::cluster) fn lines(&self) -> Vec<String> {
-        self.0.iter().map(|line| printable(line)).collect()
-    }
-}
-
-/// Escapes control characters, which a terminal might otherwise interpret.
-pub(super) fn printable(line: &[u8]) -> String {
-    let text = String::from_utf8_lossy(line);
-    if line.iter().all(|byte| (b' '..=b'~').contains(byte)) {
-        return text.into_owned();
-    }
-    let mut printable = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c.is_control() && c != '\t' { printable.extend(c.escape_default()) } else { printable.push(c) }
-    }
-    printable
 }

@@ -3,7 +3,7 @@
 use gossip_gloomers_checker::terminal;
 use gossip_gloomers_runtime::time::Time;
 
-use super::output::{RecentLines, printable};
+use super::recent_lines::{RecentLines, printable};
 use crate::cluster::crash_output::{TraceParser, cause};
 use crate::network::Stderr;
 

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::cluster::shutdown;
+use gossip_gloomers_tracer::folders::file_name;
 
 /// The environment variable that holds the path of a node's data folder.
 pub const DATA_DIR_VARIABLE: &str = "GLOOMERS_NODE_DIR";
@@ -31,7 +32,7 @@ impl Folders {
     }
 
     pub fn of(&self, node: &str) -> PathBuf {
-        self.root().join(super::file_name(node))
+        self.root().join(file_name(node))
     }
 }
 

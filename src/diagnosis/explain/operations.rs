@@ -1,0 +1,63 @@
+//! Reads the contents of an operation: its error, the elements of a set, and the micro-operations of a transaction.
+
+use crate::explain::bodies::TracedItem;
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::Op;
+use gossip_gloomers_checker::quote::truncate_chars;
+
+/// The maximum number of characters quoted from an error. It is generous because the end is often the useful part.
+const MAX_ERROR: usize = 300;
+
+/// Returns the name of an operation's error. For a malformed reply, returns only what is wrong with the reply.
+pub(super) fn error_of(end: &Op) -> Option<String> {
+    let error = end.error.as_ref()?;
+    let first = error.items().and_then(|mut items| items.next());
+    let name = error.as_keyword().or_else(|| first.as_ref()?.as_keyword()).or_else(|| error.as_str());
+    let fault = end.extra("exception").and_then(|exception| exception.get("data")?.get("fault")?.as_str());
+    Some(truncate_chars(&fault.or(name).map_or_else(|| error.to_json(), str::to_owned), MAX_ERROR))
+}
+
+/// Returns the values that an operation adds to a set.
+pub(super) fn added_items(op: &Op) -> Vec<TracedItem> {
+    if matches!(&*op.f, "add" | "broadcast") { vec![TracedItem::of(&op.value)] } else { Vec::new() }
+}
+
+/// Returns whether a read of a set returned the value.
+pub(super) fn has(read: &Op, value: &Value) -> bool {
+    match (&read.value, value) {
+        (Value::Ints(ints), Value::Int(wanted)) => ints.iter().any(|int| int == *wanted),
+        (list, _) => list.items().is_some_and(|mut items| items.any(|item| *item == *value)),
+    }
+}
+
+/// Returns the name, key and value of each micro-operation.
+pub(super) fn parts(op: &Op) -> impl Iterator<Item = [Value; 3]> + use<> {
+    let read = |step: &Value| {
+        let mut parts = step.items()?.map(std::borrow::Cow::into_owned);
+        Some([parts.next()?, parts.next().unwrap_or_default(), parts.next().unwrap_or_default()])
+    };
+    let steps: Vec<_> = op.value.items().into_iter().flatten().filter_map(|step| read(&step)).collect();
+    steps.into_iter()
+}
+
+/// Returns whether each step of a transaction is a read, with the step's key and value. Unlike [`parts`], this copies
+/// nothing, so it is cheap enough for searching the whole history.
+pub(super) fn steps(op: &Op) -> impl Iterator<Item = (bool, &Value, &Value)> {
+    fn elements(value: &Value) -> &[Value] {
+        if let Value::Vector(all) | Value::List(all) | Value::Set(all) = value { all } else { &[] }
+    }
+    elements(&op.value).iter().filter_map(|step| {
+        let [f, key, value] = elements(step) else { return None };
+        Some((f.as_keyword() == Some("r"), key, value))
+    })
+}
+
+/// Returns the key and value of each write in a transaction.
+pub(super) fn writes(op: &Op) -> impl Iterator<Item = (&Value, &Value)> {
+    steps(op).filter(|(is_read, ..)| !is_read).map(|(_, key, value)| (key, value))
+}
+
+/// Returns the values that a transaction writes, each with its key.
+pub(super) fn written_items(op: &Op) -> Vec<TracedItem> {
+    writes(op).map(|(key, value)| TracedItem::keyed(key, value)).collect()
+}

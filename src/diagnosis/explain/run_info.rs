@@ -1,0 +1,79 @@
+//! The facts about a run that are stored beside its journal, because neither the history nor the messages have them.
+
+use std::borrow::Borrow;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::explain::sites::Place;
+use gossip_gloomers_simulator::cluster::assertions::Violation;
+use gossip_gloomers_simulator::runner::ClientFailure;
+use gossip_gloomers_simulator::workload::WorkloadKind;
+
+/// The part of the test configuration and of the outcome that explanations need.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
+pub struct RunInfo {
+    /// The workload.
+    #[serde(serialize_with = "name", deserialize_with = "named")]
+    pub workload: WorkloadKind,
+    /// The names of the nodes.
+    pub nodes: Vec<String>,
+    /// The number of client threads.
+    pub concurrency: usize,
+    /// The consistency models that transactions must satisfy.
+    pub models: Vec<String>,
+    /// Whether every operation must succeed.
+    #[serde(default)]
+    pub is_total: bool,
+    /// Whether the checker tolerated the loss of values on killed nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub excuses_kills: bool,
+    /// Whether the test was cut short because the nodes flooded the network.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_flooded: bool,
+    /// Whether each kill simulated a power failure.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_power_loss: bool,
+    /// A description of the program under test, or empty if unknown.
+    #[serde(default)]
+    pub tested: String,
+    /// The assertions that the programs violated.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub violations: Vec<LocatedViolation>,
+    /// The client programs, if the test had them in place of the built-in clients.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_programs: Option<ClientPrograms>,
+}
+
+impl RunInfo {
+    /// Returns the names of the nodes, followed by those of the client programs.
+    pub fn hosts(&self) -> Vec<String> {
+        self.nodes.iter().chain(self.client_programs.iter().flat_map(|clients| &clients.hosts)).cloned().collect()
+    }
+}
+
+fn name<S: Serializer>(workload: impl Borrow<WorkloadKind>, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(workload.borrow().name())
+}
+
+fn named<'de, D: Deserializer<'de>>(from: D) -> Result<WorkloadKind, D::Error> {
+    WorkloadKind::named(&String::deserialize(from)?).map_err(serde::de::Error::custom)
+}
+
+/// A violation with its place in the source code. It is stored with the run, because the sources may change later.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LocatedViolation {
+    pub violation: Violation,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub place: Option<Place>,
+}
+
+/// The client programs of a run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientPrograms {
+    /// The names of their hosts.
+    pub hosts: Vec<String>,
+    /// The failure that ended the test.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<ClientFailure>,
+}
