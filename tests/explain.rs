@@ -13,6 +13,7 @@ mod oracle;
 mod programs;
 mod run;
 mod sets;
+mod slow_start;
 mod source_lines;
 mod workloads;
 

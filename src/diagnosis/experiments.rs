@@ -16,8 +16,10 @@ mod machine;
 mod minimize;
 mod trace;
 
+pub use crate::limits::MAX_RUNS;
+use crate::limits::{EarlyStop, Limits};
 use crate::shrink::{MachineFault, Scope, shrink};
-use crate::trials::{Limits, SearchAborted, Trials, TryVariant};
+use crate::trials::{SearchAborted, Trials, TryVariant};
 pub use delays::NeededLatency;
 pub use faults::InjectedFault;
 use faults::{Incident, single_messages, suspected, whole_faults};
@@ -26,13 +28,6 @@ use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
 use gossip_gloomers_simulator::scenario::Scenario;
 use minimize::{Minimized, ddmin};
 pub use trace::{OperationSummary, Trace};
-
-/// The work budget for all experiments on one failure, in estimated microseconds of CPU time: about ten seconds on an
-/// idle machine. A limit in real time would make the result depend on the machine's load.
-pub const MAX_WORK: u64 = 12_000_000;
-
-/// The default limit on the number of experiments.
-pub const MAX_RUNS: usize = 200;
 
 /// The maximum number of individual messages to report in place of the partition that dropped them. A longer list
 /// explains less than the partition does.
@@ -49,7 +44,6 @@ const MAX_CANDIDATE_MESSAGES: usize = 2_000;
 
 /// The conditions that a failure depends on.
 #[derive(Debug, Clone, PartialEq)]
-#[expect(clippy::struct_excessive_bools, reason = "each is an independent result")]
 pub struct Cause {
     /// The required faults, in time order. Empty if the test fails without faults, or if the cause is not
     /// [known](Self::is_known).
@@ -71,8 +65,10 @@ pub struct Cause {
     pub latency: Option<NeededLatency>,
     /// How the test in `config` differs from the original, apart from its faults and its time limit.
     pub deviation: Deviation,
-    /// Whether the search reached its work budget or its run limit before it finished.
-    pub is_cut_short: bool,
+    /// The reason why the search ended before it had finished, if it did.
+    pub early_stop: Option<EarlyStop>,
+    /// A limit on the number of experiments with which the search would go on for at least twice as long.
+    pub doubled_runs: usize,
     /// The number of experiments that were run.
     pub runs: usize,
 }
@@ -286,7 +282,7 @@ impl<'a> CauseSearch<'a> {
         let has_changed = faults.iter().zip(&needs).any(|(fault, need)| fault.at != need.at || fault.kind != need.kind);
         let deviation = if has_changed { Deviation::Messages } else { Deviation::None };
         needs.sort_by_key(|need| need.at);
-        let Trials { runs, others_are_valid, is_cut_short, .. } = self.trials;
+        let Trials { runs, others_are_valid, early_stop, limits, .. } = self.trials;
         Cause {
             needs,
             machine_faults: Vec::new(),
@@ -297,7 +293,8 @@ impl<'a> CauseSearch<'a> {
             trace,
             latency: None,
             deviation,
-            is_cut_short,
+            early_stop,
+            doubled_runs: limits.doubled_runs(),
             runs,
         }
     }

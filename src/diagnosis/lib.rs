@@ -27,6 +27,8 @@ pub mod diagnose;
 
 pub mod workers;
 
+pub mod limits;
+
 pub mod trials;
 
 pub mod shrink;

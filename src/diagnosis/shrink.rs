@@ -255,7 +255,8 @@ mod tests {
     use gossip_gloomers_simulator::workload::WorkloadKind;
 
     use super::*;
-    use crate::trials::{Limits, Trial};
+    use crate::limits::{Cost, Limits};
+    use crate::trials::Trial;
 
     const MAX_RUNS: usize = 300;
 
@@ -278,8 +279,8 @@ mod tests {
 
     /// Shrinks the large test in at most `runs` runs. Returns the result and the number of runs used.
     fn shrunk(runs: usize, end: impl Fn(&TestConfig) -> Trial<()> + Sync) -> (Shrunk, usize) {
-        let try_variant = |variant: &TestConfig, _| Ok((end(variant), 0));
-        let mut trials = Trials::new(&try_variant, Limits { runs, work: None, threads: 1 });
+        let try_variant = |variant: &TestConfig, _| Ok((end(variant), Cost::default()));
+        let mut trials = Trials::new(&try_variant, Limits { runs, budget: None, threads: 1 });
         (shrink(large(), Scope::All { min_nodes: 2 }, &mut trials), trials.runs)
     }
 
@@ -315,9 +316,10 @@ mod tests {
     fn the_warm_up_is_kept_for_as_long_as_the_test_needs_a_fault() {
         let warm_up = Duration::from_secs(6);
         for (needs_kill, expected) in [(true, (warm_up, 7)), (false, (Duration::ZERO, 1))] {
-            let try_variant =
-                |variant: &TestConfig, _| Ok((fails_if(!needs_kill || variant.nemesis.contains(&Fault::Kill)), 0));
-            let mut trials = Trials::new(&try_variant, Limits { runs: MAX_RUNS, work: None, threads: 1 });
+            let try_variant = |variant: &TestConfig, _| {
+                Ok((fails_if(!needs_kill || variant.nemesis.contains(&Fault::Kill)), Cost::default()))
+            };
+            let mut trials = Trials::new(&try_variant, Limits { runs: MAX_RUNS, budget: None, threads: 1 });
             let config = shrink(TestConfig { warm_up, ..large() }, Scope::All { min_nodes: 2 }, &mut trials).config;
             assert_eq!((config.warm_up, config.time_limit.as_secs()), expected);
         }
@@ -326,8 +328,8 @@ mod tests {
     #[test]
     fn the_number_of_client_programs_shrinks_independently_of_the_nodes() {
         let client = Some(ClientProgram { path: "client".into(), arguments: Vec::new() });
-        let try_variant = |variant: &TestConfig, _| Ok((fails_if(variant.concurrency >= 3), 0));
-        let mut trials = Trials::new(&try_variant, Limits { runs: MAX_RUNS, work: None, threads: 1 });
+        let try_variant = |variant: &TestConfig, _| Ok((fails_if(variant.concurrency >= 3), Cost::default()));
+        let mut trials = Trials::new(&try_variant, Limits { runs: MAX_RUNS, budget: None, threads: 1 });
         let config = shrink(TestConfig { client, ..large() }, Scope::All { min_nodes: 1 }, &mut trials).config;
         assert_eq!((config.nodes.len(), config.concurrency), (1, 3));
     }

@@ -1,5 +1,4 @@
-//! Runs variants of a failed test within a budget of estimated CPU time ("work"), to find out which of them fail in the
-//! same way.
+//! Runs variants of a failed test within the [`Limits`] of a search, to find out which of them fail in the same way.
 //!
 //! Variants run in parallel, but their results are consumed in order, and any result that a sequential search would not
 //! have needed is discarded. The outcome therefore depends on neither the number of threads nor the machine's load.
@@ -12,6 +11,7 @@ use gossip_gloomers_simulator::cluster::Halt;
 use gossip_gloomers_simulator::judge::{Check, Failure, Judgement, Signature, judge};
 use gossip_gloomers_simulator::runner::{HostResources, Outcome, TestConfig, TestError, Watch, execute};
 
+use crate::limits::{Cost, EarlyStop, Limits};
 use crate::workers::{IsCanceled, parallel_map};
 
 /// The work charged for a test whose nodes could not start: roughly the cost of starting a few Python processes.
@@ -53,7 +53,8 @@ impl Watch for Limited<'_> {
     }
 }
 
-/// Runs and judges a test. If `max_work` is set, the outcome's work includes the checkers' work.
+/// Runs and judges a test. If `max_work` is set, the outcome's work includes the checkers' work. Starting the programs
+/// does not count toward `max_work`.
 pub fn run_and_judge(
     config: &TestConfig,
     max_work: Option<u64>,
@@ -115,14 +116,14 @@ pub struct OriginalFailure<'a> {
 }
 
 impl OriginalFailure<'_> {
-    /// Runs a variant and returns its result and the work it used. `keep` extracts the caller's data from a failure.
+    /// Runs a variant and returns its result and its cost. `keep` extracts the caller's data from a failure.
     pub fn try_variant<T>(
         self,
         variant: &TestConfig,
         max_work: Option<u64>,
         is_canceled: &IsCanceled<'_>,
         keep: impl FnOnce(&Outcome, Failure) -> T,
-    ) -> Result<(Trial<T>, u64), Unfinished> {
+    ) -> Result<(Trial<T>, Cost), Unfinished> {
         let JudgedRun { outcome, judgement } = run_and_judge(variant, max_work, is_canceled)?;
         // In a short test, even a correct node may reject every `cas`.
         let is_coincidence = self.signature.is_of(Check::Stats)
@@ -135,23 +136,12 @@ impl OriginalFailure<'_> {
             None if judgement.verdict() == Verdict::True && outcome.aborted_by.is_none() => Trial::Valid,
             Some(_) | None => Trial::Other,
         };
-        Ok((trial, outcome.work))
+        Ok((trial, Cost { work: outcome.work, startup_work: outcome.startup_work }))
     }
 }
 
 /// A function that runs a variant within a work budget, like [`OriginalFailure::try_variant`].
-pub type TryVariant<'a, T> = dyn Fn(&TestConfig, Option<u64>) -> Result<(Trial<T>, u64), Unfinished> + Sync + 'a;
-
-/// The limits of a search.
-#[derive(Debug, Clone, Copy)]
-pub struct Limits {
-    /// The maximum number of runs.
-    pub runs: usize,
-    /// The maximum total work. One unit is roughly a microsecond on an idle machine.
-    pub work: Option<u64>,
-    /// The number of variants that run at the same time.
-    pub threads: usize,
-}
+pub type TryVariant<'a, T> = dyn Fn(&TestConfig, Option<u64>) -> Result<(Trial<T>, Cost), Unfinished> + Sync + 'a;
 
 /// The search reached its limits or was canceled before it had a result.
 #[derive(Debug, PartialEq, Eq)]
@@ -165,23 +155,38 @@ pub struct Trials<'a, T> {
     tried: Vec<(TestConfig, Trial<T>)>,
     /// The number of runs so far, not counting speculative runs that were discarded.
     pub runs: usize,
-    work: u64,
+    /// The cost of the runs since the budget was last renewed.
+    spent: Cost,
+    /// The value of `runs` when the budget was last renewed.
+    runs_at_renewal: usize,
+    /// The number by which the work budget was divided when it was last renewed.
+    work_divisor: u64,
     /// Whether every variant that did not reproduce the failure was valid, since the caller last reset this flag.
     pub others_are_valid: bool,
-    /// Whether any call to [`Self::first_failing`] has returned [`SearchAborted`].
-    pub is_cut_short: bool,
+    /// The reason why [`Self::first_failing`] last returned [`SearchAborted`], if it ever has.
+    pub early_stop: Option<EarlyStop>,
 }
 
 impl<'a, T: Send> Trials<'a, T> {
     /// Creates a search that has not run any variants yet.
     pub fn new(try_variant: &'a TryVariant<'a, T>, limits: Limits) -> Self {
         assert!(limits.threads > 0);
-        Self { try_variant, limits, tried: Vec::new(), runs: 0, work: 0, others_are_valid: true, is_cut_short: false }
+        Self {
+            try_variant,
+            limits,
+            tried: Vec::new(),
+            runs: 0,
+            spent: Cost::default(),
+            runs_at_renewal: 0,
+            work_divisor: 1,
+            others_are_valid: true,
+            early_stop: None,
+        }
     }
 
-    /// Replaces what is left of the work budget, if there is one, with `work`.
-    pub fn renew_budget(&mut self, work: u64) {
-        (self.work, self.limits.work) = (0, self.limits.work.and(Some(work)));
+    /// Replaces what is left of the budget with a new one, whose work is that of the limits divided by `work_divisor`.
+    pub fn renew_budget(&mut self, work_divisor: u64) {
+        (self.spent, self.runs_at_renewal, self.work_divisor) = (Cost::default(), self.runs, work_divisor);
     }
 
     /// Records that a variant fails, without running it.
@@ -209,7 +214,7 @@ impl<'a, T: Send> Trials<'a, T> {
                 Some(Trial::Other) => self.others_are_valid = false,
                 Some(Trial::Valid) => {}
                 None => {
-                    self.is_cut_short = true;
+                    self.early_stop = Some(self.reached_limit().unwrap_or(EarlyStop::Canceled));
                     return Err(SearchAborted);
                 }
             }
@@ -217,31 +222,52 @@ impl<'a, T: Send> Trials<'a, T> {
         Ok(None)
     }
 
+    /// Returns the work that is left, if there is a budget.
+    fn work_left(&self) -> Option<u64> {
+        self.limits.budget.map(|budget| (budget.work / self.work_divisor).saturating_sub(self.spent.work))
+    }
+
+    /// Returns the limit that forbids another run, if any.
+    fn reached_limit(&self) -> Option<EarlyStop> {
+        let is_startup_spent = self.limits.budget.is_some_and(|budget| {
+            self.spent.startup_work >= budget.startup_work && self.runs - self.runs_at_renewal >= budget.min_runs
+        });
+        if self.runs >= self.limits.runs {
+            Some(EarlyStop::Runs)
+        } else if self.work_left() == Some(0) {
+            Some(EarlyStop::Work)
+        } else {
+            is_startup_spent.then_some(EarlyStop::StartupWork)
+        }
+    }
+
     /// Runs the first variant, and speculatively runs the following ones on the other threads.
     fn run_next(&mut self, variants: &[TestConfig]) {
-        let work_left = self.limits.work.map(|limit| limit.saturating_sub(self.work));
+        if self.reached_limit().is_some() {
+            return;
+        }
         let is_new = |(at, variant): &(usize, &TestConfig)| {
             self.result_of(variant).is_none() && !variants[..*at].contains(variant)
         };
         let batch = variants.iter().enumerate().take_while(is_new).map(|(_, variant)| variant);
-        let count = if work_left == Some(0) { 0 } else { self.limits.threads.min(self.limits.runs - self.runs) };
-        let batch: Vec<_> = batch.take(count).collect();
-        let try_variant = self.try_variant;
+        let batch: Vec<_> = batch.take(self.limits.threads.min(self.limits.runs - self.runs)).collect();
+        let (try_variant, max_work) = (self.try_variant, self.work_left());
         let results =
-            parallel_map(batch.len(), batch.iter(), &|| false, |variant| Some(try_variant(variant, work_left)));
+            parallel_map(batch.len(), batch.iter(), &|| false, |variant| Some(try_variant(variant, max_work)));
         for (variant, result) in batch.into_iter().zip(results) {
-            if self.limits.work.is_some_and(|limit| self.work >= limit) {
+            if self.reached_limit().is_some() {
                 return;
             }
-            let (trial, work) = match result {
-                Ok((trial, work)) => (Some(trial), work),
-                Err(Unfinished::OverBudget) => (None, u64::MAX),
+            let (trial, cost) = match result {
+                // A sequential search would have stopped a run that exceeds the remaining budget.
+                Ok((trial, cost)) if self.work_left().is_none_or(|left| cost.work <= left) => (Some(trial), cost),
+                Ok(_) | Err(Unfinished::OverBudget) => (None, Cost { work: u64::MAX, startup_work: 0 }),
                 Err(Unfinished::Canceled) => return,
             };
             self.runs += 1;
-            self.work = self.work.saturating_add(work);
-            // A sequential search would have stopped a run that exceeds the remaining budget.
-            let Some(trial) = trial.filter(|_| self.limits.work.is_none_or(|limit| self.work <= limit)) else { return };
+            self.spent.work = self.spent.work.saturating_add(cost.work);
+            self.spent.startup_work = self.spent.startup_work.saturating_add(cost.startup_work);
+            let Some(trial) = trial else { return };
             let has_failed = matches!(trial, Trial::Fails(_));
             self.tried.push((variant.clone(), trial));
             if has_failed {
@@ -257,27 +283,30 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::limits::Budget;
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(200))]
         #[test]
         fn results_do_not_depend_on_the_number_of_threads(
-            ends in prop::collection::vec((0_u8..6, 0_u64..30), 12),
+            ends in prop::collection::vec((0_u8..6, 0_u64..30, 0_u64..30), 12),
             queries in prop::collection::vec(prop::collection::vec(0_u64..12, 0..6), 1..5),
             runs in 0_usize..14,
-            work in 0_u64..200,
+            (work, startup_work, min_runs) in (0_u64..200, 0_u64..200, 0_usize..6),
         ) {
             let try_variant = |variant: &TestConfig, max_work: Option<u64>| {
-                let (end, work) = ends[usize::try_from(variant.seed).expect("a small seed")];
+                let (end, work, startup_work) = ends[usize::try_from(variant.seed).expect("a small seed")];
                 let trial = [Trial::Fails(()), Trial::Other].get(usize::from(end)).cloned().unwrap_or(Trial::Valid);
-                if Some(work) > max_work { Err(Unfinished::OverBudget) } else { Ok((trial, work)) }
+                let cost = Cost { work, startup_work };
+                if Some(work) > max_work { Err(Unfinished::OverBudget) } else { Ok((trial, cost)) }
             };
             let query_results = |threads| {
-                let mut trials = Trials::new(&try_variant, Limits { runs, work: Some(work), threads });
+                let budget = Some(Budget { work, startup_work, min_runs });
+                let mut trials = Trials::new(&try_variant, Limits { runs, budget, threads });
                 let variant = |seed: &u64| TestConfig { seed: *seed, ..TestConfig::default() };
                 let mut ask = |seeds: &Vec<u64>| {
                     let result = trials.first_failing(&seeds.iter().map(variant).collect::<Vec<_>>());
-                    (result, trials.runs, trials.others_are_valid)
+                    (result, trials.runs, trials.others_are_valid, trials.early_stop)
                 };
                 queries.iter().map(&mut ask).collect::<Vec<_>>()
             };

@@ -236,7 +236,8 @@ pub trait Cluster {
     }
 
     /// Returns the cost of running traced programs so far, in approximate microseconds of CPU time on an idle machine.
-    /// The cost is estimated from event counts, so it does not depend on load. Other clusters return zero.
+    /// The cost is estimated from event counts, so it does not depend on load. It excludes what a program does before
+    /// its first line of output. Other clusters return zero.
     fn work(&self) -> u64 {
         0
     }
@@ -253,6 +254,12 @@ pub trait OwnCluster: Cluster {
     /// `zero` is the start of the history.
     fn take_assertions(&mut self, _zero: Time) -> Option<Assertions> {
         None
+    }
+
+    /// Returns the cost that [`Cluster::work`] excludes: the work of the programs from each start or restart to their
+    /// first line of output, which is normally the reply to `init` or the end of a client's setup turn.
+    fn startup_work(&self) -> u64 {
+        0
     }
 }
 

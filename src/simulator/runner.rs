@@ -88,7 +88,8 @@ pub fn run(config: &TestConfig, cluster: &mut dyn Cluster, watch: &mut dyn Watch
 /// Builds the cluster for a test and runs the test on it. A test that is aborted midway returns a partial outcome.
 pub fn execute(config: &TestConfig, host: &HostResources<'_>, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
     let cluster = &mut *config.cluster(host)?;
-    assertions::add(run_until_aborted(config, cluster, watch), cluster)
+    let outcome = assertions::add(run_until_aborted(config, cluster, watch), cluster)?;
+    Ok(Outcome { startup_work: cluster.startup_work(), ..outcome })
 }
 
 /// Like [`run`], but returns a partial outcome if the test is aborted after its first operation.

@@ -214,6 +214,8 @@ pub struct Tracer {
     pace: Option<CallPace>,
     /// See [`Tracer::work`].
     work: u64,
+    /// See [`Tracer::startup_work`].
+    startup_work: u64,
     /// See [`Tracer::observe`].
     observer: Option<Rc<RefCell<dyn Observer>>>,
     /// See [`Tracer::capture`].
@@ -297,6 +299,7 @@ impl Tracer {
             switches: Switches::new(seed),
             pace: None,
             work: 0,
+            startup_work: 0,
             observer: None,
             sink: None,
             busy: None,
@@ -385,7 +388,7 @@ impl Tracer {
         let state = &mut self.nodes[self.threads[thread].node];
         state.wake_reason.add(WakeReason::Activity);
         state.wrote = true;
-        self.count_work(Work::Turn);
+        self.count_work(self.threads[thread].node, Work::Turn);
         self.update_time_table(self.threads[thread].process)?;
         self.maybe_set_breakpoint(self.threads[thread].process);
         loop {

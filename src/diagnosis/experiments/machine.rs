@@ -2,12 +2,12 @@
 
 use gossip_gloomers_simulator::runner::TestConfig;
 
-use super::{Cause, CauseSearch, MAX_WORK, without_faults};
+use super::{Cause, CauseSearch, without_faults};
 use crate::shrink::{MachineFault, SEEDS};
 
-/// The work budgets for leaving out one fault: in the minimal test, and then in the original test. They are separate
-/// from the budget of the main search, which a race often exhausts.
-const BUDGETS: [u64; 2] = [MAX_WORK / 2, MAX_WORK / 4];
+/// Leaving out one fault gets half as much work as the main search for the minimal test, and then a quarter for the
+/// original test. These budgets are separate from that of the main search, which a race often exhausts.
+const WORK_DIVISORS: [u64; 2] = [2, 4];
 
 impl CauseSearch<'_> {
     /// Adds the machine faults without which the failure does not occur to a minimal cause.
@@ -28,13 +28,13 @@ impl CauseSearch<'_> {
                 continue;
             }
             self.trials.others_are_valid = true;
-            self.trials.renew_budget(BUDGETS[0]);
+            self.trials.renew_budget(WORK_DIVISORS[0]);
             let Ok(minimal) = self.trials.first_failing(&without[..1]) else {
-                (cause.are_machine_faults_known, cause.is_cut_short) = (false, true);
+                (cause.are_machine_faults_known, cause.early_stop) = (false, self.trials.early_stop);
                 break;
             };
             let is_valid_without = self.trials.others_are_valid;
-            self.trials.renew_budget(BUDGETS[1]);
+            self.trials.renew_budget(WORK_DIVISORS[1]);
             if minimal.is_some() || matches!(self.trials.first_failing(&without), Ok(Some(_))) {
                 tests = without;
             } else {

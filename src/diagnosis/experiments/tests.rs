@@ -8,6 +8,7 @@ use gossip_gloomers_simulator::scenario::ScenarioAction;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use super::*;
+use crate::limits::Cost;
 use crate::trials::{Trial, Unfinished};
 
 fn config(seed: u64, nemesis: &[Fault], loss: f64) -> TestConfig {
@@ -40,12 +41,18 @@ fn find(
     run: &(dyn Fn(&TestConfig) -> Trial<Trace> + Sync),
     runs: usize,
 ) -> Option<Cause> {
-    super::find(config, first, &[], &|variant, _| Ok((run(variant), 0)), Limits { runs, work: None, threads: 2 })
+    super::find(
+        config,
+        first,
+        &[],
+        &|variant, _| Ok((run(variant), Cost::default())),
+        Limits { runs, budget: None, threads: 2 },
+    )
 }
 
 /// Returns a search that cannot run any experiments.
 fn search(config: &TestConfig) -> CauseSearch<'static> {
-    CauseSearch::new(config, &|_, _| Err(Unfinished::Canceled), Limits { runs: 0, work: None, threads: 1 })
+    CauseSearch::new(config, &|_, _| Err(Unfinished::Canceled), Limits { runs: 0, budget: None, threads: 1 })
 }
 
 fn trial(fails: bool, trace: Trace) -> Trial<Trace> {

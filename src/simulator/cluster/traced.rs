@@ -538,6 +538,10 @@ impl OwnCluster for TracedCluster {
     fn take_assertions(&mut self, zero: Time) -> Option<Assertions> {
         self.assertions.as_ref().map(|collector| collector.borrow_mut().take(zero))
     }
+
+    fn startup_work(&self) -> u64 {
+        self.tracer.startup_work()
+    }
 }
 
 impl Drop for TracedCluster {

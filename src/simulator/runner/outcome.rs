@@ -41,8 +41,10 @@ pub struct Outcome {
     pub journal: Journal,
     /// The clients' requests and their results.
     pub requests: RequestLog,
-    /// The estimated cost of the test, in approximate microseconds on an idle machine.
+    /// The estimated cost of the test, in approximate microseconds on an idle machine, without `startup_work`.
     pub work: u64,
+    /// The estimated cost of starting and restarting the programs, in the same unit.
+    pub startup_work: u64,
     /// Additional results that Maelstrom does not record.
     pub extended: ExtendedResults,
 }

@@ -59,7 +59,7 @@ impl Tracer {
     fn on_call(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
         let tid = self.threads[thread].tid;
         let call = Call::of(tid)?;
-        self.count_work(Work::Call(call.number));
+        self.count_work(self.threads[thread].node, Work::Call(call.number));
         if self.map_page(thread, &call)? {
             return Ok(Some(Resume::Continue));
         }
@@ -123,7 +123,7 @@ impl Tracer {
     }
 
     fn add_thread(&mut self, process: ProcessId, tid: pid_t, number: pid_t) -> ThreadId {
-        self.count_work(Work::Spawn);
+        self.count_work(self.processes[process].node, Work::Spawn);
         let thread = self.threads.len();
         self.threads.push(Thread {
             tid,
@@ -251,7 +251,7 @@ impl Tracer {
     /// Sets up a process that has called `execve` and is stopped before its first instruction.
     pub(super) fn on_program(&mut self, process: ProcessId) -> io::Result<()> {
         let Process { pid, node, .. } = self.processes[process];
-        self.count_work(Work::Exec);
+        self.count_work(node, Work::Exec);
         self.processes[process].memory = Memory::of(pid)?;
         let mut header = [0; 5];
         let program = format!("/proc/{pid}/exe");

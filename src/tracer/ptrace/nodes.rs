@@ -69,10 +69,10 @@ impl Tracer {
         let pid = i32::try_from(program.id()).map_err(io::Error::other)?;
         while system::wait(pid, true)? == Waited::Nothing {}
         system::set_options(pid)?;
+        self.nodes[node].is_starting = true;
         let thread = self.add_process(node, pid, None).map_err(explain_refusal)?;
         let process = self.threads[thread].process;
         self.nodes[node].root = Some(process);
-        self.nodes[node].is_starting = true;
         self.nodes[node].disk.has_failed = false;
         self.nodes[node].ipc = self.sandbox.has_namespaces().then(|| IpcNamespace::of(pid)).transpose()?;
         self.processes[process].descriptor(0).map_err(explain_refusal)?;

@@ -144,7 +144,7 @@ impl Tracer {
                 break;
             }
             self.switches.left = self.switches.left.saturating_sub(1);
-            self.count_work(Work::Step);
+            self.count_work(node, Work::Step);
             system::resume(tid, Until::NextInstruction, 0)?;
             let Some(status) = self.wait_for(thread)? else { return Ok(None) };
             if !libc::WIFSTOPPED(status) || status >> 8 != libc::SIGTRAP {

@@ -23,15 +23,23 @@ pub(super) enum Work {
 }
 
 impl Tracer {
-    /// Returns the work done so far, in approximate microseconds of CPU time. Deterministic runs that make the same
-    /// system calls report the same work.
+    /// Returns the work that the nodes have done after their [startup](Self::end_startup), in approximate microseconds
+    /// of CPU time. Deterministic runs that make the same system calls report the same work.
     #[must_use]
     pub fn work(&self) -> u64 {
         self.work
     }
 
-    pub(super) fn count_work(&mut self, work: Work) {
-        self.work += match work {
+    /// Returns the work of every startup so far, including restarts, in the units of [`Self::work`]. It depends on
+    /// wrapper scripts, search paths and caches as much as on the program itself.
+    #[must_use]
+    pub fn startup_work(&self) -> u64 {
+        self.startup_work
+    }
+
+    pub(super) fn count_work(&mut self, node: usize, work: Work) {
+        let total = if self.nodes[node].is_starting { &mut self.startup_work } else { &mut self.work };
+        *total += match work {
             // Interpreters open a file for each module that they load.
             Work::Call(calls::SYS_open | libc::SYS_openat) => 700,
             Work::Call(_) => 20,

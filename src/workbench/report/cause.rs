@@ -8,6 +8,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_diagnosis::experiments::{Cause, Deviation, InjectedFault, NeededLatency, OperationSummary};
 use gossip_gloomers_diagnosis::explain::words::counted;
 use gossip_gloomers_diagnosis::explain::{Explanation, ExplanationStep, ReportLine, Topic};
+use gossip_gloomers_diagnosis::limits::EarlyStop;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::scenario::{Scenario, ScenarioStep, format_duration};
 use serde_json::Value as Json;
@@ -46,7 +47,7 @@ pub fn explain(cause: &Cause, store: &mut RunFolder) -> Explanation {
 }
 
 fn explanation(cause: &Cause) -> Explanation {
-    let Cause { needs, machine_faults, is_minimal, config, trace, latency, deviation, is_cut_short, runs, .. } = cause;
+    let Cause { needs, machine_faults, is_minimal, config, trace, latency, deviation, .. } = cause;
     let passes = if cause.others_are_valid { "passes" } else { "does not fail in this way" };
     let operations =
         if trace.summaries.is_empty() || !needs.is_empty() { trace.operations } else { trace.summaries.len() };
@@ -105,15 +106,25 @@ fn explanation(cause: &Cause) -> Explanation {
             "Times and message numbers refer to the minimal test, which has no other faults.",
         ));
     }
-    if *is_cut_short {
-        steps.push(ExplanationStep::remark(format!("The search stopped early, after {}.", counted(*runs, "run"))));
-    }
+    steps.extend(describe_early_stop(cause).map(ExplanationStep::remark));
     Explanation::new(Topic::Cause { needs_no_fault: cause.needs_no_fault() }, title, steps)
+}
+
+/// Says why the search ended before it had finished, and how to let it go on.
+fn describe_early_stop(cause: &Cause) -> Option<String> {
+    let stopped = format!("The search stopped early, after {}.", counted(cause.runs, "run"));
+    let reason = match cause.early_stop? {
+        EarlyStop::Canceled => return Some(stopped),
+        EarlyStop::Runs => "It reached its limit on runs.",
+        EarlyStop::Work => "The runs used up its budget of CPU time.",
+        EarlyStop::StartupWork => "Starting the programs took too much CPU time.",
+    };
+    Some(format!("{stopped} {reason} To search for longer, use --experiments {}.", cause.doubled_runs))
 }
 
 /// Returns the machine-readable form of a cause, for the results map.
 pub fn to_edn(cause: &Cause, command: &str) -> Value {
-    let Cause { needs, machine_faults, is_minimal, config, trace, is_cut_short, runs, .. } = cause;
+    let Cause { needs, machine_faults, is_minimal, config, trace, early_stop, runs, .. } = cause;
     let step = |step: &ScenarioStep| {
         Value::record([("at", Value::str(format_duration(step.at))), ("do", Value::str(step.text.as_str()))])
     };
@@ -128,7 +139,7 @@ pub fn to_edn(cause: &Cause, command: &str) -> Value {
         ("smallest", (*is_minimal).into()),
         ("time-limit", Value::str(format_duration(config.time_limit))),
         ("runs", Value::count(*runs)),
-        ("finished", (!is_cut_short).into()),
+        ("finished", early_stop.is_none().into()),
         ("command", Value::str(command)),
     ];
     let machine = Some(machine_faults.iter().map(|fault| fault.describe(config)).collect::<Vec<_>>());

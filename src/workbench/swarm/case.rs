@@ -7,8 +7,9 @@ use gossip_gloomers_checker::check::{SearchBudget, Verdict};
 use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::terminal;
+use gossip_gloomers_diagnosis::limits::Limits;
 use gossip_gloomers_diagnosis::shrink::{FaultKind, Scope, shrink};
-use gossip_gloomers_diagnosis::trials::{JudgedRun, Limits, OriginalFailure, Trials, run_and_judge_within};
+use gossip_gloomers_diagnosis::trials::{JudgedRun, OriginalFailure, Trials, run_and_judge_within};
 use gossip_gloomers_diagnosis::workers::IsCanceled;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::assertions::Assertions;
@@ -122,7 +123,7 @@ pub(super) fn shrink_case(
     };
     let max_tries = if config.has_programs() { MAX_TRIES_FOR_PROGRAMS } else { MAX_TRIES };
     // Use one thread, because the swarm already shrinks several failures in parallel.
-    let mut trials = Trials::new(&try_variant, Limits { runs: max_tries - TRIES_FOR_FAULTS, work: None, threads: 1 });
+    let mut trials = Trials::new(&try_variant, Limits { runs: max_tries - TRIES_FOR_FAULTS, budget: None, threads: 1 });
     // Shrink the set of faults first, so that the report can name the relevant ones even if time runs out later.
     let fewest_faults = shrink(config.clone(), Scope::Faults, &mut trials);
     let smaller = shrink(fewest_faults.config, Scope::All { min_nodes }, &mut trials);

@@ -5,9 +5,10 @@ use std::io::{self, IsTerminal as _};
 use std::thread;
 
 use gossip_gloomers_diagnosis::diagnose::{Diagnosis, FinishedTest};
-use gossip_gloomers_diagnosis::experiments::{Cause, MAX_WORK, Trace, find};
+use gossip_gloomers_diagnosis::experiments::{Cause, Trace, find};
 use gossip_gloomers_diagnosis::findings::Findings;
-use gossip_gloomers_diagnosis::trials::{Limits, OriginalFailure};
+use gossip_gloomers_diagnosis::limits::Limits;
+use gossip_gloomers_diagnosis::trials::OriginalFailure;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::judge::{Judgement, Signature};
@@ -20,6 +21,9 @@ use crate::cli::phases;
 use crate::report::options::ReportOptions;
 use crate::report::run_report::{FoundCause, RunReport};
 use crate::report::store::{MINIMAL_TEST, RunFolder};
+
+/// The number of steps in the progress bar.
+const BAR_LENGTH: u64 = 1_000_000;
 
 /// Finds the cause of a failure, if the test ran to its end, is reproducible, and experiments are enabled.
 pub(super) fn find_cause(
@@ -86,15 +90,13 @@ fn search(
     let bar = bar(options);
     let _activity = bar.is_hidden().then(|| Activity::begin("searching for the cause"));
     let original = OriginalFailure { config: &options.config, signature };
+    let limits = Limits::for_cause(options.experiments, thread::available_parallelism().map_or(1, usize::from));
     let try_variant = |variant: &TestConfig, max_work| {
         let keep = |outcome: &_, _| Trace::of(outcome, variant);
-        let (trial, work) = original.try_variant(variant, max_work, &interrupts::is_raised, keep)?;
-        // The search is limited in both work and runs, so advance the bar by the larger fraction that this run used.
-        bar.inc(work.max(MAX_WORK / options.experiments as u64));
-        Ok((trial, work))
+        let (trial, cost) = original.try_variant(variant, max_work, &interrupts::is_raised, keep)?;
+        bar.inc(limits.share(cost, BAR_LENGTH));
+        Ok((trial, cost))
     };
-    let threads = thread::available_parallelism().map_or(1, usize::from);
-    let limits = Limits { runs: options.experiments, work: Some(MAX_WORK), threads };
     let cause = find(&options.config, outcome, suspects, &try_variant, limits);
     bar.finish_and_clear();
     cause
@@ -105,7 +107,7 @@ fn bar(options: &TestOptions) -> ProgressBar {
     let is_shown = !options.quiet && io::stderr().is_terminal();
     let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
     let style = ProgressStyle::with_template("{bar:30} {percent:>3}% searching for the cause (Ctrl-C to skip)");
-    let bar = ProgressBar::with_draw_target(Some(MAX_WORK), target).with_style(style.expect("a valid template"));
+    let bar = ProgressBar::with_draw_target(Some(BAR_LENGTH), target).with_style(style.expect("a valid template"));
     bar.tick();
     bar
 }

@@ -113,7 +113,8 @@ fn a_minimal_test_replaces_the_original_in_the_command() {
         trace: Trace::default(),
         latency: None,
         deviation: Deviation::Operations,
-        is_cut_short: false,
+        early_stop: None,
+        doubled_runs: 2,
         runs: 1,
     };
     let root = tempfile::tempdir().expect("a folder");
