@@ -250,7 +250,9 @@ fn only_descriptors_match_on_the_workload() {
     // of a workload.
     const EXCEPTIONS: [(&str, &str); 2] = [("runner/config", "LinKv"), ("report/challenges", "Broadcast")];
     for (module, Module { code, .. }) in Sources::read().0 {
-        for rest in code.split("WorkloadKind::").skip(1).filter(|_| !module.starts_with("simulator/workload")) {
+        // The test kit has a frozen list of its own, which it converts.
+        let is_list = module.starts_with("simulator/workload") || module == "workbench/simulation/workload";
+        for rest in code.split("WorkloadKind::").skip(1).filter(|_| !is_list) {
             let name = rest.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
             let is_variant = name.starts_with(char::is_uppercase) && name.contains(char::is_lowercase);
             let is_exception = EXCEPTIONS.iter().any(|(place, variant)| module.ends_with(place) && name == *variant);

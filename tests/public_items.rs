@@ -219,6 +219,7 @@ fn module(path: &str, file: &Path) -> PathBuf {
     let (base, names) = match first {
         _ if first.starts_with("gossip_gloomers_") => (sources.join(&first["gossip_gloomers_".len()..]), rest),
         "crate" => (file.ancestors().skip(1).find(is_crate).expect("a crate").to_owned(), rest),
+        "super" => (file.with_file_name(""), rest),
         "self" => (file.with_extension(""), rest),
         _ if file.ends_with("lib.rs") => (file.with_file_name(""), path),
         _ => (file.with_extension(""), path),
