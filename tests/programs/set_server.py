@@ -14,7 +14,7 @@ with open(path, "a+") as log:
     elements = [int(line) for line in log]
     time.sleep(0.3)
     listener = socket.create_server((sys.argv[1], 7000))
-    print("listening")
+    print("listening", flush=True)
     while True:
         connection, _ = listener.accept()
         with connection:
