@@ -436,7 +436,7 @@ fn kill_pause_slow_and_skew_faults_are_deterministic() {
 fn concurrent_simulations_of_a_program_do_not_affect_each_other() {
     let Some((_folder, node)) = program("node_asyncio.py") else { return };
     let python = tools::PYTHON.as_ref().expect("Python is installed");
-    let simulation = Simulation::of_program(python).arguments(["-B", node.to_str().expect("a path in UTF-8")]);
+    let simulation = Simulation::of_program(python).arguments(["-SB", node.to_str().expect("a path in UTF-8")]);
     let simulation = simulation.nodes(3).rate(20.0).time_limit(Duration::from_secs(5));
     let simulation = simulation.faults(&[Fault::Partition, Fault::Pause], Duration::from_secs(2)).seed(4);
     let run = || {

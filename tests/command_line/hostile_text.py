@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """A node that puts the text in $HOSTILE wherever its first argument says."""
 
 import json

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """An echo node or a client that writes assertions as the Antithesis SDKs do. Its argument selects what it asserts."""
 
 import io

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """A node for one-node tests of broadcast, g-counter and lin-kv that works at first, and then breaks down.
 
 The argument says how: `hangs`, `errors`, `floods`, `drops-final-read`, or `never`.

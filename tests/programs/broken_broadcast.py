@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Broadcast that sends each value to the others once: what is lost on the way stays lost.
 
 With the argument `repeat`, each node also sends all its values to all others twice a second, which is right.

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """A log in which two threads handle requests: each copies a key's log, writes to its disk, and stores the longer copy.
 What the other has appended meanwhile is lost.
 

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Registers with one leader, which replies to a write once a majority has it. Every node replies to reads from its own
 copy, which may be old.
 

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Ids of the node's name and the milliseconds of its clock: two in one millisecond are equal.
 
 With the argument `random` they are drawn instead, which is right.

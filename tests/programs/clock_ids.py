@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Generates IDs from the node's name, the wall clock and a count within the millisecond."""
 import json
 import sys

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Answers init, then prints the shortest of 20 durations of each kind of I/O to stderr, in microseconds."""
 
 import json

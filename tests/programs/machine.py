@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """An echo node that first looks at its machine, as its first argument says, and logs what it sees."""
 
 import ctypes

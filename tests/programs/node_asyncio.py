@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Echo and broadcast on asyncio, with a timer of 200 ms."""
 import asyncio
 import json

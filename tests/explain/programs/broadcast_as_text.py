@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Returns each value as a string, which is another JSON value."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Passes on every value that comes, also one that it has already: a message never comes to an end."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Drops what comes while it waits for a peer to acknowledge a value: two that ask each other wait for ever."""
 
 import json

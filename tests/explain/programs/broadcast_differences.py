@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Sends each value as the difference from the one before: after one that is lost, all others are wrong."""
 
 from node import Node

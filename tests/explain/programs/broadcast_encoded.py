@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Sends all it has with each new value, compressed, once, and never again."""
 
 import base64

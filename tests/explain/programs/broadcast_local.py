@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Each node keeps what its own clients send, and sends it to nobody."""
 
 from node import Node

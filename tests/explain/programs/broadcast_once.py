@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Sends each value once to every peer and never again: what a partition drops is lost there."""
 
 from node import Node

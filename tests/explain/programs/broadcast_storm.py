@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Sends all it has every 50 ms to everybody, whatever has been acknowledged, where a round trip takes 200 ms."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Answers a broadcast when all peers have acknowledged it, however long that takes, and asks each only once."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Asks seq-kv again every 100 ms, and forgets what it has asked before: no answer that takes longer counts."""
 
 from node import Node

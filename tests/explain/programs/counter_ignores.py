@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Does nothing with an error, so that the first read of a key that does not exist yet is never answered."""
 
 from node import Node

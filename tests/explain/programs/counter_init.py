@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Every node sets the counter to 0 when it starts, and does not wait until that is done."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """A counter in seq-kv that handles one request after the other: while it waits for seq-kv, everybody waits for it."""
 
 import json

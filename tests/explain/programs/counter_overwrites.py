@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Sends its totals once, and takes over those of others as they come, though an older message may come later."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """A counter in seq-kv that reads, adds and writes, without a cas: of two at once one is lost."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Fails at the fifth request, as a program does that meets something unexpected."""
 
 from node import Node

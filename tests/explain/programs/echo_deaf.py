@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Reads in a thread, which dies at the fifth request; the process lives on."""
 
 import threading

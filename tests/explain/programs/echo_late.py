@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Sleeps for six seconds at its third request, where clients wait for five."""
 
 import time

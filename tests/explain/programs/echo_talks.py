@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Echoes, and at the third request prints what it is doing on stdout, where only messages belong."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Counts from a large number of its own, and keeps the count as a float."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """The time in tenths of a second is an id, which a node gives to all requests within it."""
 
 import time

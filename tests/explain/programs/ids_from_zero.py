@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Ids of the node's name and a count, which begins anew when the node is started again."""
 
 from node import Node

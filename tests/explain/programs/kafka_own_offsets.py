@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Each node gives out offsets by itself, so that two of them give out the same, and tells the others of its messages."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """n0 gives out the offsets and keeps the logs in memory alone: when it is killed, they are gone."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Takes the next offset from lin-kv by a read and a write: two nodes take the same."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """A poll leaves out each message whose offset is a multiple of three, though all are in the log."""
 
 from node import Node

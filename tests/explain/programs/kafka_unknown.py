@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """A poll of a log that nobody has written to ends in a KeyError, which is logged, and the poll has no answer."""
 
 import traceback

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """The first node decides on writes, and the others copy its state; but each answers reads by itself."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Keeps what it read from lin-kv, and answers later reads of the key from there."""
 
 from node import Node

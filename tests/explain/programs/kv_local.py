@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Every node answers reads, writes and cas from a copy of its own, and tells the others of writes afterwards."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Does a cas by a read and a write on lin-kv: another write may come between."""
 
 from node import Node

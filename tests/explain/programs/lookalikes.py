@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Faults that look like other faults. The argument names one; each is a function that handles a request."""
 
 import itertools

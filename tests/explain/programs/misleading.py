@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Bugs whose traces suggest another mistake. The argument names one; each is a function that handles a request."""
 
 import socket

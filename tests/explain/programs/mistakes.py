@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Common mistakes, each of which has a hint. The argument names one; each is a function that handles a request."""
 
 import itertools

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Sends each difference until it is confirmed, and counts it as often as it comes."""
 
 from node import Node

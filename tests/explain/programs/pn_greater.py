@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Each node has one number, of which the others keep the greatest that they have seen, although a sum may fall."""
 
 from node import Node

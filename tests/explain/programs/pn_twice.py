@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Sends each difference to its peers, and counts it as often as the network brings it."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Every fourth transaction is answered by an error, and its writes stay all the same."""
 
 from node import Node

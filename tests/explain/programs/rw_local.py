@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Every node has registers of its own, and tells the others what it wrote afterwards."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Replies at once and tells its peers every two seconds: what it had acknowledged dies with it."""
 
 from node import Node

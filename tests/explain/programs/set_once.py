@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Sends each element once to every peer, and never again."""
 
 from node import Node

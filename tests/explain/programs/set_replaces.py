@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Replaces its set by that of a peer, where it should merge them."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Every fourth transaction is answered by an error, and stays in the lists all the same."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Reads of a transaction do not see its own appends."""
 
 from node import Node

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Transactions on lists that every node does on a copy of its own; the appends reach the others later."""
 
 from node import Node

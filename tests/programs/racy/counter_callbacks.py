@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """A counter in lin-kv, with callbacks. An add writes the sum back; the fixed version uses compare-and-set."""
 
 import json

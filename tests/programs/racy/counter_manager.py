@@ -1,4 +1,4 @@
-#!/usr/bin/env -S python3 -B
+#!/usr/bin/env -S python3 -SB
 """A counter in a second process, reached over a Unix socket. `+=` is two round trips; the fixed version has a lock."""
 
 import multiprocessing

@@ -1,4 +1,4 @@
-#!/usr/bin/env -S python3 -B
+#!/usr/bin/env -S python3 -SB
 """A counter in memory whose adds sleep for 10 ms between reading and writing; the fixed version holds a lock."""
 
 import time

@@ -1,4 +1,4 @@
-#!/usr/bin/env -S python3 -B
+#!/usr/bin/env -S python3 -SB
 """Logs in memory. A send chooses its offset, does what the first argument names, and only then stores the message.
 
 The fixed version holds a lock meanwhile.

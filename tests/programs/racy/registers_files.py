@@ -1,4 +1,4 @@
-#!/usr/bin/env -S python3 -B
+#!/usr/bin/env -S python3 -SB
 """Registers in files, each replaced atomically. A cas reads, compares and writes; the fixed version holds a lock."""
 
 import os

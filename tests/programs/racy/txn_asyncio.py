@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -S
 """Transactions on one value of lin-kv, with asyncio. A commit overwrites it; the fixed version uses compare-and-set."""
 
 import asyncio

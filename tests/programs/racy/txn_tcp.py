@@ -1,4 +1,4 @@
-#!/usr/bin/env -S python3 -B
+#!/usr/bin/env -S python3 -SB
 """Transactions whose steps are separate calls of a server on the loopback; the fixed version runs one at a time."""
 
 import threading
