@@ -1,417 +1,99 @@
-//! Decides when operations are invoked, and on which client thread (protocol §9).
+//! The generator decides which operations the clients invoke, when, and on which thread (protocol §9).
+
+mod invocation;
+mod main_phase;
+mod stagger;
+mod threads;
 
 use chacha20::ChaCha8Rng;
+use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_runtime::time::{Duration, Time};
-use rand::RngExt as _;
-use rand::seq::IteratorRandom as _;
 
-/// Schedules a stream of operations with random gaps, uniformly distributed between zero and twice the mean. Each gap
-/// starts when the previous operation was actually invoked, so a delayed stream does not catch up.
-#[derive(Debug, Clone)]
-pub struct Stagger {
-    mean: Duration,
-    due: Time,
+pub use invocation::{FinalStep, Invocation};
+pub use main_phase::{MainPhase, PhaseStep};
+pub use stagger::Stagger;
+pub use threads::Threads;
+
+/// The source of a test's operations. It knows nothing about how a client performs them.
+pub trait Generator {
+    /// Returns when the next operation is due, or `None` if there is none before the final phase.
+    fn due(&self) -> Option<Time>;
+
+    /// Returns the operation that is due and the free thread that performs it, or `None` if no free thread can perform
+    /// it. The caller must invoke the operation immediately.
+    fn next(&mut self, threads: &Threads, now: Time) -> Option<(usize, Invocation)>;
+
+    /// Called when a thread's operation completes. `op` is the completion in the history.
+    fn on_completion(&mut self, thread: usize, op: &Op);
+
+    /// Returns whether there is a final phase, which starts 10 s after all faults are healed.
+    fn has_final_phase(&self) -> bool;
+
+    /// Returns the next step of the final phase, which started `elapsed` ago.
+    fn next_final(&mut self, threads: &Threads, elapsed: Duration) -> FinalStep;
+
+    /// Starts the operations of a fault-free period. The first is due at once, and `interval` is their mean distance.
+    fn begin_fault_free_period(&mut self, interval: Duration);
 }
 
-impl Stagger {
-    /// Creates a stream whose first operation is due immediately.
-    pub fn new(mean: Duration) -> Self {
-        Self { mean, due: Time::ZERO }
+/// The random choice of a workload's operations and their threads, without their times.
+pub trait OperationMix {
+    /// Draws an operation and the free thread that performs it. Returns `None` if no free thread can perform one.
+    fn next(&mut self, threads: &Threads, now: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)>;
+
+    /// See [`Generator::on_completion`].
+    fn on_completion(&mut self, _thread: usize, _op: &Op) {}
+
+    /// See [`Generator::has_final_phase`].
+    fn has_final_phase(&self) -> bool {
+        false
     }
 
-    /// Returns the time at which the next operation is due.
-    pub fn due(&self) -> Time {
-        self.due
-    }
-
-    /// Records that an operation was invoked at `now`, and schedules the next one.
-    pub fn dispatched(&mut self, now: Time, rng: &mut ChaCha8Rng) {
-        self.due = now + self.mean.mul_f64(rng.random_range(0.0..2.0));
-    }
-}
-
-/// The next step of the main phase.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PhaseStep {
-    /// Invoke a client operation.
-    Client,
-    /// Invoke the next operation of the nemesis stream with this index.
-    Nemesis(usize),
-    /// Wait until this time or until an operation completes, whichever comes first.
-    Wait(Option<Time>),
-    /// The phase is over.
-    Over,
-}
-
-/// Schedules the operations of the clients and the nemesis until the time limit.
-#[derive(Debug)]
-pub struct MainPhase {
-    clients: Option<Stagger>,
-    nemesis: Vec<Stagger>,
-    limit: Duration,
-    /// The time of the first operation. The time limit is counted from here.
-    began: Option<Time>,
-    /// Whether the phase lasts beyond the time limit until every thread is free.
-    awaits_clients: bool,
-}
-
-impl MainPhase {
-    /// Creates a phase that starts at `now`. `rate` is in operations per second; with a rate of 0, the clients stay
-    /// idle until the time limit. `nemesis` holds the number of nemesis streams and their mean interval.
-    pub fn new(rate: f64, nemesis: (usize, Duration), limit: Duration, now: Time) -> Self {
-        // A lower rate could overflow a `Duration`. Even at this rate, only the first operation is ever invoked.
-        const MIN_RATE: f64 = 1e-9;
-        let clients = (rate > 0.0).then(|| Stagger::new(Duration::from_secs_f64(1.0 / rate.max(MIN_RATE))));
-        let began = clients.is_none().then_some(now);
-        Self { clients, nemesis: vec![Stagger::new(nemesis.1); nemesis.0], limit, began, awaits_clients: true }
-    }
-
-    /// Makes the first operation of every nemesis stream due at `until`.
-    pub fn postpone_nemesis(&mut self, until: Time) {
-        for stream in &mut self.nemesis {
-            stream.due = until;
-        }
-    }
-
-    /// Makes the phase end at the time limit even if a thread is still busy.
-    pub const fn end_at_time_limit(&mut self) {
-        self.awaits_clients = false;
-    }
-
-    /// Returns the next step at `now`. `rng` must be the nemesis's own random number generator, so that the clients'
-    /// random choices do not depend on whether there is a nemesis.
-    ///
-    /// The phase ends when no operation is due before the deadline and none is outstanding. Outstanding operations
-    /// matter because a busy thread may become free before the deadline and invoke another operation.
-    pub fn next(&self, now: Time, threads: &Threads, nemesis_free: bool, rng: &mut ChaCha8Rng) -> PhaseStep {
-        let client = self.client_due().filter(|_| threads.any_free()).map(|due| due.max(now));
-        let nemesis = if nemesis_free { self.first_of_nemesis(now, rng) } else { None };
-        let offer = match (client, nemesis) {
-            (Some(client), Some((at, stream))) if client == at && rng.random() => {
-                Some((at, PhaseStep::Nemesis(stream)))
-            }
-            (Some(client), Some((at, stream))) if at < client => Some((at, PhaseStep::Nemesis(stream))),
-            (Some(client), _) => Some((client, PhaseStep::Client)),
-            (None, Some((at, stream))) => Some((at, PhaseStep::Nemesis(stream))),
-            (None, None) => None,
-        };
-        let deadline = self.began.map(|began| began + self.limit);
-        let in_time = |at: &Time| deadline.is_none_or(|deadline| *at < deadline);
-        match offer.filter(|(at, _)| in_time(at)) {
-            Some((at, _)) if at > now => PhaseStep::Wait(Some(at)),
-            Some((_, step)) => step,
-            None if self.clients.is_none() && in_time(&now) => PhaseStep::Wait(deadline),
-            None if threads.all_free() && nemesis_free => PhaseStep::Over,
-            None if !self.awaits_clients && in_time(&now) => PhaseStep::Wait(deadline),
-            None if !self.awaits_clients && nemesis_free => PhaseStep::Over,
-            None => PhaseStep::Wait(None),
-        }
-    }
-
-    /// Returns the time of the first operation.
-    pub fn began(&self) -> Option<Time> {
-        self.began
-    }
-
-    /// Returns the time at which the next client operation is due, even if no thread is free for it.
-    pub fn client_due(&self) -> Option<Time> {
-        self.clients.as_ref().map(Stagger::due)
-    }
-
-    /// Returns the due time and the stream of the next nemesis operation. Ties are broken at random.
-    fn first_of_nemesis(&self, now: Time, rng: &mut ChaCha8Rng) -> Option<(Time, usize)> {
-        let due = |stream: usize| self.nemesis[stream].due().max(now);
-        let streams = 0..self.nemesis.len();
-        let first = streams.clone().map(due).min()?;
-        let stream = streams.filter(|stream| due(*stream) == first).choose(rng)?;
-        Some((first, stream))
-    }
-
-    /// Records that `step`, which [`MainPhase::next`] returned, was taken at `now`.
-    pub fn dispatched(&mut self, step: PhaseStep, now: Time, rng: &mut ChaCha8Rng) {
-        self.began.get_or_insert(now);
-        let stagger = match step {
-            PhaseStep::Client => self.clients.as_mut(),
-            PhaseStep::Nemesis(stream) => self.nemesis.get_mut(stream),
-            PhaseStep::Wait(_) | PhaseStep::Over => return,
-        };
-        if let Some(stagger) = stagger {
-            stagger.dispatched(now, rng);
-        }
+    /// See [`Generator::next_final`].
+    fn next_final(&mut self, _threads: &Threads, _elapsed: Duration, _rng: &mut ChaCha8Rng) -> FinalStep {
+        FinalStep::Over
     }
 }
 
-/// Tracks which client threads are free, and picks the next one.
-#[derive(Debug)]
-pub struct Threads {
-    free: Vec<bool>,
-    /// The round-robin position. It advances with each client operation, modulo the thread count plus one, because
-    /// Jepsen also gives the nemesis a turn.
-    pointer: usize,
+/// Draws operations from a mix, with random gaps between them, as Maelstrom does.
+pub struct RandomGenerator {
+    mix: Box<dyn OperationMix>,
+    /// `None` if the rate is 0.
+    gaps: Option<Stagger>,
+    rng: ChaCha8Rng,
 }
 
-impl Threads {
-    /// Creates `count` threads, all of them free.
-    pub fn new(count: usize) -> Self {
-        Self { free: vec![true; count], pointer: 0 }
-    }
-
-    /// Returns the number of threads.
-    pub fn count(&self) -> usize {
-        self.free.len()
-    }
-
-    pub fn any_free(&self) -> bool {
-        self.free.contains(&true)
-    }
-
-    pub fn all_free(&self) -> bool {
-        !self.free.contains(&false)
-    }
-
-    pub fn is_free(&self, thread: usize) -> bool {
-        self.free.get(thread).is_some_and(|free| *free)
-    }
-
-    /// Returns the first free thread at or after the round-robin position. Most workloads pick threads this way.
-    pub fn round_robin(&self) -> Option<usize> {
-        self.round_robin_of(|_| true)
-    }
-
-    /// Like [`Self::round_robin`], but considers only the threads that satisfy `some`.
-    pub fn round_robin_of(&self, some: impl Fn(usize) -> bool) -> Option<usize> {
-        let count = self.free.len();
-        (self.pointer..count).chain(0..self.pointer.min(count)).find(|&thread| self.free[thread] && some(thread))
-    }
-
-    /// Picks a free thread uniformly at random, as Jepsen does when each thread has its own operation generator.
-    pub fn uniform(&self, rng: &mut ChaCha8Rng) -> Option<usize> {
-        let free = self.free.iter().filter(|free| **free).count();
-        let chosen = if free == 0 { return None } else { rng.random_range(0..free) };
-        (0..self.free.len()).filter(|&thread| self.free[thread]).nth(chosen)
-    }
-
-    /// Marks a client thread as busy.
-    pub fn begin(&mut self, thread: usize) {
-        self.free[thread] = false;
-        self.pointer = (self.pointer + 1) % (self.free.len() + 1);
-    }
-
-    /// Marks a client thread as free.
-    pub fn end(&mut self, thread: usize) {
-        self.free[thread] = true;
+impl RandomGenerator {
+    /// Creates a generator of `rate` operations per second on average.
+    pub fn new(mix: Box<dyn OperationMix>, rate: f64, rng: ChaCha8Rng) -> Self {
+        Self { mix, gaps: Stagger::at_rate(rate), rng }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-    use rand::SeedableRng as _;
-
-    use super::*;
-
-    const LIMIT: Duration = Duration::from_secs(20);
-    const NO_NEMESIS: (usize, Duration) = (0, Duration::ZERO);
-
-    /// The invocation times of all operations in a phase.
-    #[derive(Default)]
-    struct InvocationTimes {
-        clients: Vec<Time>,
-        nemesis: Vec<Time>,
-        longest: Duration,
+impl Generator for RandomGenerator {
+    fn due(&self) -> Option<Time> {
+        self.gaps.as_ref().map(Stagger::due)
     }
 
-    /// Runs a phase to its end. `hold` generates the duration of each operation, and each wake-up is late by up to
-    /// `slack`.
-    fn play(
-        phase: &mut MainPhase,
-        threads: usize,
-        mut hold: impl FnMut(&mut ChaCha8Rng) -> Duration,
-        slack: Duration,
-        seed: u64,
-    ) -> InvocationTimes {
-        let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        let mut threads = Threads::new(threads);
-        let mut busy: Vec<(Time, usize)> = Vec::new();
-        let (mut now, mut played) = (Time::from_millis(3), InvocationTimes::default());
-        loop {
-            busy.retain(|&(until, thread)| {
-                if until <= now {
-                    threads.end(thread);
-                }
-                until > now
-            });
-            let step = phase.next(now, &threads, true, &mut rng);
-            match step {
-                PhaseStep::Over => {
-                    assert!(threads.all_free(), "nothing is outstanding");
-                    return played;
-                }
-                PhaseStep::Wait(until) => {
-                    let completion = busy.iter().map(|(until, _)| *until).min();
-                    let next = until
-                        .into_iter()
-                        .chain(completion)
-                        .min()
-                        .expect("a wait has a deadline or an outstanding operation");
-                    now = next + slack.mul_f64(rng.random());
-                }
-                PhaseStep::Client => {
-                    let thread = threads.round_robin().expect("a thread is free");
-                    let took = hold(&mut rng);
-                    threads.begin(thread);
-                    busy.push((now + took, thread));
-                    played.longest = played.longest.max(took);
-                    played.clients.push(now);
-                }
-                PhaseStep::Nemesis(_) => played.nemesis.push(now),
-            }
-            phase.dispatched(step, now, &mut rng);
-        }
+    fn next(&mut self, threads: &Threads, now: Time) -> Option<(usize, Invocation)> {
+        let next = self.mix.next(threads, now, &mut self.rng)?;
+        self.gaps.as_mut().expect("an operation is due").dispatched(now, &mut self.rng);
+        Some(next)
     }
 
-    /// Like [`play`], with one thread and a fixed duration for all operations.
-    fn play_alone(phase: &mut MainPhase, hold: Duration) -> InvocationTimes {
-        play(phase, 1, |_| hold, Duration::ZERO, 7)
+    fn on_completion(&mut self, thread: usize, op: &Op) {
+        self.mix.on_completion(thread, op);
     }
 
-    /// Counts the client operations within the time limit by applying protocol §9 directly, without the scheduler. Each
-    /// operation starts a random gap after its predecessor, or when a thread becomes free if that is later.
-    fn expected_operations(
-        rate: f64,
-        threads: usize,
-        mut hold: impl FnMut(&mut ChaCha8Rng) -> Duration,
-        limit: Duration,
-        seed: u64,
-    ) -> usize {
-        let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        let (mut free, mut at, mut count) = (vec![0.0_f64; threads], 0.0_f64, 0);
-        while at < limit.as_secs_f64() {
-            count += 1;
-            let first = free.iter_mut().min_by(|a, b| a.total_cmp(b)).expect("a thread");
-            *first = at + hold(&mut rng).as_secs_f64();
-            let first = free.iter().copied().min_by(f64::total_cmp).expect("a thread");
-            at = first.max(at + rng.random_range(0.0..2.0) / rate);
-        }
-        count
+    fn has_final_phase(&self) -> bool {
+        self.mix.has_final_phase()
     }
 
-    proptest! {
-        #[test]
-        #[expect(clippy::cast_precision_loss, reason = "the counts are far below 2^53")]
-        fn clients_run_until_the_limit_regardless_of_the_nemesis(
-            rate_log in -1.0..4.0_f64,
-            threads in 1..30_usize,
-            hold_us in prop_oneof![Just(0_u64), 1..1_000_u64, 1_000..300_000_u64, 1_000_000..5_000_000_u64],
-            steady in any::<bool>(),
-            nemesis in (0..4_usize, 0.05..30.0_f64),
-            slack_us in prop_oneof![Just(0_u64), 1..3_000_u64],
-            seed in any::<u64>(),
-        ) {
-            let rate = 10_f64.powf(rate_log);
-            let limit = Duration::from_secs_f64((20_000.0 / rate).min(20.0));
-            let slack = Duration::from_micros(slack_us);
-            let hold = |rng: &mut ChaCha8Rng| {
-                Duration::from_micros(if steady { hold_us } else { rng.random_range(0..=hold_us * 2) })
-            };
-            let interval = Duration::from_secs_f64(nemesis.1);
-            let mut phase = MainPhase::new(rate, (nemesis.0, interval), limit, Time::from_millis(3));
-            let played = play(&mut phase, threads, hold, slack, seed);
-            let began = played.clients[0].min(*played.nemesis.first().unwrap_or(&played.clients[0]));
-            let last = *played.clients.last().expect("the first one is due immediately");
-            prop_assert!(played.clients.iter().chain(&played.nemesis).all(|at| at.since(began) < limit));
-            // The last operation must be close to the limit, or there would have been time for another one.
-            let gap = Duration::from_secs_f64(2.0 / rate).max(played.longest) + slack * 2;
-            prop_assert!((last + gap).since(began) >= limit, "the last of {} at {last:?}", played.clients.len());
-            if slack.is_zero() {
-                let expected = expected_operations(rate, threads, hold, limit, !seed) as f64;
-                // Allow six standard deviations of the sum of uniformly distributed gaps.
-                let spread = 0.577 * expected.sqrt() * 6.0 + 3.0;
-                prop_assert!((played.clients.len() as f64 - expected).abs() <= spread,
-                    "{} operations, {expected} without a nemesis", played.clients.len());
-            }
-        }
+    fn next_final(&mut self, threads: &Threads, elapsed: Duration) -> FinalStep {
+        self.mix.next_final(threads, elapsed, &mut self.rng)
     }
 
-    fn gaps_ms(times: &[Time]) -> Vec<f64> {
-        times.windows(2).map(|pair| pair[1].since(pair[0]).as_secs_f64() * 1e3).collect()
-    }
-
-    #[test]
-    #[expect(clippy::cast_precision_loss, reason = "the counts are far below 2^53")]
-    fn gaps_are_uniform_up_to_twice_the_mean() {
-        let mut phase = MainPhase::new(1000.0, NO_NEMESIS, LIMIT, Time::ZERO);
-        let times = play_alone(&mut phase, Duration::ZERO).clients;
-        let gaps = gaps_ms(&times);
-        let mean = gaps.iter().sum::<f64>() / gaps.len() as f64;
-        let variance = gaps.iter().map(|gap| (gap - mean).powi(2)).sum::<f64>() / gaps.len() as f64;
-        assert!((mean - 1.0).abs() < 0.02, "{mean}");
-        assert!((variance.sqrt() - 0.577).abs() < 0.02, "{}", variance.sqrt());
-        assert!(gaps.iter().all(|gap| *gap < 2.0));
-        assert_eq!(times[0], Time::from_millis(3), "the first one is due immediately");
-        assert!(times.iter().all(|time| time.since(times[0]) < LIMIT), "no operation starts after the limit");
-    }
-
-    #[test]
-    fn time_lost_to_a_busy_thread_is_not_caught_up() {
-        let mut phase = MainPhase::new(100.0, NO_NEMESIS, LIMIT, Time::ZERO);
-        let gaps = gaps_ms(&play_alone(&mut phase, Duration::from_millis(50)).clients);
-        assert!(gaps.iter().all(|gap| *gap >= 50.0));
-        assert!(gaps.len() < 400);
-    }
-
-    #[test]
-    fn the_nemesis_starts_immediately_and_follows_its_own_interval() {
-        let interval = Duration::from_secs(1);
-        let mut phase = MainPhase::new(100.0, (1, interval), LIMIT, Time::ZERO);
-        let times = play_alone(&mut phase, Duration::ZERO).nemesis;
-        assert_eq!(times[0], Time::from_millis(3));
-        assert!((10..35).contains(&times.len()), "{}", times.len());
-    }
-
-    #[test]
-    fn a_busy_nemesis_is_skipped_and_ties_between_streams_are_random() {
-        let phase = MainPhase::new(0.0, (2, LIMIT), LIMIT, Time::ZERO);
-        let mut rng = ChaCha8Rng::seed_from_u64(7);
-        let threads = Threads::new(1);
-        assert_eq!(phase.next(Time::ZERO, &threads, false, &mut rng), PhaseStep::Wait(Some(Time::ZERO + LIMIT)));
-        let first: Vec<_> = (0..20).map(|_| phase.next(Time::ZERO, &threads, true, &mut rng)).collect();
-        assert!(first.contains(&PhaseStep::Nemesis(0)) && first.contains(&PhaseStep::Nemesis(1)), "{first:?}");
-    }
-
-    #[test]
-    fn at_rate_zero_the_phase_idles_until_the_limit() {
-        let mut phase = MainPhase::new(0.0, NO_NEMESIS, LIMIT, Time::from_millis(3));
-        let mut rng = ChaCha8Rng::seed_from_u64(7);
-        let (threads, end) = (Threads::new(1), Time::from_millis(20_003));
-        assert_eq!(phase.next(Time::from_millis(3), &threads, true, &mut rng), PhaseStep::Wait(Some(end)));
-        assert_eq!(phase.next(end, &threads, true, &mut rng), PhaseStep::Over);
-        assert!(play_alone(&mut phase, Duration::ZERO).clients.is_empty());
-    }
-
-    #[test]
-    fn the_round_robin_includes_a_turn_for_the_nemesis() {
-        let mut threads = Threads::new(3);
-        let turns: Vec<_> = (0..10)
-            .map(|_| {
-                let thread = threads.round_robin().expect("all are free");
-                threads.begin(thread);
-                threads.end(thread);
-                thread
-            })
-            .collect();
-        assert_eq!(turns, [0, 1, 2, 0, 0, 1, 2, 0, 0, 1]);
-    }
-
-    #[test]
-    fn a_busy_thread_is_skipped() {
-        let mut threads = Threads::new(3);
-        threads.begin(0);
-        threads.begin(1);
-        assert_eq!(threads.round_robin(), Some(2));
-        threads.begin(2);
-        assert_eq!((threads.round_robin(), threads.any_free()), (None, false));
-        threads.end(1);
-        assert_eq!(threads.uniform(&mut ChaCha8Rng::seed_from_u64(1)), Some(1));
+    fn begin_fault_free_period(&mut self, interval: Duration) {
+        self.gaps = Some(Stagger::new(interval));
     }
 }

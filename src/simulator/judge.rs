@@ -102,7 +102,8 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     if has_final_reads {
         checks.extend(final_reads::check(&excused.history, config, &results));
     }
-    if config.client.is_some() && results.verdict() == Verdict::True && outcome.aborted_by.is_none() {
+    // A client that chooses its own operations may never perform those that give the checker something to check.
+    if !config.guarantees().obeys_generator && results.verdict() == Verdict::True && outcome.aborted_by.is_none() {
         checks.extend(stored::coverage(config.workload.descriptor().data, history, &options, &results));
     }
     if config.rules.excuses_faults {

@@ -1,16 +1,25 @@
 //! Runs one test from start to finish (protocol §5) on any [`Cluster`].
 //!
 //! The runner is single-threaded and uses only the cluster's clock, so a run depends only on the seed and on the
-//! behavior of the nodes. This file sequences the phases of a test; the submodules extend [`Test`] with one concern
-//! each.
+//! behavior of the nodes. This file sequences the phases of a test, and connects its roles:
+//!
+//! | Role | Type | Task |
+//! |---|---|---|
+//! | system under test | [`Cluster`], within a `Context` | runs the nodes |
+//! | generator | [`Generator`] | chooses the operations, their threads and their times |
+//! | client | `Client` | performs an operation |
+//! | nemesis | [`Nemesis`] and `Injector` | chooses faults, and injects them |
+//!
+//! The fifth role, the checker, runs afterwards in [`judge`](crate::judge).
 
 pub mod activity;
 mod assertions;
 mod breakpoint;
-mod client_lines;
-mod client_programs;
+mod client;
+mod client_kind;
 mod command;
 mod config;
+mod context;
 mod convergence;
 mod disks;
 mod fault_free_period;
@@ -33,29 +42,22 @@ mod startup;
 mod subject;
 mod teardown;
 mod throughput;
-mod workers;
 
 use breakpoint::Breakpoint;
 use chacha20::ChaCha8Rng;
-use client_programs::ClientPrograms;
-use disks::Disks;
-use faults::{NodeClock, PendingRestart};
-use flood::FloodDetector;
+use client::{Client, Completion};
+use context::Context;
+use faults::Injector;
 use gossip_gloomers_runtime::time::{Duration, Time};
-use recorder::Recorder;
-use router::Router;
 use scenario_player::ScenarioPlayer;
-use workers::Workers;
 
 use crate::cluster::Cluster;
-use crate::generator::{MainPhase, PhaseStep};
-use crate::nemesis::Nemesis;
-use crate::network::Network;
+use crate::generator::{FinalStep, Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, Threads};
+use crate::nemesis::{Fault, Nemesis};
 use crate::network::jitter::{Delays, stream};
-use crate::services::Services;
-use crate::workload::{FinalStep, Workload};
 
 pub use breakpoint::{Resume, TestSnapshot};
+pub use client_kind::Guarantees;
 pub use config::{ConfigProblem, MAX_NODES, Rules, TestConfig, requirement};
 pub use convergence::{Convergence, Divergence};
 pub use lateness::Lateness;
@@ -74,8 +76,8 @@ pub use throughput::Throughput;
 
 /// The time that nodes get to recover between the healing of the last fault and the final operations.
 pub const RECOVERY: Duration = Duration::from_secs(10);
-/// How long to wait before polling the workload again when it has no operation for any free thread.
-const WORKLOAD_POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// How long to wait before polling the generator again when it has no operation for any free thread.
+const GENERATOR_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Starts the nodes and runs one test to completion.
 ///
@@ -98,159 +100,135 @@ fn run_until_aborted(
     cluster: &mut dyn Cluster,
     watch: &mut dyn Watch,
 ) -> Result<Outcome, TestError> {
-    let mut workload = config.clients();
-    workload
-        .fits(config.nodes.len(), config.concurrency)
-        .map_err(|error| TestError::InvalidConfig(error.to_string()))?;
-    let mut network = Network::new(config.conditions(), config.seed);
-    let delays = |stream_id| Delays::new(config.jitter, config.seed, stream_id);
-    network.delay(delays(4));
-    cluster.delay(delays(5));
-    cluster.wire(network.socket_links());
-    cluster.set_processors(config.processors);
-    if config.power_loss {
-        cluster.lose_power_at_kills();
-    }
-    let (sent, received) = watch.follows_messages();
-    network.log(sent, received);
-    let services = Services::new(stream(config.seed, 3));
-    let mut router = Router::new(network, services, &config.nodes, cluster, watch);
-    router.flood = config.virtual_time.then(|| FloodDetector::new(config.nodes.len()));
-    router.open_client_programs(config.client_hosts().len());
-    let workers = Workers::new(config.concurrency);
-    let nemesis = Nemesis::new(&config.nemesis);
-    let (rng, nemesis_rng) = (stream(config.seed, 1), stream(config.seed, 2));
-    let recorder = Recorder::default();
-    let throughput = Throughput::requested(config.rate, config.time_limit, config.concurrency);
-    let throughput = Throughput { counts_turns: config.client.is_some(), ..throughput };
-    let restart = PendingRestart::default();
-    let scenario = ScenarioPlayer::new(config.scenario.clone());
-    let breakpoint = Breakpoint::new(router.watch.first_stop());
-    let delays = delays(6);
+    let mix = (config.client_kind().operations)(config, &config.workload_options());
+    let mix = mix.map_err(|error| TestError::InvalidConfig(error.to_string()))?;
+    run_with_generator(config, &mut RandomGenerator::new(mix, config.rate, stream(config.seed, 1)), cluster, watch)
+}
+
+/// Runs a test whose operations come from `generator`.
+fn run_with_generator(
+    config: &TestConfig,
+    generator: &mut dyn Generator,
+    cluster: &mut dyn Cluster,
+    watch: &mut dyn Watch,
+) -> Result<Outcome, TestError> {
+    let context = Context::new(config, cluster, watch);
     let mut test = Test {
         config,
-        node_ids: serde_json::to_string(&config.nodes).expect("strings can be serialized"),
-        workload,
-        router,
-        recorder,
-        log: RequestLog::default(),
-        workers,
-        programs: ClientPrograms::default(),
-        nemesis,
-        restart,
-        disks: Disks::new(config.nodes.len()),
-        clocks: vec![NodeClock::default(); config.nodes.len()],
-        scenario,
-        breakpoint,
-        throughput,
-        rng,
-        nemesis_rng,
-        delays,
+        breakpoint: Breakpoint::new(context.router.watch.first_stop()),
+        context,
+        generator,
+        threads: Threads::new(config.concurrency),
+        client: (config.client_kind().client)(config),
+        nemesis: Nemesis::new(&config.nemesis),
+        nemesis_rng: stream(config.seed, 2),
+        injector: Injector::new(config.nodes.len()),
+        scenario: ScenarioPlayer::new(config.scenario.clone()),
+        throughput: Throughput {
+            counts_turns: !config.guarantees().obeys_generator,
+            ..Throughput::requested(config.rate, config.time_limit, config.concurrency)
+        },
     };
     test.plan_messages();
-    test.start()?;
-    test.set_up()?;
-    if config.client.is_some() {
-        test.set_up_client_programs()?;
-    }
+    test.context.start()?;
+    test.context.set_up()?;
+    test.client.set_up(&mut test.context)?;
     let outcome = test.run_operations()?;
     for host in 0..config.hosts().len() {
-        cluster.kill(host);
+        test.context.router.cluster.kill(host);
     }
     Ok(outcome)
 }
 
-/// The state of a running test.
+/// A running test, with its roles.
 struct Test<'a> {
     config: &'a TestConfig,
-    /// The IDs of all nodes as a JSON array, which every `init` contains.
-    node_ids: String,
-    workload: Box<dyn Workload>,
-    router: Router<'a>,
-    recorder: Recorder,
-    log: RequestLog,
-    workers: Workers,
-    programs: ClientPrograms,
+    /// The system under test, and the records of the test.
+    context: Context<'a>,
+    /// Chooses the clients' operations.
+    generator: &'a mut dyn Generator,
+    /// The client threads that are free for an operation.
+    threads: Threads,
+    /// Performs the operations.
+    client: Box<dyn Client>,
+    /// Chooses random faults.
     nemesis: Nemesis,
-    restart: PendingRestart,
-    disks: Disks,
-    clocks: Vec<NodeClock>,
+    nemesis_rng: ChaCha8Rng,
+    /// Injects the faults of the nemesis and the scenario.
+    injector: Injector,
     scenario: ScenarioPlayer,
     breakpoint: Breakpoint,
     throughput: Throughput,
-    rng: ChaCha8Rng,
-    nemesis_rng: ChaCha8Rng,
-    /// The simulated delays of the startup and setup phases.
-    delays: Delays,
 }
 
 impl Test<'_> {
     /// Runs all phases that follow the setup.
     fn run_operations(&mut self) -> Result<Outcome, TestError> {
         let config = self.config;
-        self.set_message_loss(config.loss);
-        let pause = self.delays.beginning();
+        self.context.set_message_loss(config.loss);
+        let pause = self.context.delays.beginning();
         self.idle_for(pause)?;
-        let has_final_state = config.client.is_some() || config.workload.descriptor().data.has_final_state();
+        // A client that chooses its own operations also chooses final ones.
+        let has_final_state =
+            !config.guarantees().obeys_generator || config.workload.descriptor().data.has_final_state();
         let mut ended = self.run_main_phase().and_then(|()| self.run_final_phase());
         if ended.is_ok() && config.rules.checks_progress && !has_final_state {
-            self.router.watch.on_phase(Phase::Final);
+            self.context.router.watch.on_phase(Phase::Final);
             ended = self.run_fault_free_period();
         }
         let mut cut_short = ended.err().filter(|failure| !matches!(failure, TestError::Deserted));
-        if let Some(failure) = cut_short.take_if(|_| self.recorder.history.ops().is_empty()) {
+        if let Some(failure) = cut_short.take_if(|_| self.context.recorder.history.ops().is_empty()) {
             return Err(failure);
         }
         let mut outcome = self.close(cut_short);
         if outcome.crashes.is_empty() && outcome.aborted_by.is_none() {
             self.run_post_checks(&mut outcome, config.rules.checks_progress && has_final_state);
         }
-        Ok(Outcome { requests: std::mem::take(&mut self.log), work: self.router.work(), ..outcome })
+        Ok(Outcome { requests: std::mem::take(&mut self.context.log), work: self.context.router.work(), ..outcome })
     }
 
     /// Invokes client and nemesis operations until the time limit, then waits for them to complete.
     fn run_main_phase(&mut self) -> Result<(), TestError> {
-        self.router.watch.on_phase(Phase::Main);
+        self.context.router.watch.on_phase(Phase::Main);
         let nemesis = (self.nemesis.streams(), self.config.nemesis_interval);
-        let start = self.router.cluster.now();
-        let mut phase = MainPhase::new(self.config.rate, nemesis, self.config.time_limit, start);
+        let start = self.context.router.cluster.now();
+        let mut phase = MainPhase::new(self.generator.due(), nemesis, self.config.time_limit, start);
         phase.postpone_nemesis(start + self.config.warm_up);
-        if self.config.client.is_some() {
-            // A fault may block a client program until the heal.
+        if !self.config.guarantees().times_out {
+            // A fault may block a client until the heal.
             phase.end_at_time_limit();
         }
         loop {
             self.handle_replies()?;
-            let now = self.router.cluster.now();
+            let now = self.context.router.cluster.now();
             self.throughput.duration = phase.began().map_or(Duration::ZERO, |began| now.since(began));
-            let step = phase.next(now, &self.workers.threads, self.restart.is_over(), &mut self.nemesis_rng);
+            let step = phase.next(now, &self.threads, self.injector.is_idle(), &mut self.nemesis_rng);
             match step {
                 PhaseStep::Client => {
-                    let next = self.workload.next(&self.workers.threads, now, &mut self.rng);
-                    if let Some((thread, invocation)) = next {
+                    if let Some((thread, invocation)) = self.generator.next(&self.threads, now) {
                         self.throughput.on_invoke(phase.client_due(), phase.began(), now);
-                        phase.dispatched(step, now, &mut self.rng);
-                        self.begin(thread, invocation);
+                        phase.on_client_operation(now, self.generator.due());
+                        self.invoke(thread, invocation);
                     } else {
-                        self.turn(Some(now + WORKLOAD_POLL_INTERVAL))?;
-                        self.throughput.on_busy(now, self.router.cluster.now());
+                        self.turn(Some(now + GENERATOR_POLL_INTERVAL))?;
+                        self.throughput.on_busy(now, self.context.router.cluster.now());
                     }
                 }
                 PhaseStep::Nemesis(stream) => {
-                    phase.dispatched(step, now, &mut self.nemesis_rng);
+                    phase.on_nemesis_operation(stream, now, &mut self.nemesis_rng);
                     let action = self.nemesis.next_action(stream, self.config.nodes.len(), &mut self.nemesis_rng);
-                    self.recorder.faults.push((now.since(self.recorder.zero), action.clone()));
-                    self.inject(action)?;
+                    self.context.recorder.faults.push((now.since(self.context.recorder.zero), action.clone()));
+                    self.injector.inject(&mut self.context, action)?;
                 }
                 PhaseStep::Wait(until) => {
-                    let due = phase.client_due().filter(|_| !self.workers.threads.any_free());
+                    let due = phase.client_due().filter(|_| !self.threads.any_free());
                     self.turn(until)?;
                     if let Some(due) = due {
-                        self.throughput.on_busy(due.max(now), self.router.cluster.now());
+                        self.throughput.on_busy(due.max(now), self.context.router.cluster.now());
                     }
                 }
                 PhaseStep::Over => match self.scenario.next_timed_step() {
-                    Some(due) => self.turn(Some(self.recorder.zero + due))?,
+                    Some(due) => self.turn(Some(self.context.recorder.zero + due))?,
                     None => return Ok(()),
                 },
             }
@@ -259,39 +237,71 @@ impl Test<'_> {
 
     /// Heals all faults, lets the nodes recover, and performs the final operations.
     fn run_final_phase(&mut self) -> Result<(), TestError> {
-        self.log.main_phase = self.log.requests.len();
-        if !self.workload.has_final_phase() {
+        self.context.log.main_phase = self.context.log.requests.len();
+        if !self.generator.has_final_phase() {
             return Ok(());
         }
-        self.router.watch.on_phase(Phase::Recovering);
+        self.context.router.watch.on_phase(Phase::Recovering);
         self.recover()?;
         if self.config.has_programs() {
             // Turn jitter off. It serves no purpose here, because final reads have no writes to race with, and it can
             // do harm: a final poll may call a service for each of thousands of messages. A real, warmed-up machine
             // does that within the timeout, but a simulated machine with the wake-up delays of an idle one does not.
-            self.router.network.delay(Delays::default());
-            self.router.cluster.delay(Delays::default());
+            self.context.router.network.delay(Delays::default());
+            self.context.router.cluster.delay(Delays::default());
         }
-        self.router.watch.on_phase(Phase::Final);
-        let began = self.router.cluster.now();
+        self.context.router.watch.on_phase(Phase::Final);
+        let began = self.context.router.cluster.now();
         loop {
             self.handle_replies()?;
-            let elapsed = self.router.cluster.now().since(began);
-            match self.workload.next_final(&self.workers.threads, elapsed, &mut self.rng) {
-                FinalStep::Begin(thread, invocation) => self.begin(thread, invocation),
+            let elapsed = self.context.router.cluster.now().since(began);
+            match self.generator.next_final(&self.threads, elapsed) {
+                FinalStep::Begin(thread, invocation) => self.invoke(thread, invocation),
                 FinalStep::Wait(until) => self.turn(until.map(|until| began + until))?,
                 FinalStep::Over => break,
             }
         }
         self.drain()?;
-        self.log.final_phase = self.log.main_phase..self.log.requests.len();
+        self.context.log.final_phase = self.context.log.main_phase..self.context.log.requests.len();
         Ok(())
+    }
+
+    /// Heals all faults and waits for the recovery period.
+    fn recover(&mut self) -> Result<(), TestError> {
+        let happened = |fault: &Fault| self.nemesis.has(*fault) || self.scenario.has_injected(*fault);
+        let faults: Vec<_> = Fault::ALL.into_iter().filter(happened).collect();
+        for fault in faults {
+            self.injector.inject(&mut self.context, fault.end())?;
+            self.await_restart()?;
+        }
+        self.context.router.network.end_random_faults();
+        self.context.log.fault_free.on_network(false, self.context.elapsed());
+        self.idle_for(RECOVERY)?;
+        // A node may exit long after its disk error, and is then restarted during the recovery period.
+        self.await_restart()
+    }
+
+    /// Has the client start an invocation on a free thread.
+    fn invoke(&mut self, thread: usize, invocation: Invocation) {
+        self.threads.begin(thread);
+        let completion = self.client.invoke(&mut self.context, thread, invocation);
+        self.complete(completion);
+    }
+
+    /// Frees the thread of an invocation that has completed, and records the completion.
+    fn complete(&mut self, completion: Option<Completion>) {
+        let Some(Completion { thread, op }) = completion else { return };
+        self.threads.end(thread);
+        if let Some(op) = op {
+            self.generator.on_completion(thread, &op);
+            self.context.record(op);
+        }
     }
 
     /// Runs the nodes and the network for the given time without invoking any operations.
     fn idle_for(&mut self, pause: Duration) -> Result<(), TestError> {
-        let end = self.router.cluster.now() + pause;
-        while self.router.cluster.now() < end {
+        let end = self.context.router.cluster.now() + pause;
+        while self.context.router.cluster.now() < end {
             self.turn(Some(end))?;
             // A request sent by the scenario may still complete or time out during this period.
             self.handle_replies()?;
@@ -303,7 +313,7 @@ impl Test<'_> {
     fn drain(&mut self) -> Result<(), TestError> {
         loop {
             self.handle_replies()?;
-            if self.workers.threads.all_free() && self.restart.is_over() {
+            if self.threads.all_free() && self.injector.is_idle() {
                 return Ok(());
             }
             self.turn(None)?;
@@ -313,7 +323,7 @@ impl Test<'_> {
     /// Waits until every restarted node has replied to `init`.
     fn await_restart(&mut self) -> Result<(), TestError> {
         self.handle_replies()?;
-        while !self.restart.is_over() {
+        while !self.injector.is_idle() {
             self.turn(None)?;
             self.handle_replies()?;
         }
@@ -327,20 +337,20 @@ impl Test<'_> {
     /// numbers with and without them.
     fn turn(&mut self, until: Option<Time>) -> Result<(), TestError> {
         loop {
-            self.restart_stopped_nodes()?;
+            self.injector.restart_stopped_nodes(&mut self.context)?;
             self.run_due_steps()?;
             self.stop_at_breakpoint()?;
-            self.check_for_hanging_clients()?;
+            self.client.check_deadlines(&mut self.context)?;
             let break_at = self.next_break();
-            self.route(until.into_iter().chain(break_at).min())?;
-            self.record_fail_stops();
-            if self.router.have_all_crashed() {
+            self.client.route(&mut self.context, until.into_iter().chain(break_at).min())?;
+            self.injector.record_fail_stops(&mut self.context);
+            if self.context.router.have_all_crashed() {
                 return Err(TestError::Deserted);
             }
-            self.breakpoint.on_event(self.elapsed());
-            let now = self.router.cluster.now();
+            self.breakpoint.on_event(self.context.elapsed());
+            let now = self.context.router.cluster.now();
             let is_break = break_at.is_some_and(|at| at <= now) && until.is_none_or(|until| now < until);
-            if !is_break || self.router.has_replies() {
+            if !is_break || self.context.router.has_replies() {
                 return Ok(());
             }
         }
@@ -349,28 +359,27 @@ impl Test<'_> {
     /// Returns the time of the next breakpoint, scenario step or check for a hanging client.
     fn next_break(&self) -> Option<Time> {
         // The nemesis is busy while nodes are restarting, so the scenario has to wait.
-        let step = self.scenario.next_step().filter(|_| self.restart.is_over());
-        let breaks = self.breakpoint.time().into_iter().chain(step).map(|at| self.recorder.zero + at);
-        breaks.chain(self.programs.next_check()).min()
-    }
-
-    /// Returns the current time, measured from the start of the history.
-    fn elapsed(&self) -> Duration {
-        self.router.cluster.now().since(self.recorder.zero)
+        let step = self.scenario.next_step().filter(|_| self.injector.is_idle());
+        let breaks = self.breakpoint.time().into_iter().chain(step).map(|at| self.context.recorder.zero + at);
+        breaks.chain(self.client.next_deadline()).min()
     }
 
     /// Dispatches each completed request to the scenario, the nemesis or the client thread that sent it.
     fn handle_replies(&mut self) -> Result<(), TestError> {
-        while let Some((thread, client, reply)) = self.router.next_reply() {
+        while let Some((thread, client, reply)) = self.context.router.next_reply() {
             if self.scenario.awaits(client) {
                 self.on_scenario_reply(client, thread, reply);
-            } else if self.restart.awaits(client) {
-                self.on_restarted(client, reply)?;
+            } else if self.injector.awaits(client) {
+                self.injector.on_restarted(&mut self.context, client, reply)?;
             } else {
-                self.on_reply(thread, reply);
+                let completion = self.client.on_reply(&mut self.context, thread, reply);
+                self.complete(completion);
             }
         }
-        self.handle_client_events()
+        while let completion @ Some(_) = self.client.poll(&mut self.context)? {
+            self.complete(completion);
+        }
+        Ok(())
     }
 }
 

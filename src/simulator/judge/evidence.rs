@@ -23,8 +23,8 @@ pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
 /// Fails if the checker had nothing to check.
 pub(super) fn check(outcome: &Outcome, config: &TestConfig, results: &Results, has_stalled: bool) -> CheckOutcome {
     let log = &outcome.requests;
-    // A client program's final operations may fail for a good reason, such as an empty queue.
-    let final_phase = if config.client.is_some() { &[] } else { &log.requests[log.final_phase.clone()] };
+    // Final operations that the client chose may fail for a good reason, such as an empty queue.
+    let final_phase = if config.guarantees().obeys_generator { &log.requests[log.final_phase.clone()] } else { &[] };
     // Question the cluster's recovery only if `--check-progress` did not test it and the progress check found no stall.
     let may_recover = !has_stalled && !config.rules.checks_progress;
     let missing = if results.stats.total.ok == 0 {

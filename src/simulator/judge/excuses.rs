@@ -31,9 +31,9 @@ pub struct Excused<'a> {
 
 impl TestConfig {
     /// Returns whether a killed node is allowed to lose data that no other node had. This is never allowed for a node
-    /// with a disk, nor with a client program, whose operations cannot be attributed to a node.
+    /// with a disk, nor if the operations cannot be attributed to a node.
     pub const fn excuses_kills(&self) -> bool {
-        self.rules.excuses_faults && self.client.is_none() && !self.durable && !self.power_loss
+        self.rules.excuses_faults && self.guarantees().is_bound_to_node && !self.durable && !self.power_loss
     }
 }
 

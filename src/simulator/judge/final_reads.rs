@@ -18,8 +18,7 @@ use crate::workload::Agreement;
 /// Returns `None` if the workload does not require agreement, if a client program chose the final operations, or if
 /// the checker has already rejected the history.
 pub(super) fn check(history: &History, config: &TestConfig, results: &Results) -> Option<CheckOutcome> {
-    let expected =
-        if config.client.is_some() { Agreement::None } else { config.workload.descriptor().swarm.final_reads };
+    let expected = config.swarm_rules().final_reads;
     (expected != Agreement::None && results.workload.verdict() != Verdict::False).then(|| {
         CheckOutcome::of(Check::FinalReads, first_violation(history, config, expected).as_slice(), &["history.txt"])
     })

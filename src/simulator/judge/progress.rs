@@ -37,8 +37,9 @@ struct Stall {
     requests: usize,
     /// The number of failed requests that had a fair chance.
     fair_requests: usize,
-    /// The nodes at which a request with a fair chance failed.
-    nodes: BTreeSet<usize>,
+    /// The nodes at which a request with a fair chance failed. `None` stands for a request that the client could
+    /// send to any node.
+    nodes: BTreeSet<Option<usize>>,
 }
 
 /// Fails if a node or the whole cluster stalled permanently.
@@ -64,12 +65,11 @@ enum Symptom {
 
 /// Finds stalled nodes. Nodes with the same symptom share one finding.
 fn node_stalls(log: &RequestLog, config: &TestConfig) -> Vec<Violation> {
-    if config.client.is_some() {
-        // A client program chooses its own nodes, so its failures show nothing about any one node.
-        return Vec::new();
-    }
     let mut by_node = vec![Vec::new(); config.nodes.len()];
-    log.requests.iter().for_each(|request| by_node[request.node].push(request));
+    // A request without a known node shows nothing about any one node.
+    for (node, request) in log.requests.iter().filter_map(|request| Some((request.node?, request))) {
+        by_node[node].push(request);
+    }
     let mut by_symptom: BTreeMap<Symptom, Vec<Stall>> = BTreeMap::new();
     for (symptom, stall) in by_node.iter().filter_map(|requests| node_stall(requests, log, config)) {
         by_symptom.entry(symptom).or_default().push(stall);
@@ -81,7 +81,8 @@ fn node_stalls(log: &RequestLog, config: &TestConfig) -> Vec<Violation> {
             Symptom::FailingOperation(f) => ("failing-operation", format!("stopped serving {f}"), "failed"),
         };
         let since = stalls.iter().map(|stall| stall.since).min().expect("a node has the symptom").as_secs_f64();
-        let nodes: Vec<_> = stalls.iter().flat_map(|stall| &stall.nodes).map(|node| &*config.nodes[*node]).collect();
+        let nodes: Vec<_> =
+            stalls.iter().flat_map(|stall| &stall.nodes).flatten().map(|node| &*config.nodes[*node]).collect();
         let (nodes, first) = (list(&nodes), if stalls.len() > 1 { ", starting" } else { "" });
         let requests: usize = stalls.iter().map(|stall| stall.requests).sum();
         let sentence = format!(
@@ -150,7 +151,7 @@ fn cluster_stall(
     config: &TestConfig,
     margin: Duration,
 ) -> Option<Stall> {
-    let is_everywhere = |stall: &Stall| config.client.is_some() || stall.nodes.len() == config.nodes.len();
+    let is_everywhere = |stall: &Stall| stall.nodes.contains(&None) || stall.nodes.len() == config.nodes.len();
     stall(requests, log, margin, RequestResult::is_served)
         .filter(|stall| stall.requests >= MIN_FAILURES && is_everywhere(stall))
 }

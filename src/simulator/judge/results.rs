@@ -17,7 +17,7 @@ use gossip_gloomers_runtime::time::Duration;
 use super::{AddedReport, AssertionsReport, Check};
 use crate::cluster::crash_output::DataRace;
 use crate::network::Delivery;
-use crate::runner::{Convergence, ExtendedResults, Throughput};
+use crate::runner::{Convergence, ExtendedResults, Guarantees, Throughput};
 use crate::workload::WorkloadKind;
 
 /// The reports of all checkers on one run.
@@ -109,9 +109,9 @@ impl Results {
         plots.into_iter().chain(before).chain(net).chain([(Check::Workload, &*self.workload)])
     }
 
-    /// Returns whether client programs performed the run's operations.
-    pub fn has_client_programs(&self) -> bool {
-        self.extended.as_ref().is_some_and(|extended| extended.throughput.counts_turns)
+    /// Returns what may be assumed about the clients that performed the operations.
+    pub fn clients(&self) -> Guarantees {
+        self.extended.as_ref().map_or_else(Guarantees::default, |extended| extended.clients)
     }
 
     /// Returns Maelstrom's verdict on the run.

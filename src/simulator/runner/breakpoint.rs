@@ -2,6 +2,7 @@
 
 use gossip_gloomers_runtime::time::Duration;
 
+use super::context::Context;
 use super::{Test, TestError};
 use crate::cluster::{Halt, Status};
 use crate::scenario::ScenarioStep;
@@ -66,9 +67,9 @@ impl Breakpoint {
 impl Test<'_> {
     /// If a breakpoint has been reached, asks the observer how to continue.
     pub(super) fn stop_at_breakpoint(&mut self) -> Result<(), TestError> {
-        while self.breakpoint.time().is_some_and(|at| at <= self.elapsed()) {
+        while self.breakpoint.time().is_some_and(|at| at <= self.context.elapsed()) {
             let snapshot = self.snapshot();
-            match self.router.watch.on_stop(&snapshot) {
+            match self.context.router.watch.on_stop(&snapshot) {
                 Resume::Until(at) => {
                     self.breakpoint = Breakpoint::new(at.map(|at| at.max(snapshot.at + Duration::from_nanos(1))));
                 }
@@ -78,7 +79,7 @@ impl Test<'_> {
                     self.run_due_steps()?;
                 }
                 // Ctrl-C at the prompt also ends the input, but must be reported as an interrupt.
-                Resume::End if self.router.watch.is_interrupted() => return Err(Halt::Interrupted.into()),
+                Resume::End if self.context.router.watch.is_interrupted() => return Err(Halt::Interrupted.into()),
                 Resume::End => return Err(Halt::Stopped.into()),
             }
         }
@@ -86,7 +87,7 @@ impl Test<'_> {
     }
 
     fn snapshot(&mut self) -> TestSnapshot {
-        let Self { router, recorder, .. } = self;
+        let Context { router, recorder, .. } = &mut self.context;
         let count = router.nodes();
         let state = |node: usize| match router.cluster.status(node) {
             Status::Dead(status) => status,

@@ -219,6 +219,8 @@ impl TestConfig {
     /// Returns the options that the workload needs.
     pub const fn workload_options(&self) -> WorkloadOptions {
         WorkloadOptions {
+            nodes: self.nodes.len(),
+            threads: self.concurrency,
             topology: self.topology,
             latency: Duration::from_millis(self.latency.mean_ms),
             key_count: self.key_count,
@@ -367,7 +369,7 @@ impl TestConfig {
     pub fn workload_problems(&self) -> Vec<ConfigProblem> {
         let Latency { shape, mean_ms } = self.latency;
         let no_latency = (mean_ms == 0 && shape != Shape::Constant).then_some(ConfigProblem::NoLatency);
-        let fits = self.clients().fits(self.nodes.len(), self.concurrency);
+        let fits = self.check_size(self.concurrency);
         no_latency.into_iter().chain(fits.err().map(|error| ConfigProblem::Conflict(error.to_string()))).collect()
     }
 }

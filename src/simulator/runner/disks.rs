@@ -7,7 +7,7 @@
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::quote::{one_line, truncate_chars};
 
-use super::Test;
+use super::context::Context;
 use super::remark::{NodeEvent, Remark};
 use crate::cluster::DiskFault;
 use crate::nemesis::{FAIL_STOP, UNDONE};
@@ -29,8 +29,6 @@ pub(super) struct Disks {
     faults: Vec<Option<DiskFault>>,
     /// The fail-stop nodes that have not been restarted yet.
     stopped: Vec<usize>,
-    /// Whether any disk has ever stalled.
-    has_stalled: bool,
     /// The changes that the current kill's power failures undid, by node name.
     undone: Vec<(Value, Value)>,
     fail_stops: Events,
@@ -64,15 +62,10 @@ impl Disks {
         Self {
             faults: vec![None; nodes],
             stopped: Vec::new(),
-            has_stalled: false,
             undone: Vec::new(),
             fail_stops: Events::default(),
             power_failures: Events::default(),
         }
-    }
-
-    pub(super) const fn has_stalled(&self) -> bool {
-        self.has_stalled
     }
 
     /// Returns the fail-stop nodes whose disks work again.
@@ -89,51 +82,49 @@ impl Disks {
     pub(super) fn remarks(&self) -> impl Iterator<Item = Remark> {
         self.fail_stops.remark(Remark::FailStops).into_iter().chain(self.power_failures.remark(Remark::PowerFailures))
     }
-}
 
-impl Test<'_> {
     /// Starts a disk fault on a node. Returns the outcome for the history.
-    pub(super) fn break_disk(&mut self, node: usize, fault: DiskFault) -> &'static str {
-        if !self.is_running(node) {
+    pub(super) fn break_disk(&mut self, context: &mut Context<'_>, node: usize, fault: DiskFault) -> &'static str {
+        if !context.is_running(node) {
             return "not-running";
         }
-        self.disks.faults[node] = Some(fault);
-        self.disks.has_stalled |= fault == DiskFault::Stall;
-        self.router.cluster.set_disk_fault(node, Some(fault));
+        self.faults[node] = Some(fault);
+        context.tolerates_late_replies |= fault == DiskFault::Stall;
+        context.router.cluster.set_disk_fault(node, Some(fault));
         "failing"
     }
 
     /// Ends this disk fault if the node has it. Returns the outcome for the history.
-    pub(super) fn repair_disk(&mut self, node: usize, fault: DiskFault) -> &'static str {
-        if self.disks.faults[node].take_if(|active| *active == fault).is_none() {
+    pub(super) fn repair_disk(&mut self, context: &mut Context<'_>, node: usize, fault: DiskFault) -> &'static str {
+        if self.faults[node].take_if(|active| *active == fault).is_none() {
             return "unaffected";
         }
-        self.router.cluster.set_disk_fault(node, None);
+        context.router.cluster.set_disk_fault(node, None);
         "restored"
     }
 
     /// Ends the disk fault of a node that is about to restart.
-    pub(super) fn reset_disk(&mut self, node: usize) {
-        self.disks.stopped.retain(|stopped| *stopped != node);
-        if let Some(fault) = self.disks.faults[node] {
-            self.repair_disk(node, fault);
+    pub(super) fn reset_disk(&mut self, context: &mut Context<'_>, node: usize) {
+        self.stopped.retain(|stopped| *stopped != node);
+        if let Some(fault) = self.faults[node] {
+            self.repair_disk(context, node, fault);
         }
     }
 
     /// Records the nodes that have just exited after a disk error.
-    pub(super) fn record_fail_stops(&mut self) {
-        for (node, status) in std::mem::take(&mut self.router.fail_stops) {
-            let name = &self.config.nodes[node];
-            self.disks.stopped.push(node);
-            self.disks.fail_stops.push(NodeEvent { node: name.clone(), at: self.elapsed(), details: vec![status] });
-            self.record_nemesis(FAIL_STOP, Value::Nil);
-            self.record_nemesis(FAIL_STOP, Value::Map(vec![(Value::str(name.as_str()), Value::keyword("exited"))]));
+    pub(super) fn record_fail_stops(&mut self, context: &mut Context<'_>) {
+        for (node, status) in std::mem::take(&mut context.router.fail_stops) {
+            let name = &context.config.nodes[node];
+            self.stopped.push(node);
+            self.fail_stops.push(NodeEvent { node: name.clone(), at: context.elapsed(), details: vec![status] });
+            context.record_nemesis(FAIL_STOP, Value::Nil);
+            context.record_nemesis(FAIL_STOP, Value::Map(vec![(Value::str(name.as_str()), Value::keyword("exited"))]));
         }
     }
 
     /// Simulates a power failure on a node that was just killed, and keeps what it undid for the history.
-    pub(super) fn cut_power(&mut self, node: usize) {
-        let changes = self.router.cluster.cut_power(node);
+    pub(super) fn cut_power(&mut self, context: &mut Context<'_>, node: usize) {
+        let changes = context.router.cluster.cut_power(node);
         if changes.is_empty() {
             return;
         }
@@ -144,9 +135,9 @@ impl Test<'_> {
             1 => details.push("1 more change".to_owned()),
             more => details.push(format!("{more} more changes")),
         }
-        let name = &self.config.nodes[node];
+        let name = &context.config.nodes[node];
         let listed = Value::Vector(details.iter().map(|change| Value::str(change.as_str())).collect());
-        self.disks.undone.push((Value::str(name.as_str()), listed));
-        self.disks.power_failures.push(NodeEvent { node: name.clone(), at: self.elapsed(), details });
+        self.undone.push((Value::str(name.as_str()), listed));
+        self.power_failures.push(NodeEvent { node: name.clone(), at: context.elapsed(), details });
     }
 }

@@ -12,7 +12,6 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::outcome::{client_failure, is_requested};
 use super::{Convergence, Divergence, Outcome, RECOVERY, Test, TestError};
-use crate::generator::Stagger;
 
 /// Operations are paced in rounds, and rounds are grouped into batches. This is the number of rounds in a batch, chosen
 /// so that a batch outlasts the default client timeout of 5 s.
@@ -34,16 +33,16 @@ const MAX_ROUND: Duration = Duration::from_secs(5);
 impl Test<'_> {
     /// Heals all faults, lets the nodes recover, and then runs batches of operations.
     pub(super) fn run_fault_free_period(&mut self) -> Result<(), TestError> {
-        if !self.log.fault_free.covers(self.elapsed()..self.elapsed(), RECOVERY) {
+        if !self.context.log.fault_free.covers(self.context.elapsed()..self.context.elapsed(), RECOVERY) {
             self.recover()?;
         }
         let round = Duration::from_millis(1_000 + LATENCIES_PER_ROUND * self.config.latency.mean_ms).min(MAX_ROUND);
         let threads = u32::try_from(self.config.concurrency).expect("the number of threads is bounded");
-        let mut clients = Stagger::new(round / threads.max(MIN_OPERATIONS_PER_ROUND));
+        self.generator.begin_fault_free_period(round / threads.max(MIN_OPERATIONS_PER_ROUND));
         let data = self.config.workload.descriptor().data;
         for _ in 0..MAX_BATCHES {
-            self.run_operations_until(self.router.cluster.now() + ROUNDS_PER_BATCH * round, &mut clients)?;
-            if self.log.last_results().all(|result| result.is_healthy(data)) {
+            self.run_operations_until(self.context.router.cluster.now() + ROUNDS_PER_BATCH * round)?;
+            if self.context.log.last_results().all(|result| result.is_healthy(data)) {
                 break;
             }
         }
@@ -51,18 +50,18 @@ impl Test<'_> {
     }
 
     /// Invokes operations until `end`, then waits for them to complete.
-    fn run_operations_until(&mut self, end: Time, clients: &mut Stagger) -> Result<(), TestError> {
+    fn run_operations_until(&mut self, end: Time) -> Result<(), TestError> {
         loop {
             self.handle_replies()?;
-            let now = self.router.cluster.now();
+            let now = self.context.router.cluster.now();
             if now >= end {
                 return self.drain();
             }
-            if now < clients.due() {
-                self.turn(Some(clients.due().min(end)))?;
-            } else if let Some((thread, invocation)) = self.workload.next(&self.workers.threads, now, &mut self.rng) {
-                clients.dispatched(now, &mut self.rng);
-                self.begin(thread, invocation);
+            let due = self.generator.due().map_or(end, |due| due.min(end));
+            if now < due {
+                self.turn(Some(due))?;
+            } else if let Some((thread, invocation)) = self.generator.next(&self.threads, now) {
+                self.invoke(thread, invocation);
             } else {
                 self.turn(Some(end))?;
             }
@@ -74,7 +73,7 @@ impl Test<'_> {
     /// The history is already closed. A node that crashes now is not among the outcome's crashes, so the crash is
     /// recorded in the request log.
     pub(super) fn run_post_checks(&mut self, outcome: &mut Outcome, is_required: bool) {
-        let is_suspect = self.config.virtual_time && self.log.last_results().any(|result| !result.is_served());
+        let is_suspect = self.config.virtual_time && self.context.log.last_results().any(|result| !result.is_served());
         if self.config.virtual_time {
             outcome.extended.convergence = self.compare(outcome.history.ops());
         }
@@ -86,11 +85,11 @@ impl Test<'_> {
                     outcome.extended.abort_reason = Some(error.to_string()).filter(|_| !is_requested(&error));
                     outcome.aborted_by = Some(error);
                 }
-                result => self.log.aborted = result.err().map(|error| error.to_string()),
+                result => self.context.log.aborted = result.err().map(|error| error.to_string()),
             }
         }
-        if let Some(crash) = self.crashes().first() {
-            self.log.aborted = Some(format!("{} crashed ({})", crash.node, crash.status));
+        if let Some(crash) = self.context.crashes().first() {
+            self.context.log.aborted = Some(format!("{} crashed ({})", crash.node, crash.status));
         }
     }
 }

@@ -5,7 +5,7 @@ use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
 use serde::{Deserialize, Serialize};
 
-use super::{Convergence, Lateness, OperationErrors, Remark, RequestLog, StaleReader, Throughput};
+use super::{Convergence, Guarantees, Lateness, OperationErrors, Remark, RequestLog, StaleReader, Throughput};
 use crate::cluster::assertions::Assertions;
 use crate::cluster::crash_output::DataRace;
 use crate::cluster::{Halt, OutputTail};
@@ -62,6 +62,8 @@ pub struct ExtendedResults {
     pub is_reproducible: bool,
     /// The delivery model of the network.
     pub delivery: Delivery,
+    /// What may be assumed about the clients.
+    pub clients: Guarantees,
     /// How many of the requested operations were invoked in the main phase.
     pub throughput: Throughput,
     /// How late the workbench delivered messages. This measures the machine, not the nodes.

@@ -7,14 +7,10 @@ use gossip_gloomers_checker::quote::shell_word;
 
 use super::{NodeSource, TestConfig};
 use crate::network::client_name;
-use crate::workload::{Turns, Workload, WorkloadKind};
+use crate::workload::WorkloadKind;
 
 /// The maximum number of client programs in a test. Each is a process with three pipes.
 const MAX_CLIENT_PROGRAMS: usize = 200;
-
-/// The default number of client programs in a cluster with fewer nodes. One client for a single server would find no
-/// bug that needs concurrent operations.
-const MIN_DEFAULT_CLIENTS: usize = 5;
 
 /// A program that performs a test's operations and reports them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,29 +72,15 @@ impl TestConfig {
         nodes.into_iter().chain(self.client.as_ref().map(|client| client.path.clone())).collect()
     }
 
-    /// Returns the number of clients to use if the user does not choose one. `threads` is the workload's own default.
-    pub fn default_concurrency(&self, threads: usize) -> usize {
-        if self.client.is_some() { threads.max(MIN_DEFAULT_CLIENTS) } else { threads }
-    }
-
     /// Returns the names of the client programs' hosts.
     pub fn client_hosts(&self) -> Vec<String> {
-        (0..self.concurrency).filter(|_| self.client.is_some()).map(client_name).collect()
+        self.client.iter().flat_map(|_| (0..self.concurrency).map(client_name)).collect()
     }
 
     /// Returns the names of all hosts, in the order in which the cluster numbers them: the nodes, and then the client
     /// programs.
     pub fn hosts(&self) -> Vec<String> {
         [self.nodes.clone(), self.client_hosts()].concat()
-    }
-
-    /// Creates the source of the test's operations. Requires a valid configuration.
-    pub fn clients(&self) -> Box<dyn Workload> {
-        match (self.workload.descriptor().begin.map(|begin| begin(&self.workload_options())), &self.subject) {
-            (Some(built_in), _) if self.client.is_none() => built_in,
-            (_, NodeSource::Server(_)) => Box::new(Turns::new(None)),
-            (built_in, _) => Box::new(Turns::new(built_in)),
-        }
     }
 
     /// Returns a message for each program that the test needs but lacks, or has but cannot use.
@@ -114,7 +96,7 @@ impl TestConfig {
                 "--ready must be a port from 1 to 65535, or a shell command".into(),
             ),
             (
-                !has_client && self.workload.descriptor().begin.is_none(),
+                !has_client && self.workload.descriptor().built_in.is_none(),
                 format!("-w {name} has no built-in clients; give a program with --client"),
             ),
             (

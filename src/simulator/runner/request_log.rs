@@ -38,8 +38,8 @@ impl RequestLog {
 /// One request from a client to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RequestRecord {
-    /// The index of the node.
-    pub node: usize,
+    /// The index of the node; `None` if the client chose its own nodes.
+    pub node: Option<usize>,
     /// The operation that the request belongs to; `None` for a request that compares the replicas.
     pub f: Option<&'static str>,
     /// When the client sent the request.

@@ -2,7 +2,8 @@
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::{NodeSource, Phase, Test, TestError};
+use super::context::Context;
+use super::{NodeSource, Phase, TestError};
 use crate::cluster::Status;
 use crate::workload::client::{ClientReply, Request, Schema, TimeoutHints};
 
@@ -56,7 +57,7 @@ impl RequestRound {
     }
 }
 
-impl Test<'_> {
+impl Context<'_> {
     /// Starts all nodes and waits until each has replied to `init`. Time zero of the history is set at that point.
     pub(super) fn start(&mut self) -> Result<(), TestError> {
         self.router.watch.on_phase(Phase::Starting);
@@ -99,7 +100,7 @@ impl Test<'_> {
         self.router.watch.on_phase(Phase::SettingUp);
         let clients: Vec<usize> =
             (0..self.config.nodes.len()).map(|node| self.router.open_client(node, node)).collect();
-        let Some(mut request) = self.workload.set_up(&self.config.nodes) else { return Ok(()) };
+        let Some(mut request) = self.config.set_up_request() else { return Ok(()) };
         request.timeout = self.config.own_request_timeout(request.timeout);
         let request_type = request.reply.kind.trim_end_matches("_ok");
         let start = self.router.cluster.now();

@@ -14,6 +14,7 @@ use crate::cluster::simulated::SimulatedCluster;
 use crate::cluster::traced::TracedCluster;
 use crate::cluster::{Halt, OwnCluster, can_trace};
 use crate::network::jitter::Jitter;
+use crate::workload::client::Request;
 
 /// The implementation under test.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -105,6 +106,13 @@ impl TestConfig {
     /// take no virtual time, so they never overlap and no race can occur.
     pub const fn default_jitter(&self) -> Jitter {
         if self.virtual_time && self.has_programs() { Jitter::Quiet } else { Jitter::None }
+    }
+
+    /// Returns the request, if any, that every node must reply to before the first operation. A server cannot.
+    pub(super) fn set_up_request(&self) -> Option<Request> {
+        let built_in =
+            self.workload.descriptor().built_in.as_ref().filter(|_| !matches!(self.subject, NodeSource::Server(_)))?;
+        (built_in.set_up)(&self.workload_options(), &self.nodes)
     }
 
     /// Builds the cluster for this test without starting any node. Dropping the cluster kills its processes.

@@ -1,6 +1,7 @@
 //! Runs complete tests in virtual time, on nodes implemented as closures.
 
 mod calibration;
+mod generators;
 mod hosts;
 
 use std::cell::Cell;

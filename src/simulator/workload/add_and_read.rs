@@ -9,9 +9,8 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
 
-use super::topology::Topology;
-use super::{ClientAction, ConvergenceProbe, FinalStep, Invocation, Workload, field};
-use crate::generator::Threads;
+use super::{ClientAction, ConvergenceProbe, Protocol, field};
+use crate::generator::{FinalStep, Invocation, OperationMix, Threads};
 use crate::workload::client::{ErrorPolicy, Field, Request};
 
 const READ: &str = "{\"type\":\"read\"}";
@@ -36,23 +35,22 @@ pub(super) struct AddRequests {
     pub(super) marks_final: bool,
 }
 
+/// The operations of a set or a counter.
 #[derive(Debug)]
-pub(super) struct AddAndRead {
+pub(super) struct AddsAndReads {
     additions: AddRequests,
-    /// The topology to send to the nodes before the first operation.
-    topology: Option<Topology>,
     added: i64,
     /// The threads that have not yet performed their final read. The last thread in the list reads next.
     to_read: Option<Vec<usize>>,
 }
 
-impl AddAndRead {
-    pub(super) fn new(additions: AddRequests, topology: Option<Topology>) -> Self {
-        Self { additions, topology, added: 0, to_read: None }
+impl AddsAndReads {
+    pub(super) fn new(additions: AddRequests) -> Self {
+        Self { additions, added: 0, to_read: None }
     }
 }
 
-impl Workload for AddAndRead {
+impl OperationMix for AddsAndReads {
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         let thread = threads.round_robin()?;
         while !rng.random::<bool>() {
@@ -64,35 +62,8 @@ impl Workload for AddAndRead {
         Some((thread, Invocation::new("read", Value::Nil)))
     }
 
-    fn begin(&mut self, _: usize, invocation: &Invocation) -> ClientAction {
-        let AddRequests { add, operand, added, contents, .. } = self.additions;
-        ClientAction::Send(if let Value::Int(value) = invocation.value {
-            Request::new(format!("{{\"type\":\"{add}\",\"{operand}\":{value}}}"), added, &[])
-        } else {
-            Request::new(READ, "read_ok", contents)
-        })
-    }
-
-    fn on_reply(&mut self, _: usize, invocation: &Invocation, reply: Vec<(Box<str>, Value)>) -> ClientAction {
-        let [(contents, _)] = self.additions.contents;
-        ClientAction::Complete(if invocation.f == "read" { field(reply, contents) } else { invocation.value.clone() })
-    }
-
-    fn error_policy(&self) -> ErrorPolicy {
-        self.additions.error_policy
-    }
-
-    fn set_up(&self, nodes: &[String]) -> Option<Request> {
-        let topology = self.topology?.to_json(nodes);
-        Some(Request::new(format!("{{\"type\":\"topology\",\"topology\":{topology}}}"), "topology_ok", &[]))
-    }
-
     fn has_final_phase(&self) -> bool {
         true
-    }
-
-    fn convergence_probes(&self, _: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {
-        vec![Box::new(Contents(self.additions.contents))]
     }
 
     fn next_final(&mut self, threads: &Threads, _: Duration, rng: &mut ChaCha8Rng) -> FinalStep {
@@ -104,6 +75,30 @@ impl Workload for AddAndRead {
         let Some(thread) = left.pop() else { return FinalStep::Over };
         let read = Invocation::new("read", Value::Nil);
         FinalStep::Begin(thread, if self.additions.marks_final { read.marked("final?", true.into()) } else { read })
+    }
+}
+
+impl Protocol for AddRequests {
+    fn begin(&mut self, _: usize, invocation: &Invocation) -> ClientAction {
+        let AddRequests { add, operand, added, contents, .. } = *self;
+        ClientAction::Send(if let Value::Int(value) = invocation.value {
+            Request::new(format!("{{\"type\":\"{add}\",\"{operand}\":{value}}}"), added, &[])
+        } else {
+            Request::new(READ, "read_ok", contents)
+        })
+    }
+
+    fn on_reply(&mut self, _: usize, invocation: &Invocation, reply: Vec<(Box<str>, Value)>) -> ClientAction {
+        let [(contents, _)] = self.contents;
+        ClientAction::Complete(if invocation.f == "read" { field(reply, contents) } else { invocation.value.clone() })
+    }
+
+    fn error_policy(&self) -> ErrorPolicy {
+        self.error_policy
+    }
+
+    fn convergence_probes(&self, _: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {
+        vec![Box::new(Contents(self.contents))]
     }
 }
 
@@ -138,10 +133,15 @@ mod tests {
     use crate::runner::TestConfig;
     use crate::workload::WorkloadKind;
 
+    fn mix(workload: WorkloadKind) -> Box<dyn OperationMix> {
+        let built_in = workload.descriptor().built_in.as_ref().expect("built-in operations");
+        (built_in.operations)(&TestConfig::default().workload_options()).expect("any cluster fits")
+    }
+
     /// Returns the values that are added within 30,000 operations.
     fn added(workload: WorkloadKind) -> Vec<i64> {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let (mut workload, threads) = (TestConfig { workload, ..TestConfig::default() }.clients(), Threads::new(1));
+        let (mut workload, threads) = (mix(workload), Threads::new(1));
         let ops = (0..30_000).filter_map(|_| workload.next(&threads, Time::ZERO, &mut rng));
         ops.filter_map(|(_, invocation)| invocation.value.as_int()).collect()
     }
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn every_thread_performs_one_final_read() {
-        let mut counter = TestConfig { workload: WorkloadKind::PnCounter, ..TestConfig::default() }.clients();
+        let mut counter = mix(WorkloadKind::PnCounter);
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let mut next = || counter.next_final(&Threads::new(3), Duration::ZERO, &mut rng);
         let mut seen: Vec<usize> = (0..3)

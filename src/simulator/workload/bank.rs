@@ -9,7 +9,7 @@ use super::{Data, Descriptor, SwarmRules};
 pub(super) const BANK: Descriptor = Descriptor {
     name: "bank",
     about: "accounts whose total never changes; needs --client",
-    begin: None,
+    built_in: None,
     operations: ":transfer with a map of from, to and integer amount, and :read of a map or list of integer balances",
     owns: |op| {
         let is_transfer = op.f == "transfer" && (op.kind != OpKind::Invoke || bank::transfer(&op.value).is_some());

@@ -3,16 +3,21 @@
 use gossip_gloomers_checker::check::keyed_sets;
 use gossip_gloomers_runtime::nodes::program;
 
-use super::add_and_read::{AddAndRead, AddRequests};
+use super::add_and_read::{AddRequests, AddsAndReads};
 use super::roles::Role;
 use super::shape::{is_list_or_nil, is_read};
-use super::{Agreement, Data, Descriptor, LossOnKill, SwarmRules};
-use crate::workload::client::{ErrorPolicy, is_list};
+use super::topology::Topology;
+use super::{Agreement, BuiltIn, Data, Descriptor, LossOnKill, SwarmRules};
+use crate::workload::client::{ErrorPolicy, Request, is_list};
 
 pub(super) const BROADCAST: Descriptor = Descriptor {
     name: "broadcast",
     about: "challenge 3: spread each value to all nodes",
-    begin: Some(|options| Box::new(AddAndRead::new(MESSAGES, Some(options.topology)))),
+    built_in: Some(BuiltIn {
+        operations: |_| Ok(Box::new(AddsAndReads::new(MESSAGES))),
+        protocol: |_| Box::new(MESSAGES),
+        set_up: |options, nodes| Some(topology_request(options.topology, nodes)),
+    }),
     operations: ":broadcast with a value and :read of a list",
     owns: |op| op.f == "broadcast" || is_read(op, is_list_or_nil),
     check: |history, options| keyed_sets::check(history, &options.sent),
@@ -40,3 +45,9 @@ const MESSAGES: AddRequests = AddRequests {
     error_policy: ErrorPolicy { maps_errors: true, idempotent: &["read"], reusable: false },
     marks_final: true,
 };
+
+/// Returns the request that suggests its neighbors to a node.
+fn topology_request(topology: Topology, nodes: &[String]) -> Request {
+    let topology = topology.to_json(nodes);
+    Request::new(format!("{{\"type\":\"topology\",\"topology\":{topology}}}"), "topology_ok", &[])
+}

@@ -5,17 +5,21 @@ use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::nodes::program;
 use rand::RngExt as _;
 
-use super::add_and_read::{AddAndRead, AddRequests};
+use super::add_and_read::{AddRequests, AddsAndReads};
 use super::descriptor::Checked;
 use super::roles::{Body, Role};
 use super::shape::is_read;
-use super::{Agreement, Data, Descriptor, LossOnKill, SwarmRules};
+use super::{Agreement, BuiltIn, Data, Descriptor, LossOnKill, SwarmRules};
 use crate::workload::client::{ErrorPolicy, is_integer};
 
 pub(super) const G_COUNTER: Descriptor = Descriptor {
     name: "g-counter",
     about: "challenge 4: a counter that only grows",
-    begin: Some(|_| Box::new(AddAndRead::new(INCREMENTS, None))),
+    built_in: Some(BuiltIn {
+        operations: |_| Ok(Box::new(AddsAndReads::new(INCREMENTS))),
+        protocol: |_| Box::new(INCREMENTS),
+        set_up: |_, _| None,
+    }),
     operations: ":add with a non-negative integer and :read of an integer",
     owns: |op| {
         let is_increment = is_integer(&op.value) && op.value.as_int().is_none_or(|delta| delta >= 0);
@@ -31,7 +35,11 @@ pub(super) const G_COUNTER: Descriptor = Descriptor {
 pub(super) const PN_COUNTER: Descriptor = Descriptor {
     name: "pn-counter",
     about: "a counter that can increase and decrease",
-    begin: Some(|_| Box::new(AddAndRead::new(DELTAS, None))),
+    built_in: Some(BuiltIn {
+        operations: |_| Ok(Box::new(AddsAndReads::new(DELTAS))),
+        protocol: |_| Box::new(DELTAS),
+        set_up: |_, _| None,
+    }),
     operations: ":add with an integer and :read of an integer",
     owns: |op| op.f == "add" && is_integer(&op.value) || is_read(op, is_integer),
     check,

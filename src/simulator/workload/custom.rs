@@ -9,7 +9,7 @@ use super::{Data, Descriptor, SwarmRules};
 pub(super) const CUSTOM: Descriptor = Descriptor {
     name: "custom",
     about: "any operations; needs --client, and --checker or --assertions",
-    begin: None,
+    built_in: None,
     operations: "any operation",
     owns: |_| true,
     check: |_, _| Ok(Box::new(NothingChecked)),

@@ -6,18 +6,31 @@ use gossip_gloomers_checker::check::{self, Caveat, CheckError, CheckReport, Chec
 use gossip_gloomers_checker::history::{History, Op};
 use gossip_gloomers_runtime::nodes::program::Program;
 
+use super::client::Request;
 use super::roles::Body;
 use super::{
-    Workload, WorkloadOptions, bank, broadcast, counter, custom, echo, g_set, kafka, lin_kv, mutex, queue, txn,
-    unique_ids,
+    Protocol, SizeError, WorkloadOptions, bank, broadcast, counter, custom, echo, g_set, kafka, lin_kv, mutex, queue,
+    txn, unique_ids,
 };
+use crate::generator::OperationMix;
 use crate::nemesis::Fault;
 
 /// A checker's report, or the reason why the checker could not decide.
 pub type Checked = Result<Box<dyn CheckReport>, CheckError>;
 
-/// Creates a workload's built-in clients.
-pub type CreateClients = fn(&WorkloadOptions) -> Box<dyn Workload>;
+/// The parts of a workload that the built-in clients need.
+#[derive(Debug)]
+pub struct BuiltIn {
+    /// Creates the mix of operations, unless the workload cannot run with these numbers of nodes and threads.
+    pub operations: fn(&WorkloadOptions) -> CreatedMix,
+    /// Creates the protocol that performs the operations.
+    pub protocol: fn(&WorkloadOptions) -> Box<dyn Protocol>,
+    /// Returns the request, if any, that each of the named nodes must reply to before the first operation.
+    pub set_up: fn(&WorkloadOptions, &[String]) -> Option<Request>,
+}
+
+/// A mix of operations, or the reason why the cluster does not fit it.
+pub type CreatedMix = Result<Box<dyn OperationMix>, SizeError>;
 
 /// Everything that the rest of the workbench needs to know about a workload.
 #[derive(Debug)]
@@ -26,8 +39,8 @@ pub struct Descriptor {
     pub name: &'static str,
     /// A short description for the help text.
     pub about: &'static str,
-    /// Creates the built-in clients. Without them, a test needs `--client`.
-    pub begin: Option<CreateClients>,
+    /// The built-in operations and their requests. Without them, a test needs `--client`.
+    pub built_in: Option<BuiltIn>,
     /// A description of the operations in the workload's histories, for error messages.
     pub operations: &'static str,
     /// Returns whether a client operation belongs to this workload.

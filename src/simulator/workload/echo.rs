@@ -8,15 +8,15 @@ use gossip_gloomers_runtime::time::Time;
 use rand::RngExt as _;
 
 use super::roles::Role;
-use super::{ClientAction, Data, Descriptor, Invocation, SwarmRules, Workload};
-use crate::generator::Threads;
+use super::{BuiltIn, ClientAction, Data, Descriptor, Protocol, SwarmRules};
+use crate::generator::{Invocation, OperationMix, Threads};
 use crate::nemesis::Fault;
 use crate::workload::client::{ErrorPolicy, Request, is_anything};
 
 pub(super) const ECHO: Descriptor = Descriptor {
     name: "echo",
     about: "challenge 1: reply with the request's payload",
-    begin: Some(|_| Box::new(Echo)),
+    built_in: Some(BuiltIn { operations: |_| Ok(Box::new(Echo)), protocol: |_| Box::new(Echo), set_up: |_, _| None }),
     operations: ":echo",
     owns: |op| op.f == "echo",
     check: |history, _| Ok(Box::new(echo::check(history))),
@@ -30,14 +30,16 @@ pub(super) const ECHO: Descriptor = Descriptor {
 #[derive(Debug)]
 struct Echo;
 
-impl Workload for Echo {
+impl OperationMix for Echo {
     /// In Maelstrom each thread has its own operation generator, so the thread is picked uniformly at random.
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         let thread = threads.uniform(rng)?;
         let payload = format!("Please echo {}", rng.random_range(0..128));
         Some((thread, Invocation::new("echo", Value::Str(payload.into()))))
     }
+}
 
+impl Protocol for Echo {
     fn begin(&mut self, _: usize, invocation: &Invocation) -> ClientAction {
         let payload = invocation.value.as_str().expect("`next` generates only string payloads");
         let body = format!("{{\"type\":\"echo\",\"echo\":\"{payload}\"}}");

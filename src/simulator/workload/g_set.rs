@@ -3,16 +3,20 @@
 use gossip_gloomers_checker::check::keyed_sets;
 use gossip_gloomers_runtime::nodes::program;
 
-use super::add_and_read::{AddAndRead, AddRequests};
+use super::add_and_read::{AddRequests, AddsAndReads};
 use super::roles::Role;
 use super::shape::{is_list_or_nil, is_read};
-use super::{Agreement, Data, Descriptor, LossOnKill, SwarmRules};
+use super::{Agreement, BuiltIn, Data, Descriptor, LossOnKill, SwarmRules};
 use crate::workload::client::{ErrorPolicy, is_list};
 
 pub(super) const G_SET: Descriptor = Descriptor {
     name: "g-set",
     about: "a set that only grows",
-    begin: Some(|_| Box::new(AddAndRead::new(ELEMENTS, None))),
+    built_in: Some(BuiltIn {
+        operations: |_| Ok(Box::new(AddsAndReads::new(ELEMENTS))),
+        protocol: |_| Box::new(ELEMENTS),
+        set_up: |_, _| None,
+    }),
     operations: ":add with an element and :read of a list",
     owns: |op| op.f == "add" || is_read(op, is_list_or_nil),
     check: |history, options| keyed_sets::check(history, &options.sent),

@@ -24,16 +24,19 @@ use super::micro_ops::{MicroOp, MicroOps};
 use super::roles::Role;
 use super::shape::{count, each, item, verb};
 use super::{
-    ClientAction, ConvergenceProbe, Data, Descriptor, FinalStep, Invocation, LossOnKill, SizeError, SwarmRules,
-    Workload, WorkloadOptions, field,
+    BuiltIn, ClientAction, ConvergenceProbe, Data, Descriptor, LossOnKill, Protocol, SwarmRules, WorkloadOptions, field,
 };
-use crate::generator::{Stagger, Threads};
+use crate::generator::{FinalStep, Invocation, OperationMix, Stagger, Threads};
 use crate::workload::client::{ErrorPolicy, Request, is_integer};
 
 pub(super) const KAFKA: Descriptor = Descriptor {
     name: "kafka",
     about: "challenge 5: append to logs and poll them",
-    begin: Some(|options| Box::new(Kafka::new(options))),
+    built_in: Some(BuiltIn {
+        operations: |options| Ok(Box::new(LogOperations::new(options))),
+        protocol: |options| Box::new(Consumers::new(options)),
+        set_up: |_, _| None,
+    }),
     operations: ":send, :poll and :txn with lists of [:send key message] and [:poll messages], :assign and :crash",
     owns: |op| match &*op.f {
         "send" | "poll" | "txn" => each(&op.value, is_step),
@@ -63,6 +66,89 @@ const WIDEN_ONE_IN: u32 = 3;
 /// The mean time between crashes of one client.
 const CRASH_INTERVAL: Duration = Duration::from_secs(30);
 
+/// The mix of sends, polls, assignments and crashes.
+#[derive(Debug)]
+struct LogOperations {
+    micro_ops: MicroOps,
+    /// An operation that was generated and then postponed until after an assignment.
+    pending: Option<MicroOp>,
+    crashes: Option<Stagger>,
+    unseen: Unseen,
+    /// The highest known offset of each key.
+    known: Offsets,
+    catch_up: Option<CatchUp>,
+}
+
+impl LogOperations {
+    fn new(options: &WorkloadOptions) -> Self {
+        Self {
+            micro_ops: MicroOps::new(options),
+            pending: None,
+            crashes: None,
+            unseen: Unseen::default(),
+            known: Offsets::new(),
+            catch_up: None,
+        }
+    }
+
+    fn assign(&self, key: i64, rng: &mut ChaCha8Rng) -> Invocation {
+        if self.unseen.is_empty() || !rng.random_ratio(1, WIDEN_ONE_IN) {
+            return Invocation::new("assign", keys([key]));
+        }
+        let sent = self.unseen.keys();
+        let more = (!sent.contains(&key)).then_some(key);
+        Invocation::new("assign", keys(sent.into_iter().chain(more))).marked("unseen", self.unseen.to_value())
+    }
+}
+
+impl OperationMix for LogOperations {
+    fn next(&mut self, threads: &Threads, now: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
+        let thread = threads.round_robin()?;
+        let clients = u32::try_from(threads.count()).unwrap_or(u32::MAX).max(1);
+        let crashes = self.crashes.get_or_insert_with(|| Stagger::new(CRASH_INTERVAL / clients));
+        if crashes.due() <= now && rng.random() {
+            crashes.dispatched(now, rng);
+            return Some((thread, Invocation::new("crash", Value::Nil)));
+        }
+        let micro_op = self.pending.take().unwrap_or_else(|| self.micro_ops.generate(rng));
+        let invocation = if rng.random_ratio(1, ASSIGN_ONE_IN) {
+            self.pending = Some(micro_op);
+            self.assign(micro_op.key, rng)
+        } else if let Some(message) = micro_op.value {
+            let send = vec![Value::keyword("send"), Value::str(micro_op.key.to_string()), Value::Int(message)];
+            Invocation::new("send", Value::Vector(vec![Value::Vector(send)]))
+        } else {
+            poll()
+        };
+        Some((thread, invocation))
+    }
+
+    fn on_completion(&mut self, thread: usize, op: &Op) {
+        if op.kind != OpKind::Ok {
+            return;
+        }
+        let (sent, polled) = (highest_sent(op), highest_polled(op));
+        if let Some(catch_up) = &mut self.catch_up {
+            if op.f == "poll" {
+                catch_up.saw(thread, &polled);
+            }
+            return;
+        }
+        merge_max(&mut self.known, &sent);
+        merge_max(&mut self.known, &polled);
+        self.unseen.update(&sent, &polled);
+    }
+
+    fn has_final_phase(&self) -> bool {
+        true
+    }
+
+    fn next_final(&mut self, threads: &Threads, elapsed: Duration, rng: &mut ChaCha8Rng) -> FinalStep {
+        let catch_up = self.catch_up.get_or_insert_with(|| CatchUp::new(&self.known, threads.count()));
+        catch_up.next(threads, elapsed, rng)
+    }
+}
+
 /// The next offset to read for each key, in the order in which the keys were first assigned or polled.
 type Positions = Vec<(Box<str>, i64)>;
 
@@ -77,33 +163,17 @@ struct Consumer {
     marks: Vec<(Value, Value)>,
 }
 
+/// The clients of all threads.
 #[derive(Debug)]
-struct Kafka {
+struct Consumers {
     /// The number of nodes. Threads are assigned to nodes round-robin.
     nodes: usize,
-    micro_ops: MicroOps,
-    /// An operation that was generated and then postponed until after an assignment.
-    pending: Option<MicroOp>,
-    crashes: Option<Stagger>,
-    unseen: Unseen,
-    /// The highest known offset of each key.
-    known: Offsets,
     consumers: Vec<Consumer>,
-    catch_up: Option<CatchUp>,
 }
 
-impl Kafka {
+impl Consumers {
     fn new(options: &WorkloadOptions) -> Self {
-        Self {
-            nodes: 1,
-            micro_ops: MicroOps::new(options),
-            pending: None,
-            crashes: None,
-            unseen: Unseen::default(),
-            known: Offsets::new(),
-            consumers: Vec::new(),
-            catch_up: None,
-        }
+        Self { nodes: options.nodes, consumers: Vec::new() }
     }
 
     fn consumer(&mut self, thread: usize) -> &mut Consumer {
@@ -111,15 +181,6 @@ impl Kafka {
             self.consumers.resize_with(thread + 1, Consumer::default);
         }
         &mut self.consumers[thread]
-    }
-
-    fn assign(&self, key: i64, rng: &mut ChaCha8Rng) -> Invocation {
-        if self.unseen.is_empty() || !rng.random_ratio(1, WIDEN_ONE_IN) {
-            return Invocation::new("assign", keys([key]));
-        }
-        let sent = self.unseen.keys();
-        let more = (!sent.contains(&key)).then_some(key);
-        Invocation::new("assign", keys(sent.into_iter().chain(more))).marked("unseen", self.unseen.to_value())
     }
 
     /// Handles the result of a poll. The client's positions advance immediately, even if the commit fails later.
@@ -145,28 +206,7 @@ impl Kafka {
     }
 }
 
-impl Workload for Kafka {
-    fn next(&mut self, threads: &Threads, now: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
-        let thread = threads.round_robin()?;
-        let clients = u32::try_from(threads.count()).unwrap_or(u32::MAX).max(1);
-        let crashes = self.crashes.get_or_insert_with(|| Stagger::new(CRASH_INTERVAL / clients));
-        if crashes.due() <= now && rng.random() {
-            crashes.dispatched(now, rng);
-            return Some((thread, Invocation::new("crash", Value::Nil)));
-        }
-        let micro_op = self.pending.take().unwrap_or_else(|| self.micro_ops.generate(rng));
-        let invocation = if rng.random_ratio(1, ASSIGN_ONE_IN) {
-            self.pending = Some(micro_op);
-            self.assign(micro_op.key, rng)
-        } else if let Some(message) = micro_op.value {
-            let send = vec![Value::keyword("send"), Value::str(micro_op.key.to_string()), Value::Int(message)];
-            Invocation::new("send", Value::Vector(vec![Value::Vector(send)]))
-        } else {
-            poll()
-        };
-        Some((thread, invocation))
-    }
-
+impl Protocol for Consumers {
     fn begin(&mut self, thread: usize, invocation: &Invocation) -> ClientAction {
         let consumer = self.consumer(thread);
         consumer.polled = None;
@@ -222,11 +262,6 @@ impl Workload for Kafka {
         std::mem::take(&mut self.consumer(thread).marks)
     }
 
-    fn fits(&mut self, nodes: usize, _threads: usize) -> Result<(), SizeError> {
-        self.nodes = nodes;
-        Ok(())
-    }
-
     fn error_policy(&self) -> ErrorPolicy {
         ErrorPolicy { maps_errors: true, idempotent: &["assign"], reusable: false }
     }
@@ -235,36 +270,11 @@ impl Workload for Kafka {
         *self.consumer(thread) = Consumer::default();
     }
 
-    fn on_completion(&mut self, thread: usize, op: &Op) {
-        if op.kind != OpKind::Ok {
-            return;
-        }
-        let (sent, polled) = (highest_sent(op), highest_polled(op));
-        if let Some(catch_up) = &mut self.catch_up {
-            if op.f == "poll" {
-                catch_up.saw(thread, &polled);
-            }
-            return;
-        }
-        merge_max(&mut self.known, &sent);
-        merge_max(&mut self.known, &polled);
-        self.unseen.update(&sent, &polled);
-    }
-
-    fn has_final_phase(&self) -> bool {
-        true
-    }
-
     fn convergence_probes(&self, history: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {
         let both = |key: String| -> [Box<dyn ConvergenceProbe>; 2] {
             [Box::new(LogProbe(key.as_str().into())), Box::new(CommittedProbe(key.into()))]
         };
         written(history).into_iter().flat_map(both).collect()
-    }
-
-    fn next_final(&mut self, threads: &Threads, elapsed: Duration, rng: &mut ChaCha8Rng) -> FinalStep {
-        let catch_up = self.catch_up.get_or_insert_with(|| CatchUp::new(&self.known, threads.count()));
-        catch_up.next(threads, elapsed, rng)
     }
 }
 

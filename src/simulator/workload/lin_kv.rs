@@ -16,9 +16,9 @@ use rand::seq::IndexedRandom as _;
 use super::roles::Role;
 use super::shape::{count, item};
 use super::{
-    ClientAction, Data, Descriptor, Invocation, LossOnKill, SizeError, SwarmRules, Workload, WorkloadOptions, field,
+    BuiltIn, ClientAction, Data, Descriptor, LossOnKill, Protocol, SizeError, SwarmRules, WorkloadOptions, field,
 };
-use crate::generator::Threads;
+use crate::generator::{Invocation, OperationMix, Threads};
 use crate::workload::client::{ErrorPolicy, Request, Schema, is_anything};
 
 /// The number of distinct values. Clients write values from 0 to 4.
@@ -33,7 +33,11 @@ const LATENCY_FACTOR: u32 = 10;
 pub(super) const LIN_KV: Descriptor = Descriptor {
     name: "lin-kv",
     about: "registers with compare-and-set; needs --concurrency 2n or 4n",
-    begin: Some(|options| Box::new(LinKv::new(options))),
+    built_in: Some(BuiltIn {
+        operations: |options| Ok(Box::new(RegisterOperations::new(options)?)),
+        protocol: |options| Box::new(RegisterProtocol::new(options)),
+        set_up: |_, _| None,
+    }),
     operations: ":read [key value], :write [key value] and :cas [key [from to]]",
     owns: |op| {
         let is_pair = |value: &Value| count(value) == Some(2);
@@ -58,17 +62,26 @@ struct KeyGroup {
     processes: usize,
 }
 
+/// The mix of reads, writes and compare-and-sets.
 #[derive(Debug)]
-struct LinKv {
-    timeout: Duration,
+struct RegisterOperations {
     nodes: usize,
     groups: Vec<KeyGroup>,
     next_key: i64,
 }
 
-impl LinKv {
-    fn new(options: &WorkloadOptions) -> Self {
-        Self { timeout: TIMEOUT.max(options.latency * LATENCY_FACTOR), nodes: 1, groups: Vec::new(), next_key: 0 }
+impl RegisterOperations {
+    fn new(&WorkloadOptions { nodes, threads, .. }: &WorkloadOptions) -> Result<Self, SizeError> {
+        let size = 2 * nodes;
+        if size > MAX_PROCESSES {
+            return Err(SizeError::TooManyNodes { nodes, max: MAX_PROCESSES / 2 });
+        }
+        if threads < size || !threads.is_multiple_of(size) {
+            return Err(SizeError::Concurrency { threads, per_key: size });
+        }
+        let mut operations = Self { nodes, groups: Vec::new(), next_key: 0 };
+        operations.groups = (0..threads / size).map(|_| operations.fresh()).collect();
+        Ok(operations)
     }
 
     fn fresh(&mut self) -> KeyGroup {
@@ -77,20 +90,7 @@ impl LinKv {
     }
 }
 
-impl Workload for LinKv {
-    fn fits(&mut self, nodes: usize, threads: usize) -> Result<(), SizeError> {
-        let size = 2 * nodes;
-        if size > MAX_PROCESSES {
-            return Err(SizeError::TooManyNodes { nodes, max: MAX_PROCESSES / 2 });
-        }
-        if threads < size || !threads.is_multiple_of(size) {
-            return Err(SizeError::Concurrency { threads, per_key: size });
-        }
-        self.nodes = nodes;
-        self.groups = (0..threads / size).map(|_| self.fresh()).collect();
-        Ok(())
-    }
-
+impl OperationMix for RegisterOperations {
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         let (nodes, size) = (self.nodes, 2 * self.nodes);
         let free = |thread: &usize| threads.is_free(*thread);
@@ -120,6 +120,30 @@ impl Workload for LinKv {
         Some((thread, Invocation::new(f, [key, value].into_iter().collect())))
     }
 
+    fn on_completion(&mut self, thread: usize, op: &Op) {
+        let group = thread / (2 * self.nodes);
+        if op.kind != OpKind::Info || group >= self.groups.len() {
+            return;
+        }
+        self.groups[group].processes += 1;
+        if self.groups[group].processes > MAX_PROCESSES {
+            self.groups[group] = self.fresh();
+        }
+    }
+}
+
+#[derive(Debug)]
+struct RegisterProtocol {
+    timeout: Duration,
+}
+
+impl RegisterProtocol {
+    fn new(options: &WorkloadOptions) -> Self {
+        Self { timeout: TIMEOUT.max(options.latency * LATENCY_FACTOR) }
+    }
+}
+
+impl Protocol for RegisterProtocol {
     fn begin(&mut self, _: usize, invocation: &Invocation) -> ClientAction {
         let parts: Vec<_> = invocation.value.items().into_iter().flatten().collect();
         let part = |index: usize| parts.get(index).map_or_else(|| "null".into(), |part| part.to_json());
@@ -161,17 +185,6 @@ impl Workload for LinKv {
         const PRECONDITION_FAILED: i64 = 22;
         matches!((f, code), ("read" | "cas", KEY_DOES_NOT_EXIST) | ("cas", PRECONDITION_FAILED))
     }
-
-    fn on_completion(&mut self, thread: usize, op: &Op) {
-        let group = thread / (2 * self.nodes);
-        if op.kind != OpKind::Info || group >= self.groups.len() {
-            return;
-        }
-        self.groups[group].processes += 1;
-        if self.groups[group].processes > MAX_PROCESSES {
-            self.groups[group] = self.fresh();
-        }
-    }
 }
 
 #[cfg(test)]
@@ -182,10 +195,12 @@ mod tests {
     use super::*;
     use crate::runner::TestConfig;
 
-    fn on(nodes: usize, threads: usize) -> LinKv {
-        let mut lin_kv = LinKv::new(&TestConfig::default().workload_options());
-        lin_kv.fits(nodes, threads).expect("it fits");
-        lin_kv
+    fn sized(nodes: usize, threads: usize) -> Result<RegisterOperations, SizeError> {
+        RegisterOperations::new(&WorkloadOptions { nodes, threads, ..TestConfig::default().workload_options() })
+    }
+
+    fn on(nodes: usize, threads: usize) -> RegisterOperations {
+        sized(nodes, threads).expect("it fits")
     }
 
     fn generated(nodes: usize, threads: &Threads, count: usize) -> Vec<(usize, Invocation)> {
@@ -251,17 +266,14 @@ mod tests {
     #[test]
     fn lin_kv_needs_a_multiple_of_2n_threads_and_at_most_ten_nodes() {
         for (nodes, threads) in [(3, 3), (3, 7), (11, 22)] {
-            assert!(
-                LinKv::new(&TestConfig::default().workload_options()).fits(nodes, threads).is_err(),
-                "{nodes} {threads}"
-            );
+            assert!(sized(nodes, threads).is_err(), "{nodes} {threads}");
         }
         on(10, 20);
     }
 
     #[test]
     fn requests_and_timeouts_match_maelstrom() {
-        let mut lin_kv = LinKv::new(&WorkloadOptions {
+        let mut lin_kv = RegisterProtocol::new(&WorkloadOptions {
             latency: Duration::from_millis(300),
             ..TestConfig::default().workload_options()
         });
@@ -276,7 +288,7 @@ mod tests {
         assert_eq!(asked("read", "[2 nil]"), r#"{"type":"read","key":2}"#);
         assert_eq!(asked("write", "[2 4]"), r#"{"type":"write","key":2,"value":4}"#);
         assert_eq!(asked("cas", "[2 [4 1]]"), r#"{"type":"cas","key":2,"from":4,"to":1}"#);
-        assert_eq!(LinKv::new(&TestConfig::default().workload_options()).timeout, Duration::from_secs(1));
+        assert_eq!(RegisterProtocol::new(&TestConfig::default().workload_options()).timeout, Duration::from_secs(1));
         let read = Invocation::new("read", Value::Vector(vec![Value::Int(2), Value::Nil]));
         let ClientAction::Complete(value) = lin_kv.on_reply(0, &read, vec![("value".into(), Value::Int(3))]) else {
             panic!("expected a completion")

@@ -8,7 +8,7 @@ use super::{Data, Descriptor, SwarmRules};
 pub(super) const MUTEX: Descriptor = Descriptor {
     name: "mutex",
     about: "locks that have one holder at a time; needs --client",
-    begin: None,
+    built_in: None,
     operations: ":acquire and :release, with no value or the name of a lock",
     owns: |op| {
         matches!(&*op.f, "acquire" | "release") && (op.kind != OpKind::Invoke || mutex::lock_name(&op.value).is_some())

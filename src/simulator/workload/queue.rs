@@ -8,7 +8,7 @@ use super::{Data, Descriptor, SwarmRules};
 pub(super) const QUEUE: Descriptor = Descriptor {
     name: "queue",
     about: "a queue that loses no acknowledged message; needs --client",
-    begin: None,
+    built_in: None,
     operations: ":enqueue with a message, :dequeue of a message and :drain of a list of messages",
     owns: |op| match &*op.f {
         "enqueue" => op.kind != OpKind::Invoke || !op.value.is_nil(),

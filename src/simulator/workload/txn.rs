@@ -13,16 +13,19 @@ use super::micro_ops::MicroOps;
 use super::roles::{Body, Role};
 use super::shape::{self, is_list_or_nil};
 use super::{
-    ClientAction, ConvergenceProbe, Data, Descriptor, Invocation, LossOnKill, SwarmRules, Workload, WorkloadOptions,
-    field,
+    BuiltIn, ClientAction, ConvergenceProbe, Data, Descriptor, LossOnKill, Protocol, SwarmRules, WorkloadOptions, field,
 };
-use crate::generator::Threads;
+use crate::generator::{Invocation, OperationMix, Threads};
 use crate::workload::client::{ErrorPolicy, Field, Request, is_anything};
 
 pub(super) const TXN_LIST_APPEND: Descriptor = Descriptor {
     name: "txn-list-append",
     about: "transactions that append to lists and read them",
-    begin: Some(|options| Box::new(Txn::new(WriteKind::Append, options))),
+    built_in: Some(BuiltIn {
+        operations: |options| Ok(Box::new(Transactions::new(WriteKind::Append, options))),
+        protocol: |_| Box::new(WriteKind::Append),
+        set_up: |_, _| None,
+    }),
     operations: ":txn with a list of [:r key elements] and [:append key element]",
     owns: |op| shape::is_txn(op, "append", is_list_or_nil),
     check: |history, options| Ok(Box::new(txn::check_append(history, &options.consistency_models, &options.budget)?)),
@@ -35,7 +38,11 @@ pub(super) const TXN_LIST_APPEND: Descriptor = Descriptor {
 pub(super) const TXN_RW_REGISTER: Descriptor = Descriptor {
     name: "txn-rw-register",
     about: "challenge 6: transactions that read and write registers",
-    begin: Some(|options| Box::new(Txn::new(WriteKind::Register, options))),
+    built_in: Some(BuiltIn {
+        operations: |options| Ok(Box::new(Transactions::new(WriteKind::Register, options))),
+        protocol: |_| Box::new(WriteKind::Register),
+        set_up: |_, _| None,
+    }),
     operations: ":txn with a list of [:r key value] and [:w key value]",
     owns: |op| shape::is_txn(op, "w", is_anything),
     check: |history, options| Ok(Box::new(txn::check_register(history, &options.consistency_models, &options.budget)?)),
@@ -72,20 +79,21 @@ impl WriteKind {
     }
 }
 
+/// The mix of random transactions.
 #[derive(Debug)]
-struct Txn {
+struct Transactions {
     write: WriteKind,
     micro_ops: MicroOps,
     max_length: u64,
 }
 
-impl Txn {
+impl Transactions {
     fn new(write: WriteKind, options: &WorkloadOptions) -> Self {
         Self { write, micro_ops: MicroOps::new(options), max_length: options.max_txn_length }
     }
 }
 
-impl Workload for Txn {
+impl OperationMix for Transactions {
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         let thread = threads.round_robin()?;
         let length = rng.random_range(1..=self.max_length);
@@ -97,10 +105,12 @@ impl Workload for Txn {
         });
         Some((thread, Invocation::new("txn", Value::Vector(txn.collect()))))
     }
+}
 
+impl Protocol for WriteKind {
     fn begin(&mut self, _: usize, invocation: &Invocation) -> ClientAction {
         let body = format!("{{\"type\":\"txn\",\"txn\":{}}}", invocation.value.to_json());
-        ClientAction::Send(Request::new(body, "txn_ok", self.write.reply()))
+        ClientAction::Send(Request::new(body, "txn_ok", self.reply()))
     }
 
     /// The operation's value is the transaction in the reply, even if it differs from the request.
@@ -110,10 +120,10 @@ impl Workload for Txn {
     }
 
     fn convergence_probes(&self, history: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {
-        match self.write {
+        match self {
             // No probes are needed, because the checker already compares all lists that were read.
-            WriteKind::Append => Vec::new(),
-            WriteKind::Register => {
+            Self::Append => Vec::new(),
+            Self::Register => {
                 let keys = written(history);
                 let keys = keys.iter().filter_map(|key| key.parse().ok());
                 keys.map(|key| -> Box<dyn ConvergenceProbe> { Box::new(RegisterProbe(key)) }).collect()
@@ -198,7 +208,7 @@ mod tests {
     #[test]
     fn lengths_are_uniform_and_so_are_reads_and_writes() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let mut txn = Txn::new(WriteKind::Append, &TestConfig::default().workload_options());
+        let mut txn = Transactions::new(WriteKind::Append, &TestConfig::default().workload_options());
         let threads = Threads::new(1);
         let (mut lengths, mut appends, mut all) = ([0; 5], 0, 0);
         for _ in 0..20_000 {
@@ -218,10 +228,7 @@ mod tests {
 
     #[test]
     fn transactions_are_sent_and_recorded_as_in_maelstrom() {
-        let mut txn = Txn::new(
-            WriteKind::Register,
-            &WorkloadOptions { max_txn_length: 1, ..TestConfig::default().workload_options() },
-        );
+        let mut txn = WriteKind::Register;
         let value = gossip_gloomers_checker::edn::read("[[:r 5 nil] [:w 8 1]]").expect("EDN");
         let invocation = Invocation::new("txn", value);
         let ClientAction::Send(request) = txn.begin(0, &invocation) else { panic!("expected a request") };

@@ -7,14 +7,18 @@ use gossip_gloomers_runtime::nodes::program;
 use gossip_gloomers_runtime::time::Time;
 
 use super::roles::Role;
-use super::{ClientAction, Data, Descriptor, Invocation, SwarmRules, Workload, field};
-use crate::generator::Threads;
+use super::{BuiltIn, ClientAction, Data, Descriptor, Protocol, SwarmRules, field};
+use crate::generator::{Invocation, OperationMix, Threads};
 use crate::workload::client::{ErrorPolicy, Request, is_anything};
 
 pub(super) const UNIQUE_IDS: Descriptor = Descriptor {
     name: "unique-ids",
     about: "challenge 2: generate globally unique IDs",
-    begin: Some(|_| Box::new(UniqueIds)),
+    built_in: Some(BuiltIn {
+        operations: |_| Ok(Box::new(UniqueIds)),
+        protocol: |_| Box::new(UniqueIds),
+        set_up: |_, _| None,
+    }),
     operations: ":generate",
     owns: |op| op.f == "generate",
     check: |history, _| Ok(Box::new(unique_ids::check(history)?)),
@@ -27,11 +31,13 @@ pub(super) const UNIQUE_IDS: Descriptor = Descriptor {
 #[derive(Debug)]
 struct UniqueIds;
 
-impl Workload for UniqueIds {
+impl OperationMix for UniqueIds {
     fn next(&mut self, threads: &Threads, _: Time, _: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         Some((threads.round_robin()?, Invocation::new("generate", Value::Nil)))
     }
+}
 
+impl Protocol for UniqueIds {
     fn begin(&mut self, _: usize, _: &Invocation) -> ClientAction {
         ClientAction::Send(Request::new("{\"type\":\"generate\"}", "generate_ok", &[("id", is_anything)]))
     }

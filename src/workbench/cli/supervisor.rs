@@ -1,9 +1,8 @@
 //! Ends the process promptly after Ctrl-C or SIGTERM, and shows the progress of long phases.
 //!
-//! A phase that holds a [`SignalGuard`](gossip_gloomers_simulator::cluster::processes::SignalGuard), such as a run or a swarm, stops by
-//! itself and gets a short grace period to report its partial results. In any other phase, and after the grace period,
-//! the supervisor's thread removes half-written files and exits. The kernel then kills the traced nodes, and the reaper
-//! kills the others.
+//! A phase that holds a `SignalGuard`, such as a run or a swarm, stops by itself and gets a short grace period to
+//! report its partial results. In any other phase, and after the grace period, the supervisor's thread removes
+//! half-written files and exits. The kernel then kills the traced nodes, and the reaper kills the others.
 //!
 //! Only the history of a test in real time is worth a longer wait, because no seed reproduces it.
 

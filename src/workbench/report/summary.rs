@@ -172,8 +172,8 @@ impl SummaryText {
             (Verdict::False, _) => Color::Red,
         };
         let maelstrom = assessment.results.verdict().word();
-        // With client programs, the strict checks are always on.
-        let is_always_strict = assessment.results.has_client_programs();
+        // If Maelstrom cannot run the test, its rules do not apply and the strict checks are always on.
+        let is_always_strict = !assessment.results.clients().speaks_maelstrom;
         let qualifier = if is_always_strict {
             facts.cut_short.as_ref().map(|_| " (the test was cut short)".to_owned()).unwrap_or_default()
         } else if assessment.caveat().is_some() {
@@ -225,8 +225,10 @@ impl SummaryText {
             });
             self.line("stable latency", &quantiles.collect::<Vec<_>>().join(", "));
         }
-        // The servers of client programs usually have their own sockets, whose traffic is not counted.
-        if let Some(msgs_per_op) = metrics.msgs_per_op.filter(|count| *count > 0.0 || !results.has_client_programs()) {
+        // Servers that do not speak Maelstrom's protocol usually have their own sockets, whose traffic is not counted.
+        if let Some(msgs_per_op) =
+            metrics.msgs_per_op.filter(|count| *count > 0.0 || results.clients().speaks_maelstrom)
+        {
             self.line("server messages", &format!("{msgs_per_op} per operation"));
         }
         if facts.is_measured {

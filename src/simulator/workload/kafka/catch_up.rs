@@ -8,8 +8,8 @@ use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use super::offsets::Offsets;
-use super::{FinalStep, Invocation, keys, poll};
-use crate::generator::Threads;
+use super::{keys, poll};
+use crate::generator::{FinalStep, Invocation, Threads};
 
 const LIMIT: Duration = Duration::from_secs(10);
 /// The mean time between one thread's polls.

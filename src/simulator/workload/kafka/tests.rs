@@ -31,9 +31,9 @@ fn op(f: &'static str, text: &str) -> Op {
 }
 
 /// Generates operations one millisecond apart for four threads.
-fn generated(count: u64, mut learn: impl FnMut(&mut Kafka, &Invocation)) -> Vec<Invocation> {
+fn generated(count: u64, mut learn: impl FnMut(&mut LogOperations, &Invocation)) -> Vec<Invocation> {
     let mut rng = ChaCha8Rng::seed_from_u64(1);
-    let mut kafka = Kafka::new(&TestConfig::default().workload_options());
+    let mut kafka = LogOperations::new(&TestConfig::default().workload_options());
     let threads = Threads::new(4);
     let mut next = |ms: u64| {
         let (_, invocation) = kafka.next(&threads, Time::from_millis(ms), &mut rng).expect("all threads are free");
@@ -62,7 +62,7 @@ fn nearly_half_of_the_operations_send_one_in_64_assigns_and_each_client_crashes_
 
 #[test]
 fn a_third_of_assignments_include_the_keys_with_unpolled_messages() {
-    let learn = |kafka: &mut Kafka, _: &Invocation| {
+    let learn = |kafka: &mut LogOperations, _: &Invocation| {
         kafka.on_completion(0, &op("send", "[[:send \"77\" [4 1]]]"));
     };
     let ops = generated(200_000, learn);
@@ -72,7 +72,7 @@ fn a_third_of_assignments_include_the_keys_with_unpolled_messages() {
     assert!((300..367).contains(&share), "{share} of 1000");
     assert!(wide.iter().all(|wide| texts(&wide.value).next() == Some("77")));
     assert_eq!(wide[0].marks[0].1.to_string(), "{77 {:polled -1, :sent 4}}");
-    let learn = |kafka: &mut Kafka, _: &Invocation| {
+    let learn = |kafka: &mut LogOperations, _: &Invocation| {
         kafka.on_completion(0, &op("send", "[[:send \"77\" [4 1]]]"));
         kafka.on_completion(0, &op("poll", "[[:poll {\"77\" [[0 9] [4 1]]}]]"));
     };
@@ -90,7 +90,7 @@ fn an_assignment_uses_the_key_of_the_postponed_operation() {
 
 #[test]
 fn a_client_polls_from_where_it_left_off_and_commits_the_highest_offset() {
-    let mut kafka = Kafka::new(&TestConfig::default().workload_options());
+    let mut kafka = Consumers::new(&TestConfig::default().workload_options());
     let poll = poll();
     assert_eq!(asked(kafka.begin(2, &poll)), r#"{"type":"poll","offsets":{}}"#);
     assert_eq!(done(kafka.on_reply(2, &poll, reply("msgs", "{}"))), "[[:poll {}]]");
@@ -114,7 +114,7 @@ fn a_client_polls_from_where_it_left_off_and_commits_the_highest_offset() {
 
 #[test]
 fn a_send_completes_with_its_offset_and_a_crash_sends_no_request() {
-    let mut kafka = Kafka::new(&TestConfig::default().workload_options());
+    let mut kafka = Consumers::new(&TestConfig::default().workload_options());
     let send = Invocation::new("send", value("[[:send \"9\" 3]]"));
     assert_eq!(asked(kafka.begin(0, &send)), r#"{"type":"send","key":"9","msg":3}"#);
     assert_eq!(done(kafka.on_reply(0, &send, reply("offset", "12"))), "[[:send \"9\" [12 3]]]");
@@ -137,7 +137,7 @@ fn replies_have_maelstroms_schemas() {
 
 #[test]
 fn in_the_final_phase_every_thread_polls_from_offset_0_until_it_catches_up() {
-    let mut kafka = Kafka::new(&TestConfig::default().workload_options());
+    let mut kafka = LogOperations::new(&TestConfig::default().workload_options());
     let mut rng = ChaCha8Rng::seed_from_u64(1);
     let threads = Threads::new(2);
     kafka.on_completion(0, &op("send", "[[:send \"10\" [1 5]]]"));
@@ -167,16 +167,18 @@ fn in_the_final_phase_every_thread_polls_from_offset_0_until_it_catches_up() {
 #[test]
 fn without_known_offsets_the_final_phase_is_empty() {
     let mut rng = ChaCha8Rng::seed_from_u64(1);
-    let next =
-        Kafka::new(&TestConfig::default().workload_options()).next_final(&Threads::new(2), Duration::ZERO, &mut rng);
+    let next = LogOperations::new(&TestConfig::default().workload_options()).next_final(
+        &Threads::new(2),
+        Duration::ZERO,
+        &mut rng,
+    );
     assert_eq!(next, FinalStep::Over);
 }
 
 #[test]
 fn a_completion_records_the_listed_offsets_or_the_commit_even_if_that_is_not_acknowledged() {
-    let mut kafka = Kafka::new(&TestConfig::default().workload_options());
-    kafka.fits(2, 4).expect("any cluster fits");
-    let marks = |kafka: &mut Kafka| Value::Map(kafka.completion_marks(3)).to_string();
+    let mut kafka = Consumers::new(&WorkloadOptions { nodes: 2, ..TestConfig::default().workload_options() });
+    let marks = |kafka: &mut Consumers| Value::Map(kafka.completion_marks(3)).to_string();
     let assign = Invocation::new("assign", keys([9]));
     kafka.begin(3, &assign);
     kafka.on_reply(3, &assign, reply("offsets", r#"{"9":4}"#));

@@ -237,7 +237,7 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     let count = config.nodes.len();
     // The default concurrency is doubled if the workload needs more threads, but only if -w was given, so that a bare
     // `gloomers test` remains an error, as in Maelstrom.
-    let fits = |threads| config.clients().fits(count, threads).is_ok();
+    let fits = |threads| config.check_size(threads).is_ok();
     let threads = if subject.workload.is_none() || fits(count) { count } else { 2 * count };
     config.concurrency = config.default_concurrency(threads);
     let shared = SharedArguments {

@@ -1,0 +1,37 @@
+//! The operations that a generator hands to the clients.
+
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_runtime::time::Duration;
+
+/// An operation for a client thread to perform.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Invocation {
+    /// The operation's name, such as `broadcast` or `read`.
+    pub f: &'static str,
+    /// The operation's value, as it is recorded in the history.
+    pub value: Value,
+    /// Extra fields for the operation's entries in the history, such as `:final? true`.
+    pub marks: Vec<(Value, Value)>,
+}
+
+impl Invocation {
+    pub(crate) fn new(f: &'static str, value: Value) -> Self {
+        Self { f, value, marks: Vec::new() }
+    }
+
+    pub(crate) fn marked(mut self, key: &'static str, value: Value) -> Self {
+        self.marks.push((Value::keyword(key), value));
+        self
+    }
+}
+
+/// The next step of the final phase.
+#[derive(Debug, Clone, PartialEq)]
+pub enum FinalStep {
+    /// Invoke an operation on this free thread.
+    Begin(usize, Invocation),
+    /// Wait until the phase has lasted this long or an operation completes.
+    Wait(Option<Duration>),
+    /// The phase is over.
+    Over,
+}

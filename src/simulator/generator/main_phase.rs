@@ -1,0 +1,307 @@
+//! Interleaves the operations of the clients and the nemesis until the time limit (protocol §9).
+
+use chacha20::ChaCha8Rng;
+use gossip_gloomers_runtime::time::{Duration, Time};
+use rand::RngExt as _;
+use rand::seq::IteratorRandom as _;
+
+use super::stagger::Stagger;
+use super::threads::Threads;
+
+/// The next step of the main phase.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PhaseStep {
+    /// Invoke a client operation.
+    Client,
+    /// Invoke the next operation of the nemesis stream with this index.
+    Nemesis(usize),
+    /// Wait until this time or until an operation completes, whichever comes first.
+    Wait(Option<Time>),
+    /// The phase is over.
+    Over,
+}
+
+/// Schedules the operations of the clients and the nemesis until the time limit.
+#[derive(Debug)]
+pub struct MainPhase {
+    /// When the next client operation is due, if there is one.
+    client_due: Option<Time>,
+    nemesis: Vec<Stagger>,
+    limit: Duration,
+    /// The time of the first operation. The time limit is counted from here.
+    began: Option<Time>,
+    /// Whether the phase lasts beyond the time limit until every thread is free.
+    awaits_clients: bool,
+}
+
+impl MainPhase {
+    /// Creates a phase that starts at `now`. Without a first client operation, the clients stay idle until the time
+    /// limit. `nemesis` holds the number of nemesis streams and their mean interval.
+    pub fn new(client_due: Option<Time>, nemesis: (usize, Duration), limit: Duration, now: Time) -> Self {
+        let began = client_due.is_none().then_some(now);
+        Self { client_due, nemesis: vec![Stagger::new(nemesis.1); nemesis.0], limit, began, awaits_clients: true }
+    }
+
+    /// Makes the first operation of every nemesis stream due at `until`.
+    pub fn postpone_nemesis(&mut self, until: Time) {
+        for stream in &mut self.nemesis {
+            stream.postpone(until);
+        }
+    }
+
+    /// Makes the phase end at the time limit even if a thread is still busy.
+    pub const fn end_at_time_limit(&mut self) {
+        self.awaits_clients = false;
+    }
+
+    /// Returns the next step at `now`. `rng` must be the nemesis's own random number generator, so that the clients'
+    /// random choices do not depend on whether there is a nemesis.
+    ///
+    /// The phase ends when no operation is due before the deadline and none is outstanding. Outstanding operations
+    /// matter because a busy thread may become free before the deadline and invoke another operation.
+    pub fn next(&self, now: Time, threads: &Threads, nemesis_free: bool, rng: &mut ChaCha8Rng) -> PhaseStep {
+        let client = self.client_due.filter(|_| threads.any_free()).map(|due| due.max(now));
+        let nemesis = if nemesis_free { self.first_of_nemesis(now, rng) } else { None };
+        let offer = match (client, nemesis) {
+            (Some(client), Some((at, stream))) if client == at && rng.random() => {
+                Some((at, PhaseStep::Nemesis(stream)))
+            }
+            (Some(client), Some((at, stream))) if at < client => Some((at, PhaseStep::Nemesis(stream))),
+            (Some(client), _) => Some((client, PhaseStep::Client)),
+            (None, Some((at, stream))) => Some((at, PhaseStep::Nemesis(stream))),
+            (None, None) => None,
+        };
+        let deadline = self.began.map(|began| began + self.limit);
+        let in_time = |at: &Time| deadline.is_none_or(|deadline| *at < deadline);
+        match offer.filter(|(at, _)| in_time(at)) {
+            Some((at, _)) if at > now => PhaseStep::Wait(Some(at)),
+            Some((_, step)) => step,
+            None if self.client_due.is_none() && in_time(&now) => PhaseStep::Wait(deadline),
+            None if threads.all_free() && nemesis_free => PhaseStep::Over,
+            None if !self.awaits_clients && in_time(&now) => PhaseStep::Wait(deadline),
+            None if !self.awaits_clients && nemesis_free => PhaseStep::Over,
+            None => PhaseStep::Wait(None),
+        }
+    }
+
+    /// Returns the time of the first operation.
+    pub fn began(&self) -> Option<Time> {
+        self.began
+    }
+
+    /// Returns the time at which the next client operation is due, even if no thread is free for it.
+    pub fn client_due(&self) -> Option<Time> {
+        self.client_due
+    }
+
+    /// Returns the due time and the stream of the next nemesis operation. Ties are broken at random.
+    fn first_of_nemesis(&self, now: Time, rng: &mut ChaCha8Rng) -> Option<(Time, usize)> {
+        let due = |stream: usize| self.nemesis[stream].due().max(now);
+        let streams = 0..self.nemesis.len();
+        let first = streams.clone().map(due).min()?;
+        let stream = streams.filter(|stream| due(*stream) == first).choose(rng)?;
+        Some((first, stream))
+    }
+
+    /// Records that a client operation was invoked at `now`. `next_due` is the time of the following one, if any.
+    pub fn on_client_operation(&mut self, now: Time, next_due: Option<Time>) {
+        self.began.get_or_insert(now);
+        self.client_due = next_due;
+    }
+
+    /// Records that an operation of this nemesis stream was invoked at `now`.
+    pub fn on_nemesis_operation(&mut self, stream: usize, now: Time, rng: &mut ChaCha8Rng) {
+        self.began.get_or_insert(now);
+        self.nemesis[stream].dispatched(now, rng);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use rand::SeedableRng as _;
+
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_secs(20);
+    const NO_NEMESIS: (usize, Duration) = (0, Duration::ZERO);
+
+    /// The invocation times of all operations in a phase.
+    #[derive(Default)]
+    struct InvocationTimes {
+        clients: Vec<Time>,
+        nemesis: Vec<Time>,
+        longest: Duration,
+    }
+
+    /// Runs a phase with `rate` client operations per second to its end. `hold` generates the duration of each
+    /// operation, and each wake-up is late by up to `slack`.
+    fn play(
+        (rate, nemesis, limit): (f64, (usize, Duration), Duration),
+        threads: usize,
+        mut hold: impl FnMut(&mut ChaCha8Rng) -> Duration,
+        slack: Duration,
+        seed: u64,
+    ) -> InvocationTimes {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let mut threads = Threads::new(threads);
+        let mut busy: Vec<(Time, usize)> = Vec::new();
+        let (mut now, mut played) = (Time::from_millis(3), InvocationTimes::default());
+        let mut clients = Stagger::at_rate(rate);
+        let mut phase = MainPhase::new(clients.as_ref().map(Stagger::due), nemesis, limit, now);
+        loop {
+            busy.retain(|&(until, thread)| {
+                if until <= now {
+                    threads.end(thread);
+                }
+                until > now
+            });
+            let step = phase.next(now, &threads, true, &mut rng);
+            match step {
+                PhaseStep::Over => {
+                    assert!(threads.all_free(), "nothing is outstanding");
+                    return played;
+                }
+                PhaseStep::Wait(until) => {
+                    let completion = busy.iter().map(|(until, _)| *until).min();
+                    let next = until
+                        .into_iter()
+                        .chain(completion)
+                        .min()
+                        .expect("a wait has a deadline or an outstanding operation");
+                    now = next + slack.mul_f64(rng.random());
+                }
+                PhaseStep::Client => {
+                    let thread = threads.round_robin().expect("a thread is free");
+                    let took = hold(&mut rng);
+                    threads.begin(thread);
+                    busy.push((now + took, thread));
+                    played.longest = played.longest.max(took);
+                    played.clients.push(now);
+                    let clients = clients.as_mut().expect("the rate is positive");
+                    clients.dispatched(now, &mut rng);
+                    phase.on_client_operation(now, Some(clients.due()));
+                }
+                PhaseStep::Nemesis(stream) => {
+                    played.nemesis.push(now);
+                    phase.on_nemesis_operation(stream, now, &mut rng);
+                }
+            }
+        }
+    }
+
+    /// Like [`play`], with one thread and a fixed duration for all operations.
+    fn play_alone(rate: f64, nemesis: (usize, Duration), hold: Duration) -> InvocationTimes {
+        play((rate, nemesis, LIMIT), 1, |_| hold, Duration::ZERO, 7)
+    }
+
+    /// Counts the client operations within the time limit by applying protocol §9 directly, without the scheduler. Each
+    /// operation starts a random gap after its predecessor, or when a thread becomes free if that is later.
+    fn expected_operations(
+        rate: f64,
+        threads: usize,
+        mut hold: impl FnMut(&mut ChaCha8Rng) -> Duration,
+        limit: Duration,
+        seed: u64,
+    ) -> usize {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let (mut free, mut at, mut count) = (vec![0.0_f64; threads], 0.0_f64, 0);
+        while at < limit.as_secs_f64() {
+            count += 1;
+            let first = free.iter_mut().min_by(|a, b| a.total_cmp(b)).expect("a thread");
+            *first = at + hold(&mut rng).as_secs_f64();
+            let first = free.iter().copied().min_by(f64::total_cmp).expect("a thread");
+            at = first.max(at + rng.random_range(0.0..2.0) / rate);
+        }
+        count
+    }
+
+    proptest! {
+        #[test]
+        #[expect(clippy::cast_precision_loss, reason = "the counts are far below 2^53")]
+        fn clients_run_until_the_limit_regardless_of_the_nemesis(
+            rate_log in -1.0..4.0_f64,
+            threads in 1..30_usize,
+            hold_us in prop_oneof![Just(0_u64), 1..1_000_u64, 1_000..300_000_u64, 1_000_000..5_000_000_u64],
+            steady in any::<bool>(),
+            nemesis in (0..4_usize, 0.05..30.0_f64),
+            slack_us in prop_oneof![Just(0_u64), 1..3_000_u64],
+            seed in any::<u64>(),
+        ) {
+            let rate = 10_f64.powf(rate_log);
+            let limit = Duration::from_secs_f64((20_000.0 / rate).min(20.0));
+            let slack = Duration::from_micros(slack_us);
+            let hold = |rng: &mut ChaCha8Rng| {
+                Duration::from_micros(if steady { hold_us } else { rng.random_range(0..=hold_us * 2) })
+            };
+            let interval = Duration::from_secs_f64(nemesis.1);
+            let played = play((rate, (nemesis.0, interval), limit), threads, hold, slack, seed);
+            let began = played.clients[0].min(*played.nemesis.first().unwrap_or(&played.clients[0]));
+            let last = *played.clients.last().expect("the first one is due immediately");
+            prop_assert!(played.clients.iter().chain(&played.nemesis).all(|at| at.since(began) < limit));
+            // The last operation must be close to the limit, or there would have been time for another one.
+            let gap = Duration::from_secs_f64(2.0 / rate).max(played.longest) + slack * 2;
+            prop_assert!((last + gap).since(began) >= limit, "the last of {} at {last:?}", played.clients.len());
+            if slack.is_zero() {
+                let expected = expected_operations(rate, threads, hold, limit, !seed) as f64;
+                // Allow six standard deviations of the sum of uniformly distributed gaps.
+                let spread = 0.577 * expected.sqrt() * 6.0 + 3.0;
+                prop_assert!((played.clients.len() as f64 - expected).abs() <= spread,
+                    "{} operations, {expected} without a nemesis", played.clients.len());
+            }
+        }
+    }
+
+    fn gaps_ms(times: &[Time]) -> Vec<f64> {
+        times.windows(2).map(|pair| pair[1].since(pair[0]).as_secs_f64() * 1e3).collect()
+    }
+
+    #[test]
+    #[expect(clippy::cast_precision_loss, reason = "the counts are far below 2^53")]
+    fn gaps_are_uniform_up_to_twice_the_mean() {
+        let times = play_alone(1000.0, NO_NEMESIS, Duration::ZERO).clients;
+        let gaps = gaps_ms(&times);
+        let mean = gaps.iter().sum::<f64>() / gaps.len() as f64;
+        let variance = gaps.iter().map(|gap| (gap - mean).powi(2)).sum::<f64>() / gaps.len() as f64;
+        assert!((mean - 1.0).abs() < 0.02, "{mean}");
+        assert!((variance.sqrt() - 0.577).abs() < 0.02, "{}", variance.sqrt());
+        assert!(gaps.iter().all(|gap| *gap < 2.0));
+        assert_eq!(times[0], Time::from_millis(3), "the first one is due immediately");
+        assert!(times.iter().all(|time| time.since(times[0]) < LIMIT), "no operation starts after the limit");
+    }
+
+    #[test]
+    fn time_lost_to_a_busy_thread_is_not_caught_up() {
+        let gaps = gaps_ms(&play_alone(100.0, NO_NEMESIS, Duration::from_millis(50)).clients);
+        assert!(gaps.iter().all(|gap| *gap >= 50.0));
+        assert!(gaps.len() < 400);
+    }
+
+    #[test]
+    fn the_nemesis_starts_immediately_and_follows_its_own_interval() {
+        let interval = Duration::from_secs(1);
+        let times = play_alone(100.0, (1, interval), Duration::ZERO).nemesis;
+        assert_eq!(times[0], Time::from_millis(3));
+        assert!((10..35).contains(&times.len()), "{}", times.len());
+    }
+
+    #[test]
+    fn a_busy_nemesis_is_skipped_and_ties_between_streams_are_random() {
+        let phase = MainPhase::new(None, (2, LIMIT), LIMIT, Time::ZERO);
+        let mut rng = ChaCha8Rng::seed_from_u64(7);
+        let threads = Threads::new(1);
+        assert_eq!(phase.next(Time::ZERO, &threads, false, &mut rng), PhaseStep::Wait(Some(Time::ZERO + LIMIT)));
+        let first: Vec<_> = (0..20).map(|_| phase.next(Time::ZERO, &threads, true, &mut rng)).collect();
+        assert!(first.contains(&PhaseStep::Nemesis(0)) && first.contains(&PhaseStep::Nemesis(1)), "{first:?}");
+    }
+
+    #[test]
+    fn at_rate_zero_the_phase_idles_until_the_limit() {
+        let phase = MainPhase::new(None, NO_NEMESIS, LIMIT, Time::from_millis(3));
+        let mut rng = ChaCha8Rng::seed_from_u64(7);
+        let (threads, end) = (Threads::new(1), Time::from_millis(20_003));
+        assert_eq!(phase.next(Time::from_millis(3), &threads, true, &mut rng), PhaseStep::Wait(Some(end)));
+        assert_eq!(phase.next(end, &threads, true, &mut rng), PhaseStep::Over);
+        assert!(play_alone(0.0, NO_NEMESIS, Duration::ZERO).clients.is_empty());
+    }
+}

@@ -1,0 +1,68 @@
+//! The client role: performs the operations that the generator chooses. A test has either the built-in clients or
+//! client programs, and the runner treats them alike.
+
+mod built_in;
+mod lines;
+mod programs;
+
+use gossip_gloomers_checker::history::Op;
+use gossip_gloomers_runtime::time::Time;
+
+use super::TestError;
+use super::context::Context;
+use crate::generator::Invocation;
+use crate::workload::ConvergenceProbe;
+use crate::workload::client::ClientReply;
+
+pub(super) use built_in::BuiltInClients;
+pub(super) use programs::ClientPrograms;
+
+/// The end of an invocation, after which its thread is free.
+#[derive(Debug)]
+pub(super) struct Completion {
+    pub(super) thread: usize,
+    /// The completion for the history; `None` if the client has already recorded its operations.
+    pub(super) op: Option<Op>,
+}
+
+/// Performs invocations on behalf of all client threads.
+pub(super) trait Client {
+    /// Prepares the clients, once the nodes are set up.
+    fn set_up(&mut self, _context: &mut Context<'_>) -> Result<(), TestError> {
+        Ok(())
+    }
+
+    /// Starts an invocation on a free thread. Returns its completion if it needs no waiting.
+    fn invoke(&mut self, context: &mut Context<'_>, thread: usize, invocation: Invocation) -> Option<Completion>;
+
+    /// Handles the result of a request that this client has sent through the router for a thread.
+    fn on_reply(&mut self, context: &mut Context<'_>, thread: usize, reply: ClientReply) -> Option<Completion>;
+
+    /// Handles the output of the client's own processes, up to the next completion.
+    fn poll(&mut self, _context: &mut Context<'_>) -> Result<Option<Completion>, TestError> {
+        Ok(None)
+    }
+
+    /// Runs one turn of the router. If that ends the test, a client's invalid output takes precedence as the reason.
+    fn route(&mut self, context: &mut Context<'_>, until: Option<Time>) -> Result<(), TestError> {
+        context.router.turn(until).or_else(|halt| {
+            while self.poll(context)?.is_some() {}
+            Err(halt.into())
+        })
+    }
+
+    /// Returns when [`Self::check_deadlines`] has to be called next.
+    fn next_deadline(&self) -> Option<Time> {
+        None
+    }
+
+    /// Fails if an invocation has taken so long that the test cannot continue.
+    fn check_deadlines(&mut self, _context: &mut Context<'_>) -> Result<(), TestError> {
+        Ok(())
+    }
+
+    /// Returns the probes that read every node's state after the test. All replicas must give the same replies.
+    fn convergence_probes(&self, _history: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {
+        Vec::new()
+    }
+}

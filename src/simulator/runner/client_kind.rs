@@ -1,0 +1,104 @@
+//! The table of differences between the built-in clients and client programs. Other code consults the table and never
+//! asks which kind a test has.
+
+use super::client::{BuiltInClients, Client, ClientPrograms};
+use super::config::TestConfig;
+use crate::workload::{BuiltIn, CreatedMix, SizeError, SwarmRules, Turns, WorkloadOptions};
+
+/// What the runner, the judge and the reports may assume about a test's clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent guarantee")]
+pub struct Guarantees {
+    /// Each client thread sends all its requests to one node, so an operation can be attributed to that node.
+    pub is_bound_to_node: bool,
+    /// Each invocation is exactly one operation of the generator's choice. Otherwise it is a turn, in which the client
+    /// chooses any number of operations, including the final ones.
+    pub obeys_generator: bool,
+    /// Every invocation ends within a timeout, even while a fault is active.
+    pub times_out: bool,
+    /// The clients and nodes speak Maelstrom's protocol, so Maelstrom can run the same test and its verdict, message
+    /// counts and challenges apply.
+    pub speaks_maelstrom: bool,
+}
+
+impl Guarantees {
+    /// The guarantees of the built-in clients.
+    pub const BUILT_IN: Self =
+        Self { is_bound_to_node: true, obeys_generator: true, times_out: true, speaks_maelstrom: true };
+
+    /// The guarantees of client programs, which may do anything.
+    pub const PROGRAMS: Self =
+        Self { is_bound_to_node: false, obeys_generator: false, times_out: false, speaks_maelstrom: false };
+}
+
+impl Default for Guarantees {
+    fn default() -> Self {
+        Self::BUILT_IN
+    }
+}
+
+/// One kind of client.
+pub(super) struct ClientKind {
+    guarantees: Guarantees,
+    /// The default number of client threads is at least this.
+    min_default_threads: usize,
+    /// Adapts a workload's rules for swarms.
+    swarm_rules: fn(SwarmRules) -> SwarmRules,
+    /// Creates the mix of operations that the generator draws from.
+    pub(super) operations: fn(&TestConfig, &WorkloadOptions) -> CreatedMix,
+    /// Creates the clients.
+    pub(super) client: fn(&TestConfig) -> Box<dyn Client>,
+}
+
+const BUILT_IN: ClientKind = ClientKind {
+    guarantees: Guarantees::BUILT_IN,
+    min_default_threads: 0,
+    swarm_rules: |rules| rules,
+    operations: |config, options| (built_in(config).operations)(options),
+    client: |config| {
+        let protocol = (built_in(config).protocol)(&config.workload_options());
+        Box::new(BuiltInClients::new(protocol, config.concurrency))
+    },
+};
+
+const PROGRAMS: ClientKind = ClientKind {
+    guarantees: Guarantees::PROGRAMS,
+    // One client for a single server would find no bug that needs concurrent operations.
+    min_default_threads: 5,
+    swarm_rules: |rules| SwarmRules { model: rules.model, ..SwarmRules::FOR_CLIENT_PROGRAMS },
+    operations: |_, _| Ok(Box::new(Turns::default())),
+    client: |_| Box::new(ClientPrograms::default()),
+};
+
+fn built_in(config: &TestConfig) -> &'static BuiltIn {
+    config.workload.descriptor().built_in.as_ref().expect("a valid test without --client has built-in operations")
+}
+
+impl TestConfig {
+    pub(super) const fn client_kind(&self) -> &'static ClientKind {
+        if self.client.is_some() { &PROGRAMS } else { &BUILT_IN }
+    }
+
+    /// Returns what may be assumed about the test's clients.
+    pub const fn guarantees(&self) -> Guarantees {
+        self.client_kind().guarantees
+    }
+
+    /// Returns the number of clients to use if the user does not choose one. `threads` is the workload's own default.
+    pub fn default_concurrency(&self, threads: usize) -> usize {
+        threads.max(self.client_kind().min_default_threads)
+    }
+
+    /// Returns the rules for swarms of this test's workload and clients.
+    pub fn swarm_rules(&self) -> SwarmRules {
+        (self.client_kind().swarm_rules)(self.workload.descriptor().swarm)
+    }
+
+    /// Fails if the workload cannot run on the test's nodes with this number of client threads.
+    pub fn check_size(&self, threads: usize) -> Result<(), SizeError> {
+        if self.workload.descriptor().built_in.is_none() {
+            return Ok(());
+        }
+        (self.client_kind().operations)(self, &WorkloadOptions { threads, ..self.workload_options() }).map(drop)
+    }
+}

@@ -1,0 +1,123 @@
+//! The part of a running test that its client and its nemesis share.
+
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::{Op, OpKind, Process};
+use gossip_gloomers_runtime::time::Duration;
+
+use super::config::TestConfig;
+use super::flood::FloodDetector;
+use super::observer::Watch;
+use super::outcome::Crash;
+use super::recorder::{Recorder, op};
+use super::request_log::RequestLog;
+use super::router::Router;
+use crate::cluster::{Cluster, Status};
+use crate::network::Network;
+use crate::network::jitter::{Delays, stream};
+use crate::services::Services;
+use crate::workload::client::TIMEOUT;
+
+/// The system under test with its network, and the records of the test.
+pub(super) struct Context<'a> {
+    pub(super) config: &'a TestConfig,
+    pub(super) router: Router<'a>,
+    pub(super) recorder: Recorder,
+    pub(super) log: RequestLog,
+    /// The IDs of all nodes as a JSON array, which every `init` contains.
+    pub(super) node_ids: String,
+    /// The simulated delays of the startup and setup phases.
+    pub(super) delays: Delays,
+    /// Whether a client stays open after it is replaced, so that a late reply to it does not mute the node. Nodes are
+    /// written for Maelstrom's timeouts, and cannot know that `--client-timeout` has changed them. Nor can a node that
+    /// waits for a stalled disk withdraw the replies that it has already prepared.
+    pub(super) tolerates_late_replies: bool,
+}
+
+impl<'a> Context<'a> {
+    /// Connects a cluster to a new network. No node is started yet.
+    pub(super) fn new(config: &'a TestConfig, cluster: &'a mut dyn Cluster, watch: &'a mut dyn Watch) -> Self {
+        let mut network = Network::new(config.conditions(), config.seed);
+        let delays = |stream_id| Delays::new(config.jitter, config.seed, stream_id);
+        network.delay(delays(4));
+        cluster.delay(delays(5));
+        cluster.wire(network.socket_links());
+        cluster.set_processors(config.processors);
+        if config.power_loss {
+            cluster.lose_power_at_kills();
+        }
+        let (sent, received) = watch.follows_messages();
+        network.log(sent, received);
+        let services = Services::new(stream(config.seed, 3));
+        let mut router = Router::new(network, services, &config.nodes, cluster, watch);
+        router.flood = config.virtual_time.then(|| FloodDetector::new(config.nodes.len()));
+        router.open_client_programs(config.client_hosts().len());
+        Self {
+            config,
+            router,
+            recorder: Recorder::default(),
+            log: RequestLog::default(),
+            node_ids: serde_json::to_string(&config.nodes).expect("strings can be serialized"),
+            delays: delays(6),
+            tolerates_late_replies: config.client_timeout.is_some(),
+        }
+    }
+
+    /// Returns the current time, measured from the start of the history.
+    pub(super) fn elapsed(&self) -> Duration {
+        self.router.cluster.now().since(self.recorder.zero)
+    }
+
+    /// Returns the timeout for the requests of client programs and scenarios.
+    pub(super) fn client_timeout(&self) -> Duration {
+        self.config.client_timeout.unwrap_or(TIMEOUT)
+    }
+
+    /// Sets the fraction of messages between servers that the network drops from now on.
+    pub(super) fn set_message_loss(&mut self, share: f64) {
+        self.router.network.lose(share);
+        self.log.fault_free.on_network(share > 0.0 || self.config.duplication > 0.0, self.elapsed());
+    }
+
+    /// Returns whether the nemesis can act on a node. A crashed node is left alone, to be reported at the end.
+    pub(super) fn is_running(&mut self, node: usize) -> bool {
+        !self.router.down[node] && self.router.cluster.status(node) == Status::Alive
+    }
+
+    /// Returns the hosts that are down although the nemesis neither killed them nor gave them a disk error.
+    pub(super) fn crashes(&mut self) -> Vec<Crash> {
+        let mut crashes = Vec::new();
+        for (node, name) in self.config.hosts().iter().enumerate() {
+            if let Status::Dead(status) = self.router.cluster.status(node)
+                && self.router.down.get(node) != Some(&true)
+                && !self.router.cluster.has_seen_disk_error(node)
+            {
+                let output_tail = self.router.cluster.output_tail(node);
+                let noticed = self.router.crashed_at.get(node).copied().flatten().unwrap_or(self.router.cluster.now());
+                let after = noticed.since(self.recorder.zero);
+                crashes.push(Crash { node: name.clone(), status, after, output_tail });
+            }
+        }
+        crashes
+    }
+
+    /// Records a nemesis operation.
+    pub(super) fn record_nemesis(&mut self, f: &'static str, value: Value) {
+        self.record_nemesis_with(f, value, Vec::new());
+    }
+
+    /// Records a nemesis operation with additional fields.
+    pub(super) fn record_nemesis_with(&mut self, f: &'static str, value: Value, extra: Vec<(Value, Value)>) {
+        self.record(op(OpKind::Info, Process::Nemesis, f, value, extra));
+    }
+
+    /// Appends an operation to the history, setting its index and time.
+    pub(super) fn record(&mut self, op: Op) {
+        let Recorder { zero, history, closed, .. } = &mut self.recorder;
+        if !*closed {
+            let time = self.router.cluster.now().since(*zero).as_nanos();
+            let time = i64::try_from(time).unwrap_or(i64::MAX);
+            assert!(history.ops().last().is_none_or(|last| last.time <= time), "time went backwards in the history");
+            self.router.watch.on_op(history.push(Op { time, ..op }));
+        }
+    }
+}
