@@ -149,6 +149,7 @@ fn a_search_that_runs_out_of_experiments_reports_that_it_found_no_cause() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (_, output) = run(folder.path(), &format!("{FAILURE} --experiments 1"));
     assert!(output.contains("cause: not found") && mentions(&output, "stopped early, after 1 run."), "{output}");
+    assert!(mentions(&output, "To search for longer, use --experiments 400."), "{output}");
     assert_eq!(results(folder.path())["gloomers"]["cause"], Value::Null);
 }
 
