@@ -6,6 +6,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::{gloomers, mentions};
+use crate::binary::{can_trace, can_trace_python};
 
 const EARLIER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/earlier");
 
@@ -37,9 +38,8 @@ fn command_lines_from_earlier_releases_keep_their_exit_codes() {
 }
 
 #[test]
-#[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 fn command_lines_that_trace_programs_keep_their_exit_codes() {
-    if crate::explain::run::is_possible() {
+    if can_trace_python("earlier command lines with programs") {
         assert_exit_codes(include_str!("../earlier/traced_command_lines.txt"));
     }
 }
@@ -74,14 +74,13 @@ fn a_run_of_26c0c50_with_client_programs_keeps_its_assertions_and_its_checkers_f
 
 /// Copies a run folder of 26c0c50 to `to`.
 fn copy_run(name: &str, to: &Path) {
-    let copied = Command::new("cp").arg("-R").arg(format!("{EARLIER}/26c0c50/{name}")).arg(to).status();
+    let copied = crate::tools::command("cp").arg("-R").arg(format!("{EARLIER}/26c0c50/{name}")).arg(to).status();
     assert!(copied.expect("cp starts").success());
 }
 
 #[test]
-#[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 fn the_runs_of_26c0c50_can_be_replayed() {
-    if !crate::explain::run::is_possible() {
+    if !can_trace("replays of earlier runs") {
         return;
     }
     let folder = tempfile::tempdir().expect("a temporary folder");

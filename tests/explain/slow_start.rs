@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::explain::run::{Run, SOURCES, is_possible};
+use crate::binary::can_trace;
+use crate::explain::run::{Run, SOURCES};
 
 /// Shell programs, which start much faster than Python.
 const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/earlier/26c0c50/programs");
@@ -12,7 +13,7 @@ const OPENS: u32 = 2_500;
 
 /// Asserts that the cause is the same whether the wrapper opens no files or [`OPENS`]. `options` gets that number.
 fn assert_same_cause(options: impl Fn(u32) -> String) {
-    if !is_possible() {
+    if !can_trace("the search for a cause after a slow start") {
         return;
     }
     let [fast, slow] = [0, OPENS].map(|opens| {
