@@ -4,11 +4,14 @@ mod action;
 pub(crate) mod cause;
 mod check;
 mod checker;
+mod configuration;
 mod earlier;
 mod faults;
+mod help;
 mod layout;
 mod scenario;
 pub(crate) mod schema;
+mod shared_options;
 pub(crate) mod stopping;
 mod swarm;
 mod test;
@@ -100,7 +103,8 @@ fn help(command: &str) -> String {
 #[test]
 fn the_documented_options_match_the_help_of_every_command() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/options.md");
-    let commands = ["test", "explain", "check", "challenges", "swarm", "swarm merge", "node", "completions", "man"];
+    let commands =
+        ["test", "explain", "debug", "check", "challenges", "swarm", "swarm merge", "node", "completions", "man"];
     let sections = commands.map(|command| format!("\n## gloomers {command}\n\n```text\n{}```\n", help(command)));
     let expected = format!("# Options\n\nThis page shows the `--help` output of each command.\n{}", sections.concat());
     if std::env::var_os("GOLDEN").is_some_and(|value| value == "write") {
@@ -166,6 +170,7 @@ fn every_command_refuses_an_endless_file() {
         ("test -w echo --scenario /dev/zero", "256 MiB"),
         ("test -w echo --nodes-file /dev/zero", "256 MiB"),
         ("swarm -w echo --corpus /dev/zero", "256 MiB"),
+        ("test --config /dev/zero", "256 MiB"),
         ("swarm merge /dev/zero", "256 MiB"),
         ("challenges --manifest /dev/zero", "256 MiB"),
     ] {

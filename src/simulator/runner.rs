@@ -17,7 +17,6 @@ mod assertions;
 mod breakpoint;
 mod client;
 mod client_kind;
-mod command;
 mod config;
 mod context;
 mod convergence;
@@ -29,8 +28,8 @@ mod flood;
 mod lateness;
 mod observer;
 mod operation_errors;
+pub mod options;
 mod outcome;
-mod overrides;
 mod programs;
 mod recorder;
 mod remark;
@@ -58,7 +57,7 @@ use crate::network::jitter::{Delays, stream};
 
 pub use breakpoint::{Resume, TestSnapshot};
 pub use client_kind::Guarantees;
-pub use config::{ConfigProblem, MAX_NODES, Rules, TestConfig, requirement};
+pub use config::{ConfigProblem, MAX_NODES, Rules, TestConfig};
 pub use convergence::{Convergence, Divergence};
 pub use lateness::Lateness;
 pub use observer::{Phase, Unwatched, Watch, phase_name};
@@ -66,7 +65,6 @@ pub use operation_errors::OperationErrors;
 pub use outcome::{
     ClientFailure, Crash, ExtendedResults, Outcome, TestError, client_failure, culprit, is_flood, is_requested,
 };
-pub use overrides::{Concurrency, DELIVERIES, Overrides, SHAPES, file_name};
 pub use programs::{ClientProgram, Server};
 pub use remark::{OverlapRemedy, Remark};
 pub use request_log::{RequestLog, RequestRecord, RequestResult};

@@ -363,8 +363,8 @@ fn request(body: &str) -> Result<String, ActionError> {
     Ok(body[..body.len() - rest.len()].to_owned())
 }
 
-/// Parses a duration such as `1.62s`, `100ms` or `250us`. The unit is required, because some of Maelstrom's options use
-/// seconds and others use milliseconds.
+/// Parses a duration such as `250us`, `100ms`, `1.62s`, `2m` or `1h`, to the nearest nanosecond. The unit is required,
+/// because some of Maelstrom's options use seconds and others use milliseconds.
 pub fn parse_duration(text: &str) -> Result<Duration, ActionError> {
     if text.is_empty() {
         return Err(ActionError::MissingDuration);
@@ -373,7 +373,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, ActionError> {
         let number: f64 = text.trim().strip_suffix(unit)?.trim().parse().ok()?;
         Duration::try_from_secs_f64(number * seconds).ok()
     };
-    let units = [("ms", 1e-3), ("us", 1e-6), ("s", 1.0)];
+    let units = [("ms", 1e-3), ("us", 1e-6), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
     units.into_iter().find_map(parse).ok_or_else(|| ActionError::Duration(text.to_owned()))
 }
 

@@ -30,7 +30,8 @@ use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
-use crate::cli::options::{Rejection, TestArguments, did_you_mean, heading, parse, suggest_command, workloads};
+use crate::cli::options::help::{heading, workload_names, workloads};
+use crate::cli::options::{CommonArguments, Rejection, TestArguments, did_you_mean, parse, suggest_command};
 use crate::cli::output::{HANGING_INDENT, ReportWriter, warn, wrap_message};
 use crate::exit_status::{BAD_ARGUMENTS, BROKEN, INTERRUPTED, VALID};
 use crate::report::screen::Screen;
@@ -39,17 +40,22 @@ use crate::report::store::ROOT;
 /// The width of the label column in lines such as `seed            1`.
 const LABEL_WIDTH: usize = 16;
 
-const EXAMPLES: &str = "
+/// The examples that both `-h` and `--help` show.
+const FIRST_EXAMPLES: &str = "
   gloomers test -w broadcast --node-count 25 --rate 100 --latency 100
-  gloomers test -w echo --bin ./my-node
-  gloomers check store/latest -w broadcast
+  gloomers test -w echo --bin ./my-node";
+
+const MORE_EXAMPLES: &str = "
+  gloomers test --config my-test.toml
+  gloomers check store/latest
   gloomers explain store/latest
   gloomers swarm -w broadcast --seeds 1000";
 
 /// Test the nodes of a distributed system the way Maelstrom does, without a JVM
 #[derive(Debug, Parser)]
 #[command(name = "gloomers", version, subcommand_required = true, arg_required_else_help = true)]
-#[command(after_help = workloads(&(heading("Examples") + EXAMPLES)))]
+#[command(after_help = heading("Examples") + FIRST_EXAMPLES)]
+#[command(after_long_help = workloads(&(heading("Examples") + FIRST_EXAMPLES + MORE_EXAMPLES)))]
 struct Gloomers {
     #[command(subcommand)]
     command: Command,
@@ -69,16 +75,30 @@ enum Command {
 enum ReportingCommand {
     Test(Box<TestArguments>),
     #[command(alias = "analyze")]
-    Check(check::CheckArguments),
+    Check(Box<check::CheckArguments>),
     Explain(explain::ExplainArguments),
     Debug(debug::DebugArguments),
-    Challenges(challenges::ChallengesArguments),
+    Challenges(Box<challenges::ChallengesArguments>),
     Swarm(Box<swarm::SwarmArguments>),
     Completions(completions::CompletionsArguments),
     Man(manual::ManArguments),
     /// Removed: reports no longer need a web server.
     #[command(hide = true)]
     Serve(ServeArguments),
+}
+
+impl ReportingCommand {
+    const fn common(&self) -> Option<&CommonArguments> {
+        match self {
+            Self::Test(arguments) => Some(&arguments.common),
+            Self::Check(arguments) => Some(&arguments.common),
+            Self::Explain(arguments) => Some(&arguments.common),
+            Self::Debug(arguments) => Some(&arguments.common),
+            Self::Challenges(arguments) => Some(&arguments.common),
+            Self::Swarm(arguments) => Some(&arguments.common),
+            Self::Completions(_) | Self::Man(_) | Self::Serve(_) => None,
+        }
+    }
 }
 
 /// Accepts any arguments, so that an old `gloomers serve` command line gets an explanation instead of a parse error.
@@ -88,9 +108,9 @@ struct ServeArguments {
     ignored: Vec<String>,
 }
 
-/// Run the built-in node for a workload on stdin and stdout until the input ends
+/// Run a workload's built-in node on stdin and stdout
 #[derive(Debug, Args)]
-#[command(after_help = workloads(""))]
+#[command(after_help = workload_names(), after_long_help = workloads(""))]
 struct NodeArguments {
     /// The workload to serve (listed below)
     #[arg(value_name = "WORKLOAD")]
@@ -198,13 +218,19 @@ fn run_supervised(command: ReportingCommand, output: &mut Output<'_>) -> io::Res
 
 /// Runs a command and returns its exit status.
 fn run(command: ReportingCommand, output: &mut Output<'_>) -> io::Result<u8> {
+    if command.common().is_some_and(|common| common.quiet) {
+        supervisor::be_quiet();
+    }
+    let store = command.common().and_then(CommonArguments::store);
+    let output =
+        &mut Output { writer: output.writer, screen: output.screen, store: store.as_deref().unwrap_or(output.store) };
     match command {
         ReportingCommand::Test(arguments) => test::test(&arguments, output),
         ReportingCommand::Check(arguments) => check::check(&arguments, output),
         ReportingCommand::Explain(arguments) => explain::explain(&arguments, output),
         ReportingCommand::Debug(arguments) => debug::debug(&arguments, output),
         ReportingCommand::Challenges(arguments) => challenges::challenges(&arguments, output),
-        ReportingCommand::Swarm(arguments) => swarm::swarm(*arguments, output),
+        ReportingCommand::Swarm(arguments) => swarm::swarm(&arguments, output),
         ReportingCommand::Completions(arguments) => completions::completions(&arguments, output),
         ReportingCommand::Man(arguments) => manual::man(&arguments, output),
         ReportingCommand::Serve(ServeArguments { ignored: _ }) => {

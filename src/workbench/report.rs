@@ -9,6 +9,7 @@ pub mod cause;
 pub mod challenges;
 pub mod escape;
 mod faults;
+pub mod json_lines;
 pub mod junit;
 pub mod markdown;
 pub mod no_verdict;

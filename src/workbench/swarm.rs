@@ -8,6 +8,7 @@
 mod case;
 mod coverage;
 mod generate;
+mod replay;
 mod report;
 mod rows;
 mod seeds;
@@ -19,13 +20,14 @@ use std::sync::Mutex;
 use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::nemesis::Fault;
-use gossip_gloomers_simulator::network::jitter::Jitter;
-use gossip_gloomers_simulator::runner::{NodeSource, Overrides, file_name};
+use gossip_gloomers_simulator::runner::options::{self, Overrides};
+use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
 pub(crate) use case::print_command_on_panic;
 use case::{run_case, shrink_case};
 use coverage::Coverage;
+pub use replay::Replay;
 pub use report::{FailedCase, MergeError, SwarmReport};
 pub use seeds::{Seeds, Shard, ShardError};
 
@@ -35,8 +37,14 @@ pub const DEFAULT_SEEDS: u64 = 1000;
 /// The maximum number of failures that are shrunk.
 pub const MAX_SHRUNK: usize = 3;
 
-/// Shrinking never reduces a cluster below this size, unless `--node-count` sets a different minimum.
-const MIN_NODES: usize = 2;
+/// No cluster is smaller than this, even after shrinking, unless `--node-count` sets a different minimum.
+pub const MIN_NODES: usize = 2;
+
+/// The order of the options in [`Swarm::options`]. Options that are not listed follow in the order of their table.
+const FIRST_OPTIONS: &str = "time-limit processors node-count nemesis loss duplication jitter durable power-loss \
+    concurrency rate init-timeout client-timeout latency latency-dist delivery topology nemesis-interval warm-up \
+    availability consistency-models key-count max-txn-length max-writes-per-key client client-arg checker assertions \
+    check-timeout bin server ready peer";
 
 /// The phases of a swarm: it runs all tests, then shrinks the first failures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,28 +66,17 @@ pub struct Swarm {
     pub seeds: Seeds,
     /// The number of worker threads.
     pub jobs: usize,
-    /// The length of the main phase in seconds.
-    pub time_limit: Option<u64>,
     /// The allowed cluster sizes.
     pub nodes: Option<RangeInclusive<usize>>,
     /// The faults to choose from, or `None` for the standard faults that apply to the workload.
     pub faults: Option<Vec<Fault>>,
-    /// The probability that a message between servers is dropped.
-    pub loss: Option<f64>,
-    /// The probability that a message between servers is duplicated.
-    pub duplication: Option<f64>,
-    /// The scheduling delays of the simulated machine.
-    pub jitter: Option<Jitter>,
     /// Whether nodes have disks that survive a kill, in which case no acknowledged write may be lost.
     pub durable: bool,
-    /// Whether a killed program may lose writes to its data folder that it has not synced.
-    pub power_loss: bool,
-    /// The number of CPUs that a program sees.
-    pub processors: Option<u32>,
     /// The options of `gloomers test` that apply to every seed.
     pub overrides: Overrides,
     /// The real time that the checkers may spend on each test. With `None`, they stop after a fixed number of steps.
     pub check_timeout: Option<Duration>,
+    pub replay: Replay,
 }
 
 impl Swarm {
@@ -91,17 +88,12 @@ impl Swarm {
             arguments: Vec::new(),
             seeds: Seeds { first: 1, count: DEFAULT_SEEDS, corpus: Vec::new(), shard: Shard::WHOLE },
             jobs: 1,
-            time_limit: None,
             nodes: None,
             faults: None,
-            loss: None,
-            duplication: None,
-            jitter: None,
             durable: false,
-            power_loss: false,
-            processors: None,
             overrides: Overrides::default(),
             check_timeout: None,
+            replay: Replay::default(),
         }
     }
 
@@ -110,30 +102,25 @@ impl Swarm {
     /// `swarm merge` compares this text between shard reports, which may come from different releases, so its format
     /// must not change.
     fn options(&self) -> String {
-        let Self { workload, time_limit, nodes, faults, durable, processors, arguments, .. } = self;
-        let mut options = workload.name().to_owned();
-        let mut option = |name: &str, value: Option<String>| {
-            options.extend(value.map(|value| format!(" {name} {value}").trim_end().to_owned()));
+        let value = |name: &str| match name {
+            "node-count" => self.nodes.as_ref().map(|nodes| format!("{}-{}", nodes.start(), nodes.end())),
+            "nemesis" => self.faults.as_deref().map(Fault::list),
+            "durable" => self.durable.then(String::new),
+            "check-timeout" => self.check_timeout.map(|timeout| timeout.as_secs_f64().to_string()),
+            "" => (!self.arguments.is_empty()).then(|| self.arguments.join(" ")),
+            _ => self.overrides.canonical(options::named(name).expect("the other options are in the table")),
         };
-        option("--time-limit", time_limit.map(|limit| limit.to_string()));
-        option("--processors", processors.map(|processors| processors.to_string()));
-        option("--node-count", nodes.as_ref().map(|nodes| format!("{}-{}", nodes.start(), nodes.end())));
-        option("--nemesis", faults.as_deref().map(Fault::list));
-        option("--loss", self.loss.map(|loss| loss.to_string()));
-        option("--duplication", self.duplication.map(|duplication| duplication.to_string()));
-        option("--jitter", self.jitter.map(|jitter| jitter.name().to_owned()));
-        option("--durable", durable.then(String::new));
-        option("--power-loss", self.power_loss.then(String::new));
-        for (name, value) in self.overrides.texts() {
-            option(name, value);
-        }
-        option("--check-timeout", self.check_timeout.map(|timeout| timeout.as_secs_f64().to_string()));
-        option("--bin", self.subject.program().and_then(file_name));
-        if let NodeSource::Server(server) = &self.subject {
-            server.options().for_each(|(name, value)| option(&format!("--{name}"), Some(value)));
-        }
-        option("--", (!arguments.is_empty()).then(|| arguments.join(" ")));
-        options
+        let first: Vec<_> = FIRST_OPTIONS.split_whitespace().collect();
+        let later = options::all().map(|option| option.name).filter(|name| !first.contains(name));
+        let names = first.iter().copied().chain(later).chain([""]);
+        let options = names.filter_map(|name| Some(format!(" --{name} {}", value(name)?).trim_end().to_owned()));
+        self.workload.name().to_owned() + &options.collect::<String>()
+    }
+
+    /// Returns the notes about options that have no effect on any test.
+    pub fn notes(&self) -> Vec<String> {
+        let nemesis = self.faults.clone().unwrap_or_else(|| Fault::STANDARD.to_vec());
+        self.overrides.notes(&TestConfig { nemesis, ..self.overrides.test.clone() })
     }
 
     /// Runs the test for every seed, then shrinks the first failures.
@@ -152,11 +139,11 @@ impl Swarm {
         let coverage = Mutex::new(Coverage::default());
         let outcomes = parallel_map(self.jobs, self.seeds.iter(), &is_over, |seed| {
             let config = self.config(seed);
-            let mut outcome = run_case(&config, self.check_timeout, is_canceled)?;
+            let mut outcome = run_case(&config, &self.replay, self.check_timeout, is_canceled)?;
             if let Some(assertions) = outcome.assertions.take() {
                 coverage.lock().expect("merging does not panic").merge(Coverage::of(assertions));
             }
-            on_outcome(outcome.failure.as_ref().map(|failure| FailedCase::of(&config, failure)).as_ref());
+            on_outcome(outcome.failure.as_ref().map(|failure| FailedCase::of(&config, &self.replay, failure)).as_ref());
             Some((seed, outcome))
         });
         let is_complete = !is_canceled();
@@ -164,9 +151,9 @@ impl Swarm {
         let failing = outcomes.iter().filter_map(|(seed, outcome)| Some((*seed, outcome.failure.as_ref()?)));
         let min_nodes = self.nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start());
         let shrunk = parallel_map(self.jobs, failing.take(MAX_SHRUNK), &is_over, |(seed, failure)| {
-            Some(shrink_case(&self.config(seed), failure, min_nodes, &is_over))
+            Some(shrink_case(&self.config(seed), &self.replay, failure, min_nodes, &is_over))
         });
-        let assertions = self.overrides.assertions.then(|| coverage.into_inner().expect("merging does not panic"));
+        let assertions = self.overrides.test.assertions.then(|| coverage.into_inner().expect("merging does not panic"));
         SwarmReport { assertions, ..SwarmReport::of(self, &outcomes, shrunk, is_complete) }
     }
 }

@@ -217,7 +217,7 @@ fn an_invalid_scenario_is_rejected_before_anything_starts() {
         ("--virtual-time --scenario none.toml", "Cannot read the file"),
         ("--interactive", "require --virtual-time"),
         ("--until 1s", "require --virtual-time"),
-        ("--virtual-time --until soon", "\"soon\" is not a time"),
+        ("--virtual-time --until soon", "\"--until soon\": Must be a duration"),
     ] {
         let outcome = run(folder.path(), options, "");
         assert_eq!(outcome.status, 254, "{options}: {}{}", outcome.stdout, outcome.stderr);

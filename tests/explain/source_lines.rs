@@ -180,7 +180,7 @@ fn an_instant_that_the_run_does_not_have_is_rejected_with_the_reason() {
     program.test("lies");
     for (instant, reason) in [
         ("--at 1000s", "the test ended before that instant"),
-        ("--at soon", "invalid value for --at"),
+        ("--at soon", "\"--at soon\": Must be a duration"),
         ("--message 99999", "no message 99999"),
         ("--op 99999", "no client operation with index 99999"),
         ("--at 1s --node n7", "no node named"),

@@ -1,10 +1,9 @@
 //! The configuration of a test: its nodes, clients, network, faults and requirements.
 //!
 //! The command line, the test kit, the swarm and the challenges all build a [`TestConfig`]. This module is the only
-//! place where a configuration is validated.
+//! place where a configuration is validated. The range of each single value comes from the table of options.
 
 use std::collections::HashSet;
-use std::ops::Range;
 use std::path::PathBuf;
 
 use gossip_gloomers_checker::check::{Availability, txn};
@@ -20,25 +19,10 @@ use crate::workload::client::INIT_TIMEOUT;
 use crate::workload::topology::Topology;
 use crate::workload::{WorkloadKind, WorkloadOptions};
 
-/// The upper bound on durations, about thirty years. Twice this value still fits in every clock.
-const MAX_DURATION: Duration = Duration::from_secs(1_000_000_000);
 /// The maximum number of nodes in a test, which bounds memory use.
 pub const MAX_NODES: usize = 10_000;
 /// The maximum number of operations in a test in virtual time, whose history must fit in memory.
 const MAX_VIRTUAL_OPERATIONS: f64 = 2e7;
-/// The maximum number of client threads. Each thread uses a client and at least one client ID.
-const MAX_THREADS: usize = 100_000;
-/// The maximum number of active keys. All are held in memory, although nearly all operations use only about twenty of
-/// them.
-const MAX_KEYS: u64 = 1_000_000;
-/// The maximum number of operations in a transaction. At this length, a message is about a megabyte long.
-const MAX_TXN_LENGTH: u64 = 10_000;
-/// The maximum number of CPUs that a program can see: the number of bits in one word of an affinity mask.
-const MAX_PROCESSORS: u32 = 64;
-/// The valid nemesis intervals. Below a millisecond, the test would do nothing but inject faults.
-const NEMESIS_INTERVALS: Range<Duration> = Duration::from_millis(1)..MAX_DURATION;
-/// The valid client timeouts. Below a millisecond, even a local reply arrives too late on a real machine.
-const CLIENT_TIMEOUTS: Range<Duration> = Duration::from_millis(1)..MAX_DURATION;
 
 /// The configuration of one test. The defaults are Maelstrom's, in real time. Use [`problems`] to validate it.
 ///
@@ -180,36 +164,6 @@ pub enum ConfigProblem {
     Conflict(String),
 }
 
-/// Returns the requirement for an option's value, in the style of Maelstrom's messages ("Must be …").
-pub fn requirement(option: &str) -> String {
-    format!("Must {}", must(option))
-}
-
-/// Returns the requirement for an option's value, worded to follow "must".
-fn must(option: &str) -> String {
-    let positive = |max: u64| format!("be a positive integer, at most {max}");
-    match option {
-        "node-count" => positive(MAX_NODES as u64),
-        "concurrency" => {
-            format!("be a positive integer, optionally followed by n (per node), and at most {MAX_THREADS} in total")
-        }
-        "rate" => "be a non-negative number".to_owned(),
-        "time-limit" => positive(MAX_DURATION.as_secs()),
-        "init-timeout" => "be a positive number of seconds".to_owned(),
-        "warm-up" => "be a number of seconds, at least 0 and less than one billion".to_owned(),
-        "latency" => format!("be an integer from 0 to {}, in milliseconds", u32::MAX),
-        "nemesis-interval" | "client-timeout" => {
-            "be a number of seconds, at least 0.001 and less than one billion".to_owned()
-        }
-        "availability" => "be total, or a number from 0 to 1".to_owned(),
-        "key-count" => positive(MAX_KEYS),
-        "max-txn-length" => positive(MAX_TXN_LENGTH),
-        "processors" => positive(MAX_PROCESSORS.into()),
-        "loss" | "duplication" => "be a number from 0 to 1".to_owned(),
-        _ => positive(u64::MAX),
-    }
-}
-
 impl TestConfig {
     /// Returns the node IDs that `--node-count` generates: n0, n1, and so on.
     pub fn numbered_nodes(count: usize) -> Vec<String> {
@@ -267,32 +221,7 @@ impl TestConfig {
 
     /// Returns all problems with this configuration, except those that [`TestConfig::workload_problems`] reports.
     pub fn problems(&self) -> Vec<ConfigProblem> {
-        let is_probability = |number: f64| (0.0..=1.0).contains(&number);
-        let shortest = Duration::from_nanos(1);
-        let available = match self.availability {
-            Some(Availability::AtLeast(share)) => is_probability(share),
-            Some(Availability::Total) | None => true,
-        };
-        let values = [
-            ("node-count", (1..=MAX_NODES).contains(&self.nodes.len())),
-            ("concurrency", (1..=MAX_THREADS).contains(&self.concurrency)),
-            ("rate", self.rate.is_finite() && self.rate >= 0.0),
-            ("time-limit", (shortest..=MAX_DURATION).contains(&self.time_limit)),
-            ("init-timeout", (shortest..MAX_DURATION).contains(&self.init_timeout)),
-            ("client-timeout", self.client_timeout.is_none_or(|timeout| CLIENT_TIMEOUTS.contains(&timeout))),
-            ("warm-up", self.warm_up < MAX_DURATION),
-            ("latency", u32::try_from(self.latency.mean_ms).is_ok()),
-            ("nemesis-interval", NEMESIS_INTERVALS.contains(&self.nemesis_interval)),
-            ("availability", available),
-            ("key-count", (1..=MAX_KEYS).contains(&self.key_count)),
-            ("max-txn-length", (1..=MAX_TXN_LENGTH).contains(&self.max_txn_length)),
-            ("max-writes-per-key", self.max_writes_per_key > 0),
-            ("processors", (1..=MAX_PROCESSORS).contains(&self.processors)),
-            ("loss", is_probability(self.loss)),
-            ("duplication", is_probability(self.duplication)),
-        ];
-        let wrong = values.into_iter().filter(|(_, good)| !good);
-        let mut problems: Vec<_> = wrong.map(|(name, _)| ConfigProblem::Value(name, must(name))).collect();
+        let mut problems = self.values_out_of_range();
         let models = WorkloadKind::check_models(Some(self.workload), &self.consistency_models);
         problems.extend(models.err().map(|problem| ConfigProblem::Models(problem.to_string())));
         problems.extend(self.conflicts().into_iter().map(ConfigProblem::Conflict));

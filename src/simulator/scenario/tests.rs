@@ -171,7 +171,8 @@ fn a_duration_needs_a_unit() {
     for (text, ns) in [("1.62s", 1_620_000_000), ("100ms", 100_000_000), ("250us", 250_000)] {
         assert_eq!(parse_duration(text), Ok(Duration::from_nanos(ns)), "{text}");
     }
-    assert!(["", "s", "3", "-1s", "1m", "inf", "NaN"].into_iter().all(|text| parse_duration(text).is_err()));
+    assert_eq!(["1.5m", "2h"].map(parse_duration), [90, 7200].map(|seconds| Ok(Duration::from_secs(seconds))));
+    assert!(["", "s", "3", "-1s", "1d", "inf", "NaN"].into_iter().all(|text| parse_duration(text).is_err()));
 }
 
 #[test]

@@ -11,61 +11,69 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use gossip_gloomers_simulator::cluster::can_trace;
 use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
-use gossip_gloomers_simulator::network::jitter::Jitter;
+use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::runner::activity::Activity;
+use gossip_gloomers_simulator::runner::options::{self, Command, Group};
 use names::UnknownChallenge;
 use programs::{NAMING_HINT, Programs, ProgramsError};
 use run::{ChallengeRun, ChallengeRunner, NotRun};
 
-use super::options::{Rejection, jitter};
+use super::options::{
+    CommonArguments, ConfigFile, OUTPUT, OptionReader, Rejection, ReportFiles, TableArguments, change,
+};
 use super::output::{warn, wrap_message};
 use super::{Output, reject};
 use crate::exit_status::{BROKEN, INTERRUPTED, VALID};
 use crate::report::challenges::{ALL, Challenge, ClassTable, Table, TableFormat};
-use crate::report::junit::{self, Case, Suite};
+use crate::report::junit::{self, Suite};
 use crate::report::screen::Screen;
+use crate::report::{json_lines, markdown};
 
 const AFTER_HELP: &str = "With --bin-dir, programs are matched to challenges by file name. A name can be a \
     challenge (3d), a challenge number (3), a workload (broadcast), or a combination such as maelstrom-broadcast-3d. \
     Extensions are ignored, and the most specific name wins. With --manifest, each line of the file has the form \
     NAME = COMMAND LINE, and paths may be relative to the manifest.\n\n\
-    Programs run in virtual time where possible. To pass a challenge, a program must get a valid verdict, \
-    keep replying, retain what was written, and stay within the published limits. A challenge without a program \
-    does not count as a failure. With several folders, as in --bin-dir submissions/*/, the table has one \
-    row per folder.\n\n\
+    Programs run in virtual time where possible; with --real, all challenges take nine minutes. To pass a challenge, \
+    a program must get a valid verdict, keep replying, retain what was written, and stay within the published \
+    limits. A challenge without a program does not count as a failure. With several folders, as in --bin-dir \
+    submissions/*/, the table has one row per folder.\n\n\
     Exit status: 0 if every challenge was met, 1 if a challenge was not met, 254 for invalid arguments, 255 if a \
     challenge could not be run, 130 after Ctrl-C.";
 
-/// Run every challenge against the built-in nodes or your own programs, and fail if any is not met
+/// Run the challenges on the built-in nodes or your programs
 #[derive(Debug, Args)]
-#[expect(clippy::doc_markdown, reason = "help text is not Markdown")]
-#[command(after_help = AFTER_HELP)]
+#[command(after_long_help = AFTER_HELP)]
+#[command(mut_args = change("markdown_file", |argument| argument.visible_alias(None)))]
 pub(super) struct ChallengesArguments {
-    /// Seed for all random choices
-    #[arg(long, value_name = "N", default_value_t = 1)]
-    seed: u64,
-    /// Run processes in real time instead of virtual time (takes nine minutes)
-    #[arg(long)]
-    real: bool,
-    /// Delay processes and timers like a real machine: none, quiet or busy [default: quiet for programs, otherwise
-    /// none]
-    #[arg(long, value_name = "J", value_parser = jitter, conflicts_with = "real")]
-    jitter: Option<Jitter>,
+    /// Run only these challenges, such as 3d,4
+    ///
     /// Run only these challenges: a comma-separated list of challenges (3d), numbers (3) or workloads (broadcast)
-    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',', help_heading = Group::Subject.heading())]
     only: Vec<String>,
-    /// Print the table as Markdown
-    #[arg(long)]
-    markdown: bool,
-    /// Write JUnit XML with one test case per challenge
-    #[arg(long, value_name = "FILE")]
-    junit: Option<PathBuf>,
+    /// Test the programs in these folders
+    ///
     /// Test the programs in these folders, matched to challenges by file name
-    #[arg(long, value_name = "DIR", num_args = 1..)]
+    #[arg(long, value_name = "DIR", num_args = 1.., help_heading = Group::Subject.heading())]
     bin_dir: Vec<PathBuf>,
     /// Test the programs listed in this file
-    #[arg(long, value_name = "FILE", conflicts_with = "bin_dir")]
+    ///
+    /// Test the programs listed in this file, one challenge on each line
+    #[arg(long, value_name = "FILE", conflicts_with = "bin_dir", help_heading = Group::Subject.heading())]
     manifest: Option<PathBuf>,
+    #[command(flatten)]
+    config: ConfigFile,
+    #[command(flatten)]
+    table: TableArguments<{ Command::Challenges as u8 }>,
+    #[command(flatten)]
+    pub(super) common: CommonArguments,
+    /// Print the table as Markdown
+    #[arg(long, help_heading = OUTPUT)]
+    markdown: bool,
+    /// Print one line of JSON for each challenge instead of the table
+    #[arg(long, conflicts_with = "markdown", help_heading = OUTPUT)]
+    json: bool,
+    #[command(flatten)]
+    files: ReportFiles,
 }
 
 /// One user's programs, or the built-in nodes if `programs` is `None`.
@@ -74,36 +82,122 @@ struct Submission {
     programs: Option<Programs>,
 }
 
+/// The challenges to run, and the programs to run each of them against.
+struct Plan {
+    submissions: Vec<Submission>,
+    challenges: Vec<&'static Challenge>,
+}
+
+/// Returns the result of a challenge for a submission. A table asks for each result once, row by row.
+type Results<'a> = dyn FnMut(&Challenge, &Submission, &Output<'_>) -> io::Result<ChallengeRun> + 'a;
+
 /// Runs the challenges and prints the table. An unmet challenge gives the same exit status as an invalid test.
 pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_>) -> io::Result<u8> {
-    let submissions = submissions(arguments).map_err(Rejection::error);
-    let plan =
-        submissions.and_then(|submissions| Ok((submissions, chosen(&arguments.only).map_err(Rejection::error)?)));
-    let (submissions, challenges) = match plan {
-        Ok(plan) => plan,
+    let (plan, mut runner) = match read(arguments) {
+        Ok(read) => read,
         // Errors are plain text even with --markdown; the exit status tells the caller that no table was printed.
         Err(rejection) => return reject(&rejection, output),
     };
-    let has_programs = submissions.iter().any(|submission| submission.programs.is_some());
-    let mut real = arguments.real;
-    if let (true, false, Err(why)) = (has_programs, real, can_trace()) {
+    runner.interrupts = (runner.real || plan.has_programs()).then(SignalHandlers::new).transpose()?;
+    json_lines::clear(arguments.files.json.json_file.as_deref());
+    let (mut runs, is_class) = (Vec::new(), plan.submissions.len() > 1);
+    let mut run = |challenge: &Challenge, submission: &Submission, output: &Output<'_>| {
+        let of = if is_class { format!(" of {}", submission.name) } else { String::new() };
+        let activity = Activity::begin(format!("running challenge {}{of}", challenge.name));
+        // A line of progress would break the unfinished row, whose cells already show the progress.
+        let _activity =
+            if is_class && output.screen != Screen::Redirected { activity.shown_by(|_| {}) } else { activity };
+        runner.run(challenge, submission.programs.as_ref(), output).inspect(|run| runs.push(run.clone()))
+    };
+    let format = if arguments.markdown { TableFormat::Markdown } else { TableFormat::Text };
+    let mut unseen = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
+    if arguments.json {
+        plan.print_table(&mut run, format, &mut unseen)?;
+    } else {
+        plan.print_table(&mut run, format, output)?;
+    }
+    if runs.iter().any(|run| run.status() == INTERRUPTED) {
+        return Ok(INTERRUPTED);
+    }
+    let errors = plan.export(&runs, runner.seed, arguments, output)?;
+    if arguments.json {
+        errors.iter().for_each(warn);
+    } else {
+        write_notes(&errors, format, output)?;
+    }
+    Ok(if errors.is_empty() { runs.iter().map(ChallengeRun::status).fold(VALID, u8::max) } else { BROKEN })
+}
+
+/// Validates the arguments. The runner has no signal handlers yet.
+fn read(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), Rejection> {
+    let mut reader = OptionReader::default();
+    let given = reader.table(&arguments.table, TestConfig { seed: 1, virtual_time: true, ..TestConfig::default() });
+    reader.ranges(&given);
+    let mut real = !given.test.virtual_time;
+    let mut words = Vec::new();
+    for option in options::all().filter(|option| !matches!(option.name, "seed" | "real" | "virtual-time")) {
+        let Some(text) = given.text(option.name) else { continue };
+        words.extend(option.words(text.to_owned()));
+        reader.errors.extend(real.then(|| format!("--{} cannot be used with --real", option.name)));
+    }
+    reader.check()?;
+    let submissions = submissions(arguments).map_err(Rejection::error)?;
+    let plan = Plan { submissions, challenges: chosen(&arguments.only).map_err(Rejection::error)? };
+    if !plan.has_programs() {
+        given.notes(&given.test).iter().for_each(warn);
+    } else if let (false, Err(why)) = (real, can_trace()) {
+        if given.has("virtual-time") {
+            return Err(Rejection::error(why));
+        }
         warn(format_args!("Running in real time: {why}"));
         real = true;
     }
-    let interrupts = if real || has_programs { Some(SignalHandlers::new()?) } else { None };
-    let runner = ChallengeRunner { seed: arguments.seed, real, jitter: arguments.jitter, interrupts };
-    let format = if arguments.markdown { TableFormat::Markdown } else { TableFormat::Text };
-    let ran = if submissions.len() > 1 {
-        print_class_table(&runner, &submissions, &challenges, format, output)?
-    } else {
-        print_challenge_table(&runner, &submissions[0], &challenges, format, output)?
-    };
-    let Some((suites, status)) = ran else { return Ok(INTERRUPTED) };
-    if let Some(why) = junit::write(&suites, arguments.junit.as_deref()) {
-        write_notes(&[why], format, output)?;
-        return Ok(BROKEN);
+    Ok((plan, ChallengeRunner { seed: given.test.seed, real, options: words, interrupts: None }))
+}
+
+impl Plan {
+    fn has_programs(&self) -> bool {
+        self.submissions.iter().any(|submission| submission.programs.is_some())
     }
-    Ok(status)
+
+    /// Prints the table. It ends early at a challenge that was interrupted.
+    fn print_table(&self, results: &mut Results<'_>, format: TableFormat, output: &mut Output<'_>) -> io::Result<()> {
+        match &*self.submissions {
+            [submission] => print_challenge_table(results, submission, &self.challenges, format, output),
+            submissions => print_class_table(results, submissions, &self.challenges, format, output),
+        }
+    }
+
+    /// Renders the finished `runs` in the other formats that the arguments ask for. Returns an error message for each
+    /// file that cannot be written.
+    fn export(
+        &self,
+        runs: &[ChallengeRun],
+        seed: u64,
+        arguments: &ChallengesArguments,
+        output: &mut Output<'_>,
+    ) -> io::Result<Vec<String>> {
+        let (files, mut suites, mut lines) = (&arguments.files, Vec::new(), Vec::new());
+        for (Submission { name, .. }, runs) in self.submissions.iter().zip(runs.chunks(self.challenges.len())) {
+            let cases = runs.iter().cloned().map(ChallengeRun::into_case).collect();
+            suites.push(Suite { name: name.clone(), seed: Some(seed), seconds: None, cases, output: Vec::new() });
+            lines.extend(runs.iter().map(|run| run.to_json((self.submissions.len() > 1).then_some(name))));
+        }
+        if arguments.json {
+            writeln!(output.writer, "{}", lines.join("\n"))?;
+        }
+        let (mut table, mut runs) = (Vec::new(), runs.iter().cloned());
+        let mut buffer = Output { writer: &mut table, screen: Screen::Redirected, store: output.store };
+        let mut stored = |_: &Challenge, _: &Submission, _: &Output<'_>| Ok(runs.next().expect("every challenge ran"));
+        self.print_table(&mut stored, TableFormat::Markdown, &mut buffer)?;
+        let section = || format!("### gloomers challenges\n\n{}\n", String::from_utf8_lossy(&table));
+        let errors = [
+            json_lines::append(files.json.json_file.as_deref(), || lines.join("\n")),
+            markdown::write(files.markdown_file.as_deref(), section),
+            junit::write(&suites, files.junit.as_deref()),
+        ];
+        Ok(errors.into_iter().flatten().collect())
+    }
 }
 
 /// Finds the programs to test.
@@ -144,29 +238,24 @@ fn chosen(names: &[String]) -> Result<Vec<&'static Challenge>, UnknownChallenge>
     Ok(ALL.iter().filter(is_chosen).collect())
 }
 
-/// The test suites and the exit status for a finished table, or `None` after Ctrl-C.
-type TableResult = Option<(Vec<Suite>, u8)>;
-
 /// Prints a table with one row per challenge.
 fn print_challenge_table(
-    runner: &ChallengeRunner,
+    results: &mut Results<'_>,
     submission: &Submission,
     challenges: &[&'static Challenge],
     format: TableFormat,
     output: &mut Output<'_>,
-) -> io::Result<TableResult> {
+) -> io::Result<()> {
     let table = Table(format);
     write!(output.writer, "{}", table.header())?;
-    let (mut met, mut missing, mut status, mut cases, mut failures) = (0, 0, VALID, Vec::new(), Vec::new());
+    let (mut met, mut missing, mut failures) = (0, 0, Vec::new());
     for challenge in challenges {
-        let activity = Activity::begin(format!("running challenge {}", challenge.name));
-        let attempt = runner.run(challenge, submission.programs.as_ref(), output)?;
-        drop(activity);
+        let attempt = results(challenge, submission, output)?;
         let ChallengeRun { challenge, command, result, .. } = &attempt;
         write!(output.writer, "{}", table.row(challenge, command, result.as_ref().map_err(NotRun::grade)))?;
         output.writer.flush()?;
         match result {
-            Err(NotRun::Interrupted) => return Ok(None),
+            Err(NotRun::Interrupted) => return Ok(()),
             Err(NotRun::Failed(why)) => failures.push(format!("{} did not finish: {why}", challenge.name)),
             Err(NotRun::NoProgram) => missing += 1,
             Ok(result) if challenge.is_met(result) => met += 1,
@@ -177,62 +266,50 @@ fn print_challenge_table(
             // The Markdown table already contains the command that reproduces the failure.
             Ok(_) => {}
         }
-        status = status.max(attempt.status());
-        cases.push(attempt.into_case());
     }
     write_notes(&failures, format, output)?;
     if format == TableFormat::Text {
         let without = if missing > 0 { format!(", {missing} without a program") } else { String::new() };
         writeln!(output.writer, "\n{met} of {} met{without}", challenges.len())?;
     }
-    write_unused(submission, format, output)?;
-    Ok(Some((vec![suite(&submission.name, runner.seed, cases)], status)))
+    write_unused(submission, format, output)
 }
 
 /// Prints a table with one row per submission and one column per challenge.
 fn print_class_table(
-    runner: &ChallengeRunner,
+    results: &mut Results<'_>,
     submissions: &[Submission],
     challenges: &[&'static Challenge],
     format: TableFormat,
     output: &mut Output<'_>,
-) -> io::Result<TableResult> {
+) -> io::Result<()> {
     let table = ClassTable::new(format, submissions.iter().map(|submission| &*submission.name), challenges);
     write!(output.writer, "{}", table.header())?;
-    let (mut status, mut suites, mut failures) = (VALID, Vec::new(), Vec::new());
+    let mut failures = Vec::new();
     for submission in submissions {
         write!(output.writer, "{}", table.name(&submission.name))?;
-        let (mut met, mut cases) = (0, Vec::new());
+        let mut met = 0;
         for challenge in challenges {
             output.writer.flush()?;
-            let mut activity = Activity::begin(format!("running challenge {} of {}", challenge.name, submission.name));
-            if output.screen != Screen::Redirected {
-                // A line of progress would break the unfinished row, whose cells already show the progress.
-                activity = activity.shown_by(|_| {});
-            }
-            let attempt = runner.run(challenge, submission.programs.as_ref(), output)?;
-            drop(activity);
+            let attempt = results(challenge, submission, output)?;
             let ChallengeRun { challenge, result, .. } = &attempt;
             if let Err(NotRun::Interrupted) = result {
                 writeln!(output.writer)?;
-                return Ok(None);
+                return Ok(());
             }
             if let Err(NotRun::Failed(why)) = result {
                 failures.push(format!("{}: {} did not finish: {why}", submission.name, challenge.name));
             }
             write!(output.writer, "{}", table.cell(challenge, result.as_ref().map_err(NotRun::grade)))?;
             met += usize::from(result.as_ref().is_ok_and(|result| challenge.is_met(result)));
-            status = status.max(attempt.status());
-            cases.push(attempt.into_case());
         }
         write!(output.writer, "{}", table.end(met))?;
-        suites.push(suite(&submission.name, runner.seed, cases));
     }
     write_notes(&failures, format, output)?;
     for submission in submissions {
         write_unused(submission, format, output)?;
     }
-    Ok(Some((suites, status)))
+    Ok(())
 }
 
 /// Lists the files that matched no challenge, and explains how to name them.
@@ -254,10 +331,6 @@ fn write_notes(lines: &[String], format: TableFormat, output: &mut Output<'_>) -
             writeln!(output.writer, "{note}")
         }
     })
-}
-
-fn suite(name: &str, seed: u64, cases: Vec<Case>) -> Suite {
-    Suite { name: name.to_owned(), seed, seconds: None, cases, output: Vec::new() }
 }
 
 #[cfg(test)]

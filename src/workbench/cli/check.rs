@@ -10,26 +10,31 @@ use gossip_gloomers_checker::edn::{self, Value};
 use gossip_gloomers_checker::history::{self, History, decoded, open};
 use gossip_gloomers_checker::quote::{one_line, quote};
 use gossip_gloomers_checker::text_file;
-use gossip_gloomers_diagnosis::explain::Evidence;
+use gossip_gloomers_diagnosis::explain::{Evidence, ReportLine, RunInfo};
 use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::locate::Locations;
 use gossip_gloomers_simulator::cluster::program::executable;
-use gossip_gloomers_simulator::judge::{Note, StoredJudgement, StoredRules, judge_stored};
+use gossip_gloomers_simulator::judge::{Assessment, Note, StoredJudgement, StoredRules, judge_stored};
+use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::runner::activity::Activity;
+use gossip_gloomers_simulator::runner::options::{Command, Group};
 use gossip_gloomers_simulator::workload::{Data, WorkloadKind, shape};
 
 use super::output::warn;
 use super::stored_run::{RunError, folder_of, messages};
 use super::{Output, print_tested, reject};
+use crate::cli::options::help::{DURATIONS, workload_names, workloads};
 use crate::cli::options::{
-    ArgumentError, JudgementArguments, Rejection, ValueError, judgement, workload_named, workloads,
+    CheckTimeout, CommonArguments, ConfigFile, OptionReader, Printing, Rejection, ReportFiles, TableArguments,
 };
-use crate::exit_status::{BAD_ARGUMENTS, status_of};
-use crate::report::no_verdict::print_json_error;
+use crate::exit_status::{BAD_ARGUMENTS, BROKEN, status_of};
+use crate::report::junit::{self, Suite};
+use crate::report::no_verdict::json_error;
 use crate::report::options::ReportOptions;
 use crate::report::print::print_report;
 use crate::report::screen::Screen;
 use crate::report::summary::{SummaryContext, closing, summary, warning_lines};
+use crate::report::{json_lines, markdown};
 use crate::time_limit::time_limit;
 
 /// The history file names to look for in a folder, in order of preference. `history.txt` comes last because it has no
@@ -48,26 +53,36 @@ const HISTORY_FILES: [&str; 7] = [
 const STDIN: &str = "-";
 
 const AFTER_HELP: &str = "Exit status: 0 if every history is valid, 1 if a history is invalid, 2 if a history is \
-    undecided or nothing was checked, 254 for invalid arguments or a file that is not a history of the workload.";
+    undecided or nothing was checked, 254 for invalid arguments or a file that is not a history of the workload, \
+    255 if a report file cannot be written.";
 
-/// Check stored histories from gloomers or Maelstrom (alias: analyze)
+/// Check histories from gloomers or Maelstrom (alias: analyze)
 #[derive(Debug, Args)]
-#[command(after_help = workloads(AFTER_HELP))]
+#[command(after_help = workload_names(), after_long_help = workloads(&format!("{DURATIONS}\n\n{AFTER_HELP}")))]
 pub(super) struct CheckArguments {
+    /// A run folder or a history file [default: store/latest]
+    ///
     /// A history file (EDN, JSON or history.txt, optionally compressed), a folder that contains one, or - for stdin
-    #[arg(required = true)]
+    /// [default: the latest run in --store]
     history: Vec<PathBuf>,
-    /// The workload that produced the history (listed below) [default with --checker: custom]
-    #[arg(short, long, value_name = "NAME", required_unless_present = "checker")]
-    workload: Option<String>,
+    #[command(flatten)]
+    table: TableArguments<{ Command::Check as u8 }>,
+    #[command(flatten)]
+    config: ConfigFile,
     /// The value of every register before its first write, in EDN or JSON, or the total of a bank [default: nil]
-    #[arg(long, value_name = "V")]
+    #[arg(long, value_name = "V", help_heading = Group::Verdict.heading())]
     initial_value: Option<String>,
     /// Disable Maelstrom's rule that every kind of operation must succeed at least once
-    #[arg(long)]
+    #[arg(long, help_heading = Group::Verdict.heading())]
     no_stats: bool,
     #[command(flatten)]
-    judgement: JudgementArguments,
+    check_timeout: CheckTimeout,
+    #[command(flatten)]
+    pub(super) common: CommonArguments,
+    #[command(flatten)]
+    printing: Printing,
+    #[command(flatten)]
+    files: ReportFiles,
 }
 
 /// The reason why a history cannot be loaded.
@@ -81,28 +96,40 @@ pub(super) enum HistoryError {
     /// The operations do not match the workload or its options.
     #[error("{0}")]
     Mismatch(String),
+    #[error("it is not in a run folder that records its workload, so name the workload with -w")]
+    NoWorkload,
 }
 
+/// The error for a workload that has no checker of its own.
+const NEEDS_CHECKER: &str = "-w custom checks nothing by itself; give a program with --checker";
+
 /// The validated arguments, which apply to every history.
-struct CheckPlan {
-    workload: WorkloadKind,
+struct CheckPlan<'a> {
+    arguments: &'a CheckArguments,
+    /// The workload of all histories, or `None` if each is checked as its run was.
+    workload: Option<WorkloadKind>,
     /// The checker options. The time budget and the values that the scenario sent are filled in for each history.
     options: check::CheckerOptions,
     rules: StoredRules,
     report: ReportOptions,
-    /// A note for each option that the workload does not use.
-    unused: Vec<Note>,
+    /// The `JUnit` suite of each history so far.
+    suites: Vec<Suite>,
+    /// An error message for each report file that could not be written.
+    write_errors: Vec<String>,
 }
 
 /// Checks the histories and prints their reports. Returns the exit status for the worst verdict.
 pub(super) fn check(arguments: &CheckArguments, output: &mut Output<'_>) -> io::Result<u8> {
-    let plan = match CheckPlan::new(arguments) {
+    let mut plan = match CheckPlan::new(arguments) {
         Ok(plan) => plan,
-        Err(errors) => return reject(&Rejection::Errors(errors), output),
+        Err(rejection) => return reject(&rejection, output),
     };
-    let has_overview = arguments.history.len() > 1 && !plan.report.json;
+    let latest = [output.store.join("latest")];
+    let paths = if arguments.history.is_empty() { &latest[..] } else { &arguments.history };
+    json_lines::clear(plan.report.json_file.as_deref());
+    let has_overview = paths.len() > 1 && !plan.report.json;
     let (mut verdicts, mut overview) = (Vec::new(), String::new());
-    for path in &arguments.history {
+    for path in paths {
         let name = quote(&path.display().to_string());
         if has_overview {
             writeln!(output.writer, "==> {name} <==")?;
@@ -115,85 +142,77 @@ pub(super) fn check(arguments: &CheckArguments, output: &mut Output<'_>) -> io::
         verdicts.push(verdict);
     }
     write!(output.writer, "{overview}")?;
+    plan.write_errors.extend(junit::write(&plan.suites, plan.report.junit.as_deref()));
+    plan.write_errors.iter().for_each(warn);
     let worst = verdicts.into_iter().try_fold(Verdict::True, |worst, verdict| Some(worst.merge(verdict?)));
-    Ok(worst.map_or(BAD_ARGUMENTS, status_of))
+    Ok(if plan.write_errors.is_empty() { worst.map_or(BAD_ARGUMENTS, status_of) } else { BROKEN })
 }
 
-impl CheckPlan {
+impl<'a> CheckPlan<'a> {
     /// Validates the arguments, or returns all errors.
-    fn new(arguments: &CheckArguments) -> Result<Self, Vec<String>> {
-        let judgement = judgement(&arguments.judgement);
-        let workload = arguments.workload.as_deref().map_or(Ok(WorkloadKind::Custom), workload_named);
-        let checker = arguments.judgement.checks.checker.as_ref().map(PathBuf::from);
-        let initial = arguments.initial_value.as_deref().map_or(Ok(Value::Nil), initial_value);
-        let is_stdin_repeated = arguments.history.iter().filter(|path| *path == Path::new(STDIN)).count() > 1;
-        let repeated =
-            is_stdin_repeated.then(|| format!("\"{STDIN}\" is given more than once, but stdin can be read only once"));
-        let unusable = checker_problem(checker.as_deref(), workload.as_ref().ok().copied());
-        let problems: Vec<_> = repeated.into_iter().chain(unusable).collect();
-        match (judgement, workload, initial) {
-            (Ok((availability, consistency_models, report)), Ok(workload), Ok(initial_value))
-                if problems.is_empty() =>
-            {
-                let options =
-                    check::CheckerOptions { availability, consistency_models, initial_value, ..Default::default() };
-                let is_strict = arguments.judgement.checks.strict;
-                let rules = StoredRules { is_strict, ignores_stats: arguments.no_stats, checker };
-                Ok(Self { workload, unused: unused_options(arguments, workload, &options), options, rules, report })
-            }
-            (judgement, workload, initial) => {
-                let invalid = workload.err().into_iter().chain(initial.err());
-                let others = invalid.map(|error| error.to_string()).chain(problems);
-                Err(judgement.err().into_iter().flatten().chain(others).collect())
-            }
+    fn new(arguments: &'a CheckArguments) -> Result<Self, Rejection> {
+        let mut reader = OptionReader::default();
+        let given = reader.table(&arguments.table, TestConfig::default());
+        reader.ranges(&given);
+        let report = reader.report(&arguments.check_timeout, &arguments.printing, &arguments.files);
+        let initial_value = reader.value("initial-value", arguments.initial_value.as_ref(), initial_value);
+        if arguments.history.iter().filter(|path| *path == Path::new(STDIN)).count() > 1 {
+            reader.errors.push(format!("\"{STDIN}\" is given more than once, but stdin can be read only once"));
         }
+        let is_named = given.has("workload");
+        let TestConfig { workload, checker, availability, consistency_models, rules, .. } = given.test;
+        let workload = is_named.then_some(workload).or(checker.is_some().then_some(WorkloadKind::Custom));
+        reader.errors.extend(checker_problem(checker.as_deref(), workload));
+        reader.check()?;
+        let initial_value = initial_value.unwrap_or(Value::Nil);
+        let options = check::CheckerOptions { availability, consistency_models, initial_value, ..Default::default() };
+        let rules = StoredRules { is_strict: rules.is_strict, ignores_stats: arguments.no_stats, checker };
+        Ok(Self { arguments, workload, options, rules, report, suites: Vec::new(), write_errors: Vec::new() })
     }
 
     /// Checks one history and prints its report. Returns the verdict, or `None` if the history cannot be checked.
-    fn check(&self, path: &Path, output: &mut Output<'_>) -> io::Result<Option<Verdict>> {
+    fn check(&mut self, path: &Path, output: &mut Output<'_>) -> io::Result<Option<Verdict>> {
         let file = (path != Path::new(STDIN)).then(|| file(path.to_owned()));
         let name = file.as_deref().unwrap_or(path).display().to_string();
-        let history = match self.read(file.as_deref()) {
-            Ok(history) => history,
+        let activity = Activity::begin("reading the messages");
+        // A Maelstrom run has neither a message journal nor a scenario.
+        let messages = file.as_deref().map(messages);
+        drop(activity);
+        let recorded = messages.as_ref().and_then(|messages| Some(&messages.as_ref().ok()?.0));
+        let (workload, history) = match self.read(file.as_deref(), recorded) {
+            Ok(read) => read,
             Err(problem) => {
                 let problem = format!("{} cannot be checked: {problem}", quote(&name));
-                if self.report.json {
-                    print_json_error(&problem, output.writer)?;
-                } else {
-                    output.print(problem)?;
-                }
+                let json = json_error(&problem);
+                self.write_files(&name, || json.clone(), Err(&problem), &[]);
+                if self.report.json { writeln!(output.writer, "{json}") } else { output.print(problem) }?;
                 return Ok(None);
             }
         };
-        let activity = Activity::begin("reading the messages");
+        let activity = Activity::begin("checking the history");
+        let mut options =
+            check::CheckerOptions { budget: time_limit(self.report.check_timeout), ..self.options.clone() };
+        if let Some(run) =
+            recorded.filter(|_| self.workload.is_none() && !self.arguments.table.has("consistency-models"))
+        {
+            options.consistency_models.clone_from(&run.models);
+        }
         let counts = file.as_ref().and_then(|file| counts(&file.with_file_name("results.edn")));
-        // A Maelstrom run has neither a message journal nor a scenario.
-        let messages = file.as_deref().map(messages);
         if let Some(Err(error @ RunError::UnreadableJournal { .. })) = &messages {
             warn(format_args!("Checking the history without its messages. {error}"));
         }
         let messages = messages.and_then(Result::ok);
         let evidence = messages.as_ref().map(|(setting, journal)| Evidence::new(setting, &history, journal));
-        let sent = evidence.as_ref().map_or_else(Vec::new, Evidence::scenario_values);
-        let options =
-            check::CheckerOptions { budget: time_limit(self.report.check_timeout), sent, ..self.options.clone() };
-        let activity = activity.then("checking the history");
-        let mut judged = judge_stored(self.workload, &history, &options, counts.as_ref(), &self.rules);
-        judged.notes.extend_from_slice(&self.unused);
+        options.sent = evidence.as_ref().map_or_else(Vec::new, Evidence::scenario_values);
+        let mut judged = judge_stored(workload, &history, &options, counts.as_ref(), &self.rules);
+        judged.notes.extend(self.unused_options(workload));
 
         let (assessment, edn) = (&judged.assessment, judged.to_edn(&name));
-        drop(activity);
-        if self.report.json {
-            writeln!(output.writer, "{}", edn.to_json())?;
-            return Ok(Some(assessment.verdict));
-        }
-        if let Some((setting, _)) = &messages {
-            print_tested(&one_line(&setting.tested), output.writer)?;
-        }
+        let activity = activity.then("explaining the result");
+        let is_explained = !self.report.json || self.report.junit.is_some() || self.report.markdown.is_some();
         let results = &assessment.results;
-        let activity = Activity::begin("explaining the result");
         let explained = match evidence.zip(file.as_deref()) {
-            _ if assessment.verdict == Verdict::True => Vec::new(),
+            _ if assessment.verdict == Verdict::True || !is_explained => Vec::new(),
             Some((evidence, file)) => {
                 let folder = folder_of(file);
                 let counts_extended = self.rules.is_strict || !results.workload.requested_violations().is_empty();
@@ -204,11 +223,20 @@ impl CheckPlan {
             None => Findings::of_history(results).full_report(),
         };
         drop(activity);
+        self.write_files(&name, || edn.to_json(), Ok(assessment), &ReportLine::texts(&explained));
+        if self.report.json {
+            writeln!(output.writer, "{}", edn.to_json())?;
+            return Ok(Some(assessment.verdict));
+        }
+        if let Some((setting, _)) = &messages {
+            print_tested(&one_line(&setting.tested), output.writer)?;
+        }
         let facts = SummaryContext {
             notes: judged.notes.iter().map(ToString::to_string).collect(),
             ..SummaryContext::default()
         };
-        let (summary, closing) = (summary(assessment, &facts, output.screen), self.closing(&judged, output.screen));
+        let summary = summary(assessment, &facts, output.screen);
+        let closing = self.closing(workload, &judged, output.screen);
         print_report(
             output.writer,
             output.screen,
@@ -220,24 +248,64 @@ impl CheckPlan {
         Ok(Some(assessment.verdict))
     }
 
-    /// Reads the history from `file`, or from stdin if there is no file.
-    fn read(&self, file: Option<&Path>) -> Result<History, HistoryError> {
+    /// Reads the history from `file`, or from stdin if there is no file, and returns it with its workload. `run` is
+    /// what the journal beside the file records.
+    fn read(&self, file: Option<&Path>, run: Option<&RunInfo>) -> Result<(WorkloadKind, History), HistoryError> {
         let _activity = Activity::begin("reading the history");
-        let history = parsed(file.map_or_else(|| decoded(io::stdin()), open), self.workload)?;
-        let initial = &self.options.initial_value;
-        if self.workload.descriptor().data != Data::Versions || initial.is_nil() {
-            return Ok(history);
+        let opened = file.map(open).transpose()?;
+        let workload = self.workload.or(run.map(|run| run.workload)).or_else(|| workload_of_folder(folder_of(file?)));
+        let workload = workload.ok_or(HistoryError::NoWorkload)?;
+        if workload == WorkloadKind::Custom && self.rules.checker.is_none() {
+            return Err(HistoryError::Mismatch(NEEDS_CHECKER.to_owned()));
         }
-        shape::with_initial_as_nil(history, initial).map_err(|error| HistoryError::Mismatch(error.to_string()))
+        let history = parsed(opened.map_or_else(|| decoded(io::stdin()), Ok), workload)?;
+        let initial = &self.options.initial_value;
+        if workload.descriptor().data != Data::Versions || initial.is_nil() {
+            return Ok((workload, history));
+        }
+        let history = shape::with_initial_as_nil(history, initial);
+        Ok((workload, history.map_err(|error| HistoryError::Mismatch(error.to_string()))?))
+    }
+
+    /// Adds the result for the history `name`, or the reason why it has none, to the requested files.
+    fn write_files(
+        &mut self,
+        name: &str,
+        json: impl FnOnce() -> String,
+        result: Result<&Assessment, &str>,
+        explained: &[String],
+    ) {
+        let checks = result.map_or(&[][..], |assessment| &assessment.checks);
+        self.suites.push(Suite::of_checks(name.to_owned(), checks, result.err(), explained));
+        let section = || markdown::section(&markdown::escape(name), result.ok(), result.err(), explained);
+        self.write_errors.extend(json_lines::append(self.report.json_file.as_deref(), json));
+        self.write_errors.extend(markdown::write(self.report.markdown.as_deref(), section));
+    }
+
+    /// Returns a note for each given option that the workload does not use.
+    fn unused_options(&self, workload: WorkloadKind) -> Vec<Note> {
+        let (data, arguments) = (workload.descriptor().data, self.arguments);
+        let has_time_limit = self.rules.checker.is_some() || workload.searches();
+        let unused = [
+            ("--initial-value", arguments.initial_value.is_some() && !workload.uses_initial_value()),
+            ("--check-timeout", arguments.check_timeout.check_timeout.is_some() && !has_time_limit),
+            ("--strict", self.rules.is_strict && matches!(data, Data::Nothing | Data::Ids)),
+        ];
+        let unused =
+            unused.into_iter().filter(|(_, is_unused)| *is_unused).map(|(name, _)| Note::UnusedOption(name, workload));
+        let models = workload
+            .unused_models(&self.options.consistency_models)
+            .filter(|_| arguments.table.has("consistency-models"));
+        models.map(Note::NotChecked).into_iter().chain(unused).collect()
     }
 
     /// Returns the closing lines of a report. A history that fails only the statistics rule gets its own message, so
     /// that the failure is not mistaken for a consistency violation.
-    fn closing(&self, judged: &StoredJudgement, screen: Screen) -> String {
+    fn closing(&self, workload: WorkloadKind, judged: &StoredJudgement, screen: Screen) -> String {
         if !judged.fails_only_stats() {
             return closing(&judged.assessment, None, screen);
         }
-        let uses_registers = self.workload.descriptor().data == Data::Registers;
+        let uses_registers = workload.descriptor().data == Data::Registers;
         let passes = match (self.rules.checker.is_some(), uses_registers) {
             (true, _) => "passes the checkers",
             (false, true) => "is linearizable",
@@ -255,34 +323,22 @@ impl CheckPlan {
 fn checker_problem(checker: Option<&Path>, workload: Option<WorkloadKind>) -> Option<String> {
     match checker {
         Some(path) => executable(path).err().map(|why| format!("{} cannot be executed: {why}", path.display())),
-        None => (workload == Some(WorkloadKind::Custom))
-            .then(|| "-w custom checks nothing by itself; give a program with --checker".to_owned()),
+        None => (workload == Some(WorkloadKind::Custom)).then(|| NEEDS_CHECKER.to_owned()),
     }
 }
 
 /// Parses `--initial-value`. A bare word is read as a string because the shell strips the quotes around it.
-fn initial_value(text: &str) -> Result<Value, ArgumentError> {
-    match edn::read(text) {
-        Ok(Value::Symbol(word)) => Ok(Value::Str(word)),
-        Ok(value) => Ok(value),
-        Err(error) => Err(ArgumentError::invalid("initial-value", &quote(text), ValueError::parser(error))),
-    }
+fn initial_value(text: &str) -> Result<Value, String> {
+    let value = edn::read(text).map_err(|error| error.to_string())?;
+    Ok(if let Value::Symbol(word) = value { Value::Str(word) } else { value })
 }
 
-/// Returns a note for each given option that the workload does not use.
-fn unused_options(arguments: &CheckArguments, workload: WorkloadKind, options: &check::CheckerOptions) -> Vec<Note> {
-    let (data, given) = (workload.descriptor().data, &arguments.judgement);
-    let has_time_limit = given.checks.checker.is_some() || workload.searches();
-    let unused = [
-        ("--initial-value", arguments.initial_value.is_some() && !workload.uses_initial_value()),
-        ("--check-timeout", given.checks.check_timeout.is_some() && !has_time_limit),
-        ("--strict", given.checks.strict && matches!(data, Data::Nothing | Data::Ids)),
-    ];
-    let unused =
-        unused.into_iter().filter(|(_, is_unused)| *is_unused).map(|(name, _)| Note::UnusedOption(name, workload));
-    let models =
-        given.checks.consistency_models.first().and_then(|_| workload.unused_models(&options.consistency_models));
-    models.map(Note::NotChecked).into_iter().chain(unused).collect()
+/// Returns the workload of a run without a journal, which Maelstrom and every release store in `WORKLOAD/START-TIME`.
+fn workload_of_folder(folder: &Path) -> Option<WorkloadKind> {
+    let folder = folder.canonicalize().ok()?;
+    let (date, _) = folder.file_name()?.to_str()?.split_once('T')?;
+    date.parse::<u32>().ok()?;
+    WorkloadKind::named(folder.parent()?.file_name()?.to_str()?).ok()
 }
 
 /// Reads the message counts from a results file, because a history does not contain them.

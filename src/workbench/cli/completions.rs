@@ -5,9 +5,7 @@ use std::io;
 use clap::{Arg, Args, CommandFactory as _, ValueHint};
 use clap_complete::Shell;
 use gossip_gloomers_simulator::nemesis::Fault;
-use gossip_gloomers_simulator::network::jitter::Jitter;
-use gossip_gloomers_simulator::workload::WorkloadKind;
-use gossip_gloomers_simulator::workload::topology::Topology;
+use gossip_gloomers_simulator::runner::options;
 
 use super::{Gloomers, Output};
 use crate::exit_status::VALID;
@@ -34,26 +32,19 @@ pub(super) fn completions(arguments: &CompletionsArguments, output: &mut Output<
 /// Adds the possible values to an argument. The real parser does not declare them, because it accepts any string and
 /// validates it later with a better error message.
 fn with_values(argument: Arg) -> Arg {
-    let values = match argument.get_id().as_str() {
-        "workload" => WorkloadKind::names(),
-        "nemesis" => Fault::ALL.map(Fault::name).to_vec(),
-        "topology" => Topology::ALL.map(|(name, _)| name).to_vec(),
-        "latency_dist" => vec!["constant", "uniform", "exponential"],
-        "delivery" => vec!["held", "free"],
-        "jitter" => Jitter::ALL.map(Jitter::name).to_vec(),
-        "availability" => vec!["total"],
-        "consistency_models" => WorkloadKind::model_names(),
-        _ => {
-            let hint = match argument.get_value_names().and_then(|names| names.first()).map(clap::builder::Str::as_str)
-            {
-                Some("FILE" | "FILES" | "HISTORY" | "RUN" | "ARGUMENTS") => ValueHint::FilePath,
-                Some("DIR") => ValueHint::DirPath,
-                _ => ValueHint::Other,
-            };
-            return if argument.get_action().takes_values() { argument.value_hint(hint) } else { argument };
-        }
+    let choices = options::named(argument.get_id().as_str()).map(|option| (option.choices)()).unwrap_or_default();
+    let hint = match argument.get_value_names().and_then(|names| names.first()).map(clap::builder::Str::as_str) {
+        Some("FILE" | "FILES" | "PROGRAM" | "HISTORY" | "RUN" | "ARGUMENTS") => ValueHint::FilePath,
+        Some("DIR") => ValueHint::DirPath,
+        _ => ValueHint::Other,
     };
-    argument.value_parser(values)
+    if !choices.is_empty() {
+        argument.value_parser(choices)
+    } else if argument.get_action().takes_values() {
+        argument.value_hint(hint)
+    } else {
+        argument
+    }
 }
 
 /// Patches the script to complete each fault in a list such as `partition,ki`, which `clap_complete` does not support.

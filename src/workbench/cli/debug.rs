@@ -13,31 +13,44 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::program::file_name;
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::runner::activity::Activity;
-use gossip_gloomers_simulator::scenario::parse_duration;
+use gossip_gloomers_simulator::runner::options::BareNumber;
 
-use super::Output;
 use super::check::{HistoryError, file, history};
+use super::options::{CommonArguments, OptionReader};
 use super::stored_run::{self, RunError, folder_of};
+use super::{Output, reject};
 use crate::exit_status::{BAD_ARGUMENTS, BROKEN, VALID};
 
-/// Replay a stored run up to an instant, and save a node there for its debugger
+/// Replay a stored run, and save a node for its debugger
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("instant").required(true)))]
 pub(super) struct DebugArguments {
     /// The run folder [default: store/latest]
+    ///
+    /// The run folder [default: the latest run in --store]
     run: Option<PathBuf>,
-    /// Stop at this time in the history, such as 1.5s
+    /// Stop at this time, such as 1.5s
+    ///
+    /// Stop at this time in the history, which needs a unit, as in 1.5s
     #[arg(long, value_name = "TIME", group = "instant")]
     at: Option<String>,
+    /// Stop at this message
+    ///
     /// Stop when a node sends the message with this ID, or just before it receives it from a client or a service
     #[arg(long, value_name = "ID", group = "instant")]
     message: Option<u64>,
+    /// Stop at the reply to this operation
+    ///
     /// Stop when a node replies to the operation with this index, or when the operation ends without a reply
     #[arg(long, value_name = "INDEX", group = "instant")]
     op: Option<u64>,
+    /// The node to save
+    ///
     /// The node or client program to save [default: the node of the message or operation]
     #[arg(long, value_name = "N")]
     node: Option<String>,
+    #[command(flatten)]
+    pub(super) common: CommonArguments,
 }
 
 /// The reason why no node can be saved.
@@ -67,8 +80,13 @@ struct Target<'a> {
 
 /// Writes the core files, and prints the command that opens each.
 pub(super) fn debug(arguments: &DebugArguments, output: &mut Output<'_>) -> io::Result<u8> {
+    let mut reader = OptionReader::default();
+    let at = reader.duration(("at", BareNumber::Refused), arguments.at.as_ref(), |_| None);
+    if let Err(rejection) = reader.check() {
+        return reject(&rejection, output);
+    }
     let run = arguments.run.clone().unwrap_or_else(|| output.store.join("latest"));
-    match save(arguments, &run) {
+    match save(arguments, at, &run) {
         Ok((summary, files)) => {
             output.print(summary)?;
             files.iter().try_for_each(|file| writeln!(output.writer, "{}", one_line(&command(file))))?;
@@ -83,12 +101,12 @@ pub(super) fn debug(arguments: &DebugArguments, output: &mut Output<'_>) -> io::
 }
 
 /// Replays the run. Returns a sentence that says where the replay stopped, and the core files.
-fn save(arguments: &DebugArguments, run: &Path) -> Result<(String, Vec<CoreFile>), DebugError> {
+fn save(arguments: &DebugArguments, at: Option<Duration>, run: &Path) -> Result<(String, Vec<CoreFile>), DebugError> {
     let activity = Activity::begin("reading the run");
     let ((setting, journal), folder) = (stored_run::messages(run)?, folder_of(run));
     let (history, config) = (history(&file(folder.to_owned()), setting.workload)?, stored_run::test(folder)?);
     let evidence = Evidence::new(&setting, &history, &journal);
-    let Target { instant, node, description, name } = target(arguments, &evidence).map_err(DebugError::NotFound)?;
+    let Target { instant, node, description, name } = target(arguments, at, &evidence).map_err(DebugError::NotFound)?;
     let only_node = (setting.nodes.len() == 1).then(|| &*setting.nodes[0]);
     let node = arguments.node.as_deref().or(node).or(only_node);
     let node = node.ok_or_else(|| DebugError::NotFound("the run has several nodes; choose one with --node".into()))?;
@@ -103,7 +121,7 @@ fn save(arguments: &DebugArguments, run: &Path) -> Result<(String, Vec<CoreFile>
     Ok((format!("The replay stopped {description}. To inspect {node} at that instant, run:"), files))
 }
 
-fn target<'a>(arguments: &DebugArguments, evidence: &Evidence<'a>) -> Result<Target<'a>, String> {
+fn target<'a>(arguments: &DebugArguments, at: Option<Duration>, evidence: &Evidence<'a>) -> Result<Target<'a>, String> {
     if let Some(id) = arguments.message {
         let record = evidence.journal.records().iter().find(|record| record.id == id);
         return of_message(evidence, record.ok_or_else(|| format!("the journal has no message {id}"))?);
@@ -119,8 +137,7 @@ fn target<'a>(arguments: &DebugArguments, evidence: &Evidence<'a>) -> Result<Tar
         };
         return evidence.reply_of(op).map_or_else(|| Ok(without_reply()), |reply| of_message(evidence, reply));
     }
-    let text = arguments.at.as_ref().expect("the parser requires an instant");
-    let at = parse_duration(text).map_err(|error| format!("invalid value for --at: {error}"))?;
+    let at = at.expect("the parser requires an instant");
     let us = i64::try_from(at.as_micros()).unwrap_or(i64::MAX);
     // Include what happens within that microsecond, because reports round times down.
     let instant = Instant::Before(evidence.time(us) + Duration::from_micros(1));

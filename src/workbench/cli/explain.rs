@@ -19,44 +19,63 @@ use gossip_gloomers_simulator::runner::activity::Activity;
 use serde::Serialize;
 
 use super::check::{HistoryError, file, history};
+use super::options::{CommonArguments, JsonFile, OUTPUT};
 use super::output::warn;
 use super::stored_run::{self, RunError, folder_of};
 use super::{Output, print_tested};
-use crate::exit_status::{BAD_ARGUMENTS, VALID};
-use crate::report::cause;
+use crate::exit_status::{BAD_ARGUMENTS, BROKEN, VALID};
 use crate::report::print::print_lines;
 use crate::report::store::{ERROR, MINIMAL_TEST};
+use crate::report::{cause, json_lines};
 use crate::time_limit::time_limit;
 
 /// The time limit for the checker's search for violations. It matches the default of `--check-timeout`.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Explain why a stored run failed, or trace one value, operation or node through the run
+/// Explain a stored run, or trace a value, operation or node
 #[derive(Debug, Args)]
 pub(super) struct ExplainArguments {
     /// The run folder [default: store/latest]
+    ///
+    /// The run folder [default: the latest run in --store]
     run: Option<PathBuf>,
+    /// Trace a value that a client sent
+    ///
     /// Trace a value that a client sent, given as JSON: which nodes received it and when, and where it was last seen
     #[arg(long, value_name = "V", conflicts_with_all = ["op", "node"], allow_hyphen_values = true)]
     value: Option<String>,
+    /// The key of that value
+    ///
     /// With --value, the key that the value belongs to
     #[arg(long, value_name = "K", requires = "value", allow_hyphen_values = true)]
     key: Option<String>,
+    /// Trace an operation of the history
+    ///
     /// Trace the operation with this index in the history
     #[arg(long, value_name = "INDEX", conflicts_with = "node")]
     op: Option<u64>,
+    /// Show what happened to a node
+    ///
     /// Show the faults, messages and operations of a node
     #[arg(long, value_name = "N")]
     node: Option<String>,
+    /// Find the source lines behind --value or --op
+    ///
     /// Run the program again to find the source lines behind the answer to --value or --op
     #[arg(long)]
     replay: bool,
+    /// List the branches of the program that never ran
+    ///
     /// Run the program again, and list the branches of its code that never ran
     #[arg(long, conflicts_with_all = ["value", "op", "node"])]
     unreached: bool,
+    #[command(flatten)]
+    pub(super) common: CommonArguments,
     /// Print the explanations as JSON, including the claim that each step makes
-    #[arg(long)]
+    #[arg(long, help_heading = OUTPUT)]
     json: bool,
+    #[command(flatten)]
+    file: JsonFile,
 }
 
 /// The reason why a stored run cannot be explained.
@@ -77,6 +96,8 @@ pub(super) enum ExplainError {
 
 /// Prints the explanations. The exit status is 0 even if the explained run failed or could not start.
 pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> io::Result<u8> {
+    let json_file = arguments.file.json_file.as_deref();
+    json_lines::clear(json_file);
     let folder = arguments.run.clone().unwrap_or_else(|| output.store.join("latest"));
     let [current, latest] = ["current", "latest"].map(|link| linked(output.store, link));
     let unfinished = current.filter(|current| arguments.run.is_none() && Some(current) != latest.as_ref());
@@ -87,8 +108,13 @@ pub(super) fn explain(arguments: &ExplainArguments, output: &mut Output<'_>) -> 
     }
     match explained(arguments, &folder) {
         Ok((tested, findings)) => {
+            let json = to_json(&findings)?;
+            if let Some(why) = json_lines::append(json_file, || json.clone()) {
+                warn(why);
+                return Ok(BROKEN);
+            }
             if arguments.json {
-                writeln!(output.writer, "{}", to_json(&findings)?)?;
+                writeln!(output.writer, "{json}")?;
                 return Ok(VALID);
             }
             if let Some(last) = unfinished {

@@ -5,10 +5,11 @@ use std::io;
 use clap::{Args, CommandFactory as _};
 use clap_mangen::Man;
 
+use super::options::help;
 use super::{Gloomers, Output};
 use crate::exit_status::{BAD_ARGUMENTS, VALID};
 
-/// Print the manual page for gloomers or one of its commands, in roff format
+/// Print a manual page in roff format
 #[derive(Debug, Args)]
 pub(super) struct ManArguments {
     /// A command, such as test or swarm merge
@@ -18,7 +19,7 @@ pub(super) struct ManArguments {
 
 /// Prints a manual page. An unknown command is reported as an invalid argument.
 pub(super) fn man(arguments: &ManArguments, output: &mut Output<'_>) -> io::Result<u8> {
-    let mut program = Gloomers::command();
+    let mut program = help::full(Gloomers::command());
     program.build();
     let mut described = &program;
     for name in &arguments.command {

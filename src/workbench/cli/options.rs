@@ -1,26 +1,29 @@
-//! The options of `gloomers test`: Maelstrom's options (protocol §4) and our additions.
+//! The options of all commands: Maelstrom's options (protocol §4) and our additions.
+//!
+//! An option that describes a test is a row in [`gossip_gloomers_simulator::runner::options`]. Any other option is a
+//! field in the arguments of its command, or in `groups.rs` if several commands have it.
 
 mod arguments;
+mod config_file;
 mod error;
 mod groups;
-mod help;
+pub(super) mod help;
+mod parse;
 mod read;
+mod reader;
+mod table;
 mod typo;
 
 use std::ffi::OsString;
 
-pub(super) use arguments::{JudgementArguments, TestArguments};
-pub(super) use error::{ArgumentError, ValueError};
-pub(super) use groups::{
-    CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments, ProgramArguments, SharedArguments,
-};
-pub(super) use help::{heading, workloads};
-pub(super) use read::{
-    check_builtin_arguments, clock_note, durability_error, faults, jitter, judgement, options as read, overrides,
-    probability, workload_named,
-};
-pub use typo::Rejection;
-pub(super) use typo::{did_you_mean, parse, suggest_command};
+pub(super) use arguments::TestArguments;
+pub use error::Rejection;
+pub(super) use groups::{CheckTimeout, CommonArguments, ConfigFile, JsonFile, OUTPUT, Printing, ReportFiles, change};
+pub(super) use parse::parse;
+pub(super) use read::{clock_note, node_errors, options as read};
+pub(super) use reader::OptionReader;
+pub(super) use table::TableArguments;
+pub(super) use typo::{did_you_mean, suggest_command};
 
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::runner::{TestConfig, TestError};
@@ -35,6 +38,8 @@ use crate::simulation::Simulation;
 pub struct TestOptions {
     /// The configuration of the test.
     pub config: TestConfig,
+    /// Whether the nodes have disks although `--durable` was not given.
+    pub is_durable_by_default: bool,
     /// How the results are reported.
     pub report: ReportOptions,
     /// Whether to copy the nodes' stderr output to our stderr.
@@ -81,14 +86,14 @@ impl Simulation {
     pub fn command(line: &str) -> Result<Self, TestError> {
         let words = std::iter::once("--virtual-time").chain(line.split_whitespace());
         let options = TestOptions::parse(words.map(Into::into));
-        let mut config = options.map_err(|rejection| TestError::InvalidConfig(rejection.to_string()))?.config;
-        if config.client.is_some() {
-            return Err(TestError::InvalidConfig(
-                "the test kit does not support --client; use gloomers test".to_owned(),
-            ));
+        let TestOptions { mut config, is_durable_by_default, .. } =
+            options.map_err(|rejection| TestError::InvalidConfig(rejection.to_string()))?;
+        let unsupported = [("--client", config.client.is_some()), ("--real", !config.virtual_time)];
+        if let Some((option, _)) = unsupported.into_iter().find(|(_, is_given)| *is_given) {
+            return Err(TestError::InvalidConfig(format!("the test kit does not support {option}; use gloomers test")));
         }
         // Unlike the command, the test kit gives killed nodes a disk only on request.
-        config.durable &= config.has_disk_faults() || line.split_whitespace().any(|word| word.starts_with("--durable"));
+        config.durable &= config.has_disk_faults() || !is_durable_by_default;
         Ok(Self::configured(config, format!("Simulation::command({line:?})?")))
     }
 }

@@ -20,6 +20,7 @@ use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::runner::activity;
+use gossip_gloomers_simulator::runner::options::{BareNumber, duration};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::output::warn;
@@ -36,7 +37,7 @@ const PROGRESS_DELAY: Setting = Setting { variable: "GLOOMERS_PROGRESS_DELAY", d
 
 static IS_QUIET: AtomicBool = AtomicBool::new(false);
 
-/// A duration that an environment variable may override, in seconds.
+/// A duration that an environment variable may override, in seconds or with a unit.
 struct Setting {
     variable: &'static str,
     default: Duration,
@@ -44,7 +45,7 @@ struct Setting {
 
 /// An environment variable that does not hold a duration.
 #[derive(Debug, thiserror::Error)]
-#[error("{0} must be a number of seconds from 0 to {MAX_SECONDS}")]
+#[error("{0} must be a duration from 0 to {MAX_SECONDS} seconds")]
 pub(super) struct InvalidSetting(&'static str);
 
 /// The maximum value of a [`Setting`], which is more than a year.
@@ -53,9 +54,8 @@ const MAX_SECONDS: f64 = 1e8;
 impl Setting {
     fn read(&self) -> Result<Duration, InvalidSetting> {
         let Some(text) = std::env::var_os(self.variable) else { return Ok(self.default) };
-        let seconds = text.to_str().and_then(|text| text.parse().ok());
-        let seconds = seconds.filter(|seconds| (0.0..=MAX_SECONDS).contains(seconds));
-        seconds.map(Duration::from_secs_f64).ok_or(InvalidSetting(self.variable))
+        let value = text.to_str().and_then(|text| duration(text, BareNumber::Seconds).ok());
+        value.filter(|value| value.as_secs_f64() <= MAX_SECONDS).ok_or(InvalidSetting(self.variable))
     }
 }
 

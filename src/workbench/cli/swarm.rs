@@ -6,28 +6,32 @@ mod progress;
 
 use std::fs;
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::thread;
 
-use clap::{Arg, ArgAction, Args, Subcommand, value_parser};
+use clap::{Arg, Args, Subcommand};
 use gossip_gloomers_runtime::time::Duration;
-use gossip_gloomers_simulator::cluster::can_trace;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
+use gossip_gloomers_simulator::runner::options::{self, BareNumber, Command, Group, Overrides};
 use gossip_gloomers_simulator::runner::{HostResources, MAX_NODES, NodeSource, TestConfig, TestError};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 use progress::SwarmProgress;
 
+use super::options::help::{DURATIONS, workload_names, workloads};
 use super::options::{
-    ArgumentError, CheckerArguments, LoadArguments, NemesisArguments, NetworkArguments, ProgramArguments, Rejection,
-    SharedArguments, ValueError, check_builtin_arguments, clock_note, durability_error, faults, jitter, overrides,
-    probability, workload_named,
+    CheckTimeout, CommonArguments, ConfigFile, OptionReader, Rejection, ReportFiles, TableArguments, change,
+    clock_note, node_errors,
 };
 use super::output::warn;
 use super::{Output, reject};
 use crate::exit_status::{BROKEN, INTERRUPTED, status_of};
 use crate::report::{junit, markdown};
-use crate::swarm::{DEFAULT_SEEDS, FailedCase, Seeds, Shard, Swarm, SwarmPhase, SwarmReport, print_command_on_panic};
+use crate::swarm::{
+    DEFAULT_SEEDS, FailedCase, MIN_NODES, Replay, Seeds, Shard, ShardError, Swarm, SwarmPhase, SwarmReport,
+    print_command_on_panic,
+};
 
 const AFTER_HELP: &str = "Each seed determines the cluster size, the request rate, the network, the faults and the \
     jitter. Each test runs as `gloomers test --strict --excuse-faults --check-progress`: the history must be valid, \
@@ -35,7 +39,8 @@ const AFTER_HELP: &str = "Each seed determines the cluster size, the request rat
     node that is later killed are treated as indeterminate, because the node may have lost what it acknowledged. \
     The first three failures are shrunk to smaller tests that fail in the same way, using at most 300 runs each \
     (100 with --bin). If a program replies to a client that has stopped waiting, for example after a pause, its \
-    later output is ignored, as in Maelstrom, and the test is undecided.\n\n\
+    later output is ignored, as in Maelstrom, and the test is undecided. A swarm saves no runs, and adds \
+    --store to the commands that it prints.\n\n\
     A swarm can be split across machines. Each machine runs one shard, as in --shard 3/16 --json 3.json, and \
     `gloomers swarm merge *.json` prints the combined report. In a Kubernetes indexed job, or a Slurm job array that \
     starts at 1, --shard auto/16 takes the shard number from the task index.\n\n\
@@ -43,108 +48,61 @@ const AFTER_HELP: &str = "Each seed determines the cluster size, the request rat
     failed, or a shard is missing or was interrupted, 254 for invalid arguments, 130 after Ctrl-C (the report then \
     covers the completed tests).";
 
-/// Search for failures by running a workload in virtual time with many seeds and random faults
+/// Search for failures with many seeds and random faults
 #[derive(Debug, Args)]
-#[command(after_help = AFTER_HELP, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
-#[command(disable_help_flag = true, next_help_heading = "What to test")]
-#[command(mut_args = with_swarm_default)]
-#[expect(clippy::struct_excessive_bools, reason = "each field is a command-line flag")]
+#[command(after_help = workload_names(), after_long_help = workloads(&format!("{DURATIONS}\n\n{AFTER_HELP}")))]
+#[command(args_conflicts_with_subcommands = true)]
+#[command(mut_args = change("json_file", with_json_alias), mut_args = change("check_timeout", with_default_in_steps))]
 pub(super) struct SwarmArguments {
     #[command(subcommand)]
     command: Option<SwarmCommand>,
-    /// The workload to run, as in `gloomers test`
-    #[arg(short, long, value_name = "NAME", required_unless_present = "client")]
-    workload: Option<String>,
     #[command(flatten)]
-    programs: ProgramArguments,
+    table: TableArguments<{ Command::Swarm as u8 }>,
+    #[command(flatten)]
+    config: ConfigFile,
+    /// Number of nodes, or a range such as 3-5
+    ///
     /// Number of nodes in each test, or a range such as 3-5 [default: random, 2 to 10 and occasionally 25]
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", help_heading = Group::Cluster.heading())]
     node_count: Option<String>,
-    /// Duration of each test's main phase in seconds [default: the warm-up plus a random 5 to 25]
-    #[arg(long, value_name = "S", value_parser = value_parser!(u32).range(1..))]
-    time_limit: Option<u32>,
     #[command(flatten)]
-    load: LoadArguments,
-    #[command(flatten)]
-    network: NetworkArguments,
-    /// Faults to choose from, as in `gloomers test`, or `none` [default: those of partition, one-way, kill, pause,
-    /// slow and skew that apply to the workload]
-    #[arg(long, value_name = "F,...")]
-    nemesis: Option<String>,
-    #[command(flatten)]
-    timing: NemesisArguments,
-    /// Probability that a message between servers is dropped [default: random, 0 to 0.2]
-    #[arg(long, value_name = "P")]
-    loss: Option<String>,
-    /// Probability that a message between servers is duplicated [default: random, 0 to 0.2]
-    #[arg(long, value_name = "P")]
-    duplication: Option<String>,
-    /// Delay processes and timers like a real machine: none, quiet or busy [default: random; quiet or busy with --bin]
-    #[arg(long, value_name = "J")]
-    jitter: Option<String>,
-    /// Give each node a data folder that survives when the node is killed, and require that no acknowledged write is
-    /// lost [default: on if built-in nodes have disk faults]
-    #[arg(long)]
-    durable: bool,
-    /// Treat each kill as a power failure: a program may lose writes to its data folder that it has not synced
-    #[arg(long)]
-    power_loss: bool,
-    /// Number of CPUs that a program sees; with two or more, running threads are also preempted [default: random, 1 or
-    /// 4]
-    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=64))]
-    processors: Option<u32>,
-    #[command(flatten, next_help_heading = "Verdict")]
-    checks: CheckerArguments,
-    #[command(flatten, next_help_heading = "Seeds and limits")]
+    check_timeout: CheckTimeout,
+    #[command(flatten, next_help_heading = Group::Seeds.heading())]
     selection: SeedArguments,
-    #[command(flatten, next_help_heading = "Output")]
+    #[command(flatten)]
+    pub(super) common: CommonArguments,
+    #[command(flatten)]
     report: ReportFiles,
-    /// Do not show progress
-    #[arg(long, help_heading = "Output")]
-    quiet: bool,
-    /// Has no effect, because a swarm always runs in virtual time
-    #[arg(long, hide = true)]
-    virtual_time: bool,
-    /// Has no effect, because a swarm always excuses what its faults can cause
-    #[arg(long, hide = true)]
-    excuse_faults: bool,
-    /// Has no effect, because a swarm always checks progress
-    #[arg(long, hide = true)]
-    check_progress: bool,
     /// Arguments for the nodes
     #[arg(value_name = "ARGUMENTS", last = true, help_heading = None::<&str>)]
     arguments: Vec<String>,
 }
 
-/// Replaces the default in the help text of an option that has another default in `gloomers test`.
-fn with_swarm_default(argument: Arg) -> Arg {
-    let default = match argument.get_id().as_str() {
-        "rate" => "random, 5 to 80",
-        "latency" => "random, 0 to 200",
-        "latency_dist" | "delivery" => "random",
-        "nemesis_interval" => "random, 1 to 4",
-        "consistency_models" => "strict-serializable, or read-committed with -w txn-rw-register",
-        "check_timeout" => "a fixed number of steps, which gives the same verdict on every machine; 60 for --checker",
-        "strict" => "always on",
-        _ => return argument,
-    };
+/// Gives `--json-file` the spelling `--json`, which is a switch in the other commands.
+fn with_json_alias(argument: Arg) -> Arg {
+    argument.visible_alias("json").help("Write the report as JSON, for `gloomers swarm merge`")
+}
+
+/// Replaces the default in the help of `--check-timeout`.
+fn with_default_in_steps(argument: Arg) -> Arg {
     let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
-    let description = help.split(" [default: ").next().unwrap_or_default();
-    argument.help(format!("{description} [default: {default}]"))
+    let default = "a fixed number of steps, which gives the same verdict on every machine; 60s for --checker";
+    argument.help(help.replace("60s", default))
 }
 
 /// The seeds to run and the conditions for stopping early.
 #[derive(Debug, Args)]
 struct SeedArguments {
+    /// Number of tests [default: 1000]
+    ///
     /// Number of seeds to run [default: 1000, or unlimited with --time-budget]
-    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
-    seeds: Option<u64>,
-    /// The first seed to run
-    #[arg(long, value_name = "S", default_value = "1")]
-    first_seed: u64,
+    #[arg(long, visible_alias = "test-count", value_name = "N")]
+    seeds: Option<String>,
     /// Run the seeds in this file first, and append newly failing seeds to it
     #[arg(long, value_name = "FILE")]
     corpus: Option<PathBuf>,
+    /// Stop after this time, such as 10m
+    ///
     /// Stop starting tests after this much time, such as 90s, 10m or 2h; shrinking failures may add another 50%
     #[arg(long, value_name = "TIME")]
     time_budget: Option<String>,
@@ -155,31 +113,13 @@ struct SeedArguments {
     #[arg(long, value_name = "K/N")]
     shard: Option<String>,
     /// Number of tests to run in parallel [default: the number of CPU cores]
-    #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..))]
-    jobs: Option<u16>,
+    #[arg(long, value_name = "N")]
+    jobs: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 enum SwarmCommand {
     Merge(merge::MergeArguments),
-}
-
-/// The files that the report is written to, in addition to stdout.
-#[derive(Debug, Default, Args)]
-#[expect(clippy::doc_markdown, reason = "help text is not Markdown")]
-struct ReportFiles {
-    /// Write the report as JSON, for `gloomers swarm merge`
-    #[arg(long, value_name = "FILE")]
-    json: Option<PathBuf>,
-    /// Append the report to a file as Markdown, for example to a CI job summary
-    #[arg(long, value_name = "FILE")]
-    markdown: Option<PathBuf>,
-    /// Write the report as JUnit XML, with one test case per failing seed
-    #[arg(long, value_name = "FILE")]
-    junit: Option<PathBuf>,
-    /// Print help
-    #[arg(short, long, action = ArgAction::Help)]
-    help: Option<bool>,
 }
 
 /// A validated command line.
@@ -200,99 +140,93 @@ struct StopConditions {
 }
 
 /// Validates the arguments.
-fn read(arguments: SwarmArguments) -> Result<SwarmPlan, Rejection> {
-    let loss = value("loss", arguments.loss.as_deref(), probability)?;
-    let duplication = value("duplication", arguments.duplication.as_deref(), probability)?;
-    let jitter = value("jitter", arguments.jitter.as_deref(), jitter)?;
-    let SwarmArguments {
-        workload,
-        programs,
-        node_count,
-        time_limit,
-        nemesis,
-        durable,
-        processors,
-        selection,
-        report,
-        load,
-        network,
-        timing,
-        checks,
-        ..
-    } = arguments;
-    let SeedArguments { seeds, first_seed, corpus, time_budget, until_failure, shard, jobs } = selection;
-    let (quiet, power_loss, arguments) = (arguments.quiet, arguments.power_loss, arguments.arguments);
-    let workload = workload.as_deref().map_or(Ok(WorkloadKind::Custom), workload_named).map_err(Rejection::error)?;
-    let (subject, has_client) = (programs.nodes(), programs.client().is_some());
-    let is_built_in = subject == NodeSource::Builtin;
-    if !is_built_in || has_client {
-        can_trace().map_err(Rejection::error)?;
+fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
+    let SwarmArguments { table, selection, common, .. } = arguments;
+    if !table.has("workload") && !table.has("client") {
+        return Err(Rejection::error("Missing required argument: --workload NAME"));
     }
-    if is_built_in {
-        check_builtin_arguments(workload, &arguments).map_err(Rejection::error)?;
-        let power_error = power_loss.then(|| "--power-loss needs --bin or --server".to_owned());
-        if let Some(why) = durability_error(workload).filter(|_| durable).or(power_error) {
-            return Err(Rejection::error(why));
-        }
-    }
-    let jobs = jobs.map_or_else(|| thread::available_parallelism().map_or(1, usize::from), usize::from);
-    let time_limit = time_limit.map(u64::from);
-    let nodes = value("node-count", node_count.as_deref(), |text| {
-        let (min, max) = text.split_once('-').unwrap_or((text, text));
-        let range = min.parse().ok().zip(max.parse().ok()).map(|(min, max)| min..=max);
-        let range = range.filter(|range| *range.start() > 0 && !range.is_empty() && *range.end() <= MAX_NODES);
-        range.ok_or(ValueError::NodeRange)
-    })?;
-    let faults =
-        value("nemesis", nemesis.as_deref(), |text| if text == "none" { Ok(Vec::new()) } else { faults(text) })?;
-    let budget = value("time-budget", time_budget.as_deref(), read_budget)?;
-    let shard = value("shard", shard.as_deref(), read_shard)?.unwrap_or(Shard::WHOLE);
-    let known = corpus.as_deref().map_or(Ok(Vec::new()), |path| corpus::read(path, workload));
-    let known = known.map_err(Rejection::error)?;
-    let count = seeds.unwrap_or(if budget.is_some() { u64::MAX } else { DEFAULT_SEEDS });
-    let seeds = Seeds { first: first_seed, count, corpus: known, shard };
+    let mut reader = OptionReader::default();
+    let nodes = reader.value("node-count", arguments.node_count.as_ref(), read_nodes);
+    // A scenario must fit the smallest cluster.
+    let smallest = TestConfig::numbered_nodes(nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start()));
+    let base = TestConfig { workload: WorkloadKind::Custom, nodes: smallest, seed: 1, ..TestConfig::default() };
+    let mut overrides = reader.table(table, TestConfig { arguments: arguments.arguments.clone(), ..base });
+    reader.errors.extend(remove_fixed_switches(&mut overrides));
+    let check_timeout = reader.check_timeout(&arguments.check_timeout);
+    let count = reader.count("seeds", selection.seeds.as_ref(), u64::MAX);
+    let jobs = reader.count("jobs", selection.jobs.as_ref(), u16::MAX);
+    let budget = reader.duration(("time-budget", BareNumber::Refused), selection.time_budget.as_ref(), |budget| {
+        budget.is_zero().then_some("be positive")
+    });
+    let shard = reader.value("shard", selection.shard.as_ref(), read_shard).unwrap_or(Shard::WHOLE);
+    reader.check()?;
+
+    let given = TestConfig { virtual_time: true, ..overrides.test.clone() };
+    reader.errors.extend(node_errors(&given, given.durable));
+    let is_built_in = given.subject == NodeSource::Builtin;
+    reader.errors.extend((is_built_in && given.power_loss).then(|| "--power-loss needs --bin or --server".to_owned()));
+    reader.check()?;
+
+    let corpus = selection.corpus.as_deref().map_or(Ok(Vec::new()), |path| corpus::read(path, given.workload));
+    let count = count.unwrap_or(if budget.is_some() { u64::MAX } else { DEFAULT_SEEDS });
     // With a client program, the judge cannot tell which operations a killed node was allowed to lose.
-    let needs_disks =
-        faults.iter().flatten().any(|fault| fault.is_of_disks()) || has_client && workload.has_durable_node();
-    let durable = durable || is_built_in && needs_disks;
-    let swarm = Swarm { subject, arguments, seeds, jobs, time_limit, nodes, faults, ..Swarm::of(workload) };
-    let swarm = Swarm { loss, duplication, jitter, durable, power_loss, processors, ..swarm };
-    let groups =
-        SharedArguments { programs: &programs, load: &load, network: &network, timing: &timing, checks: &checks };
-    let (overrides, check_timeout) =
-        overrides(groups, |overrides| Swarm { overrides: overrides.clone(), ..swarm.clone() }.problems())?;
-    let swarm = Swarm { overrides, check_timeout, ..swarm };
-    Ok(SwarmPlan { swarm, ends: StopConditions { budget, at_failure: until_failure }, quiet, corpus, report })
+    let needs_disks = given.has_disk_faults() || given.client.is_some() && given.workload.has_durable_node();
+    // The swarm uses these values to generate its tests, so they must not replace the result.
+    let [_, _, has_faults, has_durable] = ["workload", "seed", "nemesis", "durable"].map(|it| overrides.remove(it));
+    let scenario = overrides.text("scenario").filter(|_| !given.scenario.steps().is_empty()).map(PathBuf::from);
+    let swarm = Swarm {
+        subject: given.subject,
+        arguments: given.arguments,
+        seeds: Seeds { first: given.seed, count, corpus: corpus.map_err(Rejection::error)?, shard },
+        jobs: jobs.map_or_else(|| thread::available_parallelism().map_or(1, usize::from), usize::from),
+        nodes,
+        faults: has_faults.then_some(given.nemesis),
+        durable: if has_durable { given.durable } else { is_built_in && needs_disks },
+        overrides,
+        check_timeout,
+        replay: Replay { scenario, store: common.store() },
+        ..Swarm::of(given.workload)
+    };
+    reader.problems(&swarm.overrides, swarm.problems());
+    reader.check()?;
+    let ends = StopConditions { budget, at_failure: selection.until_failure };
+    Ok(SwarmPlan {
+        swarm,
+        ends,
+        quiet: common.quiet,
+        corpus: selection.corpus.clone(),
+        report: arguments.report.clone(),
+    })
 }
 
-/// Converts the value of an option with `read`. Returns `None` if the option is absent.
-fn value<T>(
-    option: &'static str,
-    text: Option<&str>,
-    read: fn(&str) -> Result<T, ValueError>,
-) -> Result<Option<T>, Rejection> {
-    let read = |text| read(text).map_err(|reason| Rejection::error(ArgumentError::invalid(option, text, reason)));
-    text.map(read).transpose()
+/// Removes the switches that are the same in every swarm. Returns an error for each that asks for the opposite.
+fn remove_fixed_switches(overrides: &mut Overrides) -> Vec<String> {
+    let mut errors = Vec::new();
+    for (name, is_on) in options::all().filter_map(|option| Some((option.name, option.fixed_in_swarm?))) {
+        if overrides.text(name).is_some_and(|text| text != is_on.to_string()) {
+            errors.push(format!("--{name} is always {} in a swarm", if is_on { "on" } else { "off" }));
+        }
+        overrides.remove(name);
+    }
+    errors
 }
 
-fn read_budget(text: &str) -> Result<Duration, ValueError> {
-    let units = [("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
-    let seconds =
-        units.iter().find_map(|(unit, seconds)| Some(text.strip_suffix(unit)?.parse::<f64>().ok()? * seconds));
-    let budget = seconds.filter(|seconds| *seconds > 0.0).and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    budget.ok_or(ValueError::TimeBudget)
+fn read_nodes(text: &str) -> Result<RangeInclusive<usize>, String> {
+    let (min, max) = text.split_once('-').unwrap_or((text, text));
+    let range = min.parse().ok().zip(max.parse().ok()).map(|(min, max)| min..=max);
+    let range = range.filter(|range| *range.start() > 0 && !range.is_empty() && *range.end() <= MAX_NODES);
+    range.ok_or(format!("Must be a positive integer, at most {MAX_NODES}, or a range such as 3-5"))
 }
 
-fn read_shard(text: &str) -> Result<Shard, ValueError> {
-    let shard = match text.strip_prefix("auto/").map(str::parse) {
+fn read_shard(text: &str) -> Result<Shard, ShardError> {
+    match text.strip_prefix("auto/").map(str::parse) {
         Some(Ok(total)) => Shard::of_task(total, |name| std::env::var(name).ok()),
         _ => text.parse(),
-    };
-    Ok(shard?)
+    }
 }
 
 /// Runs a swarm and prints its report. The exit statuses have the same meaning as for a single test.
-pub(super) fn swarm(arguments: SwarmArguments, output: &mut Output<'_>) -> io::Result<u8> {
+pub(super) fn swarm(arguments: &SwarmArguments, output: &mut Output<'_>) -> io::Result<u8> {
     if let Some(SwarmCommand::Merge(arguments)) = &arguments.command {
         return merge::merge(arguments, output);
     }
@@ -301,9 +235,8 @@ pub(super) fn swarm(arguments: SwarmArguments, output: &mut Output<'_>) -> io::R
         Err(rejection) => return reject(&rejection, output),
     };
     let nemesis = plan.swarm.faults.clone().unwrap_or_default();
-    if let Some(note) = clock_note(&TestConfig { nemesis, ..plan.swarm.config(0) }) {
-        warn(format_args!("{note}"));
-    }
+    clock_note(&TestConfig { nemesis, ..plan.swarm.config(0) }).iter().for_each(warn);
+    plan.swarm.notes().iter().for_each(warn);
     if let Err(error) = plan.swarm.config(0).resolved() {
         output.print(error)?;
         return Ok(BROKEN);
@@ -371,13 +304,13 @@ fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
 fn finish(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) -> io::Result<u8> {
     write!(output.writer, "{report}")?;
     let mut is_written = true;
-    if let Some(path) = &files.json
+    if let Some(path) = &files.json.json_file
         && let Err(error) = fs::write(path, serde_json::to_vec_pretty(report)?)
     {
         output.print(format_args!("Cannot write {}: {error}", path.display()))?;
         is_written = false;
     }
-    if let Some(path) = &files.markdown
+    if let Some(path) = &files.markdown_file
         && let Err(error) = markdown::append(path, &report.to_markdown())
     {
         output.print(format_args!("Cannot write {}: {error}", path.display()))?;
@@ -406,7 +339,7 @@ mod tests {
 
     fn swarm(line: &str) -> Result<Swarm, Rejection> {
         let line: CommandLine = parse(line.split_whitespace().map(Into::into))?;
-        read(line.arguments).map(|plan| plan.swarm)
+        read(&line.arguments).map(|plan| plan.swarm)
     }
 
     fn seeds(swarm: &Swarm) -> (u64, u64) {
@@ -417,7 +350,7 @@ mod tests {
     fn a_time_budget_removes_the_default_seed_limit() {
         let plan = |line: &str| {
             let line: CommandLine = parse(line.split_whitespace().map(Into::into)).expect("valid input");
-            read(line.arguments).expect("valid input")
+            read(&line.arguments).expect("valid input")
         };
         for (text, seconds) in [("90s", 90), ("10m", 600), ("1.5h", 5400), ("2000ms", 2)] {
             let plan = plan(&format!("-w echo --time-budget {text}"));
@@ -432,14 +365,14 @@ mod tests {
     fn the_default_is_a_thousand_seeds_from_1_on_all_cores() {
         let swarm = swarm("-w broadcast").expect("valid input");
         assert_eq!((swarm.workload, seeds(&swarm)), (WorkloadKind::Broadcast, (1, 1000)));
-        assert!(swarm.jobs > 0 && swarm.time_limit.is_none() && swarm.arguments.is_empty());
+        assert!(swarm.jobs > 0 && !swarm.overrides.has("time-limit") && swarm.arguments.is_empty());
     }
 
     #[test]
     fn numeric_options_and_node_arguments_are_applied() {
         let line = "-w g-set --seeds 5 --first-seed 70 --jobs 3 --time-limit 4 -- --max-staleness 1s";
         let swarm = swarm(line).expect("valid input");
-        assert_eq!((seeds(&swarm), swarm.jobs, swarm.time_limit), ((70, 5), 3, Some(4)));
+        assert_eq!((seeds(&swarm), swarm.jobs), ((70, 5), 3));
         assert_eq!(swarm.config(70).arguments, ["--max-staleness", "1s"]);
         assert_eq!(swarm.config(71).time_limit, Duration::from_secs(4));
     }
@@ -478,7 +411,6 @@ mod tests {
                     --client c --client-arg a --checker k --assertions";
         let (swarm, plain) =
             (swarm(line).expect("valid input"), swarm("-w txn-list-append --client c").expect("valid input"));
-        assert!(swarm.overrides.texts().iter().all(|(_, value)| value.is_some()));
         assert_eq!(swarm.check_timeout, Some(Duration::from_secs(4)));
         for seed in 0..20 {
             let (config, random) = (swarm.config(seed), plain.config(seed));
@@ -500,6 +432,18 @@ mod tests {
     }
 
     #[test]
+    fn the_spellings_of_a_test_mean_the_same() {
+        for (theirs, ours) in [
+            ("--seed 3 --test-count 2", "--first-seed 3 --seeds 2"),
+            ("--durable=false --virtual-time --strict --real=false", ""),
+            ("--durable=true", "--durable"),
+        ] {
+            let [theirs, ours] = [theirs, ours].map(|line| swarm(&format!("-w g-set {line}")).expect("valid input"));
+            assert_eq!((seeds(&theirs), theirs.config(1)), (seeds(&ours), ours.config(1)));
+        }
+    }
+
+    #[test]
     fn bad_arguments_are_rejected() {
         for line in [
             "",
@@ -507,7 +451,11 @@ mod tests {
             "-w echo --seeds 0",
             "-w echo --jobs none",
             "-w echo --time-limit 0",
-            "-w echo --test-count 5",
+            "-w echo --test-count 0",
+            "-w echo --real",
+            "-w echo --strict=false",
+            "-w echo --processors 0",
+            "-w g-set --nemesis disk-full --durable=false",
             "-w echo --rate -1",
             "-w echo --rate 1e9",
             "-w echo --client-timeout 0",

@@ -12,8 +12,9 @@ use gossip_gloomers_simulator::runner::NodeSource;
 use gossip_gloomers_simulator::runner::activity::Activity;
 
 use super::options::{self, TestArguments, TestOptions};
-use super::{LABEL_WIDTH, Output, phases, print_tested, reject, supervisor};
+use super::{LABEL_WIDTH, Output, phases, print_tested, reject};
 use crate::exit_status::{BROKEN, INTERRUPTED, NONDETERMINISTIC, VALID};
+use crate::report::json_lines;
 use crate::report::run_report::RunReport;
 use crate::report::screen::{Color, Screen};
 use crate::report::store::RunFolder;
@@ -27,9 +28,7 @@ pub(super) fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Re
     for note in options.notes.iter().filter(|_| !options.report.json) {
         output.print(note)?;
     }
-    if options.quiet {
-        supervisor::be_quiet();
-    }
+    json_lines::clear(options.report.json_file.as_deref());
     let interrupts = SignalHandlers::new()?;
     let first = options.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
     for number in 0..options.test_count {
@@ -103,7 +102,9 @@ fn check_determinism(
     output: &mut Output<'_>,
 ) -> io::Result<u8> {
     let mut again = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
-    let TestRun { status: status_again, store: second, is_inexact } = run_test(options, interrupts, &mut again)?;
+    let mut repeated = options.clone();
+    repeated.report.json_file = None;
+    let TestRun { status: status_again, store: second, is_inexact } = run_test(&repeated, interrupts, &mut again)?;
     let Some(second) = second.filter(|_| status_again != INTERRUPTED) else { return Ok(status_again) };
     let activity = Activity::begin("comparing the two runs");
     let difference = determinism::compare([first.folder(), second.folder()])?;

@@ -23,8 +23,8 @@ const MAX_TEXT: usize = 100_000;
 pub struct Suite {
     /// The suite's name, which is also the class name of its cases.
     pub name: String,
-    /// The seed of the run.
-    pub seed: u64,
+    /// The seed of the run, if known.
+    pub seed: Option<u64>,
     /// The duration on the nodes' clock, if known.
     pub seconds: Option<f64>,
     /// The test cases, in order.
@@ -75,6 +75,12 @@ impl Suite {
         broken: Option<&str>,
         explained: &[String],
     ) -> Self {
+        let name = format!("gloomers.{}", config.workload.name());
+        Self { seed: Some(config.seed), seconds, ..Self::of_checks(name, outcomes, broken, explained) }
+    }
+
+    /// Like [`Self::of_run`], but for a history without its test.
+    pub fn of_checks(name: String, outcomes: &[CheckOutcome], broken: Option<&str>, explained: &[String]) -> Self {
         let mut explained = [&[String::new()], explained].concat().join("\n");
         let checks = outcomes.iter().map(|outcome| {
             let explained = if outcome.verdict == Verdict::True { String::new() } else { take(&mut explained) };
@@ -92,10 +98,9 @@ impl Suite {
             let reason = FailureDetails { message: why.to_owned(), text: format!("{why}{explained}") };
             Case { name: "run".to_owned(), result: CaseResult::Undecided(reason) }
         }));
-        let name = format!("gloomers.{}", config.workload.name());
         let is_attached = broken.is_some() || explained.is_empty();
         let output = if is_attached { Vec::new() } else { vec![explained] };
-        Self { name, seed: config.seed, seconds, cases, output }
+        Self { name, seed: None, seconds: None, cases, output }
     }
 
     /// Counts the suite's cases by result.
@@ -152,7 +157,8 @@ fn document(suites: &[Suite]) -> String {
     for suite in suites {
         let (name, counts, seed) = (Escaped(&suite.name), suite.counts(), suite.seed);
         let (skipped, counts) = (counts.skipped, counts.attributes());
-        let properties = format!("<properties><property name=\"seed\" value=\"{seed}\"/></properties>");
+        let property = seed.map(|seed| format!("<property name=\"seed\" value=\"{seed}\"/>"));
+        let properties = format!("<properties>{}</properties>", property.unwrap_or_default());
         writeln!(text, "<testsuite name=\"{name}\" {counts} skipped=\"{skipped}\">\n{properties}")
             .expect("writing to a String cannot fail");
         for case in &suite.cases {
@@ -237,8 +243,13 @@ lost: &quot;&lt;a&gt;&quot; &amp; &#39;b&#39;\u{fffd}&#10;See report.html.&#10;n
     #[test]
     fn totals_span_all_suites_and_cases_that_did_not_run_are_skipped() {
         let case = |name: &str, result| Case { name: name.to_owned(), result };
-        let suite =
-            |name: &str, cases| Suite { name: name.to_owned(), seed: 1, seconds: Some(2.0), cases, output: vec![] };
+        let suite = |name: &str, cases| Suite {
+            name: name.to_owned(),
+            seed: Some(1),
+            seconds: Some(2.0),
+            cases,
+            output: vec![],
+        };
         let skipped = CaseResult::Skipped("no program".to_owned());
         let text = document(&[
             suite("ada", vec![case("1", CaseResult::Passed)]),
@@ -321,8 +332,13 @@ lost: &quot;&lt;a&gt;&quot; &amp; &#39;b&#39;\u{fffd}&#10;See report.html.&#10;n
         ];
         let cases = results.map(|result| Case { name: hostile.to_owned(), result });
         let output = vec![long.clone()];
-        let suite =
-            |seconds, cases| Suite { name: hostile.to_owned(), seed: u64::MAX, seconds, cases, output: output.clone() };
+        let suite = |seconds, cases| Suite {
+            name: hostile.to_owned(),
+            seed: Some(u64::MAX),
+            seconds,
+            cases,
+            output: output.clone(),
+        };
         let text = document(&[suite(Some(1e6), cases.into()), suite(None, Vec::new())]);
         check_schema(&text);
         assert!(text.len() < 5_000_000, "{} bytes", text.len());

@@ -43,44 +43,54 @@ pub struct RunSummary<'a> {
 impl RunSummary<'_> {
     /// Appends the summary to `file`, if given. Returns an error message on failure.
     pub fn write(&self, file: Option<&Path>) -> Option<String> {
-        let error = append(file?, &self.text()).err()?;
-        Some(format!("cannot write {}: {error}", file?.display()))
+        write(file, || self.text())
     }
 
     fn text(&self) -> String {
-        let Self { config, assessment, broken, explained } = self;
-        let failed = assessment.iter().flat_map(|assessment| assessment.not_passed().chain(&assessment.warnings));
-        let verdict = assessment.map_or("no verdict", Assessment::word);
-        let mark = match assessment.filter(|assessment| assessment.verdict == Verdict::True) {
-            Some(valid) if valid.caveat().is_none() => "✅",
-            Some(_) => "⚠️",
-            None => "❌",
-        };
+        let Self { config, assessment, broken, explained } = *self;
         let (workload, nodes, seed) = (config.workload.name(), config.nodes.len(), config.seed);
         let nodes = if nodes == 1 { "1 node".to_owned() } else { format!("{nodes} nodes") };
-        let mut text = format!("### {mark} {workload}, {nodes}, seed {seed}: {verdict}\n\n");
-        if let Some(why) = broken {
-            writeln!(text, "{}\n", escape(&truncate_chars(why, MAX_LINE))).expect(INFALLIBLE);
-        }
-        if let Some(assessment) = assessment {
-            text.push_str(&table(&assessment.results));
-        }
-        for CheckOutcome { check, why, .. } in failed {
-            writeln!(text, "- **{}**: {}", check.name(), escape(&truncate_chars(why, MAX_LINE))).expect(INFALLIBLE);
-        }
-        if !explained.is_empty() {
-            text.push('\n');
-            let mut lines: Vec<_> = explained.iter().map(|line| truncate_chars(line, MAX_CODE_LINE)).collect();
-            if lines.len() > MAX_LINES {
-                // The last two lines are kept, because they may be the command that reproduces the failure.
-                let omitted = MAX_LINES - 3..lines.len() - 2;
-                lines.splice(omitted.clone(), [format!("… {} lines omitted", omitted.len())]);
-            }
-            text.push_str(&code("text", lines.join("\n").trim()));
-        }
-        text.push('\n');
-        text
+        section(&format!("{workload}, {nodes}, seed {seed}"), assessment, broken, explained)
     }
+}
+
+/// Appends a section to `file`, if given. Returns an error message on failure.
+pub fn write(file: Option<&Path>, section: impl FnOnce() -> String) -> Option<String> {
+    let error = append(file?, &section()).err()?;
+    Some(format!("cannot write {}: {error}", file?.display()))
+}
+
+/// Formats the verdict on a history. `title` is Markdown, and the other arguments are those of a [`RunSummary`].
+pub fn section(title: &str, assessment: Option<&Assessment>, broken: Option<&str>, explained: &[String]) -> String {
+    let failed = assessment.iter().flat_map(|assessment| assessment.not_passed().chain(&assessment.warnings));
+    let verdict = assessment.map_or("no verdict", Assessment::word);
+    let mark = match assessment.filter(|assessment| assessment.verdict == Verdict::True) {
+        Some(valid) if valid.caveat().is_none() => "✅",
+        Some(_) => "⚠️",
+        None => "❌",
+    };
+    let mut text = format!("### {mark} {title}: {verdict}\n\n");
+    if let Some(why) = broken {
+        writeln!(text, "{}\n", escape(&truncate_chars(why, MAX_LINE))).expect(INFALLIBLE);
+    }
+    if let Some(assessment) = assessment {
+        text.push_str(&table(&assessment.results));
+    }
+    for CheckOutcome { check, why, .. } in failed {
+        writeln!(text, "- **{}**: {}", check.name(), escape(&truncate_chars(why, MAX_LINE))).expect(INFALLIBLE);
+    }
+    if !explained.is_empty() {
+        text.push('\n');
+        let mut lines: Vec<_> = explained.iter().map(|line| truncate_chars(line, MAX_CODE_LINE)).collect();
+        if lines.len() > MAX_LINES {
+            // The last two lines are kept, because they may be the command that reproduces the failure.
+            let omitted = MAX_LINES - 3..lines.len() - 2;
+            lines.splice(omitted.clone(), [format!("… {} lines omitted", omitted.len())]);
+        }
+        text.push_str(&code("text", lines.join("\n").trim()));
+    }
+    text.push('\n');
+    text
 }
 
 /// Formats the measurements of a run as a table.

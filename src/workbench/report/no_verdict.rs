@@ -8,6 +8,7 @@ use gossip_gloomers_checker::terminal;
 use gossip_gloomers_simulator::judge::{AssertionsReport, Check, Signature};
 use gossip_gloomers_simulator::runner::TestConfig;
 
+use super::json_lines;
 use super::junit::{self, Suite};
 use super::markdown::RunSummary;
 use super::options::ReportOptions;
@@ -24,16 +25,21 @@ pub fn report_broken(
 ) -> io::Result<()> {
     let suite = Suite::of_run(config, None, &[], Some(why), details);
     let markdown = RunSummary { config, assessment: None, broken: Some(why), explained: details };
-    let written = [junit::write(&[suite], report.junit.as_deref()), markdown.write(report.markdown.as_deref())];
+    let json = error_to_edn(why, signature, None, None).to_json();
+    let written = [
+        json_lines::append(report.json_file.as_deref(), || json.clone()),
+        junit::write(&[suite], report.junit.as_deref()),
+        markdown.write(report.markdown.as_deref()),
+    ];
     for error in written.into_iter().flatten() {
         terminal::print_stderr_line(Screen::Redirected.wrap(&error, 2));
     }
-    if report.json { writeln!(out, "{}", error_to_edn(why, signature, None, None).to_json()) } else { Ok(()) }
+    if report.json { writeln!(out, "{json}") } else { Ok(()) }
 }
 
-/// Prints the JSON document for a test or history that has no verdict.
-pub fn print_json_error(why: &str, out: &mut dyn Write) -> io::Result<()> {
-    writeln!(out, "{}", error_to_edn(why, None, None, None).to_json())
+/// Returns the JSON document for a history that cannot be checked.
+pub fn json_error(why: &str) -> String {
+    error_to_edn(why, None, None, None).to_json()
 }
 
 /// Returns the results map for a test that has no verdict.

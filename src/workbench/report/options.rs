@@ -10,6 +10,8 @@ pub struct ReportOptions {
     pub json: bool,
     /// Whether to print the full results map before the summary.
     pub verbose: bool,
+    /// The file to append the results to, as one line of JSON.
+    pub json_file: Option<PathBuf>,
     /// The file to write a `JUnit` XML report to.
     pub junit: Option<PathBuf>,
     /// The file to append a Markdown summary to.
@@ -35,6 +37,7 @@ impl Default for ReportOptions {
         Self {
             json: false,
             verbose: false,
+            json_file: None,
             junit: None,
             markdown: None,
             check_timeout: Duration::from_secs(60),

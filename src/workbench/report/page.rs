@@ -349,7 +349,7 @@ fn setting(run: &Run<'_>) -> Vec<(&'static str, String)> {
         ("nodes", config.nodes.len().to_string()),
         ("clients", config.concurrency.to_string()),
         ("rate", format!("{} {} per second", config.rate, run.outcome.extended.throughput.unit())),
-        ("time limit", format!("{} s", config.time_limit.as_secs())),
+        ("time limit", format!("{} s", config.time_limit.as_secs_f64())),
         ("main phase", run.outcome.extended.throughput.describe()),
         ("latency", latency),
     ];

@@ -15,6 +15,7 @@ use gossip_gloomers_simulator::runner::activity::Activity;
 
 use super::Run;
 use super::challenges::Challenge;
+use super::json_lines;
 use super::junit::{self, Suite};
 use super::markdown::RunSummary;
 use super::options::ReportOptions;
@@ -45,7 +46,7 @@ impl RunReport<'_> {
         Ok(())
     }
 
-    /// Writes the results, the HTML report, and the `JUnit` and Markdown files if they were requested.
+    /// Writes the results, the HTML report, and the JSON, `JUnit` and Markdown files if they were requested.
     pub fn write_files(&self, options: &ReportOptions, store: &mut RunFolder) {
         let _activity = Activity::begin("writing the report");
         let Self { outcome, config, findings, .. } = self;
@@ -59,7 +60,9 @@ impl RunReport<'_> {
         let mut suite = Suite::of_run(config, assessment.map(|_| seconds(outcome)), checks, broken, explained);
         suite.output.extend(assessment.into_iter().flat_map(|it| self.errors().chain(advisory_findings(it))));
         let markdown = RunSummary { config, assessment, broken, explained };
-        let errors = [junit::write(&[suite], options.junit.as_deref()), markdown.write(options.markdown.as_deref())];
+        let json = json_lines::append(options.json_file.as_deref(), || self.edn.to_json());
+        let errors =
+            [json, junit::write(&[suite], options.junit.as_deref()), markdown.write(options.markdown.as_deref())];
         errors.into_iter().flatten().for_each(|error| store.record_error(error));
     }
 

@@ -24,7 +24,7 @@ use tz::{DateTime, TimeZone};
 
 use super::{Run, page};
 
-/// The folder that holds all runs, relative to the current directory.
+/// The folder that holds all runs unless `--store` names another, relative to the current directory.
 pub const ROOT: &str = "store";
 
 /// The file that records why a run could not start.
@@ -273,6 +273,10 @@ impl RunFolder {
     fn update_link(&mut self, name: &str) {
         self.attempt(|store| {
             let link = store.root.join(name);
+            // `--store` may name a folder that has files of the user's.
+            if link.symlink_metadata().is_ok_and(|file| file.is_file()) {
+                return Err(error_for("replace", &link)(io::Error::other("it is a file, not a link of gloomers")));
+            }
             let start = store.folder.file_name().unwrap_or_default();
             let target = if name.contains('/') { start.into() } else { Path::new(&store.workload).join(start) };
             let temporary = store.folder.join(".link");

@@ -16,6 +16,7 @@ use gossip_gloomers_simulator::cluster::assertions::Assertions;
 use gossip_gloomers_simulator::judge::Failure;
 use gossip_gloomers_simulator::runner::TestConfig;
 
+use super::replay::Replay;
 use super::undecided::UndecidedCase;
 use crate::time_limit::time_limit;
 
@@ -88,10 +89,11 @@ pub(crate) fn print_command_on_panic() {
 #[must_use]
 pub fn run_case(
     config: &TestConfig,
+    replay: &Replay,
     check_timeout: Option<Duration>,
     is_canceled: &IsCanceled<'_>,
 ) -> Option<CaseOutcome> {
-    COMMAND.replace(config.command(None));
+    COMMAND.replace(replay.command(config));
     let budget = || check_timeout.map_or(SearchBudget::Steps, time_limit);
     let JudgedRun { outcome, judgement } = run_and_judge_within(config, None, budget, is_canceled).ok()?;
     let results = judgement.assessment().map(|assessment| &assessment.results);
@@ -99,7 +101,7 @@ pub fn run_case(
     Some(CaseOutcome {
         failure: judgement.failure(),
         is_undecided: judgement.verdict() == Verdict::Unknown,
-        undecided_case: judgement.assessment().and_then(|it| UndecidedCase::of(config, it)),
+        undecided_case: judgement.assessment().and_then(|it| UndecidedCase::of(config, replay, it)),
         is_inexact: outcome.extended.virtual_time && !outcome.extended.is_exact,
         operations: outcome.history.invocation_count(),
         succeeded: outcome.history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok).count(),
@@ -112,15 +114,18 @@ pub fn run_case(
 /// Shrinks a failing test, keeping at least `min_nodes` nodes. If canceled, returns the smallest test found so far.
 pub(super) fn shrink_case(
     config: &TestConfig,
+    replay: &Replay,
     failure: &Failure,
     min_nodes: usize,
     is_canceled: &IsCanceled<'_>,
 ) -> ShrunkFailure {
     let original = OriginalFailure { config, signature: &failure.signature };
     let try_variant = |variant: &TestConfig, max_work| {
-        COMMAND.replace(variant.command(None));
+        COMMAND.replace(replay.command(variant));
         original.try_variant(variant, max_work, is_canceled, |_, failure| failure)
     };
+    // A scenario refers to nodes and services by their positions, which removing a node would change.
+    let min_nodes = if config.scenario.steps().is_empty() { min_nodes } else { config.nodes.len() };
     let max_tries = if config.has_programs() { MAX_TRIES_FOR_PROGRAMS } else { MAX_TRIES };
     // Use one thread, because the swarm already shrinks several failures in parallel.
     let mut trials = Trials::new(&try_variant, Limits { runs: max_tries - TRIES_FOR_FAULTS, budget: None, threads: 1 });

@@ -49,7 +49,6 @@ impl Swarm {
         let is_large = rng.random_ratio(1, LARGE_ONE_IN) && large_clusters;
         let nodes = if is_large { LARGE_CLUSTER } else { rng.random_range(2..=max_nodes) };
         let nodes = self.cluster_size(nodes);
-        let warm_up = self.overrides.warm_up.unwrap_or_default();
         let (mean_ms, shape) = (one_of(&LATENCIES_MS, rng), one_of(&SHAPES, rng));
         let is_allowed = |fault: &Fault| self.faults.as_ref().is_none_or(|allowed| allowed.contains(fault));
         let default = TestConfig::default();
@@ -57,28 +56,27 @@ impl Swarm {
             workload: self.workload,
             subject: self.subject.clone(),
             arguments: self.arguments.clone(),
-            client: self.overrides.client.clone(),
+            client: self.overrides.test.client.clone(),
             nodes: TestConfig::numbered_nodes(nodes),
             concurrency: threads * nodes,
             latency: Latency { shape, mean_ms },
             rate: one_of(&RATES, rng),
-            time_limit: self.main_phase(warm_up, rng.random_range(SECONDS)),
+            time_limit: self.main_phase(rng.random_range(SECONDS)),
             delivery: one_of(&DELIVERIES, rng),
-            loss: self.loss.unwrap_or(probability(rng)),
-            duplication: self.duplication.unwrap_or(if duplication { probability(rng) } else { 0.0 }),
+            loss: probability(rng),
+            duplication: if duplication { probability(rng) } else { 0.0 },
             nemesis: faults.iter().copied().filter(|_| rng.random()).filter(is_allowed).collect(),
             nemesis_interval: Duration::from_millis(100 * rng.random_range(10..=40)),
             consistency_models: model.map_or(default.consistency_models, |model| vec![model.to_owned()]),
             durable: self.durable,
-            power_loss: self.power_loss,
             virtual_time: true,
             rules: RULES,
             seed,
             ..default
         };
-        config.jitter = self.jitter.or(one_of(&JITTERS, rng)).unwrap_or(config.default_jitter());
+        config.jitter = one_of(&JITTERS, rng).unwrap_or(config.default_jitter());
         let processors = one_of(&PROCESSORS, rng);
-        config.processors = self.processors.unwrap_or(if config.has_programs() { processors } else { 1 });
+        config.processors = if config.has_programs() { processors } else { 1 };
         let is_named = |fault: &Fault| self.faults.as_ref().is_some_and(|named| named.contains(fault));
         let others = Fault::ALL.into_iter().filter(|fault| !Fault::STANDARD.contains(fault));
         config.nemesis.extend(others.filter(|_| rng.random()).filter(is_named));
@@ -89,7 +87,7 @@ impl Swarm {
     fn rules(&self) -> SwarmRules {
         let rules = self.workload.descriptor().swarm;
         let for_client_programs = SwarmRules { model: rules.model, ..SwarmRules::FOR_CLIENT_PROGRAMS };
-        if self.overrides.client.is_some() { for_client_programs } else { rules }
+        if self.overrides.test.client.is_some() { for_client_programs } else { rules }
     }
 
     /// Maps a random cluster size into the range that `--node-count` allows.
@@ -97,10 +95,12 @@ impl Swarm {
         self.nodes.as_ref().map_or(random, |range| range.start() + random % range.clone().count())
     }
 
-    /// Returns the length of the main phase. A random length comes on top of the warm-up, in whole seconds.
-    fn main_phase(&self, warm_up: Duration, random_seconds: u64) -> Duration {
-        let warm_up = warm_up.as_secs().saturating_add((warm_up.subsec_nanos() > 0).into());
-        Duration::from_secs(self.time_limit.unwrap_or(warm_up.saturating_add(random_seconds)))
+    /// Returns a random length for the main phase. It comes on top of the warm-up and the scenario, in whole seconds.
+    fn main_phase(&self, random_seconds: u64) -> Duration {
+        let TestConfig { warm_up, scenario, .. } = &self.overrides.test;
+        let start = scenario.steps().last().map_or(*warm_up, |step| step.at.max(*warm_up));
+        let start = start.as_secs().saturating_add((start.subsec_nanos() > 0).into());
+        Duration::from_secs(start.saturating_add(random_seconds))
     }
 
     /// Applies the user's options, and adapts the random values that would conflict with them.
@@ -109,10 +109,10 @@ impl Swarm {
         self.overrides.apply(config);
         // Only a constant latency can have a mean of zero.
         if config.latency.mean_ms == 0 && config.latency.shape != Shape::Constant {
-            match (self.overrides.latency_shape, self.overrides.latency_ms) {
-                (None, _) => config.latency.shape = Shape::Constant,
-                (Some(_), None) => config.latency.mean_ms = 1,
-                (Some(_), Some(_)) => {}
+            match (self.overrides.has("latency-dist"), self.overrides.has("latency")) {
+                (false, _) => config.latency.shape = Shape::Constant,
+                (true, false) => config.latency.mean_ms = 1,
+                (true, true) => {}
             }
         }
         if config.nemesis.is_empty() {
@@ -130,7 +130,7 @@ impl Swarm {
                 nodes: TestConfig::numbered_nodes(nodes),
                 concurrency: rules.threads * nodes,
                 rate: RATES[RATES.len() - 1],
-                time_limit: self.main_phase(self.overrides.warm_up.unwrap_or_default(), *SECONDS.end()),
+                time_limit: self.main_phase(*SECONDS.end()),
                 nemesis: self.faults.clone().unwrap_or_else(|| rules.faults.to_vec()),
                 ..self.config(0)
             };
@@ -203,7 +203,7 @@ mod tests {
     fn a_program_always_has_jitter_unless_the_swarm_turns_it_off() {
         let swarm = Swarm { subject: NodeSource::Program("node".into()), ..Swarm::of(WorkloadKind::GCounter) };
         assert!((0..100).all(|seed| swarm.config(seed).jitter != Jitter::None));
-        let swarm = Swarm { jitter: Some(Jitter::None), ..swarm };
+        let swarm = Swarm { overrides: crate::swarm::tests::overrides(&[("jitter", "none")]), ..swarm };
         assert!((0..100).all(|seed| swarm.config(seed).jitter == Jitter::None));
     }
 

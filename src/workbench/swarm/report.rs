@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::case::{CaseOutcome, ShrunkFailure};
 use super::coverage::Coverage;
+use super::replay::Replay;
 use super::rows::{write_command, write_row};
 use super::seeds::{SwarmCase, UNLIMITED};
 use super::undecided::UndecidedCase;
@@ -45,9 +46,9 @@ pub struct FailedCase {
 }
 
 impl FailedCase {
-    pub(super) fn of(config: &TestConfig, failure: &Failure) -> Self {
+    pub(super) fn of(config: &TestConfig, replay: &Replay, failure: &Failure) -> Self {
         let signature = Some(failure.signature.clone());
-        Self { case: SwarmCase::of(config), failure: failure.to_string(), signature, shrunk: None }
+        Self { case: SwarmCase::of(config, replay), failure: failure.to_string(), signature, shrunk: None }
     }
 
     fn notes(&self) -> impl Iterator<Item = String> {
@@ -103,7 +104,7 @@ pub struct ExtraFault {
 }
 
 impl ShrunkCase {
-    fn of(ShrunkFailure { config, failure, needs, tries }: ShrunkFailure) -> Self {
+    fn of(ShrunkFailure { config, failure, needs, tries }: ShrunkFailure, replay: &Replay) -> Self {
         let is_extra = |fault: &FaultKind| *fault != FaultKind::USED_BY_CHALLENGES && config.client.is_none();
         let extra = needs.into_iter().filter(is_extra).map(|fault| {
             let left_out_by = match fault {
@@ -113,7 +114,13 @@ impl ShrunkCase {
             ExtraFault { fault: fault.to_string(), left_out_by }
         });
         let Failure { signature, description: failure } = failure;
-        Self { case: SwarmCase::of(&config), failure, signature: Some(signature), tries, extra_faults: extra.collect() }
+        Self {
+            case: SwarmCase::of(&config, replay),
+            failure,
+            signature: Some(signature),
+            tries,
+            extra_faults: extra.collect(),
+        }
     }
 
     /// Returns a note for each extra fault.
@@ -224,14 +231,16 @@ impl SwarmReport {
             costliest: Vec::new(),
             assertions: None,
         };
-        let mut shrunk = shrunk.into_iter().map(ShrunkCase::of);
+        let mut shrunk = shrunk.into_iter().map(|shrunk| ShrunkCase::of(shrunk, &swarm.replay));
         for (seed, outcome) in outcomes {
             let config = swarm.config(*seed);
             if let Some(failure) = &outcome.failure {
-                report.failures.push(FailedCase { shrunk: shrunk.next(), ..FailedCase::of(&config, failure) });
+                report
+                    .failures
+                    .push(FailedCase { shrunk: shrunk.next(), ..FailedCase::of(&config, &swarm.replay, failure) });
                 continue;
             }
-            let case = SwarmCase::of(&config);
+            let case = SwarmCase::of(&config, &swarm.replay);
             report.stalest.extend(outcome.staleness_ms.map(|value| Measured { case: case.clone(), value }));
             let messages = outcome.messages.filter(|messages| *messages > 0.0);
             report.costliest.extend(messages.map(|value| Measured { case, value }));
@@ -359,7 +368,7 @@ impl SwarmReport {
         let valid = junit::Case { name: format!("valid seeds ({valid})"), result: CaseResult::Passed };
         Suite {
             name: format!("gloomers.swarm.{}", self.workload),
-            seed: self.first_seed,
+            seed: Some(self.first_seed),
             seconds: None,
             cases: failed.chain(undecided).chain(incomplete).chain([valid]).collect(),
             output: self.assertions.iter().flat_map(Coverage::lines).collect(),

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use gossip_gloomers_simulator::runner::TestConfig;
 
+use super::replay::Replay;
+
 /// The maximum number of shards.
 pub const MAX_SHARDS: u64 = 100_000;
 
@@ -114,8 +116,8 @@ pub struct SwarmCase {
 }
 
 impl SwarmCase {
-    pub(super) fn of(config: &TestConfig) -> Self {
-        Self { seed: config.seed, command: config.command(None) }
+    pub(super) fn of(config: &TestConfig, replay: &Replay) -> Self {
+        Self { seed: config.seed, command: replay.command(config) }
     }
 }
 

@@ -17,17 +17,26 @@ fn swarm(workload: WorkloadKind, seeds: u64, jobs: usize) -> Swarm {
     Swarm { seeds: Seeds { count: seeds, ..swarm.seeds.clone() }, jobs, ..swarm }
 }
 
+/// Returns the overrides that give each named option a value.
+pub(super) fn overrides(values: &[(&str, &str)]) -> Overrides {
+    let value = |name| values.iter().filter(|(other, _)| *other == name).map(|(_, text)| (*text).to_owned()).collect();
+    let (overrides, refused) = Overrides::read(TestConfig::default(), |option| value(option.name));
+    assert!(refused.is_empty(), "{refused:?}");
+    overrides
+}
+
 fn report(swarm: &Swarm) -> SwarmReport {
     swarm.run(&|_| {}, &|_| false, &|| false)
 }
 
 fn failure(config: &TestConfig) -> Option<Failure> {
-    run_case(config, None, &|| false).expect("the test is never canceled").failure
+    run_case(config, &Replay::default(), None, &|| false).expect("the test is never canceled").failure
 }
 
 /// Generates the test for a seed with the given cluster size and no latency, loss or duplication.
 fn generated(workload: WorkloadKind, seed: u64, nodes: usize) -> TestConfig {
-    let swarm = Swarm { nodes: Some(nodes..=nodes), loss: Some(0.0), duplication: Some(0.0), ..Swarm::of(workload) };
+    let overrides = overrides(&[("loss", "0"), ("duplication", "0")]);
+    let swarm = Swarm { nodes: Some(nodes..=nodes), overrides, ..Swarm::of(workload) };
     TestConfig { latency: TestConfig::default().latency, delivery: Delivery::Held, ..swarm.config(seed) }
 }
 

@@ -5,6 +5,7 @@ use gossip_gloomers_simulator::judge::{AssertionsReport, Assessment, Check};
 use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 
+use super::replay::Replay;
 use super::seeds::SwarmCase;
 use crate::report::junit::{CaseResult, FailureDetails};
 use crate::report::markdown;
@@ -22,12 +23,12 @@ pub struct UndecidedCase {
 
 impl UndecidedCase {
     /// Describes a test if its verdict is unknown for one of these reasons.
-    pub(super) fn of(config: &TestConfig, assessment: &Assessment) -> Option<Self> {
+    pub(super) fn of(config: &TestConfig, replay: &Replay, assessment: &Assessment) -> Option<Self> {
         let added = assessment.not_passed().find(|outcome| matches!(outcome.check, Check::Checker | Check::Assertions));
         // A client program may never give the checker anything to check, which the user has to learn.
         let outcome = added.or_else(|| assessment.not_passed().next().filter(|_| config.client.is_some()))?;
         (assessment.verdict == Verdict::Unknown).then(|| Self {
-            case: SwarmCase::of(config),
+            case: SwarmCase::of(config, replay),
             reason: outcome.why.clone(),
             is_broken: assessment.results.has_broken_checker()
                 || assessment.results.assertions.as_ref().is_some_and(AssertionsReport::is_incomplete),

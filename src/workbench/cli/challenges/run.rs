@@ -8,7 +8,6 @@ use gossip_gloomers_checker::quote::shell_word;
 use gossip_gloomers_simulator::cluster::Halt;
 use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
 use gossip_gloomers_simulator::judge::{Judgement, judge};
-use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::runner::{HostResources, TestConfig, TestError, Unwatched, execute};
 
 use super::programs::{Program, Programs};
@@ -27,13 +26,14 @@ pub(super) struct ChallengeRunner {
     pub(super) seed: u64,
     /// Whether processes run in real time.
     pub(super) real: bool,
-    /// Overrides the default jitter in virtual time.
-    pub(super) jitter: Option<Jitter>,
+    /// Further arguments for every test, such as `--jitter busy`.
+    pub(super) options: Vec<String>,
     /// The Ctrl-C handler. Present only when the nodes run as separate processes.
     pub(super) interrupts: Option<SignalHandlers>,
 }
 
 /// The result of running, or trying to run, one challenge.
+#[derive(Clone)]
 pub(super) struct ChallengeRun {
     /// The challenge, with the limits that apply to this run.
     pub(super) challenge: Challenge,
@@ -47,6 +47,7 @@ pub(super) struct ChallengeRun {
 }
 
 /// The reason why a challenge has no result.
+#[derive(Clone)]
 pub(super) enum NotRun {
     NoProgram,
     Interrupted,
@@ -72,6 +73,27 @@ impl ChallengeRun {
             Err(NotRun::Interrupted) => INTERRUPTED,
             Err(NotRun::Failed(_)) => BROKEN,
         }
+    }
+
+    /// Formats the result as one line of JSON. `submission` names the folder of the programs, if there are several.
+    pub(super) fn to_json(&self, submission: Option<&str>) -> String {
+        let Self { challenge, replay, result, .. } = self;
+        let (grade, _) = Grade::of(challenge, result.as_ref().map_err(NotRun::grade)).name_and_mark();
+        let reason = match result {
+            Ok(result) => (!challenge.is_met(result)).then(|| result.against(challenge)),
+            Err(NotRun::Failed(why)) => Some(why.clone()),
+            Err(NotRun::NoProgram | NotRun::Interrupted) => None,
+        };
+        let line = serde_json::json!({
+            "challenge": challenge.name,
+            "submission": submission,
+            "result": grade,
+            "reason": reason,
+            "measured": result.as_ref().ok().map(|result| result.metrics),
+            "limits": challenge.limits,
+            "command": (!matches!(result, Err(NotRun::NoProgram))).then_some(replay),
+        });
+        line.to_string()
     }
 
     /// Converts the result to a test case for `--junit`.
@@ -147,9 +169,7 @@ impl ChallengeRunner {
             words.extend((!self.real).then(|| "--virtual-time".to_owned()));
             arguments.extend_from_slice(&program.arguments);
         }
-        if let Some(jitter) = self.jitter {
-            words.extend(["--jitter".to_owned(), jitter.name().to_owned()]);
-        }
+        words.extend_from_slice(&self.options);
         words.extend((!arguments.is_empty()).then(|| "--".to_owned()));
         words.extend(arguments);
         words

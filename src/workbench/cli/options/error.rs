@@ -1,76 +1,39 @@
 //! Errors in command-line arguments.
 
-use std::fmt::Display;
-use std::io;
+use std::fmt::{self, Display};
+
+use clap::builder::StyledStr;
 
 use gossip_gloomers_checker::quote::one_line;
-use gossip_gloomers_simulator::runner::requirement;
-use gossip_gloomers_simulator::scenario::{ActionError, ScenarioError};
-use gossip_gloomers_simulator::workload::UnknownWorkload;
 
-use crate::swarm::ShardError;
-
-/// The reason why an option's value is invalid. As in Maelstrom, the message is printed after the option and its value.
-///
-/// A `hint` is either empty or a suggestion from [`did_you_mean`](super::did_you_mean).
-#[derive(Debug, thiserror::Error)]
-pub(in crate::cli) enum ValueError {
-    /// The value of the named numeric option is malformed or out of range.
-    #[error("{}", requirement(.0))]
-    Number(&'static str),
-    #[error("Must be {choices}{hint}")]
-    Choice { choices: String, hint: String },
-    #[error("Must be an integer from 0 to {}", u64::MAX)]
-    Seed,
-    #[error("Must be a non-negative integer")]
-    Count,
-    #[error("Must be a number of seconds from 0 to one billion")]
-    Timeout,
-    #[error("Must be a positive integer or a range such as 3-5")]
-    NodeRange,
-    #[error("Must be a duration such as 90s, 10m or 2h")]
-    TimeBudget,
-    #[error(transparent)]
-    Shard(#[from] ShardError),
-    #[error("Cannot read the file: {0}")]
-    Unreadable(#[from] io::Error),
-    #[error(transparent)]
-    Scenario(#[from] ScenarioError),
-    #[error(transparent)]
-    Time(#[from] ActionError),
-    /// An error message from the parser for this kind of value.
-    #[error("{0}")]
-    Parser(String),
+/// The reason why a command line is not executed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Rejection {
+    /// The user asked for this help or version text. The exit status is 0.
+    Help(StyledStr),
+    /// No command was given, so this help text is printed. The exit status is 254.
+    NoCommand(StyledStr),
+    /// The arguments have these errors. The exit status is 254.
+    Errors(Vec<String>),
 }
 
-impl ValueError {
-    pub(in crate::cli) fn parser(error: impl Display) -> Self {
-        Self::Parser(error.to_string())
+impl Rejection {
+    /// Rejects a command line with a single error.
+    pub(in crate::cli) fn error(error: impl Display) -> Self {
+        Self::Errors(vec![error.to_string()])
     }
 }
 
-/// An error in one argument. The message is complete on its own.
-#[derive(Debug, thiserror::Error)]
-pub(in crate::cli) enum ArgumentError {
-    /// An option has an invalid value. The message uses Maelstrom's wording.
-    #[error("Failed to validate \"--{option} {}\": {reason}", one_line(.text))]
-    InvalidValue { option: &'static str, text: String, reason: ValueError },
-    #[error("{error}{hint}")]
-    UnknownWorkload { error: UnknownWorkload, hint: String },
-    /// A workload or an executable was given as a positional argument.
-    #[error("Unexpected argument {argument}; did you mean {option} {argument}?")]
-    MissingOption { option: &'static str, argument: String },
-    /// The built-in node rejected its arguments with this message.
-    #[error("{0}")]
-    RejectedByNode(String),
+impl Display for Rejection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Help(help) | Self::NoCommand(help) => help.fmt(f),
+            Self::Errors(errors) => f.write_str(&errors.join("; ")),
+        }
+    }
 }
 
-impl ArgumentError {
-    pub(in crate::cli) fn invalid(option: &'static str, text: &str, reason: ValueError) -> Self {
-        Self::InvalidValue { option, text: text.to_owned(), reason }
-    }
-
-    pub(super) fn rejected_by_node(error: impl Display) -> Self {
-        Self::RejectedByNode(error.to_string())
-    }
+/// Formats Maelstrom's message for an invalid value.
+pub(super) fn invalid(option: &str, text: &str, reason: impl Display) -> String {
+    format!("Failed to validate \"--{option} {}\": {reason}", one_line(text))
 }

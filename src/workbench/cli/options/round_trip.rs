@@ -6,6 +6,7 @@ use gossip_gloomers_simulator::cluster::can_trace;
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::network::{Delivery, Latency, Shape};
+use gossip_gloomers_simulator::runner::options::{self, TestOption};
 use gossip_gloomers_simulator::runner::{ClientProgram, NodeSource, Rules, Server, TestConfig};
 use gossip_gloomers_simulator::scenario::Scenario;
 use gossip_gloomers_simulator::workload::WorkloadKind;
@@ -13,7 +14,7 @@ use gossip_gloomers_simulator::workload::topology::Topology;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 
-use super::read;
+use super::{TestOptions, read};
 use crate::cli::{Command, ReportingCommand, command};
 use crate::swarm::Swarm;
 
@@ -171,5 +172,55 @@ fn the_command_for_a_swarm_seed_parses_back_to_the_same_test() {
                 if config.nemesis.is_empty() { read.nemesis_interval } else { config.nemesis_interval };
             assert_eq!(read, TestConfig { nemesis_interval, ..config });
         }
+    }
+}
+
+/// Command lines that together meet what any option needs of the others.
+const SETTINGS: [&str; 3] = [
+    "-w broadcast --virtual-time --latency 5 --nemesis partition",
+    "-w echo --bin ./node",
+    "-w g-set --virtual-time --client c --server s --ready 1",
+];
+
+/// Returns the test of `setting` with the example of each of the `options` added, or `None` if that is not valid.
+fn with_examples(setting: &str, options: &[&TestOption]) -> Option<TestConfig> {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let example = |option: &&TestOption| {
+        let file = folder.path().join(option.name);
+        std::fs::write(&file, option.example).expect("the write succeeds");
+        option.words(if option.reads_file { file.display().to_string() } else { option.example.to_owned() })
+    };
+    let words = setting.split(' ').map(str::to_owned).chain(options.iter().flat_map(example));
+    let config = TestOptions::parse(words.map(Into::into)).ok()?.config;
+    // The nemesis interval is not printed when there are no faults.
+    let nemesis_interval =
+        if config.nemesis.is_empty() { TestConfig::default() } else { config.clone() }.nemesis_interval;
+    Some(TestConfig { nemesis_interval, ..config })
+}
+
+#[test]
+fn the_example_of_every_option_changes_a_test_and_survives_printing() {
+    for option in options::all() {
+        let changed =
+            |setting| with_examples(setting, &[option]).filter(|it| Some(it) != with_examples(setting, &[]).as_ref());
+        let configs: Vec<_> = SETTINGS.into_iter().filter_map(changed).collect();
+        // Without a tracer, the settings that run a program in virtual time are not valid.
+        assert!(!configs.is_empty() || can_trace().is_err(), "the example of --{} changes no test", option.name);
+        for config in configs {
+            assert_eq!(read_back(&config), config, "--{}", option.name);
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(100))]
+    #[test]
+    fn the_examples_of_several_options_survive_printing(
+        setting in select(&SETTINGS[..]),
+        options in subsequence(options::all().collect::<Vec<_>>(), 2..8),
+    ) {
+        let config = with_examples(setting, &options);
+        prop_assume!(config.is_some());
+        prop_assert_eq!(config.as_ref().map(read_back), config);
     }
 }

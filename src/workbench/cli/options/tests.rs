@@ -92,7 +92,7 @@ fn nodes_are_ordered_by_file_then_list_then_individual_options() {
     assert_eq!(errors("-w echo --nodes-file /nonexistent").len(), 1);
     assert_eq!(
         parse("-w echo --nodes-file /dev/null").expect("valid input").notes,
-        ["--nodes-file /dev/null lists no nodes"]
+        ["--nodes-file /dev/null: the file lists no nodes"]
     );
     assert_eq!(valid_config("-w echo --nodes x,y,,").nodes, ["x", "y"], "Maelstrom drops trailing empty elements");
 }
@@ -242,6 +242,63 @@ fn numbers_outside_their_range_are_rejected() {
     assert_eq!(valid_config("-w echo --rate 1e2 --time-limit +7").rate.to_bits(), 100.0_f64.to_bits());
     assert_eq!(valid_config("-w echo --nemesis-interval 0.5").nemesis_interval, Duration::from_millis(500));
     assert_eq!(valid_config("-w echo --init-timeout 0.5").init_timeout, Duration::from_millis(500));
+}
+
+#[test]
+fn every_duration_takes_a_unit_and_a_bare_number_keeps_its_meaning() {
+    for (option, bare, spellings) in [
+        ("time-limit", "90", ["90s", "1.5m", "90000ms", "0.025h"]),
+        ("latency", "100", ["100ms", "0.1s", "100000us", "100.0ms"]),
+        ("init-timeout", "1.5", ["1.5s", "1500ms", "0.025m", "3/2"]),
+        ("client-timeout", "1.5", ["1.5s", "1500ms", "0.025m", "3/2"]),
+        ("nemesis-interval", "1.5", ["1.5s", "1500ms", "0.025m", "3/2"]),
+        ("warm-up", "1.5", ["1.5s", "1500ms", "0.025m", "3/2"]),
+        ("check-timeout", "1.5", ["1.5s", "1500ms", "0.025m", "3/2"]),
+        ("until", "90s", ["90000ms", "1.5m", "0.025h", "9e1s"]),
+    ] {
+        let with = |value: &str| parse(&format!("-w echo --virtual-time --{option} {value}")).expect("valid input");
+        assert_ne!(Ok(with(bare)), parse("-w echo --virtual-time"), "{option}");
+        for spelling in spellings {
+            assert_eq!(with(spelling), with(bare), "--{option} {spelling}");
+        }
+        for bad in ["soon", "1d", "-1s", "s", "infs", "1e99h"] {
+            let [error] = &*errors(&format!("-w echo --virtual-time --{option} {bad}")) else {
+                panic!("{option} {bad}")
+            };
+            assert!(error.contains(": Must be a duration such as 500ms, 1.5s, 2m or 1h"), "{error}");
+        }
+    }
+}
+
+#[test]
+fn a_duration_is_never_rounded_to_the_unit_of_its_option() {
+    let config = valid_config("-w echo --time-limit 1500ms");
+    assert_eq!(config.time_limit, Duration::from_millis(1500));
+    assert!(config.command(None).ends_with(" --time-limit 1.5s"));
+    for (line, reason) in [
+        ("--latency 1500us", "Must be a whole number of milliseconds"),
+        ("--latency 1.5", "or a whole number of milliseconds"),
+        ("--time-limit 1.5", "or a whole number of seconds"),
+        ("--virtual-time --until 5", "Must be a duration"),
+    ] {
+        assert!(errors(&format!("-w echo {line}"))[0].contains(reason), "{line}");
+    }
+}
+
+#[test]
+fn the_spellings_of_other_commands_mean_the_same() {
+    for (theirs, ours) in [
+        ("--nemesis none", ""),
+        ("--virtual-time --real", ""),
+        ("--real --virtual-time", "--virtual-time"),
+        ("--strict --strict=false --quiet=true", "--quiet"),
+        ("--first-seed 3 --seeds 2", "--seed 3 --test-count 2"),
+        ("--markdown-file a", "--markdown a"),
+    ] {
+        let expected = parse(&format!("-w echo {ours}")).expect("valid input");
+        assert_eq!(parse(&format!("-w echo {theirs}")), Ok(expected), "{theirs}");
+    }
+    assert!(Simulation::command("-w echo --real").is_err());
 }
 
 /// Returns `command` and all its subcommands, each with the arguments that select it.

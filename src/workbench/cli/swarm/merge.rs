@@ -7,14 +7,15 @@ use clap::Args;
 use gossip_gloomers_checker::format;
 use gossip_gloomers_checker::text_file;
 
-use super::{ReportFiles, finish};
-use crate::cli::options::Rejection;
+use super::{finish, with_json_alias};
+use crate::cli::options::{Rejection, ReportFiles, change};
 use crate::cli::output::warn;
 use crate::cli::{Output, reject};
 use crate::swarm::{MergeError, SwarmReport};
 
 /// Combine the reports from the shards of a swarm into one report
 #[derive(Debug, Args)]
+#[command(mut_args = change("json_file", with_json_alias))]
 pub(super) struct MergeArguments {
     /// The shard reports, as written by --json
     #[arg(value_name = "FILES", required = true)]

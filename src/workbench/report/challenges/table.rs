@@ -87,7 +87,7 @@ impl Grade {
         [Self::Met, Self::Missed, Self::Invalid, Self::Unknown, Self::NoProgram, Self::NotRun];
 
     /// Grades an attempt. If there was no attempt, returns the grade that `attempt` holds.
-    pub(super) fn of(challenge: &Challenge, attempt: Result<&ChallengeResult, Self>) -> Self {
+    pub fn of(challenge: &Challenge, attempt: Result<&ChallengeResult, Self>) -> Self {
         match attempt {
             Ok(attempt) if challenge.is_met(attempt) => Self::Met,
             Ok(ChallengeResult { verdict: Verdict::True, .. }) => Self::Missed,
@@ -98,7 +98,7 @@ impl Grade {
     }
 
     /// Returns the grade's name and its single-character mark for narrow tables.
-    pub(super) const fn name_and_mark(self) -> (&'static str, &'static str) {
+    pub const fn name_and_mark(self) -> (&'static str, &'static str) {
         match self {
             Self::Met => ("met", "+"),
             Self::Missed => ("missed", "o"),

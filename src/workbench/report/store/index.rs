@@ -21,6 +21,9 @@ use crate::report::escape::Escaped;
 /// The maximum number of runs in the list; the newest are kept.
 const MAX_RUNS: usize = 500;
 
+/// The part of [`HEAD`] by which the page of any release is recognized.
+const TITLE: &str = "<title>gloomers: runs</title>";
+
 /// The file in a run's folder that holds its row.
 pub(super) const ROW: &str = "index.json";
 
@@ -63,15 +66,25 @@ pub(super) fn update(root: &Path, folder: &Path) -> io::Result<()> {
     // On a file system without locks, one of two simultaneous runs may be missing from the page until the next run.
     let lock = File::open(root)?;
     retry_on_intr(|| flock(&lock, FlockOperation::LockExclusive)).ok();
-    let temporary = folder.join(".index.html");
+    let (temporary, index) = (folder.join(".index.html"), root.join("index.html"));
+    if is_foreign(&index) {
+        return Err(io::Error::other("gloomers did not write this page, so it is kept; choose another --store"));
+    }
     fs::write(&temporary, page(root)?)?;
-    fs::rename(&temporary, root.join("index.html"))
+    fs::rename(&temporary, index)
+}
+
+/// Returns whether `index` is a page of the user's, which it may be in a folder that `--store` names.
+fn is_foreign(index: &Path) -> bool {
+    let text = index.is_file().then(|| fs::read(index).ok()).flatten().unwrap_or_default();
+    !text.is_empty() && memchr::memmem::find(&text, TITLE.as_bytes()).is_none()
 }
 
 fn page(root: &Path) -> io::Result<String> {
     let mut entries = Vec::new();
     for workload in folders(root)? {
-        for name in folders(&root.join(&workload))? {
+        // The store may share its folder with others that cannot be read.
+        for name in folders(&root.join(&workload)).unwrap_or_default() {
             if let Some(start_ns) = parse_start(&name) {
                 entries.push(Entry { workload: workload.clone(), name, start_ns });
             }

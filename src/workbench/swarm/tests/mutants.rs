@@ -37,7 +37,7 @@ pub(super) fn assert_found(workload: WorkloadKind, mutant: NodeSource, seeds: u6
     let first = found.failures.first().unwrap_or_else(|| panic!("the swarm did not find the bug\n{found}"));
     let config = swarm.config(first.case.seed);
     let original = failure(&config).expect("the failure reproduces");
-    let shrunk = shrink_case(&config, &original, MIN_NODES, &|| false);
+    let shrunk = shrink_case(&config, &swarm.replay, &original, MIN_NODES, &|| false);
     let printed = first.shrunk.as_ref().expect("the first failures are shrunk");
     assert_eq!((&printed.case.command, printed.tries), (&shrunk.config.command(None), shrunk.tries));
     assert!(shrunk.tries > 0 && shrunk.tries <= MAX_TRIES);

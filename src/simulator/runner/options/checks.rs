@@ -1,0 +1,109 @@
+//! The options for the requirements that the checkers apply, and for the transactions that they check.
+
+use super::definition::Command::{Check, Swarm, Test};
+use super::definition::{Group, OPTION, TestOption};
+use super::values::{Refusal, be_positive, each, is_probability, number, one, parsed, set};
+use crate::workload::WorkloadKind;
+use gossip_gloomers_checker::check::Availability;
+
+/// The maximum number of active keys. All are held in memory, although nearly all operations use only about twenty of
+/// them.
+const MAX_KEYS: u64 = 1_000_000;
+/// The maximum number of operations in a transaction. At this length, a message is about a megabyte long.
+const MAX_TXN_LENGTH: u64 = 10_000;
+
+pub(super) const OPTIONS: &[TestOption] = &[
+    TestOption {
+        name: "availability",
+        value: Some("A"),
+        commands: &[Test, Swarm, Check],
+        group: Group::Verdict,
+        help: "Required availability: total, or a fraction from 0 to 1",
+        brief: Some("Required availability: total, or 0 to 1"),
+        choices: || vec!["total"],
+        example: "1/3",
+        read: |test, text| set(&mut test.availability, availability(text).map(Some)),
+        is_in_range: |test| !matches!(test.availability, Some(Availability::AtLeast(share)) if !is_probability(share)),
+        must: || "be total, or a number from 0 to 1".to_owned(),
+        show: |test| {
+            each(test.availability.map(|availability| match availability {
+                Availability::Total => "total".to_owned(),
+                Availability::AtLeast(share) => share.to_string(),
+            }))
+        },
+        ..OPTION
+    },
+    TestOption {
+        name: "consistency-models",
+        value: Some("M,..."),
+        commands: &[Test, Swarm, Check],
+        group: Group::Verdict,
+        help: "Consistency models to check; -w queue accepts exactly-once, and -w bank negative-balances",
+        brief: Some("Guarantees"),
+        default: Some("strict-serializable"),
+        other_defaults: &[
+            (Swarm, "strict-serializable, or read-committed with -w txn-rw-register"),
+            (Check, "strict-serializable, or without -w as in the run"),
+        ],
+        choices: WorkloadKind::model_names,
+        example: "read-committed , prefix",
+        read: |test, text| set(&mut test.consistency_models, models(text)),
+        show: |test| one(test.consistency_models.join(",")),
+        ..OPTION
+    },
+    TestOption {
+        name: "key-count",
+        value: Some("N"),
+        group: Group::Load,
+        help: "Number of keys in use at a time, for transaction and log workloads",
+        default: Some("10"),
+        example: "3",
+        read: |test, text| set(&mut test.key_count, parsed(text)),
+        is_in_range: |test| (1..=MAX_KEYS).contains(&test.key_count),
+        must: || be_positive(MAX_KEYS),
+        show: |test| one(test.key_count),
+        ..OPTION
+    },
+    TestOption {
+        name: "max-txn-length",
+        value: Some("N"),
+        group: Group::Load,
+        help: "Maximum number of operations per transaction",
+        default: Some("4"),
+        example: "2",
+        read: |test, text| set(&mut test.max_txn_length, parsed(text)),
+        is_in_range: |test| (1..=MAX_TXN_LENGTH).contains(&test.max_txn_length),
+        must: || be_positive(MAX_TXN_LENGTH),
+        show: |test| one(test.max_txn_length),
+        ..OPTION
+    },
+    TestOption {
+        name: "max-writes-per-key",
+        value: Some("N"),
+        group: Group::Load,
+        help: "Number of writes to a key before it is retired",
+        default: Some("16"),
+        example: "9",
+        read: |test, text| set(&mut test.max_writes_per_key, parsed(text)),
+        is_in_range: |test| test.max_writes_per_key > 0,
+        must: || be_positive(u64::MAX),
+        show: |test| one(test.max_writes_per_key),
+        ..OPTION
+    },
+];
+
+fn availability(text: &str) -> Result<Availability, Refusal> {
+    if text == "total" { Ok(Availability::Total) } else { number(text).map(Availability::AtLeast) }
+}
+
+/// Parses a comma-separated list of consistency models: `a,b` as in elle-cli, or `a , b` as in Maelstrom (protocol
+/// §4.6). An unknown name is rejected here because the test could not reach a verdict.
+fn models(text: &str) -> Result<Vec<String>, Refusal> {
+    let names: Vec<_> = text.split(',').map(|name| name.trim().to_owned()).collect();
+    let Err(problem) = WorkloadKind::check_models(None, &names) else { return Ok(names) };
+    let known = WorkloadKind::model_names();
+    Err(Refusal {
+        unknown: names.into_iter().find(|name| !known.contains(&name.as_str())),
+        ..Refusal::because(problem)
+    })
+}

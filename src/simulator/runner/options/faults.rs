@@ -1,0 +1,147 @@
+//! The options for random faults of the network, the nodes and the simulated machines.
+
+use super::definition::Command::{Challenges, Swarm, Test};
+use super::definition::{Group, OPTION, Printed, TestOption};
+use super::values::{
+    MAX_DURATION, Refusal, be_an_interval, be_positive, choice, is_interval, is_probability, list, number, one, parsed,
+    seconds, set,
+};
+use crate::nemesis::Fault;
+use crate::network::jitter::Jitter;
+
+/// The maximum number of CPUs that a program can see: the number of bits in one word of an affinity mask.
+const MAX_PROCESSORS: u32 = 64;
+
+pub(super) const OPTIONS: &[TestOption] = &[
+    TestOption {
+        name: "loss",
+        value: Some("P"),
+        group: Group::Faults,
+        help: "Probability that a message between servers is dropped, until the final heal",
+        default: Some("0"),
+        other_defaults: &[(Swarm, "random, 0 to 0.2")],
+        example: "1/3",
+        read: |test, text| set(&mut test.loss, number(text)),
+        is_in_range: |test| is_probability(test.loss),
+        must: || "be a number from 0 to 1".to_owned(),
+        show: |test| one(test.loss),
+        printed: Printed::If(|test| test.loss != 0.0),
+        ..OPTION
+    },
+    TestOption {
+        name: "duplication",
+        value: Some("P"),
+        group: Group::Faults,
+        help: "Probability that a message between servers is duplicated, until the final heal",
+        default: Some("0"),
+        other_defaults: &[(Swarm, "random, 0 to 0.2")],
+        example: "0.1",
+        read: |test, text| set(&mut test.duplication, number(text)),
+        is_in_range: |test| is_probability(test.duplication),
+        must: || "be a number from 0 to 1".to_owned(),
+        show: |test| one(test.duplication),
+        printed: Printed::If(|test| test.duplication != 0.0),
+        ..OPTION
+    },
+    TestOption {
+        name: "nemesis",
+        value: Some("F,..."),
+        group: Group::Faults,
+        help: "Faults to inject, or none: partition, one-way, kill, pause; in virtual time also slow (nodes), skew and \
+               clock-back (clocks), disk-error, disk-full, fsync-error and disk-stall",
+        brief: Some("Faults such as partition"),
+        default: Some("none"),
+        other_defaults: &[(
+            Swarm,
+            "random, from those of partition, one-way, kill, pause, slow and skew that apply to the workload",
+        )],
+        choices: || Fault::ALL.map(Fault::name).to_vec(),
+        example: "pause,kill,pause",
+        read: |test, text| set(&mut test.nemesis, faults(text)),
+        must: || format!("be none, or one or more of {}", Fault::ALL.map(Fault::name).join(", ")),
+        show: |test| one(Fault::list(&test.nemesis)),
+        ..OPTION
+    },
+    TestOption {
+        name: "nemesis-interval",
+        value: Some("S"),
+        group: Group::Faults,
+        help: "Mean time between nemesis operations",
+        default: Some("10s"),
+        other_defaults: &[(Swarm, "random, 1 to 4 s")],
+        example: "1/3",
+        read: |test, text| set(&mut test.nemesis_interval, seconds(text)),
+        is_in_range: |test| is_interval(test.nemesis_interval),
+        must: be_an_interval,
+        show: |test| one(test.nemesis_interval.as_secs_f64()),
+        printed: Printed::If(|test| !test.nemesis.is_empty()),
+        ..OPTION
+    },
+    TestOption {
+        name: "warm-up",
+        value: Some("S"),
+        group: Group::Faults,
+        help: "The part of the main phase that passes before the nemesis injects its first fault",
+        default: Some("0"),
+        example: "250us",
+        read: |test, text| set(&mut test.warm_up, seconds(text)),
+        is_in_range: |test| test.warm_up < MAX_DURATION,
+        must: || "be less than one billion seconds".to_owned(),
+        note: |test, _| {
+            let is_unused = test.nemesis.is_empty() && !test.warm_up.is_zero();
+            is_unused.then(|| "--warm-up has no effect without --nemesis".to_owned())
+        },
+        show: |test| one(test.warm_up.as_secs_f64()),
+        ..OPTION
+    },
+    TestOption {
+        name: "jitter",
+        value: Some("J"),
+        commands: &[Test, Swarm, Challenges],
+        group: Group::Clock,
+        help: "Delay processes and timers like a real machine: none, quiet or busy",
+        default: Some("quiet with --bin, --server or --client, otherwise none"),
+        other_defaults: &[
+            (Swarm, "random, and never none with --bin, --server or --client"),
+            (Challenges, "quiet for programs, otherwise none"),
+        ],
+        choices: || Jitter::ALL.map(Jitter::name).to_vec(),
+        example: "busy",
+        read: |test, text| set(&mut test.jitter, choice(&Jitter::ALL.map(|jitter| (jitter.name(), jitter)), text)),
+        must: || "be none, quiet or busy".to_owned(),
+        show: |test| one(test.jitter.name()),
+        printed: Printed::If(|test| test.jitter != test.default_jitter()),
+        ..OPTION
+    },
+    TestOption {
+        name: "processors",
+        value: Some("N"),
+        commands: &[Test, Swarm, Challenges],
+        group: Group::Clock,
+        help: "Number of CPUs that a program sees; with two or more, running threads are also preempted",
+        default: Some("1"),
+        other_defaults: &[(Swarm, "random, 1 or 4")],
+        example: "2",
+        read: |test, text| set(&mut test.processors, parsed(text)),
+        is_in_range: |test| (1..=MAX_PROCESSORS).contains(&test.processors),
+        must: || be_positive(MAX_PROCESSORS),
+        note: |test, _| {
+            let note = "--processors has no effect on built-in nodes, which are single-threaded";
+            (test.processors != 1 && !test.has_programs()).then(|| note.to_owned())
+        },
+        show: |test| one(test.processors),
+        ..OPTION
+    },
+];
+
+/// Parses `none` or a comma-separated list of faults, and removes duplicates.
+fn faults(text: &str) -> Result<Vec<Fault>, Refusal> {
+    let mut faults = Vec::new();
+    for name in list(text).filter(|_| !matches!(text.trim(), "" | "none")) {
+        let fault = Fault::named(name).ok_or_else(|| Refusal::of_word(name))?;
+        if !faults.contains(&fault) {
+            faults.push(fault);
+        }
+    }
+    Ok(faults)
+}

@@ -1,0 +1,131 @@
+//! The options of the table that the user gave. In a test they replace the defaults, and in a swarm they replace the
+//! values that a seed generates.
+
+use std::mem::take;
+use std::path::Path;
+
+use super::definition::TestOption;
+use super::load::NODE_OPTIONS;
+use super::table::{all, named};
+use super::values::Refusal;
+use crate::runner::TestConfig;
+use gossip_gloomers_checker::text_file;
+
+/// A value that an option refuses.
+#[derive(Debug)]
+pub struct InvalidValue {
+    pub option: &'static TestOption,
+    pub text: String,
+    pub refusal: Refusal,
+}
+
+/// One occurrence of an option.
+#[derive(Debug, Clone, PartialEq)]
+struct Given {
+    name: &'static str,
+    /// The value as the user wrote it.
+    text: String,
+    /// The text for the option's `read`: the value, or the contents of the file that it names. The file is read only
+    /// once, because it may be a pipe.
+    input: String,
+}
+
+impl Given {
+    fn option(&self) -> &'static TestOption {
+        named(self.name).expect("the name comes from the table")
+    }
+}
+
+/// The options that the user gave, with values that they accept.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Overrides {
+    /// The occurrences, in the order in which they are applied.
+    given: Vec<Given>,
+    /// The test that the options were read into.
+    pub test: TestConfig,
+}
+
+impl Overrides {
+    /// Reads the `values` of each option into `test`. Values that are refused are returned and have no effect. Ranges
+    /// and conflicts are left to [`TestConfig::problems`].
+    pub fn read(test: TestConfig, values: impl Fn(&TestOption) -> Vec<String>) -> (Self, Vec<InvalidValue>) {
+        let (mut overrides, mut invalid) = (Self { given: Vec::new(), test }, Vec::new());
+        let mut read = |overrides: &mut Self, option: &'static TestOption| {
+            for text in values(option) {
+                let refusal = overrides.add(option, &text).err();
+                invalid.extend(refusal.map(|refusal| InvalidValue { option, text, refusal }));
+            }
+        };
+        // The nodes come first, because other values refer to them. Together, their options replace the default nodes.
+        let (of_nodes, others): (Vec<_>, Vec<_>) = all().partition(|option| NODE_OPTIONS.contains(&option.name));
+        let default_nodes = take(&mut overrides.test.nodes);
+        for option in of_nodes {
+            if option.name != "nodes" || !overrides.has("node-count") {
+                read(&mut overrides, option);
+            }
+        }
+        if overrides.test.nodes.is_empty() {
+            overrides.test.nodes = default_nodes;
+        }
+        for option in others {
+            read(&mut overrides, option);
+        }
+        (overrides, invalid)
+    }
+
+    fn add(&mut self, option: &'static TestOption, text: &str) -> Result<(), Refusal> {
+        let unreadable = |error| Refusal::because(format_args!("Cannot read the file: {error}"));
+        let input = if option.reads_file { text_file::read(text).map_err(unreadable)? } else { text.to_owned() };
+        (option.read)(&mut self.test, &input)?;
+        self.given.push(Given { name: option.name, text: text.to_owned(), input });
+        Ok(())
+    }
+
+    /// Returns the value of an option as the user wrote it, or `None` if the option is absent.
+    pub fn text(&self, name: &str) -> Option<&str> {
+        assert!(named(name).is_some(), "--{name} is not in the table");
+        self.given.iter().find(|given| given.name == name).map(|given| &*given.text)
+    }
+
+    pub fn has(&self, name: &str) -> bool {
+        self.text(name).is_some()
+    }
+
+    /// Stops applying an option whose value the caller uses in another way. Returns whether it was given.
+    pub fn remove(&mut self, name: &str) -> bool {
+        let was_given = self.has(name);
+        self.given.retain(|given| given.name != name);
+        was_given
+    }
+
+    /// Applies the options to another test, which has at least the nodes of [`Self::test`]. The caller must then
+    /// validate that test.
+    pub fn apply(&self, test: &mut TestConfig) {
+        for given in &self.given {
+            (given.option().read)(test, &given.input).expect("the value was accepted when it was read");
+        }
+    }
+
+    /// Returns the notes about the options in the complete `test`.
+    pub fn notes(&self, test: &TestConfig) -> Vec<String> {
+        let note = |given: &Given| {
+            let (Given { name, text, input }, option) = (given, given.option());
+            let note = (option.note)(test, input)?;
+            Some(if option.reads_file { format!("--{name} {text}: {note}") } else { note })
+        };
+        self.given.iter().filter_map(note).collect()
+    }
+
+    /// Returns the value of an option in a form that is the same on each machine that runs a part of a swarm, however
+    /// it was spelled. The value of a switch that is on is empty. Returns `None` if the option is absent or off.
+    pub fn canonical(&self, option: &TestOption) -> Option<String> {
+        let text = self.text(option.name)?;
+        match option.value {
+            None => (text == "true").then(String::new),
+            Some("FILE" | "PROGRAM") => Some(Path::new(text).file_name()?.display().to_string()),
+            // `show` would turn a number of threads per node into the total of one cluster size, or the reverse.
+            Some(_) if option.name == "concurrency" => Some(text.trim_start_matches('0').to_owned()),
+            Some(_) => Some((option.show)(&self.test).join(" ")).filter(|text| !text.is_empty()),
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Joins the rows of all options, and derives a test's range checks and its command line from them.
+
+use std::path::Path;
+
+use super::definition::{Printed, TestOption};
+use super::{checks, faults, load, network, programs};
+use crate::runner::{ConfigProblem, TestConfig};
+use gossip_gloomers_checker::quote::shell_word;
+
+/// Returns every option, in the order in which options are read and printed.
+pub fn all() -> impl Iterator<Item = &'static TestOption> {
+    [load::OPTIONS, network::OPTIONS, faults::OPTIONS, checks::OPTIONS, programs::OPTIONS].into_iter().flatten()
+}
+
+/// Returns the option with this long name, without its hyphens.
+pub fn named(name: &str) -> Option<&'static TestOption> {
+    all().find(|option| option.name == name)
+}
+
+impl TestConfig {
+    /// Returns a problem for each value that is outside the range of its option.
+    pub fn values_out_of_range(&self) -> Vec<ConfigProblem> {
+        let wrong = all().filter(|option| !(option.is_in_range)(self));
+        wrong.map(|option| ConfigProblem::Value(option.name, (option.must)())).collect()
+    }
+
+    /// Returns the `gloomers test` command, quoted for a shell. `scenario` is the path of the test's scenario file, if
+    /// any.
+    pub fn command(&self, scenario: Option<&Path>) -> String {
+        let words: Vec<_> = self.to_arguments(scenario).iter().map(|word| shell_word(word).into_owned()).collect();
+        format!("gloomers test {}", words.join(" "))
+    }
+
+    /// Returns the arguments of [`TestConfig::command`]. Most options are omitted if they have their default value.
+    pub fn to_arguments(&self, scenario: Option<&Path>) -> Vec<String> {
+        assert_eq!(
+            scenario.is_some(),
+            !self.scenario.steps().is_empty(),
+            "a path is required if and only if there is a scenario"
+        );
+        let (default, mut words) = (Self::default(), Vec::new());
+        for option in all() {
+            let values = (option.show)(self);
+            let is_printed = match option.printed {
+                Printed::Always => true,
+                Printed::UnlessDefault => values != (option.show)(&default),
+                Printed::If(condition) => condition(self),
+            };
+            words.extend(values.into_iter().filter(|_| is_printed).flat_map(|value| option.words(value)));
+        }
+        words.extend(scenario.into_iter().flat_map(|path| programs::SCENARIO.words(path.display().to_string())));
+        if !self.arguments.is_empty() {
+            words.push("--".to_owned());
+            words.extend_from_slice(&self.arguments);
+        }
+        words
+    }
+}

@@ -1,0 +1,267 @@
+//! `--config FILE`: turns the keys of a TOML file into arguments, except those that the command line overrides.
+//!
+//! The keys, their types and which of them are paths all follow from a command's arguments. The commands never see the
+//! file, so the commands that they print are complete without it.
+
+use std::cmp::Reverse;
+use std::ffi::OsString;
+use std::path::{Component, Path, PathBuf};
+
+use clap::error::ContextKind;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, ArgMatches, Command};
+use toml::de::{DeTable, DeValue};
+
+use super::error::Rejection;
+use super::table::is_list;
+use crate::cli::output::warn;
+use gossip_gloomers_checker::quote::{one_line, shell_word};
+use gossip_gloomers_checker::text_file;
+use gossip_gloomers_simulator::runner::options;
+
+/// The name of the option.
+const CONFIG: &str = "config";
+
+/// The key for the arguments of the nodes, which follow `--` on a command line.
+const ARGUMENTS: &str = "arguments";
+
+const NODES: &[&str] = &["node-count", "nodes", "nodes-file", "node"];
+
+/// Options on the command line, each with the keys of the file that it overrides. An option also overrides its own key,
+/// and the keys that the parser would refuse together with it.
+const OVERRIDES: [(&[&str], &[&str]); 5] = [
+    (NODES, NODES),
+    (&["bin"], &["ready", "peer"]),
+    (&["server"], &[ARGUMENTS]),
+    (&["real"], &["virtual-time", "jitter", "processors"]),
+    (&["virtual-time"], &["real"]),
+];
+
+/// Returns `words`, the arguments of `command`, together with the options of their configuration file. Returns `None`
+/// if they name no file.
+pub(super) fn expand(
+    program: &Command,
+    command: &Command,
+    words: &[OsString],
+) -> Result<Option<Vec<OsString>>, Rejection> {
+    if option_named(command, CONFIG).is_none() || !words.iter().any(|it| it.to_string_lossy().starts_with("--config")) {
+        return Ok(None);
+    }
+    // The command line may lack options that the file supplies.
+    let given =
+        command.clone().ignore_errors(true).no_binary_name(true).try_get_matches_from(words).unwrap_or_default();
+    let Ok(Some(path)) = given.try_get_one::<PathBuf>(CONFIG) else { return Ok(None) };
+    let name = one_line(&path.display().to_string()).into_owned();
+    let text = text_file::read(path).map_err(|error| Rejection::error(format_args!("Cannot read {name}: {error}")))?;
+    let place = |offset: usize| format!("{name}, line {}", text[..offset].matches('\n').count() + 1);
+    let table = DeTable::parse(&text).map_err(|error| {
+        let place = error.span().map_or(name.clone(), |span| place(span.start));
+        Rejection::error(format_args!("{place}: this is not valid TOML: {}", one_line(error.message())))
+    })?;
+    let mut entries: Vec<_> = table.get_ref().iter().collect();
+    entries.sort_by_key(|(key, _)| key.span().start);
+
+    let mut file =
+        File { program, command, folder: path.parent().unwrap_or(path), keys: Vec::new(), unused: Vec::new() };
+    let errors = entries.into_iter().filter_map(|(key, value)| {
+        Some(format!("{}: {}", place(key.span().start), file.add(key.get_ref(), value.get_ref()).err()?))
+    });
+    let errors: Vec<_> = errors.collect();
+    if !errors.is_empty() {
+        return Err(Rejection::Errors(errors));
+    }
+    if !file.unused.is_empty() {
+        warn(format_args!("{name}: `gloomers {}` does not use {}", command.get_name(), file.unused.join(", ")));
+    }
+    Ok(Some(file.combined_with(words, &given)))
+}
+
+/// Returns the option with this long name or alias.
+pub(super) fn option_named<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
+    command.get_arguments().find(|it| it.get_long_and_visible_aliases().is_some_and(|names| names.contains(&name)))
+}
+
+/// Returns the argument that a key sets.
+fn argument_for<'a>(command: &'a Command, key: &str) -> Option<&'a Arg> {
+    option_named(command, key).or_else(|| command.get_positionals().find(|it| key == ARGUMENTS && it.get_id() == key))
+}
+
+/// Returns the main key of an argument, as opposed to an alias.
+fn key_of(argument: &Arg) -> &str {
+    argument.get_long().unwrap_or(argument.get_id().as_str())
+}
+
+/// The keys of a file that have been read so far.
+struct File<'a> {
+    program: &'a Command,
+    command: &'a Command,
+    /// The folder at which relative paths start.
+    folder: &'a Path,
+    /// The arguments that the file sets, each with its values.
+    keys: Vec<(&'a Arg, Vec<OsString>)>,
+    /// The keys that only other commands have, so that one file can serve several commands.
+    unused: Vec<&'a str>,
+}
+
+impl<'a> File<'a> {
+    fn add(&mut self, key: &'a str, value: &DeValue<'_>) -> Result<(), String> {
+        if key == CONFIG {
+            return Err("a configuration file cannot name another one".to_owned());
+        }
+        let Some(argument) = argument_for(self.command, key) else {
+            if !self.commands().any(|command| argument_for(command, key).is_some()) {
+                return Err(self.unknown(key, value));
+            }
+            self.unused.push(key);
+            return Ok(());
+        };
+        if self.keys.iter().any(|(other, _)| other.get_id() == argument.get_id()) {
+            return Err(format!("{key} sets --{} a second time", key_of(argument)));
+        }
+        let texts = texts(argument, value).map_err(|expected| format!("{key} must be {expected}"))?;
+        self.keys.push((argument, texts.into_iter().map(|text| self.resolved(argument, text)).collect()));
+        Ok(())
+    }
+
+    /// Returns the commands that read a configuration file, starting with the current one.
+    fn commands(&self) -> impl Iterator<Item = &'a Command> {
+        let others = self.program.get_subcommands().filter(|command| option_named(command, CONFIG).is_some());
+        std::iter::once(self.command).chain(others)
+    }
+
+    /// Returns the error for a key that no command has.
+    fn unknown(&self, key: &str, value: &DeValue<'_>) -> String {
+        let similar = |command: &Command| {
+            let word = format!("--{}", key.trim_start_matches('-').to_lowercase());
+            let exact = option_named(command, &word[2..]).map(|option| key_of(option).to_owned());
+            let error = || command.clone().no_binary_name(true).try_get_matches_from([&word]).err();
+            exact.or_else(|| Some(error()?.get(ContextKind::SuggestedArg)?.to_string().trim_start_matches('-').into()))
+        };
+        let common_start = |name: &String| name.chars().zip(key.chars()).take_while(|(a, b)| a == b).count();
+        let hint = match key {
+            _ if value.is_table() => Some("; options belong at the top of the file, not in a table".to_owned()),
+            "args" | "argument" | "--" => Some(format!("; did you mean \"{ARGUMENTS}\"?")),
+            "w" => Some("; did you mean \"workload\"?".to_owned()),
+            _ => self
+                .commands()
+                .filter_map(similar)
+                .min_by_key(|name| Reverse(common_start(name)))
+                .map(|name: String| format!("; did you mean \"{name}\"?")),
+        };
+        format!("unknown key \"{}\"{}", one_line(key), hint.unwrap_or_default())
+    }
+
+    /// Returns a value in which relative paths start at the current folder instead of the file's.
+    fn resolved(&self, argument: &Arg, text: String) -> OsString {
+        match placeholder(argument) {
+            name if is_path(name) => self.path(&text).into(),
+            "ARGUMENT" | "ARGUMENTS" => self.existing(&text).map_or(text.into(), Into::into),
+            name if name.ends_with("COMMAND") => self.shell_command(&text).into(),
+            _ => text.into(),
+        }
+    }
+
+    fn path(&self, text: &str) -> PathBuf {
+        match text.strip_prefix("~/").zip(std::env::var_os("HOME")) {
+            Some((rest, home)) => Path::new(&home).join(rest),
+            None if text.is_empty() || self.folder.as_os_str().is_empty() => text.into(),
+            None => self.folder.join(text).components().collect(),
+        }
+    }
+
+    /// Returns the absolute path for a word that starts with `./`, `../` or `~/` and names something that exists. Nodes
+    /// run in folders of their own, so other words may be meant for those, or may not be paths at all.
+    fn existing(&self, word: &str) -> Option<PathBuf> {
+        let is_marked = ["./", "../", "~/"].iter().any(|start| word.starts_with(start));
+        std::path::absolute(self.path(word)).ok().filter(|path| is_marked && path.exists())
+    }
+
+    /// Resolves the program of a shell command if it is a relative path, and those of its arguments that
+    /// [exist](Self::existing).
+    fn shell_command(&self, command: &str) -> String {
+        let mut is_first = true;
+        let resolve = |piece: &str| {
+            let word = piece.trim_end();
+            let is_program = !word.is_empty() && std::mem::take(&mut is_first);
+            let is_in_folder = word.contains('/') && Path::new(word).components().next() != Some(Component::RootDir);
+            let path = match self.path(word) {
+                // The runner makes the program's path absolute, unless that path needs quotes.
+                path if is_program && is_in_folder && path.is_file() => {
+                    let is_plain = shell_word(&path.to_string_lossy()) == path.to_string_lossy();
+                    if is_plain { Some(path) } else { std::path::absolute(path).ok() }
+                }
+                _ => self.existing(word),
+            };
+            path.map_or(piece.to_owned(), |path| {
+                shell_word(&path.to_string_lossy()).into_owned() + &piece[word.len()..]
+            })
+        };
+        command.split_inclusive(char::is_whitespace).map(resolve).collect()
+    }
+
+    /// Returns the file's options that the command line does not override, followed by the command line's `words`.
+    fn combined_with(self, words: &[OsString], given: &ArgMatches) -> Vec<OsString> {
+        let is_given = |it: &&Arg| given.value_source(it.get_id().as_str()) == Some(ValueSource::CommandLine);
+        let given: Vec<_> = self.command.get_arguments().filter(is_given).collect();
+        let excludes = |one: &Arg, other: &Arg| self.command.get_arg_conflicts_with(one).contains(&other);
+        let overrides = |option: &Arg, key: &Arg| {
+            let is_listed =
+                |(options, keys): &(&[&str], &[&str])| options.contains(&key_of(option)) && keys.contains(&key_of(key));
+            option == key || excludes(option, key) || excludes(key, option) || OVERRIDES.iter().any(is_listed)
+        };
+        let (mut before, mut after) = (Vec::new(), Vec::new());
+        for (key, values) in self.keys.iter().filter(|(key, _)| !given.iter().any(|option| overrides(option, key))) {
+            if let Some(name) = key.get_long() {
+                before
+                    .extend(values.iter().map(|value| [format!("--{name}=").into(), value.clone()].join("".as_ref())));
+            } else if !words.iter().any(|word| word == "--") {
+                after = [&["--".into()], &values[..]].concat();
+            }
+        }
+        [&before, words, &after].concat()
+    }
+}
+
+fn placeholder(argument: &Arg) -> &str {
+    argument.get_value_names().and_then(<[_]>::first).map_or("", |name| name.as_str())
+}
+
+fn is_path(placeholder: &str) -> bool {
+    matches!(placeholder, "FILE" | "DIR" | "PROGRAM")
+}
+
+/// Returns the text of each occurrence of an option with this value, or a description of the type that it needs.
+fn texts(argument: &Arg, value: &DeValue<'_>) -> Result<Vec<String>, &'static str> {
+    let placeholder = placeholder(argument);
+    if placeholder == "BOOL" {
+        // Outside the table, a switch is off unless it is given, and giving it could conflict with another.
+        let is_on = value.as_bool().ok_or("true or false, without quotes")?;
+        return Ok((is_on || options::named(key_of(argument)).is_some())
+            .then(|| is_on.to_string())
+            .into_iter()
+            .collect());
+    }
+    let is_repeatable = matches!(argument.get_action(), ArgAction::Append);
+    let expected = match (is_path(placeholder), is_repeatable || is_list(placeholder)) {
+        (true, false) => "a path in quotes",
+        (true, true) => "a path in quotes, or a list of such paths",
+        (false, false) => "a string or a number",
+        (false, true) => "a string, a number, or a list of those",
+    };
+    let text = |value: &DeValue<'_>| {
+        let number = value.as_integer().and_then(|it| i128::from_str_radix(it.as_str(), it.radix()).ok());
+        let number = number.map(|it| it.to_string()).or_else(|| Some(value.as_float()?.as_str().to_owned()));
+        value.as_str().map(str::to_owned).or(number.filter(|_| !is_path(placeholder))).ok_or(expected)
+    };
+    let Some(list) = value.as_array() else { return Ok(vec![text(value)?]) };
+    let texts = list.iter().map(|element| text(element.get_ref())).collect::<Result<Vec<_>, _>>()?;
+    match (is_list(placeholder), is_repeatable) {
+        (true, _) if texts.iter().any(|text| text.contains(',')) => Err("a list whose elements have no commas"),
+        (true, false) => Ok(vec![texts.join(",")]),
+        (_, true) => Ok(texts),
+        (false, false) => Err(expected),
+    }
+}
+
+#[cfg(test)]
+mod tests;

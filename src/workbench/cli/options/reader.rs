@@ -1,0 +1,118 @@
+//! Converts the values of options, and collects the errors of all of them. Every command reads its values this way.
+
+use std::fmt::Display;
+use std::ops::Range;
+use std::str::FromStr;
+
+use super::error::{Rejection, invalid};
+use super::groups::{CheckTimeout, JsonFile, Printing, ReportFiles};
+use super::table::TableArguments;
+use super::typo::did_you_mean;
+use crate::report::options::ReportOptions;
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::runner::options::{BareNumber, InvalidValue, Overrides, Refusal, duration};
+use gossip_gloomers_simulator::runner::{ConfigProblem, TestConfig};
+
+/// The accepted values of `--check-timeout`.
+const CHECK_TIMEOUTS: Range<Duration> = Duration::ZERO..Duration::from_secs(1_000_000_000);
+
+/// The errors in the arguments that have been read so far.
+#[derive(Default)]
+pub(in crate::cli) struct OptionReader {
+    pub(in crate::cli) errors: Vec<String>,
+}
+
+impl OptionReader {
+    /// Reads the options of the table into `test`.
+    pub(in crate::cli) fn table<const COMMAND: u8>(
+        &mut self,
+        arguments: &TableArguments<COMMAND>,
+        test: TestConfig,
+    ) -> Overrides {
+        let (overrides, refused) = Overrides::read(test, |option| arguments.values(option.name).to_vec());
+        for InvalidValue { option, text, refusal } in refused {
+            let reason = refusal.reason.unwrap_or_else(|| format!("Must {}", (option.must)()));
+            let hint = refusal.unknown.map(|word| did_you_mean(&word, &(option.choices)()));
+            self.errors.push(invalid(option.name, &text, reason + &hint.unwrap_or_default()));
+        }
+        overrides
+    }
+
+    /// Converts the value of an option outside the table. Returns `None` if the option is absent, or after recording an
+    /// error.
+    pub(in crate::cli) fn value<T, E: Display>(
+        &mut self,
+        option: &str,
+        text: Option<&String>,
+        read: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Option<T> {
+        let text = text?;
+        read(text).map_err(|reason| self.errors.push(invalid(option, text, reason))).ok()
+    }
+
+    /// Converts a positive integer, which is at most `max`, the maximum of its type.
+    pub(in crate::cli) fn count<T>(&mut self, option: &str, text: Option<&String>, max: T) -> Option<T>
+    where
+        T: FromStr + Copy + Default + PartialEq + Display,
+    {
+        let positive = |text: &str| text.parse().ok().filter(|count| *count != T::default());
+        self.value(option, text, |text| positive(text).ok_or(format!("Must be a positive integer, at most {max}")))
+    }
+
+    /// Converts a duration. `check` returns the requirement that a duration does not meet, if there is one.
+    pub(in crate::cli) fn duration(
+        &mut self,
+        (option, bare): (&str, BareNumber),
+        text: Option<&String>,
+        check: impl FnOnce(Duration) -> Option<&'static str>,
+    ) -> Option<Duration> {
+        self.value(option, text, |text| {
+            let value = duration(text, bare).map_err(|Refusal { reason, .. }| reason.unwrap_or_default())?;
+            check(value).map_or(Ok(value), |must| Err(format!("Must {must}")))
+        })
+    }
+
+    pub(in crate::cli) fn check_timeout(&mut self, CheckTimeout { check_timeout }: &CheckTimeout) -> Option<Duration> {
+        self.duration(("check-timeout", BareNumber::Seconds), check_timeout.as_ref(), |timeout| {
+            (!CHECK_TIMEOUTS.contains(&timeout)).then_some("be less than one billion seconds")
+        })
+    }
+
+    /// Reads how `test` or `check` reports its results.
+    pub(in crate::cli) fn report(
+        &mut self,
+        timeout: &CheckTimeout,
+        &Printing { json, verbose }: &Printing,
+        files: &ReportFiles,
+    ) -> ReportOptions {
+        let default = ReportOptions::default();
+        let check_timeout = self.check_timeout(timeout).unwrap_or(default.check_timeout);
+        let ReportFiles { json: JsonFile { json_file }, markdown_file: markdown, junit } = files.clone();
+        ReportOptions { json, verbose, json_file, junit, markdown, check_timeout, ..default }
+    }
+
+    /// Records the problems of a test that was built from `overrides`.
+    pub(in crate::cli) fn problems(
+        &mut self,
+        overrides: &Overrides,
+        problems: impl IntoIterator<Item = ConfigProblem>,
+    ) {
+        self.errors.extend(problems.into_iter().map(|problem| match problem {
+            ConfigProblem::Value(option, must) => {
+                invalid(option, overrides.text(option).unwrap_or_default(), format_args!("Must {must}"))
+            }
+            ConfigProblem::NoLatency => "--latency-dist uniform and exponential require a --latency above 0".to_owned(),
+            ConfigProblem::Models(sentence) | ConfigProblem::Conflict(sentence) => sentence,
+        }));
+    }
+
+    /// Records the values that are out of range, for a command that does not run `overrides` as a test.
+    pub(in crate::cli) fn ranges(&mut self, overrides: &Overrides) {
+        self.problems(overrides, overrides.test.values_out_of_range());
+    }
+
+    /// Returns the errors so far, if there are any.
+    pub(in crate::cli) fn check(&mut self) -> Result<(), Rejection> {
+        if self.errors.is_empty() { Ok(()) } else { Err(Rejection::Errors(std::mem::take(&mut self.errors))) }
+    }
+}

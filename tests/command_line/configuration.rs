@@ -1,0 +1,102 @@
+//! Tests `--config` and `--store` in every command that has them.
+
+use std::fs;
+use std::path::Path;
+
+use super::{gloomers, mentions, script};
+
+/// A test that fails because operations on a killed node do, with a scenario beside it.
+const FAILING: &str = "workload = 'unique-ids'\nvirtual-time = true\nnode-count = 2\ntime-limit = '2500ms'\nrate = 20\n\
+                       seed = 1\nscenario = 'kill.toml'\navailability = 'total'\nstore = 'runs'\nquiet = true\n";
+
+/// Runs `gloomers`, asserts its exit status, and returns its output.
+#[track_caller]
+pub(super) fn run(folder: &Path, line: &str, status: i32) -> String {
+    let (actual, text) = gloomers(folder, &line.split_whitespace().collect::<Vec<_>>());
+    assert_eq!(actual, Some(status), "gloomers {line}\n{text}");
+    text
+}
+
+/// Returns the arguments of the first `gloomers test` command in a report.
+fn printed_test(report: &str) -> &str {
+    let line = report.lines().map(str::trim).find(|line| line.starts_with("gloomers test "));
+    line.and_then(|line| line.strip_prefix("gloomers ")).unwrap_or_else(|| panic!("no command in {report}"))
+}
+
+/// Returns a folder with [`FAILING`] in `project/test.toml`.
+fn project() -> tempfile::TempDir {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    fs::create_dir(folder.path().join("project")).expect("the folder is writable");
+    for (name, text) in [("test.toml", FAILING), ("kill.toml", "[[step]]\nat = '0.5s'\ndo = 'kill n1'\n")] {
+        fs::write(folder.path().join("project").join(name), text).expect("the folder is writable");
+    }
+    folder
+}
+
+#[test]
+fn the_printed_command_of_a_test_or_a_swarm_fails_again_without_the_file() {
+    for command in ["test", "swarm --seeds 1 --nemesis none"] {
+        let folder = project();
+        let report = run(folder.path(), &format!("{command} --config project/test.toml"), 1);
+        fs::remove_file(folder.path().join("project/test.toml")).expect("the file exists");
+        let replayed = run(folder.path(), printed_test(&report), 1);
+        assert!(mentions(&replayed, "too few for --availability total"), "{report}\n{replayed}");
+        assert!(folder.path().join("project/runs/latest/history.edn").is_file(), "{report}");
+    }
+}
+
+#[test]
+fn check_and_challenges_use_their_keys_of_a_file_and_name_the_others() {
+    let folder = project();
+    run(folder.path(), "test --config project/test.toml --experiments 0", 1);
+    let text = run(folder.path(), "check --config project/test.toml", 1);
+    assert!(
+        mentions(&text, "`gloomers check` does not use virtual-time, node-count, time-limit, rate, seed,"),
+        "{text}"
+    );
+    run(folder.path(), "check --config project/test.toml --availability 0", 0);
+
+    fs::write(folder.path().join("project/class.toml"), "only = ['1', '3a']\nmarkdown = true\nseed = 7\n")
+        .expect("written");
+    let text = run(folder.path(), "challenges --config project/class.toml --only 1 --json", 0);
+    assert!(text.lines().count() == 1 && text.contains(" --seed 7 "), "{text}");
+}
+
+#[test]
+fn a_program_in_the_file_is_found_from_any_folder() {
+    let folder = project();
+    script(&folder.path().join("project/verdict"), "cat >/dev/null; echo '{\"valid\": false}'");
+    let file = "workload = 'echo'\nvirtual-time = true\ntime-limit = 1\nexperiments = 0\nchecker = 'verdict'\n";
+    fs::write(folder.path().join("project/test.toml"), file).expect("the folder is writable");
+    for (start, path) in [("project", "test.toml"), ("", "project/test.toml"), ("project", "../project/test.toml")] {
+        run(&folder.path().join(start), &format!("test --config {path}"), 1);
+    }
+}
+
+#[test]
+fn every_command_finds_the_runs_in_the_chosen_folder() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let text = run(folder.path(), "test -w echo --virtual-time --time-limit 1 --store my/runs", 0);
+    assert!(text.contains("results         my/runs/echo/"), "{text}");
+    run(folder.path(), "check --store my/runs", 0);
+    assert!(run(folder.path(), "explain --store my/runs", 0).contains("my/runs/echo/"));
+    let text = run(folder.path(), "debug --store my/runs --at 1m", 254);
+    assert!(mentions(&text, "my/runs/latest: it cannot be replayed"), "{text}");
+    fs::write(folder.path().join("programs"), "1 = /bin/true\n").expect("the folder is writable");
+    run(folder.path(), "challenges --only 1 --manifest programs --store graded", 255);
+    assert!(folder.path().join("graded/echo").is_dir() && !folder.path().join("store").exists());
+}
+
+#[test]
+fn a_chosen_folder_keeps_the_files_of_the_user() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let names = ["index.html", "latest"];
+    for name in names {
+        fs::write(folder.path().join(name), "mine").expect("the folder is writable");
+    }
+    let text = run(folder.path(), "test -w echo --virtual-time --time-limit 1 --store .", 0);
+    for name in names {
+        assert_eq!(fs::read_to_string(folder.path().join(name)).expect("a file"), "mine");
+        assert!(text.contains(&format!("./{name}:")), "{text}");
+    }
+}

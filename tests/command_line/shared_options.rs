@@ -1,0 +1,146 @@
+//! Tests that an option of several commands is honoured by each of them, and refused in the same words.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::configuration::run;
+use super::{mentions, without_files};
+
+const FILES: &str = "--json-file out.json --markdown-file out.md --junit out.xml --quiet";
+
+fn read(folder: &Path, name: &str) -> String {
+    fs::read_to_string(folder.join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
+}
+
+fn json_lines(text: &str) -> Vec<Value> {
+    text.lines().map(|line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"))).collect()
+}
+
+#[test]
+fn a_bad_value_gets_the_same_message_from_every_command() {
+    for (option, commands) in [
+        ("--processors 0", &["swarm -w echo", "challenges"][..]),
+        ("--seed x", &["swarm -w echo", "challenges"]),
+        ("--jitter lodu", &["swarm -w echo", "challenges"]),
+        ("--availability 2", &["swarm -w echo", "check"]),
+        ("--check-timeout 1d", &["swarm -w echo", "check"]),
+        ("-w ecko", &["swarm", "check"]),
+        ("--time-limit 0", &["swarm -w echo"]),
+        ("--loss 2", &["swarm -w echo"]),
+        ("--nemesis klil", &["swarm -w echo"]),
+    ] {
+        let (_, expected) = without_files(&format!("test -w echo --virtual-time {option}"));
+        assert!(expected.starts_with("Failed to validate"), "{expected}");
+        for command in commands {
+            assert_eq!(without_files(&format!("{command} {option}")), (Some(254), expected.clone()), "{command}");
+        }
+    }
+}
+
+#[test]
+fn the_json_file_holds_what_json_prints_and_replaces_earlier_results() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    for (line, status, count) in [
+        ("test -w echo --virtual-time --time-limit 1 --seed 1 --seeds 2 --check-determinism", 0, 2),
+        ("check store/latest missing", 254, 2),
+        ("explain --node n1", 0, 1),
+        ("challenges --only 1,3a --virtual-time", 0, 2),
+        ("test -w echo --bin missing", 255, 1),
+    ] {
+        let printed = run(folder.path(), &format!("{line} --json"), status);
+        let printed: Vec<_> = printed.lines().filter(|line| !line.starts_with("determinism")).collect();
+        let text = run(folder.path(), &format!("{line} --json-file out.json"), status);
+        assert!(!text.starts_with(['{', '[']), "{text}");
+        let written = read(folder.path(), "out.json");
+        assert_eq!((written.lines().collect(), json_lines(&written).len()), (printed, count), "{line}");
+    }
+}
+
+#[test]
+fn every_command_with_a_verdict_writes_markdown_and_junit() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    for (line, status, heading, case) in [
+        ("test -w echo --virtual-time --time-limit 1 --seed 1", 0, "### ✅ echo, 5 nodes", "name=\"workload\"/>"),
+        ("check", 0, "### ✅ store/latest/history.edn: valid", "name=\"workload\"/>"),
+        ("check missing", 254, "### ❌ missing: no verdict", "<error message=\"missing cannot be checked"),
+        ("challenges --only 1", 0, "| 1 | `-w echo", "name=\"1\"/>"),
+        ("swarm -w echo --seeds 1 --time-limit 1s", 0, "### gloomers swarm: echo", "valid seeds (1)"),
+    ] {
+        run(folder.path(), &format!("{line} {FILES}"), status);
+        assert!(read(folder.path(), "out.md").contains(heading), "{}", read(folder.path(), "out.md"));
+        assert!(read(folder.path(), "out.xml").contains(case), "{}", read(folder.path(), "out.xml"));
+    }
+    run(folder.path(), "swarm merge out.json --json-file all.json --markdown-file all.md", 0);
+    assert!(read(folder.path(), "all.json").contains("\"is_merged\": true") && folder.path().join("all.md").exists());
+}
+
+#[test]
+fn a_report_file_that_cannot_be_written_is_named() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    for option in ["--json-file", "--markdown-file", "--junit"] {
+        for (line, status) in
+            [("test -w echo --virtual-time --time-limit 1", 0), ("check", 255), ("challenges --only 1", 255)]
+        {
+            let text = run(folder.path(), &format!("{line} {option} missing/out"), status);
+            assert!(mentions(&text, "cannot write missing/out"), "{text}");
+        }
+    }
+}
+
+#[test]
+fn the_json_of_a_challenge_has_its_result_and_a_command() {
+    let (status, text) = without_files("challenges --only 3a --jitter busy --first-seed 4 --json");
+    let [line] = &*json_lines(&text) else { panic!("{text}") };
+    assert_eq!((status, &line["challenge"], &line["result"]), (Some(0), &"3a".into(), &"met".into()));
+    let command = line["command"].as_str().expect("a command");
+    assert!(command.contains(" --seed 4 ") && command.ends_with(" --jitter busy"), "{command}");
+}
+
+#[test]
+fn check_takes_the_workload_and_the_models_from_the_run() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let test = "test -w txn-rw-register --virtual-time --seed 1 --time-limit 3 --rate 200 --latency 100 --key-count 2";
+    run(folder.path(), &format!("{test} --consistency-models read-committed"), 0);
+    run(folder.path(), "check store/latest", 0);
+    run(folder.path(), "check store/latest/history.edn --consistency-models strict-serializable", 1);
+    run(folder.path(), "check store/latest -w txn-rw-register", 1);
+
+    // Maelstrom and the first release write no journal, but name the folder after the workload.
+    fs::remove_file(folder.path().join("store/latest/messages.jsonl.zst")).expect("a journal");
+    run(folder.path(), "check store/latest --consistency-models read-committed", 0);
+    fs::copy(folder.path().join("store/latest/history.edn"), folder.path().join("history.edn")).expect("a history");
+    assert!(mentions(&run(folder.path(), "check history.edn", 254), "name the workload with -w"));
+
+    for release in ["37cb4ea", "dc6be48"] {
+        let earlier = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier").join(release);
+        assert!(mentions(&run(&earlier, "check run", 1), "lost"), "{release}");
+    }
+}
+
+#[test]
+fn every_test_of_a_swarm_plays_the_scenario_to_its_end() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    fs::write(folder.path().join("late.toml"), "[[step]]\nat = '0.5m'\ndo = 'pause n2'\n").expect("written");
+    let swarm = "swarm -w g-set --seeds 2 --rate 2 --nemesis none --scenario late.toml --quiet";
+    assert!(mentions(&run(folder.path(), swarm, 254), "there is no node \"n2\""));
+    assert!(mentions(&run(folder.path(), &format!("{swarm} --node-count 3 --time-limit 30"), 254), "must come before"));
+    let report = run(folder.path(), &format!("{swarm} --node-count 3-4"), 0);
+    let command = report.lines().find_map(|line| line.trim().strip_prefix("gloomers ")).expect("a command");
+    run(folder.path(), command, 0);
+    assert!(read(folder.path(), "store/latest/history.txt").contains(":pause"));
+}
+
+#[test]
+fn shards_are_merged_however_their_options_are_spelled() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let swarm = "swarm -w echo --seeds 2 --quiet --nemesis none --concurrency 2n --jitter busy --processors 1";
+    run(folder.path(), &format!("{swarm} --shard 1/2 --json 1.json --time-limit 2 --latency 100 --loss 1/2"), 0);
+    run(folder.path(), &format!("{swarm} --shard 2/2 --json 2.json --time-limit 2s --latency 0.1s --loss 0.5"), 0);
+    run(folder.path(), "swarm merge 1.json 2.json", 0);
+    // Shards of earlier releases have this text too.
+    let options =
+        "echo --time-limit 2 --processors 1 --nemesis --loss 0.5 --jitter busy --concurrency 2n --latency 100";
+    assert!(read(folder.path(), "2.json").contains(&format!("\"options\": \"{options}\"")));
+}
