@@ -14,8 +14,7 @@
 //! ```console
 //! $ cargo build --release --example lock_service
 //! $ go build -o target/lock_client examples/workloads/client.go examples/workloads/lock_service.go
-//! $ cargo run --release -- test -w mutex --bin target/release/examples/lock_service --client target/lock_client \
-//!       --virtual-time --durable --nemesis partition,kill --client-timeout 1
+//! $ cargo run --release -- test --config examples/workloads/lock_service.test.toml
 //! $ cargo run --release -- test -w unique-ids --bin target/release/examples/lock_service --nemesis partition
 //! ```
 
