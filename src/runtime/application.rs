@@ -15,6 +15,7 @@ use crate::{gossip, raft};
 /// A state derived from a replicated log, together with the client requests that operate on it.
 ///
 /// ```
+/// # use gossip_gloomers_runtime as gossip_gloomers;
 /// use gossip_gloomers::application::{Application, Replica};
 /// use gossip_gloomers::gossip::{Origin, Replicated, View};
 /// use gossip_gloomers::node::ReplyTo;

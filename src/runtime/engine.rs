@@ -96,6 +96,7 @@ pub struct EngineConfig<O> {
 /// A test can drive an engine directly, one line at a time, with a clock of its own:
 ///
 /// ```
+/// # use gossip_gloomers_runtime as gossip_gloomers;
 /// use gossip_gloomers::engine::{Engine, EngineConfig, StateMachine as _};
 /// use gossip_gloomers::nodes::Echo;
 /// use gossip_gloomers::time::Time;

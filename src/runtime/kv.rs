@@ -6,6 +6,7 @@
 //! [indefinite](CallError::Indefinite). An operation that may still take effect never fails with a definite error.
 //!
 //! ```
+//! # use gossip_gloomers_runtime as gossip_gloomers;
 //! use gossip_gloomers::kv::{self, SEQ_KV};
 //! use gossip_gloomers::node::{Response, NodeContext, Node, ReplyTo};
 //! use gossip_gloomers::outbox::Outbox;
@@ -120,6 +121,7 @@ impl KvClient {
     /// Sets a key to `to` if its current value is `from`. Decode the response with [`swapped`].
     ///
     /// ```
+    /// # use gossip_gloomers_runtime as gossip_gloomers;
     /// use gossip_gloomers::kv::{IfMissing, SEQ_KV};
     /// use gossip_gloomers::node::{Node, ReplyTo};
     /// use gossip_gloomers::outbox::Outbox;

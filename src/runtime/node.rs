@@ -90,6 +90,7 @@ const fn is_empty<T>() -> bool {
 /// A node's command-line options.
 ///
 /// ```
+/// # use gossip_gloomers_runtime as gossip_gloomers;
 /// use gossip_gloomers::node::Options;
 ///
 /// /// `--greeting TEXT`

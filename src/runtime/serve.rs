@@ -17,6 +17,7 @@ use crate::wire::{ErrorCode, Line, Requests};
 /// following node forwards each value from a client to all other nodes:
 ///
 /// ```no_run
+/// # use gossip_gloomers_runtime as gossip_gloomers;
 /// use std::collections::BTreeSet;
 /// use std::process::ExitCode;
 ///
@@ -60,6 +61,7 @@ pub fn serve<R: Requests>(handler: impl FnMut(R::Of<'_>, &mut Handle<'_>)) -> Ex
 /// Like [`serve`], but passes `state` to the handler, so that the handler can be a method.
 ///
 /// ```no_run
+/// # use gossip_gloomers_runtime as gossip_gloomers;
 /// use std::process::ExitCode;
 ///
 /// use gossip_gloomers::{Handle, requests, serve_with};

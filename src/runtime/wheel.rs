@@ -38,6 +38,7 @@ const NIL: u32 = u32::MAX;
 /// wheel allocates only when it holds more entries than ever before.
 ///
 /// ```
+/// # use gossip_gloomers_runtime as gossip_gloomers;
 /// use gossip_gloomers::time::Time;
 /// use gossip_gloomers::wheel::Wheel;
 ///

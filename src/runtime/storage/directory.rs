@@ -36,6 +36,7 @@ const OWNER: &str = "owner";
 /// storage](crate::node::Node::STORES). It can also be used directly:
 ///
 /// ```
+/// # use gossip_gloomers_runtime as gossip_gloomers;
 /// use gossip_gloomers::storage::{Batch, Storage};
 ///
 /// # let directory = tempfile::tempdir()?;

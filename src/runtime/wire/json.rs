@@ -14,6 +14,7 @@ use super::scalars::{write_f64, write_int, write_signed, write_str};
 /// to parse. All other numbers are represented as `f64`.
 ///
 /// ```
+/// # use gossip_gloomers_runtime as gossip_gloomers;
 /// use gossip_gloomers::wire::{PADDING, Reader};
 ///
 /// let line = br#"{"src":"c1","dest":"n0","body":{"type":"add","msg_id":3,"deltas":[4,-2]}}"#;

@@ -8,6 +8,7 @@
 /// [`Field`](crate::wire::Field). The enum must declare a lifetime even if no field borrows.
 ///
 /// ```
+/// # use gossip_gloomers_runtime as gossip_gloomers;
 /// use gossip_gloomers::{requests, wire::Json};
 ///
 /// requests! {
