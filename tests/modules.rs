@@ -7,19 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// The permitted cycles. Each is a folder, and the modules in that folder that may import each other.
-const ALLOWED_CYCLES: [(&str, &str); 4] = [
+const ALLOWED_CYCLES: [(&str, &str); 1] = [
     // A node's handlers receive an outbox, and an outbox is generic over its node.
     ("runtime", "node outbox"),
-    // The results hold the reports of the added checks, and a check's outcome is read from the results.
-    ("simulator/judge", "added assertions checker checks results"),
-    // The configuration holds its programs, whose files add methods to it. The outcome holds the comparison of the
-    // replicas, which can fail with the outcome's error.
-    ("simulator/runner", "config convergence outcome programs subject"),
-    // `descriptor.rs` both defines what each workload describes, and lists the workloads.
-    (
-        "simulator/workload",
-        "bank broadcast counter custom descriptor echo g_set kafka lin_kv mutex queue roles shape txn unique_ids",
-    ),
 ];
 
 /// The name under which the file `foo.rs` appears in the graph of the folder `foo`.

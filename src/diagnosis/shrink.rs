@@ -233,9 +233,9 @@ impl Variants<'_> {
     }
 }
 
-/// Truncates the cluster to `count` nodes, keeping the number of built-in clients per node and adding none.
+/// Truncates the cluster to `count` nodes, keeping the number of clients that are bound to each node.
 fn resize(config: &mut TestConfig, count: usize) {
-    if config.client.is_none() {
+    if config.guarantees().is_bound_to_node {
         config.concurrency = ((config.concurrency / config.nodes.len()).max(1) * count).min(config.concurrency);
     }
     config.nodes.truncate(count);

@@ -15,6 +15,7 @@ mod excuses;
 mod failure;
 mod final_reads;
 pub mod metrics;
+mod outcomes;
 mod progress;
 mod results;
 mod stored;
@@ -92,7 +93,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         strict_workload: excused.strict_report,
         ..Results::with_report(excused.report, history, &options, Some(&outcome.counts))
     };
-    let mut checks = checks::of_results(&results);
+    let mut checks = outcomes::of_results(&results);
     let progress = progress::check(&outcome.requests, config);
     let evidence = evidence::check(outcome, config, &results, progress.verdict == Verdict::False);
     let of_run = [evidence::completion(outcome), evidence, progress];

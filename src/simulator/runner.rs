@@ -21,11 +21,15 @@ mod config;
 mod context;
 mod convergence;
 mod disks;
+mod error;
 mod fault_free_period;
 mod fault_timeline;
 mod faults;
 mod flood;
+mod guarantees;
+mod hosts;
 mod lateness;
+mod node_source;
 mod observer;
 mod operation_errors;
 pub mod options;
@@ -56,20 +60,20 @@ use crate::nemesis::{Fault, Nemesis};
 use crate::network::jitter::{Delays, stream};
 
 pub use breakpoint::{Resume, TestSnapshot};
-pub use client_kind::Guarantees;
 pub use config::{ConfigProblem, MAX_NODES, Rules, TestConfig};
 pub use convergence::{Convergence, Divergence};
+pub use error::{ClientFailure, TestError, client_failure, culprit, is_flood, is_requested};
+pub use guarantees::Guarantees;
 pub use lateness::Lateness;
+pub use node_source::NodeSource;
 pub use observer::{Phase, Unwatched, Watch, phase_name};
 pub use operation_errors::OperationErrors;
-pub use outcome::{
-    ClientFailure, Crash, ExtendedResults, Outcome, TestError, client_failure, culprit, is_flood, is_requested,
-};
+pub use outcome::{Crash, ExtendedResults, Outcome};
 pub use programs::{ClientProgram, Server};
 pub use remark::{OverlapRemedy, Remark};
 pub use request_log::{RequestLog, RequestRecord, RequestResult};
 pub use staleness::StaleReader;
-pub use subject::{HostResources, NodeSource};
+pub use subject::HostResources;
 pub use throughput::Throughput;
 
 /// The time that nodes get to recover between the healing of the last fault and the final operations.

@@ -12,9 +12,11 @@ mod descriptor;
 mod echo;
 mod g_set;
 mod kafka;
+mod kind;
 mod lin_kv;
 mod micro_ops;
 mod mutex;
+pub mod predicates;
 mod queue;
 pub mod roles;
 pub mod shape;
@@ -32,9 +34,8 @@ use crate::generator::Invocation;
 use crate::workload::client::{ErrorPolicy, Request};
 
 pub use convergence_probe::ConvergenceProbe;
-pub use descriptor::{
-    Agreement, BuiltIn, CreatedMix, Data, Descriptor, LossOnKill, SwarmRules, UnknownWorkload, WorkloadKind,
-};
+pub use descriptor::{Agreement, BuiltIn, CreatedMix, Data, Descriptor, LossOnKill, SwarmRules};
+pub use kind::{UnknownWorkload, WorkloadKind};
 pub use turns::Turns;
 
 /// The next action of a client that is performing an operation.

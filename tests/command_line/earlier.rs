@@ -86,10 +86,10 @@ fn the_runs_of_26c0c50_can_be_replayed() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     for (run, operation) in [("run", "5"), ("clients", "1")] {
         copy_run(run, &folder.path().join(run));
-        let test = folder.path().join(run).join("test.json");
+        let options = folder.path().join(run).join("test.json");
         let programs = Value::from(format!("{EARLIER}/26c0c50/programs")).to_string();
-        let moved = fs::read_to_string(&test).expect("a test").replace("/tmp/example", programs.trim_matches('"'));
-        fs::write(test, moved).expect("the folder is writable");
+        let moved = fs::read_to_string(&options).expect("a test").replace("/tmp/example", programs.trim_matches('"'));
+        fs::write(options, moved).expect("the folder is writable");
         let (status, text) = gloomers(folder.path(), &["debug", run, "--op", operation]);
         assert!(status == Some(0) && mentions(&text, "The replay stopped at"), "{run}: {text}");
     }

@@ -71,10 +71,10 @@ fn is_idle(end: &Op) -> bool {
 
 fn summarize(config: &TestConfig, begin: &Op, end: Option<&Op>) -> OperationSummary {
     let Process::Client(process) = begin.process else { unreachable!("only client operations are paired") };
-    let place = if config.client.is_some() {
-        format!("by c{}", process % config.concurrency as u64)
-    } else {
+    let place = if config.guarantees().is_bound_to_node {
         format!("on {}", config.nodes[Layout::of(config).node_of(begin).expect("the process is a client")])
+    } else {
+        format!("by c{}", process % config.concurrency as u64)
     };
     let ok = end.filter(|end| end.kind == OpKind::Ok);
     let shows_argument = !begin.value.is_nil() && ok.is_none_or(|end| end.value == begin.value);
@@ -85,7 +85,7 @@ fn summarize(config: &TestConfig, begin: &Op, end: Option<&Op>) -> OperationSumm
     write!(description, " {place}").expect("writing to a String cannot fail");
     let result = match (ok, end) {
         (Some(_), _) if shows_argument => String::new(),
-        (Some(end), _) if end.value.is_nil() && config.client.is_some() => ": ok".to_owned(),
+        (Some(end), _) if end.value.is_nil() && !config.guarantees().obeys_generator => ": ok".to_owned(),
         (Some(end), _) => format!(": {}", end.value.to_json()),
         (None, Some(end)) => {
             let error = end.error.as_ref().map_or_else(String::new, |error| format!(" ({})", error.to_json()));

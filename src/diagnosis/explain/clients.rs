@@ -3,12 +3,13 @@
 //! A built-in client has one node, but a client program may use any. The node of an operation is therefore taken from
 //! the messages and the socket data that the client sent during the operation.
 
-use crate::explain::evidence::{Evidence, OpPair};
-use crate::explain::operations::error_of;
-use crate::explain::{Explanation, ExplanationStep, Topic, sort_by_time};
 use gossip_gloomers_checker::history::{Op, OpKind, Process};
 use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_simulator::runner::ClientFailure;
+
+use crate::explain::evidence::{Evidence, OpPair};
+use crate::explain::operations::error_of;
+use crate::explain::{Explanation, ExplanationStep, Topic, sort_by_time};
 
 /// The maximum number of operations that are listed for one anomaly.
 const MAX_OPERATIONS: usize = 8;
@@ -17,7 +18,8 @@ const MAX_VALUE: usize = 160;
 
 /// Returns whether the node of every successful operation is known, as the explanations that trace values require.
 pub(super) fn are_nodes_known(evidence: &Evidence<'_>) -> bool {
-    evidence.setting.client_programs.is_none() || evidence.successes().all(|op| evidence.is_node(evidence.node_of(op)))
+    evidence.setting.guarantees().is_bound_to_node
+        || evidence.successes().all(|op| evidence.is_node(evidence.node_of(op)))
 }
 
 /// Explains the failure of a client program, unless it is a crash, which has an explanation of its own.

@@ -162,7 +162,7 @@ impl<'a> Evidence<'a> {
 
     /// Returns whether data may take paths that cannot be traced: over sockets, or in a client program's own protocol.
     pub(super) fn has_unknown_paths(&self) -> bool {
-        !self.journal.transfers().is_empty() || self.setting.client_programs.is_some()
+        !self.journal.transfers().is_empty() || !self.setting.guarantees().speaks_maelstrom
     }
 
     pub(super) fn is_node(&self, name: &str) -> bool {
@@ -287,7 +287,7 @@ impl<'a> Evidence<'a> {
                     given.note(self.node_of(op), item, zero.saturating_add_signed(op.time));
                 }
             }
-            let roles = Roles::of(self.setting.workload);
+            let roles = Roles::of(self.setting.workload.descriptor().bodies);
             let greatest = given.greatest();
             given.learn(&roles, self.scenario_requests());
             ValuePaths::find(roles, self.server_messages(), given, &greatest)

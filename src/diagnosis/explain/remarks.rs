@@ -1,7 +1,6 @@
 //! Steps that summarize more than one operation or message, each with its data and its sentence.
 
-use gossip_gloomers_simulator::cluster::DiskFault;
-use gossip_gloomers_simulator::cluster::disk_fault_effect;
+use gossip_gloomers_simulator::cluster::{DiskFault, disk_fault_effect};
 use gossip_gloomers_simulator::nemesis::Fault;
 use serde::Serialize;
 

@@ -14,9 +14,9 @@ use crate::explain::faults::Outage;
 use crate::explain::operations::error_of;
 use crate::explain::words::{duration, seconds};
 use crate::explain::{
-    Claim, Explanation, ExplanationStep, LocalReply, MAX_EXPLAINED, OutcomeCount, Remark, Topic, sort_by_time,
+    Claim, Explanation, ExplanationStep, LocalReply, MAX_EXPLAINED, OutcomeCount, Remark, Topic, hosts, sockets,
+    sort_by_time,
 };
-use crate::explain::{hosts, sockets};
 
 /// The maximum number of a node's messages that the explanation of an operation lists.
 const MAX_LISTED: usize = 5;

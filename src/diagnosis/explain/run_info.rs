@@ -2,12 +2,12 @@
 
 use std::borrow::Borrow;
 
+use gossip_gloomers_simulator::cluster::assertions::Violation;
+use gossip_gloomers_simulator::runner::{ClientFailure, Guarantees};
+use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::explain::sites::Place;
-use gossip_gloomers_simulator::cluster::assertions::Violation;
-use gossip_gloomers_simulator::runner::ClientFailure;
-use gossip_gloomers_simulator::workload::WorkloadKind;
 
 /// The part of the test configuration and of the outcome that explanations need.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +46,11 @@ pub struct RunInfo {
 }
 
 impl RunInfo {
+    /// Returns what may be assumed about the clients. A journal records only which kind of client the test had.
+    pub const fn guarantees(&self) -> Guarantees {
+        if self.client_programs.is_some() { Guarantees::PROGRAMS } else { Guarantees::BUILT_IN }
+    }
+
     /// Returns the names of the nodes, followed by those of the client programs.
     pub fn hosts(&self) -> Vec<String> {
         self.nodes.iter().chain(self.client_programs.iter().flat_map(|clients| &clients.hosts)).cloned().collect()

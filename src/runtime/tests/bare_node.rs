@@ -5,10 +5,10 @@
 use std::fmt;
 use std::time::Duration;
 
-use gossip_gloomers_runtime::engine::{Engine, EngineConfig, StateMachine};
-use gossip_gloomers_runtime::node::Node;
-use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_runtime::wire::PADDING;
+use gossip_gloomers::engine::{Engine, EngineConfig, StateMachine};
+use gossip_gloomers::node::Node;
+use gossip_gloomers::time::Time;
+use gossip_gloomers::wire::PADDING;
 
 /// The wall-clock time at which tests start, in microseconds since the Unix epoch.
 pub(crate) const EPOCH: u64 = 1_763_838_000_000_000;

@@ -6,9 +6,9 @@ mod pair;
 
 use std::time::Duration;
 
-use gossip_gloomers_runtime::node::Node;
-use gossip_gloomers_runtime::nodes::{Broadcast, Echo, GSet, Kafka, LinKv, ListAppend, Txn};
-use gossip_gloomers_runtime::wire::{MAX_LINE, REQUEST};
+use gossip_gloomers::node::Node;
+use gossip_gloomers::nodes::{Broadcast, Echo, GSet, Kafka, LinKv, ListAppend, Txn};
+use gossip_gloomers::wire::{MAX_LINE, REQUEST};
 use memchr::memmem::find;
 use pair::{Pair, normalize};
 use proptest::prelude::*;

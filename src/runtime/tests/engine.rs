@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use crate::host::{Host, init, line};
 use crate::protocol::SentMessage;
-use gossip_gloomers_runtime::engine::{MAX_EARLY, MAX_NODE_ID, MAX_NODES, SETTLE};
-use gossip_gloomers_runtime::node::{Node, NodeContext, Peer, ReplyTo, Response, Service, Target};
-use gossip_gloomers_runtime::outbox::{MAX_CALLS, MAX_WAIT, Outbox, REPLY_WITHIN};
-use gossip_gloomers_runtime::requests;
-use gossip_gloomers_runtime::wire::Json;
+use gossip_gloomers::engine::{MAX_EARLY, MAX_NODE_ID, MAX_NODES, SETTLE};
+use gossip_gloomers::node::{Node, NodeContext, Peer, ReplyTo, Response, Service, Target};
+use gossip_gloomers::outbox::{MAX_CALLS, MAX_WAIT, Outbox, REPLY_WITHIN};
+use gossip_gloomers::requests;
+use gossip_gloomers::wire::Json;
 use serde_json::json;
 
 requests! {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::host::{Host, init, line};
 use crate::protocol::SentMessage;
-use gossip_gloomers_runtime::kv::DEFAULT_POLICY;
-use gossip_gloomers_runtime::nodes::GCounter;
+use gossip_gloomers::kv::DEFAULT_POLICY;
+use gossip_gloomers::nodes::GCounter;
 use serde_json::{Value, json};
 
 /// A single g-counter node, and a mock seq-kv that stores only that node's key.

@@ -5,9 +5,9 @@
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
-use gossip_gloomers_runtime::engine::SETTLE;
-use gossip_gloomers_runtime::node::Node;
-use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers::engine::SETTLE;
+use gossip_gloomers::node::Node;
+use gossip_gloomers::time::Time;
 
 use crate::bare_node::BareNode;
 use crate::protocol::{self, SentMessage};

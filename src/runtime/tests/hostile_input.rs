@@ -13,8 +13,8 @@ use crate::host::{Host, init, line};
 use crate::protocol::{self, SentMessage, assert_addressed, is_valid_reply};
 use corpus::corpus;
 use generators::{gossip, json, request, source};
-use gossip_gloomers_runtime::node::Node;
-use gossip_gloomers_runtime::nodes::{Broadcast, Echo, UniqueIds};
+use gossip_gloomers::node::Node;
+use gossip_gloomers::nodes::{Broadcast, Echo, UniqueIds};
 use proptest::prelude::*;
 use serde_json::Value;
 

@@ -5,14 +5,12 @@ use std::time::Duration;
 
 use crate::host::{Host, line};
 use crate::protocol::SentMessage;
-use gossip_gloomers_runtime::engine::StateMachine as _;
-use gossip_gloomers_runtime::kv::{
-    self, DEFAULT_POLICY, IfMissing, KvClient, LIN_KV, LWW_KV, Policy, Repetition, SEQ_KV,
-};
-use gossip_gloomers_runtime::node::{Node, NodeContext, ReplyTo, Response};
-use gossip_gloomers_runtime::outbox::{MAX_WAIT, Outbox};
-use gossip_gloomers_runtime::requests;
-use gossip_gloomers_runtime::wire::{ErrorCode, Json};
+use gossip_gloomers::engine::StateMachine as _;
+use gossip_gloomers::kv::{self, DEFAULT_POLICY, IfMissing, KvClient, LIN_KV, LWW_KV, Policy, Repetition, SEQ_KV};
+use gossip_gloomers::node::{Node, NodeContext, ReplyTo, Response};
+use gossip_gloomers::outbox::{MAX_WAIT, Outbox};
+use gossip_gloomers::requests;
+use gossip_gloomers::wire::{ErrorCode, Json};
 use serde_json::json;
 
 requests! {

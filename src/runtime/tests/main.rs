@@ -2,6 +2,9 @@
 //! built-in nodes. They compute a lot, so they belong to this crate, which is optimized in tests. `tests/nodes.rs` at
 //! the root of the repository tests the nodes as processes.
 
+// The tests use the name that users see, and so do the benchmarks that share some of these files.
+extern crate gossip_gloomers_runtime as gossip_gloomers;
+
 mod allocations;
 mod bare_node;
 mod bounds;

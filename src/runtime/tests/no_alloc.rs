@@ -7,14 +7,12 @@ use std::os::fd::AsFd as _;
 use std::thread;
 use std::time::Duration;
 
-use gossip_gloomers_runtime::engine::{Engine, EngineConfig, SETTLE, StateMachine};
-use gossip_gloomers_runtime::event_loop;
-use gossip_gloomers_runtime::node::Node;
-use gossip_gloomers_runtime::nodes::{
-    Broadcast, Echo, GCounter, GSet, Kafka, LinKv, ListAppend, PnCounter, Txn, UniqueIds,
-};
-use gossip_gloomers_runtime::storage::{Batch, Storage};
-use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers::engine::{Engine, EngineConfig, SETTLE, StateMachine};
+use gossip_gloomers::event_loop;
+use gossip_gloomers::node::Node;
+use gossip_gloomers::nodes::{Broadcast, Echo, GCounter, GSet, Kafka, LinKv, ListAppend, PnCounter, Txn, UniqueIds};
+use gossip_gloomers::storage::{Batch, Storage};
+use gossip_gloomers::time::Time;
 
 use crate::allocations::{self, allocations};
 use crate::bare_node::{BareNode, EPOCH, init};

@@ -3,12 +3,12 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use gossip_gloomers_runtime::engine::{Engine, EngineConfig, StateMachine as _};
-use gossip_gloomers_runtime::node::{Node, NodeContext, ReplyTo};
-use gossip_gloomers_runtime::outbox::Outbox;
-use gossip_gloomers_runtime::raft::{Answer, Received, Replicated, Settings, State, Tick};
-use gossip_gloomers_runtime::requests;
-use gossip_gloomers_runtime::storage::Storage;
+use gossip_gloomers::engine::{Engine, EngineConfig, StateMachine as _};
+use gossip_gloomers::node::{Node, NodeContext, ReplyTo};
+use gossip_gloomers::outbox::Outbox;
+use gossip_gloomers::raft::{Answer, Received, Replicated, Settings, State, Tick};
+use gossip_gloomers::requests;
+use gossip_gloomers::storage::Storage;
 
 use crate::bare_node::{BareNode, EPOCH};
 use crate::host::{init, line};

@@ -1,16 +1,10 @@
 //! The checks of a run, and the outcome of each: a verdict, a reason, and the files that contain details.
 
-use gossip_gloomers_checker::check::stats::StatsReport;
-use gossip_gloomers_checker::check::{CheckReport, Verdict, Violation};
+use gossip_gloomers_checker::check::{Verdict, Violation};
 use gossip_gloomers_checker::edn::Value;
 
-use super::Results;
-use crate::cluster::crash_output::DataRace;
-use crate::network::{Muted, TrailingText};
-use crate::runner::{Convergence, Divergence, ExtendedResults};
-
 /// The anomaly name used when the replicas could not be compared, for example because a node did not reply.
-const NOT_COMPARED: &str = "not-compared";
+pub(super) const NOT_COMPARED: &str = "not-compared";
 
 /// The checks of a run. Maelstrom's checks come first, in the order of its results map, followed by the
 /// [added checks](Self::ADDED), the assertions and two checks for stored histories. The rest are
@@ -21,19 +15,19 @@ pub enum Check {
     Perf,
     /// The timeline, which is always valid.
     Timeline,
-    /// [`Results::exceptions`]
+    /// [`Results::exceptions`](super::Results::exceptions)
     Exceptions,
-    /// [`Results::stats`]
+    /// [`Results::stats`](super::Results::stats)
     Stats,
-    /// [`Results::availability`]
+    /// [`Results::availability`](super::Results::availability)
     Availability,
-    /// [`Results::net`]
+    /// [`Results::net`](super::Results::net)
     Net,
-    /// [`Results::workload`]
+    /// [`Results::workload`](super::Results::workload)
     Workload,
     /// The program that `--checker` names.
     Checker,
-    /// [`Results::assertions`]
+    /// [`Results::assertions`](super::Results::assertions)
     Assertions,
     /// Whether a stored history is free of [`CheckReport::requested_violations`].
     Reads,
@@ -60,7 +54,7 @@ pub enum Check {
 }
 
 impl Check {
-    /// The checks that options add to a test; see [`Results::added`].
+    /// The checks that options add to a test; see [`Results::added`](super::Results::added).
     pub const ADDED: [Self; 1] = [Self::Checker];
 
     /// Returns the name used in results and reports.
@@ -202,77 +196,4 @@ impl CheckOutcome {
 /// Creates a single occurrence of an anomaly.
 pub(super) const fn violation(anomaly: &'static str, sentence: String) -> Violation {
     Violation { anomaly, count: 1, sentence }
-}
-
-/// Returns the outcome of every check that depends only on the results, including the strict checks.
-pub(super) fn of_results(results: &Results) -> Vec<CheckOutcome> {
-    let mut outcomes: Vec<_> = results.reports().map(|(check, report)| of_report(check, report, results)).collect();
-    outcomes.extend(results.added.iter().map(|added| of_report(added.check, &*added.report, results)));
-    outcomes.extend(results.assertions.iter().map(|report| of_report(Check::Assertions, report, results)));
-    outcomes.extend(of_workload(results.strict_workload.as_deref().unwrap_or(&*results.workload)));
-    outcomes.extend(results.extended.iter().flat_map(of_run));
-    outcomes
-}
-
-/// Returns the outcome of one of Maelstrom's checks, or of an added check.
-fn of_report(check: Check, report: &dyn CheckReport, results: &Results) -> CheckOutcome {
-    let look_at = if matches!(check, Check::Stats | Check::Availability | Check::Exceptions) {
-        ["history.txt", "report.html", "node-logs"]
-    } else {
-        ["report.html", "history.txt", "results.edn"]
-    };
-    let mut outcome =
-        CheckOutcome { verdict: report.verdict(), ..CheckOutcome::of(check, &report.violations(), &look_at) };
-    let extended = results.extended.as_ref();
-    if check == Check::Stats {
-        outcome.why = with_reasons(&results.stats, extended);
-    }
-    if check == Check::Workload && !outcome.why.is_empty() {
-        // Stale reads can explain an invalid verdict, but they are harmless in a valid run.
-        let outdated = extended.into_iter().flat_map(|extended| &extended.stale_readers);
-        outcome.why.extend(outdated.map(|outdated| format!("; {outdated}")));
-    }
-    outcome
-}
-
-/// Describes each kind of operation that never succeeded, with its errors.
-fn with_reasons(stats: &StatsReport, extended: Option<&ExtendedResults>) -> String {
-    let sentences = stats.never_succeeded().zip(stats.violations()).map(|((f, _), violation)| {
-        let errors = extended.into_iter().flat_map(|extended| extended.errors.iter());
-        let reasons: Vec<_> = errors.filter(|error| error.f == f).map(ToString::to_string).collect();
-        let colon = if reasons.is_empty() { "" } else { ": " };
-        format!("{}{colon}{}", violation.sentence, reasons.join("; "))
-    });
-    sentences.collect::<Vec<_>>().join("; ")
-}
-
-/// Returns the workload's strict check, which covers only violations that Maelstrom does not report.
-fn of_workload(report: &dyn CheckReport) -> Option<CheckOutcome> {
-    let violations =
-        if report.extended_verdict()? == Verdict::False { report.extended_violations() } else { Vec::new() };
-    Some(CheckOutcome::of(Check::Gloomers, &violations, &["results.edn", "report.html"]))
-}
-
-/// Returns the strict checks that apply to every workload: convergence, muted nodes, unread output and data races.
-fn of_run(extended: &ExtendedResults) -> Vec<CheckOutcome> {
-    let ExtendedResults { muted, trailing_text: unread, races, convergence, .. } = extended;
-    let converged = convergence.as_ref().map(|convergence| {
-        let violations = match convergence {
-            Convergence::Equal => Vec::new(),
-            Convergence::Different(first) => {
-                let anomaly = if matches!(first, Divergence::Values { .. }) { "different" } else { NOT_COMPARED };
-                vec![violation(anomaly, format!("the replicas did not converge ({first})"))]
-            }
-        };
-        CheckOutcome::of(Check::Converged, &violations, &["results.edn", "node-logs"])
-    });
-    let outcome = |check: Check, sentences: Vec<String>, look_at: &[&str]| {
-        let violations: Vec<_> = sentences.into_iter().map(|sentence| violation(check.name(), sentence)).collect();
-        CheckOutcome::of(check, &violations, look_at)
-    };
-    let look_at = muted.iter().map(|muted| format!("node-logs/{}.log", muted.node)).collect();
-    let muted = CheckOutcome { look_at, ..outcome(Check::Muted, muted.iter().map(Muted::in_words).collect(), &[]) };
-    let unread = outcome(Check::Unread, unread.iter().map(TrailingText::describe).collect(), &[]);
-    let races = outcome(Check::Races, races.iter().map(DataRace::describe).collect(), &["report.html", "node-logs"]);
-    converged.into_iter().chain([muted, unread, races]).collect()
 }

@@ -21,8 +21,8 @@ use gossip_gloomers_checker::history::{History, Op, OpKind};
 use gossip_gloomers_checker::quote::{quote, shell_word};
 
 use super::checks::violation;
-use super::{Assessment, Check, CheckOutcome, Results, checks, results};
-use crate::workload::{Data, WorkloadKind, shape};
+use super::{Assessment, Check, CheckOutcome, Results, outcomes, results};
+use crate::workload::{Data, WorkloadKind, predicates, shape};
 
 /// The extra operation fields that are not reported as unused: a checker reads them, or Maelstrom records them without
 /// any effect on the verdict.
@@ -115,7 +115,7 @@ pub fn judge_stored(
     let mut notes = notes(workload.descriptor().data, history, options, &results);
     // A checker program gets every field.
     notes.retain(|note| rules.checker.is_none() || !matches!(note, Note::UnusedFields(_)));
-    let mut checks = checks::of_results(&results);
+    let mut checks = outcomes::of_results(&results);
     count_requested_violations(&mut checks, &results);
 
     let is_vacuous = |it: &CheckOutcome| it.check == Check::Workload && it.anomalies == [Anomaly::EmptyGraph.name()];
@@ -206,7 +206,7 @@ fn successes(history: &History) -> impl Iterator<Item = &Op> {
 
 /// Returns whether `op` is a register read that returned nil.
 fn is_nil_read(op: &Op) -> bool {
-    op.f == "read" && shape::item(&op.value, 1).is_some_and(|value| value.is_nil())
+    op.f == "read" && predicates::item(&op.value, 1).is_some_and(|value| value.is_nil())
 }
 
 fn coverage_gap(data: Data, history: &History, options: &CheckerOptions, results: &Results) -> Option<CoverageGap> {
@@ -220,9 +220,10 @@ fn coverage_gap(data: Data, history: &History, options: &CheckerOptions, results
         Data::Nothing | Data::Ids | Data::Opaque => true,
         Data::Set | Data::Counter => op.f == "read",
         Data::Registers => op.f != "write",
-        Data::Logs | Data::Lists | Data::Versions => {
-            op.value.items().is_some_and(|mut steps| steps.any(|step| matches!(shape::verb(&step), Some("r" | "poll"))))
-        }
+        Data::Logs | Data::Lists | Data::Versions => op
+            .value
+            .items()
+            .is_some_and(|mut steps| steps.any(|step| matches!(predicates::verb(&step), Some("r" | "poll")))),
     };
     if !successes(history).any(observes) {
         return Some(CoverageGap::NoRead);

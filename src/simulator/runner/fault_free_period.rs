@@ -10,7 +10,7 @@
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::outcome::{client_failure, is_requested};
+use super::error::{client_failure, is_requested};
 use super::{Convergence, Divergence, Outcome, RECOVERY, Test, TestError};
 
 /// Operations are paced in rounds, and rounds are grouped into batches. This is the number of rounds in a batch, chosen

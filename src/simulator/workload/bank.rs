@@ -3,7 +3,7 @@
 use gossip_gloomers_checker::check::bank;
 use gossip_gloomers_checker::history::OpKind;
 
-use super::shape::is_read;
+use super::predicates::is_read;
 use super::{Data, Descriptor, SwarmRules};
 
 pub(super) const BANK: Descriptor = Descriptor {

@@ -4,8 +4,8 @@ use gossip_gloomers_checker::check::keyed_sets;
 use gossip_gloomers_runtime::nodes::program;
 
 use super::add_and_read::{AddRequests, AddsAndReads};
+use super::predicates::{is_list_or_nil, is_read};
 use super::roles::Role;
-use super::shape::{is_list_or_nil, is_read};
 use super::topology::Topology;
 use super::{Agreement, BuiltIn, Data, Descriptor, LossOnKill, SwarmRules};
 use crate::workload::client::{ErrorPolicy, Request, is_list};

@@ -7,8 +7,8 @@ use rand::RngExt as _;
 
 use super::add_and_read::{AddRequests, AddsAndReads};
 use super::descriptor::Checked;
+use super::predicates::is_read;
 use super::roles::{Body, Role};
-use super::shape::is_read;
 use super::{Agreement, BuiltIn, Data, Descriptor, LossOnKill, SwarmRules};
 use crate::workload::client::{ErrorPolicy, is_integer};
 

@@ -21,8 +21,8 @@ use rand::RngExt as _;
 
 use super::convergence_probe::written;
 use super::micro_ops::{MicroOp, MicroOps};
+use super::predicates::{count, each, item, verb};
 use super::roles::Role;
-use super::shape::{count, each, item, verb};
 use super::{
     BuiltIn, ClientAction, ConvergenceProbe, Data, Descriptor, LossOnKill, Protocol, SwarmRules, WorkloadOptions, field,
 };

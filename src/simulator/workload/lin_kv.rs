@@ -13,8 +13,8 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
+use super::predicates::{count, item};
 use super::roles::Role;
-use super::shape::{count, item};
 use super::{
     BuiltIn, ClientAction, Data, Descriptor, LossOnKill, Protocol, SizeError, SwarmRules, WorkloadOptions, field,
 };

@@ -6,8 +6,6 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::WorkloadKind;
-
 /// The fields that any body may have. They never hold a client's value.
 pub const ENVELOPE: [&str; 3] = ["type", "msg_id", "in_reply_to"];
 
@@ -90,14 +88,14 @@ pub struct Roles {
 }
 
 impl Roles {
-    /// Returns the roles for a workload.
+    /// Returns the roles for a workload with these requests and replies.
     #[must_use]
-    pub fn of(workload: WorkloadKind) -> Self {
+    pub fn of(workload: &[Body]) -> Self {
         let table = |bodies: &[Body]| {
             let bodies = COMMON.iter().chain(bodies);
             bodies.map(|(kind, members)| (*kind, members.iter().copied().collect())).collect()
         };
-        Self { nodes: table(workload.descriptor().bodies), services: table(&SERVICES) }
+        Self { nodes: table(workload), services: table(&SERVICES) }
     }
 
     /// Returns the role of a field in a message of type `kind`, or `None` if the protocol does not define the field.

@@ -10,8 +10,8 @@ use rand::RngExt as _;
 
 use super::convergence_probe::{items, written};
 use super::micro_ops::MicroOps;
+use super::predicates::{self, is_list_or_nil};
 use super::roles::{Body, Role};
-use super::shape::{self, is_list_or_nil};
 use super::{
     BuiltIn, ClientAction, ConvergenceProbe, Data, Descriptor, LossOnKill, Protocol, SwarmRules, WorkloadOptions, field,
 };
@@ -27,7 +27,7 @@ pub(super) const TXN_LIST_APPEND: Descriptor = Descriptor {
         set_up: |_, _| None,
     }),
     operations: ":txn with a list of [:r key elements] and [:append key element]",
-    owns: |op| shape::is_txn(op, "append", is_list_or_nil),
+    owns: |op| predicates::is_txn(op, "append", is_list_or_nil),
     check: |history, options| Ok(Box::new(txn::check_append(history, &options.consistency_models, &options.budget)?)),
     data: Data::Lists,
     bodies: BODIES,
@@ -44,7 +44,7 @@ pub(super) const TXN_RW_REGISTER: Descriptor = Descriptor {
         set_up: |_, _| None,
     }),
     operations: ":txn with a list of [:r key value] and [:w key value]",
-    owns: |op| shape::is_txn(op, "w", is_anything),
+    owns: |op| predicates::is_txn(op, "w", is_anything),
     check: |history, options| Ok(Box::new(txn::check_register(history, &options.consistency_models, &options.budget)?)),
     data: Data::Versions,
     bodies: BODIES,

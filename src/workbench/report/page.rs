@@ -11,8 +11,7 @@ use std::collections::HashMap;
 use std::io::{self, Write};
 
 use gossip_gloomers_checker::check::set_full;
-use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::edn::abridged;
+use gossip_gloomers_checker::edn::{Value, abridged};
 use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_diagnosis::explain::{Explanation, Faults, Outage, OutageKind, PartitionSpan};
 use gossip_gloomers_simulator::judge::Assessment;

@@ -3,8 +3,7 @@
 use std::fmt;
 
 use gossip_gloomers_checker::check::SearchBudget;
-use gossip_gloomers_checker::edn::abridged;
-use gossip_gloomers_checker::edn::{Value, pretty};
+use gossip_gloomers_checker::edn::{Value, abridged, pretty};
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::judge::metrics::{Metrics, stable_latency_ms};

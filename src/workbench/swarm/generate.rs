@@ -85,9 +85,8 @@ impl Swarm {
     }
 
     fn rules(&self) -> SwarmRules {
-        let rules = self.workload.descriptor().swarm;
-        let for_client_programs = SwarmRules { model: rules.model, ..SwarmRules::FOR_CLIENT_PROGRAMS };
-        if self.overrides.test.client.is_some() { for_client_programs } else { rules }
+        TestConfig { workload: self.workload, client: self.overrides.test.client.clone(), ..TestConfig::default() }
+            .swarm_rules()
     }
 
     /// Maps a random cluster size into the range that `--node-count` allows.

@@ -105,7 +105,8 @@ pub struct ExtraFault {
 
 impl ShrunkCase {
     fn of(ShrunkFailure { config, failure, needs, tries }: ShrunkFailure, replay: &Replay) -> Self {
-        let is_extra = |fault: &FaultKind| *fault != FaultKind::USED_BY_CHALLENGES && config.client.is_none();
+        let is_extra =
+            |fault: &FaultKind| *fault != FaultKind::USED_BY_CHALLENGES && config.guarantees().speaks_maelstrom;
         let extra = needs.into_iter().filter(is_extra).map(|fault| {
             let left_out_by = match fault {
                 FaultKind::Nemesis(_) => format!("--nemesis {}", FaultKind::USED_BY_CHALLENGES),

@@ -25,8 +25,9 @@ impl UndecidedCase {
     /// Describes a test if its verdict is unknown for one of these reasons.
     pub(super) fn of(config: &TestConfig, replay: &Replay, assessment: &Assessment) -> Option<Self> {
         let added = assessment.not_passed().find(|outcome| matches!(outcome.check, Check::Checker | Check::Assertions));
-        // A client program may never give the checker anything to check, which the user has to learn.
-        let outcome = added.or_else(|| assessment.not_passed().next().filter(|_| config.client.is_some()))?;
+        // A client that picks its operations may never give the checker anything to check, which the user has to learn.
+        let outcome =
+            added.or_else(|| assessment.not_passed().next().filter(|_| !config.guarantees().obeys_generator))?;
         (assessment.verdict == Verdict::Unknown).then(|| Self {
             case: SwarmCase::of(config, replay),
             reason: outcome.why.clone(),

@@ -39,7 +39,7 @@ fn found_if_given_to(
         given.note(node, item.clone(), ms * 1_000_000);
     }
     let greatest = given.greatest();
-    let paths = ValuePaths::find(Roles::of(WorkloadKind::Kafka), records.iter(), given, &greatest);
+    let paths = ValuePaths::find(Roles::of(WorkloadKind::Kafka.descriptor().bodies), records.iter(), given, &greatest);
     paths.carriers(records.iter(), std::slice::from_ref(wanted)).swap_remove(0)
 }
 

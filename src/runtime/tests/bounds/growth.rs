@@ -1,7 +1,7 @@
 //! Tests with values that are individually within the size limit, but together exceed the maximum line length.
 
-use gossip_gloomers_runtime::nodes::{Broadcast, Kafka, LinKv, ListAppend, Txn};
-use gossip_gloomers_runtime::wire::MAX_LINE;
+use gossip_gloomers::nodes::{Broadcast, Kafka, LinKv, ListAppend, Txn};
+use gossip_gloomers::wire::MAX_LINE;
 use memchr::memmem::{find, find_iter};
 
 use super::is_rejection;

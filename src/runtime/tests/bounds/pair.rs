@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use gossip_gloomers_runtime::engine::StateMachine as _;
-use gossip_gloomers_runtime::node::Node;
-use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_runtime::wire::{Json, MAX_LINE, Message, PADDING, Reader};
+use gossip_gloomers::engine::StateMachine as _;
+use gossip_gloomers::node::Node;
+use gossip_gloomers::time::Time;
+use gossip_gloomers::wire::{Json, MAX_LINE, Message, PADDING, Reader};
 
 use crate::bare_node::BareNode;
 

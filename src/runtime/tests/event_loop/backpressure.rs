@@ -4,11 +4,11 @@ use crate::event_loop::echo::{
     Echo, Progress, assert_same, await_count, broken_pipe, numbered_lines, read_all, serve, write_all,
 };
 use crate::patience::poll_until;
-use gossip_gloomers_runtime::engine::{Engine, EngineConfig, StateMachine};
-use gossip_gloomers_runtime::event_loop::{self, PENDING_LIMIT};
-use gossip_gloomers_runtime::gossip::Settings;
-use gossip_gloomers_runtime::nodes::Broadcast;
-use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers::engine::{Engine, EngineConfig, StateMachine};
+use gossip_gloomers::event_loop::{self, PENDING_LIMIT};
+use gossip_gloomers::gossip::Settings;
+use gossip_gloomers::nodes::Broadcast;
+use gossip_gloomers::time::Time;
 use serde_json::{Value, json};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};

@@ -26,7 +26,7 @@ fn node() -> Command {
 fn the_node_itself() {
     // `cargo test -- --ignored` gets here too, and must neither read stdin nor exit.
     if std::env::var_os(AS_NODE).is_some() {
-        let served = gossip_gloomers_runtime::event_loop::run(&mut Echo::default());
+        let served = gossip_gloomers::event_loop::run(&mut Echo::default());
         std::process::exit(i32::from(served.is_err()));
     }
 }

@@ -1,9 +1,9 @@
 //! The state machine used by the event loop tests, and helpers that run it on a thread.
 
-use gossip_gloomers_runtime::engine::StateMachine;
-use gossip_gloomers_runtime::event_loop;
-use gossip_gloomers_runtime::time::{Duration, Time};
-use gossip_gloomers_runtime::wire::PADDING;
+use gossip_gloomers::engine::StateMachine;
+use gossip_gloomers::event_loop;
+use gossip_gloomers::time::{Duration, Time};
+use gossip_gloomers::wire::PADDING;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Tests input lines at and above the maximum line length.
 
 use crate::event_loop::echo::{Echo, assert_same, read_all, serve, write_all};
-use gossip_gloomers_runtime::wire::MAX_LINE;
+use gossip_gloomers::wire::MAX_LINE;
 use std::io::{self, Read, Write};
 
 /// Feeds `bytes` to the event loop, and returns its output and the state machine.
@@ -74,6 +74,6 @@ fn memory_is_freed_after_a_very_long_line() {
     assert_eq!(read_all(from), b"small\n");
     let mut echo = served.finish();
     assert!(echo.buffer <= 1 << 20, "the last buffer had {} bytes", echo.buffer);
-    let capacity = gossip_gloomers_runtime::engine::StateMachine::output(&mut echo).capacity();
+    let capacity = gossip_gloomers::engine::StateMachine::output(&mut echo).capacity();
     assert!(capacity <= 1 << 20, "the output buffer still has a capacity of {capacity} bytes");
 }

@@ -1,6 +1,6 @@
 //! A corpus of invalid lines.
 
-use gossip_gloomers_runtime::wire::{MAX_ERROR_TEXT, MAX_QUOTE};
+use gossip_gloomers::wire::{MAX_ERROR_TEXT, MAX_QUOTE};
 
 use crate::host::line;
 

@@ -1,11 +1,11 @@
 //! Tests that errors in replies quote only the start of a rejected input, and state its full length.
 
-use gossip_gloomers_runtime::kv::LIN_KV;
-use gossip_gloomers_runtime::node::{Node, NodeContext, ReplyTo, Response};
-use gossip_gloomers_runtime::nodes::{Kafka, PnCounter, Txn};
-use gossip_gloomers_runtime::outbox::Outbox;
-use gossip_gloomers_runtime::requests;
-use gossip_gloomers_runtime::wire::ErrorCode;
+use gossip_gloomers::kv::LIN_KV;
+use gossip_gloomers::node::{Node, NodeContext, ReplyTo, Response};
+use gossip_gloomers::nodes::{Kafka, PnCounter, Txn};
+use gossip_gloomers::outbox::Outbox;
+use gossip_gloomers::requests;
+use gossip_gloomers::wire::ErrorCode;
 
 use super::corpus::{GIANT, MAX_OUTPUT, giant};
 use crate::host::{Host, line};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use gossip_gloomers_runtime::engine::SETTLE;
-use gossip_gloomers_runtime::nodes::Broadcast;
-use gossip_gloomers_runtime::wire::{MAX_DEPTH, REQUEST};
+use gossip_gloomers::engine::SETTLE;
+use gossip_gloomers::nodes::Broadcast;
+use gossip_gloomers::wire::{MAX_DEPTH, REQUEST};
 
 use crate::host::{Host, init, line};
 use crate::protocol::SentMessage;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use gossip_gloomers_runtime::application::{Application, Replica};
-use gossip_gloomers_runtime::gossip::{Origin, Replicated, View};
-use gossip_gloomers_runtime::node::ReplyTo;
-use gossip_gloomers_runtime::outbox::Outbox;
-use gossip_gloomers_runtime::requests;
-use gossip_gloomers_runtime::wire::Raw;
+use gossip_gloomers::application::{Application, Replica};
+use gossip_gloomers::gossip::{Origin, Replicated, View};
+use gossip_gloomers::node::ReplyTo;
+use gossip_gloomers::outbox::Outbox;
+use gossip_gloomers::requests;
+use gossip_gloomers::wire::Raw;
 use serde_json::json;
 
 use crate::host::{Host, init, line};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use gossip_gloomers_runtime::engine::StateMachine as _;
-use gossip_gloomers_runtime::node::Node;
-use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers::engine::StateMachine as _;
+use gossip_gloomers::node::Node;
+use gossip_gloomers::time::Time;
 use serde_json::{Value, json};
 
 use crate::bare_node::{BareNode, EPOCH, init};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_gloomers_runtime::engine::SETTLE;
+use gossip_gloomers::engine::SETTLE;
 
 use crate::replicas::fault_plan::{self, FaultPlan, MAX_PAUSE, Mode};
 use crate::replicas::network::Cluster;

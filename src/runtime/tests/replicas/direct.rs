@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use gossip_gloomers_runtime::gossip::Settings;
-use gossip_gloomers_runtime::nodes::Broadcast;
+use gossip_gloomers::gossip::Settings;
+use gossip_gloomers::nodes::Broadcast;
 use serde_json::json;
 
 use crate::replicas::cluster::NodeCluster;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
 
-use gossip_gloomers_runtime::gossip::Settings;
+use gossip_gloomers::gossip::Settings;
 
 use crate::replicas::network::{Action, Cluster, Network};
 use crate::replicas::rng::Rng;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use gossip_gloomers_runtime::gossip::Settings;
+use gossip_gloomers::gossip::Settings;
 
 use crate::replicas::network::{Action, Cluster, Network};
 use crate::replicas::rng::Rng;

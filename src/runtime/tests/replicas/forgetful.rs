@@ -3,10 +3,10 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use gossip_gloomers_runtime::gossip::{Message, Origin, Replicated, Settings, Tick, View};
-use gossip_gloomers_runtime::node::{Node, NodeContext, ReplyTo};
-use gossip_gloomers_runtime::outbox::Outbox;
-use gossip_gloomers_runtime::requests;
+use gossip_gloomers::gossip::{Message, Origin, Replicated, Settings, Tick, View};
+use gossip_gloomers::node::{Node, NodeContext, ReplyTo};
+use gossip_gloomers::outbox::Outbox;
+use gossip_gloomers::requests;
 
 use crate::host::{Host, init, line};
 

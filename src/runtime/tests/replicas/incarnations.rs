@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use gossip_gloomers_runtime::engine::{Engine, EngineConfig, SETTLE, StateMachine as _};
-use gossip_gloomers_runtime::gossip::Settings;
-use gossip_gloomers_runtime::node::Node;
-use gossip_gloomers_runtime::storage::Storage;
+use gossip_gloomers::engine::{Engine, EngineConfig, SETTLE, StateMachine as _};
+use gossip_gloomers::gossip::Settings;
+use gossip_gloomers::node::Node;
+use gossip_gloomers::storage::Storage;
 
 use crate::bare_node::{BareNode, EPOCH, init};
 use crate::replicas::network::{Action, Cluster, Network};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use gossip_gloomers_runtime::gossip::Settings;
-use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers::gossip::Settings;
+use gossip_gloomers::time::Time;
 
 use crate::replicas::network::{Cluster, Network};
 use crate::replicas::recording_node::OpId;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use gossip_gloomers_runtime::gossip::Settings;
-use gossip_gloomers_runtime::nodes::Kafka;
+use gossip_gloomers::gossip::Settings;
+use gossip_gloomers::nodes::Kafka;
 use serde_json::{Value, json};
 
 use crate::replicas::cluster::NodeCluster;

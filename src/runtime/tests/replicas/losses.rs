@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use gossip_gloomers_runtime::gossip::Settings;
-use gossip_gloomers_runtime::nodes::{Broadcast, Kafka};
+use gossip_gloomers::gossip::Settings;
+use gossip_gloomers::nodes::{Broadcast, Kafka};
 use serde_json::{Value, json};
 
 use crate::bare_node::{BareNode, init};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use gossip_gloomers_runtime::engine::StateMachine as _;
-use gossip_gloomers_runtime::gossip::log::{Log, Origin};
-use gossip_gloomers_runtime::gossip::{Settings, View};
-use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_runtime::wire::Raw;
+use gossip_gloomers::engine::StateMachine as _;
+use gossip_gloomers::gossip::log::{Log, Origin};
+use gossip_gloomers::gossip::{Settings, View};
+use gossip_gloomers::time::Time;
+use gossip_gloomers::wire::Raw;
 
 use crate::allocations::heap_size;
 use crate::bare_node::{BareNode, init};

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use gossip_gloomers_runtime::gossip::Settings;
-use gossip_gloomers_runtime::nodes::Broadcast;
-use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers::gossip::Settings;
+use gossip_gloomers::nodes::Broadcast;
+use gossip_gloomers::time::Time;
 use serde_json::{Value, json};
 
 use crate::bare_node::{BareNode, EPOCH, init};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use gossip_gloomers_runtime::engine::StateMachine as _;
-use gossip_gloomers_runtime::gossip::Settings;
-use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers::engine::StateMachine as _;
+use gossip_gloomers::gossip::Settings;
+use gossip_gloomers::time::Time;
 
 use crate::bare_node::{BareNode, EPOCH, init};
 use crate::replicas::decode::{self, GossipMessage, Output};

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt::Debug;
 
-use gossip_gloomers_runtime::gossip::log::Origin;
-use gossip_gloomers_runtime::gossip::{Message, Replicated, Settings, Tick, View};
-use gossip_gloomers_runtime::node::{Node, NodeContext, ReplyTo};
-use gossip_gloomers_runtime::outbox::Outbox;
-use gossip_gloomers_runtime::requests;
-use gossip_gloomers_runtime::wire::{Json, Raw};
+use gossip_gloomers::gossip::log::Origin;
+use gossip_gloomers::gossip::{Message, Replicated, Settings, Tick, View};
+use gossip_gloomers::node::{Node, NodeContext, ReplyTo};
+use gossip_gloomers::outbox::Outbox;
+use gossip_gloomers::requests;
+use gossip_gloomers::wire::{Json, Raw};
 
 /// The ID of an operation, as (node, incarnation, sequence number).
 pub(crate) type OpId = (u32, u64, u32);

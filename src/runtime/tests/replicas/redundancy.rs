@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use gossip_gloomers_runtime::gossip::Settings;
+use gossip_gloomers::gossip::Settings;
 
 use crate::replicas::fault_plan::{self, FaultPlan};
 use crate::replicas::network::{Cluster, Network};

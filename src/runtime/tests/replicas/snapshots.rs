@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_gloomers_runtime::nodes::LinKv;
+use gossip_gloomers::nodes::LinKv;
 use serde_json::json;
 
 use crate::replicas::cluster::NodeCluster;

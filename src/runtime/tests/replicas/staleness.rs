@@ -8,9 +8,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use gossip_gloomers_runtime::engine::SETTLE;
-use gossip_gloomers_runtime::gossip::Settings;
-use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers::engine::SETTLE;
+use gossip_gloomers::gossip::Settings;
+use gossip_gloomers::time::Time;
 
 use crate::replicas::network::{Cluster, Network};
 use crate::replicas::recording_node::OpId;

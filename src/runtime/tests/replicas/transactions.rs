@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_gloomers_runtime::nodes::{PnCounter, Txn};
+use gossip_gloomers::nodes::{PnCounter, Txn};
 use serde_json::{Value, json};
 
 use crate::replicas::cluster::NodeCluster;

@@ -8,8 +8,8 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{self, History, Op, OpKind};
 use thiserror::Error;
 
-use super::{count, item};
 use crate::workload::Data;
+use crate::workload::predicates::{count, item};
 
 /// Functions (`:f`) whose value is an argument, which the completion repeats.
 const WITH_ARGUMENT: [&str; 4] = ["write", "cas", "add", "broadcast"];

@@ -35,9 +35,9 @@ fn reported(outcome: Outcome, line: &str, cause: Option<Cause>, store: &mut RunF
     let diagnosis = phases::diagnose(&test, &judgement, store);
     let cause = cause.map(|cause| FoundCause { cause, minimal: None });
     let report = RunReport::new(&test, judgement, diagnosis, cause, &options, store);
-    let mut text = Vec::new();
-    report.render(&options, store, &mut text, Screen::Redirected).expect("written");
-    (report.status(), String::from_utf8(text).expect("text"), report.edn)
+    let mut printed = Vec::new();
+    report.render(&options, store, &mut printed, Screen::Redirected).expect("written");
+    (report.status(), String::from_utf8(printed).expect("text"), report.edn)
 }
 
 fn finished(outcome: Outcome, line: &str) -> (u8, String, tempfile::TempDir) {

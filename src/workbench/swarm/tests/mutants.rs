@@ -6,8 +6,9 @@ use gossip_gloomers_runtime::raft::checked::SharedInvariants;
 use gossip_gloomers_runtime::storage::{Batch, Stored};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_runtime::wire::PADDING;
-use gossip_gloomers_simulator::cluster::simulated::{SimulatedCluster, StartParams};
-use gossip_gloomers_simulator::cluster::simulated::{cluster_with_disks, cluster_with_factory};
+use gossip_gloomers_simulator::cluster::simulated::{
+    SimulatedCluster, StartParams, cluster_with_disks, cluster_with_factory,
+};
 use gossip_gloomers_simulator::judge::Signature;
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
