@@ -5,7 +5,7 @@
 //!
 //! | Role | Type | Task |
 //! |---|---|---|
-//! | system under test | [`Cluster`], within a `Context` | runs the nodes |
+//! | system under test | [`Cluster`], within a `Testbed` | runs the nodes |
 //! | generator | [`Generator`] | chooses the operations, their threads and their times |
 //! | client | `Client` | performs an operation |
 //! | nemesis | [`Nemesis`] and `Injector` | chooses faults, and injects them |
@@ -18,7 +18,6 @@ mod breakpoint;
 mod client;
 mod client_kind;
 mod config;
-mod context;
 mod convergence;
 mod disks;
 mod error;
@@ -44,29 +43,29 @@ mod staleness;
 mod startup;
 mod subject;
 mod teardown;
+mod testbed;
 mod throughput;
 
 use breakpoint::Breakpoint;
 use chacha20::ChaCha8Rng;
 use client::{Client, Completion};
-use context::Context;
 use faults::Injector;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use scenario_player::ScenarioPlayer;
+use testbed::Testbed;
 
 use crate::cluster::Cluster;
 use crate::generator::{FinalStep, Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, Threads};
 use crate::nemesis::{Fault, Nemesis};
 use crate::network::jitter::{Delays, stream};
 
-pub use breakpoint::{Resume, TestSnapshot};
 pub use config::{ConfigProblem, MAX_NODES, Rules, TestConfig};
 pub use convergence::{Convergence, Divergence};
 pub use error::{ClientFailure, TestError, client_failure, culprit, is_flood, is_requested};
 pub use guarantees::Guarantees;
 pub use lateness::Lateness;
 pub use node_source::NodeSource;
-pub use observer::{Phase, Unwatched, Watch, phase_name};
+pub use observer::{Phase, Resume, TestSnapshot, Unwatched, Watch, phase_name};
 pub use operation_errors::OperationErrors;
 pub use outcome::{Crash, ExtendedResults, Outcome};
 pub use programs::{ClientProgram, Server};
@@ -114,11 +113,11 @@ fn run_with_generator(
     cluster: &mut dyn Cluster,
     watch: &mut dyn Watch,
 ) -> Result<Outcome, TestError> {
-    let context = Context::new(config, cluster, watch);
+    let testbed = Testbed::new(config, cluster, watch);
     let mut test = Test {
         config,
-        breakpoint: Breakpoint::new(context.router.watch.first_stop()),
-        context,
+        breakpoint: Breakpoint::new(testbed.router.watch.first_stop()),
+        testbed,
         generator,
         threads: Threads::new(config.concurrency),
         client: (config.client_kind().client)(config),
@@ -132,12 +131,12 @@ fn run_with_generator(
         },
     };
     test.plan_messages();
-    test.context.start()?;
-    test.context.set_up()?;
-    test.client.set_up(&mut test.context)?;
+    test.testbed.start()?;
+    test.testbed.set_up()?;
+    test.client.set_up(&mut test.testbed)?;
     let outcome = test.run_operations()?;
     for host in 0..config.hosts().len() {
-        test.context.router.cluster.kill(host);
+        test.testbed.router.cluster.kill(host);
     }
     Ok(outcome)
 }
@@ -146,7 +145,7 @@ fn run_with_generator(
 struct Test<'a> {
     config: &'a TestConfig,
     /// The system under test, and the records of the test.
-    context: Context<'a>,
+    testbed: Testbed<'a>,
     /// Chooses the clients' operations.
     generator: &'a mut dyn Generator,
     /// The client threads that are free for an operation.
@@ -167,33 +166,33 @@ impl Test<'_> {
     /// Runs all phases that follow the setup.
     fn run_operations(&mut self) -> Result<Outcome, TestError> {
         let config = self.config;
-        self.context.set_message_loss(config.loss);
-        let pause = self.context.delays.beginning();
+        self.testbed.set_message_loss(config.loss);
+        let pause = self.testbed.delays.beginning();
         self.idle_for(pause)?;
         // A client that chooses its own operations also chooses final ones.
         let has_final_state =
             !config.guarantees().obeys_generator || config.workload.descriptor().data.has_final_state();
         let mut ended = self.run_main_phase().and_then(|()| self.run_final_phase());
         if ended.is_ok() && config.rules.checks_progress && !has_final_state {
-            self.context.router.watch.on_phase(Phase::Final);
+            self.testbed.router.watch.on_phase(Phase::Final);
             ended = self.run_fault_free_period();
         }
         let mut cut_short = ended.err().filter(|failure| !matches!(failure, TestError::Deserted));
-        if let Some(failure) = cut_short.take_if(|_| self.context.recorder.history.ops().is_empty()) {
+        if let Some(failure) = cut_short.take_if(|_| self.testbed.recorder.history.ops().is_empty()) {
             return Err(failure);
         }
         let mut outcome = self.close(cut_short);
         if outcome.crashes.is_empty() && outcome.aborted_by.is_none() {
             self.run_post_checks(&mut outcome, config.rules.checks_progress && has_final_state);
         }
-        Ok(Outcome { requests: std::mem::take(&mut self.context.log), work: self.context.router.work(), ..outcome })
+        Ok(Outcome { requests: std::mem::take(&mut self.testbed.log), work: self.testbed.router.work(), ..outcome })
     }
 
     /// Invokes client and nemesis operations until the time limit, then waits for them to complete.
     fn run_main_phase(&mut self) -> Result<(), TestError> {
-        self.context.router.watch.on_phase(Phase::Main);
+        self.testbed.router.watch.on_phase(Phase::Main);
         let nemesis = (self.nemesis.streams(), self.config.nemesis_interval);
-        let start = self.context.router.cluster.now();
+        let start = self.testbed.router.cluster.now();
         let mut phase = MainPhase::new(self.generator.due(), nemesis, self.config.time_limit, start);
         phase.postpone_nemesis(start + self.config.warm_up);
         if !self.config.guarantees().times_out {
@@ -202,7 +201,7 @@ impl Test<'_> {
         }
         loop {
             self.handle_replies()?;
-            let now = self.context.router.cluster.now();
+            let now = self.testbed.router.cluster.now();
             self.throughput.duration = phase.began().map_or(Duration::ZERO, |began| now.since(began));
             let step = phase.next(now, &self.threads, self.injector.is_idle(), &mut self.nemesis_rng);
             match step {
@@ -213,24 +212,24 @@ impl Test<'_> {
                         self.invoke(thread, invocation);
                     } else {
                         self.turn(Some(now + GENERATOR_POLL_INTERVAL))?;
-                        self.throughput.on_busy(now, self.context.router.cluster.now());
+                        self.throughput.on_busy(now, self.testbed.router.cluster.now());
                     }
                 }
                 PhaseStep::Nemesis(stream) => {
                     phase.on_nemesis_operation(stream, now, &mut self.nemesis_rng);
                     let action = self.nemesis.next_action(stream, self.config.nodes.len(), &mut self.nemesis_rng);
-                    self.context.recorder.faults.push((now.since(self.context.recorder.zero), action.clone()));
-                    self.injector.inject(&mut self.context, action)?;
+                    self.testbed.recorder.faults.push((now.since(self.testbed.recorder.zero), action.clone()));
+                    self.injector.inject(&mut self.testbed, action)?;
                 }
                 PhaseStep::Wait(until) => {
                     let due = phase.client_due().filter(|_| !self.threads.any_free());
                     self.turn(until)?;
                     if let Some(due) = due {
-                        self.throughput.on_busy(due.max(now), self.context.router.cluster.now());
+                        self.throughput.on_busy(due.max(now), self.testbed.router.cluster.now());
                     }
                 }
                 PhaseStep::Over => match self.scenario.next_timed_step() {
-                    Some(due) => self.turn(Some(self.context.recorder.zero + due))?,
+                    Some(due) => self.turn(Some(self.testbed.recorder.zero + due))?,
                     None => return Ok(()),
                 },
             }
@@ -239,24 +238,24 @@ impl Test<'_> {
 
     /// Heals all faults, lets the nodes recover, and performs the final operations.
     fn run_final_phase(&mut self) -> Result<(), TestError> {
-        self.context.log.main_phase = self.context.log.requests.len();
+        self.testbed.log.main_phase = self.testbed.log.requests.len();
         if !self.generator.has_final_phase() {
             return Ok(());
         }
-        self.context.router.watch.on_phase(Phase::Recovering);
+        self.testbed.router.watch.on_phase(Phase::Recovering);
         self.recover()?;
         if self.config.has_programs() {
             // Turn jitter off. It serves no purpose here, because final reads have no writes to race with, and it can
             // do harm: a final poll may call a service for each of thousands of messages. A real, warmed-up machine
             // does that within the timeout, but a simulated machine with the wake-up delays of an idle one does not.
-            self.context.router.network.delay(Delays::default());
-            self.context.router.cluster.delay(Delays::default());
+            self.testbed.router.network.delay(Delays::default());
+            self.testbed.router.cluster.delay(Delays::default());
         }
-        self.context.router.watch.on_phase(Phase::Final);
-        let began = self.context.router.cluster.now();
+        self.testbed.router.watch.on_phase(Phase::Final);
+        let began = self.testbed.router.cluster.now();
         loop {
             self.handle_replies()?;
-            let elapsed = self.context.router.cluster.now().since(began);
+            let elapsed = self.testbed.router.cluster.now().since(began);
             match self.generator.next_final(&self.threads, elapsed) {
                 FinalStep::Begin(thread, invocation) => self.invoke(thread, invocation),
                 FinalStep::Wait(until) => self.turn(until.map(|until| began + until))?,
@@ -264,7 +263,7 @@ impl Test<'_> {
             }
         }
         self.drain()?;
-        self.context.log.final_phase = self.context.log.main_phase..self.context.log.requests.len();
+        self.testbed.log.final_phase = self.testbed.log.main_phase..self.testbed.log.requests.len();
         Ok(())
     }
 
@@ -273,11 +272,11 @@ impl Test<'_> {
         let happened = |fault: &Fault| self.nemesis.has(*fault) || self.scenario.has_injected(*fault);
         let faults: Vec<_> = Fault::ALL.into_iter().filter(happened).collect();
         for fault in faults {
-            self.injector.inject(&mut self.context, fault.end())?;
+            self.injector.inject(&mut self.testbed, fault.end())?;
             self.await_restart()?;
         }
-        self.context.router.network.end_random_faults();
-        self.context.log.fault_free.on_network(false, self.context.elapsed());
+        self.testbed.router.network.end_random_faults();
+        self.testbed.log.fault_free.on_network(false, self.testbed.elapsed());
         self.idle_for(RECOVERY)?;
         // A node may exit long after its disk error, and is then restarted during the recovery period.
         self.await_restart()
@@ -286,7 +285,7 @@ impl Test<'_> {
     /// Has the client start an invocation on a free thread.
     fn invoke(&mut self, thread: usize, invocation: Invocation) {
         self.threads.begin(thread);
-        let completion = self.client.invoke(&mut self.context, thread, invocation);
+        let completion = self.client.invoke(&mut self.testbed, thread, invocation);
         self.complete(completion);
     }
 
@@ -296,14 +295,14 @@ impl Test<'_> {
         self.threads.end(thread);
         if let Some(op) = op {
             self.generator.on_completion(thread, &op);
-            self.context.record(op);
+            self.testbed.record(op);
         }
     }
 
     /// Runs the nodes and the network for the given time without invoking any operations.
     fn idle_for(&mut self, pause: Duration) -> Result<(), TestError> {
-        let end = self.context.router.cluster.now() + pause;
-        while self.context.router.cluster.now() < end {
+        let end = self.testbed.router.cluster.now() + pause;
+        while self.testbed.router.cluster.now() < end {
             self.turn(Some(end))?;
             // A request sent by the scenario may still complete or time out during this period.
             self.handle_replies()?;
@@ -339,20 +338,20 @@ impl Test<'_> {
     /// numbers with and without them.
     fn turn(&mut self, until: Option<Time>) -> Result<(), TestError> {
         loop {
-            self.injector.restart_stopped_nodes(&mut self.context)?;
+            self.injector.restart_stopped_nodes(&mut self.testbed)?;
             self.run_due_steps()?;
             self.stop_at_breakpoint()?;
-            self.client.check_deadlines(&mut self.context)?;
+            self.client.check_deadlines(&mut self.testbed)?;
             let break_at = self.next_break();
-            self.client.route(&mut self.context, until.into_iter().chain(break_at).min())?;
-            self.injector.record_fail_stops(&mut self.context);
-            if self.context.router.have_all_crashed() {
+            self.client.route(&mut self.testbed, until.into_iter().chain(break_at).min())?;
+            self.injector.record_fail_stops(&mut self.testbed);
+            if self.testbed.router.have_all_crashed() {
                 return Err(TestError::Deserted);
             }
-            self.breakpoint.on_event(self.context.elapsed());
-            let now = self.context.router.cluster.now();
+            self.breakpoint.on_event(self.testbed.elapsed());
+            let now = self.testbed.router.cluster.now();
             let is_break = break_at.is_some_and(|at| at <= now) && until.is_none_or(|until| now < until);
-            if !is_break || self.context.router.has_replies() {
+            if !is_break || self.testbed.router.has_replies() {
                 return Ok(());
             }
         }
@@ -362,23 +361,23 @@ impl Test<'_> {
     fn next_break(&self) -> Option<Time> {
         // The nemesis is busy while nodes are restarting, so the scenario has to wait.
         let step = self.scenario.next_step().filter(|_| self.injector.is_idle());
-        let breaks = self.breakpoint.time().into_iter().chain(step).map(|at| self.context.recorder.zero + at);
+        let breaks = self.breakpoint.time().into_iter().chain(step).map(|at| self.testbed.recorder.zero + at);
         breaks.chain(self.client.next_deadline()).min()
     }
 
     /// Dispatches each completed request to the scenario, the nemesis or the client thread that sent it.
     fn handle_replies(&mut self) -> Result<(), TestError> {
-        while let Some((thread, client, reply)) = self.context.router.next_reply() {
+        while let Some((thread, client, reply)) = self.testbed.router.next_reply() {
             if self.scenario.awaits(client) {
                 self.on_scenario_reply(client, thread, reply);
             } else if self.injector.awaits(client) {
-                self.injector.on_restarted(&mut self.context, client, reply)?;
+                self.injector.on_restarted(&mut self.testbed, client, reply)?;
             } else {
-                let completion = self.client.on_reply(&mut self.context, thread, reply);
+                let completion = self.client.on_reply(&mut self.testbed, thread, reply);
                 self.complete(completion);
             }
         }
-        while let completion @ Some(_) = self.client.poll(&mut self.context)? {
+        while let completion @ Some(_) = self.client.poll(&mut self.testbed)? {
             self.complete(completion);
         }
         Ok(())

@@ -2,35 +2,10 @@
 
 use gossip_gloomers_runtime::time::Duration;
 
-use super::context::Context;
-use super::{Test, TestError};
+use super::testbed::Testbed;
+use super::{Resume, Test, TestError, TestSnapshot};
 use crate::cluster::{Halt, Status};
-use crate::scenario::ScenarioStep;
 use crate::services::Services;
-
-/// The state of a test that is suspended at a breakpoint.
-#[derive(Debug)]
-pub struct TestSnapshot {
-    /// The current time, measured from the start of the history.
-    pub at: Duration,
-    /// A description of each node's state.
-    pub states: Vec<String>,
-    /// The messages in flight to nodes and services, each with its due time, earliest first.
-    pub in_flight: Vec<(Duration, String)>,
-}
-
-/// How to continue from a breakpoint.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Resume {
-    /// Run until the given time, or to the end of the test if there is none.
-    Until(Option<Duration>),
-    /// Run until the next event.
-    Step,
-    /// Execute a scenario step and stay at the breakpoint.
-    Do(ScenarioStep),
-    /// Stop the test.
-    End,
-}
 
 /// The point at which a test is next suspended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,9 +42,9 @@ impl Breakpoint {
 impl Test<'_> {
     /// If a breakpoint has been reached, asks the observer how to continue.
     pub(super) fn stop_at_breakpoint(&mut self) -> Result<(), TestError> {
-        while self.breakpoint.time().is_some_and(|at| at <= self.context.elapsed()) {
+        while self.breakpoint.time().is_some_and(|at| at <= self.testbed.elapsed()) {
             let snapshot = self.snapshot();
-            match self.context.router.watch.on_stop(&snapshot) {
+            match self.testbed.router.watch.on_stop(&snapshot) {
                 Resume::Until(at) => {
                     self.breakpoint = Breakpoint::new(at.map(|at| at.max(snapshot.at + Duration::from_nanos(1))));
                 }
@@ -79,7 +54,7 @@ impl Test<'_> {
                     self.run_due_steps()?;
                 }
                 // Ctrl-C at the prompt also ends the input, but must be reported as an interrupt.
-                Resume::End if self.context.router.watch.is_interrupted() => return Err(Halt::Interrupted.into()),
+                Resume::End if self.testbed.router.watch.is_interrupted() => return Err(Halt::Interrupted.into()),
                 Resume::End => return Err(Halt::Stopped.into()),
             }
         }
@@ -87,7 +62,7 @@ impl Test<'_> {
     }
 
     fn snapshot(&mut self) -> TestSnapshot {
-        let Context { router, recorder, .. } = &mut self.context;
+        let Testbed { router, recorder, .. } = &mut self.testbed;
         let count = router.nodes();
         let state = |node: usize| match router.cluster.status(node) {
             Status::Dead(status) => status,

@@ -9,7 +9,7 @@ use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_runtime::time::Time;
 
 use super::TestError;
-use super::context::Context;
+use super::testbed::Testbed;
 use crate::generator::Invocation;
 use crate::workload::ConvergenceProbe;
 use crate::workload::client::ClientReply;
@@ -28,25 +28,25 @@ pub(super) struct Completion {
 /// Performs invocations on behalf of all client threads.
 pub(super) trait Client {
     /// Prepares the clients, once the nodes are set up.
-    fn set_up(&mut self, _context: &mut Context<'_>) -> Result<(), TestError> {
+    fn set_up(&mut self, _context: &mut Testbed<'_>) -> Result<(), TestError> {
         Ok(())
     }
 
     /// Starts an invocation on a free thread. Returns its completion if it needs no waiting.
-    fn invoke(&mut self, context: &mut Context<'_>, thread: usize, invocation: Invocation) -> Option<Completion>;
+    fn invoke(&mut self, testbed: &mut Testbed<'_>, thread: usize, invocation: Invocation) -> Option<Completion>;
 
     /// Handles the result of a request that this client has sent through the router for a thread.
-    fn on_reply(&mut self, context: &mut Context<'_>, thread: usize, reply: ClientReply) -> Option<Completion>;
+    fn on_reply(&mut self, testbed: &mut Testbed<'_>, thread: usize, reply: ClientReply) -> Option<Completion>;
 
     /// Handles the output of the client's own processes, up to the next completion.
-    fn poll(&mut self, _context: &mut Context<'_>) -> Result<Option<Completion>, TestError> {
+    fn poll(&mut self, _context: &mut Testbed<'_>) -> Result<Option<Completion>, TestError> {
         Ok(None)
     }
 
     /// Runs one turn of the router. If that ends the test, a client's invalid output takes precedence as the reason.
-    fn route(&mut self, context: &mut Context<'_>, until: Option<Time>) -> Result<(), TestError> {
-        context.router.turn(until).or_else(|halt| {
-            while self.poll(context)?.is_some() {}
+    fn route(&mut self, testbed: &mut Testbed<'_>, until: Option<Time>) -> Result<(), TestError> {
+        testbed.router.turn(until).or_else(|halt| {
+            while self.poll(testbed)?.is_some() {}
             Err(halt.into())
         })
     }
@@ -57,7 +57,7 @@ pub(super) trait Client {
     }
 
     /// Fails if an invocation has taken so long that the test cannot continue.
-    fn check_deadlines(&mut self, _context: &mut Context<'_>) -> Result<(), TestError> {
+    fn check_deadlines(&mut self, _context: &mut Testbed<'_>) -> Result<(), TestError> {
         Ok(())
     }
 

@@ -142,12 +142,12 @@ impl Test<'_> {
     ) -> Result<Option<Divergence>, TestError> {
         self.recover()?;
         let running =
-            (0..self.config.nodes.len()).filter(|node| self.context.router.cluster.status(*node) == Status::Alive);
+            (0..self.config.nodes.len()).filter(|node| self.testbed.router.cluster.status(*node) == Status::Alive);
         let running: Vec<usize> = running.collect();
         let mut replicas: Vec<ReplicaReader> = Vec::new();
         for node in running {
-            let client = self.context.router.open_client(replicas.len(), node);
-            let sent = self.context.elapsed();
+            let client = self.testbed.router.open_client(replicas.len(), node);
+            let sent = self.testbed.elapsed();
             replicas.push(ReplicaReader { node, client, replies: Vec::new(), received: Vec::new(), failures: 0, sent });
         }
         let policy = ErrorPolicy { maps_errors: true, idempotent: &[], reusable: true };
@@ -156,15 +156,15 @@ impl Test<'_> {
         let (mut busy, mut silent) = (0, None);
         loop {
             for replica in unprobed.by_ref().take(if silent.is_none() { MAX_CONCURRENT_PROBES - busy } else { 0 }) {
-                replicas[replica].sent = self.context.elapsed();
+                replicas[replica].sent = self.testbed.elapsed();
                 self.send_probe(replicas[replica].client, probes[0].request(&[]));
                 busy += 1;
             }
             if busy == 0 {
                 break;
             }
-            self.context.router.turn(None)?;
-            while let Some((owner, client, reply)) = self.context.router.next_reply() {
+            self.testbed.router.turn(None)?;
+            while let Some((owner, client, reply)) = self.testbed.router.next_reply() {
                 if self.scenario.awaits(client) {
                     self.on_scenario_reply(client, owner, reply);
                     continue;
@@ -175,9 +175,9 @@ impl Test<'_> {
                 let failure = judged.as_ref().err();
                 let result =
                     failure.map_or(RequestResult::Success, |it| RequestResult::of_failure(&it.reason, |_| false));
-                let ended = self.context.elapsed();
+                let ended = self.testbed.elapsed();
                 let sent = std::mem::replace(sent, ended);
-                self.context.log.requests.push(RequestRecord { node: Some(*node), f: None, sent, ended, result });
+                self.testbed.log.requests.push(RequestRecord { node: Some(*node), f: None, sent, ended, result });
                 match judged {
                     Ok(reply) => {
                         *failures = 0;
@@ -211,7 +211,7 @@ impl Test<'_> {
 
     fn send_probe(&mut self, client: usize, mut request: Request) {
         request.timeout = self.config.own_request_timeout(request.timeout);
-        self.context.router.send_request(client, &request);
+        self.testbed.router.send_request(client, &request);
     }
 
     fn first_difference(&self, probes: &[Box<dyn ConvergenceProbe>], replicas: &[ReplicaReader]) -> Option<Divergence> {

@@ -7,8 +7,8 @@
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::quote::{one_line, truncate_chars};
 
-use super::context::Context;
 use super::remark::{NodeEvent, Remark};
+use super::testbed::Testbed;
 use crate::cluster::DiskFault;
 use crate::nemesis::{FAIL_STOP, UNDONE};
 
@@ -84,47 +84,47 @@ impl Disks {
     }
 
     /// Starts a disk fault on a node. Returns the outcome for the history.
-    pub(super) fn break_disk(&mut self, context: &mut Context<'_>, node: usize, fault: DiskFault) -> &'static str {
-        if !context.is_running(node) {
+    pub(super) fn break_disk(&mut self, testbed: &mut Testbed<'_>, node: usize, fault: DiskFault) -> &'static str {
+        if !testbed.is_running(node) {
             return "not-running";
         }
         self.faults[node] = Some(fault);
-        context.tolerates_late_replies |= fault == DiskFault::Stall;
-        context.router.cluster.set_disk_fault(node, Some(fault));
+        testbed.tolerates_late_replies |= fault == DiskFault::Stall;
+        testbed.router.cluster.set_disk_fault(node, Some(fault));
         "failing"
     }
 
     /// Ends this disk fault if the node has it. Returns the outcome for the history.
-    pub(super) fn repair_disk(&mut self, context: &mut Context<'_>, node: usize, fault: DiskFault) -> &'static str {
+    pub(super) fn repair_disk(&mut self, testbed: &mut Testbed<'_>, node: usize, fault: DiskFault) -> &'static str {
         if self.faults[node].take_if(|active| *active == fault).is_none() {
             return "unaffected";
         }
-        context.router.cluster.set_disk_fault(node, None);
+        testbed.router.cluster.set_disk_fault(node, None);
         "restored"
     }
 
     /// Ends the disk fault of a node that is about to restart.
-    pub(super) fn reset_disk(&mut self, context: &mut Context<'_>, node: usize) {
+    pub(super) fn reset_disk(&mut self, testbed: &mut Testbed<'_>, node: usize) {
         self.stopped.retain(|stopped| *stopped != node);
         if let Some(fault) = self.faults[node] {
-            self.repair_disk(context, node, fault);
+            self.repair_disk(testbed, node, fault);
         }
     }
 
     /// Records the nodes that have just exited after a disk error.
-    pub(super) fn record_fail_stops(&mut self, context: &mut Context<'_>) {
-        for (node, status) in std::mem::take(&mut context.router.fail_stops) {
-            let name = &context.config.nodes[node];
+    pub(super) fn record_fail_stops(&mut self, testbed: &mut Testbed<'_>) {
+        for (node, status) in std::mem::take(&mut testbed.router.fail_stops) {
+            let name = &testbed.config.nodes[node];
             self.stopped.push(node);
-            self.fail_stops.push(NodeEvent { node: name.clone(), at: context.elapsed(), details: vec![status] });
-            context.record_nemesis(FAIL_STOP, Value::Nil);
-            context.record_nemesis(FAIL_STOP, Value::Map(vec![(Value::str(name.as_str()), Value::keyword("exited"))]));
+            self.fail_stops.push(NodeEvent { node: name.clone(), at: testbed.elapsed(), details: vec![status] });
+            testbed.record_nemesis(FAIL_STOP, Value::Nil);
+            testbed.record_nemesis(FAIL_STOP, Value::Map(vec![(Value::str(name.as_str()), Value::keyword("exited"))]));
         }
     }
 
     /// Simulates a power failure on a node that was just killed, and keeps what it undid for the history.
-    pub(super) fn cut_power(&mut self, context: &mut Context<'_>, node: usize) {
-        let changes = context.router.cluster.cut_power(node);
+    pub(super) fn cut_power(&mut self, testbed: &mut Testbed<'_>, node: usize) {
+        let changes = testbed.router.cluster.cut_power(node);
         if changes.is_empty() {
             return;
         }
@@ -135,9 +135,9 @@ impl Disks {
             1 => details.push("1 more change".to_owned()),
             more => details.push(format!("{more} more changes")),
         }
-        let name = &context.config.nodes[node];
+        let name = &testbed.config.nodes[node];
         let listed = Value::Vector(details.iter().map(|change| Value::str(change.as_str())).collect());
         self.undone.push((Value::str(name.as_str()), listed));
-        self.power_failures.push(NodeEvent { node: name.clone(), at: context.elapsed(), details });
+        self.power_failures.push(NodeEvent { node: name.clone(), at: testbed.elapsed(), details });
     }
 }

@@ -33,7 +33,7 @@ const MAX_ROUND: Duration = Duration::from_secs(5);
 impl Test<'_> {
     /// Heals all faults, lets the nodes recover, and then runs batches of operations.
     pub(super) fn run_fault_free_period(&mut self) -> Result<(), TestError> {
-        if !self.context.log.fault_free.covers(self.context.elapsed()..self.context.elapsed(), RECOVERY) {
+        if !self.testbed.log.fault_free.covers(self.testbed.elapsed()..self.testbed.elapsed(), RECOVERY) {
             self.recover()?;
         }
         let round = Duration::from_millis(1_000 + LATENCIES_PER_ROUND * self.config.latency.mean_ms).min(MAX_ROUND);
@@ -41,8 +41,8 @@ impl Test<'_> {
         self.generator.begin_fault_free_period(round / threads.max(MIN_OPERATIONS_PER_ROUND));
         let data = self.config.workload.descriptor().data;
         for _ in 0..MAX_BATCHES {
-            self.run_operations_until(self.context.router.cluster.now() + ROUNDS_PER_BATCH * round)?;
-            if self.context.log.last_results().all(|result| result.is_healthy(data)) {
+            self.run_operations_until(self.testbed.router.cluster.now() + ROUNDS_PER_BATCH * round)?;
+            if self.testbed.log.last_results().all(|result| result.is_healthy(data)) {
                 break;
             }
         }
@@ -53,7 +53,7 @@ impl Test<'_> {
     fn run_operations_until(&mut self, end: Time) -> Result<(), TestError> {
         loop {
             self.handle_replies()?;
-            let now = self.context.router.cluster.now();
+            let now = self.testbed.router.cluster.now();
             if now >= end {
                 return self.drain();
             }
@@ -73,7 +73,7 @@ impl Test<'_> {
     /// The history is already closed. A node that crashes now is not among the outcome's crashes, so the crash is
     /// recorded in the request log.
     pub(super) fn run_post_checks(&mut self, outcome: &mut Outcome, is_required: bool) {
-        let is_suspect = self.config.virtual_time && self.context.log.last_results().any(|result| !result.is_served());
+        let is_suspect = self.config.virtual_time && self.testbed.log.last_results().any(|result| !result.is_served());
         if self.config.virtual_time {
             outcome.extended.convergence = self.compare(outcome.history.ops());
         }
@@ -85,11 +85,11 @@ impl Test<'_> {
                     outcome.extended.abort_reason = Some(error.to_string()).filter(|_| !is_requested(&error));
                     outcome.aborted_by = Some(error);
                 }
-                result => self.context.log.aborted = result.err().map(|error| error.to_string()),
+                result => self.testbed.log.aborted = result.err().map(|error| error.to_string()),
             }
         }
-        if let Some(crash) = self.context.crashes().first() {
-            self.context.log.aborted = Some(format!("{} crashed ({})", crash.node, crash.status));
+        if let Some(crash) = self.testbed.crashes().first() {
+            self.testbed.log.aborted = Some(format!("{} crashed ({})", crash.node, crash.status));
         }
     }
 }

@@ -3,9 +3,9 @@
 use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::{Resume, TestSnapshot};
 use crate::cluster::OutputTail;
 use crate::network::Muted;
+use crate::scenario::ScenarioStep;
 
 /// A phase of a test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +35,30 @@ pub const fn phase_name(phase: Phase) -> &'static str {
         Phase::Final => "running final operations",
         Phase::Ending => "stopping the nodes",
     }
+}
+
+/// The state of a test that is suspended at a breakpoint.
+#[derive(Debug)]
+pub struct TestSnapshot {
+    /// The current time, measured from the start of the history.
+    pub at: Duration,
+    /// A description of each node's state.
+    pub states: Vec<String>,
+    /// The messages in flight to nodes and services, each with its due time, earliest first.
+    pub in_flight: Vec<(Duration, String)>,
+}
+
+/// How to continue from a breakpoint.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Resume {
+    /// Run until the given time, or to the end of the test if there is none.
+    Until(Option<Duration>),
+    /// Run until the next event.
+    Step,
+    /// Execute a scenario step and stay at the breakpoint.
+    Do(ScenarioStep),
+    /// Stop the test.
+    End,
 }
 
 /// An observer that is notified of the events of a running test, and can suspend or stop the test.

@@ -74,28 +74,28 @@ impl Test<'_> {
     pub(super) fn plan_messages(&mut self) {
         for step in self.config.scenario.steps() {
             if let ScenarioAction::Message { ends, number: Some(number), message_fault } = step.action {
-                self.context.router.network.plan(ends, Some(number), message_fault);
+                self.testbed.router.network.plan(ends, Some(number), message_fault);
             }
         }
     }
 
     /// Executes the steps that are due.
     pub(super) fn run_due_steps(&mut self) -> Result<(), TestError> {
-        while self.injector.is_idle() && self.scenario.next_step().is_some_and(|due| due <= self.context.elapsed()) {
+        while self.injector.is_idle() && self.scenario.next_step().is_some_and(|due| due <= self.testbed.elapsed()) {
             let ScenarioStep { action, .. } = self.scenario.scenario.steps()[self.scenario.done].clone();
             self.scenario.done += 1;
             match action {
-                ScenarioAction::Fault(action) => self.injector.inject(&mut self.context, action)?,
+                ScenarioAction::Fault(action) => self.injector.inject(&mut self.testbed, action)?,
                 ScenarioAction::Message { ends, number, message_fault } => {
-                    self.context.log.fault_free.on_instant(self.context.elapsed());
-                    self.context.router.network.plan(ends, number, message_fault);
+                    self.testbed.log.fault_free.on_instant(self.testbed.elapsed());
+                    self.testbed.router.network.plan(ends, number, message_fault);
                 }
-                ScenarioAction::Loss(share) => self.context.set_message_loss(share),
+                ScenarioAction::Loss(share) => self.testbed.set_message_loss(share),
                 ScenarioAction::Send { node, body } => {
-                    let client = self.context.router.open_client(node, node);
+                    let client = self.testbed.router.open_client(node, node);
                     self.scenario.waiting.push(client);
-                    let timeout = self.context.client_timeout();
-                    self.context.router.send_request(client, &Request { body, reply: ANY_REPLY, timeout });
+                    let timeout = self.testbed.client_timeout();
+                    self.testbed.router.send_request(client, &Request { body, reply: ANY_REPLY, timeout });
                 }
             }
         }
@@ -106,6 +106,6 @@ impl Test<'_> {
     pub(super) fn on_scenario_reply(&mut self, client: usize, node: usize, reply: ClientReply) {
         // The client stays open, because a late reply to a closed client would mute the node.
         self.scenario.waiting.retain(|waiting| *waiting != client);
-        self.context.router.watch.on_answer(&self.config.nodes[node], &reply.describe());
+        self.testbed.router.watch.on_answer(&self.config.nodes[node], &reply.describe());
     }
 }

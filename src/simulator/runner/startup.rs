@@ -2,7 +2,7 @@
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::context::Context;
+use super::testbed::Testbed;
 use super::{NodeSource, Phase, TestError};
 use crate::cluster::Status;
 use crate::workload::client::{ClientReply, Request, Schema, TimeoutHints};
@@ -57,7 +57,7 @@ impl RequestRound {
     }
 }
 
-impl Context<'_> {
+impl Testbed<'_> {
     /// Starts all nodes and waits until each has replied to `init`. Time zero of the history is set at that point.
     pub(super) fn start(&mut self) -> Result<(), TestError> {
         self.router.watch.on_phase(Phase::Starting);

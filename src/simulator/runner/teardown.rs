@@ -12,40 +12,40 @@ impl Test<'_> {
     /// Collects the outcome and closes the history. Later events do not appear in the history, the journal or the
     /// message counts.
     pub(super) fn close(&mut self, cut_short: Option<TestError>) -> Outcome {
-        self.context.router.watch.on_phase(Phase::Ending);
-        let crashes = self.context.crashes();
-        let is_exact = self.config.virtual_time && self.context.router.cluster.is_exact();
+        self.testbed.router.watch.on_phase(Phase::Ending);
+        let crashes = self.testbed.crashes();
+        let is_exact = self.config.virtual_time && self.testbed.router.cluster.is_exact();
         let mut remarks = Vec::from_iter((is_exact && self.config.has_programs()).then_some(Remark::Exact));
-        let Router { cluster, network, .. } = &self.context.router;
+        let Router { cluster, network, .. } = &self.testbed.router;
         let reported = cluster.remarks().into_iter().chain(network.traces()).chain(network.spoofing_remarks());
         remarks.extend(reported.map(Remark::Reported));
         remarks.extend(self.injector.remarks());
         let death = |Crash { node, status, after, output_tail }: &Crash| CrashRecord {
-            at: self.context.recorder.zero + *after,
+            at: self.testbed.recorder.zero + *after,
             node: node.as_str().into(),
             status: status.clone(),
             stderr_excerpt: excerpt(&output_tail.stderr),
         };
         let deaths = crashes.iter().map(death).collect();
-        self.context.router.network.log(false, false);
-        self.context.recorder.closed = true;
-        let stale = self.context.router.services.stale_reads();
-        let outdated = stale.map(|(node, read)| StaleReader::of(node, read, self.context.recorder.zero)).collect();
+        self.testbed.router.network.log(false, false);
+        self.testbed.recorder.closed = true;
+        let stale = self.testbed.router.services.stale_reads();
+        let outdated = stale.map(|(node, read)| StaleReader::of(node, read, self.testbed.recorder.zero)).collect();
         let hosts = self.config.hosts();
         let stderr = hosts.iter().enumerate().map(|(node, name)| {
-            let written = self.context.router.cluster.stderr(node);
+            let written = self.testbed.router.cluster.stderr(node);
             (Rc::from(name.as_str()), written)
         });
         let stderr = stderr.filter(|(_, stderr)| !stderr.times.is_empty()).collect();
         let journal = self
-            .context
+            .testbed
             .router
             .network
-            .take_journal(self.context.recorder.zero)
+            .take_journal(self.testbed.recorder.zero)
             .with_crashes(deaths)
             .with_stderr(stderr);
-        let transfers = self.context.router.cluster.transfers();
-        let messages = self.context.router.network.counts().all.msg + journal.ignored_messages().len();
+        let transfers = self.testbed.router.cluster.transfers();
+        let messages = self.testbed.router.network.counts().all.msg + journal.ignored_messages().len();
         let journal = journal.with_transfers(&hosts, messages, &transfers);
         if self.config.nemesis.contains(&Fault::Partition)
             && journal.partitions_dropped_nothing(self.config.nodes.len())
@@ -60,11 +60,11 @@ impl Test<'_> {
             delivery: self.config.delivery,
             clients: self.config.guarantees(),
             throughput: self.throughput.clone(),
-            lateness: self.context.router.lateness.clone(),
-            muted: self.context.router.network.muted().to_vec(),
-            trailing_text: self.context.router.network.unread().to_vec(),
+            lateness: self.testbed.router.lateness.clone(),
+            muted: self.testbed.router.network.muted().to_vec(),
+            trailing_text: self.testbed.router.network.unread().to_vec(),
             races: data_races(journal.stderr()),
-            errors: std::mem::take(&mut self.context.recorder.errors),
+            errors: std::mem::take(&mut self.testbed.recorder.errors),
             stale_readers: outdated,
             convergence: None,
             abort_reason: cut_short.as_ref().map(ToString::to_string),
@@ -72,12 +72,12 @@ impl Test<'_> {
             sent: self.scenario.sent_bodies().map(str::to_owned).collect(),
             cause: None,
             assertions: None,
-            faults: std::mem::take(&mut self.context.recorder.faults),
+            faults: std::mem::take(&mut self.testbed.recorder.faults),
         };
         Outcome {
             aborted_by: cut_short,
-            history: std::mem::take(&mut self.context.recorder.history),
-            counts: self.context.router.network.counts(),
+            history: std::mem::take(&mut self.testbed.recorder.history),
+            counts: self.testbed.router.network.counts(),
             crashes,
             journal,
             extended,

@@ -6,8 +6,8 @@ use gossip_gloomers_runtime::time::Duration;
 
 use super::{Client, Completion};
 use crate::generator::Invocation;
-use crate::runner::context::Context;
 use crate::runner::recorder::op;
+use crate::runner::testbed::Testbed;
 use crate::runner::{RequestRecord, RequestResult};
 use crate::workload::client::{ClientReply, Schema};
 use crate::workload::{ClientAction, ConvergenceProbe, Protocol};
@@ -37,18 +37,18 @@ impl BuiltInClients {
     /// Performs the next action that the protocol chose for a thread.
     fn perform(
         &mut self,
-        context: &mut Context<'_>,
+        testbed: &mut Testbed<'_>,
         thread: usize,
         mut invocation: Invocation,
         action: ClientAction,
     ) -> Option<Completion> {
         let (kind, value) = match action {
             ClientAction::Send(mut request) => {
-                request.timeout = context.config.client_timeout.unwrap_or(request.timeout);
+                request.timeout = testbed.config.client_timeout.unwrap_or(request.timeout);
                 let worker = &mut self.workers[thread];
-                worker.pending = Some((invocation, request.reply, context.elapsed()));
+                worker.pending = Some((invocation, request.reply, testbed.elapsed()));
                 let client = worker.client.expect("a client is opened before an operation is invoked");
-                context.router.send_request(client, &request);
+                testbed.router.send_request(client, &request);
                 return None;
             }
             ClientAction::Complete(value) => (OpKind::Ok, value),
@@ -79,28 +79,28 @@ impl BuiltInClients {
 }
 
 impl Client for BuiltInClients {
-    fn invoke(&mut self, context: &mut Context<'_>, thread: usize, invocation: Invocation) -> Option<Completion> {
+    fn invoke(&mut self, testbed: &mut Testbed<'_>, thread: usize, invocation: Invocation) -> Option<Completion> {
         let worker = &mut self.workers[thread];
         assert!(worker.pending.is_none(), "thread {thread} already has an outstanding request");
         if std::mem::take(&mut worker.needs_new_client)
             && let Some(client) = worker.client.take()
-            && !context.tolerates_late_replies
+            && !testbed.tolerates_late_replies
         {
-            context.router.close_client(client);
+            testbed.router.close_client(client);
         }
         if worker.client.is_none() {
-            let client = context.router.open_client(thread, thread % context.router.nodes());
-            context.router.network.assign(client, thread);
+            let client = testbed.router.open_client(thread, thread % testbed.router.nodes());
+            testbed.router.network.assign(client, thread);
             worker.client = Some(client);
             self.protocol.on_client(thread);
         }
         let process = Process::Client(worker.process);
-        context.record(op(OpKind::Invoke, process, invocation.f, invocation.value.clone(), invocation.marks.clone()));
+        testbed.record(op(OpKind::Invoke, process, invocation.f, invocation.value.clone(), invocation.marks.clone()));
         let action = self.protocol.begin(thread, &invocation);
-        self.perform(context, thread, invocation, action)
+        self.perform(testbed, thread, invocation, action)
     }
 
-    fn on_reply(&mut self, context: &mut Context<'_>, thread: usize, reply: ClientReply) -> Option<Completion> {
+    fn on_reply(&mut self, testbed: &mut Testbed<'_>, thread: usize, reply: ClientReply) -> Option<Completion> {
         let pending = self.workers[thread].pending.take();
         let (mut invocation, schema, sent) = pending.expect("only a thread with an outstanding request gets a reply");
         let f = invocation.f;
@@ -108,15 +108,15 @@ impl Client for BuiltInClients {
         let result = judged.as_ref().err().map_or(RequestResult::Success, |failure| {
             RequestResult::of_failure(&failure.reason, |code| self.protocol.is_regular_error(f, code))
         });
-        let node = Some(thread % context.router.nodes());
-        context.log.requests.push(RequestRecord { node, f: Some(f), sent, ended: context.elapsed(), result });
+        let node = Some(thread % testbed.router.nodes());
+        testbed.log.requests.push(RequestRecord { node, f: Some(f), sent, ended: testbed.elapsed(), result });
         match judged {
             Ok(reply) => {
                 let action = self.protocol.on_reply(thread, &invocation, reply);
-                self.perform(context, thread, invocation, action)
+                self.perform(testbed, thread, invocation, action)
             }
             Err(failure) => {
-                context.recorder.errors.note(invocation.f, &failure.reason);
+                testbed.recorder.errors.note(invocation.f, &failure.reason);
                 invocation.marks.extend(failure.exception.map(|value| (Value::keyword("exception"), value)));
                 let value = std::mem::take(&mut invocation.value);
                 Some(self.complete(thread, invocation, failure.kind, value, Some(failure.error)))

@@ -17,8 +17,8 @@ use super::{Client, Completion};
 use crate::cluster::Status;
 use crate::generator::Invocation;
 use crate::network::client_name;
-use crate::runner::context::Context;
 use crate::runner::router::ClientEvent;
+use crate::runner::testbed::Testbed;
 use crate::runner::{ClientFailure, RequestRecord, RequestResult, TestError};
 use crate::workload::Turns;
 use crate::workload::client::ClientReply;
@@ -66,16 +66,16 @@ struct OpenOperation {
 impl Client for ClientPrograms {
     /// Starts the client programs and gives them their setup turns, one after another. Time zero of the history is set
     /// at the end.
-    fn set_up(&mut self, context: &mut Context<'_>) -> Result<(), TestError> {
-        let config = context.config;
+    fn set_up(&mut self, testbed: &mut Testbed<'_>) -> Result<(), TestError> {
+        let config = testbed.config;
         for index in 0..config.concurrency {
-            context.router.check_interrupt()?;
-            let started = context.router.cluster.start(context.router.nodes() + index);
+            testbed.router.check_interrupt()?;
+            let started = testbed.router.cluster.start(testbed.router.nodes() + index);
             started.map_err(|source| TestError::Start { node: client_name(index), source })?;
             self.clients.push(ClientState { process: index as u64, turn: None, open: None });
         }
         for index in 0..config.concurrency {
-            let deadline = context.router.cluster.now() + config.init_timeout;
+            let deadline = testbed.router.cluster.now() + config.init_timeout;
             self.clients[index].turn = Some(Turn { phase: Turns::SETUP, check_at: deadline });
             let line = json!({
                 "type": Turns::SETUP,
@@ -85,48 +85,48 @@ impl Client for ClientPrograms {
                 "nodes": config.nodes,
                 "node": config.nodes[index % config.nodes.len()],
                 "rate": config.rate,
-                "timeout": context.client_timeout().as_secs_f64(),
+                "timeout": testbed.client_timeout().as_secs_f64(),
             });
-            context.router.tell_client(index, &line.to_string());
-            self.await_setup(context, index, deadline)?;
+            testbed.router.tell_client(index, &line.to_string());
+            self.await_setup(testbed, index, deadline)?;
         }
-        context.recorder.zero = context.router.cluster.now();
+        testbed.recorder.zero = testbed.router.cluster.now();
         Ok(())
     }
 
     /// Gives an idle client a turn of the main or the final phase.
     fn invoke(
         &mut self,
-        context: &mut Context<'_>,
+        testbed: &mut Testbed<'_>,
         index: usize,
         Invocation { f: phase, .. }: Invocation,
     ) -> Option<Completion> {
-        let check_at = context.router.cluster.now() + hang_limit(context);
+        let check_at = testbed.router.cluster.now() + hang_limit(testbed);
         let previous = self.clients[index].turn.replace(Turn { phase, check_at });
         assert!(previous.is_none(), "client {index} already has a turn");
-        context.router.tell_client(index, &json!({ "type": phase }).to_string());
+        testbed.router.tell_client(index, &json!({ "type": phase }).to_string());
         None
     }
 
-    fn on_reply(&mut self, _: &mut Context<'_>, _: usize, _: ClientReply) -> Option<Completion> {
+    fn on_reply(&mut self, _: &mut Testbed<'_>, _: usize, _: ClientReply) -> Option<Completion> {
         unreachable!("a client program reads the replies to its messages from its stdin")
     }
 
     /// Handles the lines and the exits of the client programs, until one of them ends its turn.
-    fn poll(&mut self, context: &mut Context<'_>) -> Result<Option<Completion>, TestError> {
-        while let Some((index, event)) = context.router.client_events.pop_front() {
+    fn poll(&mut self, testbed: &mut Testbed<'_>) -> Result<Option<Completion>, TestError> {
+        while let Some((index, event)) = testbed.router.client_events.pop_front() {
             let what = match event {
-                ClientEvent::Line(line) => match self.on_client_line(context, index, &line) {
+                ClientEvent::Line(line) => match self.on_client_line(testbed, index, &line) {
                     Ok(None) => continue,
                     Ok(completion) => return Ok(completion),
                     Err(error) => format!("printed {error}: {}", quote(&String::from_utf8_lossy(&line))),
                 },
-                ClientEvent::Exit => match context.router.cluster.status(context.router.nodes() + index) {
-                    Status::Dead(status) => format!("exited ({status}){}", last_output(context, index)),
+                ClientEvent::Exit => match testbed.router.cluster.status(testbed.router.nodes() + index) {
+                    Status::Dead(status) => format!("exited ({status}){}", last_output(testbed, index)),
                     Status::Alive => unreachable!("a client is never restarted"),
                 },
             };
-            return Err(self.fail_client(context, index, what, false));
+            return Err(self.fail_client(testbed, index, what, false));
         }
         Ok(None)
     }
@@ -136,17 +136,17 @@ impl Client for ClientPrograms {
     }
 
     /// Fails if a client has not ended its turn although no fault has been active for long.
-    fn check_deadlines(&mut self, context: &mut Context<'_>) -> Result<(), TestError> {
+    fn check_deadlines(&mut self, testbed: &mut Testbed<'_>) -> Result<(), TestError> {
         for index in 0..self.clients.len() {
-            let (now, elapsed, limit) = (context.router.cluster.now(), context.elapsed(), hang_limit(context));
+            let (now, elapsed, limit) = (testbed.router.cluster.now(), testbed.elapsed(), hang_limit(testbed));
             let Some(turn) = self.clients[index].turn.as_mut().filter(|it| it.check_at <= now) else {
                 continue;
             };
-            if context.log.fault_free.covers(elapsed..elapsed, limit) {
+            if testbed.log.fault_free.covers(elapsed..elapsed, limit) {
                 let (phase, seconds) = (turn.phase, limit.as_secs_f64());
-                let last = last_output(context, index);
+                let last = last_output(testbed, index);
                 let what = format!("hung: it did not end a {phase} turn in {seconds} s without faults{last}");
-                return Err(self.fail_client(context, index, what, true));
+                return Err(self.fail_client(testbed, index, what, true));
             }
             turn.check_at = now + limit / HANG_TIMEOUTS;
         }
@@ -155,21 +155,21 @@ impl Client for ClientPrograms {
 }
 
 impl ClientPrograms {
-    fn await_setup(&mut self, context: &mut Context<'_>, index: usize, deadline: Time) -> Result<(), TestError> {
+    fn await_setup(&mut self, testbed: &mut Testbed<'_>, index: usize, deadline: Time) -> Result<(), TestError> {
         while self.clients[index].turn.is_some() {
-            if context.router.cluster.now() >= deadline {
-                let seconds = context.config.init_timeout.as_secs_f64();
+            if testbed.router.cluster.now() >= deadline {
+                let seconds = testbed.config.init_timeout.as_secs_f64();
                 let what = format!(
                     "did not end its setup turn with the line {{\"type\":\"done\"}} within {seconds} s (text that is \
                      still in its output buffer does not count). If it needs more time, use --init-timeout SECONDS"
                 );
-                return Err(self.fail_client(context, index, what, true));
+                return Err(self.fail_client(testbed, index, what, true));
             }
-            self.route(context, Some(deadline))?;
-            if let Some(node) = context.router.crashed_at.iter().position(Option::is_some) {
-                return Err(context.startup_error(node, "failed while the clients were set up".to_owned()));
+            self.route(testbed, Some(deadline))?;
+            if let Some(node) = testbed.router.crashed_at.iter().position(Option::is_some) {
+                return Err(testbed.startup_error(node, "failed while the clients were set up".to_owned()));
             }
-            while self.poll(context)?.is_some() {}
+            while self.poll(testbed)?.is_some() {}
         }
         Ok(())
     }
@@ -177,14 +177,14 @@ impl ClientPrograms {
     /// Handles a line of a client. Returns a completion if the line ends its turn.
     fn on_client_line(
         &mut self,
-        context: &mut Context<'_>,
+        testbed: &mut Testbed<'_>,
         index: usize,
         line: &[u8],
     ) -> Result<Option<Completion>, LineError> {
         let line = str::from_utf8(line).map_err(|_| LineError::NotUtf8)?;
         let (parsed, client) = (ClientLine::parse(line)?, &mut self.clients[index]);
         match (parsed, client.turn.as_ref().map(|turn| turn.phase), &client.open) {
-            (ClientLine::Message, ..) => Ok(context.router.send_for_client(index, line).map(|()| None)?),
+            (ClientLine::Message, ..) => Ok(testbed.router.send_for_client(index, line).map(|()| None)?),
             (_, None, _) => Err(LineError::NoTurn),
             (ClientLine::Done, _, None) => {
                 client.turn = None;
@@ -192,15 +192,15 @@ impl ClientPrograms {
             }
             (ClientLine::Operation(..), Some(Turns::SETUP), _) => Err(LineError::InSetup),
             (ClientLine::Operation(op, _), Some(phase), None) if op.kind == OpKind::Invoke => {
-                self.on_invocation(context, index, op, phase).map(|()| None)
+                self.on_invocation(testbed, index, op, phase).map(|()| None)
             }
             (ClientLine::Operation(..), _, None) => Err(LineError::NoInvocation),
             (ClientLine::Operation(op, has_value), _, Some(open))
                 if op.kind != OpKind::Invoke && op.f == open.reported.f =>
             {
                 let value = if has_value { op.value } else { open.reported.value.clone() };
-                let completion = admit(context.config.workload, [open.reported.clone(), Op { value, ..op }])?;
-                self.complete_open_operation(context, index, |_| completion);
+                let completion = admit(testbed.config.workload, [open.reported.clone(), Op { value, ..op }])?;
+                self.complete_open_operation(testbed, index, |_| completion);
                 Ok(None)
             }
             (_, _, Some(open)) => Err(LineError::StillOpen(open.reported.f.to_string())),
@@ -209,65 +209,65 @@ impl ClientPrograms {
 
     fn on_invocation(
         &mut self,
-        context: &mut Context<'_>,
+        testbed: &mut Testbed<'_>,
         index: usize,
         reported: Op,
         phase: &str,
     ) -> Result<(), LineError> {
-        let admitted = admit(context.config.workload, [reported.clone()])?;
+        let admitted = admit(testbed.config.workload, [reported.clone()])?;
         if self.names.insert(reported.f.clone()) && self.names.len() > MAX_NAMES {
             return Err(LineError::TooManyNames(MAX_NAMES));
         }
-        let (at, client) = (context.elapsed(), &mut self.clients[index]);
+        let (at, client) = (testbed.elapsed(), &mut self.clients[index]);
         let extra = Vec::from_iter((phase == Turns::FINAL).then(|| (Value::keyword("final?"), true.into())));
         let recorded = Op { process: Process::Client(client.process), extra, ..admitted };
         client.open = Some(OpenOperation { reported, recorded: recorded.clone(), at });
-        context.record(recorded);
-        if context.router.client_events.iter().any(|(other, event)| *other == index && *event != ClientEvent::Exit) {
+        testbed.record(recorded);
+        if testbed.router.client_events.iter().any(|(other, event)| *other == index && *event != ClientEvent::Exit) {
             return Err(LineError::DidNotWait);
         }
-        context.router.tell_client(index, r#"{"type":"invoked"}"#);
+        testbed.router.tell_client(index, r#"{"type":"invoked"}"#);
         Ok(())
     }
 
     /// Completes a client's open operation, if it has one. `completion` derives the entry from the invocation.
-    fn complete_open_operation(&mut self, context: &mut Context<'_>, index: usize, completion: impl FnOnce(Op) -> Op) {
+    fn complete_open_operation(&mut self, testbed: &mut Testbed<'_>, index: usize, completion: impl FnOnce(Op) -> Op) {
         let client = &mut self.clients[index];
         let Some(OpenOperation { recorded, at, .. }) = client.open.take() else { return };
         let op = Op { process: recorded.process, extra: recorded.extra.clone(), ..completion(recorded) };
         if op.kind == OpKind::Info {
-            client.process += context.config.concurrency as u64;
+            client.process += testbed.config.concurrency as u64;
         }
         let result = match op.kind {
             OpKind::Ok => RequestResult::Success,
             OpKind::Fail => RequestResult::Refused,
             OpKind::Info | OpKind::Invoke => RequestResult::Error,
         };
-        let ended = context.elapsed();
-        context.log.requests.push(RequestRecord { node: None, f: Some("operation"), sent: at, ended, result });
-        context.recorder.errors.note_reported(&op);
-        context.record(op);
+        let ended = testbed.elapsed();
+        testbed.log.requests.push(RequestRecord { node: None, f: Some("operation"), sent: at, ended, result });
+        testbed.recorder.errors.note_reported(&op);
+        testbed.record(op);
     }
 
     /// Returns the error that ends the test because of a client. Every open operation becomes indeterminate.
-    fn fail_client(&mut self, context: &mut Context<'_>, index: usize, what: String, has_hung: bool) -> TestError {
+    fn fail_client(&mut self, testbed: &mut Testbed<'_>, index: usize, what: String, has_hung: bool) -> TestError {
         for client in 0..self.clients.len() {
-            self.complete_open_operation(context, client, abandoned);
+            self.complete_open_operation(testbed, client, abandoned);
         }
-        let output_tail = context.router.cluster.output_tail(context.router.nodes() + index);
+        let output_tail = testbed.router.cluster.output_tail(testbed.router.nodes() + index);
         let hung_at_us = has_hung
-            .then(|| i64::try_from(context.elapsed().as_micros()).expect("the clock counts nanoseconds in a u64"));
+            .then(|| i64::try_from(testbed.elapsed().as_micros()).expect("the clock counts nanoseconds in a u64"));
         TestError::Client(ClientFailure { name: client_name(index), what, hung_at_us }, output_tail)
     }
 }
 
-fn hang_limit(context: &Context<'_>) -> Duration {
-    (context.client_timeout() * HANG_TIMEOUTS).max(MIN_HANG)
+fn hang_limit(testbed: &Testbed<'_>) -> Duration {
+    (testbed.client_timeout() * HANG_TIMEOUTS).max(MIN_HANG)
 }
 
 /// Returns a clause that quotes the end of a client's stdout, or an empty string if it has printed nothing.
-fn last_output(context: &Context<'_>, index: usize) -> String {
-    let (cluster, host) = (&context.router.cluster, context.router.nodes() + index);
+fn last_output(testbed: &Testbed<'_>, index: usize) -> String {
+    let (cluster, host) = (&testbed.router.cluster, testbed.router.nodes() + index);
     match (cluster.unfinished(host), cluster.output_tail(host).stdout.last()) {
         ([], None) => String::new(),
         ([], Some(line)) => format!("; its last line was {}", quote(line)),

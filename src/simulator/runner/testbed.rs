@@ -18,7 +18,7 @@ use crate::services::Services;
 use crate::workload::client::TIMEOUT;
 
 /// The system under test with its network, and the records of the test.
-pub(super) struct Context<'a> {
+pub(super) struct Testbed<'a> {
     pub(super) config: &'a TestConfig,
     pub(super) router: Router<'a>,
     pub(super) recorder: Recorder,
@@ -33,7 +33,7 @@ pub(super) struct Context<'a> {
     pub(super) tolerates_late_replies: bool,
 }
 
-impl<'a> Context<'a> {
+impl<'a> Testbed<'a> {
     /// Connects a cluster to a new network. No node is started yet.
     pub(super) fn new(config: &'a TestConfig, cluster: &'a mut dyn Cluster, watch: &'a mut dyn Watch) -> Self {
         let mut network = Network::new(config.conditions(), config.seed);
