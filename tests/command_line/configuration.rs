@@ -79,6 +79,7 @@ fn every_command_finds_the_runs_in_the_chosen_folder() {
     let text = run(folder.path(), "test -w echo --virtual-time --time-limit 1 --store my/runs", 0);
     assert!(text.contains("results         my/runs/echo/"), "{text}");
     run(folder.path(), "check --store my/runs", 0);
+    assert!(run(folder.path(), "check -w echo", 254).starts_with("Missing required argument"));
     assert!(run(folder.path(), "explain --store my/runs", 0).contains("my/runs/echo/"));
     let text = run(folder.path(), "debug --store my/runs --at 1m", 254);
     assert!(mentions(&text, "my/runs/latest: it cannot be replayed"), "{text}");

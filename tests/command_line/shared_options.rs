@@ -24,9 +24,9 @@ fn a_bad_value_gets_the_same_message_from_every_command() {
         ("--processors 0", &["swarm -w echo", "challenges"][..]),
         ("--seed x", &["swarm -w echo", "challenges"]),
         ("--jitter lodu", &["swarm -w echo", "challenges"]),
-        ("--availability 2", &["swarm -w echo", "check"]),
-        ("--check-timeout 1d", &["swarm -w echo", "check"]),
-        ("-w ecko", &["swarm", "check"]),
+        ("--availability 2", &["swarm -w echo", "check run"]),
+        ("--check-timeout 1d", &["swarm -w echo", "check run"]),
+        ("-w ecko", &["swarm", "check run"]),
         ("--time-limit 0", &["swarm -w echo"]),
         ("--loss 2", &["swarm -w echo"]),
         ("--nemesis klil", &["swarm -w echo"]),
@@ -37,6 +37,15 @@ fn a_bad_value_gets_the_same_message_from_every_command() {
             assert_eq!(without_files(&format!("{command} {option}")), (Some(254), expected.clone()), "{command}");
         }
     }
+}
+
+#[test]
+fn a_built_in_node_takes_the_units_of_the_commands() {
+    for duration in ["500us", "0.5m", "0.5h"] {
+        assert_eq!(without_files(&format!("node broadcast --max-staleness {duration}")).0, Some(0), "{duration}");
+    }
+    let (_, text) = without_files("node broadcast --max-staleness 61m");
+    assert!(text.contains("is longer than the maximum"), "{text}");
 }
 
 #[test]
@@ -63,7 +72,7 @@ fn every_command_with_a_verdict_writes_markdown_and_junit() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     for (line, status, heading, case) in [
         ("test -w echo --virtual-time --time-limit 1 --seed 1", 0, "### ✅ echo, 5 nodes", "name=\"workload\"/>"),
-        ("check", 0, "### ✅ store/latest/history.edn: valid", "name=\"workload\"/>"),
+        ("check store/latest", 0, "### ✅ store/latest/history.edn: valid", "name=\"workload\"/>"),
         ("check missing", 254, "### ❌ missing: no verdict", "<error message=\"missing cannot be checked"),
         ("challenges --only 1", 0, "| 1 | `-w echo", "name=\"1\"/>"),
         ("swarm -w echo --seeds 1 --time-limit 1s", 0, "### gloomers swarm: echo", "valid seeds (1)"),
@@ -80,9 +89,11 @@ fn every_command_with_a_verdict_writes_markdown_and_junit() {
 fn a_report_file_that_cannot_be_written_is_named() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     for option in ["--json-file", "--markdown-file", "--junit"] {
-        for (line, status) in
-            [("test -w echo --virtual-time --time-limit 1", 0), ("check", 255), ("challenges --only 1", 255)]
-        {
+        for (line, status) in [
+            ("test -w echo --virtual-time --time-limit 1", 0),
+            ("check store/latest", 255),
+            ("challenges --only 1", 255),
+        ] {
             let text = run(folder.path(), &format!("{line} {option} missing/out"), status);
             assert!(mentions(&text, "cannot write missing/out"), "{text}");
         }

@@ -60,10 +60,11 @@ const AFTER_HELP: &str = "Exit status: 0 if every history is valid, 1 if a histo
 #[derive(Debug, Args)]
 #[command(after_help = workload_names(), after_long_help = workloads(&format!("{DURATIONS}\n\n{AFTER_HELP}")))]
 pub(super) struct CheckArguments {
-    /// A run folder or a history file [default: store/latest]
+    /// A run folder, such as store/latest, or a history file
     ///
     /// A history file (EDN, JSON or history.txt, optionally compressed), a folder that contains one, or - for stdin
-    /// [default: the latest run in --store]
+    /// [default with --store or --config: the latest run]
+    #[arg(required_unless_present_any = ["store", "config"])]
     history: Vec<PathBuf>,
     #[command(flatten)]
     table: TableArguments<{ Command::Check as u8 }>,

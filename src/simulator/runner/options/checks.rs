@@ -1,10 +1,11 @@
 //! The options for the requirements that the checkers apply, and for the transactions that they check.
 
+use gossip_gloomers_checker::check::Availability;
+
 use super::definition::Command::{Check, Swarm, Test};
 use super::definition::{Group, OPTION, TestOption};
 use super::values::{Refusal, be_positive, each, is_probability, number, one, parsed, set};
 use crate::workload::WorkloadKind;
-use gossip_gloomers_checker::check::Availability;
 
 /// The maximum number of active keys. All are held in memory, although nearly all operations use only about twenty of
 /// them.

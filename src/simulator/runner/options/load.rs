@@ -1,5 +1,7 @@
 //! The options for the workload, the clock, the rules of the verdict, the nodes and the load on them.
 
+use gossip_gloomers_runtime::time::Duration;
+
 use super::definition::Command::{Challenges, Check, Swarm, Test};
 use super::definition::{Group, OPTION, Printed, TestOption};
 use super::values::{
@@ -9,7 +11,6 @@ use super::values::{
 use crate::runner::{MAX_NODES, TestConfig};
 use crate::scenario::format_duration;
 use crate::workload::WorkloadKind;
-use gossip_gloomers_runtime::time::Duration;
 
 /// The maximum number of client threads. Each thread uses a client and at least one client ID.
 const MAX_THREADS: usize = 100_000;
@@ -100,8 +101,8 @@ pub(super) const OPTIONS: &[TestOption] = &[
         value: Some("N"),
         commands: &[Test, Swarm, Challenges],
         group: Group::Seeds,
-        help: "Seed for all random choices; if --seeds asks for several tests, this is the first of their seeds",
-        brief: Some("Seed of the first test"),
+        help: "Seed for all random choices; a series of tests starts at this seed",
+        brief: Some("Seed for all choices"),
         default: Some("1"),
         other_defaults: &[(Test, "random")],
         example: "18446744073709551615",

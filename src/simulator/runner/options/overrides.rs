@@ -4,12 +4,13 @@
 use std::mem::take;
 use std::path::Path;
 
+use gossip_gloomers_checker::text_file;
+
 use super::definition::TestOption;
 use super::load::NODE_OPTIONS;
 use super::table::{all, named};
 use super::values::Refusal;
 use crate::runner::TestConfig;
-use gossip_gloomers_checker::text_file;
 
 /// A value that an option refuses.
 #[derive(Debug)]

@@ -3,8 +3,9 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use crate::scenario::parse_duration;
 use gossip_gloomers_runtime::time::Duration;
+
+use crate::scenario::parse_duration;
 
 /// The upper bound on durations, about thirty years. Twice this value still fits in every clock.
 pub(super) const MAX_DURATION: Duration = Duration::from_secs(1_000_000_000);

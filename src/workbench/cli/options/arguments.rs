@@ -2,11 +2,11 @@
 //! errors can be reported at once and in Maelstrom's wording.
 
 use clap::{Args, Parser};
+use gossip_gloomers_simulator::runner::options::{Command, Group};
 
 use super::groups::{CheckTimeout, CommonArguments, ConfigFile, OUTPUT, Printing, ReportFiles};
 use super::help::{DURATIONS, workload_names, workloads};
 use super::table::TableArguments;
-use gossip_gloomers_simulator::runner::options::{Command, Group};
 
 const AFTER_HELP: &str = "Maelstrom has only these options: --workload, --bin, --concurrency, --rate, --time-limit, \
     --test-count, --key-count, --max-txn-length, --max-writes-per-key, --node-count, --nodes, --nodes-file, --node, \

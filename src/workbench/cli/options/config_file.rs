@@ -10,14 +10,14 @@ use std::path::{Component, Path, PathBuf};
 use clap::error::ContextKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use gossip_gloomers_checker::quote::{one_line, shell_word};
+use gossip_gloomers_checker::text_file;
+use gossip_gloomers_simulator::runner::options;
 use toml::de::{DeTable, DeValue};
 
 use super::error::Rejection;
 use super::table::is_list;
 use crate::cli::output::warn;
-use gossip_gloomers_checker::quote::{one_line, shell_word};
-use gossip_gloomers_checker::text_file;
-use gossip_gloomers_simulator::runner::options;
 
 /// The name of the option.
 const CONFIG: &str = "config";
@@ -61,8 +61,9 @@ pub(super) fn expand(
     let mut entries: Vec<_> = table.get_ref().iter().collect();
     entries.sort_by_key(|(key, _)| key.span().start);
 
-    let mut file =
-        File { program, command, folder: path.parent().unwrap_or(path), keys: Vec::new(), unused: Vec::new() };
+    // A pipe has no folder, so its paths start at the current one.
+    let folder = path.parent().filter(|_| path.is_file()).unwrap_or(Path::new(""));
+    let mut file = File { program, command, folder, keys: Vec::new(), unused: Vec::new() };
     let errors = entries.into_iter().filter_map(|(key, value)| {
         Some(format!("{}: {}", place(key.span().start), file.add(key.get_ref(), value.get_ref()).err()?))
     });

@@ -3,7 +3,6 @@
 use std::fmt::{self, Display};
 
 use clap::builder::StyledStr;
-
 use gossip_gloomers_checker::quote::one_line;
 
 /// The reason why a command line is not executed.

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, Args};
-
 use gossip_gloomers_simulator::runner::options::Group;
 
 /// The help heading for options that control output.

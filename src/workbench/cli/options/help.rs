@@ -7,9 +7,9 @@
 use clap::builder::styling::{AnsiColor, Style, Styles};
 use clap::builder::{Resettable, StyledStr};
 use clap::{Arg, ArgAction, Command};
+use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use super::groups::OUTPUT;
-use gossip_gloomers_simulator::workload::WorkloadKind;
 
 /// The maximum width of `--help` in columns. On a narrower terminal, the help wraps at the terminal's width.
 const FULL_WIDTH: usize = 100;
@@ -30,9 +30,9 @@ const STYLES: Styles = Styles::styled()
     .invalid(AnsiColor::Yellow.on_default().bold());
 
 /// The paragraph of `--help` that explains the values of options.
-pub(in crate::cli) const DURATIONS: &str = "A duration can have a unit: us, ms, s, m or h, as in 500ms or 1.5m. Without \
-    one, <S> counts seconds and <MS> milliseconds; <TIME> needs a unit. --SWITCH=false turns off a switch, such as one \
-    that --config turns on.";
+pub(in crate::cli) const DURATIONS: &str = "A duration can have a unit: us, ms, s, m or h, as in 500ms or 1.5m. \
+    Without one, <S> counts seconds and <MS> milliseconds; <TIME> needs a unit. --SWITCH=false turns off a switch, \
+    such as one that --config turns on.";
 
 /// Returns the command whose help is the text of `--help`.
 pub(in crate::cli) fn full(command: Command) -> Command {

@@ -2,10 +2,6 @@
 
 use std::path::Path;
 
-use super::TestOptions;
-use super::arguments::TestArguments;
-use super::error::Rejection;
-use super::reader::OptionReader;
 use gossip_gloomers_diagnosis::experiments::MAX_RUNS;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::can_trace;
@@ -13,6 +9,11 @@ use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::runner::options::{BareNumber, Overrides};
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
 use gossip_gloomers_simulator::workload::WorkloadKind;
+
+use super::TestOptions;
+use super::arguments::TestArguments;
+use super::error::Rejection;
+use super::reader::OptionReader;
 
 /// Converts arguments to options, or returns all errors.
 pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, Rejection> {

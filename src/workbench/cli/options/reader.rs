@@ -4,14 +4,15 @@ use std::fmt::Display;
 use std::ops::Range;
 use std::str::FromStr;
 
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::runner::options::{BareNumber, InvalidValue, Overrides, Refusal, duration};
+use gossip_gloomers_simulator::runner::{ConfigProblem, TestConfig};
+
 use super::error::{Rejection, invalid};
 use super::groups::{CheckTimeout, JsonFile, Printing, ReportFiles};
 use super::table::TableArguments;
 use super::typo::did_you_mean;
 use crate::report::options::ReportOptions;
-use gossip_gloomers_runtime::time::Duration;
-use gossip_gloomers_simulator::runner::options::{BareNumber, InvalidValue, Overrides, Refusal, duration};
-use gossip_gloomers_simulator::runner::{ConfigProblem, TestConfig};
 
 /// The accepted values of `--check-timeout`.
 const CHECK_TIMEOUTS: Range<Duration> = Duration::ZERO..Duration::from_secs(1_000_000_000);

@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::cli::options::{Rejection, TestOptions};
 use gossip_gloomers_simulator::cluster::can_trace;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
+
+use crate::cli::options::{Rejection, TestOptions};
 
 /// A folder for a configuration file and the files that it names.
 struct Folder(tempfile::TempDir);
