@@ -35,9 +35,9 @@ pub(crate) fn parse_duration_option(
     Ok(duration)
 }
 
-/// Parses a duration such as `1700ms`, `1.7s` or `0`.
+/// Parses a duration such as `1700ms`, `1.7s`, `2m` or `0`.
 fn read(text: &str) -> Option<Duration> {
-    let units = [("ms", 1e-3), ("s", 1.0)];
+    let units = [("ms", 1e-3), ("us", 1e-6), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
     let (number, unit) = units
         .iter()
         .find_map(|(name, unit)| Some((text.strip_suffix(name)?, *unit)))
