@@ -2,9 +2,8 @@
 //! expected errors.
 //!
 //! The wording differs between compiler versions, so the test is skipped unless the compiler is [`COMPILER`]. The
-//! programs are built against a separate copy of the library, and the workbench takes minutes to build, so the test
-//! runs only without it: `cargo test --no-default-features --test mistakes`. Set `TRYBUILD=overwrite` to update the
-//! expected errors.
+//! programs are built against a separate copy of the library, so a plain `cargo test` leaves this package out. Run
+//! `cargo test --package mistakes`, with `TRYBUILD=overwrite` to update the expected errors.
 
 #[path = "../skip.rs"]
 mod skip;
@@ -14,7 +13,6 @@ use std::process::Command;
 const COMPILER: &str = "rustc 1.95.";
 
 #[test]
-#[cfg_attr(feature = "workbench", ignore = "would rebuild the workbench; run cargo test --no-default-features")]
 fn incorrect_nodes_get_helpful_compile_errors() {
     let rustc = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
     let version = Command::new(rustc).arg("--version").output().expect("a compiler runs");
@@ -24,8 +22,8 @@ fn incorrect_nodes_get_helpful_compile_errors() {
         return;
     }
     let programs = trybuild::TestCases::new();
-    programs.compile_fail("tests/mistakes/programs/*.rs");
+    programs.compile_fail("programs/*.rs");
     // A passing program makes trybuild build all programs instead of only checking them. That is necessary because a
     // missing handler is detected only during code generation.
-    programs.pass("examples/first_node/echo.rs");
+    programs.pass("../../examples/first_node/echo.rs");
 }
