@@ -23,3 +23,7 @@ pub mod text_file;
 pub mod history;
 
 pub mod check;
+
+#[cfg(test)]
+#[path = "../../tests/skip.rs"]
+mod skip;

@@ -96,14 +96,15 @@ mod tests {
     #[test]
     fn quoted_words_round_trip_through_a_shell() {
         let words = ["--loss", "a b", "", "it's", "$HOME", "`id`", "\"\\", "*", "##[a]", "é", "~", "#", "n0,n1", "a=b"];
+        assert_eq!(shell_word("./bin/my-node_2.py"), "./bin/my-node_2.py");
         let invisible = ["\n", "a\x1b[31m'\\1\t\r\n", "é\u{202e}7"];
         for (shell, words) in [("/bin/sh", &words[..]), ("bash", &invisible)] {
             let line = words.iter().map(|word| shell_word(word)).collect::<Vec<_>>().join(" ");
             assert!(line.chars().all(is_visible) && !line.contains("##["), "{line:?}");
             let printed = std::process::Command::new(shell).args(["-c", &format!("printf '%s|' {line}")]).output();
-            assert_eq!(String::from_utf8_lossy(&printed.expect("a shell").stdout), words.join("|") + "|");
+            let Ok(printed) = printed else { return crate::skip::skip("quoting for a shell", shell) };
+            assert_eq!(String::from_utf8_lossy(&printed.stdout), words.join("|") + "|");
         }
-        assert_eq!(shell_word("./bin/my-node_2.py"), "./bin/my-node_2.py");
     }
 
     #[test]

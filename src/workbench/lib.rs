@@ -21,5 +21,9 @@ mod swarm;
 #[cfg(feature = "command")]
 mod cli;
 
+#[cfg(all(test, feature = "command"))]
+#[path = "../../tests/skip.rs"]
+mod skip;
+
 #[cfg(feature = "command")]
 pub use cli::main;

@@ -110,7 +110,8 @@ mod tests {
                  \"${{COMP_WORDS[{last} - 1]}}\"; echo \"${{COMPREPLY[@]}}\"",
                 String::from_utf8_lossy(&script)
             );
-            let answer = std::process::Command::new("bash").args(["--norc", "-c", &ask]).output().expect("bash starts");
+            let answer = std::process::Command::new("bash").args(["--norc", "-c", &ask]).output();
+            let Ok(answer) = answer else { return crate::skip::skip("completions for bash", "bash") };
             assert_eq!(String::from_utf8_lossy(&answer.stdout).trim(), expected, "{line}: {answer:?}");
         }
     }

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     fn sleeper() -> Child {
-        Command::new(SHELL).args(["-c", "sleep 60"]).process_group(0).spawn().expect("a shell")
+        Command::new(SHELL).args(["-c", "sleep 600"]).process_group(0).spawn().expect("a shell")
     }
 
     #[test]
