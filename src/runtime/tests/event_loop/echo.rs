@@ -67,7 +67,9 @@ impl StateMachine for Echo {
         assert!(lines > 0, "called without lines");
         assert_eq!(buffer[lines - 1], b'\n', "a line is incomplete");
         assert!(buffer.len() >= lines + PADDING, "the buffer has no padding for in-place parsing");
-        for line in buffer[..lines].split_inclusive(|&byte| byte == b'\n') {
+        let mut start = 0;
+        for newline in memchr::memchr_iter(b'\n', &buffer[..lines]) {
+            let line = &buffer[std::mem::replace(&mut start, newline + 1)..=newline];
             self.output.extend_from_slice(self.prompt.as_bytes());
             self.output.extend_from_slice(line);
             if line.starts_with(Self::ARM_TIMER.as_bytes()) {
@@ -159,13 +161,16 @@ pub(crate) fn read_all(mut from: impl Read) -> Vec<u8> {
 pub(crate) fn numbered_lines(count: usize) -> Vec<u8> {
     let mut lines = Vec::new();
     for number in 0..count {
-        writeln!(lines, "{number:0100}").expect("writing to a Vec cannot fail");
+        let digits = number.to_string();
+        lines.extend_from_slice(&[b'0'; 100][digits.len()..]);
+        lines.extend_from_slice(digits.as_bytes());
+        lines.push(b'\n');
     }
     lines
 }
 
 /// Asserts that the bytes are equal, without printing megabytes.
 pub(crate) fn assert_same(got: &[u8], expected: &[u8]) {
-    let differs = got.iter().zip(expected).position(|(a, b)| a != b);
-    assert_eq!((got.len(), differs), (expected.len(), None), "comparing (length, index of first difference)");
+    let differs = || got.iter().zip(expected).position(|(a, b)| a != b);
+    assert!(got == expected, "{} bytes instead of {}, first difference at {:?}", got.len(), expected.len(), differs());
 }
