@@ -28,7 +28,10 @@ pub(super) fn program(name: &str) -> Option<(tempfile::TempDir, PathBuf)> {
         "go" => build("go", GO_BUILD),
         "java" => {
             let class = source.file_stem().expect("the file is named after its class").display();
-            build("javac", &format!("javac -d . \"$1\" && {}", launcher(&format!("java {class}"))))
+            build(
+                "javac",
+                &format!("javac -J-XX:TieredStopAtLevel=1 -d . \"$1\" && {}", launcher(&format!("java {class}"))),
+            )
         }
         "ts" => {
             let compile = r#""$TOOL" --format=esm --log-level=error "$1" >node.mjs"#;

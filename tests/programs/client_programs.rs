@@ -127,7 +127,7 @@ fn a_client_that_breaks_a_rule_ends_the_test_with_its_line_and_never_passes() {
         ("foreign-source", &["is not its own name"]),
         ("impatient", &["without waiting for the line", open]),
     ] {
-        let run = folder.test(behavior, VOLATILE, "");
+        let run = folder.test(behavior, VOLATILE, "--experiments 0");
         assert_reports(&run, 255, phrases);
         assert!(
             run.history.lines().any(|op| op.contains(":type :info") && op.contains(":value -1")),
@@ -145,7 +145,7 @@ fn a_client_that_breaks_a_rule_ends_the_test_with_its_line_and_never_passes() {
         ("setup-operation", "", "an operation in its setup turn"),
         ("setup-hang", "", "c0 did not end its setup turn"),
     ] {
-        assert_reports(&folder.test(behavior, VOLATILE, options), 255, &[phrase]);
+        assert_reports(&folder.test(behavior, VOLATILE, &format!("{options} --experiments 0")), 255, &[phrase]);
     }
 }
 

@@ -7,7 +7,7 @@ use super::swarm::{shell, text};
 use crate::binary::can_trace_python;
 
 const TEST: &str = "gloomers test --quiet -w broadcast --virtual-time --seed 1 --node-count 5 --rate 10 --time-limit 5 \
-                    --latency 100";
+                    --latency 100 --experiments 0";
 
 fn history(folder: &Path) -> String {
     std::fs::read_to_string(folder.join("store/latest/history.edn")).expect("read the history")

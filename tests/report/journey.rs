@@ -1,22 +1,38 @@
 //! Tests navigation in the report, by mouse and by keyboard, from the verdict to the messages that carry a lost value.
 
+use std::fs::{self, File};
+use std::path::Path;
+use std::sync::LazyLock;
+
+use rustix::fs::{FlockOperation, flock};
 use serde_json::{Value as Json, json};
 
 use crate::report::Store;
 use crate::report::browser::Browser;
 use crate::report::page::{assert_no_errors, center_of, open_report, settle};
+use crate::tools;
 
 /// The failing test from `docs/debugging.md`. Jitter is off so that its timestamps do not depend on the timing model.
 const FAILURE: &str = "-w broadcast --bin PROGRAM --seed 1 --jitter none \
                        --node-count 5 --rate 10 --time-limit 10 --latency 100 \
                        --nemesis partition --nemesis-interval 3";
 
-fn failed_run() -> Option<Store> {
-    if !crate::binary::can_trace_python("the report of a program in virtual time") {
-        return None;
-    }
-    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs/broadcast_once.py");
-    Some(Store::with_run(&FAILURE.replace("PROGRAM", program)))
+/// Returns the store of [`FAILURE`], which all tests share.
+fn failed_run() -> Option<&'static Store> {
+    // A static is never dropped, so the folder has a fixed name, and the next run of the tests replaces it. The lock
+    // keeps that run waiting until this process exits.
+    static SHARED: LazyLock<(Store, File)> = LazyLock::new(|| {
+        let (cache, name) = (Path::new(tools::CACHE), "failed-run");
+        let lock = File::create(cache.join(name).with_extension("lock")).expect("create the lock file");
+        flock(&lock, FlockOperation::LockExclusive).expect("lock the file");
+        fs::remove_dir_all(cache.join(name)).ok();
+        let folder = tempfile::Builder::new().prefix(name).rand_bytes(0).tempdir_in(cache).expect("create the folder");
+        let store = Store { folder };
+        let program = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs/broadcast_once.py");
+        store.test(&FAILURE.replace("PROGRAM", program));
+        (store, lock)
+    });
+    crate::binary::can_trace_python("the report of a program in virtual time").then(|| &SHARED.0)
 }
 
 /// Counts the pixels in the diagram that have the given style sheet color.
@@ -36,7 +52,7 @@ fn count_pixels(browser: &mut Browser, color: &str) -> u64 {
 #[test]
 fn two_clicks_lead_from_the_verdict_to_the_journey_of_the_lost_value() {
     let Some(store) = failed_run() else { return };
-    let Some(mut browser) = open_report(&store) else { return };
+    let Some(mut browser) = open_report(store) else { return };
     settle(&mut browser);
     assert_eq!(browser.text("#verdict"), "invalid");
     browser.click(&center_of("#verdict"));
@@ -69,7 +85,7 @@ fn two_clicks_lead_from_the_verdict_to_the_journey_of_the_lost_value() {
 #[test]
 fn a_report_opens_on_the_first_anomaly_and_lists_each_cause_once() {
     let Some(store) = failed_run() else { return };
-    let Some(mut browser) = open_report(&store) else { return };
+    let Some(mut browser) = open_report(store) else { return };
     let first = browser.evaluate("report.explanations[0].title");
     assert_eq!((json!(browser.text("#explanations a")), json!(browser.text("#journey h3"))), (first.clone(), first));
     assert!(count_pixels(&mut browser, "bad") > 50, "the diagram should highlight the cause");
@@ -89,7 +105,7 @@ fn a_report_opens_on_the_first_anomaly_and_lists_each_cause_once() {
 #[test]
 fn search_finds_values_messages_and_operations() {
     let Some(store) = failed_run() else { return };
-    let Some(mut browser) = open_report(&store) else { return };
+    let Some(mut browser) = open_report(store) else { return };
     let found = |browser: &mut Browser, by: &str, text: &str| {
         browser.evaluate(&format!("search('{by}', '{text}')"));
         browser.text("#found")
@@ -113,7 +129,7 @@ fn search_finds_values_messages_and_operations() {
 #[test]
 fn chart_points_and_bars_link_to_the_diagram() {
     let Some(store) = failed_run() else { return };
-    let Some(mut browser) = open_report(&store) else { return };
+    let Some(mut browser) = open_report(store) else { return };
     for (chart, title) in [("latency", "operation"), ("staleness", "messages with")] {
         browser.evaluate(&format!("find('{chart}').focus()"));
         browser.key("ArrowRight");
@@ -131,7 +147,7 @@ fn chart_points_and_bars_link_to_the_diagram() {
 #[test]
 fn every_control_is_reachable_by_keyboard() {
     let Some(store) = failed_run() else { return };
-    let Some(mut browser) = open_report(&store) else { return };
+    let Some(mut browser) = open_report(store) else { return };
     browser.evaluate("scrollTo(0, 0)");
     let mut reached = Vec::new();
     for _ in 0..120 {
@@ -172,7 +188,7 @@ fn every_control_is_reachable_by_keyboard() {
 #[test]
 fn a_narrow_window_shows_everything_without_scrolling_sideways() {
     let Some(store) = failed_run() else { return };
-    let Some(mut browser) = open_report(&store) else { return };
+    let Some(mut browser) = open_report(store) else { return };
     browser.resize(390, 844);
     browser.evaluate("document.querySelector('#explanations a').click()");
     settle(&mut browser);
@@ -188,7 +204,7 @@ fn a_narrow_window_shows_everything_without_scrolling_sideways() {
 #[test]
 fn printing_uses_the_light_theme_and_redraws_the_diagram() {
     let Some(store) = failed_run() else { return };
-    let Some(mut browser) = open_report(&store) else { return };
+    let Some(mut browser) = open_report(store) else { return };
     browser.set_color_scheme("dark");
     settle(&mut browser);
     browser.evaluate("document.querySelector('#explanations a').click()");
