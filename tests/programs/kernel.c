@@ -212,11 +212,14 @@ static void numbers(void) {
 }
 
 static pthread_mutex_t *mutex;
-static void *dies(void *late) { pthread_mutex_lock(mutex); nap((long)late); return 0; }
+static volatile int *is_taken;
+static void *dies(void *late) { pthread_mutex_lock(mutex); *is_taken = 1; nap((long)late); return 0; }
 
 static void locks(void) {
     mutex = mmap(0, 4096, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    is_taken = (int *)(mutex + 1);
     for (int kind = 0; kind < 4; kind++) {
+        *is_taken = 0;
         pthread_mutexattr_t robust;
         pthread_mutexattr_init(&robust);
         pthread_mutexattr_setrobust(&robust, PTHREAD_MUTEX_ROBUST);
@@ -226,7 +229,7 @@ static void locks(void) {
         pthread_t owner; pid_t child = 0;
         if (kind == 2 && (child = fork()) == 0) { dies((void *)(20 * MS)); _exit(0); }
         if (kind != 2) pthread_create(&owner, 0, dies, kind ? (void *)(20 * MS) : 0);
-        if (kind == 0) pthread_join(owner, 0); else nap(10 * MS);
+        if (kind == 0) pthread_join(owner, 0); else while (!*is_taken) nap(10 * MS);
         int died = pthread_mutex_lock(mutex), mended = pthread_mutex_consistent(mutex);
         SAY("robust mutex %d: %s, mended %d, ", kind, strerror(died), mended);
         int unlocked = pthread_mutex_unlock(mutex), locked = pthread_mutex_lock(mutex);
