@@ -20,13 +20,6 @@ pub(crate) fn command() -> Command {
     tools::command(GLOOMERS)
 }
 
-/// Like [`command`], for tests that do not look at source lines. A failed test is then not replayed.
-pub(crate) fn without_replay() -> Command {
-    let mut command = command();
-    command.env("GLOOMERS_NO_SOURCE_LINES", "1");
-    command
-}
-
 /// Returns a command that runs a shell command line in `folder`. In the line, `gloomers` is our binary.
 pub(crate) fn shell(folder: &Path, line: &str) -> Command {
     let binaries = Path::new(GLOOMERS).parent().expect("the binary is in a folder");

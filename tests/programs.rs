@@ -68,11 +68,9 @@ fn run(program: &Path, seed: u64, options: &str, arguments: &[&Path]) -> Run {
     run_with(crate::binary::command(), folder.path(), program, seed, options, arguments)
 }
 
-/// Like [`run`], for tests that look neither at the cause of a failure nor at its source lines.
-fn run_undiagnosed(program: &Path, seed: u64, options: &str, arguments: &[&Path]) -> Run {
-    let (folder, options) =
-        (tempfile::tempdir().expect("create a temporary folder"), format!("{options} --experiments 0"));
-    run_with(crate::binary::without_replay(), folder.path(), program, seed, &options, arguments)
+/// Like [`run`], for tests that do not look at the cause of a failure.
+fn run_without_search(program: &Path, seed: u64, options: &str, arguments: &[&Path]) -> Run {
+    run(program, seed, &format!("{options} --experiments 0"), arguments)
 }
 
 /// Like [`run`], in `folder` and with the given command in place of `gloomers`.

@@ -53,9 +53,8 @@ pub struct Diagnosis {
     pub locations: Locations,
 }
 
-/// Explains why a test did not pass. The diagnosis of a test that passed is empty. Finding the source lines takes as
-/// long as the test did, so it is done only if the caller `wants_source_lines`.
-pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement, wants_source_lines: bool) -> Diagnosis {
+/// Explains why a test did not pass. The diagnosis of a test that passed is empty.
+pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
     let FinishedTest { config, outcome, .. } = test;
     let activity = Activity::begin("explaining the result");
     let (evidence, assessment) = (test.evidence(), judgement.assessment());
@@ -70,9 +69,6 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement, wants_source_lin
     }
     if has_passed || test.was_stopped() {
         return Diagnosis { has_failed: judgement.verdict() == Verdict::False, findings, ..Diagnosis::default() };
-    }
-    if !wants_source_lines {
-        return Diagnosis { has_failed: true, findings, ..Diagnosis::default() };
     }
     let _activity = activity.then("replaying the test to find source lines");
     let locations = Locations::find(config, &evidence, &findings.explanations, outcome.aborted_by.is_some());

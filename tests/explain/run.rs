@@ -34,7 +34,7 @@ impl Run {
         let folder = tempfile::tempdir().expect("a folder");
         // The expected texts have exact times, which must not depend on the default jitter.
         let jitter = (!options.contains("--jitter")).then_some(["--jitter", "none"]);
-        let output = crate::binary::without_replay()
+        let output = crate::binary::command()
             .current_dir(folder.path())
             .args(["test", "--quiet", "--experiments", &experiments.to_string(), "--seed", &seed.to_string(), "--bin"])
             .arg(Path::new(SOURCES).join(program))

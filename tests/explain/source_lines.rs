@@ -226,21 +226,6 @@ fn hangs_and_wrong_replies_in_c_cpp_and_rust_lead_to_their_line() {
 }
 
 #[test]
-fn no_line_is_looked_for_if_the_environment_says_so() {
-    let Some(program) = Program::python("node.py", "python3") else { return };
-    for (bug, status) in [("lies", 1), ("dawdles", 255)] {
-        let line = "test -w echo --node-count 1 --rate 10 --time-limit 2 --virtual-time --seed 1 --experiments 0 --bin";
-        let has_place = |mut gloomers: std::process::Command| {
-            gloomers.args(line.split(' ')).args(["./node", "--", bug]).current_dir(&program.folder);
-            let output = gloomers.output().expect("gloomers starts");
-            assert_eq!(output.status.code(), Some(status), "{output:?}");
-            String::from_utf8_lossy(&output.stdout).contains(&program.source)
-        };
-        assert_eq!([crate::binary::command(), crate::binary::without_replay()].map(has_place), [true, false], "{bug}");
-    }
-}
-
-#[test]
 fn a_segmentation_fault_leads_to_its_line() {
     Program::c().inspect(|program| program.assert_finds("crashes"));
 }

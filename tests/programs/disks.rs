@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::swarm::shell;
-use super::{program, run, run_undiagnosed};
+use super::{program, run, run_without_search};
 
 const KILLS: &str = "-w unique-ids --node-count 1 --rate 20 --time-limit 30 --nemesis kill --nemesis-interval 3";
 
@@ -22,7 +22,7 @@ fn a_data_folder_survives_kills_and_is_removed_after_the_test() {
 #[test]
 fn a_power_failure_loses_only_what_was_not_synced() {
     let Some((_folder, node)) = program("stored_ids.c") else { return };
-    let run = |syncs: &str| run_undiagnosed(&node, 1, &format!("{KILLS} --power-loss"), &[Path::new(syncs)]);
+    let run = |syncs: &str| run_without_search(&node, 1, &format!("{KILLS} --power-loss"), &[Path::new(syncs)]);
     let lost = run("never");
     assert!(lost.status == 1 && lost.reports(DISCARDED) && lost.reports("to counter"), "{}", lost.stdout);
     assert_eq!(run("never").history, lost.history);

@@ -70,7 +70,7 @@ impl Programs {
             "go" => self.go.clone()?,
             file => program(&format!("racy/{file}"))?.1,
         };
-        let mut test = crate::binary::without_replay();
+        let mut test = crate::binary::command();
         test.args(["test", "--quiet"]).args(race.options.split(' ')).args(options.split(' ')).arg("--bin").arg(path);
         test.arg("--").args(words).args(arguments).current_dir(self.folder.path());
         test.output().expect("run gloomers").status.code()

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{SOURCES, can_trace, compile_c, program, run_undiagnosed};
+use super::{SOURCES, can_trace, compile_c, program, run_without_search};
 use crate::executables;
 use crate::skip::skip;
 
@@ -20,7 +20,7 @@ fn a_data_race_is_reported_with_both_locations_and_fails_a_strict_test() {
         let place = Path::new(SOURCES).join(line);
         let race = format!("data race in n0, n1: read at {0}, write at {0}", place.display());
         let [lenient, strict] =
-            ["", " --strict"].map(|strict| run_undiagnosed(&program, 1, &format!("{options}{strict}"), &[]));
+            ["", " --strict"].map(|strict| run_without_search(&program, 1, &format!("{options}{strict}"), &[]));
         assert_eq!((lenient.status, strict.status), (0, 1), "{}", strict.stdout);
         assert!(lenient.reports(&format!("{race}; Maelstrom ignores this")), "{}", lenient.stdout);
         assert!(strict.reports(&format!("--strict: {race}")), "{}", strict.stdout);
@@ -32,7 +32,7 @@ fn a_missing_lock_causes_a_failure_only_with_several_cpus() {
     let Some((_folder, node)) = program("unlocked_ids.c") else { return };
     let options = "-w unique-ids --node-count 1 --concurrency 8 --rate 1000 --time-limit 1 --processors";
     let run = |seed, processors, arguments: &[&Path]| {
-        run_undiagnosed(&node, seed, &format!("{options} {processors}"), arguments)
+        run_without_search(&node, seed, &format!("{options} {processors}"), arguments)
     };
     let mut runs = (1..=20).map(|seed| (seed, run(seed, 4, &[])));
     let (seed, failed) = runs.find(|(_, run)| run.status == 1).expect("some seed produces a duplicate ID");

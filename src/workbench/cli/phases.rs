@@ -67,14 +67,9 @@ pub(super) fn judge(test: &FinishedTest<'_>, options: &ReportOptions) -> Judgeme
     judge::judge(&test.outcome, test.config, time_limit(options.check_timeout))
 }
 
-/// Returns whether a failed test is replayed to find the source lines behind the failure.
-pub(super) fn wants_source_lines() -> bool {
-    std::env::var_os("GLOOMERS_NO_SOURCE_LINES").is_none_or(|value| value.is_empty())
-}
-
 /// Explains the verdict, and stores the source lines that a replay found.
 pub(super) fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement, store: &mut RunFolder) -> Diagnosis {
-    let diagnosis = diagnose::diagnose(test, judgement, wants_source_lines());
+    let diagnosis = diagnose::diagnose(test, judgement);
     if !diagnosis.locations.is_empty() {
         store.write(locate::FILE_NAME, |file| Ok(serde_json::to_writer(file, &diagnosis.locations)?));
     }

@@ -13,7 +13,6 @@ use gossip_gloomers_simulator::runner::{TestError, culprit};
 
 use crate::cli::Output;
 use crate::cli::options::TestOptions;
-use crate::cli::phases::wants_source_lines;
 use crate::exit_status::{BROKEN, INTERRUPTED};
 use crate::report::no_verdict::report_broken;
 use crate::report::store::{ERROR, RunFolder};
@@ -39,8 +38,7 @@ pub(super) fn report_error(
         written.extend(output_tail.stderr.iter().map(|line| format!("    {line}")));
     }
     let activity = Activity::begin("replaying the test to find source lines");
-    let locations = wants_source_lines().then(|| Locations::of_error(config, failure));
-    let places: Vec<_> = locations.iter().flat_map(Locations::lines).collect();
+    let places: Vec<_> = Locations::of_error(config, failure).lines().collect();
     drop(activity);
     written.extend(places.iter().map(|line| one_line(line).into_owned()));
     let signature = Judgement::of_error(failure).failure().map(|failure| failure.signature);
