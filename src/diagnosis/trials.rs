@@ -157,8 +157,6 @@ pub struct Trials<'a, T> {
     pub runs: usize,
     /// The cost of the runs since the budget was last renewed.
     spent: Cost,
-    /// The value of `runs` when the budget was last renewed.
-    runs_at_renewal: usize,
     /// The number by which the work budget was divided when it was last renewed.
     work_divisor: u64,
     /// Whether every variant that did not reproduce the failure was valid, since the caller last reset this flag.
@@ -177,7 +175,6 @@ impl<'a, T: Send> Trials<'a, T> {
             tried: Vec::new(),
             runs: 0,
             spent: Cost::default(),
-            runs_at_renewal: 0,
             work_divisor: 1,
             others_are_valid: true,
             early_stop: None,
@@ -186,7 +183,7 @@ impl<'a, T: Send> Trials<'a, T> {
 
     /// Replaces what is left of the budget with a new one, whose work is that of the limits divided by `work_divisor`.
     pub fn renew_budget(&mut self, work_divisor: u64) {
-        (self.spent, self.runs_at_renewal, self.work_divisor) = (Cost::default(), self.runs, work_divisor);
+        (self.spent, self.work_divisor) = (Cost::default(), work_divisor);
     }
 
     /// Records that a variant fails, without running it.
@@ -230,7 +227,7 @@ impl<'a, T: Send> Trials<'a, T> {
     /// Returns the limit that forbids another run, if any.
     fn reached_limit(&self) -> Option<EarlyStop> {
         let is_startup_spent = self.limits.budget.is_some_and(|budget| {
-            self.spent.startup_work >= budget.startup_work && self.runs - self.runs_at_renewal >= budget.min_runs
+            self.spent.startup_work >= budget.startup_work / self.work_divisor && self.runs >= budget.min_runs
         });
         if self.runs >= self.limits.runs {
             Some(EarlyStop::Runs)
