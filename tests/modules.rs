@@ -82,7 +82,8 @@ impl Module {
             let mut found = Vec::new();
             rest = expand("", &rest[before.len()..], &mut found);
             for (path, name) in found {
-                if before.ends_with("use ") && identifier(&path).0 != name {
+                // A trailing comma in a group yields an empty name.
+                if before.ends_with("use ") && !name.is_empty() && identifier(&path).0 != name {
                     bindings.insert(name, path.clone());
                 }
                 paths.insert(path);

@@ -300,7 +300,7 @@ fn the_report_does_not_link_to_a_journal_that_could_not_be_written() {
     const JOURNAL: &str = "\"messages.jsonl.zst\"";
     let folder = tempfile::tempdir().expect("a temporary folder");
     let html = || fs::read_to_string(folder.path().join("store/latest/report.html")).expect("an HTML report");
-    let test = ["test", "-w", "echo", "--nodes", "a/b", "--time-limit", "1", "--rate", "50"];
+    let test = ["test", "-w", "echo", "--nodes", "a/b", "--time-limit", "1", "--rate", "50", "--init-timeout", "120"];
     gloomers(folder.path(), &[&test[..], &["--virtual-time"]].concat());
     assert!(html().contains(JOURNAL));
     // The node creates a folder at the journal's path, so that writing the journal fails.

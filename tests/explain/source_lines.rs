@@ -32,7 +32,7 @@ impl Program {
     }
 
     fn python(file: &str, python: &str) -> Option<Self> {
-        Self::build(file, python, r#"printf '#!/bin/sh\nexec "%s" -SB "%s" "$@"\n' "$TOOL" "$1" >node; chmod +x node"#)
+        Self::build(file, python, r#"printf '#!/bin/sh\nexec "%s" -B "%s" "$@"\n' "$TOOL" "$1" >node; chmod +x node"#)
     }
 
     fn go(go: &str) -> Option<Self> {

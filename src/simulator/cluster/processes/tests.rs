@@ -23,7 +23,9 @@ fn cluster(script: &str, logs: &std::path::Path) -> Processes<'static> {
 fn wait_until(cluster: &mut Processes, holds: impl Fn(&mut Processes) -> bool) {
     let timeout = cluster.now() + TIMEOUT;
     while !holds(cluster) && cluster.now() < timeout {
-        cluster.wait(Some(timeout), &mut |_, _, _| {}).expect("no interrupt");
+        // Not every change ends a wait: output on stderr does not.
+        let until = cluster.now() + Duration::from_millis(10);
+        cluster.wait(Some(until), &mut |_, _, _| {}).expect("no interrupt");
     }
 }
 
