@@ -88,8 +88,8 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         is_flooded: outcome.aborted_by.as_ref().is_some_and(is_flood),
         has_power_loss: config.power_loss,
         tested: config.describe_nodes(),
-        client_programs: config.client.as_ref().map(|_| ClientPrograms {
-            hosts: config.client_hosts(),
+        client_programs: Some(config.client_hosts()).filter(|hosts| !hosts.is_empty()).map(|hosts| ClientPrograms {
+            hosts,
             failure: outcome.aborted_by.as_ref().and_then(client_failure).cloned(),
         }),
         violations: locate::assertions::violations(config, outcome),

@@ -16,8 +16,8 @@ pub mod probe;
 #[cfg(feature = "command")]
 pub mod processes;
 #[cfg_attr(
-    not(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64"))),
-    expect(dead_code, reason = "parts of this module are used only for traced programs")
+    not(all(feature = "command", target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64"))),
+    allow(dead_code, reason = "parts of this module are used only for traced programs, or only in real time")
 )]
 pub mod program;
 pub mod shutdown;

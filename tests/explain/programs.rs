@@ -154,7 +154,7 @@ fn each_broken_program_is_explained_line_by_line() {
 }
 
 /// Checks every claim in `SEEDS` runs per workload, divided among that workload's programs:
-/// `SEEDS=1000 cargo test --release --test workbench many_seeds -- --ignored`
+/// `SEEDS=1000 cargo test --profile thorough --test workbench many_seeds -- --ignored`
 #[test]
 #[ignore = "takes about two hours of CPU time; run by .ci/thorough"]
 fn claims_hold_on_many_seeds() {
@@ -191,7 +191,7 @@ fn claims_hold_on_many_seeds() {
 }
 
 /// Verifies the reported causes. Every tenth test runs one of the buggy programs, and the rest run built-in nodes:
-/// `SEEDS=1000 cargo test --release --test workbench causes_of_all -- --ignored --nocapture`
+/// `SEEDS=1000 cargo test --profile thorough --test workbench causes_of_all -- --ignored --nocapture`
 #[test]
 #[ignore = "slow: run by .ci/thorough"]
 fn causes_of_all_workloads_and_broken_programs_hold() {

@@ -28,7 +28,7 @@ pub(super) struct Completion {
 /// Performs invocations on behalf of all client threads.
 pub(super) trait Client {
     /// Prepares the clients, once the nodes are set up.
-    fn set_up(&mut self, _context: &mut Testbed<'_>) -> Result<(), TestError> {
+    fn set_up(&mut self, _testbed: &mut Testbed<'_>) -> Result<(), TestError> {
         Ok(())
     }
 
@@ -39,7 +39,7 @@ pub(super) trait Client {
     fn on_reply(&mut self, testbed: &mut Testbed<'_>, thread: usize, reply: ClientReply) -> Option<Completion>;
 
     /// Handles the output of the client's own processes, up to the next completion.
-    fn poll(&mut self, _context: &mut Testbed<'_>) -> Result<Option<Completion>, TestError> {
+    fn poll(&mut self, _testbed: &mut Testbed<'_>) -> Result<Option<Completion>, TestError> {
         Ok(None)
     }
 
@@ -57,7 +57,7 @@ pub(super) trait Client {
     }
 
     /// Fails if an invocation has taken so long that the test cannot continue.
-    fn check_deadlines(&mut self, _context: &mut Testbed<'_>) -> Result<(), TestError> {
+    fn check_deadlines(&mut self, _testbed: &mut Testbed<'_>) -> Result<(), TestError> {
         Ok(())
     }
 

@@ -1,5 +1,6 @@
-//! The table of differences between the built-in clients and client programs. Other code consults the table and never
-//! asks which kind a test has.
+//! The table of differences between the built-in clients and client programs. Other code consults the table instead of
+//! asking which kind a test has. Only `hosts.rs` and `subject.rs`, which validate and launch a test's programs, read
+//! the option itself.
 
 use super::client::{BuiltInClients, Client, ClientPrograms};
 use super::config::TestConfig;

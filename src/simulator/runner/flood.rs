@@ -134,7 +134,7 @@ impl FloodDetector {
         excess.last = now;
     }
 
-    /// Fails if the messages so far are a flood. `work` is the total since the start of the test.
+    /// Fails if the messages so far are a flood. `work` is the test's total, without the starts of programs.
     pub(super) fn check(&mut self, now: Time, work: u64) -> Result<(), Flood> {
         self.excess.take_if(|excess| now.since(excess.last) > MAX_PAUSE);
         let Some(excess) = &mut self.excess else { return Ok(()) };
