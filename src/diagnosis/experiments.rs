@@ -16,7 +16,6 @@ mod machine;
 mod minimize;
 mod trace;
 
-pub use crate::limits::MAX_RUNS;
 use crate::limits::{EarlyStop, Limits};
 use crate::shrink::{MachineFault, Scope, shrink};
 use crate::trials::{SearchAborted, Trials, TryVariant};

@@ -31,7 +31,9 @@ use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use crate::cli::options::help::{heading, workload_names, workloads};
-use crate::cli::options::{CommonArguments, Rejection, TestArguments, did_you_mean, parse, suggest_command};
+use crate::cli::options::{
+    CommonArguments, ConfigFile, Rejection, TestArguments, did_you_mean, parse, suggest_command,
+};
 use crate::cli::output::{HANGING_INDENT, ReportWriter, warn, wrap_message};
 use crate::exit_status::{BAD_ARGUMENTS, BROKEN, INTERRUPTED, VALID};
 use crate::report::screen::Screen;
@@ -88,6 +90,17 @@ enum ReportingCommand {
 }
 
 impl ReportingCommand {
+    /// Returns the configuration file of a command that validates values from it.
+    fn config_file(&mut self) -> Option<&mut ConfigFile> {
+        match self {
+            Self::Test(arguments) => Some(&mut arguments.config),
+            Self::Check(arguments) => Some(&mut arguments.config),
+            Self::Challenges(arguments) => Some(&mut arguments.config),
+            Self::Swarm(arguments) => Some(&mut arguments.config),
+            Self::Explain(_) | Self::Debug(_) | Self::Completions(_) | Self::Man(_) | Self::Serve(_) => None,
+        }
+    }
+
     const fn common(&self) -> Option<&CommonArguments> {
         match self {
             Self::Test(arguments) => Some(&arguments.common),
@@ -173,7 +186,14 @@ fn separate_node_arguments(words: &mut Vec<OsString>) -> bool {
 /// Parses the arguments that follow `gloomers`.
 fn command(words: &[OsString]) -> Result<Command, Rejection> {
     match parse(words.iter().cloned()) {
-        Ok(Gloomers { command }) => Ok(command),
+        Ok((Gloomers { mut command }, origins)) => {
+            if let Command::Reporting(command) = &mut command
+                && let Some(file) = command.config_file()
+            {
+                file.origins = origins;
+            }
+            Ok(command)
+        }
         Err(Rejection::Errors(errors)) => {
             let suggestion = suggest_command(&Gloomers::command(), words);
             Err(Rejection::Errors(suggestion.map_or(errors, |suggestion| vec![suggestion])))

@@ -41,6 +41,7 @@ fn the_printed_command_of_a_test_or_a_swarm_fails_again_without_the_file() {
         fs::remove_file(folder.path().join("project/test.toml")).expect("the file exists");
         let replayed = run(folder.path(), printed_test(&report), 1);
         assert!(mentions(&replayed, "too few for --availability total"), "{report}\n{replayed}");
+        assert!(!folder.path().join("store").exists(), "the replay ignores the chosen store: {report}");
         assert!(folder.path().join("project/runs/latest/history.edn").is_file(), "{report}");
     }
 }
@@ -84,7 +85,8 @@ fn every_command_finds_the_runs_in_the_chosen_folder() {
     let text = run(folder.path(), "debug --store my/runs --at 1m", 254);
     assert!(mentions(&text, "my/runs/latest: it cannot be replayed"), "{text}");
     fs::write(folder.path().join("programs"), "1 = /bin/true\n").expect("the folder is writable");
-    run(folder.path(), "challenges --only 1 --manifest programs --store graded", 255);
+    let text = run(folder.path(), "challenges --only 1 --manifest programs --store graded --json", 255);
+    assert!(text.contains("gloomers test --store graded -w echo"), "{text}");
     assert!(folder.path().join("graded/echo").is_dir() && !folder.path().join("store").exists());
 }
 
@@ -100,4 +102,35 @@ fn a_chosen_folder_keeps_the_files_of_the_user() {
         assert_eq!(fs::read_to_string(folder.path().join(name)).expect("a file"), "mine");
         assert!(text.contains(&format!("./{name}:")), "{text}");
     }
+}
+
+#[test]
+fn explain_and_debug_take_only_the_store_from_a_file() {
+    let folder = project();
+    run(folder.path(), "test --config project/test.toml --experiments 0", 1);
+    fs::write(folder.path().join("project/test.toml"), "store = 'runs'\nnode = ['a', 'b']\n").expect("written");
+    assert!(run(folder.path(), "explain --config project/test.toml", 0).contains("built-in unique-ids node"));
+    let text = run(folder.path(), "debug --config project/test.toml --at 1s", 254);
+    assert!(mentions(&text, "project/runs/latest: it cannot be replayed"), "{text}");
+}
+
+#[test]
+fn a_file_that_would_be_misread_is_refused() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let programs = "name your programs with bin-dir or manifest";
+    for (file, line, status, phrase) in [
+        ("bin = 'node'", "challenges --only 1", 254, programs),
+        ("server = 'node'", "challenges --only 1", 254, programs),
+        ("client = 'node'", "challenges --only 1", 254, programs),
+        ("rate = 1", "test -w echo --config f.toml", 254, "--config can be given only once"),
+        ("seed = 'x'", "challenges", 254, "f.toml, line 1: Failed to validate \"--seed x\""),
+        ("jobs = 0", "swarm -w echo", 254, "f.toml, line 1: Failed to validate \"--jobs 0\""),
+        ("availability = 2", "check", 254, "f.toml, line 1: Failed to validate \"--availability 2\""),
+        ("bin = 'none'", "test -w echo", 255, "or at the folder of the --config file"),
+    ] {
+        fs::write(folder.path().join("f.toml"), file).expect("the folder is writable");
+        let text = run(folder.path(), &format!("{line} --config f.toml"), status);
+        assert!(mentions(&text, phrase), "{text}");
+    }
+    assert!(run(folder.path(), "test -w echo --config f.toml --rate x", 254).starts_with("Failed to validate"));
 }

@@ -1,6 +1,6 @@
 //! Tests that `-h` fits on a screen, and that `--help` has the rest.
 
-use super::without_files;
+use super::{mentions, without_files};
 
 const COMMANDS: [&str; 11] =
     ["", "test", "check", "explain", "debug", "challenges", "swarm", "swarm merge", "node", "completions", "man"];
@@ -36,4 +36,17 @@ fn the_short_help_of_a_test_has_every_option_that_the_challenges_use() {
         assert!(text.contains(&format!(" {option} <")), "{option} is missing from {text}");
     }
     assert!(!text.contains("--power-loss") && help("test --help").contains("--power-loss"));
+}
+
+#[test]
+fn the_short_help_keeps_the_conditions_of_a_default_and_shows_the_arguments_of_the_nodes() {
+    for (line, phrase) in [
+        ("test -h", "[default: 1n, 2n with -w lin-kv]"),
+        ("test -h", "Usage: gloomers test [OPTIONS] [-- ARGUMENTS]"),
+        ("swarm -h", "Guarantees [default: depends on -w]"),
+        ("check -h", "[default: strict-serializable, or without -w as in the run]"),
+    ] {
+        assert!(mentions(&help(line), phrase), "{phrase} is missing from {}", help(line));
+    }
+    assert!(!help("check --help").contains("--client"));
 }

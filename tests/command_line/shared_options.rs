@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::configuration::run;
-use super::{mentions, without_files};
+use super::{mentions, script, without_files};
 
 const FILES: &str = "--json-file out.json --markdown-file out.md --junit out.xml --quiet";
 
@@ -25,7 +25,7 @@ fn a_bad_value_gets_the_same_message_from_every_command() {
         ("--seed x", &["swarm -w echo", "challenges"]),
         ("--jitter lodu", &["swarm -w echo", "challenges"]),
         ("--availability 2", &["swarm -w echo", "check run"]),
-        ("--check-timeout 1d", &["swarm -w echo", "check run"]),
+        ("--check-timeout 1d", &["swarm -w echo", "check run", "challenges"]),
         ("-w ecko", &["swarm", "check run"]),
         ("--time-limit 0", &["swarm -w echo"]),
         ("--loss 2", &["swarm -w echo"]),
@@ -149,9 +149,75 @@ fn shards_are_merged_however_their_options_are_spelled() {
     let swarm = "swarm -w echo --seeds 2 --quiet --nemesis none --concurrency 2n --jitter busy --processors 1";
     run(folder.path(), &format!("{swarm} --shard 1/2 --json 1.json --time-limit 2 --latency 100 --loss 1/2"), 0);
     run(folder.path(), &format!("{swarm} --shard 2/2 --json 2.json --time-limit 2s --latency 0.1s --loss 0.5"), 0);
-    run(folder.path(), "swarm merge 1.json 2.json", 0);
+    run(folder.path(), "swarm merge 1.json 2.json --quiet", 0);
     // Shards of earlier releases have this text too.
     let options =
         "echo --time-limit 2 --processors 1 --nemesis --loss 0.5 --jitter busy --concurrency 2n --latency 100";
     assert!(read(folder.path(), "2.json").contains(&format!("\"options\": \"{options}\"")));
+}
+
+#[test]
+fn options_that_exclude_each_other_are_named_without_their_values() {
+    for (line, expected) in [
+        ("challenges --json --markdown", "--json cannot be used with --markdown"),
+        ("explain --op 1 --node n1", "--op cannot be used with --node"),
+    ] {
+        let (status, text) = without_files(line);
+        assert_eq!((status, text.trim_end()), (Some(254), expected));
+    }
+}
+
+#[test]
+fn check_takes_the_requirements_from_the_run() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    fs::write(folder.path().join("kill.toml"), "[[step]]\nat = '0.1s'\ndo = 'kill n1'\n").expect("written");
+    let test =
+        "test -w unique-ids --virtual-time --seed 1 --node-count 2 --time-limit 2 --rate 20 --scenario kill.toml";
+    for options in ["--availability total --experiments 0", "--availability 0.999"] {
+        run(folder.path(), &format!("{test} {options}"), 1);
+        assert!(mentions(&run(folder.path(), "check store/latest", 1), "too few for --availability"));
+        run(folder.path(), "check store/latest --availability 0", 0);
+        run(folder.path(), "check store/latest -w unique-ids", 0);
+    }
+    run(folder.path(), &format!("{test} --availability 0.999 --experiments 0"), 1);
+    assert!(mentions(&run(folder.path(), "check store/latest", 0), "pass --availability to check it again"));
+}
+
+#[test]
+fn check_is_strict_if_the_run_failed_only_a_strict_check() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let run_folder = folder.path().join("lin-kv/20260101T000000");
+    fs::create_dir_all(&run_folder).expect("the folder is writable");
+    // A cas reports a written key as missing, which only --strict rejects.
+    let history = "{:type :invoke, :process 0, :f :write, :value [0 4]}\n\
+                   {:type :ok, :process 0, :f :write, :value [0 4]}\n\
+                   {:type :invoke, :process 0, :f :cas, :value [0 [4 5]]}\n\
+                   {:type :fail, :process 0, :f :cas, :value [0 [4 5]], :error [:key-does-not-exist \"no\"]}";
+    let results = r#"{"gloomers": {"maelstrom-valid": true, "strict-findings": [{}]}, "valid": false}"#;
+    fs::write(run_folder.join("history.edn"), history).expect("written");
+    run(&run_folder, "check . --no-stats", 0);
+    fs::write(run_folder.join("results.json"), results).expect("written");
+    assert!(mentions(&run(&run_folder, "check . --no-stats", 1), "need more than the history"));
+    assert!(mentions(&run(&run_folder, "check . --no-stats --strict=false", 0), "not the run's verdict"));
+}
+
+#[test]
+fn check_names_the_parts_of_the_verdict_of_a_run_that_it_does_not_repeat() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    script(&folder.path().join("verdict"), "cat >/dev/null; echo '{\"valid\": false}'");
+    run(folder.path(), "test -w echo --virtual-time --time-limit 1 --experiments 0 --checker ./verdict", 1);
+    for line in ["check store/latest", "check store/latest --json"] {
+        let text = run(folder.path(), line, 0);
+        assert!(mentions(&text, "not the run's verdict, which was invalid (failed check: checker)"), "{text}");
+        assert!(mentions(&text, "the run's checker program was not run again"), "{text}");
+    }
+    fs::write(folder.path().join("store/latest/results.json"), r#"{"assertions": {}, "valid": true}"#)
+        .expect("written");
+    let text = run(folder.path(), "check store/latest", 0);
+    assert!(mentions(&text, "assertions were not checked again") && !mentions(&text, "run's verdict"), "{text}");
+}
+
+#[test]
+fn challenges_accept_a_time_limit_for_the_checkers() {
+    assert_eq!(without_files("challenges --only 1 --check-timeout 1m").0, Some(0));
 }

@@ -8,7 +8,7 @@ use gossip_gloomers_simulator::scenario::ScenarioAction;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use super::*;
-use crate::limits::Cost;
+use crate::limits::{Cost, MAX_RUNS};
 use crate::trials::{Trial, Unfinished};
 
 fn config(seed: u64, nemesis: &[Fault], loss: f64) -> TestConfig {

@@ -85,6 +85,16 @@ pub enum Note {
     InitialValueAsNil(Value),
     /// The kafka history does not record committed offsets.
     NoCommittedOffsets,
+    /// The history's run had a checker program, which is not run again.
+    CheckerNotRepeated,
+    /// The history's run checked assertions, which a history does not contain.
+    AssertionsNotRepeated,
+    /// The history's run had strict checks that need more than a history.
+    RunChecksNotRepeated,
+    /// The history's run missed a required availability that its files do not record.
+    UnknownAvailability,
+    /// The history's run had this other verdict. Holds the name of the check that failed, if the run records it.
+    OtherVerdictOfRun(Verdict, Option<String>),
 }
 
 /// The reason why a history provides no evidence for its workload's property.
@@ -362,6 +372,22 @@ impl fmt::Display for Note {
             ),
             Self::InitialValueAsNil(value) => {
                 write!(f, "the results show each read of the initial value {} as a read of nil", quoted(value))
+            }
+            Self::CheckerNotRepeated => {
+                f.write_str("the run's checker program was not run again; name it with --checker to run it")
+            }
+            Self::AssertionsNotRepeated => f.write_str("the run's assertions were not checked again"),
+            Self::RunChecksNotRepeated => f.write_str(
+                "the strict checks that need more than the history, such as those of convergence, progress and the \
+                 nodes' output, were not repeated",
+            ),
+            Self::UnknownAvailability => f.write_str(
+                "the run missed its required availability but does not record the requirement; pass --availability \
+                 to check it again",
+            ),
+            Self::OtherVerdictOfRun(verdict, check) => {
+                let check = check.as_ref().map(|check| format!(" (failed check: {})", quote(check)));
+                write!(f, "this is not the run's verdict, which was {}{}", verdict.word(), check.unwrap_or_default())
             }
             Self::NoCommittedOffsets => f.write_str(
                 "the history records no reply to list_committed_offsets, so committed offsets were not checked",

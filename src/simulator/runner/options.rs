@@ -16,5 +16,5 @@ mod values;
 
 pub use definition::{Command, Group, TestOption};
 pub use overrides::{InvalidValue, Overrides};
-pub use table::{all, named};
+pub use table::{all, named, with_store};
 pub use values::{BareNumber, Refusal, duration};

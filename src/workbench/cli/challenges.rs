@@ -19,7 +19,7 @@ use programs::{NAMING_HINT, Programs, ProgramsError};
 use run::{ChallengeRun, ChallengeRunner, NotRun};
 
 use super::options::{
-    CommonArguments, ConfigFile, OUTPUT, OptionReader, Rejection, ReportFiles, TableArguments, change,
+    CheckTimeout, CommonArguments, ConfigFile, OUTPUT, OptionReader, Rejection, ReportFiles, TableArguments, change,
 };
 use super::output::{warn, wrap_message};
 use super::{Output, reject};
@@ -61,9 +61,11 @@ pub(super) struct ChallengesArguments {
     #[arg(long, value_name = "FILE", conflicts_with = "bin_dir", help_heading = Group::Subject.heading())]
     manifest: Option<PathBuf>,
     #[command(flatten)]
-    config: ConfigFile,
+    pub(super) config: ConfigFile,
     #[command(flatten)]
     table: TableArguments<{ Command::Challenges as u8 }>,
+    #[command(flatten)]
+    check_timeout: CheckTimeout,
     #[command(flatten)]
     pub(super) common: CommonArguments,
     /// Print the table as Markdown
@@ -130,9 +132,10 @@ pub(super) fn challenges(arguments: &ChallengesArguments, output: &mut Output<'_
 
 /// Validates the arguments. The runner has no signal handlers yet.
 fn read(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), Rejection> {
-    let mut reader = OptionReader::default();
+    let mut reader = OptionReader::of(&arguments.config);
     let given = reader.table(&arguments.table, TestConfig { seed: 1, virtual_time: true, ..TestConfig::default() });
     reader.ranges(&given);
+    let check_timeout = reader.check_timeout(&arguments.check_timeout);
     let mut real = !given.test.virtual_time;
     let mut words = Vec::new();
     for option in options::all().filter(|option| !matches!(option.name, "seed" | "real" | "virtual-time")) {
@@ -152,7 +155,8 @@ fn read(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), Reje
         warn(format_args!("Running in real time: {why}"));
         real = true;
     }
-    Ok((plan, ChallengeRunner { seed: given.test.seed, real, options: words, interrupts: None }))
+    let (seed, store) = (given.test.seed, arguments.common.store());
+    Ok((plan, ChallengeRunner { seed, real, options: words, check_timeout, store, interrupts: None }))
 }
 
 impl Plan {

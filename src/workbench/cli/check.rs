@@ -1,5 +1,7 @@
 //! `gloomers check`: checks stored histories from gloomers, Maelstrom or other programs.
 
+mod recorded;
+
 use std::io::{self, BufRead};
 use std::path::{Path, PathBuf};
 
@@ -19,6 +21,7 @@ use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::options::{Command, Group};
 use gossip_gloomers_simulator::workload::{Data, WorkloadKind, shape};
+use recorded::RecordedRun;
 
 use super::output::warn;
 use super::stored_run::{RunError, folder_of, messages};
@@ -69,7 +72,7 @@ pub(super) struct CheckArguments {
     #[command(flatten)]
     table: TableArguments<{ Command::Check as u8 }>,
     #[command(flatten)]
-    config: ConfigFile,
+    pub(super) config: ConfigFile,
     /// The value of every register before its first write, in EDN or JSON, or the total of a bank [default: nil]
     #[arg(long, value_name = "V", help_heading = Group::Verdict.heading())]
     initial_value: Option<String>,
@@ -152,7 +155,7 @@ pub(super) fn check(arguments: &CheckArguments, output: &mut Output<'_>) -> io::
 impl<'a> CheckPlan<'a> {
     /// Validates the arguments, or returns all errors.
     fn new(arguments: &'a CheckArguments) -> Result<Self, Rejection> {
-        let mut reader = OptionReader::default();
+        let mut reader = OptionReader::of(&arguments.config);
         let given = reader.table(&arguments.table, TestConfig::default());
         reader.ranges(&given);
         let report = reader.report(&arguments.check_timeout, &arguments.printing, &arguments.files);
@@ -193,11 +196,9 @@ impl<'a> CheckPlan<'a> {
         let activity = Activity::begin("checking the history");
         let mut options =
             check::CheckerOptions { budget: time_limit(self.report.check_timeout), ..self.options.clone() };
-        if let Some(run) =
-            recorded.filter(|_| self.workload.is_none() && !self.arguments.table.has("consistency-models"))
-        {
-            options.consistency_models.clone_from(&run.models);
-        }
+        let folder = file.as_deref().map(folder_of).filter(|_| !self.arguments.table.has("workload"));
+        let run = folder.map(|folder| RecordedRun::read(folder, recorded));
+        let rules = self.inherit(run.as_ref(), recorded, &mut options);
         let counts = file.as_ref().and_then(|file| counts(&file.with_file_name("results.edn")));
         if let Some(Err(error @ RunError::UnreadableJournal { .. })) = &messages {
             warn(format_args!("Checking the history without its messages. {error}"));
@@ -205,7 +206,9 @@ impl<'a> CheckPlan<'a> {
         let messages = messages.and_then(Result::ok);
         let evidence = messages.as_ref().map(|(setting, journal)| Evidence::new(setting, &history, journal));
         options.sent = evidence.as_ref().map_or_else(Vec::new, Evidence::scenario_values);
-        let mut judged = judge_stored(workload, &history, &options, counts.as_ref(), &self.rules);
+        let mut judged = judge_stored(workload, &history, &options, counts.as_ref(), &rules);
+        let verdict = judged.assessment.verdict;
+        judged.notes.extend(run.iter().flat_map(|run| run.notes(&rules, options.availability, verdict)));
         judged.notes.extend(self.unused_options(workload));
 
         let (assessment, edn) = (&judged.assessment, judged.to_edn(&name));
@@ -216,7 +219,7 @@ impl<'a> CheckPlan<'a> {
             _ if assessment.verdict == Verdict::True || !is_explained => Vec::new(),
             Some((evidence, file)) => {
                 let folder = folder_of(file);
-                let counts_extended = self.rules.is_strict || !results.workload.requested_violations().is_empty();
+                let counts_extended = rules.is_strict || !results.workload.requested_violations().is_empty();
                 let mut findings = Findings::of(&evidence, Some(results), counts_extended);
                 findings.add_locations(&evidence, &Locations::stored(folder));
                 findings.short_report(folder)
@@ -247,6 +250,25 @@ impl<'a> CheckPlan<'a> {
             &closing,
         )?;
         Ok(Some(assessment.verdict))
+    }
+
+    /// Puts the requirements of a history's run into `options` and the returned rules, unless the arguments name a
+    /// workload or a checker, or give the requirement themselves.
+    fn inherit(
+        &self,
+        run: Option<&RecordedRun>,
+        info: Option<&RunInfo>,
+        options: &mut check::CheckerOptions,
+    ) -> StoredRules {
+        let inherits = |name| self.workload.is_none() && !self.arguments.table.has(name);
+        if let Some(info) = info.filter(|_| inherits("consistency-models")) {
+            options.consistency_models.clone_from(&info.models);
+        }
+        if let Some(run) = run.filter(|_| inherits("availability")) {
+            options.availability = run.availability;
+        }
+        let is_strict = run.filter(|_| inherits("strict")).map_or(self.rules.is_strict, |run| run.is_strict);
+        StoredRules { is_strict, ..self.rules.clone() }
     }
 
     /// Reads the history from `file`, or from stdin if there is no file, and returns it with its workload. `run` is

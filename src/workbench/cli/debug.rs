@@ -16,7 +16,7 @@ use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::options::BareNumber;
 
 use super::check::{HistoryError, file, history};
-use super::options::{CommonArguments, OptionReader};
+use super::options::{CommonArguments, OptionReader, StoreConfigFile};
 use super::stored_run::{self, RunError, folder_of};
 use super::{Output, reject};
 use crate::exit_status::{BAD_ARGUMENTS, BROKEN, VALID};
@@ -51,6 +51,8 @@ pub(super) struct DebugArguments {
     node: Option<String>,
     #[command(flatten)]
     pub(super) common: CommonArguments,
+    #[command(flatten)]
+    config: StoreConfigFile,
 }
 
 /// The reason why no node can be saved.

@@ -18,7 +18,7 @@ use gossip_gloomers_simulator::runner::activity::Activity;
 use serde::Serialize;
 
 use super::check::{HistoryError, file, history};
-use super::options::{CommonArguments, JsonFile, OUTPUT};
+use super::options::{CommonArguments, JsonFile, OUTPUT, StoreConfigFile};
 use super::output::warn;
 use super::stored_run::{self, RunError, folder_of};
 use super::{Output, print_tested};
@@ -70,6 +70,8 @@ pub(super) struct ExplainArguments {
     unreached: bool,
     #[command(flatten)]
     pub(super) common: CommonArguments,
+    #[command(flatten)]
+    config: StoreConfigFile,
     /// Print the explanations as JSON, including the claim that each step makes
     #[arg(long, help_heading = OUTPUT)]
     json: bool,

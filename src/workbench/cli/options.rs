@@ -18,7 +18,9 @@ use std::ffi::OsString;
 
 pub(super) use arguments::TestArguments;
 pub use error::Rejection;
-pub(super) use groups::{CheckTimeout, CommonArguments, ConfigFile, JsonFile, OUTPUT, Printing, ReportFiles, change};
+pub(super) use groups::{
+    CheckTimeout, CommonArguments, ConfigFile, JsonFile, OUTPUT, Printing, ReportFiles, StoreConfigFile, change,
+};
 pub(super) use parse::parse;
 pub(super) use read::{clock_note, node_errors, options as read};
 pub(super) use reader::OptionReader;

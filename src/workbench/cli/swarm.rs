@@ -59,7 +59,7 @@ pub(super) struct SwarmArguments {
     #[command(flatten)]
     table: TableArguments<{ Command::Swarm as u8 }>,
     #[command(flatten)]
-    config: ConfigFile,
+    pub(super) config: ConfigFile,
     /// Number of nodes, or a range such as 3-5
     ///
     /// Number of nodes in each test, or a range such as 3-5 [default: random, 2 to 10 and occasionally 25]
@@ -145,7 +145,7 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
     if !table.has("workload") && !table.has("client") {
         return Err(Rejection::error("Missing required argument: --workload NAME"));
     }
-    let mut reader = OptionReader::default();
+    let mut reader = OptionReader::of(&arguments.config);
     let nodes = reader.value("node-count", arguments.node_count.as_ref(), read_nodes);
     // A scenario must fit the smallest cluster.
     let smallest = TestConfig::numbered_nodes(nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start()));
@@ -338,7 +338,7 @@ mod tests {
     }
 
     fn swarm(line: &str) -> Result<Swarm, Rejection> {
-        let line: CommandLine = parse(line.split_whitespace().map(Into::into))?;
+        let (line, _): (CommandLine, _) = parse(line.split_whitespace().map(Into::into))?;
         read(&line.arguments).map(|plan| plan.swarm)
     }
 
@@ -349,7 +349,7 @@ mod tests {
     #[test]
     fn a_time_budget_removes_the_default_seed_limit() {
         let plan = |line: &str| {
-            let line: CommandLine = parse(line.split_whitespace().map(Into::into)).expect("valid input");
+            let (line, _): (CommandLine, _) = parse(line.split_whitespace().map(Into::into)).expect("valid input");
             read(&line.arguments).expect("valid input")
         };
         for (text, seconds) in [("90s", 90), ("10m", 600), ("1.5h", 5400), ("2000ms", 2)] {

@@ -41,7 +41,7 @@ fn every_command_in_the_documentation_is_accepted() {
         for words in commands(&std::fs::read_to_string(&doc).expect("the document is readable").replace("\\\n", " ")) {
             // The commands are run at the root of the repository.
             let locate = |word: &&str| if word.ends_with(".test.toml") { root.join(word).into() } else { word.into() };
-            let parsed = parse(words.iter().map(locate)).and_then(|Gloomers { command }| match command {
+            let parsed = parse(words.iter().map(locate)).and_then(|(Gloomers { command }, _)| match command {
                 // Commands with --scenario are only parsed, because their files are not in the working directory.
                 Command::Reporting(ReportingCommand::Test(arguments)) if !words.contains(&"--scenario") => {
                     options::read(&arguments).map(drop)

@@ -20,6 +20,8 @@ pub struct ReportOptions {
     pub check_timeout: Duration,
     /// The path by which suggested commands refer to the run.
     pub run_path: RunPath,
+    /// The folder that `--store` names, which the printed command repeats.
+    pub store: Option<PathBuf>,
 }
 
 /// The path by which a report refers to its run.
@@ -42,6 +44,7 @@ impl Default for ReportOptions {
             markdown: None,
             check_timeout: Duration::from_secs(60),
             run_path: RunPath::Latest,
+            store: None,
         }
     }
 }

@@ -9,6 +9,7 @@ use gossip_gloomers_diagnosis::explain::{ReportLine, summarize_crashes};
 use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::judge::{AssertionsReport, Failure, Judgement};
+use gossip_gloomers_simulator::runner::options::with_store;
 use gossip_gloomers_simulator::runner::{ClientFailure, Outcome, TestConfig, TestError, client_failure};
 
 use super::cause;
@@ -93,7 +94,7 @@ impl<'a> RunReport<'a> {
             explained.extend([
                 ReportLine::Blank,
                 ReportLine::Title(title.to_owned()),
-                ReportLine::Command(one_line(&command).into_owned()),
+                ReportLine::Command(one_line(&with_store(command, options.store.as_deref())).into_owned()),
             ]);
         }
         Self { config, outcome, judgement, broken, findings, explained, has_command, edn }

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use gossip_gloomers_checker::quote::shell_word;
 use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::runner::options::with_store;
 
 /// The paths that a swarm's commands need, which its tests do not know.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -17,8 +17,6 @@ pub struct Replay {
 impl Replay {
     /// Returns the command for a test, quoted for a shell.
     pub(super) fn command(&self, config: &TestConfig) -> String {
-        let command = config.command(self.scenario.as_deref());
-        let Some(store) = &self.store else { return command };
-        command.replacen(" test ", &format!(" test --store {} ", shell_word(&store.to_string_lossy())), 1)
+        with_store(config.command(self.scenario.as_deref()), self.store.as_deref())
     }
 }

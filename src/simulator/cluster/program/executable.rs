@@ -27,7 +27,7 @@ pub enum ExecutableError {
     #[error("no such file; to run a command with arguments, wrap it in a script")]
     CommandLine,
     /// The file does not exist.
-    #[error("no such file; relative paths are resolved from the folder in which gloomers was started")]
+    #[error("no such file; relative paths start at the current folder, or at the folder of the --config file")]
     NotFound,
     /// A folder in the path cannot be searched.
     #[error("permission denied for one of the folders in its path")]

@@ -78,10 +78,12 @@ pub struct TestOption {
     pub help: &'static str,
     /// The text in `-h`, or `None` if `-h` omits the option.
     pub brief: Option<&'static str>,
-    /// The default, in words. `-h` shows the part before the first comma.
+    /// The default, in words.
     pub default: Option<&'static str>,
     /// The commands that have another default.
     pub other_defaults: &'static [(Command, &'static str)],
+    /// The shorter wording that `-h` uses for the default of a command.
+    pub brief_defaults: &'static [(Command, &'static str)],
     /// Returns the names that are completed in a shell and suggested for a misspelled value.
     pub choices: fn() -> Vec<&'static str>,
     /// A value other than the default. A test checks that it survives printing and parsing.
@@ -118,6 +120,7 @@ pub(super) const OPTION: TestOption = TestOption {
     brief: None,
     default: None,
     other_defaults: &[],
+    brief_defaults: &[],
     choices: Vec::new,
     example: "true",
     read: |_, _| unreachable!("every row has its own `read`"),
@@ -132,6 +135,12 @@ impl TestOption {
     /// Returns the default that `command` uses, in words.
     pub fn default_in(&self, command: Command) -> Option<&'static str> {
         self.other_defaults.iter().find(|(other, _)| *other == command).map(|(_, default)| *default).or(self.default)
+    }
+
+    /// Returns the default as `-h` shows it. A random default is shown without its range.
+    pub fn brief_default_in(&self, command: Command) -> Option<&'static str> {
+        let brief = self.brief_defaults.iter().find(|(other, _)| *other == command).map(|(_, default)| *default);
+        brief.or_else(|| self.default_in(command).map(|text| if text.starts_with("random") { "random" } else { text }))
     }
 
     /// Returns the arguments that give the option this value.

@@ -30,6 +30,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
             (Test, "lin-kv, or custom with --client"),
             (Check, "as in the run, or custom with --checker"),
         ],
+        brief_defaults: &[(Test, "lin-kv"), (Check, "as in the run")],
         choices: WorkloadKind::names,
         example: "kafka",
         read: |test, text| set(&mut test.workload, WorkloadKind::named(text).map_err(|_| Refusal::of_word(text))),
@@ -68,7 +69,8 @@ pub(super) const OPTIONS: &[TestOption] = &[
         fixed_in_swarm: Some(true),
         group: Group::Verdict,
         help: "Also fail on problems that Maelstrom does not detect: stalled nodes, diverged replicas, malformed \
-               output; always on with --client",
+               output",
+        other_defaults: &[(Test, "off, but always on with --client"), (Check, "off, or without -w as in the run")],
         read: |test, text| set(&mut test.rules.is_strict, parsed(text)),
         note: |test, text| {
             (test.rules.is_strict && text == "false").then(|| "--strict is always on with --client".to_owned())
@@ -176,6 +178,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
         help: "Number of client threads; 4n means four per node",
         brief: Some("Clients; 2n is two per node"),
         default: Some("1n, 2n with -w lin-kv, at least 5 with --client"),
+        brief_defaults: &[(Test, "1n, 2n with -w lin-kv"), (Swarm, "1n, 2n with -w lin-kv")],
         example: "4n",
         read: read_concurrency,
         is_in_range: |test| (1..=MAX_THREADS).contains(&test.concurrency),

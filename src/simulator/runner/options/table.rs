@@ -18,6 +18,12 @@ pub fn named(name: &str) -> Option<&'static TestOption> {
     all().find(|option| option.name == name)
 }
 
+/// Adds `--store` to a `gloomers test` command, if the user chose a `store`.
+pub fn with_store(command: String, store: Option<&Path>) -> String {
+    let Some(store) = store else { return command };
+    command.replacen(" test ", &format!(" test --store {} ", shell_word(&store.to_string_lossy())), 1)
+}
+
 impl TestConfig {
     /// Returns a problem for each value that is outside the range of its option.
     pub fn values_out_of_range(&self) -> Vec<ConfigProblem> {

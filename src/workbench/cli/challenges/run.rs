@@ -2,12 +2,15 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
 
 use gossip_gloomers_checker::check::SearchBudget;
 use gossip_gloomers_checker::quote::shell_word;
 use gossip_gloomers_simulator::cluster::Halt;
 use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
 use gossip_gloomers_simulator::judge::{Judgement, judge};
+use gossip_gloomers_simulator::runner::options::with_store;
 use gossip_gloomers_simulator::runner::{HostResources, TestConfig, TestError, Unwatched, execute};
 
 use super::programs::{Program, Programs};
@@ -20,6 +23,7 @@ use crate::report::junit::{Case, CaseResult, FailureDetails};
 use crate::report::options::RunPath;
 use crate::report::run_report::RunReport;
 use crate::report::screen::Screen;
+use crate::time_limit::time_limit;
 
 /// The settings shared by all challenges of one command.
 pub(super) struct ChallengeRunner {
@@ -28,6 +32,10 @@ pub(super) struct ChallengeRunner {
     pub(super) real: bool,
     /// Further arguments for every test, such as `--jitter busy`.
     pub(super) options: Vec<String>,
+    /// The value of `--check-timeout`, if it was given.
+    pub(super) check_timeout: Option<Duration>,
+    /// The value of `--store`, if it was given.
+    pub(super) store: Option<PathBuf>,
     /// The Ctrl-C handler. Present only when the nodes run as separate processes.
     pub(super) interrupts: Option<SignalHandlers>,
 }
@@ -125,7 +133,7 @@ impl ChallengeRunner {
         let command = words.iter().map(|word| shell_word(word)).collect::<Vec<_>>().join(" ");
         let mut attempt = ChallengeRun {
             challenge,
-            replay: format!("gloomers test {command}"),
+            replay: with_store(format!("gloomers test {command}"), self.store.as_deref()),
             command,
             result: Err(NotRun::NoProgram),
             printed: String::new(),
@@ -136,22 +144,24 @@ impl ChallengeRunner {
         // For built-in nodes, the table shows commands that Maelstrom also accepts, so `words` omits these options.
         let implied = ["--virtual-time".to_owned(), "--seed".to_owned(), self.seed.to_string()];
         let implied = implied.into_iter().filter(|_| self.interrupts.is_none());
-        let options = match TestOptions::parse(implied.chain(words).map(OsString::from)) {
+        let mut options = match TestOptions::parse(implied.chain(words).map(OsString::from)) {
             Ok(options) => options,
             Err(rejection) => {
                 return Ok(ChallengeRun { result: Err(NotRun::Failed(rejection.to_string())), ..attempt });
             }
         };
+        options.report.check_timeout = self.check_timeout.unwrap_or(options.report.check_timeout);
+        options.report.store.clone_from(&self.store);
         let (mut config, mut printed) = (options.config.clone(), Vec::new());
         attempt.result = match &self.interrupts {
-            None => run_without_files(&challenge, &config),
+            None => run_without_files(&challenge, &config, self.check_timeout),
             Some(interrupts) => run_as_test(&challenge, options, interrupts, output, &mut printed)?,
         };
         // If a challenge failed because of a problem that only --strict rejects, the replay command needs --strict.
         let has_caveat = |result: &ChallengeResult| matches!(result.shortcoming, Some(Shortcoming::Caveat(_)));
         config.rules.is_strict = challenge.strict || attempt.result.as_ref().is_ok_and(has_caveat);
         Ok(ChallengeRun {
-            replay: config.command(None),
+            replay: with_store(config.command(None), self.store.as_deref()),
             printed: String::from_utf8_lossy(&printed).into_owned(),
             ..attempt
         })
@@ -178,10 +188,14 @@ impl ChallengeRunner {
 
 /// Runs a challenge against the built-in nodes in virtual time. It skips the check for shortcomings because these nodes
 /// are known to retain and replicate writes.
-fn run_without_files(challenge: &Challenge, config: &TestConfig) -> Result<ChallengeResult, NotRun> {
+fn run_without_files(
+    challenge: &Challenge,
+    config: &TestConfig,
+    check_timeout: Option<Duration>,
+) -> Result<ChallengeResult, NotRun> {
     let outcome = execute(config, &HostResources::default(), &mut Unwatched)
         .map_err(|error| NotRun::Failed(error.to_string()))?;
-    match judge(&outcome, config, SearchBudget::default()) {
+    match judge(&outcome, config, check_timeout.map_or_else(SearchBudget::default, time_limit)) {
         Judgement::Checked(assessment) => Ok(ChallengeResult::of(challenge, &assessment, None)),
         Judgement::Broken(failure) => Err(NotRun::Failed(failure.description)),
     }

@@ -26,7 +26,7 @@ pub(in crate::cli) struct TestArguments {
     #[command(flatten)]
     pub(super) table: TableArguments<{ Command::Test as u8 }>,
     #[command(flatten)]
-    config: ConfigFile,
+    pub(in crate::cli) config: ConfigFile,
     /// Number of tests to run, with consecutive seeds, stopping at the first test that is not valid; --junit keeps
     /// only the last test [default: 1]
     #[arg(long, visible_alias = "seeds", value_name = "N", help_heading = Group::Seeds.heading())]
@@ -57,7 +57,7 @@ pub(super) struct TimeArguments {
     #[arg(long)]
     pub(super) interactive: bool,
     /// Maximum number of reruns to find the faults that cause a failure; the search also stops when it has used up a
-    /// fixed amount of simulated work [default: 200]
+    /// fixed amount of simulated work, which values above 200 raise in proportion [default: 200]
     #[arg(long, value_name = "N")]
     pub(super) experiments: Option<String>,
     /// Run each test twice and compare the messages, history, results, cause and logs byte for byte

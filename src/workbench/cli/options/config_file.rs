@@ -26,31 +26,52 @@ const CONFIG: &str = "config";
 const ARGUMENTS: &str = "arguments";
 
 const NODES: &[&str] = &["node-count", "nodes", "nodes-file", "node"];
+const CLOCKS: &[&str] = &["real", "virtual-time"];
 
 /// Options on the command line, each with the keys of the file that it overrides. An option also overrides its own key,
 /// and the keys that the parser would refuse together with it.
-const OVERRIDES: [(&[&str], &[&str]); 5] = [
-    (NODES, NODES),
-    (&["bin"], &["ready", "peer"]),
-    (&["server"], &[ARGUMENTS]),
-    (&["real"], &["virtual-time", "jitter", "processors"]),
-    (&["virtual-time"], &["real"]),
-];
+const OVERRIDES: [(&[&str], &[&str]); 4] =
+    [(NODES, NODES), (&["bin"], &["ready", "peer"]), (&["server"], &[ARGUMENTS]), (CLOCKS, CLOCKS)];
+
+/// The keys that are overridden by a command line that asks for real time.
+const VIRTUAL_TIME_KEYS: [&str; 2] = ["jitter", "processors"];
+
+/// The commands that take only [`STORE_KEYS`] from a file.
+const STORE_READERS: [&str; 2] = ["explain", "debug"];
+const STORE_KEYS: [&str; 2] = ["store", "quiet"];
+
+/// The keys that `challenges` refuses, because skipping them would grade the built-in nodes in place of the user's.
+const PROGRAM_KEYS: [&str; 3] = ["bin", "server", "client"];
+
+/// The place where a file sets an option.
+#[derive(Debug, Clone)]
+pub(in crate::cli) struct Origin {
+    /// The option's long name.
+    pub(super) option: String,
+    /// The name of the file and the number of the line.
+    pub(super) place: String,
+}
+
+/// A command line together with the options of its configuration file.
+pub(super) struct Expanded {
+    pub(super) words: Vec<OsString>,
+    pub(super) origins: Vec<Origin>,
+}
 
 /// Returns `words`, the arguments of `command`, together with the options of their configuration file. Returns `None`
 /// if they name no file.
-pub(super) fn expand(
-    program: &Command,
-    command: &Command,
-    words: &[OsString],
-) -> Result<Option<Vec<OsString>>, Rejection> {
+pub(super) fn expand(program: &Command, command: &Command, words: &[OsString]) -> Result<Option<Expanded>, Rejection> {
     if option_named(command, CONFIG).is_none() || !words.iter().any(|it| it.to_string_lossy().starts_with("--config")) {
         return Ok(None);
     }
     // The command line may lack options that the file supplies.
     let given =
         command.clone().ignore_errors(true).no_binary_name(true).try_get_matches_from(words).unwrap_or_default();
-    let Ok(Some(path)) = given.try_get_one::<PathBuf>(CONFIG) else { return Ok(None) };
+    let mut paths = given.try_get_many::<PathBuf>(CONFIG).ok().flatten().into_iter().flatten();
+    let Some(path) = paths.next() else { return Ok(None) };
+    if paths.next().is_some() {
+        return Err(Rejection::error("--config can be given only once; put the options in one file"));
+    }
     let name = one_line(&path.display().to_string()).into_owned();
     let text = text_file::read(path).map_err(|error| Rejection::error(format_args!("Cannot read {name}: {error}")))?;
     let place = |offset: usize| format!("{name}, line {}", text[..offset].matches('\n').count() + 1);
@@ -65,7 +86,8 @@ pub(super) fn expand(
     let folder = path.parent().filter(|_| path.is_file()).unwrap_or(Path::new(""));
     let mut file = File { program, command, folder, keys: Vec::new(), unused: Vec::new() };
     let errors = entries.into_iter().filter_map(|(key, value)| {
-        Some(format!("{}: {}", place(key.span().start), file.add(key.get_ref(), value.get_ref()).err()?))
+        let place = place(key.span().start);
+        Some(format!("{place}: {}", file.add(key.get_ref(), value.get_ref(), &place).err()?))
     });
     let errors: Vec<_> = errors.collect();
     if !errors.is_empty() {
@@ -84,6 +106,9 @@ pub(super) fn option_named<'a>(command: &'a Command, name: &str) -> Option<&'a A
 
 /// Returns the argument that a key sets.
 fn argument_for<'a>(command: &'a Command, key: &str) -> Option<&'a Arg> {
+    if STORE_READERS.contains(&command.get_name()) && !STORE_KEYS.contains(&key) {
+        return None;
+    }
     option_named(command, key).or_else(|| command.get_positionals().find(|it| key == ARGUMENTS && it.get_id() == key))
 }
 
@@ -98,16 +123,19 @@ struct File<'a> {
     command: &'a Command,
     /// The folder at which relative paths start.
     folder: &'a Path,
-    /// The arguments that the file sets, each with its values.
-    keys: Vec<(&'a Arg, Vec<OsString>)>,
+    /// The arguments that the file sets, each with its values and its place.
+    keys: Vec<(&'a Arg, Vec<OsString>, String)>,
     /// The keys that only other commands have, so that one file can serve several commands.
     unused: Vec<&'a str>,
 }
 
 impl<'a> File<'a> {
-    fn add(&mut self, key: &'a str, value: &DeValue<'_>) -> Result<(), String> {
+    fn add(&mut self, key: &'a str, value: &DeValue<'_>, place: &str) -> Result<(), String> {
         if key == CONFIG {
             return Err("a configuration file cannot name another one".to_owned());
+        }
+        if self.command.get_name() == "challenges" && PROGRAM_KEYS.contains(&key) {
+            return Err(format!("`gloomers challenges` cannot use {key}; name your programs with bin-dir or manifest"));
         }
         let Some(argument) = argument_for(self.command, key) else {
             if !self.commands().any(|command| argument_for(command, key).is_some()) {
@@ -116,11 +144,15 @@ impl<'a> File<'a> {
             self.unused.push(key);
             return Ok(());
         };
-        if self.keys.iter().any(|(other, _)| other.get_id() == argument.get_id()) {
+        if self.keys.iter().any(|(other, ..)| other.get_id() == argument.get_id()) {
             return Err(format!("{key} sets --{} a second time", key_of(argument)));
         }
+        if matches!(key, "nodes" | "node") && value.is_integer() {
+            return Err(format!("{key} takes the IDs of nodes, not their number; did you mean \"node-count\"?"));
+        }
         let texts = texts(argument, value).map_err(|expected| format!("{key} must be {expected}"))?;
-        self.keys.push((argument, texts.into_iter().map(|text| self.resolved(argument, text)).collect()));
+        let values = texts.into_iter().map(|text| self.resolved(argument, text)).collect();
+        self.keys.push((argument, values, place.to_owned()));
         Ok(())
     }
 
@@ -145,6 +177,7 @@ impl<'a> File<'a> {
             "w" => Some("; did you mean \"workload\"?".to_owned()),
             _ => self
                 .commands()
+                .filter(|command| !STORE_READERS.contains(&command.get_name()))
                 .filter_map(similar)
                 .min_by_key(|name| Reverse(common_start(name)))
                 .map(|name: String| format!("; did you mean \"{name}\"?")),
@@ -201,7 +234,12 @@ impl<'a> File<'a> {
     }
 
     /// Returns the file's options that the command line does not override, followed by the command line's `words`.
-    fn combined_with(self, words: &[OsString], given: &ArgMatches) -> Vec<OsString> {
+    fn combined_with(self, words: &[OsString], given: &ArgMatches) -> Expanded {
+        let switch = |name| {
+            let value = given.try_get_one::<bool>(name).ok().flatten().copied();
+            value.filter(|_| given.value_source(name) == Some(ValueSource::CommandLine))
+        };
+        let is_real = switch("real") == Some(true) || switch("virtual-time") == Some(false);
         let is_given = |it: &&Arg| given.value_source(it.get_id().as_str()) == Some(ValueSource::CommandLine);
         let given: Vec<_> = self.command.get_arguments().filter(is_given).collect();
         let excludes = |one: &Arg, other: &Arg| self.command.get_arg_conflicts_with(one).contains(&other);
@@ -210,16 +248,20 @@ impl<'a> File<'a> {
                 |(options, keys): &(&[&str], &[&str])| options.contains(&key_of(option)) && keys.contains(&key_of(key));
             option == key || excludes(option, key) || excludes(key, option) || OVERRIDES.iter().any(is_listed)
         };
-        let (mut before, mut after) = (Vec::new(), Vec::new());
-        for (key, values) in self.keys.iter().filter(|(key, _)| !given.iter().any(|option| overrides(option, key))) {
+        let is_overridden = |key: &Arg| {
+            is_real && VIRTUAL_TIME_KEYS.contains(&key_of(key)) || given.iter().any(|option| overrides(option, key))
+        };
+        let (mut before, mut after, mut origins) = (Vec::new(), Vec::new(), Vec::new());
+        for (key, values, place) in self.keys.iter().filter(|(key, ..)| !is_overridden(key)) {
             if let Some(name) = key.get_long() {
+                origins.push(Origin { option: name.to_owned(), place: place.clone() });
                 before
                     .extend(values.iter().map(|value| [format!("--{name}=").into(), value.clone()].join("".as_ref())));
             } else if !words.iter().any(|word| word == "--") {
                 after = [&["--".into()], &values[..]].concat();
             }
         }
-        [&before, words, &after].concat()
+        Expanded { words: [&before, words, &after].concat(), origins }
     }
 }
 

@@ -34,5 +34,10 @@ impl Display for Rejection {
 
 /// Formats Maelstrom's message for an invalid value.
 pub(super) fn invalid(option: &str, text: &str, reason: impl Display) -> String {
-    format!("Failed to validate \"--{option} {}\": {reason}", one_line(text))
+    format!("{}{}\": {reason}", start_of_invalid(option), one_line(text))
+}
+
+/// Returns the words with which [`invalid`] starts for an option.
+pub(super) fn start_of_invalid(option: &str) -> String {
+    format!("Failed to validate \"--{option} ")
 }

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use clap::{Arg, Args};
 use gossip_gloomers_simulator::runner::options::Group;
 
+use super::config_file::Origin;
+
 /// The help heading for options that control output.
 pub(in crate::cli) const OUTPUT: &str = "Output";
 
@@ -16,7 +18,19 @@ pub(in crate::cli) struct ConfigFile {
     /// Read options from a TOML file whose keys are the long options; relative paths in it start at its folder, and
     /// the command line overrides it
     #[arg(long, value_name = "FILE", help_heading = Group::Subject.heading())]
-    config: Option<PathBuf>,
+    config: Vec<PathBuf>,
+    /// The place in the file of each option that the file supplied.
+    #[arg(skip)]
+    pub(in crate::cli) origins: Vec<Origin>,
+}
+
+/// `--config` in a command that reads a stored run. The other keys of the file describe a test, even those that have
+/// the name of one of the command's options, such as `node`.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct StoreConfigFile {
+    /// Take --store and --quiet from the TOML file of a test
+    #[arg(long, value_name = "FILE", help_heading = OUTPUT)]
+    config: Vec<PathBuf>,
 }
 
 /// The arguments of every command that runs tests or reads their results.

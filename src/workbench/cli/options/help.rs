@@ -55,6 +55,10 @@ pub(super) fn brief(command: Command, name: &str) -> Command {
         let is_hidden = argument.is_hide_set() || has_briefs && argument.get_long_help().is_none();
         argument.hide(is_hidden).long_help(None).help_heading(None).visible_alias(None)
     };
+    // The arguments of the nodes have no brief text, so the usage line is the only place that shows them.
+    let has_node_arguments = has_briefs && command.get_positionals().any(|argument| argument.get_id() == "arguments");
+    let command =
+        if has_node_arguments { command.override_usage(format!("{name} [OPTIONS] [-- ARGUMENTS]")) } else { command };
     let pointer = format!("Run `{name} --help` to see everything.");
     let after = command.get_after_help().map_or(pointer.clone(), |after| format!("{}\n{pointer}", after.ansi()));
     let command = command.mut_args(shorten).next_help_heading(None).disable_help_flag(true).arg(help_flag().hide(true));

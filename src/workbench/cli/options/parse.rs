@@ -5,12 +5,16 @@ use std::ffi::{OsStr, OsString};
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Command, Parser, value_parser};
 
+use super::config_file::Origin;
 use super::error::Rejection;
 use super::typo::{accepts_option, rejection, typographic_dash};
 use super::{config_file, help};
 
 /// Parses arguments. If an option is repeated, the last value wins. An option's value may start with a single hyphen.
-pub(in crate::cli) fn parse<T: Parser>(arguments: impl IntoIterator<Item = OsString>) -> Result<T, Rejection> {
+/// Also returns the origins of the options that come from a configuration file.
+pub(in crate::cli) fn parse<T: Parser>(
+    arguments: impl IntoIterator<Item = OsString>,
+) -> Result<(T, Vec<Origin>), Rejection> {
     let arguments: Vec<_> = arguments.into_iter().collect();
     let dashed: Vec<_> = arguments.iter().filter_map(|argument| typographic_dash(argument)).collect();
     if !dashed.is_empty() {
@@ -25,13 +29,16 @@ pub(in crate::cli) fn parse<T: Parser>(arguments: impl IntoIterator<Item = OsStr
     if parsed.as_ref().is_err_and(|error| is_help(error.kind())) {
         return Err(help_text(T::command(), path, &words));
     }
+    let mut origins = Vec::new();
     // A file can supply a missing option, but cannot correct any other error.
     if parsed.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::MissingRequiredArgument)
-        && let Some(words) = config_file::expand(&program, command, &words)?
+        && let Some(expanded) = config_file::expand(&program, command, &words)?
     {
-        parsed = matches(&program, &[path, &words].concat());
+        parsed = matches(&program, &[path, &expanded.words].concat());
+        origins = expanded.origins;
     }
-    parsed.and_then(|mut matches| T::from_arg_matches_mut(&mut matches)).map_err(|error| rejection(&error))
+    let parsed = parsed.and_then(|mut matches| T::from_arg_matches_mut(&mut matches));
+    Ok((parsed.map_err(|error| rejection(&error))?, origins))
 }
 
 fn matches(program: &Command, words: &[OsString]) -> Result<ArgMatches, clap::Error> {

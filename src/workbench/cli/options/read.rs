@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use gossip_gloomers_diagnosis::experiments::MAX_RUNS;
+use gossip_gloomers_diagnosis::limits::MAX_RUNS;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::can_trace;
 use gossip_gloomers_simulator::nemesis::Fault;
@@ -14,15 +14,17 @@ use super::TestOptions;
 use super::arguments::TestArguments;
 use super::error::Rejection;
 use super::reader::OptionReader;
+use crate::report::options::ReportOptions;
 
 /// Converts arguments to options, or returns all errors.
 pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, Rejection> {
     let TestArguments { table, time, logs, .. } = arguments;
-    let mut reader = OptionReader::default();
+    let mut reader = OptionReader::of(&arguments.config);
     let given = reader.table(table, TestConfig { arguments: arguments.arguments.clone(), ..TestConfig::default() });
     let is_named = table.has("workload");
     let config = with_defaults(&given, is_named);
     let report = reader.report(&arguments.check_timeout, &arguments.printing, &arguments.files);
+    let report = ReportOptions { store: arguments.common.store(), ..report };
     let test_count = reader.count("test-count", arguments.test_count.as_ref(), u64::MAX);
     let experiments = reader.value("experiments", time.experiments.as_ref(), |text| {
         text.parse().map_err(|_| "Must be a non-negative integer")

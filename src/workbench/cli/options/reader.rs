@@ -8,8 +8,9 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::runner::options::{BareNumber, InvalidValue, Overrides, Refusal, duration};
 use gossip_gloomers_simulator::runner::{ConfigProblem, TestConfig};
 
-use super::error::{Rejection, invalid};
-use super::groups::{CheckTimeout, JsonFile, Printing, ReportFiles};
+use super::config_file::Origin;
+use super::error::{Rejection, invalid, start_of_invalid};
+use super::groups::{CheckTimeout, ConfigFile, JsonFile, Printing, ReportFiles};
 use super::table::TableArguments;
 use super::typo::did_you_mean;
 use crate::report::options::ReportOptions;
@@ -21,9 +22,16 @@ const CHECK_TIMEOUTS: Range<Duration> = Duration::ZERO..Duration::from_secs(1_00
 #[derive(Default)]
 pub(in crate::cli) struct OptionReader {
     pub(in crate::cli) errors: Vec<String>,
+    /// The places of the options that come from a configuration file.
+    origins: Vec<Origin>,
 }
 
 impl OptionReader {
+    /// Returns a reader whose errors name the line of `file` that holds an invalid value.
+    pub(in crate::cli) fn of(file: &ConfigFile) -> Self {
+        Self { errors: Vec::new(), origins: file.origins.clone() }
+    }
+
     /// Reads the options of the table into `test`.
     pub(in crate::cli) fn table<const COMMAND: u8>(
         &mut self,
@@ -114,6 +122,11 @@ impl OptionReader {
 
     /// Returns the errors so far, if there are any.
     pub(in crate::cli) fn check(&mut self) -> Result<(), Rejection> {
-        if self.errors.is_empty() { Ok(()) } else { Err(Rejection::Errors(std::mem::take(&mut self.errors))) }
+        let with_place = |error: String| {
+            let origin = self.origins.iter().find(|origin| error.contains(&start_of_invalid(&origin.option)));
+            origin.map(|origin| format!("{}: ", origin.place)).unwrap_or_default() + &error
+        };
+        let errors: Vec<_> = self.errors.drain(..).map(with_place).collect();
+        if errors.is_empty() { Ok(()) } else { Err(Rejection::Errors(errors)) }
     }
 }

@@ -92,7 +92,7 @@ fn argument(option: &TestOption, command: Command) -> Arg {
         .hide(command == Command::Swarm && option.fixed_in_swarm.is_some())
         .help_heading(option.group.heading());
     match option.brief {
-        Some(brief) => argument.help(with_default(brief, default.and_then(|it| it.split(',').next()))).long_help(help),
+        Some(brief) => argument.help(with_default(brief, option.brief_default_in(command))).long_help(help),
         None => argument.help(help),
     }
 }

@@ -435,3 +435,19 @@ fn a_missing_command_is_suggested() {
         assert_eq!(suggestion(line), None, "{line}");
     }
 }
+
+#[test]
+fn the_help_of_nemesis_names_every_fault() {
+    let help = gossip_gloomers_simulator::runner::options::named("nemesis").expect("an option").help;
+    for name in Fault::ALL.map(Fault::name) {
+        assert!(help.split([' ', ',', ';']).any(|word| word == name), "{name} is missing from {help}");
+    }
+}
+
+#[test]
+fn the_help_of_experiments_names_the_limit_above_which_the_budget_grows() {
+    let help = TestOptions::parse(["--help".into()]).expect_err("the help").to_string();
+    let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
+    let runs = gossip_gloomers_diagnosis::limits::MAX_RUNS;
+    assert!(help.contains(&format!("values above {runs} raise in proportion [default: {runs}]")), "{help}");
+}

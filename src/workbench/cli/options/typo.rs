@@ -77,7 +77,7 @@ fn first(value: &ContextValue) -> Option<String> {
 /// Converts a clap error, using Maelstrom's wording where Maelstrom has the same error.
 pub(super) fn rejection(error: &clap::Error) -> Rejection {
     let text = |kind| error.get(kind).and_then(first);
-    let argument = text(ContextKind::InvalidArg).unwrap_or_default().replace(['<', '>'], "");
+    let argument = text(ContextKind::InvalidArg).unwrap_or_default().replace(['<', '>'], "").replace("[=BOOL]", "");
     let is = |kind| error.kind() == kind;
     if is(ErrorKind::DisplayHelp) || is(ErrorKind::DisplayVersion) {
         return Rejection::Help(error.render());
@@ -95,6 +95,9 @@ pub(super) fn rejection(error: &clap::Error) -> Rejection {
     } else if is(ErrorKind::MissingRequiredArgument) {
         let missing = error.get(ContextKind::InvalidArg).and_then(all).unwrap_or_default();
         format!("Missing required argument: {}", missing.replace(['<', '>'], ""))
+    } else if let Some(other) = text(ContextKind::PriorArg).filter(|_| argument.starts_with("--")) {
+        let name = |usage: &str| usage.split([' ', '[']).next().unwrap_or_default().to_owned();
+        format!("{} cannot be used with {}", name(&argument), name(&other))
     } else if is(ErrorKind::InvalidValue) && no_value {
         format!("Missing required argument for \"{argument}\"")
     } else if let Some(valid) = error.get(ContextKind::ValidValue).and_then(all) {

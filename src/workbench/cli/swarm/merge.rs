@@ -8,9 +8,9 @@ use gossip_gloomers_checker::format;
 use gossip_gloomers_checker::text_file;
 
 use super::{finish, with_json_alias};
-use crate::cli::options::{Rejection, ReportFiles, change};
+use crate::cli::options::{OUTPUT, Rejection, ReportFiles, change};
 use crate::cli::output::warn;
-use crate::cli::{Output, reject};
+use crate::cli::{Output, reject, supervisor};
 use crate::swarm::{MergeError, SwarmReport};
 
 /// Combine the reports from the shards of a swarm into one report
@@ -22,6 +22,9 @@ pub(super) struct MergeArguments {
     files: Vec<PathBuf>,
     #[command(flatten)]
     report: ReportFiles,
+    /// Do not show progress
+    #[arg(long, help_heading = OUTPUT)]
+    quiet: bool,
 }
 
 /// The reason why a file cannot be merged.
@@ -37,6 +40,9 @@ enum ShardFileError {
 
 /// Prints the merged report. If a shard is missing or was interrupted, the report says so and cannot be valid.
 pub(super) fn merge(arguments: &MergeArguments, output: &mut Output<'_>) -> io::Result<u8> {
+    if arguments.quiet {
+        supervisor::be_quiet();
+    }
     let mut merged = None;
     for file in &arguments.files {
         if let Err(error) = add(&mut merged, file) {

@@ -62,6 +62,8 @@ fn the_command_line_overrides_values_lists_switches_and_alternatives() {
         ("strict = true\njson = true", "--strict=false --json=false", ""),
         ("strict = false", "--strict", "--strict"),
         ("virtual-time = true\njitter = 'busy'", "--real", ""),
+        ("virtual-time = true\njitter = 'busy'\nprocessors = 2", "--virtual-time=false", ""),
+        ("real = true\njitter = 'busy'", "--real=false", "--virtual-time --jitter busy"),
         ("real = true", "--virtual-time", "--virtual-time"),
         ("server = 's'\nready = 1\npeer = 'p'", "--bin b", "--bin b"),
         ("client-arg = ['a', 'b']", "--client c --client-arg --", "--client c --client-arg=--"),
@@ -147,7 +149,12 @@ fn a_mistake_in_the_file_is_named() {
         ("[test]\nrate = 1", "line 1: unknown key \"test\"; options belong at the top of the file"),
         ("config = 'other.toml'", "line 1: a configuration file cannot name another one"),
         ("help = true", "line 1: unknown key \"help\""),
-        ("rate = 'fast'", "Failed to validate \"--rate fast\""),
+        ("rate = 'fast'", "test.toml, line 1: Failed to validate \"--rate fast\""),
+        ("\nloss = 2", "test.toml, line 2: Failed to validate \"--loss 2\""),
+        ("seeds = 0", "test.toml, line 1: Failed to validate \"--test-count 0\""),
+        ("nodes = 3", "line 1: nodes takes the IDs of nodes, not their number; did you mean \"node-count\"?"),
+        ("node = 3", "line 1: node takes the IDs of nodes"),
+        ("op = 3", "line 1: unknown key \"op\""),
         ("server = 's'", "Missing required argument: --ready"),
     ] {
         assert!(errors(file).contains(expected), "{file}: {}", errors(file));

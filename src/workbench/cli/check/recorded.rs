@@ -1,0 +1,90 @@
+//! Recovers the requirements and the verdict of a run from its files, for `gloomers check` without `-w`.
+
+use std::path::Path;
+
+use gossip_gloomers_checker::check::{Availability, Verdict};
+use gossip_gloomers_checker::{edn, text_file};
+use gossip_gloomers_diagnosis::explain::RunInfo;
+use gossip_gloomers_simulator::judge::{Check, Note, StoredRules};
+use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::runner::options::Overrides;
+use serde_json::Value as Json;
+
+use crate::cli::stored_run;
+use crate::report::stored_test;
+
+/// The facts that a run's files record about its verdict. No file records all of them for every run.
+pub(super) struct RecordedRun {
+    /// The required availability, if there was one and it is recorded.
+    pub(super) availability: Option<Availability>,
+    /// Whether the run is known to have been strict.
+    pub(super) is_strict: bool,
+    /// The run's results, or null if it has none.
+    results: Json,
+}
+
+impl RecordedRun {
+    /// Reads the run in `folder`. `run` is the header of its journal.
+    pub(super) fn read(folder: &Path, run: Option<&RunInfo>) -> Self {
+        let results = Some(stored_run::results(folder)).filter(Json::is_object).or_else(|| edn_results(folder));
+        let results = results.unwrap_or_default();
+        let words = stored_test::arguments(folder).unwrap_or_else(|_| words_of_cause(&results));
+        let words: Vec<_> = words.into_iter().take_while(|word| word != "--").collect();
+        let (given, _) = Overrides::read(TestConfig::default(), |option| {
+            let value = words.iter().skip_while(|word| *word != "--availability").nth(1);
+            value.filter(|_| option.name == "availability").cloned().into_iter().collect()
+        });
+        // Strict findings are listed for every run, but only in a strict run can they alone decide the verdict.
+        let added = &results[Check::Gloomers.name()];
+        let has_strict_findings = added["strict-findings"].as_array().is_some_and(|findings| !findings.is_empty());
+        let passes_others = [Check::Checker, Check::Assertions].iter().all(|it| passes(&results[it.name()]));
+        let has_failed_strictly =
+            has_strict_findings && passes_others && added["maelstrom-valid"] == true && results["valid"] != true;
+        let has_client_programs = run.is_some_and(|run| run.client_programs.is_some());
+        Self {
+            availability: given.test.availability.or(run.filter(|run| run.is_total).map(|_| Availability::Total)),
+            is_strict: words.iter().any(|word| word == "--strict") || has_client_programs || has_failed_strictly,
+            results,
+        }
+    }
+
+    /// Returns a note for each part of the run's verdict that a check with these `rules` and this `availability` does
+    /// not repeat, and a note if the check's `verdict` is not the run's.
+    pub(super) fn notes(&self, rules: &StoredRules, availability: Option<Availability>, verdict: Verdict) -> Vec<Note> {
+        let result = |check: Check| &self.results[check.name()];
+        let failed = result(Check::Gloomers)["signature"]["check"].as_str().map(str::to_owned);
+        let of_run = self.results.get("valid").map(|valid| valid.as_bool().map_or(Verdict::Unknown, Verdict::from));
+        let other_verdict = of_run.filter(|it| *it != verdict).map(|it| Note::OtherVerdictOfRun(it, failed));
+        let omitted = [
+            (Note::CheckerNotRepeated, result(Check::Checker).is_object() && rules.checker.is_none()),
+            (Note::AssertionsNotRepeated, result(Check::Assertions).is_object()),
+            (Note::RunChecksNotRepeated, self.is_strict),
+            (
+                Note::UnknownAvailability,
+                !passes(result(Check::Availability)) && availability.or(self.availability).is_none(),
+            ),
+        ];
+        other_verdict
+            .into_iter()
+            .chain(omitted.into_iter().filter_map(|(note, applies)| applies.then_some(note)))
+            .collect()
+    }
+}
+
+/// Returns whether the result of a check is valid or absent.
+fn passes(result: &Json) -> bool {
+    result.get("valid").is_none_or(|valid| valid == true)
+}
+
+/// Returns the results of a run that has only `results.edn`, as Maelstrom's runs do.
+fn edn_results(folder: &Path) -> Option<Json> {
+    let results = edn::read(&text_file::read(folder.join("results.edn")).ok()?).ok()?;
+    serde_json::from_str(&results.to_json()).ok()
+}
+
+/// Returns the words of the command that reproduces a run's cause, up to the first one that is quoted. That command has
+/// the requirements of the run.
+fn words_of_cause(results: &Json) -> Vec<String> {
+    let command = results[Check::Gloomers.name()]["cause"]["command"].as_str().unwrap_or_default();
+    command.split(' ').take_while(|word| !word.contains('\'')).map(str::to_owned).collect()
+}
