@@ -24,7 +24,7 @@ pub use gossip_gloomers_tracer::folders::file_name;
 /// The settings for starting a node's process.
 #[derive(Debug)]
 pub struct Launch {
-    /// The executable, as returned by [`executable`].
+    /// The executable, as returned by [`executable()`].
     pub program: PathBuf,
     /// The arguments, which are the same for every node.
     pub arguments: Vec<String>,
@@ -49,7 +49,7 @@ pub struct Launch {
 pub struct ClientLaunch {
     /// The names of the hosts that run the program.
     pub hosts: Vec<String>,
-    /// The executable, as returned by [`executable`].
+    /// The executable, as returned by [`executable()`].
     pub program: PathBuf,
     pub arguments: Vec<String>,
 }

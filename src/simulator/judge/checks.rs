@@ -29,11 +29,11 @@ pub enum Check {
     Checker,
     /// [`Results::assertions`](super::Results::assertions)
     Assertions,
-    /// Whether a stored history is free of [`CheckReport::requested_violations`].
+    /// Whether a stored history is free of `CheckReport::requested_violations`.
     Reads,
     /// Whether a stored history, or that of client programs, gave the checker anything to check.
     Coverage,
-    /// The workload checks that Maelstrom does not have; see [`CheckReport::extended_verdict`].
+    /// The workload checks that Maelstrom does not have; see `CheckReport::extended_verdict`.
     Gloomers,
     /// Whether the replicas had converged at the end.
     Converged,
