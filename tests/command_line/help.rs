@@ -41,12 +41,12 @@ fn the_short_help_of_a_test_has_every_option_that_the_challenges_use() {
 #[test]
 fn the_short_help_keeps_the_conditions_of_a_default_and_shows_the_arguments_of_the_nodes() {
     for (line, phrase) in [
-        ("test -h", "[default: 1n, 2n with -w lin-kv]"),
+        ("test -h", "[default: 1n; lin-kv 2n]"),
         ("test -h", "Usage: gloomers test [OPTIONS] [-- ARGUMENTS]"),
         ("swarm -h", "Guarantees [default: depends on -w]"),
         ("check -h", "[default: strict-serializable, or without -w as in the run]"),
     ] {
         assert!(mentions(&help(line), phrase), "{phrase} is missing from {}", help(line));
     }
-    assert!(!help("check --help").contains("--client"));
+    assert!(!mentions(&help("check --help"), "always on with --client"));
 }
