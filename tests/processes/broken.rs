@@ -1,4 +1,4 @@
-//! What the tests know about the node in `broken_node.rs`.
+//! The definitions that the tests share with the node in `broken_node.rs`.
 
 /// Number of requests that are handled correctly before a delayed bug triggers.
 pub(crate) const GOOD_REQUESTS: u64 = 5;

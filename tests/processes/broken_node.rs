@@ -1,6 +1,6 @@
 //! A node with one deliberate bug, which its argument names.
 //!
-//! It uses only the standard library, so that the tests can compile it themselves if Cargo has not built the examples.
+//! The node uses only the standard library, so that the tests can compile it if Cargo has not built the examples.
 
 mod broken;
 

@@ -46,7 +46,7 @@ pub struct RunInfo {
 }
 
 impl RunInfo {
-    /// Returns what may be assumed about the clients. A journal records only which kind of client the test had.
+    /// Returns the guarantees of the clients. A journal records only which kind of client the test had.
     pub const fn guarantees(&self) -> Guarantees {
         if self.client_programs.is_some() { Guarantees::PROGRAMS } else { Guarantees::BUILT_IN }
     }

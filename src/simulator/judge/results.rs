@@ -109,7 +109,7 @@ impl Results {
         plots.into_iter().chain(before).chain(net).chain([(Check::Workload, &*self.workload)])
     }
 
-    /// Returns what may be assumed about the clients that performed the operations.
+    /// Returns the guarantees of the clients that performed the operations.
     pub fn clients(&self) -> Guarantees {
         self.extended.as_ref().map_or_else(Guarantees::default, |extended| extended.clients)
     }

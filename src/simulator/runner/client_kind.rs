@@ -49,7 +49,7 @@ impl TestConfig {
         if self.client.is_some() { &PROGRAMS } else { &BUILT_IN }
     }
 
-    /// Returns what may be assumed about the test's clients.
+    /// Returns the guarantees of the test's clients.
     pub const fn guarantees(&self) -> Guarantees {
         self.client_kind().guarantees
     }

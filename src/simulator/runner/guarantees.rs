@@ -1,6 +1,6 @@
-//! The properties of a test's clients that the rest of the workbench relies on.
+//! The guarantees that each kind of client gives.
 
-/// What the runner, the judge and the reports may assume about a test's clients.
+/// The properties of a test's clients that the runner, the judge and the reports rely on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent guarantee")]
 pub struct Guarantees {

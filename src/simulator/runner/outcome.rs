@@ -63,7 +63,7 @@ pub struct ExtendedResults {
     pub is_reproducible: bool,
     /// The delivery model of the network.
     pub delivery: Delivery,
-    /// What may be assumed about the clients.
+    /// The guarantees of the clients.
     pub clients: Guarantees,
     /// How many of the requested operations were invoked in the main phase.
     pub throughput: Throughput,

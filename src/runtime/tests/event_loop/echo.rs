@@ -13,7 +13,7 @@ use std::thread;
 
 use crate::patience::{HANG_LIMIT, poll_until};
 
-/// What a test can see of an [`Echo`] while its event loop is running.
+/// The state of an [`Echo`] that a test can read while its event loop is running.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     /// The number of deadlines that have fired.
