@@ -12,9 +12,10 @@ mod journal;
 mod latency;
 mod line;
 mod message_faults;
+mod output;
 mod socket_links;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io::Write as _;
 use std::rc::Rc;
 
@@ -25,9 +26,10 @@ use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::Time;
 use inbox::Inbox;
 use journal::Slot;
+use output::Written;
 use smallvec::SmallVec;
 
-use crate::network::jitter::{Delays, stream};
+use crate::network::jitter::{Delays, OutputReader, stream};
 pub use gossip_gloomers_checker::check::net::{Counts, Traffic};
 pub use inbox::Delivery;
 pub use journal::{CrashRecord, Endpoint, Fate, Journal, MessageRecord, MuteRecord, Stderr, Transfer};
@@ -160,6 +162,7 @@ enum Participant {
 struct Receiver {
     name: Rc<str>,
     inbox: Inbox,
+    reader: OutputReader,
     /// The first `src` other than its own name that this receiver used in a message.
     spoofed_src: Option<Rc<str>>,
     /// The output that followed the line that muted this receiver; `None` if it is not muted.
@@ -206,6 +209,8 @@ pub struct Network {
     /// iteration of the event loop.
     due: Vec<Option<Time>>,
     mail: Vec<VecDeque<Message>>,
+    /// The output that the network has yet to read, keyed by the time of reading and the message ID.
+    written: BTreeMap<(Time, u64), Written>,
     next_id: u64,
     /// The body of the latest message, which subsequent messages with an identical body share. This saves memory
     /// because the same long `topology` body goes to every node.
@@ -237,6 +242,7 @@ impl Network {
             receivers: Vec::new(),
             due: Vec::new(),
             mail: Vec::new(),
+            written: BTreeMap::new(),
             next_id: 0,
             latest_body: Rc::from(""),
             muted: Vec::new(),
@@ -266,7 +272,7 @@ impl Network {
         let name: Rc<str> = name.into();
         self.participants.insert(Rc::clone(&name), Participant::Receiver(index));
         let inbox = Inbox::new(self.conditions.delivery);
-        self.receivers.push(Receiver { name, inbox, spoofed_src: None, muted: None });
+        self.receivers.push(Receiver { name, inbox, reader: OutputReader::default(), spoofed_src: None, muted: None });
         self.due.push(None);
         index
     }
@@ -306,7 +312,7 @@ impl Network {
         // Plain validation is much faster than the lossy conversion.
         let line = str::from_utf8(line).map_or_else(|_| String::from_utf8_lossy(line), Into::into);
         let sent = line::parse_with(&line, &mut self.lists).and_then(|envelope| {
-            let sent = self.route(&envelope.src, &envelope.dest, envelope.body, envelope.array, now)?;
+            let sent = self.route(Some(node), &envelope.src, &envelope.dest, envelope.body, envelope.array, now)?;
             if !envelope.rest.is_empty() {
                 self.note_unread(node, envelope.rest);
             }
@@ -341,11 +347,13 @@ impl Network {
 
     /// Sends a message between registered participants. `body` is the text of a JSON object (protocol §6.2).
     pub fn send(&mut self, src: &str, dest: &str, body: &str, now: Time) -> Result<Message, BadLine> {
-        self.route(src, dest, body, None, now)
+        self.route(None, src, dest, body, None, now)
     }
 
+    /// Sends a message. `writer` is the node that printed the message, if a node did.
     fn route(
         &mut self,
+        writer: Option<usize>,
         src: &str,
         dest: &str,
         body: &str,
@@ -401,19 +409,7 @@ impl Network {
         if let Some(MessageFault::Delayed(latency)) = fault {
             message.deadline = now + latency;
         }
-        match to {
-            Participant::Client(number) => self.mail[number].push_back(message),
-            Participant::Receiver(index) => {
-                if fault == Some(MessageFault::Duplicated) {
-                    self.receivers[index].inbox.push(message.clone(), now, &mut self.delays);
-                    if let (Some(journal), Some(slot)) = (&mut self.journal, slot) {
-                        journal.duplicate(slot);
-                    }
-                }
-                self.receivers[index].inbox.push(message, now, &mut self.delays);
-                self.on_inbox_changed(index, now, Fate::Partitioned);
-            }
-        }
+        self.submit(message, fault == Some(MessageFault::Duplicated), writer, now);
         Ok(sent)
     }
 
@@ -431,9 +427,10 @@ impl Network {
         self.due[receiver]
     }
 
-    /// Returns the messages in flight to a receiver with their due times, in order of delivery.
+    /// Returns the messages in flight to a receiver with their due times: first its queue in order of delivery,
+    /// and then the output that the network has yet to read.
     pub fn in_flight(&self, receiver: usize) -> impl Iterator<Item = (Time, &Message)> {
-        self.receivers[receiver].inbox.waiting()
+        self.receivers[receiver].inbox.waiting().chain(self.written_to(receiver))
     }
 
     /// Removes the next message from the mailbox of a waiting client. The message counts as received at `now`.

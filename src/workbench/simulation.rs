@@ -21,6 +21,7 @@
 //! ```
 
 mod faults;
+mod jitter;
 mod report;
 mod workload;
 
@@ -33,8 +34,8 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_runtime::wire::Requests;
 use gossip_gloomers_runtime::{Handle, Handler, Served};
 use gossip_gloomers_simulator::cluster::builtin::factory;
-use gossip_gloomers_simulator::nemesis;
 use gossip_gloomers_simulator::runner::{ConfigProblem, HostResources, NodeSource, Outcome, TestConfig, execute, run};
+use gossip_gloomers_simulator::{nemesis, network};
 
 pub use faults::{Fault, HostFault};
 pub use gossip_gloomers_checker::check::{Availability, Verdict};
@@ -42,11 +43,11 @@ pub use gossip_gloomers_checker::edn::Value;
 pub use gossip_gloomers_checker::history::{History, Op, OpKind, Process};
 pub use gossip_gloomers_simulator::cluster::simulated::SimulatedCluster;
 pub use gossip_gloomers_simulator::cluster::{Cluster, DiskFault, Halt, OutputTail, Skew, Status};
-pub use gossip_gloomers_simulator::network::jitter::Jitter;
 pub use gossip_gloomers_simulator::network::{Counts, Delivery, Muted, Shape, Stderr, Traffic};
 pub use gossip_gloomers_simulator::runner::{Phase, TestError, Unwatched, Watch};
 pub use gossip_gloomers_simulator::services::Services;
 pub use gossip_gloomers_simulator::workload::topology::Topology;
+pub use jitter::Jitter;
 pub use report::Report;
 pub use workload::WorkloadKind as Workload;
 
@@ -251,8 +252,17 @@ impl Simulation {
     /// quiet machine, and nodes that are Rust types or handlers have no jitter.
     #[must_use]
     pub fn jitter(mut self, jitter: Jitter) -> Self {
-        self.config.jitter = jitter;
+        self.config.jitter = jitter.of_network();
         self.with_call(format_args!("jitter(Jitter::{jitter:?})"))
+    }
+
+    /// Simulates a machine with several times more work than cores, as `--jitter overloaded` does. Nodes start up to
+    /// half a second apart, and their output is read late and in pieces. This method and [`Simulation::jitter`] replace
+    /// each other's setting.
+    #[must_use]
+    pub fn overloaded(mut self) -> Self {
+        self.config.jitter = network::jitter::Jitter::Overloaded;
+        self.with_call(format_args!("overloaded()"))
     }
 
     /// Sets the probability that a message between servers is dropped.

@@ -11,7 +11,7 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::Message;
 use super::journal::Slot;
-use crate::network::jitter::Delays;
+use crate::network::jitter::{Delays, ThreadState};
 
 /// The delivery model: how messages leave a receiver's queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -68,11 +68,11 @@ impl Inbox {
     pub(super) fn push(&mut self, mut message: Message, now: Time, delays: &mut Delays) {
         assert!(message.sent <= message.deadline, "message {} has a negative latency", message.id);
         if self.delivery == Delivery::Free {
-            message.deadline = delays.delivery(message.deadline, true);
+            message.deadline = delays.delivery(message.deadline, ThreadState::Sleeping);
         }
         self.queue.insert((message.deadline, self.pushed), message);
         self.pushed += 1;
-        self.hold(now, delays);
+        self.hold(now, ThreadState::Idle, delays);
     }
 
     /// Removes the next message if it is due by `now`, and returns it with its due time.
@@ -80,7 +80,7 @@ impl Inbox {
         match self.delivery {
             Delivery::Held => {
                 let taken = self.held.take_if(|(due, _)| *due <= now)?;
-                self.hold(now, delays);
+                self.hold(now, ThreadState::Running, delays);
                 Some(taken)
             }
             Delivery::Free => {
@@ -111,7 +111,7 @@ impl Inbox {
     }
 
     /// With `Held` delivery, lets an idle thread take the next message that is not blocked by a partition.
-    fn hold(&mut self, now: Time, delays: &mut Delays) {
+    fn hold(&mut self, now: Time, thread: ThreadState, delays: &mut Delays) {
         if self.delivery == Delivery::Free {
             return;
         }
@@ -122,7 +122,8 @@ impl Inbox {
             } else {
                 let sleep = message.deadline.since(now + WAKING).as_millis();
                 let sleep = Duration::from_millis(u64::try_from(sleep).unwrap_or(u64::MAX));
-                self.held = Some((delays.delivery(now + sleep, !sleep.is_zero()), message));
+                let thread = if sleep.is_zero() { thread } else { ThreadState::Sleeping };
+                self.held = Some((delays.delivery(now + sleep, thread), message));
             }
         }
     }

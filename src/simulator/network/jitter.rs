@@ -1,15 +1,13 @@
 //! Simulates the scheduling delays of a real machine: late network threads, late process wake-ups, and stalls.
 //!
-//! The distributions are fitted to Maelstrom's journals, which record when each message was sent and received, from
-//! three runs of challenge 3d (25 nodes, 100 ms latency) on an idle machine. The journals show three effects: a network
-//! thread delivers its message late, especially after sleeping; a node wakes up late; and occasionally the whole
-//! machine stalls for a few milliseconds. The startup delays of nodes and clients come from four other runs.
-//!
-//! The delays of a program's packets and system calls were not measured. They are chosen so that the races in
-//! `tests/programs/racy` appear as they do in real time. All delays come from dedicated random streams of the seed.
+//! `profile.rs` has the distributions for each kind of machine. All delays come from dedicated random streams of the
+//! seed.
+
+mod profile;
 
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_runtime::time::{Duration, Time};
+use profile::{ALL, BUSY, CALL, COLD_LINES, OVERLOADED, PACKET, Profile, QUIET, Quantiles, Stalls};
 use rand::{RngExt as _, SeedableRng as _};
 
 /// The kind of machine that a test in virtual time simulates.
@@ -22,11 +20,13 @@ pub enum Jitter {
     Quiet,
     /// A machine shared with other work: a node or the whole machine may stall for up to 30 ms.
     Busy,
+    /// A machine with several times more work than cores: delays are several milliseconds, and output is read late.
+    Overloaded,
 }
 
 impl Jitter {
     /// All jitter levels.
-    pub const ALL: [Self; 3] = [Self::None, Self::Quiet, Self::Busy];
+    pub const ALL: [Self; 4] = [Self::None, Self::Quiet, Self::Busy, Self::Overloaded];
 
     /// Returns the name used on the command line.
     #[must_use]
@@ -35,6 +35,7 @@ impl Jitter {
             Self::None => "none",
             Self::Quiet => "quiet",
             Self::Busy => "busy",
+            Self::Overloaded => "overloaded",
         }
     }
 
@@ -43,69 +44,9 @@ impl Jitter {
             Self::None => None,
             Self::Quiet => Some(&QUIET),
             Self::Busy => Some(&BUSY),
+            Self::Overloaded => Some(&OVERLOADED),
         }
     }
-}
-
-/// A piecewise linear distribution, as pairs of a cumulative count (out of 10,000 samples) and a delay in microseconds.
-type Quantiles = [(u64, u64)];
-
-/// The cumulative count in the last pair of every [`Quantiles`].
-const ALL: u64 = 10_000;
-
-/// The delivery delay if the network thread had to sleep until the message was due.
-const DELIVERY_AFTER_SLEEP: &Quantiles =
-    &[(0, 60), (1_000, 150), (2_500, 250), (5_000, 500), (7_500, 900), (9_000, 1_300), (9_700, 2_000), (ALL, 3_500)];
-
-/// The delivery delay if the message was already due.
-const IMMEDIATE_DELIVERY: &Quantiles =
-    &[(0, 20), (1_000, 60), (5_000, 100), (7_500, 140), (9_000, 280), (9_500, 540), (ALL, 1_500)];
-
-/// The delay until a node reads its input or fires its timers.
-const WAKING: &Quantiles =
-    &[(0, 100), (1_000, 260), (5_000, 420), (7_500, 600), (9_000, 1_400), (9_500, 2_300), (ALL, 4_000)];
-
-/// The time from the first node's `init` to another node's. The nodes are started concurrently.
-const STARTING: &Quantiles = &[
-    (0, 0),
-    (1_000, 23_000),
-    (2_500, 55_000),
-    (5_000, 83_000),
-    (7_500, 111_000),
-    (9_000, 133_000),
-    (9_500, 138_000),
-    (ALL, 184_000),
-];
-
-/// The time from the last reply to `init` until a node receives its setup request.
-const SETTING_UP: &Quantiles = &[
-    (0, 8_000),
-    (1_000, 22_000),
-    (2_500, 31_000),
-    (5_000, 41_000),
-    (7_500, 56_000),
-    (9_000, 70_000),
-    (9_500, 76_000),
-    (ALL, 108_000),
-];
-
-/// The time from the last reply to a setup request until the first operation.
-const BEGINNING: &Quantiles = &[(0, 23_000), (ALL, 87_000)];
-
-/// The time from a program's write to a socket until the receiver has processed the data, excluding the link's latency.
-/// This delay exceeds the time that a packet spends in the kernel because it also stands in for computation, which
-/// takes no virtual time.
-const PACKET: &Quantiles = &[(0, 20), (5_000, 200), (9_000, 700), (9_900, 2_000), (ALL, 4_000)];
-
-/// The delay of a program's thread after a system call. Three calls out of four have no delay.
-const CALL: &Quantiles = &[(0, 0), (7_500, 0), (8_750, 50), (9_700, 300), (9_950, 1_500), (ALL, 4_000)];
-
-/// A pattern of stalls: one in each interval, starting at a random time.
-#[derive(Debug)]
-struct Stalls {
-    interval: Duration,
-    /// The distribution of stall lengths, which must not exceed the interval.
-    length: &'static Quantiles,
 }
 
 impl Stalls {
@@ -122,34 +63,6 @@ impl Stalls {
         })
     }
 }
-
-/// The delays that depend on the kind of machine.
-#[derive(Debug)]
-struct Profile {
-    /// The stalls of the whole machine, caused by garbage collection or by another virtual machine on the same host.
-    machine: Stalls,
-    /// The stalls of each individual node.
-    node: Stalls,
-    /// How long a node waits for its disk.
-    syncing: &'static Quantiles,
-}
-
-/// An idle machine, fitted to the groups of messages in the journals that were delayed together.
-const QUIET: Profile = Profile {
-    machine: Stalls { interval: Duration::from_millis(500), length: &[(0, 0), (9_000, 3_000), (ALL, 11_000)] },
-    node: Stalls { interval: Duration::from_secs(1), length: &[(0, 0), (ALL, 3_000)] },
-    // The median comes from the storage log's benchmark on ext4.
-    syncing: &[(0, 80), (5_000, 100), (9_900, 1_000), (ALL, 20_000)],
-};
-
-/// A loaded machine, for which there is no journal. The values are chosen so that the built-in nodes' messages miss
-/// their gossip round about as often as on a real loaded machine. That happens in about half of the runs of challenge
-/// 3d, if followers send early by a margin of twice the mean deviation of the latency plus 3 ms.
-const BUSY: Profile = Profile {
-    machine: Stalls { interval: Duration::from_millis(500), length: &[(0, 0), (9_000, 5_000), (ALL, 30_000)] },
-    node: Stalls { interval: Duration::from_secs(1), length: &[(0, 0), (9_900, 3_000), (ALL, 30_000)] },
-    syncing: &[(0, 100), (5_000, 1_000), (9_900, 10_000), (ALL, 500_000)],
-};
 
 /// The first random stream ID for stalls. Each stall has its own stream.
 const STALL_STREAMS: u64 = 1 << 63;
@@ -174,6 +87,26 @@ impl std::fmt::Debug for ProgramDelays {
     }
 }
 
+/// The state of a network thread before it delivers a message.
+#[derive(Debug, Clone, Copy)]
+pub enum ThreadState {
+    /// The thread sleeps until the message is due.
+    Sleeping,
+    /// The thread waits for a message.
+    Idle,
+    /// The thread has just delivered the previous message.
+    Running,
+}
+
+/// The progress of the thread that reads one node's output.
+#[derive(Debug, Default)]
+pub struct OutputReader {
+    /// The number of lines that the node has written.
+    lines: u64,
+    /// When the latest of these lines is read.
+    busy_until: Time,
+}
+
 /// A generator of scheduling delays. The default adds no delays.
 #[derive(Debug, Default)]
 pub struct Delays(Option<DelayGenerator>);
@@ -186,8 +119,9 @@ struct DelayGenerator {
 }
 
 impl DelayGenerator {
-    fn stalled(&self, at: Time) -> Time {
-        self.profile.machine.end(self.seed, MACHINE, at)
+    /// Postpones an event by a random delay, and then until any stall of the machine has ended.
+    fn postpone(&mut self, at: Time, delays: &Quantiles) -> Time {
+        self.profile.machine.end(self.seed, MACHINE, at + sample(delays, &mut self.rng))
     }
 }
 
@@ -199,29 +133,48 @@ impl Delays {
 
     /// Returns a random delay for the start of a node.
     pub fn starting(&mut self) -> Duration {
-        self.0.as_mut().map_or(Duration::ZERO, |source| sample(STARTING, &mut source.rng))
+        self.0.as_mut().map_or(Duration::ZERO, |source| sample(source.profile.starting, &mut source.rng))
     }
 
     /// Returns a random delay for a node's setup request.
     pub fn setting_up(&mut self) -> Duration {
-        self.0.as_mut().map_or(Duration::ZERO, |source| sample(SETTING_UP, &mut source.rng))
+        self.0.as_mut().map_or(Duration::ZERO, |source| sample(source.profile.setting_up, &mut source.rng))
     }
 
     /// Returns a random delay between the setup and the first operation.
     pub fn beginning(&mut self) -> Duration {
-        self.0.as_mut().map_or(Duration::ZERO, |source| sample(BEGINNING, &mut source.rng))
+        self.0.as_mut().map_or(Duration::ZERO, |source| sample(source.profile.beginning, &mut source.rng))
     }
 
-    /// Returns the actual delivery time of a message that is due at `due`. `slept` is whether the thread had to sleep.
-    pub fn delivery(&mut self, due: Time, slept: bool) -> Time {
+    /// Returns the actual delivery time of a message that is due at `due`.
+    pub fn delivery(&mut self, due: Time, thread: ThreadState) -> Time {
         let Self(Some(source)) = self else { return due };
-        let late = sample(if slept { DELIVERY_AFTER_SLEEP } else { IMMEDIATE_DELIVERY }, &mut source.rng);
-        source.stalled(due + late)
+        let delays = match thread {
+            ThreadState::Sleeping => source.profile.delivery_after_sleep,
+            ThreadState::Idle => source.profile.delivery_when_idle,
+            ThreadState::Running => source.profile.delivery_when_running,
+        };
+        source.postpone(due, delays)
+    }
+
+    /// Returns when `reader` reads a line that its node writes at `written`. The results for one reader never decrease.
+    pub fn reading(&mut self, reader: &mut OutputReader, written: Time) -> Time {
+        let is_idle = reader.busy_until <= written;
+        reader.lines += 1;
+        reader.busy_until = reader.busy_until.max(written);
+        if let Self(Some(source)) = self
+            && let Some(reading) = &source.profile.reading
+        {
+            let next_line = if reader.lines <= COLD_LINES { reading.next_cold_line } else { reading.next_line };
+            reader.busy_until =
+                source.postpone(reader.busy_until, if is_idle { reading.first_line } else { next_line });
+        }
+        reader.busy_until
     }
 
     /// Returns a random delay for a node's next wake-up.
     pub fn waking(&mut self) -> Duration {
-        self.0.as_mut().map_or(Duration::ZERO, |source| sample(WAKING, &mut source.rng))
+        self.0.as_mut().map_or(Duration::ZERO, |source| sample(source.profile.waking, &mut source.rng))
     }
 
     /// Returns a random duration for syncing a node's writes to disk.
@@ -239,7 +192,7 @@ impl Delays {
         Some(ProgramDelays {
             packet: sum(0, vec![PACKET]),
             // A thread that blocked on the disk also wakes up late.
-            sync: sum(1, vec![source.profile.syncing, WAKING]),
+            sync: sum(1, vec![source.profile.syncing, source.profile.waking]),
             call: sum(2, vec![CALL]),
         })
     }
@@ -372,7 +325,7 @@ mod tests {
     fn a_machine_without_jitter_is_never_late() {
         let mut delays = Delays::new(Jitter::None, 1, 4);
         let time = Time::from_millis(1_234);
-        assert_eq!((delays.delivery(time, true), delays.node(3, time)), (time, time));
+        assert_eq!((delays.delivery(time, ThreadState::Sleeping), delays.node(3, time)), (time, time));
         assert_eq!(delays.waking(), Duration::ZERO);
         assert!(delays.for_programs().is_none());
     }
@@ -382,7 +335,7 @@ mod tests {
         fn stalls_preserve_the_order_of_events(
             seed: u64, at in 0..100_000_000_000_u64, later in 0..40_000_000_u64,
         ) {
-            for profile in [&QUIET, &BUSY] {
+            for profile in [&QUIET, &BUSY, &OVERLOADED] {
                 for (owner, stalls) in [(MACHINE, &profile.machine), (3, &profile.node)] {
                     let end = |at| stalls.end(seed, owner, Time::from_nanos(at));
                     prop_assert!(Time::from_nanos(at) <= end(at) && end(at) <= end(at + later));

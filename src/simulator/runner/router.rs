@@ -201,6 +201,7 @@ impl<'a> Router<'a> {
             .filter_map(|node| self.network.due(node).filter(|_| self.can_deliver_to(node)))
             .chain(services.filter_map(|service| self.network.due(service)))
             .chain(self.waiting.iter().filter_map(|&id| self.clients[id].deadline()))
+            .chain(self.network.next_output())
             .chain(until)
             .min();
         if !self.has_replies() {
@@ -274,6 +275,10 @@ impl<'a> Router<'a> {
     /// Delivers every due message to the services, and to the nodes and client programs that can accept input. Services
     /// go first because their replies may be due immediately.
     pub(super) fn deliver_due(&mut self) {
+        let now = self.cluster.now();
+        for client in self.network.read_output(now) {
+            self.read_mail(client, now);
+        }
         for service in 0..Services::NAMES.len() {
             self.serve(service);
         }

@@ -99,7 +99,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
         value: Some("J"),
         commands: &[Test, Swarm, Challenges],
         group: Group::Clock,
-        help: "Delay processes and timers like a real machine: none, quiet or busy",
+        help: "Add the delays of a real machine: none, quiet, busy or overloaded",
         default: Some("quiet with --bin, --server or --client, otherwise none"),
         other_defaults: &[
             (Swarm, "random, and never none with --bin, --server or --client"),
@@ -108,7 +108,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
         choices: || Jitter::ALL.map(Jitter::name).to_vec(),
         example: "busy",
         read: |test, text| set(&mut test.jitter, choice(&Jitter::ALL.map(|jitter| (jitter.name(), jitter)), text)),
-        must: || "be none, quiet or busy".to_owned(),
+        must: || "be none, quiet, busy or overloaded".to_owned(),
         show: |test| one(test.jitter.name()),
         printed: Printed::If(|test| test.jitter != test.default_jitter()),
         ..OPTION

@@ -1,0 +1,140 @@
+//! Moves a message from its sender to its receiver's queue.
+//!
+//! Jitter can delay the reading of a node's output. A message counts as sent when the node writes it, but its latency
+//! starts only when the network reads it, and until then it holds up no other node's messages.
+
+use gossip_gloomers_runtime::time::Time;
+
+use super::{Fate, Message, Network};
+
+/// A message that has been sent and is not in its receiver's queue yet.
+#[derive(Debug)]
+pub(super) struct Written {
+    message: Message,
+    is_duplicated: bool,
+}
+
+impl Network {
+    /// Queues a message for its receiver, either now or when the network reads the output of the node `writer`.
+    pub(super) fn submit(&mut self, mut message: Message, is_duplicated: bool, writer: Option<usize>, now: Time) {
+        let read = writer.map_or(now, |node| self.delays.reading(&mut self.receivers[node].reader, now));
+        message.deadline = message.deadline + read.since(now);
+        let written = Written { message, is_duplicated };
+        // Earlier output that is read at this very instant goes first.
+        if read > now || writer.is_some() && self.next_output().is_some_and(|next| next <= now) {
+            self.written.insert((read, written.message.id), written);
+        } else {
+            self.enqueue(written, now);
+        }
+    }
+
+    /// Returns when the network next reads delayed output.
+    pub fn next_output(&self) -> Option<Time> {
+        self.written.first_key_value().map(|((read, _), _)| *read)
+    }
+
+    /// Reads the delayed output that is due by `now`, and returns the IDs of the clients that got mail.
+    pub fn read_output(&mut self, now: Time) -> Vec<usize> {
+        let mut clients = Vec::new();
+        while let Some(entry) = self.written.first_entry().filter(|entry| entry.key().0 <= now) {
+            let written = entry.remove();
+            clients.extend(written.message.client);
+            self.enqueue(written, now);
+        }
+        clients
+    }
+
+    /// Returns the delayed output that is addressed to `receiver`, with the times at which its latency ends.
+    pub(super) fn written_to(&self, receiver: usize) -> impl Iterator<Item = (Time, &Message)> {
+        let messages = self.written.values().map(|written| (written.message.deadline, &written.message));
+        messages.filter(move |(_, message)| message.receiver == Some(receiver))
+    }
+
+    fn enqueue(&mut self, Written { message, is_duplicated }: Written, now: Time) {
+        if let Some(client) = message.client {
+            return self.mail[client].push_back(message);
+        }
+        let receiver = message.receiver.expect("a message is addressed to a client or to a receiver");
+        if is_duplicated {
+            self.receivers[receiver].inbox.push(message.clone(), now, &mut self.delays);
+            if let (Some(journal), Some(slot)) = (&mut self.journal, message.slot) {
+                journal.duplicate(slot);
+            }
+        }
+        self.receivers[receiver].inbox.push(message, now, &mut self.delays);
+        self.on_inbox_changed(receiver, now, Fate::Partitioned);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_gloomers_runtime::time::Duration;
+
+    use super::*;
+    use crate::network::jitter::{Delays, Jitter};
+    use crate::network::{Conditions, Delivery, Latency, Shape};
+
+    fn overloaded(seed: u64) -> Network {
+        let latency = Latency { shape: Shape::Constant, mean_ms: 100 };
+        let conditions = Conditions { latency, delivery: Delivery::Held, loss: 0.0, duplication: 0.0 };
+        let mut network = Network::new(conditions, seed);
+        network.add_receiver("n0");
+        network.add_receiver("n1");
+        network.open_client();
+        network.delay(Delays::new(Jitter::Overloaded, seed, 4));
+        network
+    }
+
+    fn print(network: &mut Network, dest: &str, at: Time) {
+        let line = format!(r#"{{"src":"n0","dest":"{dest}","body":{{"type":"news"}}}}"#);
+        network.accept(0, line.as_bytes(), at).expect("a valid line");
+    }
+
+    /// Reads all delayed output, and returns when the last line was read.
+    fn read_all(network: &mut Network) -> Time {
+        let reads = std::iter::from_fn(|| network.next_output().inspect(|at| drop(network.read_output(*at))));
+        reads.last().expect("some output was delayed")
+    }
+
+    #[test]
+    fn the_latency_of_a_message_starts_when_its_line_is_read() {
+        let mut network = overloaded(1);
+        (0..100).for_each(|_| print(&mut network, "c0", Time::ZERO));
+        print(&mut network, "n1", Time::ZERO);
+        assert!(network.take_mail(0, Time::ZERO).is_none());
+        assert_eq!((network.due(1), network.in_flight(1).count()), (None, 1));
+        let read = read_all(&mut network);
+        assert!(network.due(1) >= Some(read + Duration::from_millis(99)));
+    }
+
+    #[test]
+    fn output_stays_in_order_when_the_jitter_ends() {
+        let mut network = overloaded(1);
+        print(&mut network, "c0", Time::ZERO);
+        let read = network.next_output().expect("the line is delayed");
+        network.delay(Delays::default());
+        print(&mut network, "c0", Time::ZERO);
+        print(&mut network, "c0", read);
+        read_all(&mut network);
+        let ids: Vec<_> = std::iter::from_fn(|| network.take_mail(0, read)).map(|message| message.id).collect();
+        assert_eq!(ids, [0, 1, 2]);
+    }
+
+    #[test]
+    fn bursts_are_read_as_slowly_as_in_the_journals_of_an_overloaded_machine() {
+        const SEEDS: u32 = 20;
+        const BURSTS: u32 = 20;
+        let mut totals = [Duration::ZERO; 2];
+        for seed in 0..SEEDS {
+            let mut network = overloaded(seed.into());
+            for burst in 0..2 * BURSTS {
+                let at = Time::ZERO + Duration::from_secs(burst.into());
+                (0..24).for_each(|_| print(&mut network, "c0", at));
+                totals[usize::from(burst >= BURSTS)] += read_all(&mut network).since(at);
+            }
+        }
+        // In the journals of the built-in node, the first 20 rounds took 32 and 41 ms on average, and the rest 10 ms.
+        let [cold_ms, warm_ms] = totals.map(|total| (total / SEEDS / BURSTS).as_millis());
+        assert!((32..55).contains(&cold_ms) && (10..20).contains(&warm_ms), "{cold_ms} and {warm_ms} ms");
+    }
+}
