@@ -8,27 +8,35 @@ const SEEDS: u64 = 100;
 /// The number of seeds for each cell of the punctuality table. Each run contributes about 1,000 values.
 const FEWER_SEEDS: u64 = 10;
 const BASE: &str = "-w broadcast --node-count 25 --time-limit 20 --rate 100 --latency 100";
-const JITTERS: [&str; 3] = ["none", "quiet", "busy"];
+const JITTERS: [&str; 4] = ["none", "quiet", "busy", "overloaded"];
+const DELIVERIES: [&str; 2] = ["held", "free"];
 
 /// For each challenge: its name, the node arguments, and the limits on msgs/op, median latency and maximum latency.
 const CHALLENGES: [(&str, &str, [f64; 3]); 2] =
     [("3d", "", [30.0, 400.0, 600.0]), ("3e", " -- --max-staleness 1700ms", [20.0, 1000.0, 2000.0])];
 
-/// Returns a table with one row for each challenge and jitter setting.
+/// Returns every combination of a jitter setting and a delivery.
+fn settings() -> impl Iterator<Item = (&'static str, &'static str)> {
+    JITTERS.into_iter().flat_map(|jitter| DELIVERIES.map(|delivery| (jitter, delivery)))
+}
+
+/// Returns a table with one row for each challenge, jitter setting and delivery.
 pub(crate) fn jitter() -> Result<String, Error> {
     let mut table = Table::new(&[
-        "challenge, `--jitter`",
+        "challenge, `--jitter`, `--delivery`",
         "within the limits",
         "msgs/op, average / worst",
         "median ms, median / worst",
         "maximum ms, median / worst",
     ]);
-    for ((name, arguments, limits), jitter) in CHALLENGES.iter().flat_map(|row| JITTERS.map(|jitter| (row, jitter))) {
-        let runs = measure(&format!("{BASE} --jitter {jitter}{arguments}"), SEEDS)?;
+    for ((name, arguments, limits), (jitter, delivery)) in
+        CHALLENGES.iter().flat_map(|row| settings().map(move |setting| (row, setting)))
+    {
+        let runs = measure(&format!("{BASE} --jitter {jitter} --delivery {delivery}{arguments}"), SEEDS)?;
         let latency = |of: fn(&Metrics) -> f64| format!("{:.0} / {:.0}", median(&runs, of), worst(&runs, of));
         let messages = |run: &Metrics| run.messages_per_op;
         table.row(vec![
-            format!("{name}, {jitter}"),
+            format!("{name}, {jitter}, {delivery}"),
             format!("{} of {SEEDS}", runs.iter().filter(|run| is_within(run, *limits)).count()),
             format!("{:.3} / {:.3}", average(&runs, messages), worst(&runs, messages)),
             latency(|run| run.median_ms),
@@ -40,12 +48,20 @@ pub(crate) fn jitter() -> Result<String, Error> {
 
 /// Returns a table of the share of values that meet each `--max-staleness`.
 pub(crate) fn punctuality() -> Result<String, Error> {
-    let mut table = Table::new(&["`--max-staleness`", "quiet, held", "quiet, free", "busy, held", "busy, free"]);
+    let mut table = Table::new(&[
+        "`--max-staleness`",
+        "quiet, held",
+        "quiet, free",
+        "busy, held",
+        "busy, free",
+        "overloaded, held",
+        "overloaded, free",
+    ]);
     // Skip the first limit, zero, which cannot be met.
     for limit in &MAX_STALENESS_MS[1..] {
         let mut cells = vec![label(*limit)];
         for jitter in &JITTERS[1..] {
-            for delivery in ["held", "free"] {
+            for delivery in DELIVERIES {
                 let options = format!("{BASE} --jitter {jitter} --delivery {delivery} -- --max-staleness {limit}ms");
                 cells.push(share_in_time(&measure(&options, FEWER_SEEDS)?, *limit));
             }

@@ -14,6 +14,7 @@
 //! operations are at the greatest risk for one period plus one hop, because they may not have reached another node yet.
 
 mod follow;
+mod latency;
 #[doc(hidden)]
 pub mod log;
 mod message;

@@ -14,8 +14,9 @@ use crate::time::{Duration, Time};
 /// The interval between [audits](Replica::audit) while a neighbor has not confirmed that it knows this replica.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Minimum and maximum time for which a new replica waits to be contacted before its first audit.
-const FIRST_AUDIT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
+/// Minimum and maximum time for which a new replica waits to be contacted before its first audit. On an
+/// overloaded machine, Maelstrom can take well over a second to get from the setup to the first operation.
+const FIRST_AUDIT: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(15));
 
 /// A replica pings its parent after receiving nothing from it for this long. Otherwise, a replica with nothing to send
 /// would never notice that the parent is gone.
@@ -102,9 +103,10 @@ impl Replica {
         let link = &self.links[parent];
         let follows = link.follows;
         if let Some((due, period)) = message.header.next {
-            let limit = (self.rounds.period() * 4).max(ACK_DELAY);
-            let at = now + due.min(limit) - link.round_trip.smoothed();
-            self.slots = Some(Grid { at, period: period.min(limit) });
+            let limit = (self.rounds.max_period() * 4).max(ACK_DELAY);
+            // The round trip that this very message ended includes the message's own delay, which therefore cancels.
+            let at = link.transit.map(|transit| now + due.min(limit) - transit.round_trip);
+            self.slots = Some(at.map_or_else(Grid::default, |at| Grid { at, period: period.min(limit) }));
             if self.waiting.is_some() && !self.rounds.is_direct {
                 self.on_lacking(parent, now);
             }
@@ -146,7 +148,7 @@ impl Replica {
             self.deadlines.by(Event::Send(from), now);
             let is_silent = |parent: &Peer| {
                 let heard = self.links[*parent].inbound.heard();
-                heard.is_none_or(|heard| now.since(heard) > self.rounds.period() + self.reply_timeout())
+                heard.is_none_or(|heard| now.since(heard) > self.rounds.max_period() + self.reply_timeout())
             };
             if let Some(parent) = self.reachable_parent().filter(is_silent) {
                 self.links[parent].on_doubt();
@@ -214,7 +216,7 @@ impl Replica {
                 // From now on, rounds contact the suspected peer only occasionally.
                 self.deadlines.by(Event::Round, self.next_round(now));
             }
-        } else if is_first && self.parent == Some(peer) && self.slots.is_some() && self.lacks(peer) {
+        } else if is_first && self.parent == Some(peer) && self.has_slots() && self.lacks(peer) {
             // Retransmitting in the next slot costs no extra message.
             self.on_lacking(peer, now);
         } else {
@@ -240,7 +242,7 @@ impl Replica {
     /// let its followers make contact first.
     pub(super) fn first_audit(&self) -> Duration {
         let later = if self.is_hub() && self.rounds.is_direct { self.reply_timeout() } else { Duration::ZERO };
-        (self.rounds.period() * 2).clamp(FIRST_AUDIT.0, FIRST_AUDIT.1) + later
+        (self.rounds.max_period() * 2).clamp(FIRST_AUDIT.0, FIRST_AUDIT.1) + later
     }
 
     /// Checks that this replica is connected, and requests the operations that it knows it is missing.

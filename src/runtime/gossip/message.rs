@@ -21,7 +21,8 @@
 //! * `follows`: the sender's parent. A hub names itself, or omits the field if `next` is present.
 //! * `hub`: the sender's route, sent to every node except its parent. It holds the hub, the hub's latest `at` on that
 //!   route, and the hop count.
-//! * `next`: sent to followers. It holds the time until their operations are due, and the period.
+//! * `next`: sent to followers. It holds the time until their operations are due, and the period. A period of zero
+//!   tells them to send at once.
 //! * `waited`: sent to the parent. It holds how long the oldest operation in the message waited at the sender.
 //! * `answer`: the sender wants an immediate reply.
 

@@ -9,13 +9,14 @@ use std::ops::{Index, IndexMut, Range};
 
 use smallvec::SmallVec;
 
+use super::latency::Transit;
 use super::log::Position;
 use super::message::Ack;
 use super::route::Route;
 use crate::intervals::Intervals;
 use crate::node::Peer;
 use crate::round_trip::RoundTrip;
-use crate::time::Time;
+use crate::time::{Duration, Time};
 
 /// A peer is suspected after this many consecutive timeouts.
 const MAX_TIMEOUTS: u8 = 3;
@@ -110,6 +111,12 @@ pub(super) struct Inbound {
 }
 
 impl Inbound {
+    /// Returns how much longer a message that arrives now took than the latest one. `stamp` is the sender's clock.
+    pub(super) fn slowdown(&self, stamp: u64, now: Time) -> Duration {
+        let Some((latest, arrived)) = self.latest else { return Duration::ZERO };
+        (Duration::from_micros(latest) + now.since(arrived)).saturating_sub(Duration::from_micros(stamp))
+    }
+
     /// Records the arrival of a message, and returns whether it is the newest so far. `length` is the length of the
     /// peer's log, if the message gives it.
     pub(super) fn on_arrival(&mut self, stamp: u64, length: Option<Position>, now: Time) -> bool {
@@ -176,6 +183,8 @@ pub(super) struct Link {
     pub outbound: Outbound,
     pub inbound: Inbound,
     pub round_trip: RoundTrip,
+    /// The transit of the last message to arrive, unless that message echoed nothing.
+    pub transit: Option<Transit>,
     /// The peer's parent, or the peer itself if it is a hub.
     pub follows: Option<Peer>,
     /// The route that the peer last advertised.

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
+use super::latency::Transit;
 use super::log::{Digest, OWN, Origin, Position};
 use super::message::{Ack, Header, LogRange, Message};
 use super::replica::{Replica, Source};
@@ -121,9 +122,11 @@ impl Replica {
     fn on_header(&mut self, from: Peer, message: &Message<'_>, now: Time) {
         let Header { ack, log_range, .. } = message.header;
         let length = log_range.filter(|log_range| !log_range.is_partial).map(|log_range| log_range.end);
+        let slowdown = self.links[from].inbound.slowdown(message.at, now);
         let is_latest = self.links[from].inbound.on_arrival(message.at, length, now);
         let has_all = message.have.is_none() || self.on_digest(from, message, now);
         let mut acknowledges = false;
+        self.links[from].transit = None;
         if ack.is_some_and(|ack| ack.incarnation != self.me().incarnation) {
             // The sender assumes that this replica still holds the log of its previous incarnation, so send a
             // correction.
@@ -132,7 +135,7 @@ impl Replica {
             if let Some(log_range) = log_range.filter(|_| has_all) {
                 self.on_log_range(from, log_range, message);
             }
-            acknowledges = ack.is_some_and(|ack| self.on_ack(from, ack, now));
+            acknowledges = ack.is_some_and(|ack| self.on_ack(from, ack, slowdown, now));
             // Direct-mode messages carry no topology information.
             if let Some(follows) = message.follows(from).filter(|_| is_latest) {
                 self.on_topology(from, follows, message, now);
@@ -213,7 +216,7 @@ impl Replica {
     /// Handles a peer's acknowledgment. An acknowledgment shows that the link works in both directions, and that any
     /// older messages that are still unacknowledged were lost. Returns whether anything new is acknowledged, in which
     /// case the peer's message may not need an acknowledgment of its own.
-    fn on_ack(&mut self, from: Peer, ack: Ack, now: Time) -> bool {
+    fn on_ack(&mut self, from: Peer, ack: Ack, slowdown: Duration, now: Time) -> bool {
         let sent = Time::from_nanos(ack.age.saturating_mul(1000));
         if ack.age == 0 || sent > now {
             return false;
@@ -222,8 +225,8 @@ impl Replica {
         let link = &mut self.links[from];
         if let Some(round_trip) = now.since(sent).checked_sub(ack.hold) {
             link.round_trip.on_sample(round_trip, now);
-            // Fast messages are echoed more often than slow ones, so the mean alone would underestimate the latency.
-            self.rounds.on_round_trip(link.round_trip.smoothed() + link.round_trip.deviation());
+            link.transit = Some(Transit { round_trip, slowdown });
+            self.rounds.on_round_trip(round_trip, &link.round_trip, now);
         }
         let (was_trusted, had_echoed) = (link.is_trusted(), link.has_echoed());
         link.on_echo(sent);
@@ -243,7 +246,7 @@ impl Replica {
         }
         if is_unacked {
             // Messages sent before the peer became a neighbor have no timeout yet.
-            self.deadlines.by(Event::Timeout(from), now + timeout + self.acknowledgment_delay());
+            self.deadlines.by(Event::Timeout(from), now + timeout + self.acknowledgment_delay(from));
         }
         if is_lost {
             if was_trusted && self.last_loss.replace(now).is_some_and(|latest| now.since(latest) < LOSS_WINDOW) {
@@ -297,13 +300,11 @@ impl Replica {
     /// Returns when to send new operations to the parent: in the next slot, or immediately if the hub seems idle.
     fn next_slot(&self, parent: Peer, now: Time) -> Time {
         let (Some(slots), link) = (self.slots, &self.links[parent]) else { return now };
-        // The first round arrives two hops after the first slot.
-        let heard = link.inbound.heard().unwrap_or(slots.at + self.rounds.latency() * 2);
-        if now.since(heard) > slots.period * 2 {
+        if link.inbound.heard().is_none_or(|heard| now.since(heard) > slots.period * 2) {
             return now;
         }
-        // Slot times shift slightly with each announcement, so make sure that no slot is used twice.
-        slots.next(now.max(link.last_sent.unwrap_or_default() + slots.period / 2))
+        // A new announcement can move the slot of a waiting operation into the past.
+        slots.next(self.waiting.unwrap_or(now)).max(now)
     }
 
     /// Handles the loss of a message to or from `peer`.
@@ -342,10 +343,11 @@ impl Replica {
             }
         } else if self.is_follower(from) && (is_owed || has_gap) {
             self.links[from].is_owed_message = true;
-            if let Some(waited) = message.header.waited.filter(|_| self.is_hub() && !self.rounds.is_direct) {
-                self.rounds.on_arrival(waited, now);
-            }
-            let next = if self.is_hub() { self.next_round(now) } else { now + self.rounds.period() };
+            let next = match message.header.waited {
+                _ if !self.is_hub() => now + self.rounds.max_period(),
+                Some(waited) if !self.rounds.is_direct => self.rounds.on_arrival(waited, self.links[from].transit, now),
+                _ => self.next_round(now),
+            };
             self.deadlines.by(Event::Round, next);
         }
     }

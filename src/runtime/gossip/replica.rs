@@ -32,7 +32,8 @@ pub(super) struct Replica {
     pub(super) links: Vec<Link>,
     /// The peer that this replica follows, whether reachable or not, or `None` if this replica is a hub. Never `me`.
     pub(super) parent: Option<Peer>,
-    /// The times at which this replica sends to its parent, once they are known.
+    /// The times at which this replica sends to its parent, once they are known. With a period of zero, the replica
+    /// has no slots and sends at once.
     pub(super) slots: Option<Grid>,
     /// When the oldest operation not yet sent to the parent started waiting.
     pub(super) waiting: Option<Time>,
@@ -129,8 +130,8 @@ impl Replica {
         let now = whole_micros(out.now());
         self.settled = Some(now);
         if !self.rounds.is_direct {
-            let slots = self.rounds.start(now);
-            self.slots = self.parent.map(|_| slots);
+            self.rounds.start(now);
+            self.slots = self.parent.map(|_| Grid::default());
         }
         self.deadlines.by(Event::Audit, now + self.first_audit());
         if self.log.end() > 0 {

@@ -1,68 +1,48 @@
 //! Schedules the hub's rounds, and the slots in which followers send.
 //!
-//! The hub starts a round once per period. Each message in a round tells a follower when that follower's operations are
-//! next *due* at the hub. From the due time and its round-trip time, the follower computes its *slot*: the latest time
-//! at which it can send and still be in time for that round. One cycle looks like this:
+//! An operation waits for a round and takes two hops. The *budget* for that wait is the staleness bound minus the
+//! shortest recent round trip. The hub keeps a part of the budget in reserve for delays, and the rest is the period.
+//!
+//! Followers send each operation at once, unless the hub offers them *slots*. A follower with slots collects its
+//! operations and sends them just in time for a round, which saves messages:
 //!
 //! ```text
 //! follower's slot --latency--> due at the hub --margin--> round --latency--> all followers
 //! ```
 //!
-//! An operation waits at most one period for its node's slot, and then takes two hops. The period is therefore the
-//! allowed staleness minus the time for two hops. A longer period would exceed the allowed staleness, and a shorter one
-//! would waste messages.
-//!
-//! A message that just misses its round would delay its operations by a whole period. Three mechanisms prevent this:
-//!
-//! * The round starts a *margin* after messages are due. The margin adapts to how late messages have been.
-//! * The round is postponed briefly while messages are still arriving ([`Rounds::postponed`]).
-//! * A message that arrives even later triggers an extra *catch-up round*, subject to a rate limit.
+//! The hub offers slots only while round trips vary little and no operation has been late. An operation is *late* if it
+//! would exceed the budget by waiting for the next regular round, and it then goes out in an *extra round*.
 //!
 //! If the allowed staleness is too short for two hops, the replica uses *direct mode*: it sends new operations straight
 //! to all nodes, and rounds only repair losses.
 
-use crate::round_trip::ASSUMED;
+use super::latency::{Latency, OVERLOAD_DELAY, Transit};
+use crate::round_trip::{ASSUMED, RoundTrip};
 use crate::time::{Duration, Time};
 
-/// The default period, as a percentage of the one-way latency. One period plus two hops stays below six times the
-/// latency.
-const DEFAULT_PERIOD_PERCENT: u32 = 393;
+/// The default budget, as a percentage of a round trip. The budget plus two hops stays below six one-way latencies.
+const DEFAULT_BUDGET_PERCENT: u32 = 198;
 
 /// Upper bound on the default period, so that a very slow network does not also cause very long waits.
 const MAX_DEFAULT_PERIOD: Duration = Duration::from_secs(2);
 
-/// Lower bound on the period, before the margin is subtracted.
+/// Lower bound on the default period. To meet a `--max-staleness`, the period may be a quarter shorter.
 const MIN_PERIOD: Duration = Duration::from_millis(50);
 
-/// Followers send this much earlier for the first round, because nodes do not all start at the same time. For the
-/// second round the head start is a tenth as long, and is needed because many followers have not measured their
-/// round-trip time yet.
-const HEAD_START: Duration = Duration::from_millis(100);
+/// Upper bound on the period that random latency alone can cause, because a backlog of output looks just like it.
+const MAX_VARIATION_PERIOD: Duration = Duration::from_millis(250);
 
-/// Latency is a moving average in which each new sample counts 1/16.
-const LATENCY_SMOOTHING: u32 = 16;
+/// The precision of one hop. It exceeds 1 ms because Maelstrom delivers messages in whole milliseconds.
+const PRECISION: Duration = Duration::from_micros(1200);
 
-/// Bounds on the margin. The minimum exceeds 1 ms because Maelstrom delivers messages in whole milliseconds.
-const MIN_MARGIN: Duration = Duration::from_micros(1200);
-const MAX_MARGIN: Duration = Duration::from_millis(20);
+/// Even an idle machine stalls for nearly this long, but so rarely that the recent round trips may not show it.
+const IDLE_STALL: Duration = Duration::from_millis(15);
 
-/// Upper bound on the initial margin, before any lateness has been measured.
-const FIRST_MARGIN: Duration = Duration::from_micros(2500);
+/// The hub offers slots if the spread is at most 1/16 of the budget, or at most [`IDLE_STALL`].
+const SLOT_SPREAD_DIVISOR: u32 = 16;
 
-/// The margin exceeds the observed lateness by at most 1/20 of the difference between the period and the round-trip
-/// time.
-const HEADROOM_DIVISOR: u32 = 20;
-
-/// The margin shrinks by 1/64 in each round without late messages.
-const MARGIN_DECAY: u32 = 64;
-
-/// Late messages tend to arrive in bursts, so a round waits this long for another late message.
-const COALESCING_DELAY: Duration = Duration::from_millis(2);
-
-/// A catch-up round costs as much as a regular round, so a token bucket allows one catch-up round per this many regular
-/// rounds, with bursts of up to [`MAX_CATCH_UPS`].
-const ROUNDS_PER_CATCH_UP: u32 = 8;
-const MAX_CATCH_UPS: u32 = 8;
+/// The minimum time between the first two extra rounds, in which the late messages of one round can collect.
+const FIRST_BACKOFF: Duration = Duration::from_millis(20);
 
 /// A series of evenly spaced times: the rounds of a hub, or the slots of a follower.
 #[derive(Debug, Clone, Copy, Default)]
@@ -82,6 +62,20 @@ impl Grid {
         // The count overflows only if a peer has announced a period of a few microseconds, which is effectively zero.
         u32::try_from(late.div_ceil(period)).map_or(from, |periods| self.at + self.period * periods)
     }
+
+    /// Returns the last time in the series at or before `until`, which must not precede the series.
+    fn previous(&self, until: Time) -> Time {
+        self.next(until + Duration::from_nanos(1)) - self.period
+    }
+}
+
+/// The latest extra round, which may lie in the future.
+#[derive(Debug, Clone, Copy)]
+struct ExtraRound {
+    at: Time,
+    /// The minimum time until another extra round. It doubles with each extra round, up to the budget, so a follower
+    /// that is always late at most doubles the number of rounds in the long run.
+    backoff: Duration,
 }
 
 /// The schedule of a hub's rounds.
@@ -90,286 +84,166 @@ pub(super) struct Rounds {
     max_staleness: Option<Duration>,
     /// Whether the replica is in direct mode, because `max_staleness` leaves no time for batching and two hops.
     pub is_direct: bool,
-    /// The average one-way latency, once it has been measured.
-    latency: Option<Duration>,
-    /// The time between the due time and the start of a round. Between [`MIN_MARGIN`] and [`MAX_MARGIN`].
-    pub margin: Duration,
+    latency: Latency,
     /// The time of the next regular round, and the period between rounds under load.
     grid: Grid,
-    /// The time by which the due time precedes the next round. Equals the margin, plus a head start in the first two
-    /// rounds.
-    lead: Duration,
-    /// When operations were due for the previous round, if there was one.
-    last: Option<Time>,
-    /// The greatest lateness seen since the previous round. The margin adapts only at the next round, because followers
-    /// have already been told the due time.
-    lateness: Duration,
-    /// When operations last arrived from a follower.
-    arrived: Time,
-    /// When the next catch-up round starts, if one is scheduled.
-    catch_up: Option<Time>,
-    /// The token bucket for catch-up rounds. Each regular round adds one token.
-    tokens: u32,
+    /// The margin of the next regular round, or `None` if the hub offers no slots for that round.
+    slot_margin: Option<Duration>,
+    /// The latest extra round. The first regular round that follows it by more than the budget resets this field.
+    extra: Option<ExtraRound>,
 }
 
 impl Rounds {
     /// Creates a schedule that meets `max_staleness`. Without a bound, the period is proportional to the latency.
     pub(super) fn new(max_staleness: Option<Duration>) -> Self {
-        // The initial margin is about 1/80 of the period, within its bounds.
-        let first = |limit: Duration| (limit.saturating_sub(ASSUMED) / 80).clamp(MIN_MARGIN, FIRST_MARGIN);
-        let margin = max_staleness.map_or(FIRST_MARGIN, first);
-        let mut rounds = Self {
+        Self {
             max_staleness,
             is_direct: max_staleness.is_some_and(|limit| limit < ASSUMED + MIN_PERIOD),
-            latency: None,
-            margin,
+            latency: Latency::ASSUMED,
             grid: Grid::default(),
-            lead: margin,
-            last: None,
-            lateness: Duration::ZERO,
-            arrived: Time::ZERO,
-            catch_up: None,
-            tokens: MAX_CATCH_UPS * ROUNDS_PER_CATCH_UP,
-        };
-        rounds.adapt();
-        rounds
+            slot_margin: None,
+            extra: None,
+        }
     }
 
     /// Returns the average one-way latency.
-    pub(super) fn latency(&self) -> Duration {
-        self.latency.unwrap_or(ASSUMED / 2)
+    pub(super) const fn latency(&self) -> Duration {
+        self.latency.average()
     }
 
-    /// Returns the time between rounds under load.
-    pub(super) const fn period(&self) -> Duration {
-        self.grid.period
+    /// Returns how long an operation may wait for a round if neither of its hops is delayed.
+    fn budget(&self) -> Duration {
+        let round_trip = self.latency.shortest();
+        match self.max_staleness {
+            Some(limit) => limit.saturating_sub(round_trip),
+            None => (round_trip * DEFAULT_BUDGET_PERCENT / 100).clamp(MIN_PERIOD, MAX_DEFAULT_PERIOD),
+        }
     }
 
-    /// Updates the latency estimate with half of a peer's round-trip time. Samples are capped at twice the current
-    /// estimate, or at [`ASSUMED`] if that is greater, because a round trip can take seconds if either node was paused.
-    pub(super) fn on_round_trip(&mut self, round_trip: Duration) {
-        let sample = (round_trip / 2).min((self.latency() * 2).max(ASSUMED));
-        let latency =
-            self.latency.map_or(sample, |average| (average * (LATENCY_SMOOTHING - 1) + sample) / LATENCY_SMOOTHING);
-        self.latency = Some(latency);
-        self.adapt();
+    /// Returns the lower bound on the period. Delays can at most double the number of regular rounds. If the network's
+    /// latency is random, its shortest round trip is no measure for the default period, and its variation is.
+    fn min_period(&self) -> Duration {
+        (self.budget() / 2).max(match self.max_staleness {
+            Some(_) => MIN_PERIOD * 3 / 4,
+            None => (self.latency.variation() * 2).clamp(MIN_PERIOD, MAX_VARIATION_PERIOD),
+        })
+    }
+
+    /// Returns the upper bound on the period. Timeouts use it, because each replica observes a different spread.
+    pub(super) fn max_period(&self) -> Duration {
+        self.budget().max(self.min_period())
+    }
+
+    /// Returns the spread with room for a longer delay than the recent ones: `factor` times the spread, as far as that
+    /// stays below `limit`.
+    fn padded_spread(&self, factor: u32, limit: Duration) -> Duration {
+        let spread = self.latency.spread();
+        (spread * factor).min(limit).max(spread)
+    }
+
+    /// Returns how long before a round the messages of a slot should be due.
+    pub(super) fn margin(&self) -> Duration {
+        self.padded_spread(3, IDLE_STALL).clamp(PRECISION, self.max_period() / 4)
+    }
+
+    /// Returns the time between rounds under load. The reserve includes the margin.
+    fn period(&self) -> Duration {
+        let reserve = self.padded_spread(2, OVERLOAD_DELAY * 2).max(self.margin()) + PRECISION;
+        self.budget().saturating_sub(reserve).max(self.min_period())
+    }
+
+    /// Records a round trip. `link` is the estimate for the same peer, which already includes the sample.
+    pub(super) fn on_round_trip(&mut self, sample: Duration, link: &RoundTrip, now: Time) {
+        self.latency.on_sample(sample, link, now);
         if let Some(limit) = self.max_staleness {
             // Switching modes costs messages, so apply hysteresis of a tenth of the latency.
-            let (needed, variation) = (latency * 2 + MIN_PERIOD, latency / 10);
-            self.is_direct = if self.is_direct { limit < needed + variation } else { limit + variation < needed };
+            let (needed, hysteresis) = (self.latency() * 2 + MIN_PERIOD, self.latency() / 10);
+            self.is_direct = if self.is_direct { limit < needed + hysteresis } else { limit + hysteresis < needed };
         }
     }
 
-    /// Recomputes the period after the latency or the margin has changed.
-    fn adapt(&mut self) {
-        let latency = self.latency();
-        self.grid.period = match self.max_staleness {
-            // Each hop may be late by up to the margin. To still meet the staleness bound, the period may drop below
-            // `MIN_PERIOD`.
-            Some(limit) => limit.saturating_sub((latency + self.margin) * 2).max(MIN_PERIOD * 3 / 4),
-            // Only the part of the margin above a seventh of the latency shortens the default period.
-            None => (latency * DEFAULT_PERIOD_PERCENT / 100)
-                .saturating_sub(self.margin.saturating_sub(latency / 7))
-                .clamp(MIN_PERIOD.saturating_sub(MIN_MARGIN), MAX_DEFAULT_PERIOD),
-        };
+    /// Schedules the first round, one period after the first operation of a follower can arrive.
+    pub(super) fn start(&mut self, now: Time) {
+        self.grid = Grid { at: now + self.latency() + self.period(), period: self.period() };
     }
 
-    /// Schedules the first round as late as the staleness bound allows, and returns the followers' slots. Every node
-    /// computes the same schedule from its own start time, because no message has been exchanged yet.
-    pub(super) fn start(&mut self, now: Time) -> Grid {
-        let head_start = HEAD_START.min(self.period() / 4);
-        self.grid.at = now + self.latency() + self.margin + self.period();
-        self.lead = self.margin + head_start;
-        Grid { at: now + self.period() - head_start, period: self.period() }
-    }
-
-    /// Returns when the next round may start. If the hub has been idle, the result is `now`. Otherwise it is a whole
-    /// number of periods after the previous round, so that the followers' slots stay aligned even if a round is
-    /// skipped.
-    pub(super) fn next(&self, now: Time) -> Time {
-        self.scheduled(now).max(now)
-    }
-
-    fn scheduled(&self, now: Time) -> Time {
-        let regular = self.next_regular(now);
-        self.catch_up.map_or(regular, |catch_up| catch_up.min(regular))
-    }
-
-    /// Returns whether the period is so short that aligning rounds would save little. Rounds then start immediately,
+    /// Returns whether the latency is so low that [`MIN_PERIOD`] determines the period. Rounds then start immediately,
     /// and only their average rate is limited.
-    fn is_short(&self) -> bool {
-        self.period() <= MIN_PERIOD && self.max_staleness.is_none()
+    fn is_rate_limited(&self) -> bool {
+        self.max_staleness.is_none() && self.max_period() <= MIN_PERIOD
     }
 
-    /// Returns whether rounds have been skipped for so long that followers send immediately, and rounds start
-    /// immediately.
-    fn is_idle(&self, now: Time) -> bool {
-        now.since(self.grid.at) > self.period() * 2
+    /// Returns whether rounds must stay on the grid, even if one is skipped, because followers may be using slots.
+    /// Followers give up their slots after two periods without a round.
+    fn is_aligned(&self, now: Time) -> bool {
+        self.slot_margin.is_some() && now.since(self.grid.at) <= self.grid.period * 2 && !self.is_rate_limited()
     }
 
-    fn next_regular(&self, now: Time) -> Time {
-        let Grid { at, period } = self.grid;
-        if self.is_short() {
-            return at.max(now);
-        }
+    /// Returns when the next regular round may start. If the hub has been idle, the result is `now`.
+    pub(super) fn next(&self, now: Time) -> Time {
         // Timers fire late, so a round remains the current one for a quarter of a period.
-        if self.is_idle(now) { now } else { self.grid.next(now - period / 4) }
-    }
-
-    /// Returns when operations are due for the next regular round. For the first round, the result ignores the head
-    /// start.
-    fn next_due(&self, now: Time) -> Time {
-        self.next_regular(now) - self.last.map_or(self.margin, |_| self.lead)
+        let is_skipped = now > self.grid.at && self.is_aligned(now);
+        now.max(if is_skipped { self.grid.next(now - self.grid.period / 4) } else { self.grid.at })
     }
 
     /// Returns the schedule to announce to followers: the time until their operations are due, and the period. Both are
     /// zero if followers should send immediately.
     pub(super) fn announcement(&self, now: Time) -> (Duration, Duration) {
-        let due = self.next_due(now).since(now);
-        (due, if due.is_zero() { Duration::ZERO } else { self.period() })
+        let margin = self.slot_margin.filter(|_| self.extra.is_none());
+        let due = margin.map_or(Duration::ZERO, |margin| (self.next(now) - margin).since(now));
+        (due, if due.is_zero() { Duration::ZERO } else { self.grid.period })
     }
 
-    /// Records the arrival of a follower's operations. `waited` is how long the oldest of them waited at the follower.
-    /// Schedules a catch-up round if the next regular round would violate the staleness bound and an immediate round
-    /// would not.
-    pub(super) fn on_arrival(&mut self, waited: Duration, now: Time) {
-        let (next, due) = (self.next_regular(now), self.next_due(now));
-        let late = now.since(if now >= due { due } else { self.last.unwrap_or_default() });
-        // Operations that did not wait were not sent in a slot, so they say nothing about lateness.
-        if !waited.is_zero() && late <= MAX_MARGIN.min(self.period() / 8) {
-            self.lateness = self.lateness.max(late);
+    /// Records the arrival of a follower's operations, and returns when the round that carries them starts. The oldest
+    /// of them has `waited` at the follower.
+    pub(super) fn on_arrival(&mut self, waited: Duration, transit: Option<Transit>, now: Time) -> Time {
+        if self.slot_margin.is_none() {
+            // No follower depends on the time of the next round, so a shorter period applies at once.
+            let period = self.period().min(self.grid.period);
+            self.grid = Grid { at: self.grid.at + period - self.grid.period, period };
         }
-        self.arrived = now;
-        // `limit` is the staleness that the schedule promises. `earliest` is the staleness that these operations would
-        // have if a round started now.
-        let limit = self.period() + (self.latency() + self.margin) * 2;
-        let (earliest, until_next) = (waited + self.latency() * 2, next.since(now));
-        let is_late = earliest + until_next > limit + COALESCING_DELAY && until_next > self.period() / 2;
-        if is_late && earliest <= limit + MAX_MARGIN * 2 && self.tokens >= ROUNDS_PER_CATCH_UP {
-            self.catch_up.get_or_insert(now + COALESCING_DELAY);
+        let (regular, budget) = (self.next(now), self.budget());
+        let delay = transit.map_or(Duration::ZERO, |transit| self.latency.delay(transit));
+        let is_late = waited + delay + regular.since(now) > budget + PRECISION * 2;
+        let is_imminent = regular.since(now) <= self.slot_margin.unwrap_or_default() + FIRST_BACKOFF;
+        // If even the shortest period exhausts the budget, the network leaves no bound that extra rounds could keep.
+        if !is_late || is_imminent || budget <= self.min_period() {
+            return regular;
         }
+        let extra = match self.extra {
+            // Sending a round can take as long as the spread, and rounds that are closer would only queue up.
+            None => ExtraRound { at: now, backoff: self.latency.spread().clamp(FIRST_BACKOFF, budget) },
+            Some(pending) if pending.at >= now => pending,
+            Some(ExtraRound { at, backoff }) => {
+                ExtraRound { at: now.max(at + backoff), backoff: (backoff * 2).min(budget) }
+            }
+        };
+        self.extra = Some(extra);
+        extra.at.min(regular)
     }
 
-    /// Returns the time until which to postpone a round that is about to start. The delay is at most two margins. A
-    /// round waits while messages are still arriving. It also waits if messages arrived for the previous round but none
-    /// for this one, which suggests that the machine stalled and all messages are late.
-    pub(super) fn postponed(&self, now: Time) -> Option<Time> {
-        let (silence, period) = (now.since(self.arrived), self.period());
-        let are_missing = (period / 2..period * 3 / 2).contains(&silence);
-        let latest = self.scheduled(now) + (self.margin * 2).min(period / 8).min(self.latency() / 2);
-        let until = latest.min(if are_missing { now } else { self.arrived } + COALESCING_DELAY);
-        (until > now && !self.is_short() && !self.is_idle(now)).then_some(until)
-    }
-
-    /// Records the start of a round, adapts the margin and the period, and schedules the next round.
+    /// Records the start of a round. A regular round schedules the next one, and decides whether to offer slots for it.
     pub(super) fn on_round(&mut self, now: Time) {
-        let regular = self.next_regular(now);
-        if self.catch_up.take().is_some_and(|at| at <= now) && now < regular {
-            // A catch-up round does not move the regular schedule.
-            self.tokens =
-                self.tokens.checked_sub(ROUNDS_PER_CATCH_UP).expect("catch-up rounds are scheduled with tokens");
+        if now < self.grid.at {
             return;
         }
-        self.tokens = (self.tokens + 1).min(MAX_CATCH_UPS * ROUNDS_PER_CATCH_UP);
-        let lead = if regular == self.grid.at { self.lead } else { self.margin };
-        let is_first = self.last.replace(self.next_due(now)).is_none();
-        // Future messages may be even later, and a long period can afford the extra wait.
-        let late = std::mem::take(&mut self.lateness);
-        let headroom = (self.period().saturating_sub(self.latency() * 2) / HEADROOM_DIVISOR).min(late * 3 / 2);
-        let decayed = self.margin.saturating_sub(self.margin / MARGIN_DECAY);
-        self.margin = decayed.max(late + headroom).clamp(MIN_MARGIN, MAX_MARGIN);
-        self.adapt();
-        // The second round gets a head start only if its announcement reaches the followers before they must send.
-        let is_heard = self.period() > lead + lead / 10 + self.latency() * 2;
-        self.lead = self.margin + if is_first && is_heard { lead / 10 } else { Duration::ZERO };
-        // The next due time is one period after the current due time, and the round starts one new margin after that.
-        self.grid.at = if self.is_short() {
-            (self.grid.at + self.period()).max(now)
+        let (budget, period) = (self.budget(), self.period());
+        self.extra.take_if(|extra| now.since(extra.at) > budget);
+        let is_steady = self.latency.spread() <= (budget / SLOT_SPREAD_DIVISOR).max(IDLE_STALL);
+        let margin = (is_steady && self.extra.is_none() || self.is_rate_limited()).then(|| self.margin());
+        let at = if self.is_rate_limited() {
+            (self.grid.at + period).max(now)
+        } else if self.is_aligned(now) {
+            // The oldest operations of the next round were created just after the slots for this round, however late
+            // this round starts.
+            let due = self.grid.previous(now) - self.slot_margin.unwrap_or_default();
+            due + period + margin.unwrap_or_default()
         } else {
-            regular - lead + self.period() + self.margin
+            now + period
         };
+        (self.grid, self.slot_margin) = (Grid { at, period }, margin);
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rounds_keep_their_period_although_timers_are_late() {
-        for late in [0, 1, 1000, 20_000].map(Duration::from_micros) {
-            let mut rounds = Rounds::new(Some(Duration::from_millis(600)));
-            let mut now = Time::from_millis(1000);
-            rounds.on_round(now);
-            let (start, mut expected) = (now, Duration::ZERO);
-            for _ in 0..100 {
-                expected += rounds.period();
-                now = rounds.next(now + Duration::from_micros(1)) + late;
-                rounds.on_round(now);
-            }
-            let took = now.since(start);
-            assert!(took.abs_diff(expected) <= MIN_PERIOD + late, "{took:?} instead of {expected:?}, {late:?} late");
-        }
-    }
-
-    /// Returns a schedule that has run for three rounds, and the time at which operations are next due.
-    fn running() -> (Rounds, Time) {
-        let (mut rounds, mut now) = (Rounds::new(Some(Duration::from_millis(1700))), Time::from_millis(1000));
-        rounds.start(now);
-        for _ in 0..3 {
-            now = rounds.next(now + COALESCING_DELAY);
-            rounds.on_round(now);
-        }
-        let due = now + rounds.announcement(now).0;
-        (rounds, due)
-    }
-
-    #[test]
-    fn the_margin_depends_on_how_late_messages_are_and_not_on_how_many() {
-        let margin = |messages: usize| {
-            let (mut rounds, due) = running();
-            (0..messages).for_each(|_| rounds.on_arrival(MIN_PERIOD, due + Duration::from_millis(2)));
-            rounds.on_round(rounds.next(due));
-            rounds.margin
-        };
-        assert!(margin(1) > margin(0));
-        assert_eq!(margin(24), margin(1));
-    }
-
-    #[test]
-    fn a_round_waits_up_to_two_margins_while_messages_arrive() {
-        let (mut rounds, due) = running();
-        let start = rounds.next(due);
-        rounds.on_arrival(MIN_PERIOD, due - COALESCING_DELAY);
-        assert_eq!(rounds.postponed(start), None);
-        rounds.on_arrival(MIN_PERIOD, start);
-        assert_eq!(rounds.postponed(start), Some(start + COALESCING_DELAY));
-        let latest = start + rounds.margin * 2;
-        rounds.on_arrival(MIN_PERIOD, latest);
-        assert_eq!(rounds.postponed(latest), None);
-    }
-
-    #[test]
-    fn a_round_waits_for_missing_messages_unless_the_cluster_was_idle() {
-        let (mut rounds, due) = running();
-        rounds.on_arrival(MIN_PERIOD, due);
-        rounds.on_round(rounds.next(due));
-        let start = rounds.next(due + rounds.period());
-        assert_eq!(rounds.postponed(start), Some(start + COALESCING_DELAY));
-        let later = start + rounds.period() * 5;
-        rounds.on_arrival(Duration::ZERO, later);
-        assert_eq!(rounds.postponed(later), None);
-    }
-
-    #[test]
-    fn a_pause_during_the_first_round_trip_does_not_slow_the_rounds() {
-        let rounds = |first: Duration| {
-            let mut rounds = Rounds::new(None);
-            rounds.on_round_trip(first);
-            (0..20).for_each(|_| rounds.on_round_trip(Duration::from_millis(200)));
-            rounds.period()
-        };
-        let usual = rounds(Duration::from_millis(200));
-        assert!(rounds(Duration::from_secs(10)) < usual * 3 / 2, "{usual:?}");
-    }
-}
+mod tests;

@@ -37,10 +37,6 @@ impl Replica {
     /// Runs a round: sends each follower its missing operations and any acknowledgment that it is owed.
     pub(super) fn start_round<N: Node<Timer: From<Tick>>>(&mut self, now: Time, out: &mut Outbox<N>) {
         if self.is_hub() {
-            if let Some(until) = self.rounds.postponed(now) {
-                self.deadlines.set(Event::Round, until);
-                return;
-            }
             self.rounds.on_round(now);
         }
         self.decide_stable();
@@ -87,7 +83,7 @@ impl Replica {
             again = now + Duration::from_millis((bytes / CONTACT_RATE) as u64);
             self.contacted = (next, again);
         }
-        let again = again.max(now + CONTACT_INTERVAL.max(self.rounds.period()));
+        let again = again.max(now + CONTACT_INTERVAL.max(self.rounds.max_period()));
         self.deadlines.by(Event::Round, if self.is_hub() { self.rounds.next(again) } else { again });
     }
 
@@ -253,26 +249,31 @@ impl Replica {
         !self.stability.is_tracked()
     }
 
-    /// Returns how long a follower without new operations may delay an acknowledgment, including the wait for its
-    /// slot.
-    pub(super) fn acknowledgment_delay(&self) -> Duration {
-        if self.rounds.is_direct { DIRECT_ACK_DELAY * 2 } else { ACK_DELAY + self.rounds.period() }
+    /// Returns whether this replica holds its operations back for a slot.
+    pub(super) fn has_slots(&self) -> bool {
+        self.slots.is_some_and(|slots| !slots.period.is_zero())
+    }
+
+    /// Returns how long `peer` may delay an acknowledgment. A parent acknowledges in its next round. A follower without
+    /// new operations waits for [`ACK_DELAY`] and then for its slot.
+    pub(super) fn acknowledgment_delay(&self, peer: Peer) -> Duration {
+        match self.parent == Some(peer) {
+            _ if self.rounds.is_direct => DIRECT_ACK_DELAY * 2,
+            true => self.rounds.max_period() / if self.has_slots() { 4 } else { 1 },
+            false => ACK_DELAY + self.rounds.max_period(),
+        }
     }
 
     /// Schedules the timeout for a message that has just been sent.
     fn await_acknowledgment(&mut self, to: Peer, wants_reply: bool, now: Time) {
-        let delay = match self.parent == Some(to) {
-            _ if wants_reply => Duration::ZERO,
-            true if !self.rounds.is_direct => self.rounds.period() / if self.slots.is_some() { 4 } else { 1 },
-            _ => self.acknowledgment_delay(),
-        };
+        let delay = if wants_reply { Duration::ZERO } else { self.acknowledgment_delay(to) };
         self.deadlines.by(Event::Timeout(to), now + self.links[to].round_trip.timeout() + delay);
     }
 
     /// Returns the time until followers' operations are due, and the period. If this replica has a parent, the
     /// operations are due just before this replica's own slot.
     fn next_due(&self, now: Time) -> (Duration, Duration) {
-        let margin = self.rounds.margin;
+        let margin = self.rounds.margin();
         self.slots.map_or_else(
             || self.rounds.announcement(now),
             |slots| ((slots.next(now + margin) - margin).since(now), slots.period),

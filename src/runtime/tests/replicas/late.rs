@@ -11,10 +11,9 @@ use crate::replicas::recording_node::OpId;
 use crate::replicas::rng::{Rng, each_seed};
 
 const LATENCY: Duration = Duration::from_millis(100);
-const PERIOD: Duration = Duration::from_millis(370);
+/// The default period is a little shorter than this.
+const PERIOD: Duration = Duration::from_millis(400);
 const STEP: Duration = Duration::from_millis(5);
-/// Extra time allowed for the hub's maximum margin (20 ms), its coalescing delay (5 ms) and timer slack (10 ms).
-const LEEWAY: Duration = Duration::from_millis(20 + 5 + 10);
 
 /// Appends an operation every 20 ms on average for `duration`, and asserts that each reaches all nodes in time.
 fn assert_spread(cluster: &mut Cluster, nodes: usize, duration: Duration, within: Duration, rng: &mut Rng) {
@@ -42,11 +41,11 @@ fn operations_that_miss_their_round_do_not_wait_for_the_next() {
         let nodes = rng.one_of(&[3, 5, 9]);
         let network = Network::constant(LATENCY);
         let mut cluster = Cluster::new(nodes, network, Settings::default(), Rng::new(!seed));
-        let at_best = PERIOD + 2 * LATENCY + LEEWAY;
+        let at_best = PERIOD + 2 * LATENCY + STEP;
         cluster.advance(Duration::from_secs(2));
         let settling = Duration::from_secs(2) + rng.up_to(PERIOD);
         assert_spread(&mut cluster, nodes, settling, 2 * at_best, &mut rng);
-        let delay = Duration::from_millis(1) + rng.up_to(Duration::from_millis(60));
+        let delay = Duration::from_millis(1) + rng.up_to(Duration::from_millis(150));
         (cluster.network.min_latency, cluster.network.max_latency) = (LATENCY + delay, LATENCY + delay);
         assert_spread(&mut cluster, nodes, PERIOD, at_best + 2 * delay, &mut rng);
     });

@@ -20,6 +20,8 @@ const NODES: usize = 25;
 const LATENCY: Duration = Duration::from_millis(100);
 /// The number of broadcasts in a run. They arrive at 50 per second, as in challenge 3d.
 const BROADCASTS: u32 = 1000;
+/// The number of broadcasts before those. Their messages do not count, because a new hub offers no slots at first.
+const WARM_UP: u32 = 150;
 const RATE: f64 = 50.0;
 /// The number of client operations per broadcast. Half of all client operations are reads.
 const OPERATIONS_PER_BROADCAST: f64 = 2.0;
@@ -34,7 +36,11 @@ fn run(max_staleness: Duration, seed: u64) -> (f64, Duration) {
     let mut in_transit: BTreeMap<OpId, Time> = BTreeMap::new();
     let mut longest = Duration::ZERO;
     cluster.advance(SETTLE);
-    for _ in 0..BROADCASTS {
+    let mut uncounted = 0;
+    for count in 0..WARM_UP + BROADCASTS {
+        if count == WARM_UP {
+            uncounted = cluster.oracle.messages;
+        }
         cluster.advance(rng.up_to(Duration::from_millis(40)));
         in_transit.insert(cluster.append(rng.index(NODES)), cluster.now);
         in_transit.retain(|id, appended| {
@@ -45,9 +51,8 @@ fn run(max_staleness: Duration, seed: u64) -> (f64, Duration) {
             !is_everywhere
         });
     }
+    let messages = f64::from(u32::try_from(cluster.oracle.messages - uncounted).expect("the count fits in u32"));
     cluster.advance(max_staleness);
-    // Count now, before the nodes acknowledge the last round.
-    let messages = f64::from(u32::try_from(cluster.oracle.messages).expect("the count fits in u32"));
     assert!(in_transit.keys().all(|id| (0..NODES).all(|node| cluster.holds(node, *id))), "seed {seed}");
     (messages / f64::from(BROADCASTS) / OPERATIONS_PER_BROADCAST, longest)
 }

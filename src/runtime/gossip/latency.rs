@@ -1,0 +1,108 @@
+//! Estimates the latency of the network, and the delays that a busy machine adds to it.
+//!
+//! A machine can only add to a round trip. The shortest recent round trip therefore measures the network, and the
+//! *spread* between the shortest and the longest one measures the delays. A round trip between a hub and a follower has
+//! the same two hops as an operation's way from one follower to another.
+
+use crate::round_trip::{ASSUMED, RoundTrip};
+use crate::time::{Duration, Time};
+
+/// The average latency is a moving average in which each new sample counts 1/16.
+const LATENCY_SMOOTHING: u32 = 16;
+
+/// Round trips are collected in windows of at least this length, and the latest two windows count as recent.
+const WINDOW: Duration = Duration::from_secs(4);
+
+/// The length of the first window. The [assumed](Latency::ASSUMED) round trips count as the window before it, because
+/// the first samples come from the fastest peers and say little about the spread.
+const FIRST_WINDOW: Duration = Duration::from_millis(750);
+
+/// A typical spread on an overloaded machine. On two cores beside ten busy loops, Maelstrom takes up to about this long
+/// to read one of a hub's first rounds of 24 messages.
+pub(super) const OVERLOAD_DELAY: Duration = Duration::from_millis(75);
+
+/// The measurements of one incoming message's time in transit.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Transit {
+    /// The round trip that ended with the message.
+    pub round_trip: Duration,
+    /// How much longer the message took than the sender's previous message, judging by their timestamps.
+    pub slowdown: Duration,
+}
+
+/// The shortest and the longest of some round trips.
+#[derive(Debug, Clone, Copy)]
+struct Extremes {
+    shortest: Duration,
+    longest: Duration,
+}
+
+impl Extremes {
+    fn with(self, sample: Duration) -> Self {
+        Self { shortest: self.shortest.min(sample), longest: self.longest.max(sample) }
+    }
+}
+
+/// Statistics of the round trips to all peers.
+#[derive(Debug)]
+pub(super) struct Latency {
+    average: Duration,
+    /// The end and the extremes of the current window, or `None` before the first sample.
+    window: Option<(Time, Extremes)>,
+    /// The extremes of the current and the previous window.
+    recent: Extremes,
+}
+
+impl Latency {
+    /// The estimate before the first sample, which assumes an overloaded machine.
+    pub(super) const ASSUMED: Self = Self {
+        average: ASSUMED.checked_div(2).expect("the divisor is not zero"),
+        window: None,
+        recent: Extremes { shortest: ASSUMED, longest: ASSUMED.saturating_add(OVERLOAD_DELAY) },
+    };
+
+    /// Records a round trip. `link` is the estimate for the same peer, which already includes the sample.
+    pub(super) fn on_sample(&mut self, sample: Duration, link: &RoundTrip, now: Time) {
+        // Fast messages are echoed more often than slow ones, so the mean alone would underestimate the latency. The
+        // result is capped because a round trip can take seconds if either node was paused.
+        let one_way = ((link.smoothed() + link.deviation()) / 2).min((self.average * 2).max(ASSUMED));
+        let only = Extremes { shortest: sample, longest: sample };
+        let (end, window) = self.window.unwrap_or_else(|| {
+            self.average = one_way;
+            (now + FIRST_WINDOW, only)
+        });
+        self.average = (self.average * (LATENCY_SMOOTHING - 1) + one_way) / LATENCY_SMOOTHING;
+        (self.window, self.recent) = if now < end {
+            (Some((end, window.with(sample))), self.recent.with(sample))
+        } else {
+            (Some((now + WINDOW, only)), window.with(sample))
+        };
+    }
+
+    /// Returns the average one-way latency, including delays.
+    pub(super) const fn average(&self) -> Duration {
+        self.average
+    }
+
+    /// Returns the shortest recent round trip.
+    pub(super) const fn shortest(&self) -> Duration {
+        self.recent.shortest
+    }
+
+    /// Returns the difference between the longest and the shortest recent round trip.
+    pub(super) const fn spread(&self) -> Duration {
+        self.recent.longest.saturating_sub(self.recent.shortest)
+    }
+
+    /// Estimates how much a message was delayed. Each measurement alone can overstate the delay: the round trip
+    /// includes the other direction, and the slowdown includes clock drift.
+    pub(super) fn delay(&self, transit: Transit) -> Duration {
+        transit.round_trip.saturating_sub(self.shortest()).min(transit.slowdown)
+    }
+
+    /// Returns the part of the average round trip that neither the shortest round trip nor an overloaded machine
+    /// explains. It grows if the latency of the network itself is random.
+    pub(super) fn variation(&self) -> Duration {
+        (self.average * 2).saturating_sub(self.shortest() + OVERLOAD_DELAY)
+    }
+}
