@@ -475,6 +475,7 @@ impl Network {
     /// Resets a receiver whose node is restarting: discards its queue and unmutes it.
     pub fn restart(&mut self, receiver: usize, now: Time) {
         self.receivers[receiver].inbox.clear();
+        self.receivers[receiver].reader = OutputReader::default();
         self.receivers[receiver].muted = None;
         self.on_inbox_changed(receiver, now, Fate::Discarded);
     }

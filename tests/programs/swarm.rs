@@ -95,6 +95,19 @@ fn a_crash_is_a_failure_that_quotes_stderr() {
 }
 
 #[test]
+fn a_reply_to_init_counts_if_it_is_read_after_the_node_has_exited() {
+    if !can_trace() {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let reply = r#"{"src":"n0","dest":"c0","body":{"type":"init_ok","in_reply_to":1}}"#;
+    executables::script(&folder.path().join("node.sh"), &format!("read line\necho '{reply}'\nexit 3"));
+    let test = "gloomers test -w echo --bin ./node.sh --node-count 1 --virtual-time --jitter overloaded --seed 1";
+    let report = text(&shell(folder.path(), test));
+    assert!(mentions(&report, "exit status: 3") && !mentions(&report, "before replying to init"), "{report}");
+}
+
+#[test]
 fn a_program_that_cannot_be_executed_aborts_the_swarm_with_an_error() {
     if !can_trace() {
         return;

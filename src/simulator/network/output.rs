@@ -33,6 +33,11 @@ impl Network {
         self.written.first_key_value().map(|((read, _), _)| *read)
     }
 
+    /// Returns whether the network has yet to read a message from `node`.
+    pub fn has_delayed_output(&self, node: usize) -> bool {
+        self.written.values().any(|written| written.message.from == Some(node))
+    }
+
     /// Reads the delayed output that is due by `now`, and returns the IDs of the clients that got mail.
     pub fn read_output(&mut self, now: Time) -> Vec<usize> {
         let mut clients = Vec::new();
@@ -118,6 +123,16 @@ mod tests {
         read_all(&mut network);
         let ids: Vec<_> = std::iter::from_fn(|| network.take_mail(0, read)).map(|message| message.id).collect();
         assert_eq!(ids, [0, 1, 2]);
+    }
+
+    #[test]
+    fn a_restarted_node_does_not_wait_for_the_output_of_its_previous_process() {
+        let mut network = overloaded(1);
+        (0..5000).for_each(|_| print(&mut network, "n1", Time::ZERO));
+        network.restart(0, Time::ZERO);
+        print(&mut network, "c0", Time::ZERO);
+        assert_eq!(network.read_output(Time::from_millis(140)), [0]);
+        assert!(network.has_delayed_output(0) && !network.has_delayed_output(1));
     }
 
     #[test]

@@ -125,6 +125,9 @@ impl Testbed<'_> {
     /// Fails if a node can no longer send an outstanding reply because it is muted or has exited.
     fn check_can_reply(&mut self, request_type: &str, round: &RequestRound) -> Result<(), TestError> {
         for node in round.awaited() {
+            if self.router.network.has_delayed_output(node) {
+                continue;
+            }
             if let Some(muted) = self.router.network.muted_now(node) {
                 return Err(self.startup_error(node, format!("cannot reply to {request_type}: {}", muted.in_words())));
             }
