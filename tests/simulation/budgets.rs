@@ -39,7 +39,7 @@ fn assert_limits_with_jitter(seeds: &[u64]) {
     for jitter in [Jitter::Quiet, Jitter::Busy] {
         let max_of_3d = if jitter == Jitter::Quiet { 520 } else { 600 };
         let challenges =
-            [(Fixture::new(25), max_of_3d, 1.1, 1.2), (Fixture::new(25).max_staleness(1700), 1700, 0.37, 0.42)];
+            [(Fixture::new(25), max_of_3d, 1.1, 1.2), (Fixture::new(25).max_staleness(1700), 1700, 0.37, 0.46)];
         for (fixture, max_ms, mean_cost, worst_cost) in challenges {
             let fixture = fixture.with(|simulation| simulation.jitter(jitter));
             let outcomes: Vec<Outcome> = seeds.iter().map(|seed| fixture.run(*seed)).collect();

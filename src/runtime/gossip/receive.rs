@@ -226,7 +226,7 @@ impl Replica {
         if let Some(round_trip) = now.since(sent).checked_sub(ack.hold) {
             link.round_trip.on_sample(round_trip, now);
             link.transit = Some(Transit { round_trip, slowdown });
-            self.rounds.on_round_trip(round_trip, &link.round_trip, now);
+            self.rounds.on_round_trip(round_trip, &link.round_trip, self.parent.is_none(), now);
         }
         let (was_trusted, had_echoed) = (link.is_trusted(), link.has_echoed());
         link.on_echo(sent);

@@ -121,7 +121,7 @@ impl Rounds {
     }
 
     /// Returns the lower bound on the period. Delays can at most double the number of regular rounds. If the network's
-    /// latency is random, its shortest round trip is no measure for the default period, and its variation is.
+    /// latency is random, the shortest round trip can be near zero, so the default period follows the variation.
     fn min_period(&self) -> Duration {
         (self.budget() / 2).max(match self.max_staleness {
             Some(_) => MIN_PERIOD * 3 / 4,
@@ -153,11 +153,13 @@ impl Rounds {
     }
 
     /// Records a round trip. `link` is the estimate for the same peer, which already includes the sample.
-    pub(super) fn on_round_trip(&mut self, sample: Duration, link: &RoundTrip, now: Time) {
+    pub(super) fn on_round_trip(&mut self, sample: Duration, link: &RoundTrip, is_hub: bool, now: Time) {
         self.latency.on_sample(sample, link, now);
         if let Some(limit) = self.max_staleness {
+            // Delays must not put a hub into direct mode, because some followers may still depend on its rounds.
+            let latency = if is_hub { self.latency.shortest() / 2 } else { self.latency() };
             // Switching modes costs messages, so apply hysteresis of a tenth of the latency.
-            let (needed, hysteresis) = (self.latency() * 2 + MIN_PERIOD, self.latency() / 10);
+            let (needed, hysteresis) = (latency * 2 + MIN_PERIOD, latency / 10);
             self.is_direct = if self.is_direct { limit < needed + hysteresis } else { limit + hysteresis < needed };
         }
     }

@@ -40,7 +40,7 @@ impl Hub {
             for sample in round_trips {
                 self.now = self.now + ms(1);
                 self.link.on_sample(*sample, self.now);
-                self.rounds.on_round_trip(*sample, &self.link, self.now);
+                self.rounds.on_round_trip(*sample, &self.link, true, self.now);
             }
             self.now = self.rounds.next(self.now);
             self.rounds.on_round(self.now);
@@ -74,6 +74,15 @@ fn the_delays_of_a_busy_machine_never_lengthen_the_period() {
             assert!(period(delays) <= period([0; 4]), "{bound:?}, {round_trip:?}, {delays:?}");
         }
     }
+}
+
+#[test]
+fn a_slower_network_puts_a_hub_into_direct_mode_and_delays_do_not() {
+    let mut hub = Hub::steady(Some(ms(300)));
+    hub.run(300, &[ROUND_TRIP, ms(350), ms(350)]);
+    assert!(!hub.rounds.is_direct);
+    hub.run(300, &[ms(350)]);
+    assert!(hub.rounds.is_direct);
 }
 
 #[test]
