@@ -5,12 +5,15 @@
 //! valgrind counts instructions and allocations, and strace counts system calls; the table shows dashes if these tools
 //! are missing. Finally, our node handles ten million messages in one process to measure its peak memory.
 //!
-//! The second table compares our nodes with the floor, the cheapest possible node, on one core. The word `floor`
-//! selects only that table.
+//! The second table compares our nodes with the floor, the cheapest possible node, on one core. For a node with
+//! timers, the floor also waits for a timer. The word `floor` selects only that table.
 
+mod challenge;
 #[path = "../suite/contender.rs"]
 mod contender;
 mod counted;
+#[path = "../mix.rs"]
+mod mix;
 #[path = "../programs.rs"]
 mod programs;
 mod same_core;
@@ -20,6 +23,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use contender::{BATCH, Contender, MESSAGE_IDS, NAMES, Running, batch, check_one, echo};
+use mix::Role;
 use same_core::Load;
 
 const ROUNDS: usize = 30;
@@ -129,22 +133,26 @@ fn main() -> ExitCode {
 /// Prints the median times of our nodes and of the floor on one core, and their ratios.
 #[expect(clippy::print_stdout, reason = "the table is the output of this program")]
 fn compare_with_floor(floor: &Contender, rounds: usize) {
+    let with_timer = &Contender::floor_with_timer();
     let rows = [
-        ("echo", "echo", Load::Echo, Some(1.10)),
-        ("unique-ids", "unique-ids", Load::Generate, Some(1.10)),
-        ("broadcast, a node with timers", "broadcast", Load::Broadcast, None),
-        ("pipelined read of 10,000 values", "broadcast", Load::PipelinedReads, Some(2.0)),
+        ("echo", "echo", Load::Echo, floor, 1.10),
+        ("unique-ids", "unique-ids", Load::Generate, floor, 1.10),
+        ("broadcast of a known value", "broadcast", Load::Broadcast, with_timer, 1.10),
+        ("challenge 3d, a follower", "broadcast", Load::Challenge(Role::Follower), with_timer, 1.10),
+        ("challenge 3d, the hub", "broadcast", Load::Challenge(Role::Hub), with_timer, 1.10),
+        ("pipelined read of 10,000 values", "broadcast", Load::PipelinedReads, floor, 2.0),
     ];
-    println!("\n| on one core | ours µs | floor µs | ratio | target |\n|---|--:|--:|--:|--:|");
-    for (label, workload, load, target) in rows {
+    println!("\n| on one core | compared with | ours µs | floor µs | ratio | target |\n|---|---|--:|--:|--:|--:|");
+    for (label, workload, load, floor, target) in rows {
         let Some(mut turns) = same_core::turns(load, &[&Contender::ours(workload), floor], rounds) else {
             return println!("skipped: the comparison with the floor: this system cannot pin a process to a core");
         };
         // Adjacent turns see the same load, so the median of their ratios is steadier than the ratio of the medians.
         let mut ratios: Vec<_> =
             turns[0].iter().zip(&turns[1]).map(|(ours, floor)| ours.div_duration_f64(*floor)).collect();
+        let (name, ratio) = (floor.name, quantile(&mut ratios, 0.5));
         let [ours, floor] = [0, 1].map(|index| micros(quantile(&mut turns[index], 0.5)));
-        println!("| {label} | {ours:.2} | {floor:.2} | {:.3} | {} |", quantile(&mut ratios, 0.5), or_dash(target, 2));
+        println!("| {label} | {name} | {ours:.2} | {floor:.2} | {ratio:.3} | {target:.2} |");
     }
 }
 

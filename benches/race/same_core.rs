@@ -5,7 +5,8 @@ use std::thread;
 use std::time::Duration;
 
 use crate::contender::{Contender, MESSAGE_IDS, Running, echo, from_client, wait_for_start_up};
-use crate::quantile;
+use crate::mix::Role;
+use crate::{challenge, quantile};
 
 /// The number of values that a node holds when its reads are timed.
 const VALUES: u64 = 10_000;
@@ -34,6 +35,8 @@ pub(crate) enum Load {
     Broadcast,
     /// Reads of [`VALUES`] values, [`PIPELINED_READS`] at a time.
     PipelinedReads,
+    /// The broadcasts, reads and gossip that a node receives in challenge 3d. Each turn starts its own process.
+    Challenge(Role),
 }
 
 fn broadcast(number: u64) -> String {
@@ -59,6 +62,7 @@ impl Load {
             Self::Generate => (|number| from_client(number, r#""type":"generate""#), "generate_ok"),
             Self::Broadcast => (broadcast, "broadcast_ok"),
             Self::PipelinedReads => return time_reads(node),
+            Self::Challenge(role) => return challenge::turn(contender, role),
         };
         let mut samples = Vec::with_capacity(ROUND_TRIPS);
         for number in MESSAGE_IDS.take(ROUND_TRIPS) {

@@ -35,6 +35,7 @@ pub(crate) const NAMES: [&str; 6] = ["ours", "floor", "copier", "tape", "threads
 pub(crate) struct Contender {
     pub(crate) name: &'static str,
     pub(crate) program: PathBuf,
+    arguments: &'static [&'static str],
     /// Whether the program copies its input instead of replying.
     copies: bool,
 }
@@ -62,12 +63,21 @@ impl Contender {
         }
         let arguments = ["--package", "contenders", "--example", name];
         let folder = programs::build("../contenders/Cargo.toml", "contenders", "release", &arguments);
-        Self { name, program: folder.join("examples").join(name), copies: name == "copier" }
+        Self { name, program: folder.join("examples").join(name), arguments: &[], copies: name == "copier" }
     }
 
     /// Builds our node for a workload.
     pub(crate) fn ours(workload: &str) -> Self {
-        Self { name: "ours", program: programs::node(workload), copies: false }
+        Self { name: "ours", program: programs::node(workload), arguments: &[], copies: false }
+    }
+
+    /// Builds the floor that waits for a timer as well as for input.
+    pub(crate) fn floor_with_timer() -> Self {
+        Self { name: "floor with a timer", arguments: &["--timer"], ..Self::named("floor") }
+    }
+
+    pub(crate) fn is_ours(&self) -> bool {
+        self.name == NAMES[0]
     }
 
     /// Asserts that `replies` contains the replies to one batch. Multithreaded nodes may reply in any order.
@@ -99,13 +109,17 @@ impl Contender {
 
     /// Starts the node.
     pub(crate) fn start(&self) -> Running {
-        Running::start(Command::new(&self.program))
+        self.start_with(INIT)
+    }
+
+    /// Starts the node with the given `init` message.
+    pub(crate) fn start_with(&self, init: &str) -> Running {
+        Running::start(Command::new(&self.program).args(self.arguments), init)
     }
 
     /// Starts the node under the command `wrapper`, such as valgrind.
     pub(crate) fn start_under(&self, mut wrapper: Command) -> Running {
-        wrapper.arg(&self.program);
-        Running::start(wrapper)
+        Running::start(wrapper.arg(&self.program).args(self.arguments), INIT)
     }
 }
 
@@ -121,7 +135,7 @@ pub(crate) struct Running {
 
 impl Running {
     #[expect(clippy::disallowed_methods, reason = "benches measure time")]
-    fn start(mut command: Command) -> Self {
+    fn start(command: &mut Command, init: &str) -> Self {
         let before = Instant::now();
         let mut process = command
             .stdin(Stdio::piped())
@@ -133,7 +147,7 @@ impl Running {
         let input = process.stdin.take();
         let output = BufReader::with_capacity(1 << 17, process.stdout.take().expect("stdout is piped"));
         let mut running = Self { process, input, output, reply: Vec::new(), start: Duration::ZERO };
-        running.request(INIT.as_bytes());
+        running.request(init.as_bytes());
         running.start = before.elapsed();
         running
     }
@@ -144,9 +158,25 @@ impl Running {
 
     /// Sends a message and returns the reply.
     pub(crate) fn request(&mut self, message: &[u8]) -> &[u8] {
+        self.send(message);
+        self.receive()
+    }
+
+    /// Sends a message without waiting for a reply.
+    pub(crate) fn send(&mut self, message: &[u8]) {
         self.input.as_mut().expect("stdin is still open").write_all(message).expect("the node reads");
+    }
+
+    /// Waits for the node's next line and returns it.
+    pub(crate) fn receive(&mut self) -> &[u8] {
         self.reply.clear();
-        self.output.read_until(b'\n', &mut self.reply).expect("the node replies");
+        let length = self.output.read_until(b'\n', &mut self.reply).expect("the node replies");
+        assert!(length > 0, "the node has exited");
+        &self.reply
+    }
+
+    /// Returns the line that was received last.
+    pub(crate) fn last_line(&self) -> &[u8] {
         &self.reply
     }
 
@@ -163,7 +193,7 @@ impl Running {
     #[expect(clippy::disallowed_methods, reason = "benches measure time")]
     pub(crate) fn pipeline(&mut self, requests: &[u8], count: u64) -> (Duration, u64) {
         let before = Instant::now();
-        self.input.as_mut().expect("stdin is still open").write_all(requests).expect("the node reads");
+        self.send(requests);
         let bytes = (0..count).map(|_| self.output.skip_until(b'\n').expect("the node replies") as u64).sum();
         (before.elapsed(), bytes)
     }

@@ -3,6 +3,9 @@
 //! The node handles `init`, `echo`, `generate`, `broadcast` and `read`. It relies on the exact format of the
 //! benchmarks' requests: `id`, `src`, `dest` and `body` come in that order, and the body has its `type`, at most one
 //! other field, and then `msg_id`. No string contains an escape, and every broadcast value is a small integer.
+//!
+//! The node also takes the values from a `gossip` message, whose first array must be `ops`. It sends no gossip. With
+//! `--timer`, the node waits for a timer as well as for input.
 
 use std::io;
 
@@ -42,6 +45,9 @@ impl Node {
         let src = take_string(&mut line, r#""src":""#);
         let dest = take_string(&mut line, r#","dest":""#);
         let kind = take_string(&mut line, r#","body":{"type":""#);
+        if kind == b"gossip" {
+            return self.merge(line);
+        }
         let colon = line.iter().rposition(|byte| *byte == b':').expect("a msg_id");
         let (field, id) = (&line[..colon - r#","msg_id""#.len()], &line[colon + 1..line.len() - "}}".len()]);
         let out = &mut self.out;
@@ -70,6 +76,18 @@ impl Node {
         self.out.extend_from_slice(b"}}\n");
     }
 
+    /// Inserts the values of a gossip message. In each run, they follow a node, an incarnation and a sequence number.
+    fn merge(&mut self, mut body: &[u8]) {
+        take(&mut body, b'[');
+        while body[0] != b']' {
+            take(&mut body, b'[');
+            for _ in 0..3 {
+                take(&mut body, b',');
+            }
+            take(&mut body, b']').split(|byte| *byte == b',').for_each(|digits| self.insert(digits));
+        }
+    }
+
     fn insert(&mut self, digits: &[u8]) {
         let value = digits.iter().fold(0, |value, digit| value * 10 + usize::from(digit - b'0'));
         if value >= self.is_known.len() {
@@ -91,9 +109,51 @@ impl Node {
     }
 }
 
+/// Returns a function that waits for input while a periodic timer runs. An edge-triggered epoll with a timerfd is the
+/// cheapest way to poll for both: it reads no clock, and the kernel does not start a timer for each wait.
+#[cfg(target_os = "linux")]
+fn wait_with_timer() -> io::Result<impl FnMut() -> io::Result<()>> {
+    use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
+    use rustix::time::{self, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
+
+    const INPUT: u64 = 0;
+    const TIMER: u64 = 1;
+    const PERIOD: Timespec = Timespec { tv_sec: 0, tv_nsec: 500_000_000 };
+
+    let timer = time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::empty())?;
+    time::timerfd_settime(&timer, TimerfdTimerFlags::empty(), &Itimerspec { it_interval: PERIOD, it_value: PERIOD })?;
+    let poll = epoll::create(CreateFlags::empty())?;
+    epoll::add(&poll, rustix::stdio::stdin(), EventData::new_u64(INPUT), EventFlags::IN | EventFlags::ET)?;
+    epoll::add(&poll, &timer, EventData::new_u64(TIMER), EventFlags::IN)?;
+    let mut is_closed = false;
+    Ok(move || {
+        while !is_closed {
+            let mut events = [std::mem::MaybeUninit::uninit()];
+            let epoll::Event { flags, data, .. } = epoll::wait(&poll, &mut events, None)?.0[0];
+            if data.u64() == INPUT {
+                is_closed = flags.contains(EventFlags::HUP);
+                break;
+            }
+            rustix::io::read(&timer, &mut [0; 8])?;
+        }
+        Ok(())
+    })
+}
+
 fn main() -> io::Result<()> {
+    match std::env::args().nth(1).as_deref() {
+        None => serve(|| Ok(())),
+        #[cfg(target_os = "linux")]
+        Some("--timer") => serve(wait_with_timer()?),
+        Some(_) => Err(io::Error::other("the only option is --timer, which needs Linux")),
+    }
+}
+
+/// Handles the input until its end, and calls `wait` before each read.
+fn serve(mut wait: impl FnMut() -> io::Result<()>) -> io::Result<()> {
     let (mut node, mut buffer, mut end) = (Node::default(), vec![0; BUFFER], 0);
     loop {
+        wait()?;
         let length = rustix::io::read(rustix::stdio::stdin(), &mut buffer[end..])?;
         if length == 0 {
             return Ok(());
