@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::ops::Range;
 
 use crate::callgrind::Feed;
+use crate::mix::{Mix, Role};
 
 /// One row of the table.
 pub(crate) struct Case {
@@ -90,6 +91,13 @@ fn filled(count: usize) -> Vec<String> {
     setup
 }
 
+/// Returns the case in which a follower receives the hub's gossip in challenge 3d.
+fn gossip_from_hub() -> Case {
+    let mix = Mix { role: Role::Follower, started: 1_763_838_000_000_000, heard: None };
+    let line = |number| mix.gossip((number - FIRST_ID) as u64).concat();
+    Case { replies: 1, ..Case::steady("gossip from the hub in 3d", BROADCAST, &[mix.init()], 200, line) }
+}
+
 /// Returns all cases.
 pub(crate) fn all() -> Vec<Case> {
     let topology = r#""type":"topology","topology":{"n0":["n1","n2"],"n1":["n0"],"n2":["n0"]}"#;
@@ -157,6 +165,7 @@ pub(crate) fn all() -> Vec<Case> {
         .with_limit(4_200),
         receiving,
         merging,
+        gossip_from_hub().with_limit(33_000),
         start,
     ]
 }

@@ -13,6 +13,8 @@
 
 mod callgrind;
 mod cases;
+#[path = "../mix.rs"]
+mod mix;
 #[path = "../programs.rs"]
 mod programs;
 

@@ -37,6 +37,9 @@ pub type Position = u32;
 /// be missing the operations in older runs, which at worst causes a redundant transmission.
 const MAX_RUNS_SEARCHED: usize = 10_000;
 
+/// The number of entries in the cache of origin slots. Each of the 25 nodes in the largest challenge gets its own.
+const CACHED_SLOTS: usize = 32;
+
 /// Operations from one origin that have consecutive sequence numbers and arrived together.
 #[derive(Debug, Clone, Copy)]
 pub struct Run {
@@ -65,8 +68,8 @@ impl Run {
 pub struct Log {
     origins: Vec<Origin>,
     slots: BTreeMap<Origin, Slot>,
-    /// The slot that was looked up last, cached to skip the map lookup.
-    recent: Slot,
+    /// The slot that was looked up last for each node index modulo [`CACHED_SLOTS`], cached to skip the map lookup.
+    recent: [Slot; CACHED_SLOTS],
     held: Digest,
     /// Non-empty runs that cover the whole log, sorted by start position.
     runs: Vec<Run>,
@@ -82,14 +85,20 @@ impl Log {
     /// Returns the slot of `origin`, assigning a new slot if the origin is unknown.
     #[inline]
     pub fn slot(&mut self, origin: Origin) -> Slot {
-        if self.origins.get(self.recent as usize) != Some(&origin) {
-            let next = Slot::try_from(self.origins.len()).expect("fewer than 2^32 origins fit in memory");
-            self.recent = *self.slots.entry(origin).or_insert_with(|| {
-                self.origins.push(origin);
-                next
-            });
+        let entry = origin.node as usize % CACHED_SLOTS;
+        if self.origins.get(self.recent[entry] as usize) != Some(&origin) {
+            self.recent[entry] = self.uncached_slot(origin);
         }
-        self.recent
+        self.recent[entry]
+    }
+
+    #[cold]
+    fn uncached_slot(&mut self, origin: Origin) -> Slot {
+        let next = Slot::try_from(self.origins.len()).expect("fewer than 2^32 origins fit in memory");
+        *self.slots.entry(origin).or_insert_with(|| {
+            self.origins.push(origin);
+            next
+        })
     }
 
     /// Returns the slot of `origin`, if it is known.
@@ -224,7 +233,13 @@ impl Log {
 
     /// Returns the runs that overlap `range`, each clipped to the range and paired with its positions.
     pub fn runs(&self, range: Range<Position>) -> impl Iterator<Item = (Run, Range<Position>)> + '_ {
-        let first = self.runs.partition_point(|run| run.start <= range.start).saturating_sub(1);
+        let has_started = |run: &Run| run.start <= range.start;
+        // Each received run is applied as soon as it is appended, so most ranges start in the last run.
+        let first = if self.runs.last().is_some_and(has_started) {
+            self.runs.len() - 1
+        } else {
+            self.runs.partition_point(has_started).saturating_sub(1)
+        };
         (first..self.runs.len()).map_while(move |index| {
             let run = self.runs[index];
             let end = self.runs.get(index + 1).map_or(self.end(), |next| next.start).min(range.end);
@@ -380,6 +395,16 @@ mod tests {
                 expected.map(|(position, _)| position).collect::<Vec<Position>>(),
                 "{slot} {start}..{end}"
             );
+        }
+    }
+
+    #[test]
+    fn origins_that_share_a_cache_entry_keep_their_own_slots() {
+        let mut log = Log::default();
+        let colliding = 1 + u32::try_from(CACHED_SLOTS).expect("the cache is small");
+        let origins = [(1, 1), (colliding, 1), (1, 2), (2, 1)].map(|(node, incarnation)| Origin { node, incarnation });
+        for _ in 0..2 {
+            assert_eq!(origins.map(|origin| log.slot(origin)), [0, 1, 2, 3]);
         }
     }
 

@@ -222,6 +222,8 @@ fn items(list: Option<Json<'_>>) -> Items<'_> {
 }
 
 /// Parses the origin and sequence number at the start of a list item.
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "most runs hold one or two values, so a message has many items")]
 fn read_entry(entry: &mut Items<'_>, sender: u64) -> Option<(Origin, u32)> {
     let node = u32::try_from(entry.next()?.as_u64()?).ok()?;
     let incarnation = sender.checked_add_signed(entry.next()?.as_i64()?).filter(|start| *start < INCARNATIONS_END)?;

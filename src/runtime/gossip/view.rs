@@ -37,5 +37,7 @@ pub(super) fn apply(log: &mut Log, range: Range<Position>, view: &mut impl View)
             }
         }
     }
-    without_effect.into_iter().for_each(|position| log.on_no_effect(position));
+    for position in &without_effect {
+        log.on_no_effect(*position);
+    }
 }
