@@ -4,59 +4,69 @@ use crate::time::{Duration, Time};
 
 /// Holds at most one deadline per event. Events with equal deadlines fire in the order of their `usize` values.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Deadlines<E>(Vec<Option<(Time, E)>>);
+pub(crate) struct Deadlines<E> {
+    /// The deadline of each event, indexed by the event's `usize` value.
+    entries: Vec<Option<(Time, E)>>,
+    /// The earliest deadline in `entries`. It is needed after every message, and a hub has two entries for each peer.
+    next: Option<Time>,
+}
 
 impl<E> Default for Deadlines<E> {
     fn default() -> Self {
-        Self(Vec::new())
+        Self { entries: Vec::new(), next: None }
     }
 }
 
 impl<E: Copy + Into<usize>> Deadlines<E> {
-    fn entry(&mut self, event: E) -> &mut Option<(Time, E)> {
-        let number = event.into();
-        if self.0.len() <= number {
-            self.0.resize(number + 1, None);
+    fn get(&self, event: E) -> Option<Time> {
+        self.entries.get(event.into())?.map(|(at, _)| at)
+    }
+
+    /// Replaces an event's deadline. Searches the table only if the previous deadline was the earliest.
+    fn replace(&mut self, event: E, at: Option<Time>) {
+        let (number, previous) = (event.into(), self.get(event));
+        if self.entries.len() <= number {
+            self.entries.resize(number + 1, None);
         }
-        &mut self.0[number]
+        self.entries[number] = at.map(|at| (at, event));
+        if at.is_some_and(|at| self.next.is_none_or(|next| at <= next)) {
+            self.next = at;
+        } else if previous == self.next {
+            self.next = self.entries.iter().flatten().map(|(at, _)| *at).min();
+        }
     }
 
     /// Schedules an event, replacing any previous deadline.
     pub(crate) fn set(&mut self, event: E, at: Time) {
-        *self.entry(event) = Some((at, event));
+        self.replace(event, Some(at));
     }
 
     /// Schedules an event no later than `at`, keeping an earlier deadline if there is one.
     pub(crate) fn by(&mut self, event: E, at: Time) {
-        let entry = self.entry(event);
-        if entry.is_none_or(|(due, _)| at < due) {
-            *entry = Some((at, event));
+        if self.get(event).is_none_or(|due| at < due) {
+            self.set(event, at);
         }
     }
 
     /// Cancels an event.
     pub(crate) fn clear(&mut self, event: E) {
-        *self.entry(event) = None;
+        self.replace(event, None);
     }
 
     /// Returns whether an event has a deadline.
     pub(crate) fn is_set(&self, event: E) -> bool {
-        self.0.get(event.into()).is_some_and(Option::is_some)
-    }
-
-    /// Returns the earliest deadline and its event.
-    fn first(&self) -> Option<(Time, E)> {
-        self.0.iter().flatten().min_by_key(|(at, _)| *at).copied()
+        self.get(event).is_some()
     }
 
     /// Returns the earliest deadline.
-    pub(crate) fn next(&self) -> Option<Time> {
-        self.first().map(|(at, _)| at)
+    pub(crate) const fn next(&self) -> Option<Time> {
+        self.next
     }
 
     /// Removes and returns the earliest event, if it is due.
     pub(crate) fn pop(&mut self, now: Time) -> Option<E> {
-        let (_, event) = self.first().filter(|(at, _)| *at <= now)?;
+        let next = self.next.filter(|next| *next <= now)?;
+        let (_, event) = *self.entries.iter().flatten().find(|(at, _)| *at == next).expect("`next` is in the table");
         self.clear(event);
         Some(event)
     }
@@ -96,6 +106,8 @@ impl Timers {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
 
     const fn ms(at: u64) -> Time {
@@ -117,6 +129,24 @@ mod tests {
         assert_eq!((deadlines.next(), due(&mut deadlines, 19)), (Some(ms(20)), nothing.clone()));
         deadlines.clear(0);
         assert_eq!((deadlines.is_set(0), due(&mut deadlines, 100)), (false, nothing));
+    }
+
+    proptest! {
+        #[test]
+        fn the_next_deadline_is_the_earliest_after_any_changes(
+            changes in prop::collection::vec((0..4, 0..5_usize, 0..6_u64), 0..100),
+        ) {
+            let mut deadlines = Deadlines::default();
+            for (change, event, at) in changes {
+                match change {
+                    0 => deadlines.set(event, ms(at)),
+                    1 => deadlines.by(event, ms(at)),
+                    2 => deadlines.clear(event),
+                    _ => _ = deadlines.pop(ms(at)),
+                }
+                prop_assert_eq!(deadlines.next(), (0..5).filter_map(|event| deadlines.get(event)).min());
+            }
+        }
     }
 
     #[test]
