@@ -84,6 +84,11 @@ impl Names {
     }
 
     fn find(&self, id: &str) -> Option<Peer> {
+        // Maelstrom lists the nodes as `n0`, `n1`, ..., so the number in an ID is usually the node's index.
+        let guess = id.strip_prefix('n').and_then(|number| number.parse().ok());
+        if let Some(index) = guess.filter(|index| *index < self.sorted.len() && self.ids.get(*index) == id.as_bytes()) {
+            return Some(Peer::at(index));
+        }
         let key_of = |index: &u32| sort_key(self.ids.get(*index as usize));
         let found = self.sorted.binary_search_by_key(&sort_key(id.as_bytes()), key_of).ok()?;
         Some(Peer::at(self.sorted[found] as usize))
@@ -122,4 +127,21 @@ pub(crate) fn escaped(id: &str) -> Vec<u8> {
     let mut text = Vec::new();
     write_str(&mut text, id);
     text[1..text.len() - 1].to_vec()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_found_whether_or_not_its_number_is_its_index() {
+        let ids = ["n2", "n1", "n01", "n6", "n0", "other"].map(Box::from);
+        let names = Names::new("n1", &ids);
+        for (index, id) in ids.iter().enumerate() {
+            assert_eq!(names.peer(id), Some(Peer::at(index)), "{id}");
+        }
+        for id in ["n3", "n7", "n+1", "n", "n99999999999999999999"] {
+            assert_eq!(names.peer(id), None, "{id}");
+        }
+    }
 }
