@@ -10,7 +10,7 @@ use crate::gossip::{Message, Replicated, Settings, Tick};
 use crate::node::{Node, NodeContext, ReplyTo};
 use crate::outbox::Outbox;
 use crate::storage::Stored;
-use crate::wire::{Decode, ErrorCode, Json, MAX_REPLY, REPLY_TOO_LARGE, Raw};
+use crate::wire::{Decode, ErrorCode, Json, MAX_REPLY, REPLY_TOO_LARGE};
 
 /// The message format of a set workload.
 pub trait Protocol: Debug {
@@ -85,8 +85,8 @@ impl<P: Protocol> Node for Set<P> {
             SetRequest::Add(value, reply_type) => {
                 self.text.clear();
                 value.write(&mut self.text);
-                match self.log.append(Raw(&self.text), out) {
-                    Ok(_) => out.reply(from, reply_type).end(),
+                match self.log.append_encoded(&self.text, out, |values, _, _| values.insert(&self.text)) {
+                    Ok(()) => out.reply(from, reply_type).end(),
                     Err(limit) => out.reply_error(from, ErrorCode::MALFORMED_REQUEST, limit.message()),
                 }
             }
