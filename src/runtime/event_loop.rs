@@ -9,11 +9,12 @@
 //! non-blocking, and a round trip costs three: poll, read and write. The loop returns to blocking reads when it has not
 //! needed to poll for a while. Input that cannot be polled, such as a file, gets one blocking read per wake-up, and
 //! deadlines are handled between reads. epoll timeouts are rounded up to whole milliseconds, so a timer can fire up to
-//! one millisecond late.
+//! one millisecond late. On Linux, a busy node waits for a timerfd instead of a timeout, which is cheaper.
 //!
 //! Line length is bounded by [`MAX_LINE`](crate::wire::MAX_LINE), the work per wake-up by [`READS_PER_WAKE`], and
 //! buffered output by [`PENDING_LIMIT`].
 
+mod alarm;
 mod input;
 mod nonblocking;
 mod output;
@@ -26,6 +27,7 @@ use crate::engine::StateMachine;
 use crate::outbox::REPLY_WITHIN;
 use crate::storage::Storage;
 use crate::time::Time;
+use alarm::Alarm;
 use input::Input;
 use mio::{Events, Poll, Token};
 use output::Output;
@@ -50,9 +52,10 @@ pub const READS_PER_WAKE: usize = 8;
 /// six system calls, so the delay keeps a node with occasional timers from switching on every request.
 const BLOCK_AFTER: Duration = Duration::from_millis(100);
 
-/// The mio tokens for stdin and stdout.
+/// The mio tokens for stdin, stdout and the alarm.
 const INPUT: Token = Token(0);
 const OUTPUT: Token = Token(1);
+const ALARM: Token = Token(2);
 
 /// Runs `machine` on stdin and stdout, and returns the exit code for the process.
 ///
@@ -111,6 +114,7 @@ pub fn serve<M: StateMachine>(input: BorrowedFd<'_>, output: BorrowedFd<'_>, mac
 struct EventLoop<'fd> {
     poll: Poll,
     events: Events,
+    alarm: Alarm,
     input: Input<'fd>,
     output: Output<'fd>,
     storage: Option<Storage>,
@@ -127,6 +131,7 @@ impl<'fd> EventLoop<'fd> {
         Ok(Self {
             poll: Poll::new()?,
             events: Events::with_capacity(4),
+            alarm: Alarm::default(),
             input: Input::open(input)?,
             output: Output::open(output)?,
             storage,
@@ -161,7 +166,8 @@ impl<'fd> EventLoop<'fd> {
         if may_read && self.output.is_blocked() {
             self.poll(Some(Duration::ZERO))?;
         } else if !may_read {
-            let timeout = deadline.map(|at| at.since(self.now()));
+            let now = || Time::ZERO + self.origin.elapsed();
+            let timeout = deadline.and_then(|at| self.alarm.timeout(at, now, self.poll.registry()));
             self.poll(timeout)?;
         }
         if may_read && self.input.blocks() { self.input.read(self.poll.registry()) } else { Ok(()) }
@@ -227,11 +233,15 @@ impl<'fd> EventLoop<'fd> {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(()),
             polled => polled?,
         }
+        if self.events.is_empty() {
+            self.alarm.on_timeout();
+        }
         for event in &self.events {
-            if event.token() == INPUT {
-                self.input.on_event(event);
-            } else {
-                self.output.on_writable();
+            match event.token() {
+                INPUT => self.input.on_event(event),
+                OUTPUT => self.output.on_writable(),
+                ALARM => self.alarm.on_ring(),
+                token => unreachable!("{token:?} was never registered"),
             }
         }
         Ok(())

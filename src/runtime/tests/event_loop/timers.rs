@@ -3,7 +3,7 @@
 use crate::event_loop::echo::{Echo, await_count, numbered_lines, serve};
 use crate::patience::{HANG_LIMIT, poll_until};
 use std::fs::File;
-use std::io::{self, Seek, Write};
+use std::io::{self, Read, Seek, Write};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -41,6 +41,25 @@ fn timers_fire_during_continuous_input() {
     while progress.ticks.load(Ordering::Relaxed) < 3 {
         assert!(start.elapsed() < HANG_LIMIT, "the input starves the timers");
         to.write_all(&lines).expect("write to the event loop");
+    }
+    drop(to);
+    served.finish();
+}
+
+#[test]
+fn timers_fire_after_each_burst_of_round_trips() {
+    let (input, mut to) = io::pipe().expect("a pipe is available");
+    let (mut from, output) = io::pipe().expect("a pipe is available");
+    let echo = Echo::ticking(30);
+    let progress = Arc::clone(&echo.progress);
+    let served = serve(input, output, echo);
+    for _ in 0..3 {
+        // This many waits for one deadline make the event loop set its alarm.
+        for _ in 0..100 {
+            to.write_all(b"x\n").expect("write to the event loop");
+            from.read_exact(&mut [0; 2]).expect("read the echo");
+        }
+        await_count(&progress.ticks, progress.ticks.load(Ordering::Relaxed) + 2);
     }
     drop(to);
     served.finish();
