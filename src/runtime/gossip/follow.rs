@@ -34,6 +34,11 @@ impl Replica {
         self.parent.is_none()
     }
 
+    /// Returns whether this replica has a parent and no peer follows it, not even a suspected one.
+    pub(super) fn is_leaf(&self) -> bool {
+        !self.is_hub() && self.links.iter().all(|link| link.follows != Some(self.me))
+    }
+
     /// Returns whether `peer` follows this replica. Node 0 assumes that a peer follows it until that peer's first
     /// message arrives.
     pub(super) fn is_follower(&self, peer: Peer) -> bool {

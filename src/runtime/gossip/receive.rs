@@ -269,6 +269,7 @@ impl Replica {
     pub(super) fn schedule_forwarding(&mut self, from: Option<Peer>, now: Time) {
         match self.parent.filter(|parent| Some(*parent) != from) {
             Some(parent) => self.on_lacking(parent, now),
+            None if self.is_leaf() => {}
             None => self.deadlines.by(Event::Round, self.next_round(now)),
         }
     }
@@ -332,7 +333,7 @@ impl Replica {
             self.deadlines.by(Event::Send(from), now);
         }
         if self.parent == Some(from) {
-            if self.peers().any(|peer| self.is_follower(peer)) {
+            if !self.is_leaf() && self.peers().any(|peer| self.is_follower(peer)) {
                 self.deadlines.by(Event::Round, now);
             }
             if has_gap {
