@@ -93,9 +93,10 @@ fn every_value_reaches_every_node_of_25() {
 
 #[test]
 fn the_built_in_node_gets_its_arguments() {
-    // With this much staleness, the nodes replicate nothing before the final reads.
+    // With this much staleness, the hub sends nothing before the final reads. Its values count as lost or as very
+    // late, depending on which node is read last.
     let run = Run::lasting(2, "-w broadcast --node-count 2 --rate 50 -- --max-staleness 3600s");
-    run.assert_verdict(false, 1);
+    assert!(run.count("/workload/lost-count") > 0 || run.count("/workload/stable-latencies/1") > 5000);
 }
 
 /// Asserts that a shortened challenge 3d needs at most `per_op` messages per operation. The first second costs more

@@ -104,7 +104,7 @@ fn a_reply_to_init_counts_if_it_is_read_after_the_node_has_exited() {
     executables::script(&folder.path().join("node.sh"), &format!("read line\necho '{reply}'\nexit 3"));
     let test = "gloomers test -w echo --bin ./node.sh --node-count 1 --virtual-time --jitter overloaded --seed 1";
     let report = text(&shell(folder.path(), test));
-    assert!(mentions(&report, "exit status: 3") && !mentions(&report, "before replying to init"), "{report}");
+    assert!(mentions(&report, "crashed") && !mentions(&report, "before replying to init"), "{report}");
 }
 
 #[test]

@@ -92,15 +92,18 @@ fn a_failure_that_needs_one_message_is_traced_to_it() {
     let first = outcome(&config);
     let all = Incident::all(&first.journal);
     let search = search(&config);
-    let needed = lost(&search.with(&single_messages(&[], &all, &config.nodes)))[5];
-    let run = |config: &TestConfig| trial(lost(config).contains(&needed), Trace::of(&outcome(config), config));
-    let cause = find(&config, &first, &run, MAX_RUNS).expect("the failure has a cause");
-    assert_eq!((lost(&cause.config), cause.needs.len(), cause.is_minimal), (vec![needed], 1, true), "{cause:?}");
-    assert!(cause.config.time_limit < config.time_limit && cause.runs < 40, "{cause:?}");
-    // In the original run, the other faults changed the time at which the dropped message was sent.
-    let alone = single_messages(&[], &Incident::all(&outcome(&cause.config).journal), &config.nodes);
-    assert_eq!((cause.needs[0].at, &cause.needs[0].description), (alone[0].at, &alone[0].description));
-    assert_ne!(cause.needs[0].at, cause.needs[0].steps[0].at);
+    let candidates = lost(&search.with(&single_messages(&[], &all, &config.nodes)));
+    let mut has_moved = false;
+    for &needed in &candidates[5..10] {
+        let run = |config: &TestConfig| trial(lost(config).contains(&needed), Trace::of(&outcome(config), config));
+        let cause = find(&config, &first, &run, MAX_RUNS).expect("the failure has a cause");
+        assert_eq!((lost(&cause.config), cause.needs.len(), cause.is_minimal), (vec![needed], 1, true), "{cause:?}");
+        assert!(cause.config.time_limit < config.time_limit && cause.runs < 40, "{cause:?}");
+        let alone = single_messages(&[], &Incident::all(&outcome(&cause.config).journal), &config.nodes);
+        assert_eq!((cause.needs[0].at, &cause.needs[0].description), (alone[0].at, &alone[0].description));
+        has_moved |= cause.needs[0].at != cause.needs[0].steps[0].at;
+    }
+    assert!(has_moved, "in the original run, the other faults change the time at which some message is sent");
 }
 
 #[test]

@@ -14,9 +14,8 @@ use crate::time::{Duration, Time};
 /// The interval between [audits](Replica::audit) while a neighbor has not confirmed that it knows this replica.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Minimum and maximum time for which a new replica waits to be contacted before its first audit. On an
-/// overloaded machine, Maelstrom can take well over a second to get from the setup to the first operation.
-const FIRST_AUDIT: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(15));
+/// Minimum and maximum time for which a new replica waits to be contacted before its first audit.
+const FIRST_AUDIT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
 
 /// A replica pings its parent after receiving nothing from it for this long. Otherwise, a replica with nothing to send
 /// would never notice that the parent is gone.
@@ -243,10 +242,10 @@ impl Replica {
 
     /// Returns how long a new replica with nothing to send waits before it contacts its peers. In a new cluster, the
     /// first round should arrive before the wait ends. A restarted replica cannot wait forever, because it has no
-    /// operations until it makes contact. In direct mode no round arrives that early, so a hub waits a little longer to
-    /// let its followers make contact first.
+    /// operations until it makes contact. A hub waits longer, to let its followers make contact first. On an overloaded
+    /// machine, the first operation can take over a second, and the hub's pings would hold up its first round.
     pub(super) fn first_audit(&self) -> Duration {
-        let later = if self.is_hub() && self.rounds.is_direct { self.reply_timeout() } else { Duration::ZERO };
+        let later = if self.is_hub() { FIRST_AUDIT.0 } else { Duration::ZERO };
         (self.rounds.max_period() * 2).clamp(FIRST_AUDIT.0, FIRST_AUDIT.1) + later
     }
 
@@ -267,8 +266,10 @@ impl Replica {
             if !link.has_echoed() || parent.is_some() && self.slots.is_none() {
                 self.deadlines.by(Event::Audit, now + AUDIT_INTERVAL);
                 // An exchange in progress with a neighbor ends in an acknowledgment or a timeout, so it needs no ping.
+                // A parent that has never been heard is pinged anyway, because a ping times out a period sooner.
                 let is_exchanging = link.inbound.is_unacknowledged() || link.outbound.is_unacked();
-                if !is_exchanging || !self.is_neighbor(peer) {
+                let is_silent = parent.is_some() && link.inbound.heard().is_none();
+                if !is_exchanging || is_silent || !self.is_neighbor(peer) {
                     self.ask(peer, now);
                 }
             }

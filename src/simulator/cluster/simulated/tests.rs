@@ -28,9 +28,13 @@ fn lines(cluster: &mut SimulatedCluster, until: Time) -> Vec<String> {
 
 /// Returns a cluster whose only node has replied to `init` and whose clock reads 1 ms.
 fn started() -> SimulatedCluster {
+    started_with(INIT)
+}
+
+fn started_with(init: &[u8]) -> SimulatedCluster {
     let mut cluster = SimulatedCluster::of::<Broadcast>(1, 1, &<Broadcast as Node>::Options::default());
     cluster.start(0).expect("the node starts");
-    cluster.deliver(0, INIT);
+    cluster.deliver(0, init);
     assert_eq!(lines(&mut cluster, Time::from_millis(1)).len(), 1);
     cluster
 }
@@ -122,8 +126,9 @@ fn a_node_with_a_full_disk_replies_with_an_error_and_exits() {
 
 #[test]
 fn timers_fire_late_on_a_slow_node_and_early_on_a_fast_clock() {
+    let as_follower = String::from_utf8_lossy(INIT).replace(r#""n0","n1""#, r#""n1","n0""#);
     let first_message_at = |prepare: fn(&mut SimulatedCluster)| {
-        let mut cluster = started();
+        let mut cluster = started_with(as_follower.as_bytes());
         prepare(&mut cluster);
         // The node sets one timer until its peers are registered, then another for its first message to them.
         lines(&mut cluster, Time::from_millis(400));
