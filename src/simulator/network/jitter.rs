@@ -165,9 +165,9 @@ impl Delays {
         if let Self(Some(source)) = self
             && let Some(reading) = &source.profile.reading
         {
-            let next_line = if reader.lines <= COLD_LINES { reading.next_cold_line } else { reading.next_line };
+            let in_burst = if reader.lines <= COLD_LINES { reading.within_cold_burst } else { reading.within_burst };
             reader.busy_until =
-                source.postpone(reader.busy_until, if is_idle { reading.first_line } else { next_line });
+                source.postpone(reader.busy_until, if is_idle { reading.after_waiting } else { in_burst });
         }
         reader.busy_until
     }

@@ -32,11 +32,11 @@ pub(super) struct Stalls {
 #[derive(Debug)]
 pub(super) struct Reading {
     /// The time until the thread reads a line that it was waiting for.
-    pub first_line: &'static Quantiles,
+    pub after_waiting: &'static Quantiles,
     /// The time between two lines of a burst.
-    pub next_line: &'static Quantiles,
-    /// Replaces `next_line` for a node's first [`COLD_LINES`] lines.
-    pub next_cold_line: &'static Quantiles,
+    pub within_burst: &'static Quantiles,
+    /// Replaces `within_burst` for a node's first [`COLD_LINES`] lines.
+    pub within_cold_burst: &'static Quantiles,
 }
 
 /// In the journals of an overloaded machine, about this many of a hub's first lines are read more slowly than the rest,
@@ -146,7 +146,7 @@ pub(super) const OVERLOADED: Profile = Profile {
     delivery_when_running: &[(0, 10), (5_000, 80), (9_000, 290), (9_500, 860), (9_900, 12_500), (ALL, 36_000)],
     waking: &[(0, 100), (5_000, 240), (9_000, 610), (9_500, 960), (9_900, 4_400), (ALL, 16_000)],
     reading: Some(Reading {
-        first_line: &[
+        after_waiting: &[
             (0, 10),
             (5_000, 80),
             (8_000, 400),
@@ -155,8 +155,8 @@ pub(super) const OVERLOADED: Profile = Profile {
             (9_900, 11_000),
             (ALL, 30_000),
         ],
-        next_line: &[(0, 30), (5_000, 100), (9_000, 200), (9_500, 1_700), (9_900, 10_300), (ALL, 19_000)],
-        next_cold_line: &[
+        within_burst: &[(0, 30), (5_000, 100), (9_000, 200), (9_500, 1_700), (9_900, 10_300), (ALL, 19_000)],
+        within_cold_burst: &[
             (0, 80),
             (5_000, 170),
             (8_500, 400),
