@@ -7,7 +7,6 @@
 
 mod budget;
 mod captures;
-mod classes;
 mod clocks;
 mod contents;
 mod cores;
@@ -20,6 +19,7 @@ mod file_calls;
 mod file_status;
 mod filter;
 mod futex;
+mod handlers;
 mod identity;
 mod inspection;
 mod interfaces;
@@ -48,6 +48,7 @@ mod sockets;
 mod spins;
 mod stalls;
 mod switches;
+mod syscalls;
 mod system;
 mod timerfds;
 mod timers;

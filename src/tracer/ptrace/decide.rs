@@ -2,12 +2,14 @@
 
 use std::io;
 
-use super::interfaces::INTERFACE_REQUESTS;
+use rustix::io::Errno;
+
+use super::Tracer;
 use super::process::{Decision, OnTimeout, Parked, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
-use super::registers::{Call, calls};
-use super::{Tracer, path_calls};
+use super::registers::Call;
+use super::syscalls::{self, Support};
 use crate::kernel::descriptors::WakeReason;
-use crate::kernel::polling::{FREE_POLLS, FREE_READS, Polling};
+use crate::kernel::polling::{FREE_POLLS, Polling};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// The options and ID types of `waitid`.
@@ -19,163 +21,33 @@ const P_PIDFD: u64 = 3;
 impl Tracer {
     /// Decides how to handle the system call that a thread is about to enter.
     pub(super) fn decide(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        let Thread { process, node, .. } = self.threads[thread];
-        if let Some(decision) = self.machine_call(thread, call)? {
-            return Ok(decision);
+        let Some(row) = syscalls::find(call.number) else { return Ok(self.refuse_missing(thread, call)) };
+        for special_case in row.special_cases {
+            if let Some(decision) = special_case(self, thread, call)? {
+                return Ok(decision);
+            }
         }
-        Ok(match call.number {
-            libc::SYS_futex => return self.futex(thread, call),
-            libc::SYS_read
-            | libc::SYS_readv
-            | libc::SYS_recvfrom
-            | libc::SYS_recvmsg
-            | libc::SYS_recvmmsg
-            | libc::SYS_accept
-            | libc::SYS_accept4 => return self.read_call(thread, call),
-            calls::SYS_epoll_wait | libc::SYS_epoll_pwait | libc::SYS_epoll_pwait2 => {
-                return self.epoll_call(thread, call);
-            }
-            calls::SYS_poll | libc::SYS_ppoll => return self.poll_call(thread, call),
-            calls::SYS_select | libc::SYS_pselect6 => return self.select_call(thread, call),
-            libc::SYS_nanosleep | libc::SYS_clock_nanosleep => return self.sleep_call(thread, call),
-            libc::SYS_clock_gettime
-            | libc::SYS_gettimeofday
-            | calls::SYS_time
-            | libc::SYS_times
-            | libc::SYS_getrusage
-            | libc::SYS_sysinfo => return self.clock_call(thread, call),
-            libc::SYS_pread64 | libc::SYS_preadv | libc::SYS_preadv2 => return self.read_at_call(thread, call),
-            libc::SYS_adjtimex | libc::SYS_clock_adjtime => return self.adjust_call(thread, call),
-            libc::SYS_clock_settime | libc::SYS_settimeofday => Decision::Return(-i64::from(libc::EPERM)),
-            libc::SYS_sched_yield => self.back_off(thread, FREE_READS, Decision::Yield),
-            libc::SYS_wait4 | libc::SYS_waitid => self.wait_call(thread, call),
-            calls::SYS_pause | libc::SYS_rt_sigsuspend | libc::SYS_rt_sigtimedwait => {
-                return self.await_signal(thread, call);
-            }
-            libc::SYS_restart_syscall => self.restart(thread),
-            libc::SYS_getrandom => Decision::Return(self.fill_random(thread, call.arguments[0], call.arguments[1])?),
-            libc::SYS_socket
-            | libc::SYS_bind
-            | libc::SYS_listen
-            | libc::SYS_shutdown
-            | libc::SYS_connect
-            | libc::SYS_getsockname
-            | libc::SYS_getpeername
-            | libc::SYS_getsockopt
-            | libc::SYS_setsockopt
-            | libc::SYS_ioctl => return self.socket_call(thread, call),
-            libc::SYS_write | libc::SYS_writev | libc::SYS_sendto | libc::SYS_sendmsg | libc::SYS_sendmmsg => {
-                return self.send_call(thread, call);
-            }
-            libc::SYS_io_uring_setup => {
-                self.nodes[node].missed = Some("io_uring");
-                Decision::Return(-i64::from(libc::ENOSYS))
-            }
-            libc::SYS_ptrace => {
-                self.nondeterminism
-                    .refused(&self.names[node], "tried to use ptrace, which is unavailable in virtual time");
-                Decision::Return(-i64::from(libc::EPERM))
-            }
-            libc::SYS_getcpu => {
-                for address in &call.arguments[..2] {
-                    if *address != 0 {
-                        self.processes[process].memory.write(*address, &[0; 4])?;
-                    }
-                }
-                Decision::Return(0)
-            }
-            libc::SYS_sched_getaffinity if call.arguments[1] >= 8 => {
-                let cpus = u64::MAX >> (64 - self.switches.cpus);
-                self.processes[process].memory.write(call.arguments[2], &cpus.to_ne_bytes())?;
-                Decision::Return(8)
-            }
-            libc::SYS_sched_setaffinity => Decision::Return(0),
-            calls::SYS_alarm | libc::SYS_setitimer | libc::SYS_getitimer => return self.alarm_call(thread, call),
-            libc::SYS_timer_create
-            | libc::SYS_timer_settime
-            | libc::SYS_timer_gettime
-            | libc::SYS_timer_getoverrun
-            | libc::SYS_timer_delete => return self.timer_call(thread, call),
-            libc::SYS_timerfd_settime | libc::SYS_timerfd_gettime => return self.timerfd_call(thread, call),
-            libc::SYS_kill
-            | libc::SYS_tkill
-            | libc::SYS_tgkill
-            | libc::SYS_rt_sigqueueinfo
-            | libc::SYS_rt_tgsigqueueinfo
-            | libc::SYS_pidfd_send_signal => return self.kill_call(thread, call),
-            libc::SYS_pwrite64 | libc::SYS_pwritev | libc::SYS_pwritev2 => return self.write_call(thread, call),
-            libc::SYS_sync | libc::SYS_syncfs | libc::SYS_msync | libc::SYS_fsync | libc::SYS_fdatasync => {
-                return self.sync_call(thread, call);
-            }
-            calls::SYS_dup2 | libc::SYS_dup3 => return self.redirect_call(thread, call),
-            libc::SYS_fcntl => return self.fcntl_call(thread, call),
-            calls::SYS_signalfd | libc::SYS_signalfd4 => {
-                self.nodes[node].reads_signals = true;
-                Decision::Pass
-            }
-            // The C library makes this call after all libraries are loaded and before their code runs.
-            libc::SYS_set_tid_address => {
-                self.replace_loaded_device(process);
-                self.pid_call(thread, call)
-            }
-            _ => self.pid_call(thread, call),
-        })
+        match row.support {
+            Support::Handled(handler) | Support::Refused(handler) => handler(self, thread, call),
+            Support::Noted => Ok(Decision::noted(row.remark)),
+            Support::Missing => Ok(self.refuse_missing(thread, call)),
+            // Only a filter that the program has installed itself traps these calls.
+            Support::Untrapped | Support::Harmless | Support::NotedIfItBlocks => Ok(Decision::Pass),
+            Support::Fails(errno) => Ok(Decision::Return(-i64::from(errno))),
+        }
     }
 
-    /// Handles the system calls that concern the node's own files, name and interfaces. Returns `None` for others.
-    fn machine_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
-        if let Some((paths, effect)) = path_calls::of(call.number) {
-            return self.path_call(thread, call, paths, effect).map(Some);
-        }
-        Ok(Some(match call.number {
-            libc::SYS_fstat | libc::SYS_fstatfs => self.descriptor_status_call(thread, call),
-            libc::SYS_getcwd => self.getcwd_call(thread, call)?,
-            libc::SYS_getdents64 => self.list_call(thread, call)?,
-            libc::SYS_ftruncate | libc::SYS_fallocate => self.resize_call(thread, call)?,
-            libc::SYS_mmap => self.map_call(thread, call)?,
-            libc::SYS_uname => self.uname_call(thread, call)?,
-            libc::SYS_sethostname => Decision::Return(-i64::from(libc::EPERM)),
-            libc::SYS_ioctl if INTERFACE_REQUESTS.contains(&(call.arguments[1] as u32)) => {
-                self.interface_call(thread, call)?
-            }
-            libc::SYS_capget | libc::SYS_capset => self.capability_call(thread, call)?,
-            libc::SYS_shmget | libc::SYS_semget | libc::SYS_msgget => {
-                self.nondeterminism.shares_ipc(&self.names[self.threads[thread].node]);
-                Decision::Pass
-            }
-            libc::SYS_bind | libc::SYS_connect if !self.sandbox.has_namespaces() => {
-                return self.redirect_socket_path(thread, call).map(|()| None);
-            }
-            libc::SYS_readv | libc::SYS_pread64 | libc::SYS_preadv | libc::SYS_preadv2 => {
-                return self.failed_read(thread, call);
-            }
-            libc::SYS_read => {
-                return self
-                    .failed_read(thread, call)?
-                    .map_or_else(|| self.netlink_call(thread, call), |it| Ok(Some(it)));
-            }
-            libc::SYS_socket
-            | libc::SYS_write
-            | libc::SYS_sendto
-            | libc::SYS_sendmsg
-            | libc::SYS_recvfrom
-            | libc::SYS_recvmsg => {
-                return self.netlink_call(thread, call);
-            }
-            _ => return Ok(None),
-        }))
+    fn refuse_missing(&mut self, thread: ThreadId, call: &Call) -> Decision {
+        let remark = "It failed with ENOSYS, as on an older kernel; if this matters, run it without --virtual-time";
+        self.nondeterminism.unsimulated(&self.names[self.threads[thread].node], call.number, remark);
+        Decision::failure(Errno::NOSYS)
     }
 
-    /// Handles `restart_syscall`, which resumes a call that a signal interrupted.
-    fn restart(&mut self, thread: ThreadId) -> Decision {
-        match self.threads[thread].interrupted.take() {
-            Some(Parked { waiting: Waiting::Futex(waiter), .. }) if !self.can_restart(&waiter, thread) => {
-                Decision::Return(-i64::from(libc::EAGAIN))
-            }
-            Some(Parked { waiting, due, on_timeout, mask, .. }) => {
-                Decision::Park(waiting, due.map(|due| due.node_time), on_timeout, mask)
-            }
-            None => Decision::Pass,
+    /// Notes a call that has succeeded or timed out. Any other call has had no effect.
+    pub(super) fn on_noted_call_end(&mut self, thread: ThreadId, remark: &'static str, result: i64) {
+        if result >= 0 || [libc::EAGAIN, libc::ETIMEDOUT].contains(&(-result as i32)) {
+            let Thread { node, last_call, .. } = self.threads[thread];
+            self.nondeterminism.unsimulated(&self.names[node], last_call, remark);
         }
     }
 
@@ -198,7 +70,7 @@ impl Tracer {
     }
 
     /// Handles `wait4` and `waitid`.
-    fn wait_call(&mut self, thread: ThreadId, call: &Call) -> Decision {
+    pub(super) fn wait_call(&mut self, thread: ThreadId, call: &Call) -> Decision {
         let process = self.threads[thread].process;
         let is_wait4 = call.number == libc::SYS_wait4;
         let options = call.arguments[if is_wait4 { 2 } else { 3 }];

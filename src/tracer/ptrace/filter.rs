@@ -4,10 +4,8 @@ use std::sync::OnceLock;
 
 use libc::sock_filter;
 
-use super::classes::{self, Class};
-use super::interfaces::INTERFACE_REQUESTS;
-use super::registers::{self, calls};
-use super::{pids, system};
+use super::syscalls::{self, Support, Syscall, Test, Trap};
+use super::{registers, system};
 
 /// Offsets in `seccomp_data`.
 const NUMBER: u32 = 0;
@@ -16,8 +14,10 @@ const ADDRESS: u32 = 8;
 /// The offset of the first argument. Each argument takes two 32-bit words, the low one first.
 const ARGUMENTS: u32 = 16;
 
-/// The filter action for unsupported system calls.
-const MISSING: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned();
+const TRAP: u32 = libc::SECCOMP_RET_TRACE;
+const ALLOW: u32 = libc::SECCOMP_RET_ALLOW;
+/// The action for the calls of another architecture, whose numbers the tracer would misread.
+const FOREIGN: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned();
 
 /// The system calls with which programs write their messages.
 pub(super) const WRITES: [libc::c_long; 2] = [libc::SYS_write, libc::SYS_writev];
@@ -35,92 +35,117 @@ pub(super) enum Base {
     Plain,
 }
 
-/// Returns a filter. If `is_observed` is set, it also traps all remaining writes to stdout. If `shares_host` is set, it
-/// also traps the calls in [`Class::Shared`].
-pub(super) fn of(base: Base, is_observed: bool, shares_host: bool) -> &'static [sock_filter] {
-    static FILTERS: [OnceLock<Vec<sock_filter>>; 12] = [const { OnceLock::new() }; 12];
-    FILTERS[4 * base as usize + 2 * usize::from(is_observed) + usize::from(shares_host)].get_or_init(|| {
-        let mut exceptions = shares_host.then(execve_rule).unwrap_or_default();
-        if !matches!(base, Base::Disk) {
-            let also = if matches!(base, Base::Plain) { 2 } else { 1 };
-            exceptions.extend(is_observed.then(|| observed_rule(libc::SYS_write)).into_iter().flatten());
-            exceptions.extend(by_arguments(libc::SYS_write, &[load(argument(0)), is(1, 2, 0), is(also, 1, 0)]));
-            for call in [calls::SYS_dup2, libc::SYS_dup3].into_iter().filter(|call| *call >= 0) {
-                exceptions.extend(by_arguments(call, &[load(argument(1)), is(1, 1, 0), is(also, 0, 1)]));
-            }
+impl Base {
+    /// Returns the file descriptors to which `write` is not trapped.
+    const fn outputs(self) -> &'static [u32] {
+        match self {
+            Self::Disk => &[],
+            Self::Pace => &[1],
+            Self::Plain => &[1, 2],
         }
-        filter(&exceptions, shares_host)
+    }
+}
+
+/// The properties of a run that determine its filter.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Settings {
+    pub(super) base: Base,
+    /// Whether the remaining writes to stdout are trapped too, for the observer.
+    pub(super) is_observed: bool,
+    /// Whether the system lacks namespaces. See [`Trap::SharedHost`].
+    pub(super) shares_host: bool,
+}
+
+/// Returns the filter for a run.
+pub(super) fn of(settings: Settings) -> &'static [sock_filter] {
+    static FILTERS: [OnceLock<Vec<sock_filter>>; 12] = [const { OnceLock::new() }; 12];
+    let Settings { base, is_observed, shares_host } = settings;
+    FILTERS[4 * base as usize + 2 * usize::from(is_observed) + usize::from(shares_host)].get_or_init(|| {
+        let rows = syscalls::by_number().iter().chain([&None]);
+        let mut rules: Vec<_> = (0..).zip(rows).map(|(number, row)| (number, rule(number, *row, settings))).collect();
+        let fields = |it: &sock_filter| (it.code, it.jt, it.jf, it.k);
+        rules.dedup_by(|(_, next), (_, last)| next.iter().map(fields).eq(last.iter().map(fields)));
+        let head = vec![load(ARCHITECTURE), is(registers::ARCHITECTURE, 1, 0), end(FOREIGN), load(NUMBER)];
+        [head, choose(&rules)].concat()
     })
 }
 
 /// Returns a filter that traps `write` to stdout and stderr, to be installed on top of the first filter.
 pub(super) fn for_stdout() -> Vec<sock_filter> {
-    let rule = by_arguments(libc::SYS_write, &[load(argument(0)), is(1, 1, 0), is(2, 0, 1)]);
-    [&[load(NUMBER)], &rule[..], &[end(libc::SECCOMP_RET_ALLOW)]].concat()
+    let rule = end_if(TRAP, &[Test::Is(0, &[1, 2])], Base::Plain);
+    let write = u32::try_from(libc::SYS_write).expect("system call numbers are small");
+    [vec![load(NUMBER), is(write, 0, distance(rule.len()))], rule, vec![end(ALLOW)]].concat()
 }
 
-/// Traps a call for the observer if it writes to stdout. Other calls go on to the next rule.
-fn observed_rule(call: libc::c_long) -> [sock_filter; 5] {
-    let call = u32::try_from(call).expect("system call numbers are small");
-    [is(call, 0, 4), load(argument(0)), is(1, 0, 1), end(libc::SECCOMP_RET_TRACE | OBSERVED_ONLY), load(NUMBER)]
+/// Builds the instructions that decide about one system call.
+fn rule(number: u32, row: Option<&Syscall>, settings: Settings) -> Vec<sock_filter> {
+    let Some(row) = row else { return vec![end(TRAP)] };
+    if let Support::Fails(errno) = row.support {
+        return vec![end(libc::SECCOMP_RET_ERRNO | errno.cast_unsigned())];
+    }
+    let mut rule = if i64::from(number) == libc::SYS_execve { allow_first_execve() } else { Vec::new() };
+    match row.trap {
+        Trap::Always => rule.push(end(TRAP)),
+        Trap::SharedHost if settings.shares_host => rule.push(end(TRAP)),
+        Trap::Never | Trap::SharedHost => rule.push(end(ALLOW)),
+        Trap::If(cases) => {
+            rule.extend(cases.iter().flat_map(|tests| end_if(TRAP, tests, settings.base)));
+            if settings.is_observed && WRITES.contains(&number.into()) {
+                rule.extend(end_if(TRAP | OBSERVED_ONLY, &[Test::Is(0, &[1])], settings.base));
+            }
+            rule.push(end(ALLOW));
+        }
+    }
+    rule
 }
 
-/// Builds a filter that checks `exceptions` first and handles all other calls by class.
-fn filter(exceptions: &[sock_filter], shares_host: bool) -> Vec<sock_filter> {
-    let mut filter = vec![load(ARCHITECTURE), is(registers::ARCHITECTURE, 1, 0), end(MISSING), load(NUMBER)];
-    filter.extend(exceptions);
-    filter.extend(ioctl_rule());
-    filter.extend(fcntl_rule());
-    filter.extend(mmap_rule());
-    filter.extend(choose(&ranges(shares_host)));
-    filter
+/// Builds instructions that return `action` if all `tests` hold, and otherwise continue after their end.
+fn end_if(action: u32, tests: &[Test], base: Base) -> Vec<sock_filter> {
+    tests.iter().rfold(vec![end(action)], |rest, test| [check(*test, distance(rest.len()), base), rest].concat())
 }
 
-/// Builds a rule for one system call. The call is trapped if `tests` fall through, and allowed if they jump over the
-/// instruction that follows them.
-fn by_arguments(call: libc::c_long, tests: &[sock_filter]) -> Vec<sock_filter> {
-    let length = u8::try_from(tests.len() + 2).expect("a rule has few instructions");
-    let head = [is(u32::try_from(call).expect("system call numbers are small"), 0, length)];
-    [&head, tests, &[end(libc::SECCOMP_RET_TRACE), end(libc::SECCOMP_RET_ALLOW)]].concat()
+/// Builds instructions that continue after their end if `test` holds, and otherwise skip `rest` more instructions.
+fn check(test: Test, rest: u8, base: Base) -> Vec<sock_filter> {
+    let is_among = |index, values: &[u32], wanted: bool| {
+        let (if_found, otherwise) = if wanted { (0, rest) } else { (rest, 0) };
+        let comparisons = (1..=distance(values.len())).rev().zip(values);
+        let comparisons = comparisons.map(|(left, value)| is(*value, left + if_found, 0));
+        [load(argument(index))].into_iter().chain(comparisons).chain([jump(otherwise.into())]).collect()
+    };
+    let has = |bits: i32, if_true, if_false| {
+        instruction(libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K, if_true, if_false, bits.cast_unsigned())
+    };
+    match test {
+        Test::Is(index, values) => is_among(index, values, true),
+        Test::IsOutput(index) => is_among(index, base.outputs(), true),
+        Test::IsNotOutput(index) => is_among(index, base.outputs(), false),
+        Test::Within(index, first, last) => {
+            vec![load(argument(index)), is_at_least(first, 0, rest + 1), is_at_least(last + 1, rest, 0)]
+        }
+        Test::HasAny(index, bits) => vec![load(argument(index)), has(bits, 0, rest)],
+        Test::Lacks(index, bits) => vec![load(argument(index)), has(bits, rest, 0)],
+        Test::IsNotNull(index) => vec![load(argument(index)), is(0, 0, 2), load(argument(index) + 4), is(0, rest, 0)],
+    }
 }
 
-/// Traps `ioctl` only for the requests that ask how much data a socket has queued, or that concern network interfaces.
-fn ioctl_rule() -> Vec<sock_filter> {
-    let [input, output] =
-        [libc::FIONREAD, libc::TIOCOUTQ].map(|request| u32::try_from(request).expect("requests have 32 bits"));
-    let (first, last) = INTERFACE_REQUESTS.into_inner();
-    let tests =
-        [load(argument(1)), is(input, 3, 0), is(output, 2, 0), is_at_least(first, 0, 2), is_at_least(last + 1, 1, 0)];
-    by_arguments(libc::SYS_ioctl, &tests)
-}
-
-/// Traps `fcntl` only for the commands that involve a PID.
-fn fcntl_rule() -> Vec<sock_filter> {
-    let commands =
-        (0..).zip(pids::COMMANDS).map(|(left, command)| is(command.cast_unsigned(), left, u8::from(left == 0)));
-    let mut tests: Vec<_> = commands.chain([load(argument(1))]).collect();
-    tests.reverse();
-    by_arguments(libc::SYS_fcntl, &tests)
-}
-
-/// Traps `mmap` only if the mapping is shared and writable.
-fn mmap_rule() -> Vec<sock_filter> {
-    let has =
-        |flag: i32, if_not| instruction(libc::BPF_JMP | libc::BPF_JSET | libc::BPF_K, 0, if_not, flag.cast_unsigned());
-    by_arguments(
-        libc::SYS_mmap,
-        &[load(argument(3)), has(libc::MAP_SHARED, 3), load(argument(2)), has(libc::PROT_WRITE, 1)],
-    )
-}
-
-/// Traps `execve`, except for the call with which the node's own program is started. That call comes before the tracer
-/// can handle traps. It is recognized by its address, which is in this process's C library.
-fn execve_rule() -> Vec<sock_filter> {
+/// Allows the `execve` with which the node's own program is started, because it comes before the tracer can handle
+/// traps. That call is recognized by its address, which is in this process's C library.
+fn allow_first_execve() -> Vec<sock_filter> {
     const MAX_DISTANCE: u32 = 1 << 16;
     let (high, low) = ((system::execve_address() >> 32) as u32, system::execve_address() as u32);
-    let (first, end) = (low.saturating_sub(MAX_DISTANCE), low.saturating_add(MAX_DISTANCE));
-    let tests = [load(ADDRESS + 4), is(high, 0, 3), load(ADDRESS), is_at_least(first, 0, 1), is_at_least(end, 0, 1)];
-    by_arguments(libc::SYS_execve, &tests)
+    let (first, last) = (low.saturating_sub(MAX_DISTANCE), low.saturating_add(MAX_DISTANCE));
+    vec![
+        load(ADDRESS + 4),
+        is(high, 0, 4),
+        load(ADDRESS),
+        is_at_least(first, 0, 2),
+        is_at_least(last, 1, 0),
+        end(ALLOW),
+    ]
+}
+
+fn distance(instructions: usize) -> u8 {
+    u8::try_from(instructions).expect("a rule has few instructions")
 }
 
 const fn argument(index: u32) -> u32 {
@@ -135,54 +160,22 @@ fn is_at_least(value: u32, if_true: u8, if_false: u8) -> sock_filter {
     instruction(libc::BPF_JMP | libc::BPF_JGE | libc::BPF_K, if_true, if_false, value)
 }
 
-/// Returns the filter action for a class.
-fn action(class: Class, shares_host: bool) -> u32 {
-    match class {
-        Class::Shared if shares_host => libc::SECCOMP_RET_TRACE,
-        Class::Waits | Class::Time | Class::Random | Class::Pids | Class::Files | Class::Machine | Class::Disk => {
-            libc::SECCOMP_RET_TRACE
-        }
-        Class::Untrapped | Class::Shared | Class::Harmless => libc::SECCOMP_RET_ALLOW,
-        Class::Missing => MISSING,
+/// Builds a binary search that runs the rule for the loaded system call number. Each rule applies from its number up to
+/// the number of the next rule.
+fn choose(rules: &[(u32, Vec<sock_filter>)]) -> Vec<sock_filter> {
+    if let [(_, rule)] = rules {
+        return rule.clone();
     }
-}
-
-/// Returns the ranges of system call numbers that share an action, as pairs of the first number and the action.
-fn ranges(shares_host: bool) -> Vec<(u32, u32)> {
-    let mut ranges = vec![(0, MISSING)];
-    let mut expected = 0;
-    for (number, class) in classes::all() {
-        let number = u32::try_from(number).expect("system call numbers are small");
-        if number > expected {
-            ranges.push((expected, MISSING));
-        }
-        ranges.push((number, action(class, shares_host)));
-        expected = number + 1;
-    }
-    ranges.push((expected, MISSING));
-    ranges.dedup_by(|next, last| {
-        // If two ranges start at the same number, the later one wins.
-        let is_same = next.0 == last.0;
-        if is_same {
-            *last = *next;
-        }
-        is_same || next.1 == last.1
-    });
-    ranges
-}
-
-/// Builds a binary search over `ranges` that returns the action for the loaded system call number.
-fn choose(ranges: &[(u32, u32)]) -> Vec<sock_filter> {
-    if let [(_, action)] = ranges {
-        return vec![end(*action)];
-    }
-    let (low, high) = ranges.split_at(ranges.len() / 2);
+    let (low, high) = rules.split_at(rules.len() / 2);
     let above = high[0].0;
     let (low, high) = (choose(low), choose(high));
     // Conditional jumps have only 8-bit offsets, so an unconditional jump covers the distance.
     let far = u32::try_from(low.len()).expect("a filter has few instructions");
-    let jumps = [is_at_least(above, 0, 1), instruction(libc::BPF_JMP | libc::BPF_JA, 0, 0, far)];
-    jumps.into_iter().chain(low).chain(high).collect()
+    [vec![is_at_least(above, 0, 1), jump(far)], low, high].concat()
+}
+
+fn jump(distance: u32) -> sock_filter {
+    instruction(libc::BPF_JMP | libc::BPF_JA, 0, 0, distance)
 }
 
 fn load(offset: u32) -> sock_filter {
@@ -200,10 +193,16 @@ fn instruction(code: u32, if_true: u8, if_false: u8, operand: u32) -> sock_filte
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ptrace::interfaces::INTERFACE_REQUESTS;
+    use crate::ptrace::pids;
+
+    fn filter(base: Base, is_observed: bool) -> &'static [sock_filter] {
+        of(Settings { base, is_observed, shares_host: false })
+    }
 
     /// Interprets the default filter as the kernel would, and returns its action.
     fn run(architecture: u32, number: u32, arguments: [i64; 6]) -> u32 {
-        run_filter(of(Base::Plain, false, false), architecture, number, arguments)
+        run_filter(filter(Base::Plain, false), architecture, number, arguments)
     }
 
     #[expect(clippy::cast_sign_loss, reason = "BPF loads arguments as unsigned 32-bit halves")]
@@ -218,6 +217,7 @@ mod tests {
                     value = match k {
                         NUMBER => number,
                         ARCHITECTURE => architecture,
+                        ADDRESS..ARGUMENTS => 0,
                         _ => (arguments[(k - ARGUMENTS) as usize / 8] >> (k % 8 * 8)) as u32,
                     };
                 }
@@ -232,18 +232,22 @@ mod tests {
     }
 
     #[test]
-    fn each_call_gets_the_action_of_its_class_and_unknown_calls_fail() {
-        let classes = classes::all();
+    fn each_call_gets_the_action_of_its_row_and_unknown_calls_are_trapped() {
         // System call numbers in the x32 ABI have bit 30 set.
         for number in (0..1_000).chain([0x4000_0000, 0x4000_0001, u32::MAX]) {
-            let expected = classes.get(&i64::from(number)).map_or(MISSING, |class| action(*class, false));
-            assert_eq!(
-                run(registers::ARCHITECTURE, number, [0, libc::F_GETLK.into(), 0, 0, 0, 0]),
-                expected,
-                "call {number}"
-            );
+            for shares_host in [false, true] {
+                let expected = match syscalls::find(number.into()).map(|row| (row.support, row.trap)) {
+                    Some((Support::Fails(errno), _)) => libc::SECCOMP_RET_ERRNO | errno.cast_unsigned(),
+                    Some((_, Trap::If(_))) => continue,
+                    Some((_, Trap::SharedHost)) if shares_host => TRAP,
+                    Some((_, Trap::Never | Trap::SharedHost)) => ALLOW,
+                    Some((_, Trap::Always)) | None => TRAP,
+                };
+                let filter = of(Settings { base: Base::Plain, is_observed: false, shares_host });
+                assert_eq!(run_filter(filter, registers::ARCHITECTURE, number, [0; 6]), expected, "call {number}");
+            }
         }
-        assert_eq!(run(registers::ARCHITECTURE ^ 1, 0, [0; 6]), MISSING, "a call of another architecture");
+        assert_eq!(run(registers::ARCHITECTURE ^ 1, 0, [0; 6]), FOREIGN, "a call of another architecture");
     }
 
     #[test]
@@ -252,7 +256,7 @@ mod tests {
         for (base, expected) in
             [(Base::Disk, [true; 3]), (Base::Pace, [false, true, true]), (Base::Plain, [false, false, true])]
         {
-            let filter = of(base, false, false);
+            let filter = filter(base, false);
             let action = |descriptor| run_filter(filter, registers::ARCHITECTURE, write, [descriptor, 0, 0, 0, 0, 0]);
             assert_eq!([1, 2, 3].map(|descriptor| action(descriptor) == libc::SECCOMP_RET_TRACE), expected);
         }
@@ -263,7 +267,7 @@ mod tests {
         for base in [Base::Plain, Base::Pace, Base::Disk] {
             for (call, descriptor) in (0..500).flat_map(|call| [(call, 1), (call, 2)]) {
                 let [usual, observed] = [false, true].map(|is_observed| {
-                    run_filter(of(base, is_observed, false), registers::ARCHITECTURE, call, [descriptor, 0, 0, 0, 0, 0])
+                    run_filter(filter(base, is_observed), registers::ARCHITECTURE, call, [descriptor, 0, 0, 0, 0, 0])
                 });
                 let is_added = WRITES.contains(&call.into()) && descriptor == 1 && usual == libc::SECCOMP_RET_ALLOW;
                 assert_eq!(observed, if is_added { libc::SECCOMP_RET_TRACE | OBSERVED_ONLY } else { usual }, "{call}");
@@ -287,6 +291,12 @@ mod tests {
         let (shared, private) = (libc::MAP_SHARED.into(), libc::MAP_PRIVATE.into());
         for (access, kind, expected) in [(3, shared, true), (1, shared, false), (3, private, false)] {
             assert_eq!(stops(libc::SYS_mmap, [0, 1, access, kind, 3, 0]), expected, "{access} {kind}");
+        }
+        for (timeout, expected) in [(0, false), (8, true), (1 << 32, true)] {
+            assert_eq!(stops(libc::SYS_semtimedop, [0, 0, 0, timeout, 0, 0]), expected, "timeout {timeout}");
+        }
+        for (persona, expected) in [(0, true), (libc::ADDR_NO_RANDOMIZE, false), (-1, false)] {
+            assert_eq!(stops(libc::SYS_personality, [persona.into(), 0, 0, 0, 0, 0]), expected, "persona {persona}");
         }
         let (first, last) = INTERFACE_REQUESTS.into_inner();
         for (request, expected) in [(first - 1, false), (first, true), (last, true), (last + 1, false)] {

@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{Child, Command, ExitStatus};
 
-use super::filter::Base;
+use super::filter::{Base, Settings};
 use super::process::{ProcessState, Resume};
 use super::system::{self, IpcNamespace, Waited};
 use super::{Tracer, filter, signals};
@@ -45,7 +45,11 @@ impl Tracer {
             (false, true) => Base::Pace,
             (false, false) => Base::Plain,
         };
-        let filter = filter::of(base, self.observer.is_some(), !self.sandbox.has_namespaces());
+        let filter = filter::of(Settings {
+            base,
+            is_observed: self.observer.is_some(),
+            shares_host: !self.sandbox.has_namespaces(),
+        });
         let enter_sandbox = self.sandbox.prepare(node, self.nodes[node].ipc.as_ref())?;
         Ok(move |command: &mut Command| {
             let unset = DISABLED_DOTNET_FEATURES.into_iter().filter(|name| std::env::var_os(name).is_none());

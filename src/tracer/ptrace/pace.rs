@@ -4,9 +4,8 @@
 //! its calls. A delayed call executes immediately, and its thread is then held at the call's exit. The call has taken
 //! effect by then, so nothing that other threads do during the delay can make it block.
 
-use super::Tracer;
 use super::process::{Resume, Thread, ThreadId, ThreadState};
-use super::registers::calls;
+use super::{Tracer, syscalls};
 use crate::network::DelaySampler;
 use gossip_gloomers_runtime::time::Duration;
 
@@ -31,37 +30,6 @@ impl std::fmt::Debug for Pace {
 pub(super) struct CallPace {
     sync: DelaySampler,
     call: DelaySampler,
-}
-
-/// Returns whether other threads often get to run during this system call on a real machine.
-fn lets_others_run(call: i64) -> bool {
-    matches!(
-        call,
-        libc::SYS_futex
-            | libc::SYS_sched_yield
-            | libc::SYS_nanosleep
-            | libc::SYS_clock_nanosleep
-            | calls::SYS_poll
-            | libc::SYS_ppoll
-            | calls::SYS_select
-            | libc::SYS_pselect6
-            | calls::SYS_epoll_wait
-            | libc::SYS_epoll_pwait
-            | libc::SYS_epoll_pwait2
-            | calls::SYS_open
-            | libc::SYS_openat
-            | libc::SYS_read
-            | libc::SYS_readv
-            | libc::SYS_pread64
-            | libc::SYS_recvfrom
-            | libc::SYS_recvmsg
-            | libc::SYS_recvmmsg
-            | libc::SYS_write
-            | libc::SYS_writev
-            | libc::SYS_pwrite64
-            | libc::SYS_wait4
-            | libc::SYS_waitid
-    )
 }
 
 impl Tracer {
@@ -95,7 +63,7 @@ impl Tracer {
 
     /// Samples the delay of the system call that a thread has entered.
     pub(super) fn sample_call_delay(&mut self, thread: ThreadId, call: i64) {
-        let applies = self.is_paced(thread) && lets_others_run(call);
+        let applies = self.is_paced(thread) && syscalls::find(call).is_some_and(|row| row.is_paced);
         let pace = self.pace.as_mut().filter(|_| applies);
         self.threads[thread].delay = pace.map(|pace| (pace.call)()).filter(|delay| !delay.is_zero());
     }

@@ -1,6 +1,8 @@
 //! Translates PIDs and TIDs in system calls. Programs see virtual IDs, which must never reach the kernel because they
 //! could refer to unrelated processes.
 
+#![expect(clippy::unnecessary_wraps, reason = "all handlers in the table of system calls have one type")]
+
 use std::io;
 
 use libc::pid_t;
@@ -11,13 +13,13 @@ use super::registers::{Call, calls};
 
 /// The `fcntl` commands that involve a PID. The PID identifies a lock holder or the recipient of a file descriptor's
 /// signals.
-const F_GETLK: i32 = libc::F_GETLK;
-const F_SETOWN: i32 = 8;
-const F_GETOWN: i32 = 9;
-const F_SETOWN_EX: i32 = 15;
-const F_GETOWN_EX: i32 = 16;
+const F_GETLK: u32 = libc::F_GETLK as u32;
+const F_SETOWN: u32 = 8;
+const F_GETOWN: u32 = 9;
+const F_SETOWN_EX: u32 = 15;
+const F_GETOWN_EX: u32 = 16;
 /// The only `fcntl` commands that are trapped.
-pub(super) const COMMANDS: [i32; 5] = [F_GETLK, F_SETOWN, F_GETOWN, F_SETOWN_EX, F_GETOWN_EX];
+pub(super) const COMMANDS: [u32; 5] = [F_GETLK, F_SETOWN, F_GETOWN, F_SETOWN_EX, F_GETOWN_EX];
 /// The offsets of the PID in `struct flock` and `struct f_owner_ex`.
 const FLOCK_PID_OFFSET: u64 = 24;
 const OWNER_PID_OFFSET: u64 = 4;
@@ -37,41 +39,30 @@ const PRIO_PROCESS: u32 = 0;
 const PRIO_PGRP: u32 = 1;
 
 impl Tracer {
-    /// Handles the system calls that take or return PIDs or TIDs, and lets all others run.
-    pub(super) fn pid_call(&self, thread: ThreadId, call: &Call) -> Decision {
+    /// Handles `getpid`, `gettid` and `getppid`.
+    pub(super) fn on_own_id(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, virtual_tid, .. } = self.threads[thread];
-        match call.number {
-            libc::SYS_getpid => Decision::Return(self.processes[process].virtual_pid.into()),
-            libc::SYS_gettid => Decision::Return(virtual_tid.into()),
-            // The kernel needs the call's address argument, so the call runs and only its result is replaced.
-            libc::SYS_set_tid_address => Decision::PassUntilExit(AtExit::Started(virtual_tid), None),
-            libc::SYS_getppid => Decision::Return(self.parent_of(thread).into()),
-            calls::SYS_getpgrp | libc::SYS_getpgid | libc::SYS_getsid | libc::SYS_setpgid | libc::SYS_setsid => {
-                self.group_call(thread, call)
-            }
-            libc::SYS_prlimit64
-            | libc::SYS_pidfd_open
-            | libc::SYS_getpriority
-            | libc::SYS_setpriority
-            | libc::SYS_ioprio_get
-            | libc::SYS_ioprio_set
-            | libc::SYS_sched_getparam
-            | libc::SYS_sched_setparam
-            | libc::SYS_sched_getscheduler
-            | libc::SYS_sched_setscheduler
-            | libc::SYS_sched_rr_get_interval
-            | libc::SYS_sched_getattr
-            | libc::SYS_sched_setattr
-            | libc::SYS_process_vm_readv
-            | libc::SYS_process_vm_writev
-            | libc::SYS_get_robust_list
-            | libc::SYS_move_pages
-            | libc::SYS_migrate_pages => self.call_with_id(thread, call),
-            _ => Decision::Pass,
-        }
+        let id = match call.number {
+            libc::SYS_getpid => self.processes[process].virtual_pid,
+            libc::SYS_gettid => virtual_tid,
+            _ => self.parent_of(thread),
+        };
+        Ok(Decision::Return(id.into()))
+    }
+
+    /// Handles `set_tid_address`. The kernel needs the address, so the call runs and only its result is replaced.
+    pub(super) fn on_set_tid_address(&mut self, thread: ThreadId, _: &Call) -> io::Result<Decision> {
+        let Thread { process, virtual_tid, .. } = self.threads[thread];
+        // The C library makes this call after all libraries are loaded and before their code runs.
+        self.replace_loaded_device(process);
+        Ok(Decision::PassUntilExit(AtExit::Started(virtual_tid), None))
     }
 
     /// Handles the system calls that take the ID of one thread, process or process group.
+    pub(super) fn on_call_with_id(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        Ok(self.call_with_id(thread, call))
+    }
+
     fn call_with_id(&self, thread: ThreadId, call: &Call) -> Decision {
         let node = self.threads[thread].node;
         let [kind, second, ..] = call.arguments;
@@ -104,7 +95,7 @@ impl Tracer {
     }
 
     /// Handles `capget` and `capset`, whose header holds a version and a TID.
-    pub(super) fn capability_call(&self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+    pub(super) fn capability_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let (memory, address) = (&self.processes[process].memory, call.arguments[0].wrapping_add(4));
         let number = memory.read_u32(address)?.cast_signed();
@@ -157,7 +148,7 @@ impl Tracer {
         let Thread { process, node, .. } = self.threads[thread];
         let [_, command, argument, ..] = call.arguments;
         let no_such = Ok(Decision::Return(-i64::from(libc::ESRCH)));
-        let at_exit = match command as i32 {
+        let at_exit = match command as u32 {
             F_SETOWN if argument as i32 != 0 => {
                 let number = argument.cast_signed() as pid_t;
                 let Some(real) = self.real_id(node, number.saturating_abs()) else { return no_such };
@@ -193,7 +184,11 @@ impl Tracer {
     }
 
     /// Handles the system calls for process groups and sessions. A leader outside the node is reported as PID 1.
-    pub(super) fn group_call(&self, thread: ThreadId, call: &Call) -> Decision {
+    pub(super) fn group_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        Ok(self.decide_group_call(thread, call))
+    }
+
+    fn decide_group_call(&self, thread: ThreadId, call: &Call) -> Decision {
         let Thread { node, process, .. } = self.threads[thread];
         let wanted = match (call.number, call.arguments[0].cast_signed() as i32) {
             (calls::SYS_getpgrp | libc::SYS_setsid, _) | (_, 0) => Some(process),

@@ -224,6 +224,8 @@ pub(super) enum AtExit {
     Renewing(SocketId),
     /// Record that a real (not simulated) socket is listening.
     Listening { socket: i32 },
+    /// Add a note with this remark to the result, unless the kernel has rejected the call.
+    Note(&'static str),
 }
 
 /// The place in which a system call returns a PID.
@@ -293,6 +295,12 @@ pub(super) enum Decision {
 }
 
 impl Decision {
+    /// Returns the decision that lets a call run although it is not simulated. The result gets a note with `remark`,
+    /// unless the kernel rejects the call.
+    pub(super) const fn noted(remark: &'static str) -> Self {
+        Self::PassUntilExit(AtExit::Note(remark), None)
+    }
+
     /// Returns the decision that makes a call fail with `error`.
     pub(super) fn failure(error: Errno) -> Self {
         Self::Return(-i64::from(error.raw_os_error()))

@@ -19,8 +19,8 @@ use aarch64 as arch;
 use x86_64 as arch;
 
 pub(super) use arch::{
-    AFTER_BREAKPOINT, ARCHITECTURE, BREAKPOINT, CALLS, CLONE_CHILD_TID, CycleCounter, FUNCTIONS, GET_CPU,
-    GETRANDOM_STUB, PROLOGUE, RandomInstruction, budgeted, calls, read_clock, start_at_prologue,
+    AFTER_BREAKPOINT, ARCHITECTURE, BREAKPOINT, CLONE_CHILD_TID, CycleCounter, FUNCTIONS, GET_CPU, GETRANDOM_STUB,
+    PROLOGUE, RandomInstruction, budgeted, calls, read_clock, start_at_prologue,
 };
 
 /// The index of a system call argument and its new value.

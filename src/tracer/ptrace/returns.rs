@@ -156,6 +156,7 @@ impl Tracer {
                 self.on_connected(thread, socket);
             }
             AtExit::Listening { socket } if result == 0 => self.on_listening(thread, socket),
+            AtExit::Note(remark) => self.on_noted_call_end(thread, remark, result),
             AtExit::Started(_)
             | AtExit::TranslatePid(_)
             | AtExit::Accepted { .. }

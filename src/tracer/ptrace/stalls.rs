@@ -9,11 +9,10 @@ use std::time::Instant;
 use libc::pid_t;
 use rustix::net::SocketAddrAny;
 
-use super::classes;
 use super::process::{Resume, Thread, ThreadId, ThreadState};
 use super::spins::{Activity, INTERRUPTED};
 use super::system::{self, Waited};
-use super::{Tracer, ignore_no_such_thread};
+use super::{Tracer, ignore_no_such_thread, syscalls};
 use crate::kernel::descriptors::WakeReason;
 use gossip_gloomers_runtime::time::Duration;
 
@@ -47,6 +46,9 @@ const HARDWARE_RANDOMNESS: &str = "a program may get random numbers from the CPU
                                    intercepted, because it does so in more than four places or the system has no \
                                    hardware breakpoints. The same seed may not reproduce this test";
 
+/// The number of system calls that one note names. A program that probes the kernel may try hundreds.
+const MAX_NAMED_CALLS: usize = 8;
+
 /// A value that is never a valid TID.
 const NO_THREAD: pid_t = 0;
 
@@ -69,6 +71,8 @@ pub(super) struct Nondeterminism {
     listening: BTreeMap<(String, SocketAddrAny), bool>,
     /// Descriptions of the operations that were denied to programs.
     refused: BTreeSet<String>,
+    /// For each remark about calls that are not simulated, the first node that made such a call, and their names.
+    unsimulated: BTreeMap<&'static str, (String, BTreeSet<String>)>,
     /// The first case of each way in which the run was not sealed off from the host.
     unsealed: BTreeMap<Gap, String>,
 }
@@ -112,6 +116,14 @@ impl Nondeterminism {
         self.refused.insert(format!("{node} {what}; if this matters, run it without --virtual-time"));
     }
 
+    /// Records that a node made a system call that is not simulated. `remark` explains the consequence.
+    pub(super) fn unsimulated(&mut self, node: &str, call: i64, remark: &'static str) {
+        let (first, calls) = self.unsimulated.entry(remark).or_insert_with(|| (node.to_owned(), BTreeSet::new()));
+        if first == node && calls.len() < MAX_NAMED_CALLS {
+            calls.insert(syscalls::name(call));
+        }
+    }
+
     /// Records that a node has changed a file of the host.
     pub(super) fn leaked(&mut self, node: &str, path: &Path) {
         let path = path.display();
@@ -153,7 +165,7 @@ impl Nondeterminism {
             sentences.push(format!("a thread that may have been spinning was interrupted {times}"));
         }
         if self.untrapped > 0 {
-            let call = self.call.map_or_else(|| "unknown".into(), classes::name);
+            let call = self.call.map_or_else(|| "unknown".into(), syscalls::name);
             sentences.push(format!(
                 "a thread blocked {} in a system call that is not simulated ({call})",
                 times(self.untrapped)
@@ -171,11 +183,16 @@ impl Nondeterminism {
         });
         let addresses = self.addresses_vary.then(|| ADDRESSES_VARY.to_owned());
         let randomness = self.has_hardware_randomness.then(|| HARDWARE_RANDOMNESS.to_owned());
+        let unsimulated = self.unsimulated.iter().map(|(remark, (node, calls))| {
+            let (calls, remark) = (Vec::from_iter(calls.iter().cloned()).join(", "), remark.trim_end_matches('.'));
+            format!("{node} made a system call that is not simulated ({calls}). {remark}")
+        });
         inexact
             .into_iter()
             .chain(addresses)
             .chain(randomness)
             .chain(self.refused.iter().chain(self.unsealed.values()).cloned())
+            .chain(unsimulated)
             .collect()
     }
 }
@@ -331,7 +348,7 @@ impl Tracer {
         let process = &self.processes[process];
         let name = std::fs::read_to_string(format!("/proc/{}/task/{tid}/comm", process.pid)).unwrap_or_default();
         let (node, number, name) = (&self.names[node], process.virtual_pid, name.trim());
-        let call = classes::name(last_call);
+        let call = syscalls::name(last_call);
         io::Error::other(format!(
             "{node}: thread {virtual_tid} of process {number} ({name}) {what} for {seconds} s, which keeps virtual \
              time from advancing. Its last system call was {call}. If it busy-waits for the clock, run it without \
@@ -398,7 +415,7 @@ impl Tracer {
         let Thread { process, virtual_tid, last_call, .. } =
             self.untracked.iter().map(|thread| &self.threads[*thread]).find(|thread| thread.node == node)?;
         let number = self.processes[*process].virtual_pid;
-        let call = classes::name(*last_call);
+        let call = syscalls::name(*last_call);
         Some(format!(
             "thread {virtual_tid} of process {number} is blocked in {call}, which takes real time; run without \
              --virtual-time"

@@ -5,7 +5,7 @@
 //! typically accompanies the event.
 
 use super::Tracer;
-use super::registers::calls;
+use super::syscalls::{self, CALL_WORK};
 
 /// An event that costs CPU time.
 #[derive(Debug, Clone, Copy)]
@@ -40,9 +40,7 @@ impl Tracer {
     pub(super) fn count_work(&mut self, node: usize, work: Work) {
         let total = if self.nodes[node].is_starting { &mut self.startup_work } else { &mut self.work };
         *total += match work {
-            // Interpreters open a file for each module that they load.
-            Work::Call(calls::SYS_open | libc::SYS_openat) => 700,
-            Work::Call(_) => 20,
+            Work::Call(number) => syscalls::find(number).map_or(CALL_WORK, |row| row.work).into(),
             Work::Turn => 50,
             Work::Step => 16,
             Work::Spawn => 200,

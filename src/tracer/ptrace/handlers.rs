@@ -1,0 +1,133 @@
+//! The handlers in the table of system calls that are too short for a module of their own.
+
+#![expect(clippy::unnecessary_wraps, reason = "all handlers in the table of system calls have one type")]
+
+use std::io;
+
+use rustix::io::Errno;
+
+use super::interfaces::INTERFACE_REQUESTS;
+use super::process::{Decision, Parked, ThreadId, Waiting};
+use super::registers::Call;
+use super::{Tracer, path_calls};
+use crate::kernel::polling::FREE_READS;
+
+/// The `ioctl` requests `FICLONE` and `FICLONERANGE`, which make one file share the contents of another.
+pub(super) const CLONE_REQUESTS: [u32; 2] = [0x4004_9409, 0x4020_940d];
+
+impl Tracer {
+    pub(super) fn on_path_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        let (paths, effect) = path_calls::of(call.number).expect("the call takes a path");
+        self.path_call(thread, call, paths, effect)
+    }
+
+    pub(super) fn on_getcwd(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        self.getcwd_call(thread, call)
+    }
+
+    pub(super) fn on_descriptor_status(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        Ok(self.descriptor_status_call(thread, call))
+    }
+
+    pub(super) fn on_list(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        self.list_call(thread, call)
+    }
+
+    pub(super) fn on_uname(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        self.uname_call(thread, call)
+    }
+
+    pub(super) fn on_wait(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        Ok(self.wait_call(thread, call))
+    }
+
+    pub(super) fn on_socket_path(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
+        if !self.sandbox.has_namespaces() {
+            self.redirect_socket_path(thread, call)?;
+        }
+        Ok(None)
+    }
+
+    pub(super) fn on_ioctl(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        let request = call.arguments[1] as u32;
+        if INTERFACE_REQUESTS.contains(&request) {
+            self.interface_call(thread, call)
+        } else if CLONE_REQUESTS.contains(&request) {
+            Ok(Decision::noted("Power failures and disk faults do not apply to the contents of a cloned file."))
+        } else {
+            self.socket_call(thread, call)
+        }
+    }
+
+    pub(super) fn on_ipc_get(&mut self, thread: ThreadId, _: &Call) -> io::Result<Decision> {
+        self.nondeterminism.shares_ipc(&self.names[self.threads[thread].node]);
+        Ok(Decision::Pass)
+    }
+
+    /// Handles a `clone` that creates a namespace or an untraced process.
+    pub(super) fn on_unusual_clone(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        let remark = "The tracer does not support a process that has its own namespaces or asks not to be traced.";
+        self.nondeterminism.unsimulated(&self.names[self.threads[thread].node], call.number, remark);
+        Ok(Decision::Pass)
+    }
+
+    pub(super) fn on_yield(&mut self, thread: ThreadId, _: &Call) -> io::Result<Decision> {
+        Ok(self.back_off(thread, FREE_READS, Decision::Yield))
+    }
+
+    /// Handles `restart_syscall`, which resumes a call that a signal interrupted.
+    pub(super) fn on_restart(&mut self, thread: ThreadId, _: &Call) -> io::Result<Decision> {
+        Ok(match self.threads[thread].interrupted.take() {
+            Some(Parked { waiting: Waiting::Futex(waiter), .. }) if !self.can_restart(&waiter, thread) => {
+                Decision::failure(Errno::AGAIN)
+            }
+            Some(Parked { waiting, due, on_timeout, mask, .. }) => {
+                Decision::Park(waiting, due.map(|due| due.node_time), on_timeout, mask)
+            }
+            None => Decision::Pass,
+        })
+    }
+
+    pub(super) fn on_getrandom(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        self.fill_random(thread, call.arguments[0], call.arguments[1]).map(Decision::Return)
+    }
+
+    pub(super) fn on_signalfd(&mut self, thread: ThreadId, _: &Call) -> io::Result<Decision> {
+        self.nodes[self.threads[thread].node].reads_signals = true;
+        Ok(Decision::Pass)
+    }
+
+    /// Refuses `io_uring_setup` without a note, because Node.js and others only probe for it.
+    pub(super) fn on_io_uring_setup(&mut self, thread: ThreadId, _: &Call) -> io::Result<Decision> {
+        self.nodes[self.threads[thread].node].missed = Some("io_uring");
+        Ok(Decision::failure(Errno::NOSYS))
+    }
+
+    pub(super) fn on_ptrace(&mut self, thread: ThreadId, _: &Call) -> io::Result<Decision> {
+        let node = &self.names[self.threads[thread].node];
+        self.nondeterminism.refused(node, "tried to use ptrace, which is unavailable in virtual time");
+        Ok(Decision::failure(Errno::PERM))
+    }
+
+    /// Handles `getcpu`. Every thread appears to run on the first CPU.
+    pub(super) fn on_getcpu(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        for address in call.arguments[..2].iter().filter(|address| **address != 0) {
+            self.processes[self.threads[thread].process].memory.write(*address, &[0; 4])?;
+        }
+        Ok(Decision::Return(0))
+    }
+
+    pub(super) fn on_get_affinity(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        let cpus = (u64::MAX >> (64 - self.switches.cpus)).to_ne_bytes();
+        if call.arguments[1] < 8 {
+            return Ok(Decision::Pass);
+        }
+        self.processes[self.threads[thread].process].memory.write(call.arguments[2], &cpus)?;
+        Ok(Decision::Return(8))
+    }
+
+    #[expect(clippy::unused_self, reason = "all handlers in the table of system calls have one type")]
+    pub(super) fn on_set_affinity(&mut self, _: ThreadId, _: &Call) -> io::Result<Decision> {
+        Ok(Decision::Return(0))
+    }
+}
