@@ -157,7 +157,7 @@ impl Assertions {
             1 => format!("a line in ${OUTPUT_VARIABLE} was ignored: {first}"),
             _ => format!("{count} lines in ${OUTPUT_VARIABLE} were ignored; first, {first}"),
         });
-        let none = (!self.has_evaluations).then(|| {
+        let none = (!self.has_evaluations && !self.has_unreadable_assertion).then(|| {
             if self.known.is_empty() {
                 format!(
                     "--assertions is set, but no assertion was read; check that the program uses an Antithesis SDK, \

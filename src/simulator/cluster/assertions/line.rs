@@ -32,7 +32,8 @@ struct Fields<'a> {
     assert_type: AssertType,
     must_hit: bool,
     hit: bool,
-    condition: bool,
+    #[serde(borrow)]
+    condition: &'a RawValue,
     message: String,
     location: Option<LocationFields>,
     #[serde(borrow)]
@@ -82,10 +83,21 @@ pub(super) fn parse(line: &str) -> Result<Option<Report>, String> {
     let details = details.map(RawValue::get).filter(|details| *details != "{}");
     Ok(Some(Report {
         assertion: Assertion { kind, message: truncate_chars(&message, MAX_NAME_CHARS) },
-        condition: hit.then_some(condition),
+        condition: hit.then(|| is_truthy(condition)),
         location: location.and_then(LocationFields::known),
         details: details.map(|details| truncate_chars(details, MAX_DETAILS_CHARS)),
     }))
+}
+
+/// Applies Python's rules of truth. Its SDK accepts any value as a condition, and writes that value unchanged.
+fn is_truthy(condition: &RawValue) -> bool {
+    let text = condition.get();
+    let is_empty = || text[1..text.len() - 1].trim().is_empty();
+    match text.as_bytes()[0] {
+        b'"' => text != r#""""#,
+        b'[' | b'{' => !is_empty(),
+        _ => !matches!(text, "false" | "null") && text.parse() != Ok(0.0_f64),
+    }
 }
 
 impl LocationFields {

@@ -61,6 +61,17 @@ fn a_malformed_line_is_quoted_with_its_problem() {
         let all = read([line, "[]".to_owned()]);
         assert!(all.notes()[0].starts_with("2 lines") && all.notes()[0].contains(problem), "{:?}", all.notes());
         assert_eq!(all.has_unreadable_assertion, is_assertion);
+        assert_eq!(all.notes().concat().contains("uses an Antithesis SDK"), !is_assertion);
+    }
+}
+
+#[test]
+fn a_condition_that_is_not_a_bool_follows_the_rules_of_python() {
+    let falsy = ["null", "0", "0.0", "-0.0", r#""""#, "[]", "[ ]", "{}"];
+    let truthy = ["1", "-2.5", "1e999", "NaN", r#"" ""#, r#""false""#, "[0]", "[[]]", r#"{"a":null}"#];
+    for condition in falsy.iter().chain(&truthy) {
+        let all = read([violated("m").replace(r#""condition":false"#, &format!(r#""condition": {condition} "#))]);
+        assert_eq!((all.violations.is_empty(), all.notes()), (truthy.contains(condition), vec![]), "{condition}");
     }
 }
 
