@@ -167,6 +167,9 @@ pub struct SwarmReport {
     pub is_merged: bool,
     /// The number of tests that were run, including corpus seeds.
     pub tests: usize,
+    /// The number of seeds of the range that this report's shards did not run, because they stopped early.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub skipped_seeds: Option<u64>,
     /// The number of operations that clients invoked.
     pub operations: usize,
     /// The number of operations that succeeded. Absent in reports from earlier releases.
@@ -211,6 +214,7 @@ impl SwarmReport {
         let Seeds { first, count, shard, .. } = swarm.seeds;
         let (done_shards, interrupted_shards) =
             if is_complete { (vec![shard.number], vec![]) } else { (vec![], vec![shard.number]) };
+        let run = outcomes.iter().filter(|(seed, _)| swarm.seeds.is_in_range(*seed)).count() as u64;
         let mut report = Self {
             version: Version,
             workload: swarm.workload.name().to_owned(),
@@ -222,6 +226,7 @@ impl SwarmReport {
             interrupted_shards,
             is_merged: false,
             tests: outcomes.len(),
+            skipped_seeds: swarm.seeds.share_of_range().map(|share| share - run).filter(|skipped| *skipped > 0),
             operations: outcomes.iter().map(|(_, outcome)| outcome.operations).sum(),
             succeeded: Some(outcomes.iter().map(|(_, outcome)| outcome.succeeded).sum()),
             undecided: outcomes.iter().filter(|(_, outcome)| outcome.is_undecided).count(),
@@ -281,6 +286,7 @@ impl SwarmReport {
         self.done_shards.extend(other.done_shards);
         self.interrupted_shards.extend(other.interrupted_shards);
         self.tests += other.tests;
+        self.skipped_seeds = self.skipped_seeds.into_iter().chain(other.skipped_seeds).reduce(u64::saturating_add);
         self.operations += other.operations;
         self.succeeded = self.succeeded.zip(other.succeeded).map(|(ours, theirs)| ours + theirs);
         self.undecided += other.undecided;
@@ -394,10 +400,20 @@ impl SwarmReport {
         let Self { tests, first_seed, seeds, shards, .. } = self;
         let last = first_seed.wrapping_add(*seeds).wrapping_sub(1);
         let range = if *seeds < UNLIMITED { format!("{first_seed} to {last}") } else { format!("{first_seed} and up") };
-        match self.shards().collect::<Vec<_>>().as_slice() {
+        let text = match self.shards().collect::<Vec<_>>().as_slice() {
             _ if *shards == 1 => format!("{tests} (range {range})"),
             [one] => format!("{tests} (range {range}, shard {one}/{shards})"),
             _ => format!("{tests} (range {range}, {} of {shards} shards)", self.done_shards.len()),
+        };
+        // Earlier releases did not count the skipped seeds, and their shards could overlap if they shared a corpus.
+        let has_all_shards = self.shards().count() as u64 == *shards && *seeds < UNLIMITED;
+        let shortfall = seeds.checked_sub(*tests as u64).filter(|shortfall| has_all_shards && *shortfall > 0);
+        if self.failures.windows(2).any(|pair| pair[0].case.seed == pair[1].case.seed) {
+            format!("{text}; the shards repeated some seeds, and may have skipped others")
+        } else if let Some(skipped) = self.skipped_seeds.max(shortfall) {
+            format!("{text}; {skipped} of the range did not run")
+        } else {
+            text
         }
     }
 }

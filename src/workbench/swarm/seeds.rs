@@ -87,23 +87,31 @@ impl Seeds {
     /// Returns the number of seeds in the shard, or `None` if the range is unlimited.
     #[must_use]
     pub fn len(&self) -> Option<u64> {
-        let in_range = |seed: &&u64| seed.wrapping_sub(self.first) < self.count;
-        let outside = self.corpus.len() - self.corpus.iter().filter(in_range).count();
-        let all = self.count.checked_add(outside as u64).filter(|_| self.count < UNLIMITED)?;
-        let Shard { number, total } = self.shard;
-        Some(all / total + u64::from(number <= all % total))
+        let outside = self.corpus.iter().filter(|seed| self.is_in_shard(**seed) && !self.is_in_range(**seed));
+        Some(self.share_of_range()? + outside.count() as u64)
     }
 
-    /// Returns the shard's seeds in the order in which they run. Each shard takes every n-th seed, so that all shards
-    /// take about the same time.
+    /// Returns how many seeds of the range belong to the shard, or `None` if the range is unlimited.
+    pub(super) fn share_of_range(&self) -> Option<u64> {
+        let (count, Shard { number, total }) = (self.count, self.shard);
+        (count < UNLIMITED).then(|| count / total + u64::from(number <= count % total))
+    }
+
+    pub(super) const fn is_in_range(&self, seed: u64) -> bool {
+        seed.wrapping_sub(self.first) < self.count
+    }
+
+    /// Each shard takes every n-th seed, so that all shards take about the same time. The corpus has no say in this,
+    /// because it may grow between the starts of two shards.
+    const fn is_in_shard(&self, seed: u64) -> bool {
+        seed.wrapping_sub(self.first) % self.shard.total == self.shard.number - 1
+    }
+
+    /// Returns the shard's seeds in the order in which they run.
     pub fn iter(&self) -> impl Iterator<Item = u64> + Send + use<'_> {
         let range = (0..self.count).map(|more| self.first.wrapping_add(more));
         let is_new = |seed: &u64| !self.corpus.contains(seed);
-        let Shard { number, total } = self.shard;
-        (0..).zip(self.corpus.iter().copied().chain(range.filter(is_new))).filter_map(move |(index, seed)| {
-            let index: u64 = index;
-            (index % total == number - 1).then_some(seed)
-        })
+        self.corpus.iter().copied().chain(range.filter(is_new)).filter(|seed| self.is_in_shard(*seed))
     }
 }
 
@@ -134,7 +142,7 @@ mod tests {
             let sizes: Vec<_> = parts.iter().map(Vec::len).collect();
             let counted = shards.map(|shard| seeds(shard).len());
             assert!(counted.eq(sizes.iter().map(|size| Some(*size as u64))), "{sizes:?}");
-            assert!(sizes.iter().max() <= sizes.iter().min().map(|least| least + 1).as_ref(), "{sizes:?}");
+            assert!(sizes.iter().max() <= sizes.iter().min().map(|least| least + 2).as_ref(), "{sizes:?}");
             let mut all = parts.concat();
             all.sort_unstable();
             let expected: Vec<u64> = std::iter::once(7).chain(10..50).collect();
@@ -142,6 +150,18 @@ mod tests {
         }
         let seeds = Seeds { first: 10, count: 4, corpus: vec![12, 7], shard: Shard::WHOLE };
         assert_eq!(seeds.iter().collect::<Vec<_>>(), [12, 7, 10, 11, 13]);
+    }
+
+    #[test]
+    fn each_seed_of_the_range_runs_once_even_if_the_corpus_grows_between_shards() {
+        let (mut corpus, mut all) = (vec![99], Vec::new());
+        for number in 1..=3 {
+            let seeds = Seeds { first: 5, count: 10, corpus: corpus.clone(), shard: Shard { number, total: 3 } };
+            all.extend(seeds.iter());
+            corpus.extend(seeds.iter().filter(|seed| *seed != 99));
+        }
+        all.sort_unstable();
+        assert_eq!(all, (5..15).chain([99]).collect::<Vec<_>>());
     }
 
     #[test]

@@ -21,6 +21,7 @@ fn report(number: u64, total: u64, failing: impl IntoIterator<Item = u64>) -> Sw
         interrupted_shards: vec![],
         is_merged: false,
         tests: 33,
+        skipped_seeds: None,
         operations: 5,
         succeeded: None,
         undecided: 1,
@@ -107,4 +108,17 @@ fn a_report_round_trips_through_json() {
     let report = report(2, 3, [1, 2]);
     let text = serde_json::to_string(&report).expect("the value is serializable");
     assert_eq!(serde_json::from_str::<SwarmReport>(&text).expect("the JSON is a report"), report);
+}
+
+#[test]
+fn a_merged_report_claims_no_seed_that_did_not_run() {
+    let seeds = |last: SwarmReport| {
+        let mut merged = report(1, 3, [4]);
+        [report(2, 3, []), last].into_iter().try_for_each(|other| merged.merge(other)).expect("one swarm");
+        merged.seeds().replace(" (range 1 to 99, 3 of 3 shards)", "")
+    };
+    assert_eq!(seeds(report(3, 3, [])), "99");
+    assert_eq!(seeds(SwarmReport { skipped_seeds: Some(2), ..report(3, 3, []) }), "99; 2 of the range did not run");
+    assert_eq!(seeds(SwarmReport { tests: 30, ..report(3, 3, []) }), "96; 3 of the range did not run");
+    assert_eq!(seeds(report(3, 3, [4])), "99; the shards repeated some seeds, and may have skipped others");
 }
