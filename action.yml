@@ -7,8 +7,10 @@ branding:
 
 inputs:
   bin:
-    description: The node's executable or, for `challenges`, the folder that contains the programs
-    required: true
+    description: >-
+      The node's executable or, for `challenges`, the folder that contains the programs. A test with `--server` does
+      not use it
+    default: ""
   tests:
     description: >-
       One test per line. Each line is either `challenges` or a workload followed by options, such as
@@ -66,6 +68,8 @@ runs:
           !store/current/**
           !store/*/latest
           !store/*/latest/**
+          !store/*/*/**/files/**
+          !store/*/*/**/data/**
           gloomers-*.xml
           gloomers-*.json
         if-no-files-found: ignore

@@ -46,6 +46,38 @@ split() {
     [[ -z $in_word ]] || words+=("$word")
 }
 
+# Succeeds if `words` contains one of the given options.
+has_option() {
+    local word option
+    for word in "${words[@]}"; do
+        for option; do
+            [[ $word != "$option" && $word != "$option"=* ]] || return 0
+        done
+    done
+    return 1
+}
+
+# Replaces each file or folder that the artifact upload might reject with an archive. The upload accepts only some
+# characters in names, follows links, and must be able to read everything, whereas programs may write any file.
+pack_files() {
+    local path name archive
+    local runs=(store/*/[0-9]*T[0-9]*)
+    [[ -d ${runs[0]} ]] || return 0
+    while IFS= read -r -d '' path; do
+        name=${path##*/}
+        archive=${path%/*}/${name//[\":<>|*?$'\r\n']/_}
+        while [[ -e $archive.tar.gz ]]; do archive+=_; done
+        # A file may be a hard link to one of the user's, whose mode must stay as it is.
+        find "$path" -type d -exec chmod u+rwx {} \; -o -type f -links 1 -exec chmod u+r {} +
+        if tar -czf "$archive.tar.gz" -C "${path%/*}" "./$name"; then
+            rm -rf "$path"
+        else
+            workflow_command warning "$path could not be archived"
+        fi
+    done < <(find "${runs[@]}" \( -type d \( -name files -o -name data \) -o -name $'*[":<>|*?\r\n]*' \) \
+        -prune -print0)
+}
+
 summary=${GITHUB_STEP_SUMMARY:-gloomers-summary.md}
 split "${GLOOMERS_ARGUMENTS:-}"
 common_arguments=(${words[@]+"${words[@]}"})
@@ -63,7 +95,7 @@ number=0
 merged=0
 status=0
 printed=$(mktemp)
-trap 'rm -f "$printed"' EXIT
+trap 'rm -f "$printed"; pack_files' EXIT
 while IFS= read -r line; do
     split "$line"$'\n'
     while [[ -n $continued ]] && IFS= read -r next; do
@@ -79,6 +111,21 @@ while IFS= read -r line; do
         arguments=("${words[@]:index+1}" ${arguments[@]+"${arguments[@]}"})
         words=("${words[@]:0:index}")
     done
+    subject=()
+    if has_option --server; then
+        # The shared arguments are meant for the program in `bin`.
+        if [[ ${#common_arguments[@]} -gt 0 ]]; then
+            workflow_command warning "arguments are not passed to a server; put them into its command: $line"
+            arguments=("${arguments[@]:0:${#arguments[@]}-${#common_arguments[@]}}")
+        fi
+    elif [[ -n ${GLOOMERS_BIN:-} ]]; then
+        subject=(--bin "$GLOOMERS_BIN")
+    elif [[ $shard != merge ]] && { [[ ${words[0]} == challenges ]] || ! has_option --bin --config; }; then
+        # Without a program, gloomers would test its built-in node.
+        workflow_command error "nothing to test; set the input bin, or add --server to the line: $line"
+        [[ $status -ne 0 ]] || status=254
+        continue
+    fi
     if [[ $shard == merge ]]; then
         # Each shard wrote a report for this line, unless the line runs the challenges.
         [[ ${words[0]} != challenges ]] || continue
@@ -91,14 +138,14 @@ while IFS= read -r line; do
         arguments=()
         command=(gloomers swarm merge gloomers-"$number"-*.json --markdown "$summary")
     elif [[ ${words[0]} == challenges ]]; then
-        command=(gloomers challenges --markdown --junit "gloomers-$number.xml" --bin-dir "$GLOOMERS_BIN" "${words[@]:1}")
+        command=(gloomers challenges --markdown --junit "gloomers-$number.xml" --bin-dir "${GLOOMERS_BIN:-}" "${words[@]:1}")
         [[ ${#clock[@]} -gt 0 ]] || command+=(--real)
     elif [[ $seeds != 0 ]]; then
-        command=(gloomers swarm -w "${words[@]}" --bin "$GLOOMERS_BIN" --seeds "$seeds" --shard "$shard"
+        command=(gloomers swarm -w "${words[@]}" ${subject[@]+"${subject[@]}"} --seeds "$seeds" --shard "$shard"
             --markdown "$summary" --json "gloomers-$number-${shard//\//-of-}.json"
             --junit "gloomers-$number-${shard//\//-of-}.xml" --quiet)
     else
-        command=(gloomers test -w "${words[@]}" --bin "$GLOOMERS_BIN" ${clock[@]+"${clock[@]}"}
+        command=(gloomers test -w "${words[@]}" ${subject[@]+"${subject[@]}"} ${clock[@]+"${clock[@]}"}
             --markdown "$summary" --junit "gloomers-$number.xml" --quiet)
     fi
     if [[ ${#arguments[@]} -gt 0 && ${words[0]} == challenges ]]; then

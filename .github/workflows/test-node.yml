@@ -20,9 +20,9 @@ on:
         type: string
         default: "true"
       bin:
-        description: The node's executable
+        description: The node's executable. A test with `--server` does not use it
         type: string
-        required: true
+        default: ""
       tests:
         description: One test per line, in the same format as the action's `tests` input
         type: string
@@ -44,7 +44,7 @@ on:
         type: string
         default: ""
       real-time:
-        description: Run in real time, which nodes that use sockets require
+        description: Run in real time instead of virtual time
         type: boolean
         default: false
       artifact:

@@ -104,3 +104,44 @@ fn the_first_failure_is_replayed_even_if_the_program_path_has_special_characters
         fs::remove_file(folder.path().join("summary.md")).expect("the summary exists");
     }
 }
+
+#[test]
+fn a_line_with_a_server_gets_no_bin_and_a_line_without_a_program_is_an_error() {
+    if !tools::has(SUBJECT, "bash") {
+        return;
+    }
+    for (bin, seeds) in [("", "0"), ("./node", "0"), ("", "2")] {
+        let tests = "queue --server 's 1'\nqueue --server=s\necho";
+        let (status, text, calls) =
+            record_calls(&[("BIN", bin), ("TESTS", tests), ("SEEDS", seeds), ("ARGUMENTS", "--all")]);
+        if seeds != "0" && !cfg!(target_os = "linux") {
+            continue;
+        }
+        let with_bin: Vec<_> = calls.lines().map(|call| call.contains("[--bin]") || call.contains("[--all]")).collect();
+        if bin.is_empty() {
+            assert!(status == Some(254) && text.contains("::error::nothing to test"), "{text}");
+            assert_eq!(with_bin, [false, false], "{calls}");
+        } else {
+            assert_eq!((status, &*with_bin), (Some(0), &[false, false, true][..]), "{calls}{text}");
+        }
+    }
+}
+
+#[test]
+fn files_that_the_upload_would_reject_are_archived() {
+    if !tools::has(SUBJECT, "bash") {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let stub = "mkdir -p store/echo/1T1 && cd store/echo/1T1 && mkdir -p files/work/shut minimal/data node-logs\n\
+                touch files/work/1:2 files/work/shut/lock node-logs/a:b.log node-logs/n0.log\n\
+                chmod 200 files/work/shut/lock files/work/shut && ln -s / minimal/data/root; exit 1";
+    script(&folder.path().join("gloomers"), stub);
+    let (status, text) = action(folder.path(), folder.path(), &[("TESTS", "echo")]);
+    assert!(status == Some(1) && !text.contains("::warning::"), "{text}");
+    let list = "cd store/echo/1T1 && find . ! -type d | sort && tar -tzf files.tar.gz | grep -v '/$' | sort";
+    let listed = tools::command("bash").args(["-c", list]).env("LC_ALL", "C").current_dir(&folder).output();
+    let expected = "./files.tar.gz\n./minimal/data.tar.gz\n./node-logs/a_b.log.tar.gz\n./node-logs/n0.log\n\
+                    ./files/work/1:2\n./files/work/shut/lock\n";
+    assert_eq!(String::from_utf8_lossy(&listed.expect("bash runs").stdout), expected);
+}
