@@ -24,7 +24,7 @@ mod skip;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 pub use network::{DelaySampler, Links, Transfer, TransferOutcome};
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
-pub use ptrace::{CapturedWrite, Pace, Status, Tracer, block_sigchld, explain_refusal, unblock_sigchld_on_spawn};
+pub use ptrace::{CapturedWrite, Pace, Status, Tracer, block_sigchld, unblock_sigchld_on_spawn};
 
 /// A fault of the disk that holds a node's folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -134,6 +134,8 @@ pub(crate) struct Network {
     unaccepted: BTreeMap<SocketId, SocketAddr>,
     /// The ports of TCP and of UDP.
     ports: [Ports; 2],
+    /// Whether traffic to a loopback address may go to another node.
+    forwards_loopback: bool,
     /// The UDP sockets that have an endpoint.
     mailboxes: BTreeSet<SocketId>,
     /// Closed sockets are next pruned from `mailboxes` when it reaches this size.
@@ -174,6 +176,7 @@ impl Network {
             last_socket: 0,
             unaccepted: BTreeMap::new(),
             ports: [Ports::new(rng), Ports::new(rng)],
+            forwards_loopback: true,
             mailboxes: BTreeSet::new(),
             prune_at: datagrams::PRUNE_THRESHOLD,
             connections: BTreeMap::new(),

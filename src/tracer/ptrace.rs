@@ -57,7 +57,7 @@ mod waits;
 mod work;
 
 pub use captures::CapturedWrite;
-pub use nodes::{Status, explain_refusal};
+pub use nodes::Status;
 pub use pace::Pace;
 pub use system::{block_sigchld, unblock_sigchld_on_spawn};
 

@@ -116,6 +116,18 @@ def processes():
         log(Path("/proc", name).read_text())
 
 
+def churns():
+    for _ in range(150):
+        if (child := os.fork()) == 0:
+            with socket.create_server(("127.0.0.1", 0)) as server, socket.socket(type=socket.SOCK_DGRAM) as mailbox:
+                mailbox.bind(("127.0.0.1", 0))
+                with socket.create_connection(server.getsockname()):
+                    server.accept()
+                    os._exit(0)
+        assert os.waitpid(child, 0)[1] == 0
+        time.sleep(0.01)
+
+
 def computes():
     threading.Thread(target=time.sleep, args=(100,), daemon=True).start()
     began = time.monotonic()

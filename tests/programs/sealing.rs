@@ -113,6 +113,15 @@ fn proc_shows_only_the_processes_and_sockets_of_the_node() {
 }
 
 #[test]
+fn a_process_that_has_exited_costs_no_file_descriptors() {
+    let Some((folder, node)) = program("machine.py") else { return };
+    let mut limited = tools::command("sh");
+    limited.args(["-c", r#"ulimit -n 128 && exec "$0" "$@""#, env!("CARGO_BIN_EXE_gloomers")]);
+    let run = run_with(limited, folder.path(), &node, 1, ECHO, &["churns".as_ref()]);
+    assert_eq!(run.status, 0, "{}{}", run.stdout, run.log);
+}
+
+#[test]
 fn a_long_computation_takes_no_time_and_leaves_the_run_exact() {
     let Some((_folder, node)) = program("machine.py") else { return };
     // The tracer first examines a thread after 0.1 s of processor time and interrupts it after 4 s, so compute for

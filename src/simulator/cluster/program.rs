@@ -23,6 +23,7 @@ pub use gossip_gloomers_tracer::folders::file_name;
 
 /// The settings for starting a node's process.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent setting")]
 pub struct Launch {
     /// The executable, as returned by [`executable()`].
     pub program: PathBuf,
@@ -42,6 +43,10 @@ pub struct Launch {
     pub client: Option<ClientLaunch>,
     /// Whether to collect the [assertions](super::assertions) of all programs.
     pub assertions: bool,
+    /// Whether the nodes run the command of `--server`. No host then reaches another through its loopback.
+    pub is_server: bool,
+    /// Whether the test has an option that real time does not support.
+    pub needs_virtual_time: bool,
 }
 
 /// The settings for starting a client program.
@@ -67,6 +72,8 @@ impl Launch {
             files: None,
             client: None,
             assertions: false,
+            is_server: false,
+            needs_virtual_time: false,
         }
     }
 

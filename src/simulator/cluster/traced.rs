@@ -12,7 +12,7 @@ use std::process::Command;
 use std::rc::Rc;
 
 use gossip_gloomers_runtime::time::{Duration, Time};
-use gossip_gloomers_tracer::{self as tracer, Tracer, explain_refusal, folders};
+use gossip_gloomers_tracer::{self as tracer, Tracer, folders};
 use mio::unix::pipe::{Receiver, Sender};
 
 use crate::cluster::assertions::{Assertions, Collector, OUTPUT_VARIABLE};
@@ -134,6 +134,12 @@ impl TracedCluster {
         let explain =
             |error| io::Error::other(format!("cannot set up virtual time in {}: {error}", files.path().display()));
         let mut tracer = Tracer::new(names.clone(), seed, files.path(), &launch.program).map_err(explain)?;
+        if launch.is_server {
+            tracer.isolate_loopbacks();
+        }
+        if launch.needs_virtual_time {
+            tracer.require_virtual_time();
+        }
         let assertions = launch.assertions.then(|| Rc::new(RefCell::new(Collector::new(names.clone()))));
         if let Some(collector) = assertions.clone() {
             tracer
@@ -285,8 +291,8 @@ impl Cluster for TracedCluster {
             }
             trace(command.envs(environment.iter().cloned()).envs(assertions.clone()));
         };
-        let (mut process, by) =
-            self.launch.spawn_prepared(&self.names[node], &folder, prepare).map_err(explain_refusal)?;
+        let spawned = self.launch.spawn_prepared(&self.names[node], &folder, prepare);
+        let (mut process, by) = spawned.map_err(|error| self.tracer.explain_refusal(error))?;
         let started = self.tracer.start(node, &process);
         let host = &mut self.hosts[node];
         host.by = by;

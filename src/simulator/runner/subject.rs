@@ -12,6 +12,7 @@ use crate::cluster::program::{ClientLaunch, Folders, Launch, executable};
 use crate::cluster::simulated::SimulatedCluster;
 use crate::cluster::traced::TracedCluster;
 use crate::cluster::{Halt, OwnCluster, can_trace};
+use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
 use crate::workload::client::Request;
 
@@ -152,6 +153,8 @@ impl TestConfig {
             None => Folders::temporary(),
         };
         let (logs, files, log_stderr) = (host.logs.clone(), host.files.clone(), host.log_stderr);
+        let is_server = matches!(subject, NodeSource::Server(_));
+        let has_virtual_faults = self.power_loss || self.planned_faults().any(Fault::is_virtual);
         Ok(Launch {
             logs,
             files,
@@ -160,6 +163,8 @@ impl TestConfig {
             durable: self.durable,
             client,
             assertions: self.assertions,
+            is_server,
+            needs_virtual_time: is_server || has_virtual_faults,
             ..Launch::new(self.executable()?, arguments)
         })
     }

@@ -200,12 +200,18 @@ impl Network {
         Ok(Route { node, source, to })
     }
 
+    /// Keeps all further traffic to a loopback address on the sender's node.
+    pub(crate) const fn isolate_loopbacks(&mut self) {
+        self.forwards_loopback = false;
+    }
+
     /// Returns the node that gets traffic to a loopback address.
     ///
-    /// The traffic goes to another node if the sender has never listened on the destination port and exactly one other
-    /// node listens on it. This lets programs configured for a single machine find each other by port.
+    /// Unless the loopbacks are isolated, the traffic goes to another node if the sender has never listened on the
+    /// destination port and exactly one other node listens on it. This lets programs configured for a single machine
+    /// find each other by port.
     fn loopback_node(&mut self, is_datagram: bool, from: usize, to: SocketAddr) -> usize {
-        if self.ports(is_datagram).own.contains(&(from, to.port())) {
+        if !self.forwards_loopback || self.ports(is_datagram).own.contains(&(from, to.port())) {
             return from;
         }
         let others: Vec<_> =
@@ -271,6 +277,16 @@ mod tests {
         assert_eq!(node(network), Some(0), "the node's own listener takes precedence");
         drop(own);
         assert_eq!(node(network), Some(0), "no other node stands in for a server that has exited");
+    }
+
+    #[test]
+    fn an_isolated_loopback_never_routes_to_another_node() {
+        let network = &mut network(2);
+        network.isolate_loopbacks();
+        let _there = listen(network, 1, "0.0.0.0:80").expect("the port is free");
+        for to in ["127.0.0.1:80", "127.0.0.2:80", "0.0.0.0:80", "[::1]:80"] {
+            assert_eq!(route(network, to).map(|(node, _)| node), Some(0), "{to}");
+        }
     }
 
     #[test]

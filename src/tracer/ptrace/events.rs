@@ -260,9 +260,9 @@ impl Tracer {
         let name = &self.names[node];
         if is_32_bit {
             let path = std::fs::read_link(&program).unwrap_or_default();
+            let advice = self.nondeterminism.advice("; run it without --virtual-time");
             return Err(io::Error::other(format!(
-                "{name}: {} is a 32-bit program, and virtual time supports only 64-bit system calls; run it without \
-                 --virtual-time",
+                "{name}: {} is a 32-bit program, and virtual time supports only 64-bit system calls{advice}",
                 path.display()
             )));
         }
@@ -323,7 +323,8 @@ impl Tracer {
 
     fn remove_thread(&mut self, thread: ThreadId) {
         self.stop_waiting(thread);
-        self.threads[thread].woken = None;
+        // A parked call holds duplicates of the file descriptors that it waits for.
+        (self.threads[thread].woken, self.threads[thread].interrupted) = (None, None);
         self.threads[thread].state = ThreadState::Gone;
     }
 
@@ -349,7 +350,7 @@ impl Tracer {
 
     fn on_end(&mut self, process: ProcessId, status: c_int) -> io::Result<()> {
         let Process { node, parent, .. } = self.processes[process];
-        self.processes[process].state = ProcessState::Zombie(status);
+        self.processes[process].end(status);
         self.timers.forget_process(process);
         let state = &mut self.nodes[node];
         state.wake_reason.add(WakeReason::Activity);

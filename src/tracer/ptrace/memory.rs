@@ -13,29 +13,39 @@ use libc::pid_t;
 const USUAL_PATH_BYTES: usize = 256;
 
 /// A tracee's memory, accessed through `/proc/PID/mem`, which can also write to read-only pages.
-pub(super) struct Memory(File);
+pub(super) struct Memory(Option<File>);
 
 impl Memory {
     /// Opens a process's memory. It must be reopened after `execve`.
     pub(super) fn of(pid: pid_t) -> io::Result<Self> {
-        File::options().read(true).write(true).open(format!("/proc/{pid}/mem")).map(Self)
+        File::options().read(true).write(true).open(format!("/proc/{pid}/mem")).map(Some).map(Self)
+    }
+
+    /// Releases the file of a process that has exited.
+    pub(super) fn close(&mut self) {
+        self.0 = None;
+    }
+
+    /// Returns the file, or the error with which a read from a process that has exited fails.
+    fn file(&self) -> io::Result<&File> {
+        self.0.as_ref().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
 
     pub(super) fn read<const N: usize>(&self, address: u64) -> io::Result<[u8; N]> {
         let mut bytes = [0; N];
-        self.0.read_exact_at(&mut bytes, address)?;
+        self.file()?.read_exact_at(&mut bytes, address)?;
         Ok(bytes)
     }
 
     pub(super) fn read_into(&self, address: u64, bytes: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact_at(bytes, address)
+        self.file()?.read_exact_at(bytes, address)
     }
 
     /// Reads the C string at `address` as a path.
     pub(super) fn read_path(&self, address: u64) -> io::Result<PathBuf> {
         let mut bytes = [0; libc::PATH_MAX as usize];
         for limit in [USUAL_PATH_BYTES, bytes.len()] {
-            let length = self.0.read_at(&mut bytes[..limit], address)?;
+            let length = self.file()?.read_at(&mut bytes[..limit], address)?;
             if let Ok(path) = CStr::from_bytes_until_nul(&bytes[..length]) {
                 return Ok(OsStr::from_bytes(path.to_bytes()).into());
             }
@@ -44,7 +54,7 @@ impl Memory {
     }
 
     pub(super) fn write(&self, address: u64, bytes: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(bytes, address)
+        self.file()?.write_all_at(bytes, address)
     }
 
     pub(super) fn read_u32(&self, address: u64) -> io::Result<u32> {

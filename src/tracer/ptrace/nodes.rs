@@ -74,12 +74,12 @@ impl Tracer {
         while system::wait(pid, true)? == Waited::Nothing {}
         system::set_options(pid)?;
         self.nodes[node].is_starting = true;
-        let thread = self.add_process(node, pid, None).map_err(explain_refusal)?;
+        let thread = self.add_process(node, pid, None).map_err(|error| self.explain_refusal(error))?;
         let process = self.threads[thread].process;
         self.nodes[node].root = Some(process);
         self.nodes[node].disk.has_failed = false;
         self.nodes[node].ipc = self.sandbox.has_namespaces().then(|| IpcNamespace::of(pid)).transpose()?;
-        self.processes[process].descriptor(0).map_err(explain_refusal)?;
+        self.processes[process].descriptor(0).map_err(|error| self.explain_refusal(error))?;
         self.nondeterminism.addresses_vary |= !system::has_fixed_addresses(pid);
         self.on_program(process)?;
         self.make_ready(thread, Resume::Continue);
@@ -186,6 +186,23 @@ impl Tracer {
     pub fn warnings(&self) -> Vec<String> {
         self.nondeterminism.warnings()
     }
+
+    /// Declares that the test cannot run in real time, so that no warning and no error advises that.
+    pub fn require_virtual_time(&mut self) {
+        self.nondeterminism.needs_virtual_time = true;
+    }
+
+    /// Keeps all traffic to a loopback address on the sender's node. By default, it may reach another node's server.
+    pub fn isolate_loopbacks(&mut self) {
+        self.network.isolate_loopbacks();
+    }
+
+    /// Turns an error from spawning or tracing a program into an explanation of why virtual time is unavailable.
+    #[must_use]
+    pub fn explain_refusal(&self, error: io::Error) -> io::Error {
+        let release = rustix::system::uname().release().to_string_lossy().into_owned();
+        explain_refusal_of(&release, !self.nondeterminism.needs_virtual_time, error)
+    }
 }
 
 /// The first Linux version with `pidfd_getfd`, which the tracer needs to duplicate a tracee's file descriptors.
@@ -197,26 +214,22 @@ fn version(release: &str) -> Option<(u32, u32)> {
     Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
 
-/// Turns an error from spawning or tracing a program into an explanation of why virtual time is unavailable.
-#[must_use]
-pub fn explain_refusal(error: io::Error) -> io::Error {
-    explain_refusal_of(&rustix::system::uname().release().to_string_lossy(), error)
-}
-
-/// Implements [`explain_refusal`] for a given kernel release.
-fn explain_refusal_of(release: &str, error: io::Error) -> io::Error {
+/// Implements [`Tracer::explain_refusal`] for a given kernel release.
+fn explain_refusal_of(release: &str, allows_real_time: bool, error: io::Error) -> io::Error {
     match error.raw_os_error() {
         Some(libc::ENOSYS) if version(release).is_some_and(|version| version < MIN_LINUX_VERSION) => {
             let (major, minor) = MIN_LINUX_VERSION;
             io::Error::other(format!(
                 "running programs in virtual time requires Linux {major}.{minor} or later, but this system has \
-                 {release}; run without --virtual-time"
+                 {release}{}",
+                if allows_real_time { "; run without --virtual-time" } else { "" }
             ))
         }
         Some(libc::EPERM | libc::EACCES | libc::EINVAL | libc::ENOSYS) => io::Error::other(format!(
             "this system does not allow tracing processes (ptrace, seccomp or pidfd_getfd failed: {error}). This \
-             happens in some containers, and under a debugger or strace -f. Run without --virtual-time, or allow \
-             tracing (docker run --security-opt seccomp=unconfined)"
+             happens in some containers, and under a debugger or strace -f. {} tracing (docker run --security-opt \
+             seccomp=unconfined)",
+            if allows_real_time { "Run without --virtual-time, or allow" } else { "Allow" }
         )),
         _ => error,
     }
@@ -228,7 +241,8 @@ mod tests {
 
     #[test]
     fn an_old_kernel_is_distinguished_from_a_container_that_forbids_tracing() {
-        let message = |release, error| explain_refusal_of(release, io::Error::from_raw_os_error(error)).to_string();
+        let message =
+            |release, error| explain_refusal_of(release, true, io::Error::from_raw_os_error(error)).to_string();
         let old = message("5.4.0-91-generic", libc::ENOSYS);
         assert!(
             old.contains("Linux 5.6 or later") && old.contains("5.4.0-91-generic") && !old.contains("docker"),

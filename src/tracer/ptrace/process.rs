@@ -34,8 +34,8 @@ pub(super) struct Process {
     /// The parent process, or `None` for the node's root process.
     pub(super) parent: Option<ProcessId>,
     pub(super) memory: Memory,
-    /// A pidfd, used to duplicate the process's file descriptors.
-    handle: OwnedFd,
+    /// A pidfd, used to duplicate the process's file descriptors. It is closed when the process exits.
+    handle: Option<OwnedFd>,
     /// The location of the table from which the patched vDSO reads the time.
     pub(super) clock_table: ClockTable,
     /// The values last written to the table at `clock_table`.
@@ -79,7 +79,7 @@ impl Process {
             virtual_pid,
             parent: None,
             memory: Memory::of(pid)?,
-            handle: pidfd_open(number, PidfdFlags::empty())?,
+            handle: Some(pidfd_open(number, PidfdFlags::empty())?),
             clock_table: ClockTable::None,
             table: [u64::MAX; 4],
             reads_over_budget: 0,
@@ -96,6 +96,13 @@ impl Process {
         })
     }
 
+    /// Records that the process has exited with this wait status, and closes the tracer's file descriptors for it.
+    pub(super) fn end(&mut self, status: i32) {
+        self.state = ProcessState::Zombie(status);
+        self.handle = None;
+        self.memory.close();
+    }
+
     /// Returns the path of one of the process's file descriptors, or of its working directory for `AT_FDCWD`. Returns
     /// `None` for a descriptor without a path, such as a pipe.
     pub(super) fn path_of(&self, fd: i32) -> Option<PathBuf> {
@@ -109,7 +116,8 @@ impl Process {
     ///
     /// Fails if the system does not permit `pidfd_getfd`.
     pub(super) fn descriptor(&self, fd: i32) -> io::Result<Option<OwnedFd>> {
-        match pidfd_getfd(&self.handle, fd, PidfdGetfdFlags::empty()) {
+        let Some(handle) = &self.handle else { return Ok(None) };
+        match pidfd_getfd(handle, fd, PidfdGetfdFlags::empty()) {
             Ok(descriptor) => Ok(Some(descriptor)),
             Err(Errno::BADF | Errno::SRCH) => Ok(None),
             Err(error) => Err(error.into()),
@@ -226,6 +234,8 @@ pub(super) enum AtExit {
     Listening { socket: i32 },
     /// Add a note with this remark to the result, unless the kernel has rejected the call.
     Note(&'static str),
+    /// Check whether a real (not simulated) socket has accepted a connection from outside the test.
+    AcceptedReal,
 }
 
 /// The place in which a system call returns a PID.

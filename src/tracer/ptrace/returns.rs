@@ -44,7 +44,7 @@ impl Tracer {
             },
             libc::SYS_accept | libc::SYS_accept4 => match self.simulated_listener(thread, call) {
                 Some(listener) => (AtExit::Accepted { listener, place: [second, third] }, Some((1, 0))),
-                None => return Ok(()),
+                None => (AtExit::AcceptedReal, None),
             },
             _ => return Ok(()),
         };
@@ -157,9 +157,11 @@ impl Tracer {
             }
             AtExit::Listening { socket } if result == 0 => self.on_listening(thread, socket),
             AtExit::Note(remark) => self.on_noted_call_end(thread, remark, result),
+            AtExit::AcceptedReal if result >= 0 => self.on_accepted_real(thread, result as i32),
             AtExit::Started(_)
             | AtExit::TranslatePid(_)
             | AtExit::Accepted { .. }
+            | AtExit::AcceptedReal
             | AtExit::Connected { .. }
             | AtExit::Listening { .. }
             | AtExit::Nothing => {}

@@ -17,7 +17,7 @@ use super::process::{
     find_descriptor,
 };
 use super::registers::Call;
-use super::{NodeState, Tracer};
+use super::{NodeState, Tracer, system};
 use crate::kernel::descriptors::WakeReason;
 use crate::network::{
     ConnectionId, Family, MAX_OPTION_BYTES, SEND_TIMEOUT, Socket, SocketEntry, SocketId, SocketLocation, Underlying,
@@ -348,13 +348,25 @@ impl Tracer {
         }
     }
 
+    /// Records a source of nondeterminism if a real (not simulated) socket has accepted a connection from a process
+    /// that does not belong to the test.
+    pub(super) fn on_accepted_real(&mut self, thread: ThreadId, fd: i32) {
+        let Thread { process, node, .. } = self.threads[thread];
+        let Some(socket) = self.duplicate_socket(process, fd) else { return };
+        let peer = system::peer_pid(&socket).ok();
+        if !self.processes.iter().rev().any(|process| Some(process.pid) == peer) {
+            let what = "accepted a connection from a process that runs outside virtual time (accept)";
+            self.nondeterminism.record_external(&self.names[node], what);
+        }
+    }
+
     /// Records a source of nondeterminism if a real (not simulated) socket has connected to a peer outside its node.
     pub(super) fn on_connected(&mut self, thread: ThreadId, fd: i32) {
         let Thread { process, node, .. } = self.threads[thread];
         let Some(socket) = self.duplicate_socket(process, fd) else { return };
         let peer: Option<SocketAddrAny> = getpeername(&socket).ok().flatten();
         if !peer.is_some_and(|peer| self.nondeterminism.connects_to_itself(&self.names[node], &peer)) {
-            let what = "connected to a process that runs outside virtual time (connect); run it in real time";
+            let what = "connected to a process that runs outside virtual time (connect)";
             self.nondeterminism.record_external(&self.names[node], what);
         }
     }

@@ -67,8 +67,10 @@ pub(super) struct Nondeterminism {
     pub(super) has_hardware_randomness: bool,
     /// Descriptions of the nodes' interactions with the outside world.
     external: BTreeSet<String>,
-    /// The real sockets on which nodes listen, and whether the node has connected to each one itself.
-    listening: BTreeMap<(String, SocketAddrAny), bool>,
+    /// The real sockets on which nodes listen.
+    listening: BTreeSet<(String, SocketAddrAny)>,
+    /// Whether the test cannot run in real time, so that no message may advise that.
+    pub(super) needs_virtual_time: bool,
     /// Descriptions of the operations that were denied to programs.
     refused: BTreeSet<String>,
     /// For each remark about calls that are not simulated, the first node that made such a call, and their names.
@@ -88,32 +90,33 @@ enum Gap {
 impl Nondeterminism {
     /// Returns whether the run is deterministic. Address randomization is ignored because it affects few programs.
     pub(super) fn is_none(&self) -> bool {
-        let is_alone = self.listening.values().all(|is_own| *is_own);
-        self.interrupted == 0
-            && self.untrapped == 0
-            && self.external.is_empty()
-            && is_alone
-            && !self.has_hardware_randomness
+        self.interrupted == 0 && self.untrapped == 0 && self.external.is_empty() && !self.has_hardware_randomness
     }
 
     /// Records that a node did something whose outcome may depend on the outside world.
     pub(super) fn record_external(&mut self, node: &str, what: &str) {
-        self.external.insert(format!("{node} {what}"));
+        self.external.insert(format!("{node} {what}{}", self.advice("; run it in real time")));
     }
 
-    /// Records that a node listens on a real socket, which outside processes could connect to.
+    /// Returns `advice`, which recommends real time, or nothing if the test cannot run in real time.
+    pub(super) const fn advice(&self, advice: &'static str) -> &'static str {
+        if self.needs_virtual_time { "" } else { advice }
+    }
+
+    /// Records that a node listens on a real socket.
     pub(super) fn listens(&mut self, node: &str, at: SocketAddrAny) {
-        self.listening.entry((node.to_owned(), at)).or_default();
+        self.listening.insert((node.to_owned(), at));
     }
 
-    /// Records that a node connected to `at`, and returns whether the node itself listens there.
-    pub(super) fn connects_to_itself(&mut self, node: &str, at: &SocketAddrAny) -> bool {
-        self.listening.get_mut(&(node.to_owned(), at.clone())).map(|is_own| *is_own = true).is_some()
+    /// Returns whether a node itself listens at the address to which it has connected.
+    pub(super) fn connects_to_itself(&self, node: &str, at: &SocketAddrAny) -> bool {
+        self.listening.contains(&(node.to_owned(), at.clone()))
     }
 
     /// Records that an operation was denied to a node.
     pub(super) fn refused(&mut self, node: &str, what: &str) {
-        self.refused.insert(format!("{node} {what}; if this matters, run it without --virtual-time"));
+        let advice = self.advice("; if this matters, run it without --virtual-time");
+        self.refused.insert(format!("{node} {what}{advice}"));
     }
 
     /// Records that a node made a system call that is not simulated. `remark` explains the consequence.
@@ -172,11 +175,6 @@ impl Nondeterminism {
             ));
         }
         sentences.extend(self.external.iter().cloned());
-        let exposed: BTreeSet<_> =
-            self.listening.iter().filter(|(_, is_own)| !**is_own).map(|((node, _), _)| node).collect();
-        sentences.extend(exposed.into_iter().map(|node| {
-            format!("{node} listens for connections from outside virtual time (listen); run it in real time")
-        }));
         let inexact = (!sentences.is_empty()).then(|| {
             let sentences = sentences.join(", ");
             format!("this test depended on real time, so the same seed may not reproduce it: {sentences}")
@@ -349,10 +347,10 @@ impl Tracer {
         let name = std::fs::read_to_string(format!("/proc/{}/task/{tid}/comm", process.pid)).unwrap_or_default();
         let (node, number, name) = (&self.names[node], process.virtual_pid, name.trim());
         let call = syscalls::name(last_call);
+        let advice = self.nondeterminism.advice(". If it busy-waits for the clock, run it without --virtual-time");
         io::Error::other(format!(
             "{node}: thread {virtual_tid} of process {number} ({name}) {what} for {seconds} s, which keeps virtual \
-             time from advancing. Its last system call was {call}. If it busy-waits for the clock, run it without \
-             --virtual-time",
+             time from advancing. Its last system call was {call}{advice}",
         ))
     }
 
@@ -416,10 +414,8 @@ impl Tracer {
             self.untracked.iter().map(|thread| &self.threads[*thread]).find(|thread| thread.node == node)?;
         let number = self.processes[*process].virtual_pid;
         let call = syscalls::name(*last_call);
-        Some(format!(
-            "thread {virtual_tid} of process {number} is blocked in {call}, which takes real time; run without \
-             --virtual-time"
-        ))
+        let advice = self.nondeterminism.advice("; run without --virtual-time");
+        Some(format!("thread {virtual_tid} of process {number} is blocked in {call}, which takes real time{advice}"))
     }
 
     /// Describes an unsupported feature that a node tried to use, as a clause to append to its failure message. Many

@@ -9,6 +9,7 @@
 mod namespaces;
 
 use std::io;
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -355,4 +356,15 @@ pub(super) fn robust_list(tid: pid_t) -> io::Result<u64> {
     // SAFETY: the kernel writes a pointer and a size.
     check(unsafe { libc::syscall(libc::SYS_get_robust_list, tid, &raw mut list, &raw mut size) })?;
     Ok(list)
+}
+
+/// Returns the PID of the process that connected a Unix socket's peer. It is 0 for a process in an outer PID namespace,
+/// which rustix cannot represent.
+pub(super) fn peer_pid(socket: &OwnedFd) -> io::Result<pid_t> {
+    let mut peer = libc::ucred { pid: 0, uid: 0, gid: 0 };
+    let mut length = size_of_val(&peer) as libc::socklen_t;
+    let (fd, value) = (socket.as_raw_fd(), (&raw mut peer).cast());
+    // SAFETY: the kernel writes at most `length` bytes to `peer`.
+    check(unsafe { libc::getsockopt(fd, libc::SOL_SOCKET, libc::SO_PEERCRED, value, &raw mut length) }.into())?;
+    Ok(peer.pid)
 }
