@@ -1,5 +1,9 @@
 //! The layout of the files that are private to a run. It is the same in every run.
 
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
 /// The folder in which programs see the run's files.
 pub const TMP: &str = "/tmp";
 /// The subfolder of the tracer's folder that holds what the run has written to [`TMP`].
@@ -20,4 +24,59 @@ pub const CAPTURED: &str = ".gloomers/system/captured";
 #[must_use]
 pub fn file_name(node: &str) -> String {
     if matches!(node, "." | "..") { node.replace('.', "_") } else { node.replace(['/', '\0'], "_") }
+}
+
+/// Returns the folder that holds the user's files that nodes have moved into the run whose files are in `folder`. It
+/// lies beside `folder`, so that removing that one never removes a file of the user.
+pub(crate) fn borrowed(folder: &Path) -> PathBuf {
+    folder.with_extension("borrowed")
+}
+
+/// Returns the paths of the borrowed file with this number, and of a symbolic link to the place where it belongs.
+pub(crate) fn borrowed_file(borrowed: &Path, number: usize) -> [PathBuf; 2] {
+    [number.to_string(), format!("{number}.origin")].map(|name| borrowed.join(name))
+}
+
+/// Puts back the user's files that nodes have moved into the run whose files are in `folder`. If the name of a file has
+/// been taken, the file gets the suffix `.kept-1`, `.kept-2` and so on.
+///
+/// # Errors
+///
+/// Fails if a file cannot be put back. The error says where that file is.
+pub fn return_borrowed(folder: &Path) -> io::Result<()> {
+    let borrowed = borrowed(folder);
+    let files: Vec<_> =
+        (0..).map(|number| borrowed_file(&borrowed, number)).take_while(|[_, origin]| origin.is_symlink()).collect();
+    let mut result = Ok(());
+    // A folder that was taken later must be back before the files that were taken out of it.
+    for [file, link] in files.iter().rev() {
+        let origin = fs::read_link(link)?;
+        match put_back(file, &origin) {
+            Ok(()) => fs::remove_file(link)?,
+            Err(error) => {
+                let (origin, file) = (origin.display(), file.display());
+                result = Err(io::Error::other(format!("{origin} could not be put back, and is now {file}: {error}")));
+            }
+        }
+    }
+    if !files.is_empty() {
+        fs::remove_dir(borrowed).ok();
+    }
+    result
+}
+
+fn put_back(file: &Path, origin: &Path) -> io::Result<()> {
+    let exists = |path: &Path| fs::symlink_metadata(path).is_ok();
+    if !exists(file) {
+        return Ok(());
+    }
+    origin.parent().map_or(Ok(()), fs::create_dir_all)?;
+    let mut target = origin.as_os_str().to_owned();
+    let mut number = 0;
+    while exists(target.as_ref()) {
+        number += 1;
+        origin.as_os_str().clone_into(&mut target);
+        target.push(format!(".kept-{number}"));
+    }
+    fs::rename(file, target)
 }

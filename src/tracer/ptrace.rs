@@ -20,11 +20,13 @@ mod file_status;
 mod filter;
 mod futex;
 mod handlers;
+mod host_changes;
 mod identity;
 mod inspection;
 mod interfaces;
 mod memory;
 mod messages;
+mod missing_files;
 mod names;
 mod nodes;
 mod operations;
@@ -52,6 +54,7 @@ mod syscalls;
 mod system;
 mod timerfds;
 mod timers;
+mod unsealed;
 mod vdso;
 mod waits;
 mod work;
@@ -115,6 +118,8 @@ struct NodeState {
     owns_descriptors: bool,
     /// An unsupported kernel feature that the node tried to use.
     missed: Option<&'static str>,
+    /// The last file that the node's program has missed in its working directory.
+    missing_file: Option<missing_files::MissingFile>,
     /// Whether the node has created a `signalfd`.
     reads_signals: bool,
     /// The node's processes that have not been reaped.
@@ -166,6 +171,7 @@ impl NodeState {
             signaled: false,
             owns_descriptors: false,
             missed: None,
+            missing_file: None,
             reads_signals: false,
             processes: Vec::new(),
             root: None,

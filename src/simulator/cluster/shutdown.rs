@@ -1,9 +1,13 @@
 //! Tracks the files that matter if the process has to exit in the middle of its work.
 
 use std::fs;
+use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use gossip_gloomers_checker::terminal;
+use gossip_gloomers_tracer::folders;
 
 /// The state of the current test's history.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,9 +54,22 @@ pub fn unmark(path: &Path) {
 pub fn remove_marked() {
     let leftovers = lock(&LEFTOVERS);
     for path in leftovers.iter() {
+        return_borrowed(path);
         remove_tree(path);
     }
     std::mem::forget(leftovers);
+}
+
+/// Puts back the user's files that nodes have moved into the temporary folder of a test, or warns that it cannot.
+pub(super) fn return_borrowed(folder: &Path) {
+    if let Err(error) = folders::return_borrowed(folder) {
+        warn(&error.to_string());
+    }
+}
+
+/// Prints a line on stderr.
+pub(super) fn warn(line: &str) {
+    terminal::Stderr::default().write_all(format!("{line}\n").as_bytes()).ok();
 }
 
 /// Removes a file or a folder as far as possible, including subfolders whose permissions would prevent that.

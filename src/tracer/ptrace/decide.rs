@@ -38,7 +38,11 @@ impl Tracer {
     }
 
     fn refuse_missing(&mut self, thread: ThreadId, call: &Call) -> Decision {
-        let remark = "It failed with ENOSYS, as on an older kernel; if this matters, run it without --virtual-time";
+        let remark = if self.nondeterminism.needs_virtual_time {
+            "It failed with ENOSYS, as on an older kernel"
+        } else {
+            "It failed with ENOSYS, as on an older kernel; if this matters, run it without --virtual-time"
+        };
         self.nondeterminism.unsimulated(&self.names[self.threads[thread].node], call.number, remark);
         Decision::failure(Errno::NOSYS)
     }

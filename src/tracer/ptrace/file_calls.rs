@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use super::host_changes::Leak;
 use super::names::NameChange;
 
 /// A system call on files that is running in the kernel.
@@ -15,12 +16,12 @@ pub(super) struct FileCall {
 pub(super) enum FollowUp {
     /// Remove the generated file that the call has opened.
     Remove(PathBuf),
-    /// Correct the times in the status of a private file, which the call has written to `buffer`.
+    /// Correct the status of a private file, which the call has written to `buffer`.
     DescribeFile { private: PathBuf, buffer: u64, is_statx: bool },
-    /// Correct the `struct statfs` at this address.
-    DescribeVolume(u64),
-    /// Report that the node has changed this file of the host.
-    ReportLeak(PathBuf),
+    /// Correct the `struct statfs` at `buffer`. `kind` is the type of the file system, unless it is the host's.
+    DescribeVolume { buffer: u64, kind: Option<u64> },
+    /// Report that the node has changed these files of the host.
+    ReportLeaks(Vec<Leak>),
     /// Report that the node has changed its copy of this file, which was in the host's `/tmp` before the run.
     ReportInherited(PathBuf),
     /// Record a change that a power failure can undo.

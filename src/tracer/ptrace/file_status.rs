@@ -1,10 +1,11 @@
-//! Corrects the results of system calls on files: the times of the run's files, and the free space on the disk.
+//! Corrects the results of system calls on files: the times and devices of the run's files, and the free space.
 //!
 //! The kernel stamps a changed file with the real time. When a program next asks for the file's status, the tracer
 //! replaces that stamp with the virtual time of the last write, or with the current virtual time if the change was not
 //! a write. A real stamp therefore always means that the file has changed since the tracer last looked.
 
 use std::io;
+use std::mem::offset_of;
 use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 
@@ -12,15 +13,27 @@ use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
 
 use super::Tracer;
 use super::file_calls::{FileCall, FollowUp};
+use super::host_changes::is_removed;
 use super::process::{Decision, Resume, Thread, ThreadId, ThreadState};
 use super::registers::Call;
 use crate::DiskFault;
+use crate::folders::MEMORY;
 
 /// The size of every simulated file system, and its free space, in bytes.
 const VOLUME_BYTES: u64 = 256 << 30;
 const FREE_BYTES: u64 = 128 << 30;
 /// The number of inodes of every simulated file system, half of which are free.
 const INODES: u64 = 1 << 24;
+
+/// The types of file system that hold the nodes' `/dev/shm` and all other private files: tmpfs and ext4. They are really
+/// one file system, but a program may skip its syncs if its data seems to be in memory.
+const MEMORY_KIND: u64 = 0x0102_1994;
+const DISK_KIND: u64 = 0xef53;
+/// The minor device number and the mount ID of `/dev/shm`. The kernel assigns the highest minor number last.
+const MEMORY_ID: u32 = (1 << 20) - 1;
+/// The offset of the major and minor device number in `struct statx`, and the offset of the mount ID.
+const STATX_DEVICE: u64 = 136;
+const STATX_MOUNT: u64 = 144;
 
 /// The offsets of the access, modification and change times in `struct stat`.
 const STAT_TIMES: [u64; 3] = [72, 88, 104];
@@ -32,11 +45,12 @@ impl Tracer {
     /// Handles `fstat` and `fstatfs`.
     pub(super) fn descriptor_status_call(&mut self, thread: ThreadId, call: &Call) -> Decision {
         let Thread { process, node, .. } = self.threads[thread];
+        let path = self.processes[process].path_of(call.arguments[0] as i32);
+        let private = path.and_then(|path| self.sandbox.private(node, &path));
         let follow_up = if call.number == libc::SYS_fstatfs {
-            Some(FollowUp::DescribeVolume(call.arguments[1]))
+            Some(Self::describe_volume(call, private.as_deref()))
         } else {
-            let path = self.processes[process].path_of(call.arguments[0] as i32);
-            self.describe_file(call, 1, path.and_then(|path| self.sandbox.private(node, &path)).as_deref())
+            self.describe_file(call, 1, private.as_deref())
         };
         self.follow_up(thread, follow_up)
     }
@@ -49,14 +63,19 @@ impl Tracer {
 
     /// Returns how to correct the status that a call writes to the buffer in the argument with index `buffer`.
     pub(super) fn describe_file(&self, call: &Call, buffer: usize, private: Option<&Path>) -> Option<FollowUp> {
-        // The kernel marks the path of a removed file, which the run has most likely created itself.
-        let is_removed = |private: &Path| private.as_os_str().as_encoded_bytes().ends_with(b" (deleted)");
+        // The run has most likely created a removed file itself.
         let private = private.filter(|private| self.sandbox.is_written(private) || is_removed(private))?.to_owned();
         Some(FollowUp::DescribeFile {
             private,
             buffer: call.arguments[buffer],
             is_statx: call.number == libc::SYS_statx,
         })
+    }
+
+    /// Returns how to correct the result of `statfs` or `fstatfs`.
+    pub(super) fn describe_volume(call: &Call, private: Option<&Path>) -> FollowUp {
+        let kind = private.map(|private| if private.starts_with(MEMORY) { MEMORY_KIND } else { DISK_KIND });
+        FollowUp::DescribeVolume { buffer: call.arguments[1], kind }
     }
 
     /// Records that a node is writing to a private file.
@@ -84,13 +103,16 @@ impl Tracer {
             _ if call.result() < 0 => {}
             Some(FollowUp::DescribeFile { private, buffer, is_statx }) => {
                 self.correct_times(thread, &private, buffer, is_statx)?;
+                if private.starts_with(MEMORY) {
+                    self.describe_as_memory(thread, buffer, is_statx)?;
+                }
                 if self.is_captured(&private) && !is_statx {
                     self.describe_as_terminal(thread, buffer)?;
                 }
             }
-            Some(FollowUp::DescribeVolume(buffer)) => self.correct_volume(thread, buffer)?,
-            Some(FollowUp::ReportLeak(path)) => self.nondeterminism.leaked(&self.names[node], &path),
-            Some(FollowUp::ReportInherited(path)) => self.nondeterminism.inherited(&self.names[node], &path),
+            Some(FollowUp::DescribeVolume { buffer, kind }) => self.correct_volume(thread, buffer, kind)?,
+            Some(FollowUp::ReportLeaks(leaks)) => self.report_leaks(node, leaks),
+            Some(FollowUp::ReportInherited(path)) => self.nondeterminism.unsealed.inherited(&self.names[node], &path),
             Some(FollowUp::RecordName(change)) => self.record_name_change(node, change),
             None => {}
         }
@@ -120,14 +142,25 @@ impl Tracer {
         times.try_for_each(|(offset, time)| memory.write_pair(buffer + offset, time))
     }
 
-    /// Replaces the sizes in a `struct statfs`, unless the file system has no size, like `/proc`.
-    fn correct_volume(&self, thread: ThreadId, buffer: u64) -> io::Result<()> {
+    /// Gives the status of a file in `/dev/shm` the device of that folder.
+    fn describe_as_memory(&self, thread: ThreadId, buffer: u64, is_statx: bool) -> io::Result<()> {
+        let memory = &self.processes[self.threads[thread].process].memory;
+        if is_statx {
+            memory.write(buffer + STATX_DEVICE, [0, MEMORY_ID].map(u32::to_ne_bytes).as_flattened())?;
+            return memory.write(buffer + STATX_MOUNT, &u64::from(MEMORY_ID).to_ne_bytes());
+        }
+        memory.write(buffer + offset_of!(libc::stat, st_dev) as u64, &libc::makedev(0, MEMORY_ID).to_ne_bytes())
+    }
+
+    /// Replaces the type and the sizes in a `struct statfs`, unless the file system has no size, like `/proc`.
+    fn correct_volume(&self, thread: ThreadId, buffer: u64, kind: Option<u64>) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
         let memory = &self.processes[process].memory;
         let (block_bytes, blocks) = (memory.read_u64(buffer + 8)?.max(1), memory.read_u64(buffer + 16)?);
         if blocks == 0 {
             return Ok(());
         }
+        kind.map_or(Ok(()), |kind| memory.write(buffer, &kind.to_ne_bytes()))?;
         let free = if self.nodes[node].disk.fault == Some(DiskFault::Full) { 0 } else { FREE_BYTES / block_bytes };
         // The fields from `f_blocks` to `f_fsid`.
         let fields = [VOLUME_BYTES / block_bytes, free, free, INODES, INODES / 2, 0];

@@ -42,10 +42,7 @@ impl Tracer {
     }
 
     pub(super) fn on_socket_path(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
-        if !self.sandbox.has_namespaces() {
-            self.redirect_socket_path(thread, call)?;
-        }
-        Ok(None)
+        self.redirect_socket_path(thread, call).map(|()| None)
     }
 
     pub(super) fn on_ioctl(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
@@ -60,7 +57,7 @@ impl Tracer {
     }
 
     pub(super) fn on_ipc_get(&mut self, thread: ThreadId, _: &Call) -> io::Result<Decision> {
-        self.nondeterminism.shares_ipc(&self.names[self.threads[thread].node]);
+        self.nondeterminism.unsealed.shares_ipc(&self.names[self.threads[thread].node]);
         Ok(Decision::Pass)
     }
 

@@ -73,7 +73,7 @@ impl Tracer {
         let pid = i32::try_from(program.id()).map_err(io::Error::other)?;
         while system::wait(pid, true)? == Waited::Nothing {}
         system::set_options(pid)?;
-        self.nodes[node].is_starting = true;
+        (self.nodes[node].is_starting, self.nodes[node].missing_file) = (true, None);
         let thread = self.add_process(node, pid, None).map_err(|error| self.explain_refusal(error))?;
         let process = self.threads[thread].process;
         self.nodes[node].root = Some(process);

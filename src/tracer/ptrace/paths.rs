@@ -11,27 +11,82 @@ use rustix::io::Errno;
 
 use super::Tracer;
 use super::file_calls::{FileCall, FollowUp};
+use super::host_changes::can_reach_other_runs;
 use super::names::Change;
-use super::path_calls::{Effect, OpenFlags, PathArgument};
+use super::path_calls::{Effect, Link, OpenFlags, PathArgument};
 use super::process::{Decision, Thread, ThreadId};
 use super::procfs::Replacement;
-use super::registers::{Call, calls};
-use super::sandbox::exists;
+use super::registers::Call;
+use super::sandbox::{Need, Sandbox, exists};
 
 /// The size of the space for each redirected argument in a process's scratch memory, in bytes.
 const SLOT_BYTES: usize = 1024;
 /// The size of `sockaddr_un`, and the offset of its path.
 const UNIX_ADDRESS_BYTES: usize = 110;
 const UNIX_PATH_OFFSET: usize = 2;
-/// The folders in which a write leaves nothing behind that could reach another run. `/dev/shm` is an exception.
-const VIRTUAL_FOLDERS: [&str; 3] = ["/dev", "/proc", "/sys"];
 
-/// A path that a program has passed to a system call.
-struct Resolved {
-    /// The absolute path.
-    path: PathBuf,
+/// A path as a program has passed it to a system call.
+pub(super) struct Given {
+    /// The folder in which the lookup starts.
+    pub(super) folder: PathBuf,
+    /// The path. If it is empty, the call concerns `folder` itself, which is then any file descriptor's file.
+    pub(super) path: PathBuf,
+}
+
+/// The file that a path stands for.
+pub(super) struct Resolved {
+    /// The absolute path. It has no symbolic links if the call changes or describes the file.
+    pub(super) path: PathBuf,
     /// The private path, if the file is not the host's.
-    private: Option<PathBuf>,
+    pub(super) private: Option<PathBuf>,
+    /// Whether the call changes a private file that was in the host's `/tmp` and that the run has not changed before.
+    is_inherited: bool,
+    /// The path to pass to the kernel, if it is not the program's own.
+    redirect: Option<PathBuf>,
+}
+
+/// How a call uses one of its paths.
+#[derive(Clone, Copy)]
+struct Usage {
+    /// What the call changes, if anything.
+    need: Option<Need>,
+    /// Whether the call follows a symbolic link at the end of the path.
+    follows: bool,
+    /// Whether the tracer corrects the status that the call returns.
+    describes: bool,
+}
+
+impl Usage {
+    /// Returns the usage of an argument, which is the call's last path if `is_last` is set.
+    fn of(call: &Call, link: Link, is_last: bool, effect: Effect, flags: i32) -> Self {
+        let has = |index: usize, flag: i32| call.arguments[index] as i32 & flag != 0;
+        let is_exclusive = flags & libc::O_CREAT != 0 && flags & libc::O_EXCL != 0;
+        let follows = match link {
+            Link::Followed => flags & libc::O_NOFOLLOW == 0 && !is_exclusive,
+            Link::Kept | Link::Target | Link::NoPath => false,
+            Link::FollowedUnless(index) => !has(index, libc::AT_SYMLINK_NOFOLLOW),
+            Link::FollowedIf(index) => has(index, libc::AT_SYMLINK_FOLLOW),
+        };
+        let need = match effect {
+            Effect::Opens(_) => writes(flags).then_some(Need::File),
+            Effect::Renames if !is_last || rename_flags(call) & libc::RENAME_EXCHANGE != 0 => Some(Need::Move),
+            Effect::Links if !is_last => Some(Need::File),
+            Effect::Truncates | Effect::ChangesAttributes => Some(Need::File),
+            Effect::Creates | Effect::Links | Effect::Removes | Effect::Renames => Some(Need::Name),
+            Effect::Describes(_) | Effect::DescribesVolume | Effect::ReadsLink | Effect::Other => None,
+        };
+        Self { need, follows, describes: matches!(effect, Effect::Describes(_) | Effect::DescribesVolume) }
+    }
+}
+
+/// Returns whether opening a file with these flags may change it.
+const fn writes(flags: i32) -> bool {
+    flags & (libc::O_ACCMODE | libc::O_CREAT | libc::O_TRUNC) != libc::O_RDONLY
+}
+
+/// Returns the flags of a call that renames.
+pub(super) const fn rename_flags(call: &Call) -> u32 {
+    if call.number == libc::SYS_renameat2 { call.arguments[4] as u32 } else { 0 }
 }
 
 impl Tracer {
@@ -44,13 +99,21 @@ impl Tracer {
         effect: Effect,
     ) -> io::Result<Decision> {
         let node = self.threads[thread].node;
+        let flags = self.open_flags(thread, call, effect)?;
         let mut paths = Vec::with_capacity(arguments.len());
         let mut replaced = Vec::new();
+        let mut replace = |index, real: &Path| replaced.push((index, [real.as_os_str().as_bytes(), &[0]].concat()));
         let mut follow_up = None;
-        for &argument in arguments {
-            let Some((path, is_redirectable)) = self.absolute_path(thread, call, argument)? else {
-                return Ok(Decision::Pass);
-            };
+        for (number, &argument) in (1..).zip(arguments) {
+            let Some(given) = self.given_path(thread, call, argument)? else { return Ok(Decision::Pass) };
+            let path = normalize(&given.folder.join(&given.path));
+            if argument.link == Link::Target {
+                if let Some(real) = self.sandbox.redirected(node, &path).filter(|_| given.path.is_absolute()) {
+                    replace(argument.index, &real);
+                }
+                continue;
+            }
+            let is_redirectable = !given.path.as_os_str().is_empty();
             let replacement = if is_redirectable { self.replace_system_path(thread, &path, effect) } else { None };
             let real = match replacement {
                 Some(Replacement::Missing) => return Ok(Decision::failure(Errno::NOENT)),
@@ -64,89 +127,158 @@ impl Tracer {
                 }
                 None => self.sandbox.redirected(node, &path).filter(|_| is_redirectable),
             };
-            replaced.extend(real.map(|real| (argument.index, [real.as_os_str().as_bytes(), &[0]].concat())));
-            paths.push(Resolved { private: self.sandbox.private(node, &path), path });
+            let usage = Usage::of(call, argument.link, number == arguments.len(), effect, flags);
+            let creates = flags & libc::O_CREAT != 0 || usage.need == Some(Need::Name);
+            self.record_lookup(node, &given, &path, creates);
+            let resolved = self.resolve_path(thread, &given, path, real, usage);
+            if let Some(real) = &resolved.redirect {
+                replace(argument.index, real);
+            }
+            paths.push(resolved);
         }
         if follow_up.is_none() {
-            match self.prepare_effect(thread, call, effect, &paths)? {
+            match self.prepare_effect(node, call, effect, flags, &paths) {
                 Ok(prepared) => follow_up = prepared,
                 Err(error) => return Ok(Decision::failure(error)),
             }
         }
+        if let Some(decision) = self.cross_call(thread, call, effect, &paths) {
+            self.follow_up(thread, follow_up);
+            return Ok(decision);
+        }
         self.run_file_call(thread, call, &replaced, call.arguments, follow_up)
     }
 
-    /// Returns the absolute form of a path argument, and whether the argument can be replaced by it. An empty path,
-    /// which stands for its file descriptor, cannot. Returns `None` if the kernel will reject the argument.
-    fn absolute_path(
-        &self,
-        thread: ThreadId,
-        call: &Call,
-        PathArgument { index, has_folder }: PathArgument,
-    ) -> io::Result<Option<(PathBuf, bool)>> {
-        let process = &self.processes[self.threads[thread].process];
-        let given = if call.arguments[index] == 0 {
-            PathBuf::new()
-        } else {
-            process.memory.read_path(call.arguments[index])?
+    /// Returns the flags with which a call opens a file, or 0 if it opens none.
+    fn open_flags(&self, thread: ThreadId, call: &Call, effect: Effect) -> io::Result<i32> {
+        let Effect::Opens(flags) = effect else { return Ok(0) };
+        Ok(match flags {
+            OpenFlags::Argument(index) => call.arguments[index] as i32,
+            OpenFlags::Pointer(index) => {
+                self.processes[self.threads[thread].process].memory.read_u64(call.arguments[index])? as i32
+            }
+            OpenFlags::Implied => libc::O_WRONLY | libc::O_CREAT | libc::O_TRUNC,
+        })
+    }
+
+    /// Reads a path argument. Returns `None` if the kernel will reject the argument.
+    fn given_path(&self, thread: ThreadId, call: &Call, argument: PathArgument) -> io::Result<Option<Given>> {
+        let PathArgument { index, has_folder, link } = argument;
+        let path = match call.arguments[index] {
+            address if address == 0 || link == Link::NoPath => PathBuf::new(),
+            address => self.processes[self.threads[thread].process].memory.read_path(address)?,
         };
-        if given.is_absolute() {
-            return Ok(Some((normalize(&given), true)));
+        if link == Link::Target {
+            return Ok(Some(Given { folder: "/".into(), path }));
         }
-        // The relative target of a symbolic link is not relative to the working directory.
-        if index == 0 && matches!(call.number, calls::SYS_symlink | libc::SYS_symlinkat) {
-            return Ok(Some((given, false)));
+        Ok(self.given_in(thread, if has_folder { call.arguments[index - 1] as i32 } else { libc::AT_FDCWD }, path))
+    }
+
+    /// Completes a path that is relative to the file descriptor `folder`, unless it is absolute.
+    fn given_in(&self, thread: ThreadId, folder: i32, path: PathBuf) -> Option<Given> {
+        let process = &self.processes[self.threads[thread].process];
+        let folder = if path.is_absolute() { "/".into() } else { process.path_of(folder)? };
+        Some(Given { folder: self.with_virtual_ids(process.node, folder), path })
+    }
+
+    /// Finds the file that a call concerns, and makes sure that the call can change it. `path` is the normalized form
+    /// of `given`, and `real` is the path to which that is redirected.
+    fn resolve_path(
+        &mut self,
+        thread: ThreadId,
+        given: &Given,
+        path: PathBuf,
+        real: Option<PathBuf>,
+        Usage { need, follows, describes }: Usage,
+    ) -> Resolved {
+        let Thread { process, node, .. } = self.threads[thread];
+        if need.is_none() && !describes && !self.sandbox.has_exposed() {
+            return Resolved { private: self.sandbox.private(node, &path), path, is_inherited: false, redirect: real };
         }
-        let folder = if has_folder { call.arguments[index - 1] as i32 } else { libc::AT_FDCWD };
-        let Some(folder) = process.path_of(folder) else { return Ok(None) };
-        let folder = self.with_virtual_ids(process.node, folder);
-        Ok(Some((normalize(&folder.join(&given)), !given.as_os_str().is_empty())))
+        let caller = (node, self.processes[process].pid);
+        let path = self.sandbox.resolve(caller, &given.folder, real.as_ref().unwrap_or(&given.path), follows);
+        let mut is_inherited = false;
+        if let Some((private, need)) = self.sandbox.private_of_resolved(node, &path).zip(need) {
+            is_inherited = !self.sandbox.is_written(&private) && self.sandbox.for_tracer(&private).is_file();
+            if let Err(error) = self.sandbox.allow_change(&private, need) {
+                let what = format!("could not rename the folder {}: {error}", path.display());
+                self.nondeterminism.refused(&self.names[node], &what);
+            }
+        }
+        let bytes = given.path.as_os_str().as_bytes();
+        // A slash at the end makes the kernel insist on a folder.
+        let detour = self.sandbox.detour(&given.folder, &path).filter(|_| !bytes.is_empty());
+        let detour = detour.map(|detour| if bytes.ends_with(b"/") { detour.join("") } else { detour });
+        Resolved {
+            private: self.sandbox.private_of_resolved(node, &path),
+            path,
+            is_inherited,
+            redirect: real.or(detour),
+        }
     }
 
     /// Returns what to do when a call with this effect returns, or the error with which the call must fail.
     fn prepare_effect(
         &mut self,
-        thread: ThreadId,
+        node: usize,
         call: &Call,
         effect: Effect,
+        flags: i32,
         paths: &[Resolved],
-    ) -> io::Result<Result<Option<FollowUp>, Errno>> {
-        let Thread { process, node, .. } = self.threads[thread];
-        let (first, last) = (&paths[0], paths.last().expect("the call has a path"));
-        let flags = match effect {
-            Effect::Describes(buffer) => return Ok(Ok(self.describe_file(call, buffer, last.private.as_deref()))),
-            Effect::DescribesVolume => return Ok(Ok(Some(FollowUp::DescribeVolume(call.arguments[1])))),
-            Effect::ReadsLink | Effect::Other => return Ok(Ok(None)),
-            Effect::Opens(OpenFlags::Argument(index)) => call.arguments[index] as i32,
-            Effect::Opens(OpenFlags::Pointer(index)) => {
-                self.processes[process].memory.read_u64(call.arguments[index])? as i32
-            }
-            Effect::Opens(OpenFlags::Implied) => libc::O_WRONLY | libc::O_CREAT | libc::O_TRUNC,
-            Effect::Creates | Effect::Removes | Effect::Renames | Effect::Truncates => libc::O_WRONLY,
-        };
-        let is_unnamed = flags & libc::O_TMPFILE == libc::O_TMPFILE;
-        if flags & (libc::O_ACCMODE | libc::O_CREAT | libc::O_TRUNC) == libc::O_RDONLY || is_unnamed {
-            return Ok(Ok(None));
+    ) -> Result<Option<FollowUp>, Errno> {
+        let last = paths.last().expect("the call has a path");
+        match effect {
+            Effect::Describes(buffer) => return Ok(self.describe_file(call, buffer, last.private.as_deref())),
+            Effect::DescribesVolume => return Ok(Some(Self::describe_volume(call, last.private.as_deref()))),
+            Effect::ReadsLink | Effect::Other => return Ok(None),
+            Effect::Opens(_) if !writes(flags) || flags & libc::O_TMPFILE == libc::O_TMPFILE => return Ok(None),
+            Effect::Opens(_)
+            | Effect::Creates
+            | Effect::Links
+            | Effect::Removes
+            | Effect::Renames
+            | Effect::Truncates
+            | Effect::ChangesAttributes => {}
         }
-        let Some(private) = last.private.clone() else {
-            return Ok(Ok(can_reach_other_runs(&last.path).then(|| FollowUp::ReportLeak(last.path.clone()))));
+        let leaks = self.leaks_of(effect, paths);
+        match self.prepare_change(node, call, effect, flags, paths)? {
+            None => Ok((!leaks.is_empty()).then_some(FollowUp::ReportLeaks(leaks))),
+            // The node's disk needs the follow-up, so the leaks are reported even if the call then fails.
+            Some(follow_up) => {
+                self.report_leaks(node, leaks);
+                Ok(Some(follow_up))
+            }
+        }
+    }
+
+    /// Like [`Tracer::prepare_effect`], for the part of a call that changes the run's own files.
+    fn prepare_change(
+        &mut self,
+        node: usize,
+        call: &Call,
+        effect: Effect,
+        flags: i32,
+        paths: &[Resolved],
+    ) -> Result<Option<FollowUp>, Errno> {
+        let (first, last) = (&paths[0], paths.last().expect("the call has a path"));
+        let Some(private) = last.private.clone().filter(|_| effect != Effect::ChangesAttributes) else {
+            return Ok(None);
         };
-        if !self.sandbox.is_written(&private) && self.sandbox.for_tracer(&private).is_file() {
-            return Ok(Ok(can_reach_other_runs(&last.path).then(|| FollowUp::ReportInherited(last.path.clone()))));
+        if last.is_inherited {
+            return Ok(can_reach_other_runs(&last.path).then(|| FollowUp::ReportInherited(last.path.clone())));
         }
         let is_new = !exists(&self.sandbox.for_tracer(&private));
         let change = match effect {
             Effect::Opens(_) if is_new && flags & libc::O_CREAT != 0 => Change::Create(private),
             Effect::Opens(_) if !is_new && flags & libc::O_TRUNC != 0 => {
-                return Ok(self.prepare_truncation(node, &private, 0));
+                return self.prepare_truncation(node, &private, 0);
             }
-            Effect::Truncates => return Ok(self.prepare_truncation(node, &private, call.arguments[1])),
-            Effect::Creates if is_new => Change::Create(private),
+            Effect::Truncates => return self.prepare_truncation(node, &private, call.arguments[1]),
+            Effect::Creates | Effect::Links if is_new => Change::Create(private),
             Effect::Removes if !is_new => Change::Remove(private),
             Effect::Renames => {
-                let Some(from) = first.private.clone() else { return Ok(Ok(None)) };
-                let flags = if call.number == libc::SYS_renameat2 { call.arguments[4] as u32 } else { 0 };
-                if flags & libc::RENAME_EXCHANGE == 0 {
+                let Some(from) = first.private.clone() else { return Ok(None) };
+                if rename_flags(call) & libc::RENAME_EXCHANGE == 0 {
                     Change::Rename(from, private)
                 } else {
                     Change::Exchange(from, private)
@@ -154,13 +286,15 @@ impl Tracer {
             }
             Effect::Opens(_)
             | Effect::Creates
+            | Effect::Links
             | Effect::Removes
+            | Effect::ChangesAttributes
             | Effect::Describes(_)
             | Effect::DescribesVolume
             | Effect::ReadsLink
-            | Effect::Other => return Ok(Ok(None)),
+            | Effect::Other => return Ok(None),
         };
-        Ok(self.prepare_name_change(node, change))
+        self.prepare_name_change(node, change)
     }
 
     /// Completes `readlink` with the given target.
@@ -171,12 +305,18 @@ impl Tracer {
         Ok(Decision::Return(length.cast_signed() as i64))
     }
 
-    /// Handles `getcwd` on a system without namespaces, where the kernel would return the real path.
+    /// Handles `getcwd`. The kernel would return the real path of a folder that is redirected.
     pub(super) fn getcwd_call(&self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        let real = self.processes[process].path_of(libc::AT_FDCWD).filter(|real| exists(real));
-        let Some(private) = real.and_then(|real| self.sandbox.private(node, &real)) else { return Ok(Decision::Pass) };
-        let bytes = [self.sandbox.visible(node, &private).as_os_str().as_bytes(), &[0]].concat();
+        let real = self.processes[process].path_of(libc::AT_FDCWD);
+        let visible = |real: PathBuf| {
+            if self.sandbox.has_namespaces() {
+                return Sandbox::visible_if_exposed(&real).filter(|visible| exists(visible));
+            }
+            self.sandbox.private(node, &real).filter(|_| exists(&real)).map(|it| self.sandbox.visible(node, &it))
+        };
+        let Some(visible) = real.and_then(visible) else { return Ok(Decision::Pass) };
+        let bytes = [visible.as_os_str().as_bytes(), &[0]].concat();
         if bytes.len() as u64 > call.arguments[1] {
             return Ok(Decision::failure(Errno::RANGE));
         }
@@ -184,19 +324,31 @@ impl Tracer {
         Ok(Decision::Return(bytes.len().cast_signed() as i64))
     }
 
-    /// Redirects the path of a Unix socket in `bind` or `connect`, on a system without namespaces.
+    /// Handles the path of a Unix socket in `bind` or `connect`.
     pub(super) fn redirect_socket_path(&mut self, thread: ThreadId, call: &Call) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
         let [fd, address, length, ..] = call.arguments;
         let mut bytes = vec![0; (length as usize).min(UNIX_ADDRESS_BYTES)];
-        self.processes[process].memory.read_into(address, &mut bytes)?;
+        let is_read = self.processes[process].memory.read_into(address, &mut bytes).is_ok();
         let family = (libc::AF_UNIX as u16).to_ne_bytes();
-        let path =
-            bytes.strip_prefix(&family).and_then(|rest| rest.split(|byte| *byte == 0).next()).unwrap_or_default();
-        if let Some(real) = self.sandbox.redirected(node, &normalize(OsStr::from_bytes(path).as_ref())) {
-            let real = real.as_os_str().as_bytes();
-            let arguments = [fd, address, (UNIX_PATH_OFFSET + real.len()) as u64, 0, 0, 0];
-            self.run_file_call(thread, call, &[(1, [&family, real].concat())], arguments, None)?;
+        let path = bytes.strip_prefix(&family).and_then(|rest| rest.split(|byte| *byte == 0).next());
+        let path = path.filter(|path| is_read && !path.is_empty());
+        let Some(given) = path.and_then(|it| self.given_in(thread, libc::AT_FDCWD, OsStr::from_bytes(it).into()))
+        else {
+            return Ok(());
+        };
+        let path = normalize(&given.folder.join(&given.path));
+        let (real, binds) = (self.sandbox.redirected(node, &path), call.number == libc::SYS_bind);
+        let usage = Usage { need: binds.then_some(Need::Name), follows: !binds, describes: false };
+        let resolved = [self.resolve_path(thread, &given, path, real, usage)];
+        let leaks = if binds { self.leaks_of(Effect::Creates, &resolved) } else { Vec::new() };
+        let follow_up = (!leaks.is_empty()).then_some(FollowUp::ReportLeaks(leaks));
+        match resolved[0].redirect.as_ref().map(|real| real.as_os_str().as_bytes()) {
+            Some(real) => {
+                let arguments = [fd, address, (UNIX_PATH_OFFSET + real.len()) as u64, 0, 0, 0];
+                self.run_file_call(thread, call, &[(1, [&family, real].concat())], arguments, follow_up)?;
+            }
+            None => drop(self.follow_up(thread, follow_up)),
         }
         Ok(())
     }
@@ -228,12 +380,6 @@ impl Tracer {
             (original.is_some() || follow_up.is_some()).then_some(FileCall { original, follow_up });
         Ok(Decision::Pass)
     }
-}
-
-/// Returns whether a change to a file of the host can affect other runs. Python's caches only affect their speed.
-fn can_reach_other_runs(path: &Path) -> bool {
-    let is_virtual = VIRTUAL_FOLDERS.iter().any(|folder| path.starts_with(folder)) && !path.starts_with("/dev/shm");
-    path.is_absolute() && !is_virtual && !path.iter().any(|name| name == "__pycache__")
 }
 
 /// Removes `.` and `..` from a path, without regard to symbolic links.

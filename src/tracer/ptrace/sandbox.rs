@@ -4,6 +4,14 @@
 //! is relative to that tree. Where the system grants namespaces, the tree is mounted over the host's `/tmp`. Elsewhere
 //! the tracer redirects each path to it, unless the path leads into something that the host has in its own `/tmp`.
 
+mod crossings;
+mod links;
+mod overlay;
+
+pub(super) use crossings::{Crossing, Place};
+pub(super) use overlay::Need;
+
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
@@ -16,6 +24,7 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 
 use super::system::{IpcNamespace, Namespaces};
 use crate::folders::{self, MEMORY, NODES, SYSTEM, TMP, TREE, WORK};
+use crossings::HostFiles;
 
 const SHARED_MEMORY: &str = "/dev/shm";
 /// The mode of a folder in which every user can create files, like `/tmp`.
@@ -35,6 +44,9 @@ pub(super) struct Sandbox {
     pub(super) began: (i64, i64),
     /// The number of files that [`Sandbox::new_system_path`] has named.
     system_files: u64,
+    /// The files and folders in the host's `/tmp` that the overlay cannot copy, and that programs change directly.
+    exposed: BTreeSet<PathBuf>,
+    host_files: HostFiles,
 }
 
 impl Sandbox {
@@ -44,6 +56,7 @@ impl Sandbox {
         // A program that root has started may switch to another user, who must still reach the folder.
         let mode = if rustix::process::geteuid().is_root() { 0o711 } else { 0o700 };
         DirBuilder::new().mode(mode).create(folder)?;
+        let host_files = HostFiles::new(folders::borrowed(folder));
         let folder = folder.canonicalize()?;
         let tree = folder.join(TREE);
         for path in [folder.join("overlay"), tree.join(WORK), tree.join(SYSTEM), tree.join(NODES), tree.join(MEMORY)] {
@@ -52,6 +65,7 @@ impl Sandbox {
         for path in [tree.clone(), tree.join(WORK)] {
             fs::set_permissions(path, Permissions::from_mode(PUBLIC))?;
         }
+        overlay::create_mount_point(&tree)?;
         let began = fs::metadata(folder.join("overlay")).map(|first| (first.mtime(), first.mtime_nsec()))?;
         Ok(Self {
             tree_handle: File::open(&tree)?,
@@ -61,6 +75,8 @@ impl Sandbox {
             seals_memory: !program.starts_with(SHARED_MEMORY) && Path::new(SHARED_MEMORY).is_dir(),
             began,
             system_files: 0,
+            exposed: BTreeSet::new(),
+            host_files,
         })
     }
 
@@ -118,9 +134,14 @@ impl Sandbox {
         if let Some(rest) = path.strip_prefix(SHARED_MEMORY).ok().filter(|_| self.seals_memory) {
             return Some(self.memory_of(node).join(rest));
         }
-        let private = path.strip_prefix(TMP).ok()?;
+        let private = path.strip_prefix(TMP).ok().filter(|_| !self.is_exposed(path))?;
         let is_new = |first: &OsStr| self.is_written(first.as_ref()) || !exists(&Path::new(TMP).join(first));
         (self.has_namespaces() || private.iter().next().is_some_and(is_new)).then(|| private.to_owned())
+    }
+
+    /// Like [`Sandbox::private`], for a path that [`Sandbox::resolve`] has returned and that nothing redirects anymore.
+    pub(super) fn private_of_resolved(&self, node: usize, path: &Path) -> Option<PathBuf> {
+        self.private(node, path).filter(|_| self.has_namespaces() || path.starts_with(&self.tree))
     }
 
     /// Returns the path under which a node knows a private file.

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::Path;
 use std::time::Instant;
 
 use libc::pid_t;
@@ -12,6 +11,7 @@ use rustix::net::SocketAddrAny;
 use super::process::{Resume, Thread, ThreadId, ThreadState};
 use super::spins::{Activity, INTERRUPTED};
 use super::system::{self, Waited};
+use super::unsealed::Unsealed;
 use super::{Tracer, ignore_no_such_thread, syscalls};
 use crate::kernel::descriptors::WakeReason;
 use gossip_gloomers_runtime::time::Duration;
@@ -75,16 +75,7 @@ pub(super) struct Nondeterminism {
     refused: BTreeSet<String>,
     /// For each remark about calls that are not simulated, the first node that made such a call, and their names.
     unsimulated: BTreeMap<&'static str, (String, BTreeSet<String>)>,
-    /// The first case of each way in which the run was not sealed off from the host.
-    unsealed: BTreeMap<Gap, String>,
-}
-
-/// A way in which a run is not sealed off from the host.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Gap {
-    Leak,
-    Inheritance,
-    Ipc,
+    pub(super) unsealed: Unsealed,
 }
 
 impl Nondeterminism {
@@ -127,38 +118,6 @@ impl Nondeterminism {
         }
     }
 
-    /// Records that a node has changed a file of the host.
-    pub(super) fn leaked(&mut self, node: &str, path: &Path) {
-        let path = path.display();
-        self.unsealed.entry(Gap::Leak).or_insert_with(|| {
-            format!(
-                "{node} changed {path} or opened it for writing. That path is not private to this test, so one test \
-                 can affect the next"
-            )
-        });
-    }
-
-    /// Records that a node has changed its copy of a file that it found in the host's `/tmp`.
-    pub(super) fn inherited(&mut self, node: &str, path: &Path) {
-        let path = path.display();
-        self.unsealed.entry(Gap::Inheritance).or_insert_with(|| {
-            format!(
-                "{node} changed its copy of {path} or opened it for writing. That file existed before this test, so \
-                 its old contents can affect the result"
-            )
-        });
-    }
-
-    /// Records that a node has used the host's System V IPC.
-    pub(super) fn shares_ipc(&mut self, node: &str) {
-        self.unsealed.entry(Gap::Ipc).or_insert_with(|| {
-            format!(
-                "{node} used System V IPC. Namespaces are unavailable here, so all nodes and tests share those \
-                 objects, and they outlive the test; `ipcs` lists them"
-            )
-        });
-    }
-
     /// Returns the warnings to show to the user.
     pub(super) fn warnings(&self) -> Vec<String> {
         let times = |count: u64| if count == 1 { "once".to_owned() } else { format!("{count} times") };
@@ -189,7 +148,7 @@ impl Nondeterminism {
             .into_iter()
             .chain(addresses)
             .chain(randomness)
-            .chain(self.refused.iter().chain(self.unsealed.values()).cloned())
+            .chain(self.refused.iter().cloned().chain(self.unsealed.notes()))
             .chain(unsimulated)
             .collect()
     }
@@ -418,12 +377,14 @@ impl Tracer {
         Some(format!("thread {virtual_tid} of process {number} is blocked in {call}, which takes real time{advice}"))
     }
 
-    /// Describes an unsupported feature that a node tried to use, as a clause to append to its failure message. Many
-    /// programs only probe for such a feature and then do without it.
+    /// Describes a file that a node missed or an unsupported feature that it tried to use, as a clause to append to its
+    /// failure message. Many programs only probe for such a thing and then do without it.
     #[must_use]
     pub fn describe_unsupported_feature(&self, node: usize) -> Option<String> {
-        let missed = self.nodes[node].missed?;
-        Some(format!("it had also asked for {missed}, which is unavailable in virtual time and may be unrelated"))
+        let missed = self.nodes[node].missed.map(|missed| {
+            format!("it had also asked for {missed}, which is unavailable in virtual time and may be unrelated")
+        });
+        self.describe_missing_file(node).into_iter().chain(missed).reduce(|file, feature| format!("{file}; {feature}"))
     }
 
     /// Returns whether any thread is blocked in an untrapped call, such as a write to a full pipe.

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use libc::{c_int, c_long, c_ulong, iovec, pid_t, sock_filter, sock_fprog};
 
-pub(super) use namespaces::{IpcNamespace, Namespaces};
+pub(super) use namespaces::{HOST_TMP, IpcNamespace, Namespaces};
 
 /// The number of registers in `user_regs_struct`. On ARM64 they are x0 to x30, sp, pc and pstate.
 const REGISTERS: usize = if cfg!(target_arch = "x86_64") { 27 } else { 34 };

@@ -2,13 +2,13 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use gossip_gloomers_checker::terminal;
 use gossip_gloomers_tracer::folders::{MEMORY, NODES, SYSTEM, TREE, WORK};
 
 use super::{Folders, Launch};
-use crate::cluster::shutdown::remove_tree;
+use crate::cluster::shutdown::{remove_tree, return_borrowed, warn};
 
 /// The folder in which the tracer stores the files of a run. When this value is dropped, the files that are to be kept
 /// are moved to their places, and the rest is removed.
@@ -49,9 +49,9 @@ impl RunFiles {
 
 impl Drop for RunFiles {
     fn drop(&mut self) {
+        return_borrowed(self.path());
         if let Err(error) = self.keep() {
-            let warning = format!("Cannot keep all files that the nodes have written: {error}\n");
-            io::Write::write_all(&mut terminal::Stderr::default(), warning.as_bytes()).ok();
+            warn(&format!("Cannot keep all files that the nodes have written: {error}"));
         }
     }
 }
@@ -62,12 +62,14 @@ fn move_tree(from: &Path, to: &Path, keeps_empty: bool) -> io::Result<()> {
     if keeps_empty {
         fs::create_dir_all(to)?;
     }
+    allow_owner(from, 0o700);
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let (kind, source, target) = (entry.file_type()?, entry.path(), to.join(entry.file_name()));
         if kind.is_dir() && entry.file_name() != "__pycache__" {
             move_tree(&source, &target, keeps_empty)?;
         } else if kind.is_file() {
+            allow_owner(&source, 0o400);
             fs::create_dir_all(to)?;
             fs::rename(&source, &target).or_else(|_| fs::copy(&source, &target).map(drop))?;
         } else if kind.is_symlink() {
@@ -76,4 +78,12 @@ fn move_tree(from: &Path, to: &Path, keeps_empty: bool) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Adds permissions to a file or folder, so that it can be moved and read. A file with several names stays as it is,
+/// because it may be a hard link to a file of the user.
+fn allow_owner(path: &Path, permissions: u32) {
+    if let Some(found) = fs::metadata(path).ok().filter(|found| found.is_dir() || found.nlink() == 1) {
+        fs::set_permissions(path, fs::Permissions::from_mode(found.mode() | permissions)).ok();
+    }
 }

@@ -68,7 +68,7 @@ pub(in crate::ptrace) enum Support {
 pub(in crate::ptrace) enum Trap {
     Never,
     Always,
-    /// Only on a system without namespaces, where the call would use the host's files or IPC objects.
+    /// Only on a system without namespaces, where the call would use the host's IPC objects.
     SharedHost,
     /// Only if all tests in one of these lists hold.
     If(&'static [&'static [Test]]),

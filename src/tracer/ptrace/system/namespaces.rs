@@ -28,10 +28,12 @@ use rustix::process::{getegid, geteuid};
 use super::check;
 
 /// The options of the overlay, whose folders are relative to the run's folder. `volatile` keeps the kernel from syncing
-/// the whole disk when the overlay is unmounted.
-const OVERLAY: &CStr = c"lowerdir=/tmp,upperdir=tmp,workdir=overlay,volatile";
+/// the whole disk when the overlay is unmounted. The last two options keep each changed file whole and in one place.
+const OVERLAY: &CStr = c"lowerdir=/tmp,upperdir=tmp,workdir=overlay,volatile,redirect_dir=off,metacopy=off";
 /// The same options for an ordinary user, who cannot write the extended attributes that the overlay uses by default.
 const UNPRIVILEGED_OVERLAY: &CStr = c"lowerdir=/tmp,upperdir=tmp,workdir=overlay,volatile,userxattr";
+/// The place at which an ordinary user's programs can reach the host's `/tmp`.
+pub(in crate::ptrace) const HOST_TMP: &CStr = c"/tmp/.gloomers/system/host/tmp";
 /// The files through which the tracer holds on to the namespaces and to the overlay.
 const HANDLES: [&CStr; 3] = [c"/proc/self/ns/user", c"/proc/self/ns/mnt", c"/tmp"];
 
@@ -54,7 +56,7 @@ impl IpcNamespace {
 
 impl Namespaces {
     /// Creates the namespaces in a child process, which sends them back and exits. `folder` must contain the folders
-    /// that [`OVERLAY`] names.
+    /// that [`OVERLAY`] names, and the overlay must have the folder [`HOST_TMP`].
     pub(in crate::ptrace) fn create(folder: &Path) -> io::Result<Self> {
         let (ours, theirs) = UnixDatagram::pair()?;
         let identity = |id| format!("{id} {id} 1");
@@ -76,6 +78,11 @@ impl Namespaces {
         };
         let [user, mounts, overlay] = handles.try_into().map_err(|_| io::Error::from_raw_os_error(libc::EMFILE))?;
         Ok(Self { user: needs_user.then_some(user), mounts, overlay })
+    }
+
+    /// Returns whether the programs run in a user namespace, which knows only the user's own ID and main group.
+    pub(in crate::ptrace) const fn is_unprivileged(&self) -> bool {
+        self.user.is_some()
     }
 
     /// Returns the path through which the tracer reaches the run's `/tmp`.
@@ -124,9 +131,14 @@ fn set_up_run(maps: Option<&[String; 2]>, tracer: &UnixDatagram) -> io::Result<(
     // Without this, the mounts could propagate to the host.
     mount_change(c"/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
     let options = if maps.is_some() { UNPRIVILEGED_OVERLAY } else { OVERLAY };
+    let host = open(c"/tmp", OFlags::PATH, Mode::empty())?;
     mount(c"overlay", c"/tmp", c"overlay", MountFlags::empty(), options)?;
     // If the kernel cannot use the run's folder, it mounts the overlay read-only.
     rustix::fs::access(c"/tmp", rustix::fs::Access::WRITE_OK)?;
+    if maps.is_some() {
+        rustix::process::fchdir(host)?;
+        mount_bind(c".", HOST_TMP)?;
+    }
 
     let [user, mounts, overlay] = HANDLES.map(|file| open(file, OFlags::RDONLY, Mode::empty()));
     let handles = [user?, mounts?, overlay?];

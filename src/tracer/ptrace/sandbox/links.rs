@@ -1,0 +1,87 @@
+//! Follows the symbolic links in a path as the kernel will, to find the file that a system call really concerns.
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::{Component, Path, PathBuf};
+
+use libc::pid_t;
+
+use super::Sandbox;
+use super::overlay::host_tmp;
+use crate::folders::TMP;
+
+/// The number of links that Linux follows in one path (`MAXSYMLINKS`). With more, the call fails.
+const MAX_LINKS: usize = 40;
+
+impl Sandbox {
+    /// Returns the absolute path without symbolic links at which the process `pid` arrives if it passes `path` to the
+    /// kernel in `folder`. A link at the end is followed only if `follows` is set. The file need not exist.
+    pub(in crate::ptrace) fn resolve(
+        &self,
+        (node, pid): (usize, pid_t),
+        folder: &Path,
+        path: &Path,
+        follows: bool,
+    ) -> PathBuf {
+        let start =
+            folder.strip_prefix(host_tmp()).map_or_else(|_| folder.to_owned(), |rest| Path::new(TMP).join(rest));
+        follow(start, path, follows, |path| {
+            if path == Path::new("/proc/self") || path == Path::new("/proc/thread-self") {
+                return Some(pid.to_string().into());
+            }
+            if path == host_tmp() {
+                return Some(TMP.into());
+            }
+            match self.private_of_resolved(node, path) {
+                Some(private) => fs::read_link(self.for_tracer(&private)).ok(),
+                None => fs::read_link(path).ok(),
+            }
+        })
+    }
+}
+
+/// Walks along `path` from the folder `start`, which has no links. `target_of` returns the target of a link.
+fn follow(start: PathBuf, path: &Path, follows: bool, target_of: impl Fn(&Path) -> Option<PathBuf>) -> PathBuf {
+    let names = |path: &Path| -> Vec<OsString> {
+        let names = path.components().filter(|name| *name != Component::CurDir);
+        names.rev().map(|name| name.as_os_str().to_owned()).collect()
+    };
+    let (mut reached, mut pending, mut links) = (start, names(path), 0);
+    while let Some(name) = pending.pop() {
+        if name == ".." {
+            reached.pop();
+            continue;
+        }
+        reached.push(name);
+        if (follows || !pending.is_empty())
+            && links < MAX_LINKS
+            && let Some(target) = target_of(&reached)
+        {
+            links += 1;
+            reached.pop();
+            pending.extend(names(&target));
+        }
+    }
+    reached.components().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn links_are_followed_before_dots_and_up_to_the_limit() {
+        let links = [("/a/up", "../b/c"), ("/a/root", "/d"), ("/d/next", "../a/up"), ("/a/loop", "loop")];
+        let target_of = |path: &Path| links.iter().find(|(link, _)| path == Path::new(link)).map(|it| it.1.into());
+        for (path, follows, expected) in [
+            ("up", true, "/b/c"),
+            ("up", false, "/a/up"),
+            ("./up/../x", false, "/b/x"),
+            ("/a/root/next/new", false, "/b/c/new"),
+            ("../../..", true, "/"),
+            ("loop", true, "/a/loop"),
+        ] {
+            assert_eq!(follow("/a".into(), path.as_ref(), follows, target_of), Path::new(expected), "{path}");
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Collects the notes about the ways in which a run was not sealed off from the host.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// The maximum number of files that one note names. A server may write thousands to a folder of the host.
+const MAX_NAMED_FILES: usize = 20;
+
+/// A way in which a run is not sealed off from the host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Gap {
+    Leak,
+    Borrowing,
+    Inheritance,
+    Ipc,
+}
+
+/// The node that first used each gap, and the first files that were affected, up to one more than can be named.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Unsealed(BTreeMap<Gap, (String, Vec<PathBuf>)>);
+
+impl Unsealed {
+    /// Records that a node has changed a file of the host.
+    pub(super) fn leaked(&mut self, node: &str, path: &Path) {
+        self.record(Gap::Leak, node, path);
+    }
+
+    /// Records that a node has moved a file of the host into the run's files.
+    pub(super) fn borrowed(&mut self, node: &str, path: &Path) {
+        self.record(Gap::Borrowing, node, path);
+    }
+
+    /// Records that a node has changed its copy of a file that it found in the host's `/tmp`.
+    pub(super) fn inherited(&mut self, node: &str, path: &Path) {
+        self.record(Gap::Inheritance, node, path);
+    }
+
+    /// Records that a node has used the host's System V IPC.
+    pub(super) fn shares_ipc(&mut self, node: &str) {
+        self.record(Gap::Ipc, node, "".as_ref());
+    }
+
+    fn record(&mut self, gap: Gap, node: &str, path: &Path) {
+        let (_, paths) = self.0.entry(gap).or_insert_with(|| (node.to_owned(), Vec::new()));
+        if paths.len() <= MAX_NAMED_FILES && !paths.iter().any(|known| known == path) {
+            paths.push(path.to_owned());
+        }
+    }
+
+    /// Returns one note for each gap.
+    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(|(gap, (node, paths))| {
+            let path = paths[0].display();
+            let note = match gap {
+                Gap::Leak => format!(
+                    "{node} changed {path} or opened it for writing. That path is not private to this test, so one \
+                     test can affect the next"
+                ),
+                Gap::Borrowing => format!(
+                    "{node} moved {path} into the test's own files. That path is not private to this test, so the \
+                     original is put back when the test ends, with the suffix .kept-N if its name has been taken"
+                ),
+                Gap::Inheritance => format!(
+                    "{node} changed its copy of {path} or opened it for writing. That file existed before this test, \
+                     so its old contents can affect the result"
+                ),
+                Gap::Ipc => format!(
+                    "{node} used System V IPC. Namespaces are unavailable here, so all nodes and tests share those \
+                     objects, and they outlive the test; `ipcs` lists them"
+                ),
+            };
+            let others: Vec<_> = paths.iter().take(MAX_NAMED_FILES).skip(1).map(|it| it.to_string_lossy()).collect();
+            let more = if paths.len() > MAX_NAMED_FILES { " and more" } else { "" };
+            if others.is_empty() { note } else { format!("{note}. The same applies to {}{more}", others.join(", ")) }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_note_names_each_file_once_up_to_the_limit() {
+        for (files, end) in [(1, "the next"), (2, "applies to /2"), (20, "/19, /20"), (99, "/19, /20 and more")] {
+            let mut unsealed = Unsealed::default();
+            for file in (1..=files).chain(1..=files) {
+                unsealed.leaked("n0", format!("/{file}").as_ref());
+            }
+            let notes: Vec<_> = unsealed.notes().collect();
+            assert!(notes.len() == 1 && notes[0].ends_with(end), "{notes:?}");
+        }
+    }
+}
