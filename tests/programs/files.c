@@ -61,7 +61,10 @@ static int compare_with_memory(const char *path) {
 static long run(const char *command, const char *first, const char *second) {
     char folder[4096];
     if (IS("append")) last = open(first, O_WRONLY | O_CREAT | O_APPEND, 0644);
-    if (IS("append") || IS("continue")) return last < 0 ? -1 : write(last, "+", 1);
+    if (IS("unnamed")) last = open(first, O_WRONLY | O_TMPFILE, 0644);
+    snprintf(folder, sizeof folder, "/proc/self/fd/%d", last);
+    if (IS("name")) return linkat(AT_FDCWD, folder, AT_FDCWD, first, AT_SYMLINK_FOLLOW);
+    if (IS("append") || IS("unnamed") || IS("continue")) return last < 0 ? -1 : write(last, "+", 1);
     if (IS("read")) return show(first);
     if (IS("need") && show(first) < 0) exit(1);
     if (IS("need")) return 0;

@@ -187,7 +187,9 @@ fn renames_and_links_work_between_all_folders() {
              read O/linked, rename-new b O/file, read b, mkdir c, append c/d, rename c O/c, list O/c, \
              rename b O/missing/b, append T/data/file, rename T/data T/old, list T/, list T/old, read T/old/file, \
              read T/old/theirs, read T/old/inner/file, rename T/old O/old, read O/old/inner/file, \
-             rename T/mixed T/renamed, list T/renamed, rename T/other O/from-tmp, read O/from-tmp",
+             rename T/mixed T/renamed, list T/renamed, rename T/other O/from-tmp, read O/from-tmp, \
+             unnamed /tmp, name O/named, continue, read O/named, unnamed O/, name e, append e, read e, list O/, \
+             rename O/data/. f, list O/data",
         );
         assert!(notes(&run, &folders, "not private", "O/state"), "{system}\n{}", run.stdout);
         assert_eq!(folders.read("O/state"), "++", "{system}");

@@ -128,6 +128,13 @@ def churns():
         time.sleep(0.01)
 
 
+def accepts():
+    with socket.create_server(sys.argv[2], family=socket.AF_UNIX) as server:
+        while not os.path.exists(sys.argv[2] + ".connected"):
+            pass
+        server.accept()
+
+
 def computes():
     threading.Thread(target=time.sleep, args=(100,), daemon=True).start()
     began = time.monotonic()

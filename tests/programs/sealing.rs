@@ -95,6 +95,23 @@ fn a_write_that_connects_two_runs_is_reported() {
 }
 
 #[test]
+fn a_connection_from_outside_makes_a_test_inexact() {
+    let Some(folder) = shared_folder() else { return };
+    let socket = folder.path().join("socket");
+    let run = std::thread::scope(|scope| {
+        let test = scope.spawn(|| run_machine(folder.path(), true, ECHO, &["accepts".as_ref(), &socket]));
+        while std::os::unix::net::UnixStream::connect(&socket).is_err() && !test.is_finished() {
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
+        fs::write(socket.with_extension("connected"), "").expect("write the file");
+        test.join().expect("the test runs")
+    });
+    let Some(run) = run else { return };
+    let expected = "n0 accepted a connection from a process that runs outside virtual time";
+    assert!(run.reports(expected) && !run.is_deterministic(), "{}", run.stdout);
+}
+
+#[test]
 fn file_times_and_free_space_are_simulated() {
     assert_sees("status", ECHO, "age 0 4\nrewritten after 4\nset to 5.0 7.0\nfree GiB 128\n");
 }

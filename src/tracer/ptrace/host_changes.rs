@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use libc::pid_t;
-use rustix::fs::RenameFlags;
+use rustix::fs::{AtFlags, CWD, RenameFlags, linkat};
 use rustix::io::Errno;
 
 use super::Tracer;
@@ -70,13 +70,37 @@ impl Tracer {
         effect: Effect,
         paths: &[Resolved],
     ) -> Option<Decision> {
-        let Thread { process, node, .. } = self.threads[thread];
         let [from, to] = paths else { return None };
+        let Some(descriptor) = from.unnamed.as_ref().filter(|_| from.private.is_some() != to.private.is_some()) else {
+            return self.cross_named(thread, call, effect, [from, to]);
+        };
+        // The file gets a name in its own folder for the duration of the call.
+        let pid = self.processes[self.threads[thread].process].pid;
+        let name = format!(".gloomers-link-{pid}");
+        let beside = fs::read_link(descriptor).ok()?.with_file_name(&name);
+        let beside = Path::new(&format!("/proc/{pid}/root")).join(beside.strip_prefix("/").ok()?);
+        linkat(CWD, descriptor, CWD, &beside, AtFlags::SYMLINK_FOLLOW).ok()?;
+        let decision = self.cross_named(thread, call, effect, [&from.sibling(&name), to]);
+        self.sandbox.forget_link(&beside);
+        fs::remove_file(beside).ok();
+        decision
+    }
+
+    /// Implements [`Tracer::cross_call`] for a file that has a name.
+    fn cross_named(
+        &mut self,
+        thread: ThreadId,
+        call: &Call,
+        effect: Effect,
+        paths: [&Resolved; 2],
+    ) -> Option<Decision> {
+        let Thread { process, node, .. } = self.threads[thread];
+        let [from, to] = paths;
         if !self.sandbox.must_cross(from.place(), to.place()) {
             return None;
         }
         let (crossing, changed) = match effect {
-            Effect::Renames => (Crossing::Rename(RenameFlags::from_bits_retain(rename_flags(call))), paths),
+            Effect::Renames => (Crossing::Rename(RenameFlags::from_bits_retain(rename_flags(call))), &paths[..]),
             _ => (Crossing::Link, &paths[1..]),
         };
         let pid = self.processes[process].pid;

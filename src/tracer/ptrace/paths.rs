@@ -11,7 +11,7 @@ use rustix::io::Errno;
 
 use super::Tracer;
 use super::file_calls::{FileCall, FollowUp};
-use super::host_changes::can_reach_other_runs;
+use super::host_changes::{can_reach_other_runs, is_removed};
 use super::names::Change;
 use super::path_calls::{Effect, Link, OpenFlags, PathArgument};
 use super::process::{Decision, Thread, ThreadId};
@@ -41,8 +41,18 @@ pub(super) struct Resolved {
     pub(super) private: Option<PathBuf>,
     /// Whether the call changes a private file that was in the host's `/tmp` and that the run has not changed before.
     is_inherited: bool,
+    /// The file descriptor through which the call reaches a file that has no name, as with `O_TMPFILE`.
+    pub(super) unnamed: Option<PathBuf>,
     /// The path to pass to the kernel, if it is not the program's own.
     redirect: Option<PathBuf>,
+}
+
+impl Resolved {
+    /// Returns the file with this name in the same folder.
+    pub(super) fn sibling(&self, name: &str) -> Self {
+        let (path, private) = (self.path.with_file_name(name), self.private.as_ref().map(|it| it.with_file_name(name)));
+        Self { path, private, is_inherited: false, unnamed: None, redirect: None }
+    }
 }
 
 /// How a call uses one of its paths.
@@ -113,6 +123,13 @@ impl Tracer {
                 }
                 continue;
             }
+            if effect == Effect::Renames && !has_name(&given.path) {
+                return Ok(Decision::failure(if given.path.as_os_str().is_empty() {
+                    Errno::NOENT
+                } else {
+                    Errno::BUSY
+                }));
+            }
             let is_redirectable = !given.path.as_os_str().is_empty();
             let replacement = if is_redirectable { self.replace_system_path(thread, &path, effect) } else { None };
             let real = match replacement {
@@ -130,7 +147,13 @@ impl Tracer {
             let usage = Usage::of(call, argument.link, number == arguments.len(), effect, flags);
             let creates = flags & libc::O_CREAT != 0 || usage.need == Some(Need::Name);
             self.record_lookup(node, &given, &path, creates);
-            let resolved = self.resolve_path(thread, &given, path, real, usage);
+            let mut resolved = self.resolve_path(thread, &given, path, real, usage);
+            if effect == Effect::Links && is_removed(&resolved.path) {
+                let number = given.path.file_name().map(PathBuf::from);
+                let number = number.unwrap_or_else(|| (call.arguments[0] as i32).to_string().into());
+                let pid = self.processes[self.threads[thread].process].pid;
+                resolved.unnamed = Some(Path::new(&format!("/proc/{pid}/fd")).join(number));
+            }
             if let Some(real) = &resolved.redirect {
                 replace(argument.index, real);
             }
@@ -193,7 +216,13 @@ impl Tracer {
     ) -> Resolved {
         let Thread { process, node, .. } = self.threads[thread];
         if need.is_none() && !describes && !self.sandbox.has_exposed() {
-            return Resolved { private: self.sandbox.private(node, &path), path, is_inherited: false, redirect: real };
+            return Resolved {
+                private: self.sandbox.private(node, &path),
+                path,
+                is_inherited: false,
+                unnamed: None,
+                redirect: real,
+            };
         }
         let caller = (node, self.processes[process].pid);
         let path = self.sandbox.resolve(caller, &given.folder, real.as_ref().unwrap_or(&given.path), follows);
@@ -213,6 +242,7 @@ impl Tracer {
             private: self.sandbox.private_of_resolved(node, &path),
             path,
             is_inherited,
+            unnamed: None,
             redirect: real.or(detour),
         }
     }
@@ -380,6 +410,12 @@ impl Tracer {
             (original.is_some() || follow_up.is_some()).then_some(FileCall { original, follow_up });
         Ok(Decision::Pass)
     }
+}
+
+/// Returns whether a path ends in a name. The kernel refuses to rename any other path.
+fn has_name(path: &Path) -> bool {
+    let last = path.as_os_str().as_bytes().rsplit(|byte| *byte == b'/').find(|name| !name.is_empty());
+    !matches!(last, None | Some(b"." | b".."))
 }
 
 /// Removes `.` and `..` from a path, without regard to symbolic links.

@@ -124,6 +124,13 @@ impl Sandbox {
         linked.get(&identity(&fs::symlink_metadata(self.tree.join(private)).ok()?)).cloned()
     }
 
+    /// Records that a linked file is about to lose its last name on the host.
+    pub(in crate::ptrace) fn forget_link(&mut self, path: &Path) {
+        if let Ok(found) = fs::symlink_metadata(path) {
+            self.host_files.linked.remove(&identity(&found));
+        }
+    }
+
     /// Returns whether the tracer has to carry out a call from one place to another, in place of the kernel.
     pub(in crate::ptrace) fn must_cross(&self, from: Place<'_>, to: Place<'_>) -> bool {
         let path = |place| match place {
