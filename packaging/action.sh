@@ -59,6 +59,7 @@ has_option() {
 
 # Replaces each file or folder that the artifact upload might reject with an archive. The upload accepts only some
 # characters in names, follows links, and must be able to read everything, whereas programs may write any file.
+# shellcheck disable=SC2317,SC2329 # a trap calls it
 pack_files() {
     local path name archive
     local runs=(store/*/[0-9]*T[0-9]*)

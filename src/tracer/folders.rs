@@ -45,8 +45,10 @@ pub(crate) fn borrowed_file(borrowed: &Path, number: usize) -> [PathBuf; 2] {
 /// Fails if a file cannot be put back. The error says where that file is.
 pub fn return_borrowed(folder: &Path) -> io::Result<()> {
     let borrowed = borrowed(folder);
-    let files: Vec<_> =
-        (0..).map(|number| borrowed_file(&borrowed, number)).take_while(|[_, origin]| origin.is_symlink()).collect();
+    let files: Vec<_> = (0..usize::MAX)
+        .map(|number| borrowed_file(&borrowed, number))
+        .take_while(|[_, origin]| origin.is_symlink())
+        .collect();
     let mut result = Ok(());
     // A folder that was taken later must be back before the files that were taken out of it.
     for [file, link] in files.iter().rev() {

@@ -58,6 +58,17 @@ static int compare_with_memory(const char *path) {
     return 0;
 }
 
+// Copies all but the first byte of a file in two calls, one with an offset and one with the position of the source.
+static int copy(const char *from, const char *to) {
+    int source = open(from, O_RDONLY), target = open(to, O_WRONLY | O_CREAT, 0644);
+    off64_t offset = 1;
+    if (copy_file_range(source, &offset, target, NULL, 2, 0) < 0) return -1;
+    lseek(source, offset, SEEK_SET);
+    ssize_t copied = copy_file_range(source, NULL, target, NULL, 1 << 30, 0);
+    fprintf(stderr, "%zd %ld ", copied, (long)lseek(source, 0, SEEK_CUR));
+    return copied < 0 ? -1 : 0;
+}
+
 static long run(const char *command, const char *first, const char *second) {
     char folder[4096];
     if (IS("append")) last = open(first, O_WRONLY | O_CREAT | O_APPEND, 0644);
@@ -72,6 +83,7 @@ static long run(const char *command, const char *first, const char *second) {
     if (IS("rename")) return rename(first, second);
     if (IS("rename-new")) return syscall(SYS_renameat2, AT_FDCWD, first, AT_FDCWD, second, RENAME_NOREPLACE);
     if (IS("exchange")) return syscall(SYS_renameat2, AT_FDCWD, first, AT_FDCWD, second, RENAME_EXCHANGE);
+    if (IS("copy")) return copy(first, second);
     if (IS("link")) return link(first, second);
     if (IS("symlink")) return symlink(first, second);
     if (IS("remove")) return remove(first);

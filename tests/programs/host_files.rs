@@ -77,7 +77,7 @@ impl System {
         for (name, source) in sources {
             let target = programs.path().join(name);
             if fs::hard_link(&source, &target).is_err() {
-                executables::write(&target, &fs::read(source).expect("read the program"));
+                executables::write(&target, fs::read(source).expect("read the program"));
             }
         }
         tools::command("chmod").arg("777").arg(programs.path()).status().expect("run chmod");
@@ -96,7 +96,7 @@ impl System {
     fn folders(&self) -> Folders {
         Folders(["/tmp", "/var/tmp"].map(|parent| {
             let folder = tempfile::tempdir_in(parent).expect("create a temporary folder");
-            let user = self.user.map(|user| user.to_string()).unwrap_or_else(|| "same".to_owned());
+            let user = self.user.map_or_else(|| "same".to_owned(), |user| user.to_string());
             let status = tools::command("sh").args(["-c", FIXTURE, &user]).current_dir(&folder).status();
             assert!(status.expect("run sh").success());
             folder
@@ -189,7 +189,7 @@ fn renames_and_links_work_between_all_folders() {
              read T/old/theirs, read T/old/inner/file, rename T/old O/old, read O/old/inner/file, \
              rename T/mixed T/renamed, list T/renamed, rename T/other O/from-tmp, read O/from-tmp, \
              unnamed /tmp, name O/named, continue, read O/named, unnamed O/, name e, append e, read e, list O/, \
-             rename O/data/. f, list O/data",
+             rename O/data/. f, list O/data, copy O/grouped.txt g, read g, copy g O/g, read O/g",
         );
         assert!(notes(&run, &folders, "not private", "O/state"), "{system}\n{}", run.stdout);
         assert_eq!(folders.read("O/state"), "++", "{system}");

@@ -95,6 +95,7 @@ fn a_write_that_connects_two_runs_is_reported() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the outside program runs in real time")]
 fn a_connection_from_outside_makes_a_test_inexact() {
     let Some(folder) = shared_folder() else { return };
     let socket = folder.path().join("socket");

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use super::host_changes::Leak;
 use super::names::NameChange;
 
 /// A system call on files that is running in the kernel.
@@ -28,4 +27,11 @@ pub(super) enum FollowUp {
     RecordName(NameChange),
     /// Hold the thread until the disk of its node stops stalling.
     Stall,
+}
+
+/// A file of the host that a call changes.
+pub(super) struct Leak {
+    pub(super) path: PathBuf,
+    /// Whether the call creates the file, or `None` if it neither creates nor opens the file.
+    pub(super) is_new: Option<bool>,
 }

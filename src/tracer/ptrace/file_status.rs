@@ -25,7 +25,7 @@ const FREE_BYTES: u64 = 128 << 30;
 /// The number of inodes of every simulated file system, half of which are free.
 const INODES: u64 = 1 << 24;
 
-/// The types of file system that hold the nodes' `/dev/shm` and all other private files: tmpfs and ext4. They are really
+/// The types of file system that hold the nodes' `/dev/shm` and all other private files: tmpfs and ext4. Both are on
 /// one file system, but a program may skip its syncs if its data seems to be in memory.
 const MEMORY_KIND: u64 = 0x0102_1994;
 const DISK_KIND: u64 = 0xef53;

@@ -45,6 +45,12 @@ impl Tracer {
         self.redirect_socket_path(thread, call).map(|()| None)
     }
 
+    /// Lets `copy_file_range` run. It is trapped so that [`Tracer::on_copy_refused`] can correct its result.
+    #[expect(clippy::unused_self, reason = "all handlers in the table of system calls have one type")]
+    pub(super) fn on_copy(&mut self, _: ThreadId, _: &Call) -> io::Result<Decision> {
+        Ok(Decision::Pass)
+    }
+
     pub(super) fn on_ioctl(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let request = call.arguments[1] as u32;
         if INTERFACE_REQUESTS.contains(&request) {

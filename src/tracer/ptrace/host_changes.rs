@@ -3,34 +3,22 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use libc::pid_t;
 use rustix::fs::{AtFlags, CWD, RenameFlags, linkat};
 use rustix::io::Errno;
 
 use super::Tracer;
-use super::path_calls::Effect;
-use super::paths::{Resolved, rename_flags};
+use super::file_calls::Leak;
+use super::path_calls::{Effect, rename_flags};
 use super::process::{Decision, Thread, ThreadId};
 use super::registers::Call;
-use super::sandbox::{Crossing, Place, exists};
+use super::resolved::Resolved;
+use super::sandbox::{Crossing, exists};
 
 /// The folders in which a write leaves nothing behind that could reach another run. `/dev/shm` is an exception.
 const VIRTUAL_FOLDERS: [&str; 3] = ["/dev", "/proc", "/sys"];
-
-/// A file of the host that a call changes.
-pub(super) struct Leak {
-    path: PathBuf,
-    /// Whether the call creates the file, or `None` if it neither creates nor opens the file.
-    is_new: Option<bool>,
-}
-
-impl Resolved {
-    fn place(&self) -> Place<'_> {
-        self.private.as_deref().map_or(Place::Host(&self.path), Place::Private)
-    }
-}
 
 impl Tracer {
     /// Returns the host's files that a call changes if it succeeds.
@@ -99,9 +87,10 @@ impl Tracer {
         if !self.sandbox.must_cross(from.place(), to.place()) {
             return None;
         }
-        let (crossing, changed) = match effect {
-            Effect::Renames => (Crossing::Rename(RenameFlags::from_bits_retain(rename_flags(call))), &paths[..]),
-            _ => (Crossing::Link, &paths[1..]),
+        let (crossing, changed) = if effect == Effect::Renames {
+            (Crossing::Rename(RenameFlags::from_bits_retain(rename_flags(call))), &paths[..])
+        } else {
+            (Crossing::Link, &paths[1..])
         };
         let pid = self.processes[process].pid;
         if changed.iter().any(|it| it.private.is_none() && !may_change_name(pid, &it.path)) {

@@ -1,6 +1,6 @@
 //! Describes the system calls that take paths: which arguments are paths, and what the call does to them.
 
-use super::registers::calls;
+use super::registers::{Call, calls};
 
 /// A path among the arguments of a system call.
 #[derive(Debug, Clone, Copy)]
@@ -134,4 +134,9 @@ pub(super) const fn of(call: i64) -> Option<(&'static [PathArgument], Effect)> {
         libc::SYS_inotify_add_watch => (SECOND, Effect::Other),
         _ => return None,
     })
+}
+
+/// Returns the flags of a call that renames.
+pub(super) const fn rename_flags(call: &Call) -> u32 {
+    if call.number == libc::SYS_renameat2 { call.arguments[4] as u32 } else { 0 }
 }

@@ -13,10 +13,11 @@ use super::Tracer;
 use super::file_calls::{FileCall, FollowUp};
 use super::host_changes::{can_reach_other_runs, is_removed};
 use super::names::Change;
-use super::path_calls::{Effect, Link, OpenFlags, PathArgument};
+use super::path_calls::{Effect, Link, OpenFlags, PathArgument, rename_flags};
 use super::process::{Decision, Thread, ThreadId};
 use super::procfs::Replacement;
 use super::registers::Call;
+use super::resolved::Resolved;
 use super::sandbox::{Need, Sandbox, exists};
 
 /// The size of the space for each redirected argument in a process's scratch memory, in bytes.
@@ -31,28 +32,6 @@ pub(super) struct Given {
     pub(super) folder: PathBuf,
     /// The path. If it is empty, the call concerns `folder` itself, which is then any file descriptor's file.
     pub(super) path: PathBuf,
-}
-
-/// The file that a path stands for.
-pub(super) struct Resolved {
-    /// The absolute path. It has no symbolic links if the call changes or describes the file.
-    pub(super) path: PathBuf,
-    /// The private path, if the file is not the host's.
-    pub(super) private: Option<PathBuf>,
-    /// Whether the call changes a private file that was in the host's `/tmp` and that the run has not changed before.
-    is_inherited: bool,
-    /// The file descriptor through which the call reaches a file that has no name, as with `O_TMPFILE`.
-    pub(super) unnamed: Option<PathBuf>,
-    /// The path to pass to the kernel, if it is not the program's own.
-    redirect: Option<PathBuf>,
-}
-
-impl Resolved {
-    /// Returns the file with this name in the same folder.
-    pub(super) fn sibling(&self, name: &str) -> Self {
-        let (path, private) = (self.path.with_file_name(name), self.private.as_ref().map(|it| it.with_file_name(name)));
-        Self { path, private, is_inherited: false, unnamed: None, redirect: None }
-    }
 }
 
 /// How a call uses one of its paths.
@@ -92,11 +71,6 @@ impl Usage {
 /// Returns whether opening a file with these flags may change it.
 const fn writes(flags: i32) -> bool {
     flags & (libc::O_ACCMODE | libc::O_CREAT | libc::O_TRUNC) != libc::O_RDONLY
-}
-
-/// Returns the flags of a call that renames.
-pub(super) const fn rename_flags(call: &Call) -> u32 {
-    if call.number == libc::SYS_renameat2 { call.arguments[4] as u32 } else { 0 }
 }
 
 impl Tracer {

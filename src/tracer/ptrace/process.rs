@@ -236,6 +236,8 @@ pub(super) enum AtExit {
     Note(&'static str),
     /// Check whether a real (not simulated) socket has accepted a connection from outside the test.
     AcceptedReal,
+    /// Complete a `copy_file_range` if the kernel has refused it because of the overlay.
+    Copied,
 }
 
 /// The place in which a system call returns a PID.

@@ -42,6 +42,7 @@ impl Tracer {
                 Some(whole) => (AtExit::WriteRemaining { due: due.unwrap_or(whole) }, None),
                 None => return Ok(()),
             },
+            libc::SYS_copy_file_range if self.sandbox.has_namespaces() => (AtExit::Copied, None),
             libc::SYS_accept | libc::SYS_accept4 => match self.simulated_listener(thread, call) {
                 Some(listener) => (AtExit::Accepted { listener, place: [second, third] }, Some((1, 0))),
                 None => (AtExit::AcceptedReal, None),
@@ -157,11 +158,13 @@ impl Tracer {
             }
             AtExit::Listening { socket } if result == 0 => self.on_listening(thread, socket),
             AtExit::Note(remark) => self.on_noted_call_end(thread, remark, result),
+            AtExit::Copied if result == -i64::from(libc::EXDEV) => result = self.on_copy_refused(thread),
             AtExit::AcceptedReal if result >= 0 => self.on_accepted_real(thread, result as i32),
             AtExit::Started(_)
             | AtExit::TranslatePid(_)
             | AtExit::Accepted { .. }
             | AtExit::AcceptedReal
+            | AtExit::Copied
             | AtExit::Connected { .. }
             | AtExit::Listening { .. }
             | AtExit::Nothing => {}

@@ -125,7 +125,7 @@ pub(super) static TABLE: &[(&str, &[Syscall])] = &[
         call("sync_file_range", 277, 84, &[Fd, Long, Long, Hex]).untrapped("It makes nothing durable, as on Linux."),
         call("sendfile", 40, 71, &[Fd, Fd, Hex, Long]).noted_if_it_blocks(),
         call("splice", 275, 76, &[Fd, Hex, Fd, Hex, Long, Hex]).noted_if_it_blocks(),
-        call("copy_file_range", 326, 285, &[Fd, Hex, Fd, Hex, Long, Hex]).noted_if_it_blocks(),
+        call("copy_file_range", 326, 285, &[Fd, Hex, Fd, Hex, Long, Hex]).handled(Tracer::on_copy),
         call("tee", 276, 77, &[Fd, Fd, Long, Hex]).noted_if_it_blocks(),
         call("vmsplice", 278, 75, &[Fd, Hex, Long, Hex]).noted_if_it_blocks(),
         call("readahead", 187, 213, &[Fd, Long, Long]).harmless(),
