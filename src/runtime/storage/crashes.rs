@@ -1,10 +1,12 @@
 //! Tests recovery after a machine crash. Every system call is recorded. A simulated crash keeps everything that was
-//! synced, plus a random subset of the unsynced writes and directory changes. Unsynced writes may also be torn.
+//! synced, plus a random subset of the unsynced writes and directory changes. Unsynced writes may also be torn, so
+//! that any part of them is missing.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use proptest::prelude::RngExt as _;
@@ -56,16 +58,17 @@ struct SimulatedFile {
 }
 
 impl SimulatedFile {
-    /// Applies a change. For a write, `share` maps its length to the number of bytes that reach the disk.
-    fn change(&mut self, call: &Call, share: impl FnOnce(usize) -> usize) {
+    /// Applies a change. For a write, `missing` maps its length to the bytes that do not reach the disk.
+    fn change(&mut self, call: &Call, missing: impl FnOnce(usize) -> Range<usize>) {
         match call {
             Call::SetLength(_, length) => self.bytes.resize(usize::try_from(*length).expect("test files are small"), 0),
             Call::Write(_, offset, bytes) => {
                 let start = usize::try_from(*offset).expect("test files are small");
-                let written = &bytes[..share(bytes.len())];
-                let end = start + written.len();
-                self.bytes.resize(self.bytes.len().max(end), 0);
-                self.bytes[start..end].copy_from_slice(written);
+                let missing = missing(bytes.len());
+                for (index, byte) in bytes.iter().enumerate().filter(|(index, _)| !missing.contains(index)) {
+                    self.bytes.resize(self.bytes.len().max(start + index + 1), 0);
+                    self.bytes[start + index] = *byte;
+                }
             }
             Call::Create(_)
             | Call::Sync(_)
@@ -115,7 +118,7 @@ impl Disk {
             Call::Sync(path) => {
                 let file = &mut self.files[self.names[path]];
                 for change in std::mem::take(&mut file.unsynced) {
-                    file.change(&change, |length| length);
+                    file.change(&change, |_| 0..0);
                 }
                 return;
             }
@@ -139,10 +142,13 @@ impl Disk {
         for (name, file) in self.durable {
             let file = &mut self.files[file];
             for change in std::mem::take(&mut file.unsynced) {
-                match random.random_range(0..3) {
+                match random.random_range(0..4) {
                     0 => {}
-                    1 => file.change(&change, |length| length),
-                    _ => file.change(&change, |length| random.random_range(0..=length)),
+                    1 => file.change(&change, |_| 0..0),
+                    2 => file.change(&change, |length| random.random_range(0..=length)..length),
+                    _ => {
+                        file.change(&change, |length| random.random_range(0..=length)..random.random_range(0..=length))
+                    }
                 }
             }
             fs::write(folder.join(name.file_name().expect("a file")), &file.bytes).expect("written");

@@ -40,7 +40,8 @@ impl MemoryLog {
     }
 
     /// Simulates a commit that is interrupted by a kill or a full disk. The batch is written completely, partially or
-    /// not at all, and a partial write may contain a corrupt byte.
+    /// not at all. A partial write lacks its end, or has a hole because a later page reached the disk first. The
+    /// former may also contain a corrupt byte.
     pub fn tear(&mut self, batch: &mut Batch, random: &mut impl Rng) {
         if random.random_ratio(1, 4) {
             return self.commit(batch);
@@ -52,7 +53,13 @@ impl MemoryLog {
         let header = format::header(SALT, self.batches.1, &batch.records.0);
         let torn = self.log.len();
         self.log.extend(header.iter().chain(&batch.records.0));
-        self.log.truncate(random.random_range(torn..self.log.len()));
+        let missing = random.random_range(torn..self.log.len());
+        // A hole starts at a byte that is not zero, so that it changes the batch.
+        if self.log[missing] != 0 && random.random() {
+            let last = random.random_range(missing..self.log.len());
+            return self.log[missing..=last].fill(0);
+        }
+        self.log.truncate(missing);
         if random.random() && torn < self.log.len() {
             let wrong = random.random_range(torn..self.log.len());
             self.log[wrong] ^= random.random_range(1..=u8::MAX);

@@ -97,7 +97,8 @@ struct NodeProcess {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ProcessState {
     Running,
-    /// The process is waiting for its disk until this time. Its output is held back until then.
+    /// The process is waiting for its disk until this time. Its batch is not durable until then, and its output is
+    /// held back.
     Syncing(Time),
     Paused,
     /// The process will be killed in the middle of its next wake-up, or will find its disk full at that point.
@@ -114,6 +115,15 @@ impl ProcessState {
 }
 
 impl NodeProcess {
+    /// Makes the batch for which the process is waiting durable, if there is one.
+    fn finish_sync(&mut self, disk: &mut Option<MemoryLog>) {
+        if let ProcessState::Syncing(_) = self.state
+            && let Some((disk, batch)) = disk.as_mut().zip(self.machine.unsaved())
+        {
+            disk.commit(batch);
+        }
+    }
+
     /// Returns when the process next reads a line.
     fn next_read(&self) -> Option<Time> {
         self.pipe.front().map(|(due, _)| *due)
@@ -196,6 +206,7 @@ impl SimulatedCluster {
             return;
         }
         if matches!(process.state, ProcessState::Syncing(until) if until <= self.now) {
+            process.finish_sync(disk);
             process.state = ProcessState::Running;
         }
         if matches!(process.state, ProcessState::Running | ProcessState::KillPending) {
@@ -240,10 +251,11 @@ impl SimulatedCluster {
                     host.has_seen_disk_error = true;
                 }
                 (Some(disk), Some(batch)) => {
-                    disk.commit(batch);
                     let until = self.now + self.delays.syncing();
                     if until > self.now {
                         process.state = ProcessState::Syncing(until);
+                    } else {
+                        disk.commit(batch);
                     }
                 }
                 _ => {}
@@ -295,7 +307,9 @@ impl SimulatedCluster {
 
     fn forward_output(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) {
         for node in std::mem::take(&mut self.with_output) {
-            let Some(process) = &mut self.hosts[node].process else { continue };
+            let NodeHost { disk, process: Some(process), .. } = &mut self.hosts[node] else { continue };
+            // A node that had output before it began to sync, at the same instant, also sends its later lines now.
+            process.finish_sync(disk);
             let output = process.machine.output();
             let ready = process.held_from.as_mut().map_or(output.len(), std::mem::take);
             let mut start = 0;
@@ -405,11 +419,16 @@ impl Cluster for SimulatedCluster {
 
     /// Kills a node. A node with a disk is killed either immediately or in the middle of its next wake-up, in which
     /// case its write is torn and its messages are not sent. In half of the latter cases, the node instead finds its
-    /// disk full and reports that to its clients before it exits.
+    /// disk full and reports that to its clients before it exits. A kill also tears a write that is waiting for the disk.
     fn kill(&mut self, node: usize) {
-        let NodeHost { disk: Some(_), process: Some(process), .. } = &mut self.hosts[node] else {
+        let NodeHost { disk: Some(disk), process: Some(process), .. } = &mut self.hosts[node] else {
             return self.end(node);
         };
+        if (matches!(process.state, ProcessState::Syncing(_)) || process.held_from.is_some())
+            && let Some(batch) = process.machine.unsaved().filter(|batch| !batch.is_empty())
+        {
+            disk.tear(batch, &mut self.kills);
+        }
         if process.state != ProcessState::Running || process.held_from.is_some() || self.kills.random_bool(0.5) {
             return self.end(node);
         }
@@ -417,8 +436,9 @@ impl Cluster for SimulatedCluster {
     }
 
     fn pause(&mut self, node: usize) {
-        let process = self.hosts[node].process.as_mut();
-        if let Some(process) = process.filter(|process| process.state.is_alive()) {
+        let NodeHost { disk, process, .. } = &mut self.hosts[node];
+        if let Some(process) = process.as_mut().filter(|process| process.state.is_alive()) {
+            process.finish_sync(disk);
             process.state = ProcessState::Paused;
             self.schedule(node);
         }

@@ -104,6 +104,27 @@ fn replies_wait_for_the_disk() {
 }
 
 #[test]
+fn a_kill_during_a_sync_may_or_may_not_lose_the_batch() {
+    let is_kept = |seed: u64| {
+        let mut cluster = SimulatedCluster::durable::<Broadcast>(1, seed, &Settings::default());
+        cluster.start(0).expect("the node starts");
+        cluster.deliver(0, INIT);
+        lines(&mut cluster, Time::from_millis(1));
+        // The line is read at once, because the delay of this wake-up has been drawn already.
+        cluster.delays = Delays::new(Jitter::Quiet, seed, 0);
+        cluster.deliver(0, read("c2").replace(r#""read""#, r#""broadcast","message":7"#).as_bytes());
+        let state = cluster.hosts[0].process.as_ref().map(|process| process.state);
+        cluster.kill(0);
+        cluster.start(0).expect("the node starts");
+        cluster.deliver(0, INIT);
+        cluster.deliver(0, read("c3").as_bytes());
+        let replies = lines(&mut cluster, Time::from_millis(200)).concat();
+        matches!(state, Some(ProcessState::Syncing(_))).then(|| replies.contains(r#""messages":[7]"#))
+    };
+    assert_eq!((0..50).filter_map(is_kept).collect::<BTreeSet<_>>(), [false, true].into());
+}
+
+#[test]
 fn a_node_with_a_full_disk_replies_with_an_error_and_exits() {
     let ends = |seed: u64| {
         let mut cluster = SimulatedCluster::durable::<Broadcast>(1, seed, &Settings::default());
