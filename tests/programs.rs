@@ -11,6 +11,7 @@ mod client_programs;
 mod clients;
 mod clock_back;
 mod disks;
+mod durability;
 mod host_files;
 mod kernel;
 mod overlap;

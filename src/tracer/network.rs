@@ -13,6 +13,7 @@ mod mailbox;
 mod options;
 mod paths;
 mod ports;
+mod power;
 mod socket;
 mod socket_calls;
 mod stream;
@@ -28,12 +29,12 @@ use rustix::event::{Timespec, epoll};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, bind, getsockname, listen, socket_with};
 
-use connection::{Connection, SERVER, WINDOW};
+use connection::{Connection, End, SERVER, WINDOW};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use paths::Paths;
 use ports::Ports;
 use socket::SocketState;
-use stream::{Segment, StreamEvent};
+use stream::{Delivery, Segment, StreamEvent};
 
 pub(crate) use address::{Family, of_node as address_of_node};
 pub(crate) use mailbox::{Control, Datagram};
@@ -106,6 +107,8 @@ enum Event {
     Refusal(usize, Datagram),
     /// The given side's connection fails, because its peer reset it or retransmission timed out.
     Reset(ConnectionId, usize, Errno),
+    /// The given side's keepalive timer expires. The count is the number of probes that it has sent.
+    Probe(ConnectionId, usize, u32),
 }
 
 /// The effects of one [`Network::exchange`].
@@ -314,7 +317,10 @@ impl Network {
                 Event::SynArrives(connection, retries) => self.on_syn(connection, retries, now),
                 Event::SynReply(connection, reply) => self.on_syn_reply(connection, reply, now, find),
                 Event::Arrival(connection, side, segment) => {
-                    if let Some(found) = self.connections.get_mut(&connection) {
+                    let Some(found) = self.connections.get_mut(&connection) else { continue };
+                    if found.sides[side].end == Some(End::Vanished) {
+                        self.on_unacknowledged(connection, 1 - side, now);
+                    } else {
                         found.sides[side].arrived.push_back(segment);
                         self.deliver(connection, side, now, find);
                     }
@@ -323,6 +329,7 @@ impl Network {
                 Event::Refusal(node, datagram) => self.on_refusal(node, datagram, find),
                 Event::Retry(connection, side) => self.transmit(connection, side, None, now),
                 Event::Reset(connection, side, error) => self.reset(connection, side, error, find),
+                Event::Probe(connection, side, sent) => self.probe(connection, side, sent, now),
             }
         }
         self.effects.any |= any;
@@ -378,13 +385,23 @@ impl Network {
     fn transmit(&mut self, connection: ConnectionId, from: usize, segment: Option<Segment>, now: Time) {
         let Some(found) = self.connections.get_mut(&connection) else { return };
         let (here, there) = (found.sides[from].node, found.sides[1 - from].node);
-        let mut cross = || self.paths.cross(here, there, now);
+        let (has_peer, mut refused_at) = (found.sides[1 - from].end != Some(End::Vanished), None);
+        let mut cross = || match self.paths.cross(here, there, now) {
+            Delivery::Arrives { after, .. } if !has_peer => {
+                refused_at = Some(now + after);
+                Delivery::Arrives { after, is_acknowledged: false }
+            }
+            delivery @ (Delivery::Arrives { .. } | Delivery::Lost) => delivery,
+        };
         let stream = &mut found.sides[from].stream;
         let steps = match segment {
             Some(segment) => stream.send(segment, now, &mut cross),
             None => stream.retry(now, &mut cross),
         };
         let port = found.sides[SERVER].address.port();
+        if let Some(at) = refused_at {
+            self.refuse(connection, 1 - from, at, now);
+        }
         for step in steps {
             match step {
                 StreamEvent::Arrives(at, segment) => {

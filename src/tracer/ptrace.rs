@@ -5,6 +5,8 @@
 
 #![expect(clippy::cast_possible_truncation, reason = "the kernel also truncates system call arguments to their C type")]
 
+mod aio;
+mod aio_layout;
 mod budget;
 mod captures;
 mod clocks;
@@ -13,6 +15,8 @@ mod copies;
 mod cores;
 mod decide;
 mod disk;
+mod disk_syncs;
+mod disk_writes;
 mod disks;
 mod elf;
 mod events;
@@ -25,6 +29,7 @@ mod host_changes;
 mod identity;
 mod inspection;
 mod interfaces;
+mod mappings;
 mod memory;
 mod messages;
 mod missing_files;
@@ -185,7 +190,7 @@ impl NodeState {
             busy_steps: 0,
             yields: 0,
             held: Vec::new(),
-            disk: Disk::default(),
+            disk: Disk::new(stream(seed, Purpose::Disks, node)),
             ipc: None,
             netlink: None,
         }
@@ -401,6 +406,7 @@ impl Tracer {
         self.update_time_table(self.threads[thread].process)?;
         self.maybe_set_breakpoint(self.threads[thread].process);
         loop {
+            self.nodes[self.threads[thread].node].disk.on_return(thread);
             self.resume(thread, resume)?;
             let Some(status) = self.wait_and_observe(thread)? else { return Ok(()) };
             match self.on_stop(thread, status)? {

@@ -35,7 +35,7 @@ static void change(void) {
     overwrite(grown), MUST(!posix_fallocate(grown, 0, 4096));
     overwrite(dsync), MUST(pwrite(open("dsync", O_WRONLY | O_DSYNC), "x", 1, 1 << 20) == 1);
     MUST(pwrite(patched, "bad", 3, 0) == 3), overwrite(open("patched", O_WRONLY | O_DSYNC));
-    overwrite(truncated), MUST(!ftruncate(truncated, 0) && !ftruncate(truncated, 3));
+    overwrite(truncated), MUST(!ftruncate(truncated, 0) && !ftruncate(truncated, 3) && !fsync(truncated));
     map(mapped), MUST(!msync(map(msynced), 3, MS_SYNC));
     MUST(!rename("next", "renamed") && !unlink("removed"));
     create("unnamed");

@@ -419,7 +419,7 @@ impl Cluster for SimulatedCluster {
 
     /// Kills a node. A node with a disk is killed either immediately or in the middle of its next wake-up, in which
     /// case its write is torn and its messages are not sent. In half of the latter cases, the node instead finds its
-    /// disk full and reports that to its clients before it exits. A kill also tears a write that is waiting for the disk.
+    /// disk full and reports that to its clients before it exits. A kill also tears a write that waits for the disk.
     fn kill(&mut self, node: usize) {
         let NodeHost { disk: Some(disk), process: Some(process), .. } = &mut self.hosts[node] else {
             return self.end(node);

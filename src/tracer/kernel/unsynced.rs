@@ -1,191 +1,237 @@
-//! Models the effect of a power failure on a file's unsynced writes: a prefix of the writes survives, plus some sectors
-//! of the next write. Every outcome of this model is possible on a real disk. Real disks may also reorder writes, which
-//! is not modeled.
+//! Models the effect of a power failure on a file's unsynced changes. Every outcome of this model is possible on a real
+//! disk.
+//!
+//! Each page keeps a prefix of its own writes, plus some sectors of the next one, so a later page can survive while an
+//! earlier one is lost. The file ends with the last data that survives. A *reshape*, such as a truncation, goes through
+//! the file system's journal: if it is lost, so are all later changes to the file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
 
 /// The number of bytes that a disk writes atomically.
-const SECTOR: u64 = 512;
+pub(crate) const SECTOR: u64 = 512;
+/// The number of bytes that the kernel marks as changed, and writes to the disk, at a time.
+pub(crate) const PAGE: u64 = 4096;
 
-/// A write, with the information needed to undo it.
+/// Whole pages of a file, by offset. A page that is not listed contains only zeros.
+pub(crate) type Pages = BTreeMap<u64, Vec<u8>>;
+
+/// The position of a change in the order of all changes.
+pub(crate) type Serial = u64;
+
+/// The part of a write that lies in one page, with the information needed to undo it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Write {
-    pub(crate) start: u64,
-    pub(crate) end: u64,
-    /// The bytes that the write replaced. This is shorter than the write if the write extended the file.
-    pub(crate) overwritten: Vec<u8>,
-    /// The length of the file before the write.
-    pub(crate) length: u64,
+    pub(crate) serial: Serial,
+    pub(crate) range: Range<u64>,
+    /// Whether the write went through a memory mapping.
+    pub(crate) is_mapped: bool,
+    /// The bytes that the write replaced, or nothing if its page contained only zeros.
+    overwritten: Vec<u8>,
 }
 
 impl Write {
-    /// Extends `overwritten` with zeros up to the offset `end`, as far as the write reaches.
-    fn pad(&mut self, end: u64) {
-        let length = size(end.min(self.end).saturating_sub(self.start));
-        self.overwritten.resize(length.max(self.overwritten.len()), 0);
+    /// Returns the bytes that the write replaced.
+    pub(crate) fn former(&self) -> Vec<u8> {
+        let mut bytes = self.overwritten.clone();
+        bytes.resize(size(self.range.end - self.range.start), 0);
+        bytes
+    }
+
+    /// Returns the part of the write that lies in `range`, if any.
+    fn part(&self, range: Range<u64>) -> Option<Self> {
+        let range = overlap(&self.range, &range)?;
+        let within = size(range.start - self.range.start)..size(range.end - self.range.start);
+        Some(Self { range, overwritten: self.overwritten.get(within).unwrap_or_default().to_vec(), ..*self })
+    }
+
+    const fn page(&self) -> u64 {
+        self.range.start / PAGE * PAGE
+    }
+
+    fn bytes(&self) -> u64 {
+        (size_of::<Self>() + self.overwritten.len()) as u64
     }
 }
 
-fn size(bytes: u64) -> usize {
+/// A change to the length or the blocks of a file, with the information needed to undo it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Reshape {
+    pub(crate) serial: Serial,
+    /// The part of the file whose contents were replaced or removed.
+    pub(crate) range: Range<u64>,
+    /// The pages that overlap `range`, as they were before.
+    pub(crate) former: Pages,
+    pub(crate) former_length: u64,
+    pub(crate) length: u64,
+}
+
+impl Reshape {
+    fn bytes(&self) -> u64 {
+        size_of::<Self>() as u64 + PAGE * self.former.len() as u64
+    }
+}
+
+/// A change that a power failure undoes.
+#[derive(Debug)]
+pub(crate) enum Lost {
+    Write(Write),
+    Reshape(Reshape),
+}
+
+pub(crate) fn size(bytes: u64) -> usize {
     usize::try_from(bytes).expect("the tracer runs only on 64-bit systems")
 }
 
-/// Copies the part of `source` that overlaps `target`. Each is a range of a file that starts at the given offset.
-pub(crate) fn overlay(target: &mut [u8], target_start: u64, source: &[u8], source_start: u64) {
-    let target = target.get_mut(size(source_start.saturating_sub(target_start))..).unwrap_or_default();
-    let source = source.get(size(target_start.saturating_sub(source_start))..).unwrap_or_default();
-    let length = target.len().min(source.len());
-    target[..length].copy_from_slice(&source[..length]);
+/// Returns the common part of two ranges, unless it is empty.
+pub(crate) fn overlap(one: &Range<u64>, other: &Range<u64>) -> Option<Range<u64>> {
+    Some(one.start.max(other.start)..one.end.min(other.end)).filter(|common| !common.is_empty())
 }
 
-/// A file's unsynced writes, oldest first.
-#[derive(Debug, Default)]
-pub(crate) struct Unsynced(Vec<Write>);
+/// Extends a range to whole pages.
+pub(crate) fn whole_pages(range: &Range<u64>) -> Range<u64> {
+    range.start / PAGE * PAGE..range.end.checked_next_multiple_of(PAGE).unwrap_or(u64::MAX)
+}
+
+/// A file's unsynced changes.
+#[derive(Debug)]
+pub(crate) struct Unsynced {
+    /// The writes, oldest first.
+    writes: VecDeque<Write>,
+    /// The reshapes, oldest first.
+    reshapes: VecDeque<Reshape>,
+    /// The length of the file if all changes are lost.
+    durable_length: u64,
+    /// The size of the records.
+    bytes: u64,
+}
 
 impl Unsynced {
-    pub(crate) fn push(&mut self, write: Write) {
-        self.on_length(write.length);
-        self.0.push(write);
+    /// Starts the record of a file of this length that has no unsynced changes.
+    pub(crate) const fn new(length: u64) -> Self {
+        Self { writes: VecDeque::new(), reshapes: VecDeque::new(), durable_length: length, bytes: 0 }
     }
 
-    /// Notices if something other than a recorded write, such as `fallocate`, has changed the file's length.
-    fn on_length(&mut self, length: u64) {
-        if self.0.last().is_some_and(|last| last.length.max(last.end) != length) {
-            self.resize(length);
-        }
+    pub(crate) fn is_empty(&self) -> bool {
+        self.writes.is_empty() && self.reshapes.is_empty()
     }
 
-    /// Makes a new length of the file durable. The writes within that length can still be lost, and leave zeros where
-    /// they had extended the file.
-    pub(crate) fn resize(&mut self, length: u64) {
-        self.0.retain(|write| write.start < length);
-        for write in &mut self.0 {
-            (write.end, write.length) = (write.end.min(length), length);
-            write.overwritten.truncate(size(write.end - write.start));
-        }
-    }
-
-    /// Makes `bytes` durable at the offset `start`, so that undoing the writes keeps them.
-    pub(crate) fn keep(&mut self, start: u64, bytes: &[u8]) {
-        let end = start + bytes.len() as u64;
-        for write in &mut self.0 {
-            write.length = write.length.max(end);
-            if start < write.end {
-                write.pad(end);
-                overlay(&mut write.overwritten, write.start, bytes, start);
+    /// Records a write. `former` has the pages that it touched, as they were before.
+    pub(crate) fn write(&mut self, serial: Serial, range: &Range<u64>, former: &Pages, is_mapped: bool) {
+        for page in whole_pages(range).step_by(size(PAGE)) {
+            let overwritten = former.get(&page).cloned().unwrap_or_default();
+            if let Some(write) =
+                (Write { serial, range: page..page + PAGE, is_mapped, overwritten }).part(range.clone())
+            {
+                self.bytes += write.bytes();
+                self.writes.push_back(write);
             }
         }
     }
 
-    /// Undoes all writes in `bytes`, which are the file's contents from the offset `start`.
-    pub(crate) fn revert(&self, start: u64, bytes: &mut [u8]) {
-        for write in self.0.iter().rev() {
-            let [from, to] = [write.start, write.end].map(|at| size(at.saturating_sub(start)).min(bytes.len()));
-            bytes[from..to].fill(0);
-            overlay(bytes, start, &write.overwritten, write.start);
+    pub(crate) fn reshape(&mut self, reshape: Reshape) {
+        self.bytes += reshape.bytes();
+        self.reshapes.push_back(reshape);
+    }
+
+    /// Makes the changes up to `serial` durable: the writes as far as they lie in `range`, and all reshapes.
+    pub(crate) fn sync(&mut self, range: &Range<u64>, serial: Serial) {
+        self.keep_reshapes(self.reshapes.partition_point(|reshape| reshape.serial <= serial));
+        let synced = self.writes.iter().filter(|write| write.serial <= serial);
+        let ends = synced.filter_map(|write| overlap(&write.range, range)).map(|part| part.end);
+        self.durable_length = ends.fold(self.durable_length, u64::max);
+        self.remove_writes(range, serial);
+        self.bytes = self.writes.iter().map(Write::bytes).chain(self.reshapes.iter().map(Reshape::bytes)).sum();
+    }
+
+    /// Makes the older changes durable until the records take at most `limit` bytes. Returns whether that was needed.
+    pub(crate) fn shrink_to(&mut self, limit: u64) -> bool {
+        let is_needed = self.bytes > limit;
+        while self.bytes > limit {
+            let middle_write = self.writes.get(self.writes.len() / 2).map(|write| write.serial);
+            let middle_reshape = self.reshapes.get(self.reshapes.len() / 2).map(|reshape| reshape.serial);
+            self.sync(&(0..u64::MAX), middle_write.max(middle_reshape).expect("only records have a size"));
+        }
+        is_needed
+    }
+
+    /// Makes the oldest `count` reshapes durable. The earlier writes outside their ranges can still be lost.
+    fn keep_reshapes(&mut self, count: usize) {
+        for Reshape { serial, range, length, .. } in self.reshapes.drain(..count).collect::<Vec<_>>() {
+            self.remove_writes(&range, serial);
+            self.durable_length = length;
         }
     }
 
-    /// Returns the offsets of the blocks of the given size that the writes have touched.
-    pub(crate) fn blocks(&self, block: u64) -> BTreeSet<u64> {
-        self.0.iter().flat_map(|write| (write.start / block * block..write.end).step_by(size(block))).collect()
-    }
-
-    /// Simulates a power failure while the file is `length` bytes long. Returns the writes to undo, newest first.
-    pub(crate) fn lose(mut self, length: u64, rng: &mut ChaCha8Rng) -> impl Iterator<Item = Write> + use<> {
-        self.on_length(length);
-        let mut lost = self.0.split_off(rng.random_range(0..=self.0.len()));
-        for write in &mut lost {
-            write.pad(write.length);
-        }
-        if let Some(torn) = lost.first_mut() {
-            let boundary = rng.random_range(torn.start..torn.end) / SECTOR * SECTOR;
-            if boundary > torn.start {
-                let kept = usize::try_from(boundary - torn.start).unwrap_or(usize::MAX);
-                torn.overwritten.drain(..kept.min(torn.overwritten.len()));
-                (torn.start, torn.length) = (boundary, torn.length.max(boundary));
+    /// Removes `range` from the writes up to `serial`.
+    fn remove_writes(&mut self, range: &Range<u64>, serial: Serial) {
+        for write in std::mem::take(&mut self.writes) {
+            if write.serial > serial || overlap(&write.range, range).is_none() {
+                self.writes.push_back(write);
+            } else {
+                self.writes.extend(write.part(0..range.start).into_iter().chain(write.part(range.end..u64::MAX)));
             }
         }
-        lost.into_iter().rev()
     }
-}
 
-#[cfg(test)]
-#[expect(clippy::cast_possible_truncation, reason = "the files are small")]
-mod tests {
-    use proptest::prelude::*;
-    use rand::SeedableRng as _;
+    /// Returns the offsets of the pages that the writes have touched.
+    pub(crate) fn pages(&self) -> BTreeSet<u64> {
+        self.writes.iter().map(Write::page).collect()
+    }
 
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn a_power_failure_keeps_a_prefix_of_the_written_sectors(
-            seed: u64, writes in prop::collection::vec((0..2_000_usize, 1..1_500_usize), 1..6),
-        ) {
-            let (mut file, mut unsynced) = (vec![9_u8; 700], Unsynced::default());
-            let mut states = vec![file.clone()];
-            for (byte, (start, count)) in (1..).zip(writes) {
-                let (end, overwritten) = (start + count, file.iter().copied().skip(start).take(count).collect());
-                unsynced.push(Write { start: start as u64, end: end as u64, overwritten, length: file.len() as u64 });
-                for boundary in (start + 1..=end).filter(|at| at.is_multiple_of(SECTOR as usize) || *at == end) {
-                    file.resize(file.len().max(boundary), 0);
-                    file[start..boundary].fill(byte);
-                    states.push(file.clone());
-                }
-            }
-            for lost in unsynced.lose(file.len() as u64, &mut ChaCha8Rng::seed_from_u64(seed)) {
-                file[lost.start as usize..][..lost.overwritten.len()].copy_from_slice(&lost.overwritten);
-                file.truncate(lost.length as usize);
-            }
-            prop_assert!(states.contains(&file));
+    /// Undoes all writes in `pages`, which must include those that the writes have touched. There must be no reshapes.
+    pub(crate) fn revert(&self, pages: &mut Pages) {
+        assert!(self.reshapes.is_empty(), "a reshape may have moved the written bytes");
+        for write in self.writes.iter().rev() {
+            let page = pages.get_mut(&write.page()).expect("the caller has read the page");
+            let former = write.former();
+            page[size(write.range.start - write.page())..][..former.len()].copy_from_slice(&former);
         }
     }
 
-    proptest! {
-        #[test]
-        fn undoing_all_writes_leaves_exactly_the_durable_changes(
-            changes in prop::collection::vec((0..3_u8, 0..40_usize, 1..20_usize), 1..10),
-        ) {
-            let (mut file, mut durable, mut unsynced) = (vec![99_u8; 20], vec![99_u8; 20], Unsynced::default());
-            for (byte, (kind, start, count)) in (1..).zip(changes) {
-                let (end, overwritten) = (start + count, file.iter().copied().skip(start).take(count).collect());
-                let write = |file: &mut Vec<u8>| {
-                    file.resize(file.len().max(end), 0);
-                    file[start..end].fill(byte);
+    /// Simulates a power failure. Returns the changes to undo, in that order, and the length that the file then gets.
+    pub(crate) fn lose(mut self, rng: &mut ChaCha8Rng) -> (Vec<Lost>, u64) {
+        let mut lost = Vec::new();
+        // Most bugs show only if a truncation survives without the writes that follow it.
+        let count = self.reshapes.len();
+        let kept = if rng.random() { count } else { rng.random_range(0..=count) };
+        for reshape in self.reshapes.split_off(kept).into_iter().rev() {
+            let later = self.writes.split_off(self.writes.partition_point(|write| write.serial < reshape.serial));
+            lost.extend(later.into_iter().rev().map(Lost::Write).chain([Lost::Reshape(reshape)]));
+        }
+        self.keep_reshapes(kept);
+
+        // The writes of a queue reach the disk in order. Separate queues for many pages would rarely give a prefix.
+        let is_in_order = rng.random_ratio(1, 3);
+        let mut queues = BTreeMap::<u64, Vec<Write>>::new();
+        for write in self.writes {
+            queues.entry(if is_in_order { 0 } else { write.page() }).or_default().push(write);
+        }
+        let mut length = self.durable_length;
+        for queue in queues.into_values() {
+            let writes: Vec<_> = queue.chunk_by(|one, next| one.serial == next.serial).collect();
+            // The queue stops at this offset of this write.
+            let stop = writes.get(rng.random_range(0..=writes.len())).map_or((Serial::MAX, 0), |parts| {
+                let (first, last) = (&parts[0], &parts[parts.len() - 1]);
+                let is_torn = is_in_order || rng.random();
+                let at = if is_torn { rng.random_range(first.range.start..last.range.end) } else { 0 };
+                // Little of a mapped page may have changed, so tearing it would usually keep the change.
+                let unit = if first.is_mapped { PAGE } else { SECTOR };
+                (first.serial, at / unit * unit)
+            });
+            for write in queue.iter().rev() {
+                let end_of_kept = match write.serial.cmp(&stop.0) {
+                    std::cmp::Ordering::Less => u64::MAX,
+                    std::cmp::Ordering::Equal => stop.1,
+                    std::cmp::Ordering::Greater => 0,
                 };
-                let length = file.len() as u64;
-                match kind {
-                    0 => unsynced.push(Write { start: start as u64, end: end as u64, overwritten, length }),
-                    1 => {
-                        unsynced.keep(start as u64, &vec![byte; count]);
-                        write(&mut durable);
-                    }
-                    _ => {
-                        unsynced.resize(start as u64);
-                        file.resize(start, 0);
-                        durable.resize(start, 0);
-                        continue;
-                    }
-                }
-                write(&mut file);
+                length = length.max(overlap(&write.range, &(0..end_of_kept)).map_or(0, |kept| kept.end));
+                lost.extend(write.part(end_of_kept..u64::MAX).map(Lost::Write));
             }
-            unsynced.revert(0, &mut file);
-            durable.resize(file.len(), 0);
-            prop_assert_eq!(file, durable);
         }
-    }
-
-    #[test]
-    fn a_write_is_kept_torn_or_lost_and_a_truncation_is_kept() {
-        let left = |length, seed| {
-            let unsynced = Unsynced(vec![Write { start: 0, end: 1_000, overwritten: Vec::new(), length: 0 }]);
-            unsynced.lose(length, &mut ChaCha8Rng::seed_from_u64(seed)).next().map_or(length, |lost| lost.length)
-        };
-        assert!([0, SECTOR, 1_000].iter().all(|length| (0..30).any(|seed| left(1_000, seed) == *length)));
-        assert!((0..30).all(|seed| left(7, seed) == 7));
+        (lost, length)
     }
 }

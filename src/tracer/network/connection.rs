@@ -61,6 +61,8 @@ pub(super) enum End {
     Finished,
     /// The side has sent or received a reset, or has timed out. It answers any segment with a reset.
     Aborted,
+    /// The side's machine has lost power. After its restart, it answers any segment with a reset.
+    Vanished,
 }
 
 impl Side {
@@ -368,10 +370,10 @@ impl Network {
     }
 
     /// Ends one side of a connection, and removes the connection once both sides have ended.
-    fn end(&mut self, id: ConnectionId, side: usize, end: End) {
+    pub(super) fn end(&mut self, id: ConnectionId, side: usize, end: End) {
         let side = self.side_mut(id, side);
         (side.socket, side.end) = (None, Some(end));
-        if end == End::Aborted {
+        if end != End::Finished {
             side.stream.abandon();
             side.unsent.clear();
             side.arrived.clear();

@@ -142,6 +142,16 @@ fn timeval(value: &[u8]) -> Option<(i64, i64)> {
     Some((i64::from_ne_bytes(*seconds), i64::from_ne_bytes(*rest.first_chunk()?)))
 }
 
+/// When a connection sends keepalive probes.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Keepalive {
+    /// The silence before the first probe.
+    pub(super) idle: Duration,
+    pub(super) interval: Duration,
+    /// The number of unanswered probes after which the connection fails.
+    pub(super) probes: u32,
+}
+
 /// The options that a program has set on a socket, in the form in which `getsockopt` returns them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Options(BTreeMap<OptionName, Vec<u8>>);
@@ -224,6 +234,18 @@ impl Options {
         let Ok(seconds) = u64::try_from(seconds) else { return Some(Duration::ZERO) };
         let seconds = u32::try_from(seconds).ok()?;
         Some(Duration::from_secs(seconds.into()) + Duration::from_micros(micros.unsigned_abs()))
+    }
+
+    /// Returns the keepalive settings of a TCP socket, if `SO_KEEPALIVE` is on.
+    pub(super) fn keepalive(&self) -> Option<Keepalive> {
+        let value = |name| Some(u32::from_ne_bytes(*self.get((IPPROTO_TCP, name), false).ok()?.first_chunk()?));
+        let seconds = |name| value(name).map(|seconds| Duration::from_secs(seconds.into()));
+        let (idle, interval) = (seconds(libc::TCP_KEEPIDLE)?, seconds(libc::TCP_KEEPINTVL)?);
+        self.is_on((SOL_SOCKET, libc::SO_KEEPALIVE)).then_some(Keepalive {
+            idle,
+            interval,
+            probes: value(libc::TCP_KEEPCNT)?,
+        })
     }
 
     /// Returns whether closing the socket resets its connection, because `SO_LINGER` is on with a time of zero.

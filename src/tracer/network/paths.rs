@@ -24,6 +24,8 @@ pub(super) struct Paths {
     pub(super) stack_delay: DelaySampler,
     /// The time at which each node's latest packet leaves its stack. Stacks preserve order; only links reorder packets.
     last_departures: Vec<Time>,
+    /// Whether each node has power. A node without it neither sends nor receives.
+    pub(super) has_power: Vec<bool>,
 }
 
 impl Paths {
@@ -33,11 +35,15 @@ impl Paths {
             links: Box::new(Direct),
             stack_delay: Box::new(|| Duration::ZERO),
             last_departures: vec![Time::ZERO; nodes],
+            has_power: vec![true; nodes],
         }
     }
 
     /// Decides whether and when a packet sent at `now` arrives. If `from` equals `to`, it uses the loopback.
     pub(super) fn cross(&mut self, from: usize, to: usize, now: Time) -> Delivery {
+        if !self.has_power[from] || !self.has_power[to] {
+            return Delivery::Lost;
+        }
         let departure = self.last_departures[from].max(now + (self.stack_delay)());
         self.last_departures[from] = departure;
         let in_stack = departure.since(now);

@@ -81,6 +81,16 @@ impl Stream {
         self.transmit(now, cross)
     }
 
+    /// Takes back the acknowledgment of the latest segment. Returns when to [retry](Stream::retry), unless a
+    /// retransmission is pending already.
+    pub(super) fn lose_acknowledgment(&mut self, now: Time) -> Option<Time> {
+        self.retries.is_none().then(|| {
+            self.unacknowledged.push_front(None);
+            self.retries = Some(0);
+            now + MIN_RTO
+        })
+    }
+
     /// Stops retransmitting, because the connection has been reset.
     pub(super) fn abandon(&mut self) {
         self.unacknowledged.clear();

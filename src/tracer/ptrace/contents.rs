@@ -1,263 +1,380 @@
 //! Records the changes to the contents of files that have not been synced, so that a power failure can undo them.
 
-use std::collections::BTreeMap;
-use std::fs::File;
+use std::collections::BTreeSet;
+use std::fs::{File, Metadata, Permissions};
 use std::io;
 use std::ops::Range;
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use chacha20::ChaCha8Rng;
-use rand::RngExt as _;
+use rustix::fs::{SeekFrom, seek};
+use rustix::io::Errno;
 
-use crate::kernel::unsynced::{Unsynced, Write, overlay};
+use crate::kernel::unsynced::{Lost, PAGE, Pages, Reshape, Serial, Unsynced, overlap, size, whole_pages};
 
-/// The maximum number of recorded files per node. Each such file holds a file descriptor. Beyond this limit, the oldest
+/// The maximum number of recorded files per node. Each such file holds a file descriptor. Beyond this limit, an older
 /// file is treated as synced.
 const MAX_FILES: usize = 32;
-/// The maximum size of a file's undo records, in bytes. Beyond this limit, the file is treated as synced.
-const MAX_BYTES: u64 = 16 << 20;
-/// The maximum size of a file whose changes through a memory mapping can be undone, in bytes. Such a file is copied.
-const MAX_MAPPED_BYTES: u64 = 64 << 20;
-/// The number of bytes that the kernel marks as changed, and writes to the disk, at a time.
-const PAGE: u64 = 4096;
+/// The maximum size of a file's undo records, and of the copy of a mapped file, in bytes. Pages of zeros do not count.
+/// Beyond this limit, changes are treated as synced.
+const MAX_BYTES: u64 = 64 << 20;
+/// The number of bytes that are read from a file at once.
+const CHUNK: u64 = 64 * PAGE;
+static ZEROS: [u8; PAGE as usize] = [0; PAGE as usize];
+
+pub(super) const WHOLE_FILE: Range<u64> = 0..u64::MAX;
+
+/// Identifies a file or a folder, whatever its names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct FileId {
+    pub(super) device: u64,
+    pub(super) inode: u64,
+}
+
+impl FileId {
+    pub(super) fn of(status: &Metadata) -> Self {
+        Self { device: status.dev(), inode: status.ino() }
+    }
+}
+
+/// Reads the pages that overlap a range of a file. Fails if they exceed [`MAX_BYTES`].
+fn read_pages(file: &File, range: &Range<u64>) -> io::Result<Pages> {
+    let length = file.metadata()?.len();
+    let mut pages = Pages::new();
+    let Some(Range { start: mut at, end }) = overlap(range, &(0..length)).as_ref().map(whole_pages) else {
+        return Ok(pages);
+    };
+    while at < end {
+        // Databases map and truncate huge files that are mostly holes.
+        at = match seek(file, SeekFrom::Data(at)) {
+            Ok(data) if data < end => data / PAGE * PAGE,
+            Ok(_) | Err(Errno::NXIO) => break,
+            Err(_) => at,
+        };
+        let mut chunk = vec![0; size(CHUNK.min(end - at))];
+        let present = chunk.len().min(size(length - at));
+        file.read_exact_at(&mut chunk[..present], at)?;
+        let read = (at..).step_by(size(PAGE)).zip(chunk.chunks(size(PAGE)));
+        pages.extend(read.filter(|(_, bytes)| *bytes != ZEROS).map(|(page, bytes)| (page, bytes.to_vec())));
+        if pages.len() as u64 * PAGE > MAX_BYTES {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        at += CHUNK;
+    }
+    Ok(pages)
+}
+
+/// Opens a file again. Unlike a duplicated file descriptor, the result does not keep the program's locks alive.
+fn reopen(file: &File, writes: bool) -> io::Result<File> {
+    File::options().read(true).write(writes).open(format!("/proc/self/fd/{}", file.as_raw_fd()))
+}
 
 /// A file whose contents differ from those on the disk, or may do so.
 struct Dirty {
-    /// The file, which the tracer has reopened because a duplicated file descriptor would keep the program's locks
-    /// alive.
+    /// The file, open only for reading, because a file that is open for writing cannot be executed.
     file: File,
-    inode: u64,
-    /// The file's path within the node's folder when it was last changed.
-    name: PathBuf,
+    id: FileId,
+    /// The file's path within the node's folder when it was last changed there. A file from elsewhere is recorded too,
+    /// because it may be moved into the folder.
+    name: Option<PathBuf>,
     unsynced: Unsynced,
-    /// The size of the records in `unsynced`.
-    bytes: u64,
-    /// The contents on the disk, if the file has been mapped into memory for writing. `unsynced` is then not used.
-    on_disk: Option<Vec<u8>>,
-    /// The contents on the disk of the pages whose sync has failed, by offset. Linux then marks those pages as
-    /// unchanged, so they reach the disk only if they are written again.
-    abandoned: BTreeMap<u64, Vec<u8>>,
+    /// The length of the file after the recorded changes.
+    length: u64,
+    /// The latest change that a system call has begun.
+    begun: Serial,
+    /// The contents after the recorded changes, if the file has been mapped into memory for writing.
+    recorded: Option<Pages>,
+    /// The contents on the disk of the pages whose sync has failed. Linux then marks those pages as unchanged, so they
+    /// reach the disk only if they are written again.
+    abandoned: Pages,
 }
 
 impl Dirty {
-    /// Reads a range of the file, as far as it exists.
-    fn read(&self, range: Range<u64>) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; range.end.min(self.file.metadata()?.len()).saturating_sub(range.start) as usize];
-        self.file.read_exact_at(&mut bytes, range.start)?;
-        Ok(bytes)
-    }
-
-    /// Reads a range of the file as it was before the writes in `unsynced`.
-    fn read_synced(&self, range: Range<u64>) -> io::Result<Vec<u8>> {
-        let mut bytes = self.read(range.clone())?;
-        self.unsynced.revert(range.start, &mut bytes);
-        Ok(bytes)
-    }
-
-    /// Forgets that the pages in a range were abandoned, because they are being written again.
-    fn rewrite(&mut self, range: &Range<u64>) {
-        self.abandoned.retain(|page, _| page + PAGE <= range.start || *page >= range.end);
-    }
-
-    /// Makes the changes in a range durable. The whole file is synced if it is not mapped.
-    fn sync(&mut self, range: Range<u64>) {
-        (self.unsynced, self.bytes) = (Unsynced::default(), 0);
-        let Some(mut on_disk) = self.on_disk.take() else { return };
-        let length = self.file.metadata().ok().map(|file| file.len()).filter(|length| *length <= MAX_MAPPED_BYTES);
-        if let Some((length, bytes)) = length.and_then(|length| Some((length, self.read(range.clone()).ok()?))) {
-            on_disk.resize(length as usize, 0);
-            overlay(&mut on_disk, 0, &bytes, range.start);
-            self.on_disk = Some(on_disk);
+    /// Records the changes that were made to a range through a mapping since the last look.
+    fn look(&mut self, range: &Range<u64>, serial: Serial) -> io::Result<()> {
+        if self.file.metadata()?.len() != self.length {
+            return Err(io::Error::other("something has changed the file without a record"));
         }
+        let Some(former) = self.refresh(range)? else { return Ok(()) };
+        let recorded = self.recorded.as_ref().expect("the file is mapped");
+        let pages: BTreeSet<_> = recorded.range(whole_pages(range)).chain(&former).map(|(page, _)| *page).collect();
+        for page in pages.into_iter().filter(|page| recorded.get(page) != former.get(page)) {
+            self.unsynced.write(serial, &(page..self.length.min(page + PAGE)), &former, true);
+            self.abandoned.remove(&page);
+        }
+        Ok(())
+    }
+
+    /// Updates a range in the copy of a mapped file, and returns the pages that the copy had there.
+    fn refresh(&mut self, range: &Range<u64>) -> io::Result<Option<Pages>> {
+        let Some(recorded) = &mut self.recorded else { return Ok(None) };
+        let range = whole_pages(range);
+        let pages: Vec<_> = recorded.range(range.clone()).map(|(page, _)| *page).collect();
+        let former = pages.iter().filter_map(|page| recorded.remove_entry(page)).collect();
+        recorded.extend(read_pages(&self.file, &range)?);
+        if recorded.len() as u64 * PAGE > MAX_BYTES {
+            Err(io::ErrorKind::FileTooLarge.into())
+        } else {
+            Ok(Some(former))
+        }
+    }
+
+    /// Completes the record of a system call that has changed a range.
+    fn settle(&mut self, range: &Range<u64>) -> io::Result<()> {
+        self.length = self.file.metadata()?.len();
+        self.abandoned.retain(|page, _| overlap(&(*page..page + PAGE), range).is_none());
+        self.refresh(range).map(drop)
+    }
+
+    /// Gives up on writing the changed pages in a range, as Linux does when a sync fails.
+    fn abandon(&mut self, range: &Range<u64>) -> io::Result<()> {
+        self.unsynced.sync(&(0..0), Serial::MAX);
+        let mut pages = Pages::new();
+        for page in self.unsynced.pages() {
+            let bytes = read_pages(&self.file, &(page..page + PAGE))?.remove(&page);
+            pages.insert(page, bytes.unwrap_or_else(|| ZEROS.to_vec()));
+        }
+        self.unsynced.revert(&mut pages);
+        self.abandoned.extend(pages.into_iter().filter(|(page, _)| range.contains(page)));
+        self.unsynced.sync(range, Serial::MAX);
+        Ok(())
     }
 
     /// Simulates a power failure, and describes what it has undone.
-    fn lose(self, rng: &mut ChaCha8Rng) -> io::Result<Vec<String>> {
-        let length = self.file.metadata()?.len();
-        let mut pages: Vec<_> = self.abandoned.iter().map(|(page, bytes)| (*page, bytes.clone())).collect();
-        let abandoned = pages.len();
-        if let Some(on_disk) = self.on_disk.as_ref().filter(|_| length <= MAX_MAPPED_BYTES) {
-            for (page, current) in (0..).step_by(PAGE as usize).zip(self.read(0..length)?.chunks(PAGE as usize)) {
-                let mut former = vec![0; current.len()];
-                overlay(&mut former, page, on_disk, 0);
-                if former != current && rng.random() {
-                    pages.push((page, former));
+    fn lose(self, name: &Path, rng: &mut ChaCha8Rng) -> io::Result<Vec<String>> {
+        let (lost, length) = self.unsynced.lose(rng);
+        if lost.is_empty() && self.abandoned.is_empty() {
+            return Ok(Vec::new());
+        }
+        // The program may have made the file read-only.
+        let permissions = self.file.metadata()?.permissions();
+        self.file.set_permissions(Permissions::from_mode(permissions.mode() | 0o600)).ok();
+        let file = reopen(&self.file, true);
+        self.file.set_permissions(permissions).ok();
+        let file = file?;
+        let (mut writes, mut mapped, mut resizes, mut others) = (BTreeSet::new(), BTreeSet::new(), 0, 0);
+        for change in lost {
+            match change {
+                Lost::Write(write) => {
+                    file.write_all_at(&write.former(), write.range.start)?;
+                    if write.is_mapped {
+                        mapped.insert(write.range.start / PAGE)
+                    } else {
+                        writes.insert(write.serial)
+                    };
+                }
+                Lost::Reshape(reshape) => {
+                    *(if reshape.length == reshape.former_length { &mut others } else { &mut resizes }) += 1;
+                    undo(&file, &reshape)?;
                 }
             }
         }
-        for (page, bytes) in &pages {
-            self.file.write_all_at(&bytes[..bytes.len().min(length.saturating_sub(*page) as usize)], *page)?;
-        }
-        let mut writes = 0;
-        for Write { start, overwritten, length, .. } in self.unsynced.lose(length, rng) {
-            self.file.write_all_at(&overwritten, start)?;
-            self.file.set_len(length)?;
-            writes += 1;
-        }
-        let name = self.name.display();
+        self.abandoned.iter().try_for_each(|(page, bytes)| file.write_all_at(bytes, *page))?;
+        file.set_len(length)?;
+        let name = name.display();
         let losses = [
-            (writes, "write", format!("to {name}")),
-            (pages.len() - abandoned, "changed page", format!("of the mapped file {name}")),
-            (abandoned, "page", format!("of {name} that a failed sync had not written")),
+            (writes.len(), "write", format!("to {name}")),
+            (mapped.len(), "changed page", format!("of the mapped file {name}")),
+            (resizes, "change", format!("to the length of {name}")),
+            (others, "change", format!("to the blocks of {name}")),
+            (self.abandoned.len(), "page", format!("of {name} that a failed sync had not written")),
         ];
-        let is_named = self.file.metadata()?.nlink() > 0;
-        let losses = losses.into_iter().filter(|(count, ..)| *count > 0 && is_named);
+        let losses = losses.into_iter().filter(|(count, ..)| *count > 0);
         Ok(losses
             .map(|(count, unit, rest)| format!("{count} {unit}{} {rest}", if count == 1 { "" } else { "s" }))
             .collect())
     }
 }
 
-/// A node's files that have unsynced changes, in the order of their first change.
+/// Undoes a reshape that is the latest change to a file.
+fn undo(file: &File, Reshape { range, former, former_length, .. }: &Reshape) -> io::Result<()> {
+    file.set_len(*former_length)?;
+    for page in read_pages(file, range)?.into_keys() {
+        file.write_all_at(&ZEROS, page)?;
+    }
+    former.iter().try_for_each(|(page, bytes)| file.write_all_at(bytes, *page))?;
+    file.set_len(*former_length)
+}
+
+/// The state of a range of a file before a system call that may change it.
+pub(super) struct Before {
+    id: FileId,
+    serial: Serial,
+    range: Range<u64>,
+    pages: Pages,
+}
+
+/// A node's files that have unsynced changes.
 #[derive(Default)]
-pub(super) struct Contents(Vec<Dirty>);
+pub(super) struct Contents {
+    /// The files, in the order of their first change.
+    files: Vec<Dirty>,
+    /// The most recently assigned serial number.
+    serial: Serial,
+    /// The first file in the node's folder of which some changes could not be recorded.
+    pub(super) unrecorded: Option<PathBuf>,
+}
 
 impl Contents {
-    fn find(&mut self, inode: u64) -> Option<&mut Dirty> {
-        self.0.iter_mut().find(|dirty| dirty.inode == inode)
+    fn next_serial(&mut self) -> Serial {
+        self.serial += 1;
+        self.serial
     }
 
-    /// Changes the record of a file, which is added if necessary. If that fails, the file is treated as synced.
-    fn update(&mut self, file: &File, name: &Path, change: impl FnOnce(&mut Dirty) -> io::Result<()>) {
-        let Ok(inode) = file.metadata().map(|file| file.ino()) else { return };
-        if self.find(inode).is_none() {
-            let link = format!("/proc/self/fd/{}", file.as_raw_fd());
-            let Ok(file) = File::options().read(true).write(true).open(link) else { return };
-            let (name, unsynced, abandoned) = (PathBuf::new(), Unsynced::default(), BTreeMap::new());
-            self.0.push(Dirty { file, inode, name, unsynced, bytes: 0, on_disk: None, abandoned });
-            self.0.drain(..self.0.len().saturating_sub(MAX_FILES));
+    /// Adds a file unless it is recorded already. `name` is its path within the node's folder, if it is there.
+    fn add(&mut self, file: &File, name: Option<&Path>) -> Option<FileId> {
+        let status = file.metadata().ok()?;
+        let (id, length, name) = (FileId::of(&status), status.len(), name.map(Path::to_owned));
+        if let Some(dirty) = self.files.iter_mut().find(|dirty| dirty.id == id) {
+            dirty.name = name.or(dirty.name.take());
+        } else if let Ok(file) = reopen(file, false) {
+            let (unsynced, abandoned) = (Unsynced::new(length), Pages::new());
+            self.files.push(Dirty { file, id, name, unsynced, length, begun: 0, recorded: None, abandoned });
+        } else {
+            self.unrecorded = self.unrecorded.take().or(name);
         }
-        let dirty = self.find(inode).expect("the file was added above");
-        name.clone_into(&mut dirty.name);
-        if change(dirty).is_err() {
-            self.forget(inode);
+        if self.files.len() > MAX_FILES {
+            // Removed files matter least, and the changes to a mapped file are never noticed again.
+            let value = |dirty: &&Dirty| {
+                let is_linked = dirty.file.metadata().is_ok_and(|status| status.nlink() > 0);
+                (is_linked && dirty.name.is_some(), dirty.recorded.is_some())
+            };
+            self.forget(self.files.iter().min_by_key(value).expect("there are many files").id);
+        }
+        Some(id)
+    }
+
+    /// Treats a file as synced from now until its next change by a system call.
+    fn forget(&mut self, id: FileId) {
+        let Some(index) = self.files.iter().position(|dirty| dirty.id == id) else { return };
+        let Dirty { file, name, .. } = self.files.remove(index);
+        if file.metadata().is_ok_and(|status| status.nlink() > 0) {
+            self.unrecorded = self.unrecorded.take().or(name);
         }
     }
 
-    /// Treats a file as synced from now until its next change.
-    pub(super) fn forget(&mut self, inode: u64) {
-        self.0.retain(|dirty| dirty.inode != inode);
+    /// Changes the record of a file, if there is one. If that fails, the file is treated as synced.
+    fn update<T>(&mut self, id: FileId, change: impl FnOnce(&mut Dirty) -> io::Result<T>) -> Option<T> {
+        let dirty = self.files.iter_mut().find(|dirty| dirty.id == id)?;
+        let result = change(dirty).ok();
+        if dirty.unsynced.shrink_to(MAX_BYTES) && self.unrecorded.is_none() {
+            self.unrecorded.clone_from(&dirty.name);
+        }
+        if result.is_none() {
+            self.forget(id);
+        }
+        result
     }
 
-    /// Records how to undo a write, before the write happens.
-    pub(super) fn on_write(&mut self, file: &File, name: &Path, range: Range<u64>) {
-        self.update(file, name, |dirty| {
-            dirty.rewrite(&range);
-            if dirty.on_disk.is_some() {
-                return Ok(());
+    /// Prepares for a system call that may change a range of a file. `name` is the file's path within the node's
+    /// folder, if it is there.
+    pub(super) fn before(&mut self, file: &File, name: Option<&Path>, range: Range<u64>) -> Option<Before> {
+        let id = self.add(file, name)?;
+        let (earlier, serial) = (self.next_serial(), self.next_serial());
+        self.update(id, |dirty| {
+            dirty.look(&range, earlier)?;
+            dirty.begun = serial;
+            Ok(Before { id, serial, pages: read_pages(&dirty.file, &range)?, range })
+        })
+    }
+
+    /// Completes a change that [`Contents::before`] has prepared. `record` gets the change's serial number.
+    fn after(&mut self, id: FileId, begun: Serial, record: impl FnOnce(&mut Dirty, Serial) -> io::Result<()>) {
+        let serial = self.next_serial();
+        self.update(id, |dirty| {
+            // Another call can intervene only if the thread was preempted, or blocked in the kernel.
+            if dirty.begun == begun { record(dirty, serial) } else { Err(io::ErrorKind::Interrupted.into()) }
+        });
+    }
+
+    /// Records that `count` bytes were written at the start of the prepared range.
+    pub(super) fn on_write(&mut self, Before { id, serial, range, pages }: Before, count: u64) {
+        let written = range.start..range.start + count;
+        self.after(id, serial, |dirty, serial| {
+            if written.end > range.end {
+                return Err(io::Error::other("the call has written more than was expected"));
             }
-            let length = dirty.file.metadata()?.len();
-            dirty.bytes += range.end.min(length).saturating_sub(range.start) + size_of::<Write>() as u64;
-            if dirty.bytes > MAX_BYTES {
-                return Err(io::ErrorKind::FileTooLarge.into());
+            dirty.unsynced.write(serial, &written, &pages, false);
+            dirty.settle(&written)
+        });
+    }
+
+    /// Records that the length of a file has been set, or that the contents of the prepared range have been replaced.
+    pub(super) fn on_reshape(&mut self, Before { id, serial, range, pages }: Before) {
+        self.after(id, serial, |dirty, serial| {
+            let former_length = dirty.length;
+            dirty.settle(&range)?;
+            if dirty.length != former_length || overlap(&range, &(0..former_length)).is_some() {
+                dirty.unsynced.reshape(Reshape { serial, range, former: pages, former_length, length: dirty.length });
             }
-            let overwritten = dirty.read(range.clone())?;
-            dirty.unsynced.push(Write { start: range.start, end: range.end, overwritten, length });
             Ok(())
         });
     }
 
-    /// Records a write that is durable at once. It does not make the file's other writes durable. `bytes` returns the
-    /// written bytes, and is called only if they are needed.
-    pub(super) fn on_durable_write(&mut self, inode: u64, range: &Range<u64>, bytes: impl FnOnce() -> Option<Vec<u8>>) {
-        let Some(dirty) = self.find(inode) else { return };
-        let Some(bytes) = (range.end - range.start <= MAX_BYTES).then(bytes).flatten() else {
-            return self.forget(inode);
-        };
-        dirty.rewrite(range);
-        dirty.unsynced.keep(range.start, &bytes);
-        dirty.on_disk.take_if(|_| range.end > MAX_MAPPED_BYTES);
-        if let Some(on_disk) = &mut dirty.on_disk {
-            on_disk.resize(on_disk.len().max(range.end as usize), 0);
-            overlay(on_disk, 0, &bytes, range.start);
-        }
-    }
-
-    /// Records that a file is about to get a new length, which is durable at once.
-    pub(super) fn on_resize(&mut self, inode: u64, length: u64) {
-        let Some(dirty) = self.find(inode) else { return };
-        dirty.unsynced.resize(length);
-        dirty.abandoned.retain(|page, bytes| {
-            bytes.truncate(length.saturating_sub(*page) as usize);
-            !bytes.is_empty()
-        });
-        if let Some(on_disk) = &mut dirty.on_disk {
-            on_disk.truncate(length as usize);
-        }
-    }
-
-    /// Records that a file is about to be mapped into memory for writing.
+    /// Records that a file is about to be writable through a mapping. From now on, it is compared with a copy, so it
+    /// does not matter where and how often it is mapped.
     pub(super) fn on_map(&mut self, file: &File, name: &Path) {
-        self.update(file, name, |dirty| {
-            let length = dirty.file.metadata()?.len();
-            if length > MAX_MAPPED_BYTES {
-                return Err(io::ErrorKind::FileTooLarge.into());
-            }
-            if dirty.on_disk.is_none() {
-                dirty.on_disk = Some(dirty.read_synced(0..length)?);
-                dirty.unsynced = Unsynced::default();
+        let Some(id) = self.add(file, Some(name)) else { return };
+        self.update(id, |dirty| {
+            if dirty.recorded.is_none() {
+                dirty.recorded = Some(read_pages(&dirty.file, &WHOLE_FILE)?);
             }
             Ok(())
         });
     }
 
-    /// Makes the changes in a range of one file durable, or those in all files if `inode` is `None`.
-    pub(super) fn sync(&mut self, inode: Option<u64>, range: &Range<u64>) {
-        for dirty in self.0.iter_mut().filter(|dirty| inode.is_none_or(|inode| dirty.inode == inode)) {
-            dirty.sync(range.clone());
-        }
-        self.0.retain(|dirty| dirty.bytes > 0 || dirty.on_disk.is_some() || !dirty.abandoned.is_empty());
+    /// Returns the files that have a record.
+    pub(super) fn files(&self) -> Vec<FileId> {
+        self.files.iter().map(|dirty| dirty.id).collect()
     }
 
-    /// Records that a sync of a file has failed.
-    pub(super) fn on_failed_sync(&mut self, inode: u64) -> io::Result<()> {
-        let Some(dirty) = self.find(inode) else { return Ok(()) };
-        for page in dirty.unsynced.blocks(PAGE) {
-            dirty.abandoned.insert(page, dirty.read_synced(page..page + PAGE)?);
+    /// Starts a sync of some ranges. Returns the serial number of the last change that the sync covers.
+    pub(super) fn begin_sync(&mut self, ranges: &[(FileId, Range<u64>)]) -> Serial {
+        for (id, range) in ranges {
+            let serial = self.next_serial();
+            self.update(*id, |dirty| dirty.look(range, serial));
         }
-        (dirty.unsynced, dirty.bytes) = (Unsynced::default(), 0);
-        Ok(())
+        self.serial
     }
 
-    /// Simulates a power failure, and describes what it has undone.
-    pub(super) fn lose(&mut self, rng: &mut ChaCha8Rng) -> io::Result<Vec<String>> {
-        let losses = std::mem::take(&mut self.0).into_iter().map(|dirty| dirty.lose(rng));
-        Ok(losses.collect::<io::Result<Vec<_>>>()?.concat())
+    /// Makes the changes up to `serial` in some ranges durable.
+    pub(super) fn sync(&mut self, ranges: &[(FileId, Range<u64>)], serial: Serial) {
+        self.files.retain_mut(|dirty| {
+            for (_, range) in ranges.iter().filter(|(id, _)| *id == dirty.id) {
+                dirty.unsynced.sync(range, serial);
+            }
+            let is_clean = dirty.unsynced.is_empty() && dirty.recorded.is_none() && dirty.abandoned.is_empty();
+            !is_clean || dirty.begun > serial
+        });
+    }
+
+    /// Records that a sync of some ranges has failed.
+    pub(super) fn on_failed_sync(&mut self, ranges: &[(FileId, Range<u64>)]) {
+        self.begin_sync(ranges);
+        for (id, range) in ranges {
+            self.update(*id, |dirty| dirty.abandon(range));
+        }
+    }
+
+    /// Simulates a power failure, and describes what it has undone. `find` returns a file's path within the node's
+    /// folder, if it is there. Other files lose nothing.
+    pub(super) fn lose(
+        &mut self,
+        find: impl Fn(FileId) -> Option<PathBuf>,
+        rng: &mut ChaCha8Rng,
+    ) -> io::Result<Vec<String>> {
+        self.begin_sync(&self.files().into_iter().map(|id| (id, WHOLE_FILE)).collect::<Vec<_>>());
+        let mut losses = Vec::new();
+        for dirty in std::mem::take(&mut self.files) {
+            if let Some(name) = find(dirty.id) {
+                losses.extend(dirty.lose(&name, rng)?);
+            }
+        }
+        Ok(losses)
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use rustix::fs::{MemfdFlags, memfd_create};
-
-    use super::*;
-
-    fn file_of(length: u64) -> File {
-        let file = File::from(memfd_create("file", MemfdFlags::CLOEXEC).expect("memfd_create works"));
-        file.set_len(length).expect("the file can be extended");
-        file
-    }
-
-    #[test]
-    fn undo_records_are_limited_in_files_and_bytes() {
-        let (mut contents, name) = (Contents::default(), Path::new("file"));
-        (0..=MAX_FILES).for_each(|_| contents.on_write(&file_of(0), name, 0..1));
-        assert_eq!(contents.0.len(), MAX_FILES);
-        let (mut contents, large) = (Contents::default(), file_of(MAX_BYTES));
-        for recorded in [1, 0] {
-            contents.on_write(&large, name, 0..MAX_BYTES / 2);
-            assert_eq!(contents.0.len(), recorded);
-        }
-    }
-
-    #[test]
-    fn only_a_mapped_file_of_limited_size_is_copied() {
-        for (length, recorded) in [(MAX_MAPPED_BYTES, 1), (MAX_MAPPED_BYTES + 1, 0)] {
-            let mut contents = Contents::default();
-            contents.on_map(&file_of(length), "file".as_ref());
-            assert_eq!(contents.0.len(), recorded);
-        }
-    }
-}
+mod tests;

@@ -1,27 +1,263 @@
 //! The state of a node's disk, which holds the files in the node's folder.
 
-use chacha20::ChaCha8Rng;
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::path::PathBuf;
 
-use super::contents::Contents;
+use chacha20::ChaCha8Rng;
+use rand::RngExt as _;
+use rustix::io::Errno;
+
+use super::contents::{Before, Contents, FileId, WHOLE_FILE};
 use super::names::Names;
 use crate::DiskFault;
-use crate::kernel::ThreadId;
+use crate::kernel::unsynced::{PAGE, SECTOR, Serial};
+use crate::kernel::{ProcessId, ThreadId};
 
 /// A node's disk.
-#[derive(Default)]
 pub(super) struct Disk {
     /// The changes that have not been synced, if power failures are simulated.
     pub(super) cache: Option<Cache>,
     pub(super) fault: Option<DiskFault>,
+    /// Whether a full disk still has room for a part of one write.
+    has_room: bool,
     /// Whether the node's program has been given an error because of a fault.
     pub(super) has_failed: bool,
     /// The threads that wait for the end of [`DiskFault::Stall`].
     pub(super) stalled: Vec<ThreadId>,
+    /// The syncs that take effect when their threads return from the call.
+    pub(super) syncing: Vec<(ThreadId, Sync)>,
+    pub(super) aio: AioContexts,
+    /// The first file that was writable through a mapping during a fault that should have affected the writes.
+    pub(super) mapped_during_fault: Option<PathBuf>,
+    /// The first file or folder whose changes were not all recorded before a power failure.
+    pub(super) unrecorded: Option<PathBuf>,
+    pub(super) rng: ChaCha8Rng,
 }
 
 /// The changes that a power failure can undo.
+#[derive(Default)]
 pub(super) struct Cache {
     pub(super) contents: Contents,
     pub(super) names: Names,
-    pub(super) rng: ChaCha8Rng,
+}
+
+/// The demand that a system call makes on the disk.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Demand {
+    /// Whether the call needs free space.
+    pub(super) grows: bool,
+    pub(super) syncs: bool,
+}
+
+/// The part of the disk that a sync concerns.
+#[derive(Debug, Clone)]
+pub(super) enum Scope {
+    Everything,
+    Folder(FileId),
+    Ranges(Vec<(FileId, Range<u64>)>),
+}
+
+/// A sync that has begun. It covers only the changes that were made before.
+#[derive(Debug, Default)]
+pub(super) struct Sync {
+    ranges: Vec<(FileId, Range<u64>)>,
+    /// The last change to contents that the sync covers.
+    contents: Serial,
+    /// The last change to a folder that the sync covers.
+    names: Option<Serial>,
+}
+
+/// A write that the disk has admitted.
+pub(super) struct AdmittedWrite {
+    pub(super) file: FileId,
+    /// The bytes to write, which are fewer than requested if the disk is full.
+    pub(super) range: Range<u64>,
+    /// Whether the write is durable when it returns.
+    pub(super) syncs: bool,
+    pub(super) before: Option<Before>,
+}
+
+impl AdmittedWrite {
+    pub(super) const fn count(&self) -> u64 {
+        self.range.end - self.range.start
+    }
+
+    /// Records that `count` bytes were written. Returns the sync that the write includes, if any. That sync does not
+    /// cover the rest of the file.
+    pub(super) fn finish(self, disk: &mut Disk, count: u64) -> Option<Sync> {
+        disk.contents().filter(|_| count > 0)?.on_write(self.before?, count);
+        let written = self.range.start..self.range.start + count;
+        self.syncs.then(|| disk.begin_sync(Scope::Ranges(vec![(self.file, written)])))
+    }
+}
+
+/// A process and the ID of one of its AIO contexts.
+pub(super) type AioContext = (ProcessId, u64);
+
+/// The state of a node's AIO contexts.
+#[derive(Default)]
+pub(super) struct AioContexts {
+    /// The syncs whose events have not been taken, each with the slot of its event.
+    pub(super) syncs: Vec<(AioContext, u32, Sync)>,
+    /// The contexts in which the kernel has carried out a request itself. Their events may arrive in real time.
+    pub(super) real: BTreeSet<AioContext>,
+}
+
+impl AioContexts {
+    pub(super) fn clear(&mut self) {
+        *self = Self::default();
+    }
+
+    fn take_syncs(&mut self) -> Vec<Sync> {
+        self.take_syncs_if(|_, _| true)
+    }
+
+    pub(super) fn take_syncs_if(&mut self, is_taken: impl Fn(AioContext, u32) -> bool) -> Vec<Sync> {
+        self.syncs.extract_if(.., |(context, slot, _)| is_taken(*context, *slot)).map(|(.., sync)| sync).collect()
+    }
+}
+
+impl Disk {
+    pub(super) fn new(rng: ChaCha8Rng) -> Self {
+        Self {
+            cache: None,
+            fault: None,
+            has_room: false,
+            has_failed: false,
+            stalled: Vec::new(),
+            syncing: Vec::new(),
+            aio: AioContexts::default(),
+            mapped_during_fault: None,
+            unrecorded: None,
+            rng,
+        }
+    }
+
+    pub(super) fn contents(&mut self) -> Option<&mut Contents> {
+        self.cache.as_mut().map(|cache| &mut cache.contents)
+    }
+
+    pub(super) fn set_fault(&mut self, fault: Option<DiskFault>) {
+        self.fault = fault;
+        // A disk usually becomes full in the middle of a write.
+        self.has_room = fault == Some(DiskFault::Full) && self.rng.random_ratio(3, 4);
+    }
+
+    pub(super) fn is_stalled(&self) -> bool {
+        self.fault == Some(DiskFault::Stall)
+    }
+
+    /// Applies the fault to a call on the node's folder. Returns an error if the call must fail.
+    pub(super) fn admit(&mut self, demand: Demand) -> Result<(), Errno> {
+        let error = match self.fault {
+            Some(DiskFault::Error) => Errno::IO,
+            Some(DiskFault::Full) if demand.grows => Errno::NOSPC,
+            Some(DiskFault::SyncError) if demand.syncs => Errno::IO,
+            Some(DiskFault::Full | DiskFault::SyncError | DiskFault::Stall) | None => return Ok(()),
+        };
+        self.has_failed = true;
+        Err(error)
+    }
+
+    /// Applies the fault to a write to a file of `length` bytes. Returns the offset at which the write must end.
+    pub(super) fn admit_write(
+        &mut self,
+        range: &Range<u64>,
+        length: u64,
+        syncs: bool,
+        is_direct: bool,
+    ) -> Result<u64, Errno> {
+        let Err(error) = self.admit(Demand { grows: range.end > length, syncs }) else { return Ok(range.end) };
+        let end = self.has_room.then(|| short_end(range, length, is_direct, &mut self.rng)).flatten().ok_or(error)?;
+        self.has_room = false;
+        Ok(end)
+    }
+
+    /// Starts a sync that is going to succeed.
+    pub(super) fn begin_sync(&mut self, scope: Scope) -> Sync {
+        let Some(Cache { contents, names }) = &mut self.cache else { return Sync::default() };
+        let (ranges, names) = match scope {
+            Scope::Everything => (contents.files().into_iter().map(|id| (id, WHOLE_FILE)).collect(), names.last(None)),
+            Scope::Folder(folder) => (Vec::new(), names.last(Some(folder))),
+            Scope::Ranges(ranges) => (ranges, None),
+        };
+        Sync { contents: contents.begin_sync(&ranges), ranges, names }
+    }
+
+    /// Starts a sync of something in the node's folder, unless the fault makes it fail.
+    pub(super) fn try_sync(&mut self, scope: Scope) -> Result<Sync, Errno> {
+        let Err(error) = self.admit(Demand { grows: false, syncs: true }) else { return Ok(self.begin_sync(scope)) };
+        // The syncs under way are going to report success, so their pages must not be abandoned.
+        let under_way =
+            std::mem::take(&mut self.syncing).into_iter().map(|(_, sync)| sync).chain(self.aio.take_syncs());
+        under_way.for_each(|sync| self.finish_sync(&sync));
+        if let (Some(contents), Scope::Ranges(ranges)) = (self.contents(), scope) {
+            contents.on_failed_sync(&ranges);
+        }
+        Err(error)
+    }
+
+    /// Makes the changes that a sync covers durable.
+    pub(super) fn finish_sync(&mut self, sync: &Sync) {
+        let Some(Cache { contents, names }) = &mut self.cache else { return };
+        contents.sync(&sync.ranges, sync.contents);
+        if let Some(serial) = sync.names {
+            names.sync(serial);
+        }
+    }
+
+    /// Finishes the syncs of a thread that is about to return from its call.
+    pub(super) fn on_return(&mut self, thread: ThreadId) {
+        while let Some(index) = self.syncing.iter().position(|(waiting, _)| *waiting == thread) {
+            let (_, sync) = self.syncing.remove(index);
+            self.finish_sync(&sync);
+        }
+    }
+}
+
+/// Picks the offset at which a full disk ends a write that extends a file of `length` bytes. Returns `None` if the
+/// write cannot be split.
+///
+/// A real disk ends the write at the end of a block. Few small records cross a block, so they are split anywhere
+/// instead. The exceptions are the records that no block ever splits: the first one in a file, and aligned ones.
+fn short_end(range: &Range<u64>, length: u64, is_direct: bool, rng: &mut ChaCha8Rng) -> Option<u64> {
+    let count = range.end - range.start;
+    let is_aligned = range.start == 0 || count.is_power_of_two() && range.start.is_multiple_of(count);
+    let units: &[u64] = if is_direct || is_aligned { &[PAGE] } else { &[PAGE, SECTOR, 1] };
+    units.iter().find_map(|unit| {
+        let ends = length.max(range.start + 1).div_ceil(*unit)..range.end.div_ceil(*unit);
+        (!ends.is_empty()).then(|| rng.random_range(ends) * unit)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::SeedableRng as _;
+
+    use super::*;
+
+    #[test]
+    fn a_full_disk_splits_a_write_where_a_block_could_end() {
+        let ends = |range: Range<u64>, length, is_direct| {
+            let end = |seed| short_end(&range, length, is_direct, &mut ChaCha8Rng::seed_from_u64(seed));
+            Vec::from_iter((0..100).filter_map(end).collect::<BTreeSet<_>>())
+        };
+        assert_eq!(ends(100..10_000, 100, false), [PAGE, 2 * PAGE]);
+        assert_eq!(ends(0..10_000, 5_000, false), [2 * PAGE], "the existing part has its blocks");
+        assert_eq!(ends(3..6, 3, false), [4, 5]);
+        for (range, is_direct) in [(0..100, false), (8..16, false), (7..8, false), (512..2_048, true)] {
+            assert_eq!(ends(range.clone(), range.start, is_direct), [0; 0], "{range:?}");
+        }
+    }
+
+    #[test]
+    fn a_full_disk_shortens_at_most_one_write() {
+        let outcome = |seed| {
+            let mut disk = Disk::new(ChaCha8Rng::seed_from_u64(seed));
+            disk.set_fault(Some(DiskFault::Full));
+            [(); 2].map(|()| disk.admit_write(&(0..2 * PAGE), 0, false, false).ok())
+        };
+        assert_eq!((0..100).map(outcome).collect::<BTreeSet<_>>(), [[None, None], [Some(PAGE), None]].into());
+    }
 }

@@ -2,6 +2,9 @@
 
 use std::path::PathBuf;
 
+use super::aio_layout::Submission;
+use super::contents::Before;
+use super::disk::{AdmittedWrite, Sync};
 use super::names::NameChange;
 
 /// A system call on files that is running in the kernel.
@@ -25,8 +28,27 @@ pub(super) enum FollowUp {
     ReportInherited(PathBuf),
     /// Record a change that a power failure can undo.
     RecordName(NameChange),
-    /// Hold the thread until the disk of its node stops stalling.
-    Stall,
+    /// Finish a call that writes or syncs.
+    Disk(DiskCall),
+}
+
+/// A system call that writes or syncs.
+pub(super) struct DiskCall {
+    pub(super) work: DiskWork,
+    /// Whether the thread is held until the disk of its node stops stalling.
+    pub(super) stalls: bool,
+}
+
+/// The work that a [`DiskCall`] leaves to the tracer.
+pub(super) enum DiskWork {
+    /// Record the bytes that the call has written.
+    Write(AdmittedWrite),
+    /// Record a change to the length or the blocks of a file, if it has been prepared.
+    Reshape(Option<Before>),
+    /// Let these syncs take effect when the thread returns.
+    Sync(Vec<Sync>),
+    /// Carry out the requests that `io_submit` has accepted.
+    Submit(Submission),
 }
 
 /// A file of the host that a call changes.

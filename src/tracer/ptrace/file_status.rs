@@ -14,7 +14,7 @@ use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
 use super::Tracer;
 use super::file_calls::{FileCall, FollowUp};
 use super::host_changes::is_removed;
-use super::process::{Decision, Resume, Thread, ThreadId, ThreadState};
+use super::process::{Decision, Resume, Thread, ThreadId};
 use super::registers::Call;
 use crate::DiskFault;
 use crate::folders::MEMORY;
@@ -95,11 +95,7 @@ impl Tracer {
         }
         match follow_up {
             Some(FollowUp::Remove(file)) => std::fs::remove_file(file)?,
-            Some(FollowUp::Stall) => {
-                (self.threads[thread].state, self.threads[thread].delay) = (ThreadState::Ready(resume), None);
-                self.nodes[node].disk.stalled.push(thread);
-                return Ok(None);
-            }
+            Some(FollowUp::Disk(disk_call)) => return self.finish_disk_call(thread, disk_call, call.result(), resume),
             _ if call.result() < 0 => {}
             Some(FollowUp::DescribeFile { private, buffer, is_statx }) => {
                 self.correct_times(thread, &private, buffer, is_statx)?;

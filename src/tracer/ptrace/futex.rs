@@ -77,11 +77,6 @@ impl Tracer {
         waiter.can_restart(&ProcessMemory(process, &self.processes[process]))
     }
 
-    /// Identifies the memory that a process has mapped at `address`.
-    pub(super) fn key_at(&self, process: ProcessId, address: u64) -> FutexKey {
-        ProcessMemory(process, &self.processes[process]).word(address)
-    }
-
     /// Completes the futex waits of these threads successfully.
     fn wake_waiters(&mut self, woken: Vec<ThreadId>) {
         for thread in woken {

@@ -6,14 +6,12 @@ use std::io;
 
 use rustix::io::Errno;
 
+use super::disk_writes::CLONE_REQUESTS;
 use super::interfaces::INTERFACE_REQUESTS;
 use super::process::{Decision, Parked, ThreadId, Waiting};
 use super::registers::Call;
 use super::{Tracer, path_calls};
 use crate::kernel::polling::FREE_READS;
-
-/// The `ioctl` requests `FICLONE` and `FICLONERANGE`, which make one file share the contents of another.
-pub(super) const CLONE_REQUESTS: [u32; 2] = [0x4004_9409, 0x4020_940d];
 
 impl Tracer {
     pub(super) fn on_path_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
@@ -37,6 +35,10 @@ impl Tracer {
         self.uname_call(thread, call)
     }
 
+    pub(super) fn on_protect(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        Ok(self.protect_call(thread, call))
+    }
+
     pub(super) fn on_wait(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         Ok(self.wait_call(thread, call))
     }
@@ -45,18 +47,12 @@ impl Tracer {
         self.redirect_socket_path(thread, call).map(|()| None)
     }
 
-    /// Lets `copy_file_range` run. It is trapped so that [`Tracer::on_copy_refused`] can correct its result.
-    #[expect(clippy::unused_self, reason = "all handlers in the table of system calls have one type")]
-    pub(super) fn on_copy(&mut self, _: ThreadId, _: &Call) -> io::Result<Decision> {
-        Ok(Decision::Pass)
-    }
-
     pub(super) fn on_ioctl(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let request = call.arguments[1] as u32;
         if INTERFACE_REQUESTS.contains(&request) {
             self.interface_call(thread, call)
         } else if CLONE_REQUESTS.contains(&request) {
-            Ok(Decision::noted("Power failures and disk faults do not apply to the contents of a cloned file."))
+            self.resize_call(thread, call)
         } else {
             self.socket_call(thread, call)
         }

@@ -3,6 +3,9 @@
 //! The model is a file system with a journal. Changes reach the disk in order, and those made at one instant reach it
 //! together. Syncing a folder makes its changes durable, along with all earlier ones. Syncing a file does not make its
 //! name durable, because POSIX does not promise that.
+//!
+//! A sync finds the changes of its folder by the folder's identity, so the folder may have been renamed since. The
+//! paths of a change are valid again once all later changes have been undone.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -12,13 +15,15 @@ use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
+use super::contents::FileId;
 use super::sandbox::Sandbox;
+use crate::kernel::unsynced::Serial;
 use gossip_gloomers_runtime::time::Time;
 
 /// The maximum number of unsynced changes per node. Beyond this limit, the oldest change is treated as synced.
 const MAX_CHANGES: usize = 1024;
 
-/// A change to a folder. The paths are private paths.
+/// A change to a folder. The paths are private paths that lead through no symbolic link.
 #[derive(Debug)]
 pub(super) enum Change {
     Create(PathBuf),
@@ -34,13 +39,6 @@ impl Change {
             Self::Create(path) | Self::Remove(path) => [path, path],
             Self::Rename(from, to) | Self::Exchange(from, to) => [from, to],
         }
-    }
-
-    /// Returns whether syncing `folder` makes this change durable. That includes the renaming of the folder itself,
-    /// because the earlier changes within the folder are recorded under its old name.
-    fn is_in(&self, folder: &Path) -> bool {
-        let is_moved = matches!(self, Self::Rename(_, to) | Self::Exchange(_, to) if folder.starts_with(to));
-        is_moved || self.paths().iter().any(|path| path.parent() == Some(folder))
     }
 
     /// Describes the change with paths relative to `folder`.
@@ -60,7 +58,7 @@ impl Change {
 enum Former {
     Nothing,
     /// An empty folder.
-    Folder(fs::Permissions),
+    Folder(FileId, fs::Permissions),
     /// A file, which this hard link keeps until the change is durable.
     File(PathBuf),
 }
@@ -77,6 +75,8 @@ impl Drop for Former {
 #[derive(Debug)]
 pub(super) struct NameChange {
     change: Change,
+    /// The folders that hold the change's paths, for as long as they exist.
+    folders: [Option<FileId>; 2],
     former: Former,
     time: Time,
 }
@@ -87,7 +87,7 @@ impl NameChange {
         let target = sandbox.for_tracer(change.paths()[1]);
         let former = match fs::symlink_metadata(&target) {
             _ if matches!(change, Change::Create(_) | Change::Exchange(..)) => Former::Nothing,
-            Ok(found) if found.is_dir() => Former::Folder(found.permissions()),
+            Ok(found) if found.is_dir() => Former::Folder(FileId::of(&found), found.permissions()),
             Ok(_) => {
                 let link = sandbox.new_system_path();
                 let link = sandbox.for_tracer(&link);
@@ -95,7 +95,8 @@ impl NameChange {
             }
             Err(_) => Former::Nothing,
         };
-        Self { change, former, time }
+        let folder = |path: &Path| Some(FileId::of(&fs::metadata(sandbox.for_tracer(path.parent()?)).ok()?));
+        Self { folders: change.paths().map(folder), change, former, time }
     }
 
     /// Undoes the change. Returns whether that was possible.
@@ -109,35 +110,57 @@ impl NameChange {
         };
         let restore = |()| match &self.former {
             Former::Nothing => Ok(()),
-            Former::Folder(mode) => fs::create_dir(&second).and_then(|()| fs::set_permissions(&second, mode.clone())),
+            Former::Folder(_, mode) => {
+                fs::create_dir(&second).and_then(|()| fs::set_permissions(&second, mode.clone()))
+            }
             Former::File(link) => fs::rename(link, &second),
         };
         undone.and_then(restore).is_ok()
     }
 }
 
-/// A node's unsynced changes to folders, oldest first.
+/// A node's unsynced changes to folders.
 #[derive(Debug, Default)]
-pub(super) struct Names(VecDeque<NameChange>);
+pub(super) struct Names {
+    /// The changes, oldest first.
+    changes: VecDeque<NameChange>,
+    /// The serial number of the newest change.
+    serial: Serial,
+    /// The path of the first change that was treated as synced because of the limit.
+    pub(super) unrecorded: Option<PathBuf>,
+}
 
 impl Names {
     pub(super) fn push(&mut self, change: NameChange) {
-        if self.0.len() == MAX_CHANGES {
-            self.0.pop_front();
+        if let Former::Folder(removed, _) = change.former {
+            // A new folder may get the same inode.
+            for folder in self.changes.iter_mut().flat_map(|earlier| &mut earlier.folders) {
+                folder.take_if(|folder| *folder == removed);
+            }
         }
-        self.0.push_back(change);
+        if self.changes.len() == MAX_CHANGES
+            && let Some(oldest) = self.changes.pop_front()
+        {
+            self.unrecorded.get_or_insert_with(|| oldest.change.paths()[1].to_owned());
+        }
+        self.serial += 1;
+        self.changes.push_back(change);
     }
 
-    /// Makes the changes in `folder` durable, or all changes if it is `None`.
-    pub(super) fn sync(&mut self, folder: Option<&Path>) {
-        if let Some(last) = self.0.iter().rposition(|it| folder.is_none_or(|folder| it.change.is_in(folder))) {
-            self.0.drain(..=last);
-        }
+    /// Returns the serial number of the last unsynced change in `folder`, or in any folder if it is `None`.
+    pub(super) fn last(&self, folder: Option<FileId>) -> Option<Serial> {
+        let later = self.changes.iter().rev().position(|it| folder.is_none() || it.folders.contains(&folder))?;
+        Some(self.serial - later as u64)
+    }
+
+    /// Makes the changes up to `serial` durable.
+    pub(super) fn sync(&mut self, serial: Serial) {
+        self.changes.drain(..self.changes.len().saturating_sub((self.serial - serial) as usize));
     }
 
     /// Simulates a power failure. Returns descriptions of the undone changes, oldest first, relative to `folder`.
     pub(super) fn lose(&mut self, sandbox: &Sandbox, folder: &Path, rng: &mut ChaCha8Rng) -> Vec<String> {
-        let changes = Vec::from(std::mem::take(&mut self.0));
+        let changes = Vec::from(std::mem::take(&mut self.changes));
         let instants: Vec<_> = changes.chunk_by(|one, next| one.time == next.time).collect();
         let lost = instants[rng.random_range(0..=instants.len())..].iter().copied().flatten();
         let mut undone: Vec<_> =
@@ -151,26 +174,43 @@ impl Names {
 mod tests {
     use super::*;
 
-    fn created(paths: impl IntoIterator<Item = String>) -> Names {
+    const fn folder(inode: u64) -> FileId {
+        FileId { device: 1, inode }
+    }
+
+    /// Returns a change in the folder with this inode.
+    fn change(inode: u64, former: Former) -> NameChange {
+        let folders = [Some(folder(inode)); 2];
+        NameChange { change: Change::Create(inode.to_string().into()), folders, former, time: Time::ZERO }
+    }
+
+    fn created(folders: impl IntoIterator<Item = u64>) -> Names {
         let mut names = Names::default();
-        for path in paths {
-            names.push(NameChange { change: Change::Create(path.into()), former: Former::Nothing, time: Time::ZERO });
-        }
+        folders.into_iter().for_each(|inode| names.push(change(inode, Former::Nothing)));
         names
     }
 
     #[test]
-    fn syncing_a_folder_commits_its_changes_and_all_earlier_ones() {
-        for (folder, left) in [("c", 3), ("a", 2), ("b", 1), ("b/c", 0)] {
-            let mut names = created(["a/1", "b/2", "b/c/3"].map(str::to_owned));
-            names.sync(Some(folder.as_ref()));
-            assert_eq!(names.0.len(), left, "{folder}");
+    fn syncing_a_folder_commits_its_changes_and_all_earlier_ones_but_no_later_one() {
+        for (inode, left) in [(9, 4), (1, 3), (2, 2), (3, 1)] {
+            let mut names = created([1, 2, 3]);
+            let covered = names.last(Some(folder(inode)));
+            names.push(change(inode, Former::Nothing));
+            covered.into_iter().for_each(|serial| names.sync(serial));
+            assert_eq!(names.changes.len(), left, "{inode}");
         }
     }
 
     #[test]
+    fn a_new_folder_with_the_inode_of_a_removed_one_has_no_changes() {
+        let mut names = created([2]);
+        names.push(change(1, Former::Folder(folder(2), std::os::unix::fs::PermissionsExt::from_mode(0o700))));
+        assert_eq!(names.last(Some(folder(2))), None);
+    }
+
+    #[test]
     fn the_oldest_change_becomes_durable_at_the_limit() {
-        let names = created((0..=MAX_CHANGES).map(|number| number.to_string()));
-        assert_eq!((names.0.len(), names.0[0].change.paths()[0]), (MAX_CHANGES, "1".as_ref()));
+        let names = created(0..=MAX_CHANGES as u64);
+        assert_eq!((names.changes.len(), names.unrecorded), (MAX_CHANGES, Some("0".into())));
     }
 }

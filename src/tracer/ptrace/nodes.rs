@@ -78,6 +78,7 @@ impl Tracer {
         let process = self.threads[thread].process;
         self.nodes[node].root = Some(process);
         self.nodes[node].disk.has_failed = false;
+        self.network.restore_power(node);
         self.nodes[node].ipc = self.sandbox.has_namespaces().then(|| IpcNamespace::of(pid)).transpose()?;
         self.processes[process].descriptor(0).map_err(|error| self.explain_refusal(error))?;
         self.nondeterminism.addresses_vary |= !system::has_fixed_addresses(pid);
@@ -98,6 +99,7 @@ impl Tracer {
 
     /// Kills all of a node's processes.
     pub fn kill(&mut self, node: usize) {
+        self.abandon_disk_calls(node);
         let all = self.nodes[node].processes.clone();
         let living: Vec<_> = all.into_iter().filter(|p| self.processes[*p].state == ProcessState::Alive).collect();
         for process in &living {
@@ -184,7 +186,7 @@ impl Tracer {
     /// Returns warnings for the user about sources of nondeterminism and about operations that were denied to programs.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        self.nondeterminism.warnings()
+        self.nondeterminism.warnings().into_iter().chain(self.disk_warnings()).collect()
     }
 
     /// Declares that the test cannot run in real time, so that no warning and no error advises that.

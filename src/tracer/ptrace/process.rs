@@ -268,6 +268,8 @@ pub(super) enum Waiting {
     Descriptors(Vec<(OwnedFd, PollFlags)>, DescriptorKind),
     /// The progress of a send or a receive that the tracer carries out.
     Operation(Box<Operation>),
+    /// This many events in the ring of the call's AIO context.
+    AioEvents(usize),
     /// The completion of a TCP handshake.
     Connection(ConnectionId),
     /// The exit of the child with this real PID, or of any child.

@@ -151,12 +151,12 @@ impl Tracer {
         Ok(length.cast_signed())
     }
 
-    /// Resumes a thread whose file descriptor is ready. A timerfd read is emulated; any other call runs in the kernel.
+    /// Resumes a thread whose file descriptor is ready. A timerfd read and a `splice` are handled again; any other
+    /// call runs in the kernel.
     pub(super) fn run_readable(&mut self, thread: ThreadId) -> io::Result<()> {
         if let ThreadState::Parked(Parked { call, waiting: Waiting::Descriptors(wanted, _), .. }) =
             &self.threads[thread].state
-            && is_read(call)
-            && self.timer_of(&wanted[0].0).is_some()
+            && (is_read(call) && self.timer_of(&wanted[0].0).is_some() || call.number == libc::SYS_splice)
         {
             return self.run_again(thread);
         }

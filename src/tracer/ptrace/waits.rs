@@ -156,6 +156,7 @@ impl Tracer {
     pub(super) fn recheck_descriptors(&mut self, node: usize, wake_reason: WakeReason) -> io::Result<bool> {
         let (mut ready, mut any) = (Vec::new(), false);
         for thread in self.threads_of(node) {
+            any |= self.continue_events_call(thread)?;
             if self.continue_operation(thread)? {
                 // The data that has moved may be the event for which an earlier thread waits.
                 self.nodes[node].wake_reason.add(WakeReason::Activity);

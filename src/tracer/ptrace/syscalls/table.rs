@@ -6,13 +6,15 @@ use super::row::Argument::{
     Protection, Received, ReceivedParts, Sent, SentParts, Signal, SocketType, Text, Texts, Time, TimeOut,
 };
 use super::row::{NONE, Syscall, Test, Trap, call};
-use crate::ptrace::handlers::CLONE_REQUESTS;
+use crate::ptrace::disk_writes::CLONE_REQUESTS;
 use crate::ptrace::interfaces::INTERFACE_REQUESTS;
 use crate::ptrace::{Tracer, pids};
 
 const HOST_FILES: &str = "It works on the real file system, without regard to the test's private files or its disks.";
 const HOST_STATE: &str = "It reads or changes the real machine, which all nodes and tests share.";
-const BYPASSES_DISK: &str = "Power failures and disk faults do not apply to the changes that it makes.";
+const REMAPS: &str = "A power failure finds the changes to a mapped file wherever it is mapped.";
+const AIO_EVENTS: &str = "It waits in real time, with a note, only after a request that was left to the kernel.";
+const PROTECTS: &str = "It is trapped if it allows writing, which may change a mapped file.";
 const MOUNTS: &str = "The tracer does not follow changes to the mounts, so files may escape the simulated disk.";
 const CLOSES: &str = "The simulated network notices when a socket has been closed.";
 const REDIRECTS: &str = "It is trapped if it replaces stdout or stderr.";
@@ -47,6 +49,7 @@ const PR_SET_TSC: u32 = 26;
 const PR_TSC_ENABLE: u32 = 1;
 const RANDOMIZES_ADDRESSES: Trap = Trap::If(&[&[Test::Lacks(0, libc::ADDR_NO_RANDOMIZE)]]);
 const SHARED_AND_WRITABLE: Trap = Trap::If(&[&[Test::HasAny(3, libc::MAP_SHARED), Test::HasAny(2, libc::PROT_WRITE)]]);
+const ALLOWS_WRITING: Trap = Trap::If(&[&[Test::HasAny(2, libc::PROT_WRITE)]]);
 const REMOVES_PAGES: Trap = Trap::If(&[&[Test::Is(2, &[libc::MADV_REMOVE as u32])]]);
 
 /// All system calls, under the headings of the reference page.
@@ -87,7 +90,7 @@ pub(super) static TABLE: &[(&str, &[Syscall])] = &[
         call("fcntl", 72, 25, &[Fd, FcntlOp, Hex]).handled(Tracer::fcntl_call).trap(FCNTL_WITH_PID)
             .remark("Commands with a process ID are trapped. A wait for a lock is noted if it blocks."),
         call("ioctl", 16, 29, &[Fd, Hex, Hex]).handled(Tracer::on_ioctl).trap(SIMULATED_IOCTL)
-            .remark("Requests about queued data and interfaces are simulated. Cloning a file is noted."),
+            .remark("Requests about queued data and interfaces, and those that clone a file, are simulated."),
         call("flock", 73, 32, &[Fd, Int]).noted_if_it_blocks(),
         call("lseek", 8, 62, &[Fd, Long, Int]).harmless(),
         call("pipe", 22, NONE, &[NewFds]).harmless(),
@@ -122,10 +125,13 @@ pub(super) static TABLE: &[(&str, &[Syscall])] = &[
         call("sync", 162, 81, &[]).handled(Tracer::sync_call),
         call("syncfs", 306, 267, &[Fd]).handled(Tracer::sync_call),
         call("msync", 26, 227, &[Hex, Long, Hex]).handled(Tracer::sync_call),
-        call("sync_file_range", 277, 84, &[Fd, Long, Long, Hex]).untrapped("It makes nothing durable, as on Linux."),
-        call("sendfile", 40, 71, &[Fd, Fd, Hex, Long]).noted_if_it_blocks(),
-        call("splice", 275, 76, &[Fd, Hex, Fd, Hex, Long, Hex]).noted_if_it_blocks(),
-        call("copy_file_range", 326, 285, &[Fd, Hex, Fd, Hex, Long, Hex]).handled(Tracer::on_copy),
+        call("sync_file_range", 277, 84, &[Fd, Long, Long, Hex]).handled(Tracer::write_back_call)
+            .remark("Disk faults apply. It makes nothing durable, as on Linux."),
+        call("sendfile", 40, 71, &[Fd, Fd, Hex, Long]).handled(Tracer::transfer_call)
+            .remark("Disk faults and power failures apply. A wait for a full pipe or Unix socket is noted."),
+        call("splice", 275, 76, &[Fd, Hex, Fd, Hex, Long, Hex]).handled(Tracer::transfer_call)
+            .remark("Disk faults and power failures apply. A wait is noted unless the target is a file."),
+        call("copy_file_range", 326, 285, &[Fd, Hex, Fd, Hex, Long, Hex]).handled(Tracer::transfer_call),
         call("tee", 276, 77, &[Fd, Fd, Long, Hex]).noted_if_it_blocks(),
         call("vmsplice", 278, 75, &[Fd, Hex, Long, Hex]).noted_if_it_blocks(),
         call("readahead", 187, 213, &[Fd, Long, Long]).harmless(),
@@ -133,9 +139,11 @@ pub(super) static TABLE: &[(&str, &[Syscall])] = &[
         call("io_setup", 206, 0, &[Int, Hex]).harmless(),
         call("io_destroy", 207, 1, &[Hex]).harmless(),
         call("io_cancel", 210, 3, &[Hex, Hex, Hex]).harmless(),
-        call("io_submit", 209, 2, &[Hex, Long, Hex]).noted(BYPASSES_DISK),
-        call("io_getevents", 208, 4, &[Hex, Long, Long, Hex, Time]).noted_if_it_blocks(),
-        call("io_pgetevents", 333, 292, &[Hex, Long, Long, Hex, Time, Hex]).noted_if_it_blocks(),
+        call("io_submit", 209, 2, &[Hex, Long, Hex]).handled(Tracer::submit_call)
+            .remark("The tracer carries out reads, writes and syncs of the test's files. The kernel gets the rest."),
+        call("io_getevents", 208, 4, &[Hex, Long, Long, Hex, Time]).handled(Tracer::events_call).remark(AIO_EVENTS),
+        call("io_pgetevents", 333, 292, &[Hex, Long, Long, Hex, Time, Hex]).handled(Tracer::events_call)
+            .remark(AIO_EVENTS),
         call("io_uring_setup", 425, 425, &[Int, Hex])
             .refused(Tracer::on_io_uring_setup, "It fails with `ENOSYS`. If the node then fails, the error says so."),
         call("io_uring_enter", 426, 426, &[Fd, Int, Int, Hex, Hex, Long]).missing(),
@@ -398,15 +406,17 @@ pub(super) static TABLE: &[(&str, &[Syscall])] = &[
     ("Memory", &[
         call("mmap", 9, 222, &[Hex, Long, Protection, MapFlags, Fd, Long]).handled(Tracer::map_call)
             .trap(SHARED_AND_WRITABLE).remark("It is trapped if the mapping is shared and writable."),
-        call("mprotect", 10, 226, &[Hex, Long, Protection]).harmless(),
-        call("pkey_mprotect", 329, 288, &[Hex, Long, Protection, Int]).harmless(),
-        call("mremap", 25, 216, &[Hex, Long, Long, Hex, Hex]).harmless(),
+        call("mprotect", 10, 226, &[Hex, Long, Protection]).handled(Tracer::on_protect).trap(ALLOWS_WRITING)
+            .remark(PROTECTS),
+        call("pkey_mprotect", 329, 288, &[Hex, Long, Protection, Int]).handled(Tracer::on_protect).trap(ALLOWS_WRITING)
+            .remark(PROTECTS),
+        call("mremap", 25, 216, &[Hex, Long, Long, Hex, Hex]).untrapped(REMAPS),
         call("munmap", 11, 215, &[Hex, Long]).harmless(),
         call("brk", 12, 214, &[Hex]).harmless(),
         call("madvise", 28, 233, &[Hex, Long, Int])
             .noted("It is noted only with `MADV_REMOVE`, which changes a file behind the simulated disk.")
             .trap(REMOVES_PAGES),
-        call("remap_file_pages", 216, 234, &[Hex, Long, Protection, Long, Hex]).noted(BYPASSES_DISK),
+        call("remap_file_pages", 216, 234, &[Hex, Long, Protection, Long, Hex]).untrapped(REMAPS),
         call("userfaultfd", 323, 282, &[Hex]).noted("A thread that waits for a page waits in real time."),
         call("move_pages", 279, 239, &[Int, Long, Hex, Hex, Hex, Hex]).handled(Tracer::on_call_with_id),
         call("migrate_pages", 256, 238, &[Int, Long, Hex, Hex]).handled(Tracer::on_call_with_id),

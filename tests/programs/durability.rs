@@ -1,0 +1,117 @@
+//! Checks that every way to change a file obeys power failures and disk faults, and that every way to sync one counts.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::{Run, program, run_without_search};
+
+/// The calls with which `durability.c` writes.
+const WRITES: [&str; 6] = ["pwrite", "pwritev", "sendfile", "copy_file_range", "splice", "aio"];
+
+/// Writes a scenario to `folder` whose steps are `(milliseconds, action)`, and returns the option that uses it.
+fn scenario(folder: &Path, steps: impl IntoIterator<Item = (u32, String)>) -> String {
+    let file = folder.join("scenario.toml");
+    let steps: Vec<_> =
+        steps.into_iter().map(|(at, action)| format!("[[step]]\nat = '{at}ms'\ndo = '{action}'\n")).collect();
+    std::fs::write(&file, steps.concat()).expect("write the file");
+    format!("--scenario {}", file.display())
+}
+
+/// Runs a function of `durability.c`, which must leave the test valid and exact.
+fn run(function: [&str; 2], options: &str, steps: impl IntoIterator<Item = (u32, String)>) -> Option<Run> {
+    let ((folder, node), (_other, echo)) = (program("durability.c")?, program("node_echo.c")?);
+    let options =
+        format!("-w echo --node-count 1 --rate 5 --client-timeout 0.1 {options} {}", scenario(folder.path(), steps));
+    let run = run_without_search(&node, 1, &options, &[&echo, function[0].as_ref(), function[1].as_ref()]);
+    assert!(run.status == 0 && run.is_deterministic(), "{function:?}: {}{}", run.stdout, run.log);
+    Some(run)
+}
+
+/// Returns the different lines that a function of `durability.c` logs in `count` power failures, `gap` ms apart.
+fn after_power_failures(function: [&str; 2], count: u32, gap: u32) -> Option<BTreeSet<String>> {
+    let steps = (1..=count).flat_map(|number| [(number * gap, "kill n0".into()), (number * gap + 1, "start".into())]);
+    let run = run(function, &format!("--power-loss --time-limit {}", count * gap / 1_000 + 2), steps)?;
+    Some(run.log.lines().map(str::to_owned).collect())
+}
+
+fn set<const N: usize>(lines: [&str; N]) -> BTreeSet<String> {
+    lines.map(str::to_owned).into()
+}
+
+#[test]
+fn every_kind_of_change_can_be_lost_unless_it_is_synced() {
+    let others = ["mmap", "mprotect", "mremap", "ftruncate", "O_TRUNC", "fallocate", "link", "moved"];
+    let all = |state: &'static str| WRITES.into_iter().chain(others).map(move |way| format!("{way} {state}"));
+    let Some(unsynced) = after_power_failures(["change", "unsynced"], 50, 200) else { return };
+    assert_eq!(unsynced, all("old").chain(all("new")).collect());
+    assert_eq!(after_power_failures(["change", "synced"], 10, 500), Some(all("new").collect()));
+}
+
+#[test]
+fn a_power_failure_during_any_kind_of_sync_can_lose_only_the_data_of_that_sync() {
+    for way in ["fsync", "fdatasync", "O_DSYNC", "RWF_SYNC", "msync", "syncfs", "sync", "folder", "aio"] {
+        let Some(outcomes) = after_power_failures(["interrupt", way], 25, 15) else { return };
+        assert_eq!(outcomes, set(["kept", "lost"]), "{way}");
+    }
+}
+
+#[test]
+fn an_asynchronous_sync_counts_only_once_its_event_is_taken() {
+    let Some(outcomes) = after_power_failures(["forget-to-reap", "-"], 20, 100) else { return };
+    assert_eq!(outcomes, set(["old", "new"]));
+}
+
+#[test]
+fn the_pages_of_a_file_reach_the_disk_in_any_order() {
+    let Some(outcomes) = after_power_failures(["reorder", "-"], 60, 100) else { return };
+    assert_eq!(outcomes, set(["--", "1-", "-2", "12"]));
+}
+
+#[test]
+fn syncing_a_folder_saves_its_entries_whatever_path_created_them() {
+    for way in ["relative", "absolute", "dots", "dangling", "dirfd", "renamed", "other"] {
+        let Some(outcomes) = after_power_failures(["name", way], 15, 100) else { return };
+        assert_eq!(outcomes, if way == "other" { set(["kept", "lost"]) } else { set(["kept"]) }, "{way}");
+    }
+}
+
+#[test]
+fn a_full_disk_can_shorten_every_kind_of_write() {
+    let steps = (1..=48).flat_map(|at| [(at * 100, "disk-full n0".into()), (at * 100 + 50, "end-disk-full".into())]);
+    let Some(run) = run(["fill", "-"], "--time-limit 5", steps) else { return };
+    let outcomes: BTreeSet<_> = run.log.lines().map(str::to_owned).collect();
+    assert_eq!(outcomes, WRITES.map(|way| format!("{way} short")).into());
+}
+
+#[test]
+fn disk_faults_affect_every_kind_of_write_and_a_mapping_gets_a_note() {
+    for (fault, expected, is_noted) in
+        [("disk-error", "EIO EIO EIO EIO EIO EIO EIO\n", true), ("fsync-error", "ok ok ok ok ok ok EIO\n", false)]
+    {
+        let Some(run) = run(["fail", "-"], "--time-limit 2", [(500, format!("{fault} n0"))]) else { return };
+        assert_eq!((run.log.as_str(), run.reports("n0 had file mapped into memory")), (expected, is_noted));
+    }
+}
+
+#[test]
+fn waiting_for_an_event_or_for_data_to_splice_takes_virtual_time() {
+    let Some(run) = run(["wait", "-"], "--time-limit 2 --power-loss", [(1_900, "heal".into())]) else { return };
+    assert_eq!(run.log, "wrote 3, spliced 2\nabw\n");
+}
+
+#[test]
+fn a_machine_without_power_closes_no_connection_and_resets_them_after_its_restart() {
+    let Some((folder, node)) = program("half_open.py") else { return };
+    let steps = scenario(folder.path(), [(2_000, "kill n1".into()), (5_000, "start".into())]);
+    let options = format!("-w echo --node-count 2 --time-limit 10 --jitter none --power-loss {steps}");
+    let run = run_without_search(&node, 1, &options, &[]);
+    let expected = [
+        "impatient TimeoutError 4",
+        "blocked ConnectionResetError 5",
+        "connecting connected 5",
+        "early ConnectionResetError 5",
+        "late ConnectionResetError 7",
+        "patient ConnectionResetError 8",
+    ];
+    assert_eq!(run.log.lines().map(str::to_owned).collect::<BTreeSet<_>>(), set(expected), "{}", run.stdout);
+}
