@@ -21,6 +21,7 @@ mod scenario;
 mod sealing;
 mod servers;
 mod sockets;
+mod stored_runs;
 mod swarm;
 mod systems;
 mod verdicts;

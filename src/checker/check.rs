@@ -123,6 +123,9 @@ pub enum CheckError {
         /// The indices of the operation and of the operations that it should be compared with.
         ops: Vec<u64>,
     },
+    /// The values can be read in several ways, and the verdict depends on the choice.
+    #[error("{0}")]
+    Ambiguous(String),
     /// The history contradicts itself, or the workload or consistency model is unknown.
     #[error("{0}")]
     Invalid(String),

@@ -4,6 +4,7 @@
 mod compressed;
 mod entry;
 mod limits;
+mod log;
 #[cfg(feature = "command")]
 mod open;
 mod processes;

@@ -34,7 +34,7 @@ pub use discount::Layout;
 pub use excuses::check_after_kills;
 pub use failure::{Failure, Signature};
 pub use results::Results;
-pub use stored::{Note, StoredJudgement, StoredRules, judge_stored};
+pub use stored::{Note, RunFinding, StoredJudgement, StoredRules, judge_stored};
 
 /// The result of judging a test.
 #[derive(Debug)]

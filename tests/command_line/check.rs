@@ -233,3 +233,40 @@ fn a_transaction_that_reads_its_own_later_write_is_reported_first() {
     let (_verdict, explanations) = output.split_once("\n\n").expect("explanations follow the verdict");
     assert!(explanations.starts_with("G1c: ") && !mentions(&output, "precedes the value 4"), "{output}");
 }
+
+#[test]
+fn a_folder_with_only_a_jepsen_log_is_checked() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let record = |message| format!("2026-03-02 10:15:20,280{{GMT}}\tINFO\t[jepsen worker 0] jepsen.{message}\n");
+    let operations = ["0\t:invoke\t:write\t1", "0\t:ok\t:write\t1", "0\t:invoke\t:read\tnil", "0\t:ok\t:read\t2"];
+    let log = record("core: Running test:\n{:name \"demo\"}".to_owned())
+        + &operations.map(|op| record(format!("util: {op}"))).concat();
+    fs::write(folder.path().join("jepsen.log"), log).expect("a file");
+    let (status, output) = gloomers(folder.path(), &["check", ".", "-w", "lin-kv"]);
+    assert!(status == Some(1) && output.contains("read → 2"), "{output}");
+}
+
+#[test]
+fn an_ambiguous_history_is_refused_with_its_readings() {
+    let acquires = ["0 :invoke :acquire [7 1]", "0 :ok :acquire nil", "1 :invoke :acquire [7 2]", "1 :ok :acquire nil"];
+    let (status, output) = run(&acquires, "HISTORY -w mutex");
+    assert!(status == BAD_ARGUMENTS && mentions(&output, "If both parts of each pair form the name"), "{output}");
+}
+
+#[test]
+fn an_unknown_model_is_refused_with_the_models_of_the_workload() {
+    let (status, output) = run(&[], "HISTORY -w queue --consistency-models lifo");
+    let expected = "the queue workload has at-least-once, exactly-once, fifo";
+    assert!(status == BAD_ARGUMENTS && mentions(&output, expected), "{output}");
+}
+
+#[test]
+fn the_folder_of_a_run_without_a_verdict_gets_a_note() {
+    let store = tempfile::tempdir().expect("a temporary folder");
+    let folder = store.path().join("lin-kv/20260101T000000");
+    fs::create_dir_all(&folder).expect("a folder");
+    fs::write(folder.join("history.edn"), [WRITE, READ].concat().join("\n")).expect("a file");
+    fs::write(folder.join("results.json"), r#"{"valid": null, "error": "n0 crashed"}"#).expect("a file");
+    let (_, output) = gloomers(&folder, &["check", ".", "-w", "lin-kv"]);
+    assert!(mentions(&output, "The run itself ended without a verdict: n0 crashed"), "{output}");
+}

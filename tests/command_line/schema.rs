@@ -137,7 +137,7 @@ fn results_of_locks_queues_and_banks_match_the_schema() {
     let transfer = ("transfer", json!({ "from": 0, "to": 1, "amount": 2 }));
     for (options, ops) in [
         ("-w mutex", [("acquire", json!("a")), ("acquire", json!("a"))]),
-        ("-w queue --consistency-models exactly-once", [("enqueue", json!(1)), ("drain", json!([1, 1]))]),
+        ("-w queue --consistency-models exactly-once,fifo", [("enqueue", json!(1)), ("drain", json!([1, 1]))]),
         ("-w bank --initial-value 10", [transfer, ("read", json!({ "0": 3, "1": 5 }))]),
     ] {
         let entry = |kind, (f, value): &(&str, _)| json!({ "type": kind, "process": 0, "f": f, "value": value });

@@ -177,7 +177,8 @@ fn check_takes_the_requirements_from_the_run() {
         run(folder.path(), &format!("{test} {options}"), 1);
         assert!(mentions(&run(folder.path(), "check store/latest", 1), "too few for --availability"));
         run(folder.path(), "check store/latest --availability 0", 0);
-        run(folder.path(), "check store/latest -w unique-ids", 0);
+        let named = run(folder.path(), "check store/latest -w unique-ids", 0);
+        assert!(mentions(&named, "the run was judged with --availability, which this check did not apply"), "{named}");
     }
     run(folder.path(), &format!("{test} --availability 0.999 --experiments 0"), 1);
     assert!(mentions(&run(folder.path(), "check store/latest", 0), "pass --availability to check it again"));

@@ -19,8 +19,14 @@ pub enum Caveat {
     AmbiguousKeys(Vec<String>),
     /// A consistency model was requested that is not among the listed models of the named workload.
     OtherModels(&'static str, &'static [&'static str]),
-    /// This many missing messages do not count as lost, because indeterminate dequeues may have taken them.
-    MaybeDequeued(usize),
+    /// The names of the locks were read as this clause says, because they are not simply the values of the invocations.
+    LockNames(&'static str),
+    /// The owners of re-entrant locks are this many client threads, which were inferred from the process numbers.
+    OwnersAreThreads(u64),
+    /// Acquires returned numbers, which only the named model checks as fencing tokens.
+    IgnoredTokens(&'static str),
+    /// The order of a queue was to be checked, but every order of its deliveries is legal.
+    NoOrderedMessages,
     /// This many undelivered messages do not count as lost, because they were acknowledged after the final drain began.
     EnqueuedAfterDrain(usize),
     /// This many messages were duplicated, which the queue's consistency model allows and the named model forbids.
@@ -68,12 +74,22 @@ impl fmt::Display for Caveat {
                 brief_list(keys, ", ")
             ),
             Self::OtherModels(workload, models) => {
-                write!(f, "the {workload} workload ignores all --consistency-models except {}", models.join(" and "))
+                write!(f, "the {workload} workload ignores all --consistency-models except {}", models.join(", "))
             }
-            Self::MaybeDequeued(count) => write!(
+            Self::LockNames(naming) => write!(f, "the check assumed that {naming}"),
+            Self::OwnersAreThreads(count) => write!(
                 f,
-                "no operation returned {count} of the acknowledged messages; that does not count as loss, because at \
-                 least as many dequeues have an unknown outcome"
+                "processes whose numbers differ by a multiple of {count} count as one owner, because each began after \
+                 the one before had crashed"
+            ),
+            Self::IgnoredTokens(model) => write!(
+                f,
+                "the numbers that the acquires returned were ignored; if they are fencing tokens, check them with \
+                 --consistency-models {model}"
+            ),
+            Self::NoOrderedMessages => f.write_str(
+                "the history says nothing about the order of the queue, because no delivered message was enqueued \
+                 after another enqueue had succeeded",
             ),
             Self::EnqueuedAfterDrain(count) => write!(
                 f,

@@ -7,7 +7,9 @@
 mod banks;
 mod commits;
 mod counters;
+mod fifo;
 mod generate;
+mod lock_models;
 mod locks;
 mod logs;
 mod queues;

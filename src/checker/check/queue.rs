@@ -1,18 +1,26 @@
-//! Checks that a queue delivers every acknowledged message and invents none, like Jepsen's `total-queue`.
+//! Checks that a queue delivers every acknowledged message and invents none, like Jepsen's `total-queue`, and on
+//! request that it delivers them in order.
 //!
-//! The order of deliveries is not checked. Unlike Jepsen's checker, this one reports a message as lost only if no
-//! correct queue could have produced the history: the final drain began after the message was acknowledged, and no
-//! indeterminate operation can have taken it.
+//! Unlike Jepsen's checker, this one reports a message as lost only if no correct queue could have produced the
+//! history: the final drain began after the message was acknowledged, and no indeterminate operation can have taken it.
+//! If such an operation may have taken it, the verdict is unknown.
 
-use super::interner::Interner;
-use super::{Caveat, CheckReport, MAX_EXAMPLES, Paragraph, Verdict, Violation, in_words, quoted};
+mod order;
+mod tracks;
+
+pub use order::Overtaken;
+use tracks::{Blind, Tracks};
+
+use super::{Caveat, CheckError, CheckReport, MAX_EXAMPLES, Paragraph, Verdict, Violation, in_words, quoted};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
 /// The consistency model that makes duplicate deliveries invalid.
 pub const EXACTLY_ONCE: &str = "exactly-once";
+/// The consistency model in which messages are delivered in the order of their enqueues.
+pub const FIFO: &str = "fifo";
 /// The names that `--consistency-models` accepts for a queue. The first is the default.
-pub const MODELS: [&str; 2] = ["at-least-once", EXACTLY_ONCE];
+pub const MODELS: [&str; 3] = ["at-least-once", EXACTLY_ONCE, FIFO];
 
 /// The result of checking a queue. Operations are identified by the index of their completion if they have one.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -29,18 +37,22 @@ pub struct QueueReport {
     pub due_count: usize,
     /// The messages of those enqueues that no operation returned, each with its enqueue, in history order.
     pub missing: Vec<(Value, u64)>,
+    /// The number of missing messages that indeterminate operations cannot account for.
+    pub lost_count: usize,
     /// The number of other successful enqueues whose message no operation returned. They may still be in the queue.
     pub remaining_count: usize,
-    /// The number of indeterminate dequeues that do not name their message. Each may have taken any one message.
-    pub blind_dequeue_count: usize,
-    /// The first indeterminate drain, which may have taken any number of messages.
-    pub indeterminate_drain: Option<u64>,
+    /// The first indeterminate operation that may have taken a missing message.
+    pub excuse: Option<Op>,
+    /// The first indeterminate operation that began too late to have taken a missing message.
+    pub late_excuse: Option<Op>,
     /// The messages that were delivered before any enqueue could have added them.
     pub unexpected: Vec<Unexpected>,
     /// The messages that were delivered more often than they can have been enqueued, each with its deliveries.
     pub duplicated: Vec<(Value, Vec<u64>)>,
     /// Whether duplicates make the history invalid.
     pub is_exactly_once: bool,
+    /// The result of checking the order, if that was requested.
+    pub order: Option<order::OrderReport>,
 }
 
 /// A message that was delivered although it was not in the queue.
@@ -54,73 +66,31 @@ pub struct Unexpected {
     pub enqueue: Option<Op>,
 }
 
-/// The operations on one message, as history positions. Equal values are copies of the same message.
-#[derive(Default)]
-struct Track {
-    /// The completion of the first enqueue, or its invocation if it has none.
-    first_enqueue: Option<usize>,
-    /// The invocations of the enqueues that did not fail, in ascending order.
-    possible: Vec<usize>,
-    /// The completions of the successful enqueues, in ascending order.
-    acknowledged: Vec<usize>,
-    /// The completions of the successful operations that returned the message, in ascending order.
-    deliveries: Vec<usize>,
-    /// The number of times that indeterminate operations reported the message.
-    maybe_delivered: usize,
-}
-
-#[derive(Default)]
-struct Tracks {
-    messages: Interner,
-    all: Vec<Track>,
-}
-
-impl Tracks {
-    fn of(&mut self, message: &Value) -> &mut Track {
-        let id = self.messages.intern(message);
-        self.all.resize_with(self.messages.values().len(), Track::default);
-        &mut self.all[id]
-    }
-
-    /// Records that an indeterminate operation reported `message`. Returns false if no client enqueued that value.
-    fn maybe_deliver(&mut self, message: &Value) -> bool {
-        let track = self.messages.of(message).map(|id| &mut self.all[id]);
-        track.filter(|track| track.first_enqueue.is_some()).map(|track| track.maybe_delivered += 1).is_some()
-    }
-}
-
 /// Checks a history whose operations are all well-formed enqueues, dequeues and drains.
-#[must_use]
-pub fn check(history: &History, models: &[String]) -> QueueReport {
-    let ops = history.ops();
-    let mut tracks = track_definite_operations(history);
+///
+/// # Errors
+/// Fails if the verdict depends on a guess about what the lists in the history stand for.
+pub fn check(history: &History, models: &[String]) -> Result<QueueReport, CheckError> {
+    let (ops, tracks) = (history.ops(), Tracks::of(history));
+    let has = |name| models.iter().any(|model| model == name);
     let mut report = QueueReport {
         attempt_count: history.pairs().filter(|(op, _)| op.f == "enqueue").count(),
-        is_exactly_once: models.iter().any(|model| model == EXACTLY_ONCE),
+        is_exactly_once: has(EXACTLY_ONCE),
+        order: has(FIFO).then(|| order::check(history, &tracks, has(EXACTLY_ONCE))),
         ..QueueReport::default()
     };
-    for (invocation, completion) in history.pairs().filter(|(_, end)| end.is_none_or(|end| end.kind == OpKind::Info)) {
-        let reported = completion.map(|op| &op.value);
-        if invocation.f == "dequeue" && !reported.is_some_and(|message| tracks.maybe_deliver(message)) {
-            report.blind_dequeue_count += 1;
-        } else if invocation.f == "drain" {
-            report.indeterminate_drain.get_or_insert(completion.unwrap_or(invocation).index);
-            for message in reported.and_then(Value::items).into_iter().flatten() {
-                tracks.maybe_deliver(&message);
-            }
-        }
-    }
-    let drain = final_drain(history);
-    report.final_drain = drain.map(|(_, completion)| ops[completion].index);
-    let is_due = |acknowledged: usize| drain.is_some_and(|(invocation, _)| acknowledged < invocation);
+    let drains = final_drains(history);
+    report.final_drain = drains.last().map(|(_, completion)| ops[*completion].index);
+    let mut missing = Vec::new();
     for (message, track) in tracks.messages.values().iter().zip(&tracks.all) {
+        let is_due = |acknowledged: usize| drains.last().is_some_and(|(invocation, _)| acknowledged < *invocation);
         report.acknowledged_count += track.acknowledged.len();
         report.delivered_count += track.deliveries.len();
         report.due_count += track.acknowledged.iter().filter(|at| is_due(**at)).count();
         // Deliveries are attributed to the earliest copies, which leaves the fewest copies missing.
-        for &at in track.acknowledged.iter().skip(track.deliveries.len() + track.maybe_delivered) {
+        for &at in track.acknowledged.iter().skip(track.deliveries.len() + track.receipts.len()) {
             if is_due(at) {
-                report.missing.push((message.clone(), ops[at].index));
+                missing.push((at, message));
             } else {
                 report.remaining_count += 1;
             }
@@ -133,74 +103,81 @@ pub fn check(history: &History, models: &[String]) -> QueueReport {
             report.duplicated.push((message.clone(), track.deliveries.iter().map(|at| ops[*at].index).collect()));
         }
     }
-    report.missing.sort_by_key(|(_, enqueue)| *enqueue);
-    report
-}
-
-/// Records every enqueue and every successful delivery. A dequeue that returns nil found the queue empty.
-fn track_definite_operations(history: &History) -> Tracks {
-    let (ops, mut tracks) = (history.ops(), Tracks::default());
-    for (position, op) in history.client_ops() {
-        let partner = history.partner(position);
-        match (&*op.f, op.kind) {
-            ("enqueue", OpKind::Invoke) => {
-                let track = tracks.of(&op.value);
-                track.first_enqueue.get_or_insert(partner.unwrap_or(position));
-                track.possible.extend(partner.is_none_or(|at| ops[at].kind != OpKind::Fail).then_some(position));
-            }
-            ("enqueue", OpKind::Ok) => {
-                let invocation = partner.expect("checkers get only histories in which every completion is paired");
-                tracks.of(&ops[invocation].value).acknowledged.push(position);
-            }
-            ("dequeue", OpKind::Ok) if !op.value.is_nil() => tracks.of(&op.value).deliveries.push(position),
-            ("drain", OpKind::Ok) => {
-                for message in op.value.items().into_iter().flatten() {
-                    tracks.of(&message).deliveries.push(position);
-                }
-            }
-            _ => {}
-        }
+    missing.sort_by_key(|(acknowledged, _)| *acknowledged);
+    report.excuse_missing(history, &tracks.blind, &deadlines(&drains, missing.iter().map(|(at, _)| *at)));
+    report.missing = missing.into_iter().map(|(at, message)| (message.clone(), ops[at].index)).collect();
+    match tracks.doubt(history, &report) {
+        Some(doubt) => Err(CheckError::Ambiguous(doubt)),
+        None => Ok(report),
     }
-    tracks
 }
 
-/// Returns the positions of the invocation and the completion of the successful drain that began last. If any drain is
-/// marked as final, the others do not count, because a fault may have hidden messages from them.
-fn final_drain(history: &History) -> Option<(usize, usize)> {
+/// Returns the positions of the invocation and the completion of each successful drain that shows an empty queue, in
+/// invocation order. A fault may hide messages from a drain. So if any drain is marked as final, the others do not
+/// count, and an unmarked drain counts only if it is the last one or began after the last operation of the nemesis.
+fn final_drains(history: &History) -> Vec<(usize, usize)> {
     let drains = || history.client_ops().filter(|(_, op)| op.f == "drain" && op.kind == OpKind::Invoke);
     let has_marks = drains().any(|(_, op)| op.is_final());
     let completed = drains().filter(|(_, op)| op.is_final() == has_marks);
     let completed = completed.filter_map(|(invocation, _)| Some((invocation, history.partner(invocation)?)));
-    completed.filter(|(_, completion)| history.ops()[*completion].kind == OpKind::Ok).last()
+    let mut drains: Vec<_> = completed.filter(|(_, end)| history.ops()[*end].kind == OpKind::Ok).collect();
+    let (last, last_fault) = (drains.last().copied(), history.ops().iter().rposition(|op| !op.is_client()));
+    drains.retain(|drain| has_marks || Some(*drain) == last || Some(drain.0) > last_fault);
+    drains
+}
+
+/// Returns the position by which each message had left the queue: the first completion of a drain that began after the
+/// message was acknowledged. Such a drain must exist.
+fn deadlines(drains: &[(usize, usize)], acknowledged: impl Iterator<Item = usize>) -> Vec<usize> {
+    let mut first_ends: Vec<_> = drains.iter().map(|(_, completion)| *completion).collect();
+    for index in (1..first_ends.len()).rev() {
+        first_ends[index - 1] = first_ends[index - 1].min(first_ends[index]);
+    }
+    acknowledged.map(|at| first_ends[drains.partition_point(|(invocation, _)| *invocation < at)]).collect()
 }
 
 impl QueueReport {
-    /// Returns the number of missing messages that indeterminate operations cannot account for.
-    #[must_use]
-    pub const fn lost_count(&self) -> usize {
-        if self.indeterminate_drain.is_some() { 0 } else { self.missing.len().saturating_sub(self.blind_dequeue_count) }
+    /// Counts the missing messages, given by their ascending `deadlines`, that no `blind` operation can have taken.
+    fn excuse_missing(&mut self, history: &History, blind: &[Blind], deadlines: &[usize]) {
+        let Some(last) = deadlines.last() else { return };
+        self.lost_count = Blind::assign(blind, deadlines.iter().copied()).iter().filter(|it| it.is_none()).count();
+        let op = |blind: &Blind| history.ops()[blind.end].clone();
+        self.excuse = blind.first().filter(|blind| blind.start < *last).map(op);
+        self.late_excuse = blind.iter().find(|blind| blind.start > *last).map(op);
     }
 
-    /// Returns the reason why the history gives no evidence about loss.
+    /// Returns the reason why the history cannot be called valid, even if it has no anomaly.
     fn gap(&self) -> Option<Violation> {
-        let reason = match (self.final_drain, self.indeterminate_drain) {
-            _ if self.acknowledged_count == 0 => "no enqueue succeeded".to_owned(),
-            (None, _) if self.remaining_count > 0 => {
-                "no final drain succeeded, and messages may still be in the queue".to_owned()
+        let reason = match self.final_drain {
+            _ if self.acknowledged_count == 0 => "no enqueue succeeded",
+            None if self.remaining_count > 0 => "no final drain succeeded, and messages may still be in the queue",
+            Some(_) if self.remaining_count > 0 && self.due_count == 0 => {
+                "no enqueue succeeded before the last successful drain began"
             }
-            (Some(_), _) if self.remaining_count > 0 && self.due_count == 0 => {
-                "no enqueue succeeded before the last successful drain began".to_owned()
-            }
-            (_, Some(drain)) if !self.missing.is_empty() => {
-                format!("a drain with an unknown outcome (operation {drain}) may have taken the missing messages")
-            }
-            _ => return None,
+            _ => return self.possible_loss().or_else(|| self.order.as_ref()?.gap()),
         };
-        Some(Violation::unchecked("message loss", &reason))
+        Some(Violation::unchecked("message loss", reason))
+    }
+
+    /// Describes the missing messages if indeterminate operations may have taken all of them.
+    fn possible_loss(&self) -> Option<Violation> {
+        let Op { f, index, .. } = self.excuse.as_ref().filter(|_| self.lost_count == 0)?;
+        let words = ["acknowledged message may be lost", "acknowledged messages may be lost"];
+        let messages = self.missing.iter().map(|(message, _)| message);
+        let listed = Violation::listed("possibly-lost", words, self.missing.len(), messages)?;
+        let sentence = format!(
+            "{}. No operation returned {them}, but a {f} with an unknown outcome, such as operation {index}, may have \
+             taken {them}. The outcomes of those operations would decide it: report one as fail if it cannot have \
+             removed a message for good, as when the client acknowledges each message and acknowledged none. \
+             Otherwise, give it the messages that the client received as its value",
+            listed.sentence,
+            them = if listed.count == 1 { "it" } else { "them" }
+        );
+        Some(Violation { sentence, ..listed })
     }
 
     fn lost(&self) -> Option<Violation> {
-        let (count, messages) = (self.lost_count(), self.missing.iter().map(|(message, _)| message));
+        let (count, messages) = (self.lost_count, self.missing.iter().map(|(message, _)| message));
         if count == self.missing.len() {
             let words = ["acknowledged message was lost", "acknowledged messages were lost"];
             return Violation::listed("lost", words, count, messages);
@@ -218,11 +195,20 @@ impl QueueReport {
         let drained = format!(
             "The final drain (operation {drain}) began later and succeeded, but no operation returned {missing}."
         );
-        let blind = (self.blind_dequeue_count > 0).then(|| {
-            format!("Dequeues with an unknown outcome may have taken {} of the messages.", self.blind_dequeue_count)
+        let excused = self.missing.len() - self.lost_count;
+        let blind = (excused > 0)
+            .then(|| format!("Operations with an unknown outcome may have taken {excused} of the messages."));
+        let late = self.late_excuse.as_ref().map(|Op { f, index, .. }| {
+            format!("A {f} with an unknown outcome (operation {index}) began only after a drain had emptied the queue.")
         });
-        let lines = [title].into_iter().chain(enqueues).chain([drained]).chain(blind);
+        let lines = [title].into_iter().chain(enqueues).chain([drained]).chain(blind).chain(late);
         Some(Paragraph::new("lost", lines).with_ops(examples.map(|(_, op)| *op).chain([drain])))
+    }
+
+    /// Returns the messages that later messages overtook.
+    #[must_use]
+    pub fn overtaken(&self) -> &[Overtaken] {
+        self.order.as_ref().map_or(&[], |order| &order.overtaken)
     }
 
     /// Returns the duplicates that make the history invalid.
@@ -243,7 +229,10 @@ impl QueueReport {
             self.forbidden_duplicates().len(),
             self.forbidden_duplicates().iter().map(|(message, _)| message),
         );
-        [self.lost(), unexpected, duplicated].into_iter().flatten().collect()
+        [self.lost(), unexpected, duplicated, self.order.as_ref().and_then(order::OrderReport::violation)]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 }
 
@@ -272,19 +261,21 @@ impl CheckReport for QueueReport {
 
     fn to_edn(&self) -> Value {
         let messages = |all: &mut dyn Iterator<Item = &Value>| all.cloned().collect();
-        Value::record([
+        let overtaken = messages(&mut self.overtaken().iter().map(|it| &it.message));
+        let entries = [
             ("valid?", self.verdict().to_value()),
             ("attempt-count", Value::count(self.attempt_count)),
             ("acknowledged-count", Value::count(self.acknowledged_count)),
             ("delivered-count", Value::count(self.delivered_count)),
-            ("lost-count", Value::count(self.lost_count())),
+            ("lost-count", Value::count(self.lost_count)),
             ("unexpected-count", Value::count(self.unexpected.len())),
             ("duplicated-count", Value::count(self.duplicated.len())),
             ("missing", messages(&mut self.missing.iter().map(|(message, _)| message))),
             ("unexpected", messages(&mut self.unexpected.iter().map(|it| &it.message))),
             ("duplicated", messages(&mut self.duplicated.iter().map(|(message, _)| message))),
-            in_words(self),
-        ])
+        ];
+        let overtaken = self.order.is_some().then_some(("out-of-order", overtaken));
+        Value::record(entries.into_iter().chain(overtaken).chain([in_words(self)]))
     }
 
     fn violations(&self) -> Vec<Violation> {
@@ -293,12 +284,10 @@ impl CheckReport for QueueReport {
     }
 
     fn caveats(&self) -> Vec<Caveat> {
-        let unless_explained = |count| if self.gap().is_none() { count } else { 0 };
-        let maybe_taken = unless_explained(if self.lost_count() == 0 { self.missing.len() } else { 0 });
-        let (remaining, duplicated) = (unless_explained(self.remaining_count), self.duplicated.len());
+        let (remaining, duplicated) = (self.remaining_count, self.duplicated.len());
         let caveats = [
-            (maybe_taken > 0).then_some(Caveat::MaybeDequeued(maybe_taken)),
-            (remaining > 0).then_some(Caveat::EnqueuedAfterDrain(remaining)),
+            (remaining > 0 && self.due_count > 0).then_some(Caveat::EnqueuedAfterDrain(remaining)),
+            self.order.as_ref().filter(|order| order.is_vacuous).map(|_| Caveat::NoOrderedMessages),
             (duplicated > 0 && !self.is_exactly_once).then_some(Caveat::AllowedDuplicates(duplicated, EXACTLY_ONCE)),
         ];
         caveats.into_iter().flatten().collect()
@@ -307,7 +296,8 @@ impl CheckReport for QueueReport {
     fn paragraphs(&self) -> Vec<Paragraph> {
         let unexpected = self.unexpected.iter().take(MAX_EXAMPLES).map(Unexpected::paragraph);
         let duplicated = self.forbidden_duplicates().iter().take(MAX_EXAMPLES).map(duplicate_paragraph);
-        self.lost_paragraph().into_iter().chain(unexpected).chain(duplicated).collect()
+        let overtaken = self.overtaken().iter().take(MAX_EXAMPLES).map(Overtaken::paragraph);
+        self.lost_paragraph().into_iter().chain(unexpected).chain(duplicated).chain(overtaken).collect()
     }
 }
 

@@ -90,12 +90,14 @@ pub(super) fn from_txt_line(line: &str) -> Result<Value, &'static str> {
         (process, kind) = (kind, next()?);
     }
     let (f, value) = (next()?, next()?);
-    let rest = words.rest_of_line().trim();
+    let rest = words.rest_of_line();
+    let (is_column, rest) = (rest.starts_with('\t'), rest.trim());
     // If a newline is missing or was not recognized, the rest of the line may hold more operations.
     let error = match kind_of(&kind) {
         _ if rest.is_empty() || rest.starts_with(';') => None,
         Some(OpKind::Invoke) => return Err("is an invocation with more text after its value"),
-        Some(OpKind::Ok) => return Err("is an :ok with more text after its value"),
+        // Some tests turn a failure into an `:ok`, and keep its error.
+        Some(OpKind::Ok) if !is_column => return Err("is an :ok with more text after its value"),
         _ => match edn::read(rest) {
             Ok(error) => Some(("error", error)),
             Err(_) if has_operation(rest) => return Err("is followed by another operation on the same line"),

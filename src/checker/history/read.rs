@@ -1,18 +1,20 @@
 //! Reads histories written by `gloomers`, Jepsen and other tools. The entries are either lines of `history.txt`, or EDN
-//! maps or JSON objects, which may be enclosed in one list.
+//! maps or JSON objects, which may be enclosed in one list. The lines may also be part of a log.
 //!
 //! The text is read line by line, so that a long file is not held in memory. If a value spans several lines, the text
 //! is read in larger chunks.
 
+use std::collections::BTreeSet;
 use std::io::{self, BufRead, Read as _};
 use std::str::FromStr;
 
 use thiserror::Error;
 
-use super::History;
 use super::entry::{self, ParsedEntry};
 use super::limits::{Excess, Limits, Usage};
+use super::log::{self, Log, LogLine};
 use super::processes::ProcessIds;
+use super::{History, Op, OpKind};
 use crate::edn::{ListCache, ReadError, Reader, Value};
 
 /// The error for a file that ends inside the list of operations.
@@ -51,6 +53,9 @@ pub enum HistoryError {
         /// A description of the problem.
         problem: &'static str,
     },
+    /// The text is a log, but has no operations.
+    #[error("the log contains no operations, which Jepsen records as lines of jepsen.util or jepsen.print")]
+    EmptyLog,
     /// The completion of an operation has a different `:f` from its invocation.
     #[error("the :{ended} at index {index} of the history completes an operation that was invoked as :{begun}")]
     FunctionMismatch {
@@ -85,8 +90,19 @@ impl History {
     fn read_within(from: impl BufRead, limits: Limits) -> Result<Self, HistoryError> {
         let mut parser = HistoryParser { usage: Usage::new(limits), ..HistoryParser::default() };
         let mut reader = ChunkReader::new(from, limits.text_bytes);
-        while reader.fill()? {
-            reader.parse(&mut parser)?;
+        let mut read_all = || -> Result<(), HistoryError> {
+            while reader.fill()? {
+                reader.parse(&mut parser)?;
+            }
+            Ok(())
+        };
+        let outcome = read_all();
+        if let Some((line, problem)) = parser.unless_log {
+            return Err(HistoryError::Op { line, problem });
+        }
+        outcome?;
+        if parser.log.is_some() && parser.history.ops.is_empty() {
+            return Err(HistoryError::EmptyLog);
         }
         if parser.list.is_some() {
             return Err(HistoryError::Unreadable { line: reader.lines + 1, problem: UNFINISHED.to_owned() });
@@ -156,6 +172,7 @@ impl<R: BufRead> ChunkReader<R> {
     /// Passes the complete entries to `parser`, and discards their lines.
     fn parse(&mut self, parser: &mut HistoryParser) -> Result<(), HistoryError> {
         let entries = parser.history.ops.len();
+        parser.lines = self.lines;
         let done = match parser.take_all(&self.text, &mut self.parsed).map_err(|error| error.below(self.lines)) {
             Ok(()) => self.text.len(),
             Err(error @ HistoryError::Edn(_)) => {
@@ -219,6 +236,10 @@ fn unify_line_ends(text: &mut String) {
     }
 }
 
+fn first_line(text: &str) -> &str {
+    &text[..memchr::memchr(b'\n', text.as_bytes()).unwrap_or(text.len())]
+}
+
 /// The parser's state while it reads a history.
 #[derive(Default)]
 struct HistoryParser {
@@ -228,14 +249,29 @@ struct HistoryParser {
     usage: Usage,
     /// The bracket that closes the list around the operations, while that list is open.
     list: Option<u8>,
+    /// The number of lines before the text that is being parsed.
+    lines: usize,
+    /// The state of the log, if the rest of the text is read as one.
+    log: Option<Log>,
+    /// The line and the problem of a first line that is no operation. Other output may precede a log, so the problem
+    /// counts only until a record of Jepsen is found.
+    unless_log: Option<(usize, &'static str)>,
+    /// The processes whose crash a log has recorded, and whose operations have therefore been completed as `:info`.
+    crashed: BTreeSet<u64>,
 }
 
 impl HistoryParser {
     /// Parses the entries in `text` from byte `at` on. After an error, `at` is the start of the entry that failed.
     fn take_all(&mut self, text: &str, at: &mut usize) -> Result<(), HistoryError> {
         let mut reader = Reader::from(text, *at, std::mem::take(&mut self.lists));
-        while let Some(next) = reader.next_byte()? {
+        while self.log.is_none()
+            && let Some(next) = reader.next_byte()?
+        {
             *at = reader.at();
+            if next != b'{' && self.list.is_none() && log::is_record(&text[*at..]) {
+                self.log = Some(Log::default());
+                break;
+            }
             let is_end = self.list == Some(next);
             if is_end || self.list.is_none() && matches!(next, b'[' | b'(') {
                 self.list = (!is_end).then_some(if next == b'[' { b']' } else { b')' });
@@ -249,15 +285,52 @@ impl HistoryParser {
             } else {
                 entry::from_txt_line(reader.rest_of_line())
             };
+            if self.history.ops.is_empty() && op.as_ref().map_or(true, |op| log::json_record(op).is_some()) {
+                self.unless_log = op.err().map(|problem| (self.lines + reader.line_of(*at), problem));
+                (self.log, self.list) = (Some(Log::default()), None);
+                break;
+            }
             let taken = op.and_then(|op| self.take(op));
             taken.map_err(|problem| HistoryError::Op { line: reader.line_of(*at), problem })?;
             let counted = self.usage.add_entry(reader.at() - *at);
             counted.map_err(|excess| HistoryError::TooLarge { line: reader.line_of(*at), excess })?;
             *at = reader.at();
         }
+        while self.log.is_some() && *at < text.len() {
+            let line = first_line(&text[*at..]);
+            if self.take_log_line(line).map_err(|problem| HistoryError::Op { line: reader.line_of(*at), problem })? {
+                let counted = self.usage.add_entry(line.len());
+                counted.map_err(|excess| HistoryError::TooLarge { line: reader.line_of(*at), excess })?;
+            }
+            *at += line.len() + 1;
+        }
         *at = text.len();
         self.lists = reader.into_lists();
         Ok(())
+    }
+
+    /// Appends the entry that a line of a log describes. Returns false if there is none.
+    fn take_log_line(&mut self, line: &str) -> Result<bool, &'static str> {
+        self.unless_log = self.unless_log.filter(|_| !log::is_record(line));
+        match self.log.as_mut().expect("the text is a log").read(line)? {
+            LogLine::Entry(entry) => {
+                let is_info = entry.get("type").and_then(Value::as_keyword) == Some(OpKind::Info.name());
+                // Some releases log a completion after the crash.
+                if entry.get("process").and_then(entry::natural).is_some_and(|it| self.crashed.remove(&it)) && is_info {
+                    return Ok(false);
+                }
+                self.take(entry)?;
+            }
+            LogLine::Crash(process) => {
+                let Some(&invocation) = self.history.open.get(&process) else { return Ok(false) };
+                let (invocation, last) = (self.history.ops[invocation].clone(), self.history.ops.len() - 1);
+                let (index, error) = (self.history.ops[last].index + 1, Some(Value::str("indeterminate")));
+                self.history.append(Op { index, kind: OpKind::Info, error, ..invocation });
+                self.crashed.insert(process);
+            }
+            LogLine::Other => return Ok(false),
+        }
+        Ok(true)
     }
 
     /// Appends the entry that `value` describes. Indices must increase, and an entry without an index uses its position
@@ -281,7 +354,7 @@ impl HistoryParser {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{OpKind, Process};
+    use crate::history::Process;
 
     fn read(text: &str) -> History {
         text.parse().unwrap_or_else(|error| panic!("{text}: {error}"))

@@ -7,7 +7,7 @@ use gossip_gloomers_checker::edn::Value;
 pub(super) const NOT_COMPARED: &str = "not-compared";
 
 /// The checks of a run. Maelstrom's checks come first, in the order of its results map, followed by the
-/// [added checks](Self::ADDED), the assertions and two checks for stored histories. The rest are
+/// [added checks](Self::ADDED), the assertions and three checks for stored histories. The rest are
 /// [strict](Self::is_strict).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Check {
@@ -33,6 +33,8 @@ pub enum Check {
     Reads,
     /// Whether a stored history, or that of client programs, gave the checker anything to check.
     Coverage,
+    /// The findings of a stored run's strict checks that need more than its history.
+    Run,
     /// The workload checks that Maelstrom does not have; see `CheckReport::extended_verdict`.
     Gloomers,
     /// Whether the replicas had converged at the end.
@@ -71,6 +73,7 @@ impl Check {
             Self::Assertions => "assertions",
             Self::Reads => "reads",
             Self::Coverage => "coverage",
+            Self::Run => "run",
             Self::Gloomers => "gloomers",
             Self::Converged => "converged",
             Self::Muted => "muted",
@@ -86,7 +89,7 @@ impl Check {
     /// Returns whether the check affects the verdict only with `--strict`.
     pub const fn is_strict(self) -> bool {
         use Check::{
-            Assertions, Availability, Checker, Coverage, Exceptions, Net, Perf, Reads, Stats, Timeline, Workload,
+            Assertions, Availability, Checker, Coverage, Exceptions, Net, Perf, Reads, Run, Stats, Timeline, Workload,
         };
         !matches!(
             self,
@@ -100,6 +103,7 @@ impl Check {
                 | Assertions
                 | Reads
                 | Coverage
+                | Run
         )
     }
 
@@ -116,7 +120,7 @@ impl Check {
             Self::Muted => 1,
             Self::Races => 2,
             Self::Workload | Self::Checker => 3,
-            Self::Progress => 4,
+            Self::Progress | Self::Run => 4,
             Self::Reads | Self::Gloomers => 5,
             Self::Converged => 6,
             Self::Evidence | Self::Coverage => 7,
@@ -174,6 +178,7 @@ impl CheckOutcome {
             | Check::Assertions
             | Check::Reads
             | Check::Coverage
+            | Check::Run
             | Check::Gloomers
             | Check::Races
             | Check::Completed

@@ -40,8 +40,10 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig, results: &Results, h
         );
         Some(violation("no-success-after-heal", sentence))
     } else {
-        // A history that is too large to search is not the nodes' fault, but a self-contradictory history is.
-        let error = results.check_error().filter(|error| !matches!(error, CheckError::TooManyEdges { .. }));
+        // A history that is too large or ambiguous is not the nodes' fault, but a self-contradictory history is.
+        let is_contradiction =
+            |it: &&CheckError| !matches!(it, CheckError::TooManyEdges { .. } | CheckError::Ambiguous(_));
+        let error = results.check_error().filter(is_contradiction);
         error.map(|error| violation("uncheckable-replies", format!("the replies cannot be checked: {error}")))
     };
     CheckOutcome::of(Check::Evidence, missing.as_slice(), &["history.txt", "report.html", "node-logs"])

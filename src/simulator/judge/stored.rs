@@ -6,6 +6,8 @@
 //! - A read that contradicts the requested property makes the history invalid, even if Maelstrom does not check that
 //!   property.
 //! - The user can turn off the rule that every kind of operation must succeed at least once.
+//!
+//! The history of a test with client programs is judged by the rules of that test instead.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,12 +15,13 @@ use std::path::PathBuf;
 
 use gossip_gloomers_checker::check::kafka::commits;
 use gossip_gloomers_checker::check::linearizable::LinearizableReport;
+use gossip_gloomers_checker::check::linearizable::mutex::{self, MutexReport};
 use gossip_gloomers_checker::check::net::Counts;
 use gossip_gloomers_checker::check::txn::{Anomaly, TxnReport};
-use gossip_gloomers_checker::check::{Caveat, CheckerOptions, ModelGap, Verdict, keyed, quoted};
+use gossip_gloomers_checker::check::{Caveat, CheckError, CheckerOptions, ModelGap, Verdict, keyed, quoted};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, Op, OpKind};
-use gossip_gloomers_checker::quote::{quote, shell_word};
+use gossip_gloomers_checker::quote::{one_line, quote, shell_word};
 
 use super::checks::violation;
 use super::{Assessment, Check, CheckOutcome, Results, outcomes, results};
@@ -51,6 +54,28 @@ pub struct StoredRules {
     pub ignores_stats: bool,
     /// A program that checks the history too.
     pub checker: Option<PathBuf>,
+    /// Whether client programs produced the history in a test of gloomers.
+    pub has_client_programs: bool,
+    /// The findings that the history's run recorded and that count again.
+    pub run_findings: Vec<RunFinding>,
+}
+
+/// A finding of a strict check that needs more than a history, as a run recorded it.
+#[derive(Debug, Clone)]
+pub struct RunFinding {
+    /// The name of the check.
+    pub check: String,
+    /// The verdict of the check.
+    pub verdict: Verdict,
+    /// The reason why the check did not pass.
+    pub why: String,
+}
+
+impl RunFinding {
+    fn outcome(&self) -> CheckOutcome {
+        let sentence = format!("as recorded by the run's {} check: {}", quote(&self.check), one_line(&self.why));
+        CheckOutcome { verdict: self.verdict, ..CheckOutcome::of(Check::Run, &[violation("recorded", sentence)], &[]) }
+    }
 }
 
 /// The judgement of a stored history.
@@ -93,6 +118,10 @@ pub enum Note {
     RunChecksNotRepeated,
     /// The history's run missed a required availability that its files do not record.
     UnknownAvailability,
+    /// The history's run had this option, which was not applied again.
+    OptionNotRepeated(String),
+    /// The history's run has no verdict, for this reason.
+    NoVerdictOfRun(String),
     /// The history's run had this other verdict. Holds the name of the check that failed, if the run records it.
     OtherVerdictOfRun(Verdict, Option<String>),
 }
@@ -127,26 +156,45 @@ pub fn judge_stored(
     notes.retain(|note| rules.checker.is_none() || !matches!(note, Note::UnusedFields(_)));
     let mut checks = outcomes::of_results(&results);
     count_requested_violations(&mut checks, &results);
+    let data = workload.descriptor().data;
+    let mut ignores_stats = rules.ignores_stats;
+    if !rules.has_client_programs {
+        // If the history could not be checked, skip the statistics rule too: exit status 1 would suggest that a
+        // violation was found.
+        ignores_stats |= require_coverage(&mut checks, data, history, options, &results, rules.is_strict);
+    } else if checks.iter().all(|it| it.verdict != Verdict::False || it.check == Check::Stats && ignores_stats) {
+        checks.extend(coverage(data, history, options, &results));
+    }
+    if ignores_stats {
+        let stats = checks.extract_if(.., |outcome| outcome.check == Check::Stats);
+        notes.extend(stats.filter(|it| it.verdict == Verdict::False).map(|it| Note::StatsNotCounted(it.why)));
+    }
+    checks.extend(rules.run_findings.iter().map(RunFinding::outcome));
+    StoredJudgement { assessment: Assessment::new(results, checks, rules.is_strict), notes }
+}
 
+/// Adds an undecided check if no check refutes the history and the checker had nothing to check. Returns whether it
+/// did.
+fn require_coverage(
+    checks: &mut Vec<CheckOutcome>,
+    data: Data,
+    history: &History,
+    options: &CheckerOptions,
+    results: &Results,
+    is_strict: bool,
+) -> bool {
     let is_vacuous = |it: &CheckOutcome| it.check == Check::Workload && it.anomalies == [Anomaly::EmptyGraph.name()];
     let checks_reads = |check| {
-        matches!(check, Check::Workload | Check::Checker | Check::Reads) || rules.is_strict && check == Check::Gloomers
+        matches!(check, Check::Workload | Check::Checker | Check::Reads) || is_strict && check == Check::Gloomers
     };
     let is_refuted = checks.iter().any(|it| it.verdict == Verdict::False && checks_reads(it.check) && !is_vacuous(it));
     let has_checked_guarantees = results.workload_as::<TxnReport>().is_some_and(|it| it.has_checked_guarantees);
-    let coverage_gap = coverage_gap(workload.descriptor().data, history, options, &results)
+    let coverage_gap = coverage_gap(data, history, options, results)
         .or_else(|| (checks.iter().any(is_vacuous) && !has_checked_guarantees).then_some(CoverageGap::NoDependency))
         .filter(|_| !is_refuted);
     checks.retain(|check| !is_vacuous(check));
     checks.extend(coverage_gap.as_ref().map(undecided));
-
-    // If the history could not be checked, skip the statistics rule too: exit status 1 would suggest that a violation
-    // was found.
-    if rules.ignores_stats || coverage_gap.is_some() {
-        let stats = checks.extract_if(.., |outcome| outcome.check == Check::Stats);
-        notes.extend(stats.filter(|it| it.verdict == Verdict::False).map(|it| Note::StatsNotCounted(it.why)));
-    }
-    StoredJudgement { assessment: Assessment::new(results, checks, rules.is_strict), notes }
+    coverage_gap.is_some()
 }
 
 /// Returns an undecided check if the operations that a client program chose gave the checker nothing to check.
@@ -172,6 +220,11 @@ impl StoredJudgement {
     /// Returns whether the history passes every check except Maelstrom's statistics rule.
     pub fn fails_only_stats(&self) -> bool {
         self.assessment.not_passed().map(|outcome| outcome.check).eq([Check::Stats])
+    }
+
+    /// Returns the reason why the history's values are ambiguous, if that kept the checker from a verdict.
+    pub fn ambiguity(&self) -> Option<&CheckError> {
+        self.assessment.results.check_error().filter(|error| matches!(error, CheckError::Ambiguous(_)))
     }
 
     /// Returns the full results map. `name` identifies the history.
@@ -266,10 +319,12 @@ fn notes(data: Data, history: &History, options: &CheckerOptions, results: &Resu
     let mut notes: Vec<_> = results.workload.caveats().into_iter().map(Note::NotChecked).collect();
     let ops = || history.client_ops().map(|(_, op)| op);
 
+    let has_locks = results.workload_as::<MutexReport>().is_some();
+    let is_known =
+        |name: &str| KNOWN_FIELDS.contains(&name) || has_locks && mutex::reads_field(name, &options.consistency_models);
     let mut fields = BTreeSet::new();
     for op in ops() {
-        let unknown =
-            op.extra.iter().filter(|(name, _)| name.as_keyword().is_none_or(|it| !KNOWN_FIELDS.contains(&it)));
+        let unknown = op.extra.iter().filter(|(name, _)| !name.as_keyword().is_some_and(is_known));
         fields.extend(unknown.map(|(name, _)| name.to_string()));
         fields.extend(
             op.error.as_ref().filter(|it| op.kind == OpKind::Ok && !it.is_nil()).map(|_| ":error on an :ok".to_owned()),
@@ -381,6 +436,12 @@ impl fmt::Display for Note {
                 "the strict checks that need more than the history, such as those of convergence, progress and the \
                  nodes' output, were not repeated",
             ),
+            Self::OptionNotRepeated(option) => {
+                write!(f, "the run was judged with {}, which this check did not apply", quote(option))
+            }
+            Self::NoVerdictOfRun(why) => {
+                write!(f, "only the history was checked. The run itself ended without a verdict: {}", quote(why))
+            }
             Self::UnknownAvailability => f.write_str(
                 "the run missed its required availability but does not record the requirement; pass --availability \
                  to check it again",

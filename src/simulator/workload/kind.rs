@@ -113,14 +113,23 @@ impl WorkloadKind {
 
     /// Returns the consistency models that only this workload has.
     fn own_models(self) -> &'static [&'static str] {
-        const MODELS: [(WorkloadKind, &[&str]); 2] =
-            [(WorkloadKind::Bank, &[check::bank::NEGATIVE_BALANCES]), (WorkloadKind::Queue, &check::queue::MODELS)];
+        const MODELS: [(WorkloadKind, &[&str]); 3] = [
+            (WorkloadKind::Bank, &[check::bank::NEGATIVE_BALANCES]),
+            (WorkloadKind::Mutex, &check::linearizable::mutex::MODELS),
+            (WorkloadKind::Queue, &check::queue::MODELS),
+        ];
         MODELS.iter().find(|(owner, _)| *owner == self).map_or(&[], |(_, models)| models)
     }
 
     /// Returns the names of the consistency models of all workloads.
     pub fn model_names() -> Vec<&'static str> {
         check::txn::model_names().into_iter().chain(Self::all().flat_map(Self::own_models).copied()).collect()
+    }
+
+    /// Returns the error for an unknown consistency model, if the workload has models of its own to list.
+    pub fn unknown_model(self, name: &str) -> Option<String> {
+        let (workload, known) = (self.name(), self.own_models().join(", "));
+        (!known.is_empty()).then(|| format!("unknown consistency model {name:?}; the {workload} workload has {known}"))
     }
 
     /// Validates the names of consistency models. The models of transactions are accepted for every workload, as in
@@ -185,9 +194,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_model_of_queues_or_banks_is_accepted_only_for_its_own_workload() {
+    fn a_model_of_locks_queues_or_banks_is_accepted_only_for_its_own_workload() {
         let check = |workload, name: &str| WorkloadKind::check_models(workload, &[name.to_owned()]);
         assert_eq!(check(Some(WorkloadKind::Queue), "exactly-once"), Ok(()));
+        assert!(
+            check(Some(WorkloadKind::Mutex), "reentrant").is_ok() && check(Some(WorkloadKind::Mutex), "fifo").is_err()
+        );
         assert_eq!(check(None, "negative-balances"), Ok(()));
         let error = CheckError::Invalid("exactly-once applies only to the queue workload".to_owned());
         assert_eq!(check(Some(WorkloadKind::Bank), "exactly-once"), Err(error));

@@ -13,7 +13,7 @@ pub(super) const MUTEX: Descriptor = Descriptor {
     owns: |op| {
         matches!(&*op.f, "acquire" | "release") && (op.kind != OpKind::Invoke || mutex::lock_name(&op.value).is_some())
     },
-    check: |history, options| Ok(Box::new(mutex::check(history, &options.budget))),
+    check: |history, options| Ok(Box::new(mutex::check(history, &options.consistency_models, &options.budget)?)),
     data: Data::Opaque,
     bodies: &[],
     node: None,

@@ -2,6 +2,7 @@
 
 mod recorded;
 
+use std::fmt::Display;
 use std::io::{self, BufRead};
 use std::path::{Path, PathBuf};
 
@@ -40,9 +41,9 @@ use crate::report::summary::{SummaryContext, closing, summary, warning_lines};
 use crate::report::{json_lines, markdown};
 use crate::time_limit::time_limit;
 
-/// The history file names to look for in a folder, in order of preference. `history.txt` comes last because it has no
-/// timestamps.
-const HISTORY_FILES: [&str; 7] = [
+/// The history file names to look for in a folder, in order of preference. `history.txt` has no timestamps, and
+/// `jepsen.log` is all that a Jepsen test leaves if it does not finish.
+const HISTORY_FILES: [&str; 8] = [
     "history.edn",
     "history.edn.zst",
     "history.edn.gz",
@@ -50,6 +51,7 @@ const HISTORY_FILES: [&str; 7] = [
     "history.jsonl",
     "history.txt",
     "history.txt.zst",
+    "jepsen.log",
 ];
 
 /// The history argument that stands for stdin.
@@ -65,8 +67,8 @@ const AFTER_HELP: &str = "Exit status: 0 if every history is valid, 1 if a histo
 pub(super) struct CheckArguments {
     /// A run folder, such as store/latest, or a history file
     ///
-    /// A history file (EDN, JSON or history.txt, optionally compressed), a folder that contains one, or - for stdin
-    /// [default with --store or --config: the latest run]
+    /// A history file (EDN, JSON, history.txt or jepsen.log, optionally compressed), a folder that contains one, or -
+    /// for stdin [default with --store or --config: the latest run]
     #[arg(required_unless_present_any = ["store", "config"])]
     history: Vec<PathBuf>,
     #[command(flatten)]
@@ -170,7 +172,12 @@ impl<'a> CheckPlan<'a> {
         reader.check()?;
         let initial_value = initial_value.unwrap_or(Value::Nil);
         let options = check::CheckerOptions { availability, consistency_models, initial_value, ..Default::default() };
-        let rules = StoredRules { is_strict: rules.is_strict, ignores_stats: arguments.no_stats, checker };
+        let rules = StoredRules {
+            is_strict: rules.is_strict,
+            ignores_stats: arguments.no_stats,
+            checker,
+            ..StoredRules::default()
+        };
         Ok(Self { arguments, workload, options, rules, report, suites: Vec::new(), write_errors: Vec::new() })
     }
 
@@ -185,20 +192,20 @@ impl<'a> CheckPlan<'a> {
         let recorded = messages.as_ref().and_then(|messages| Some(&messages.as_ref().ok()?.0));
         let (workload, history) = match self.read(file.as_deref(), recorded) {
             Ok(read) => read,
-            Err(problem) => {
-                let problem = format!("{} cannot be checked: {problem}", quote(&name));
-                let json = json_error(&problem);
-                self.write_files(&name, || json.clone(), Err(&problem), &[]);
-                if self.report.json { writeln!(output.writer, "{json}") } else { output.print(problem) }?;
-                return Ok(None);
-            }
+            Err(problem) => return self.refuse(&name, &problem, output),
         };
         let activity = Activity::begin("checking the history");
         let mut options =
             check::CheckerOptions { budget: time_limit(self.report.check_timeout), ..self.options.clone() };
-        let folder = file.as_deref().map(folder_of).filter(|_| !self.arguments.table.has("workload"));
-        let run = folder.map(|folder| RecordedRun::read(folder, recorded));
-        let rules = self.inherit(run.as_ref(), recorded, &mut options);
+        // A run's files say nothing about another workload, or about another history that was put into its folder.
+        let is_named = self.arguments.table.has("workload");
+        let is_of_run = |file: &&Path| {
+            let has_usual_name = HISTORY_FILES.iter().any(|name| file.ends_with(name));
+            let of_run = recorded.map(|run| run.workload).or_else(|| workload_of_folder(folder_of(file)));
+            !is_named || has_usual_name && of_run == Some(workload)
+        };
+        let run = file.as_deref().filter(is_of_run).map(|file| RecordedRun::read(folder_of(file), recorded));
+        let rules = run.as_ref().map_or_else(|| self.rules.clone(), |run| self.inherit(run, &mut options));
         let counts = file.as_ref().and_then(|file| counts(&file.with_file_name("results.edn")));
         if let Some(Err(error @ RunError::UnreadableJournal { .. })) = &messages {
             warn(format_args!("Checking the history without its messages. {error}"));
@@ -207,8 +214,13 @@ impl<'a> CheckPlan<'a> {
         let evidence = messages.as_ref().map(|(setting, journal)| Evidence::new(setting, &history, journal));
         options.sent = evidence.as_ref().map_or_else(Vec::new, Evidence::scenario_values);
         let mut judged = judge_stored(workload, &history, &options, counts.as_ref(), &rules);
+        // An ambiguous history leaves a test unknown, and so its folder. A checker program may still refute it.
+        if let Some(problem) = judged.ambiguity().filter(|_| !rules.has_client_programs && rules.checker.is_none()) {
+            drop(activity);
+            return self.refuse(&name, problem, output);
+        }
         let verdict = judged.assessment.verdict;
-        judged.notes.extend(run.iter().flat_map(|run| run.notes(&rules, options.availability, verdict)));
+        judged.notes.extend(run.iter().flat_map(|run| run.notes(&rules, &options, verdict)));
         judged.notes.extend(self.unused_options(workload));
 
         let (assessment, edn) = (&judged.assessment, judged.to_edn(&name));
@@ -252,23 +264,32 @@ impl<'a> CheckPlan<'a> {
         Ok(Some(assessment.verdict))
     }
 
-    /// Puts the requirements of a history's run into `options` and the returned rules, unless the arguments name a
-    /// workload or a checker, or give the requirement themselves.
-    fn inherit(
-        &self,
-        run: Option<&RecordedRun>,
-        info: Option<&RunInfo>,
-        options: &mut check::CheckerOptions,
-    ) -> StoredRules {
-        let inherits = |name| self.workload.is_none() && !self.arguments.table.has(name);
-        if let Some(info) = info.filter(|_| inherits("consistency-models")) {
-            options.consistency_models.clone_from(&info.models);
+    /// Reports why the history `name` cannot be checked.
+    fn refuse(&mut self, name: &str, problem: &dyn Display, output: &mut Output<'_>) -> io::Result<Option<Verdict>> {
+        let problem = format!("{} cannot be checked: {problem}", quote(name));
+        let json = json_error(&problem);
+        self.write_files(name, || json.clone(), Err(&problem), &[]);
+        if self.report.json { writeln!(output.writer, "{json}") } else { output.print(problem) }?;
+        Ok(None)
+    }
+
+    /// Puts the requirements of a history's run into `options` and the returned rules, unless the arguments give the
+    /// requirement themselves. If they name a workload or a checker, only a run with client programs passes them on,
+    /// because its options also describe its system, such as whether a lock is re-entrant.
+    fn inherit(&self, run: &RecordedRun, options: &mut check::CheckerOptions) -> StoredRules {
+        // With only `--checker`, the workload is `custom`, which need not be the run's.
+        let is_runs_workload = self.workload.is_none() || self.arguments.table.has("workload");
+        let has_client_programs = run.has_client_programs && is_runs_workload;
+        let inherits = |name| (self.workload.is_none() || has_client_programs) && !self.arguments.table.has(name);
+        if let Some(models) = run.models.as_ref().filter(|_| inherits("consistency-models")) {
+            options.consistency_models.clone_from(models);
         }
-        if let Some(run) = run.filter(|_| inherits("availability")) {
+        if inherits("availability") {
             options.availability = run.availability;
         }
-        let is_strict = run.filter(|_| inherits("strict")).map_or(self.rules.is_strict, |run| run.is_strict);
-        StoredRules { is_strict, ..self.rules.clone() }
+        let is_strict = if inherits("strict") { run.is_strict } else { self.rules.is_strict };
+        let run_findings = if is_strict && is_runs_workload { run.findings() } else { Vec::new() };
+        StoredRules { is_strict, has_client_programs, run_findings, ..self.rules.clone() }
     }
 
     /// Reads the history from `file`, or from stdin if there is no file, and returns it with its workload. `run` is

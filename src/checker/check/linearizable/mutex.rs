@@ -1,52 +1,53 @@
-//! Checks that each lock of the mutex workload is linearizable, with the model that Knossos uses.
-//!
-//! A lock is free or held. It has no owner, so any process may release it. The value of an invocation names its lock.
+//! Checks that each lock of the mutex workload is linearizable.
 
-use std::borrow::Cow;
+mod conflict;
+mod model;
+mod names;
+mod operations;
 
-use super::calls::pair;
-use super::model::{Access, Call, Model};
-use super::search::{GaveUp, SearchOutcome, StepBudget, linearize};
-use crate::check::interner::Interner;
-use crate::check::{CheckReport, MAX_EXAMPLES, Paragraph, SearchBudget, Verdict, Violation, in_words, quoted};
+use std::collections::BTreeSet;
+
+pub use conflict::Conflict;
+use conflict::Lock;
+use model::{Mutex, MutexOp, TokenRank};
+use names::Naming;
+pub use names::lock_name;
+use operations::{OWNER_KEYS, Operation, TOKEN_KEYS};
+
+use super::model::Call;
+use super::search::GaveUp;
+use crate::check::{
+    Caveat, CheckError, CheckReport, MAX_EXAMPLES, Paragraph, SearchBudget, Verdict, Violation, in_words, quoted,
+    to_u32,
+};
 use crate::edn::Value;
-use crate::history::{History, Op, OpKind};
+use crate::history::{History, OpKind};
+
+/// The consistency model in which the holder of a lock may acquire it again.
+pub const REENTRANT: &str = "reentrant";
+/// The consistency model in which each new holder of a lock gets a greater token.
+pub const FENCING_TOKENS: &str = "fencing-tokens";
+/// The names that `--consistency-models` accepts for locks.
+pub const MODELS: [&str; 2] = [REENTRANT, FENCING_TOKENS];
+
+/// The advice that ends the refusal of an ambiguous history.
+const NAME_THE_LOCKS: &str = "Give each invocation the name of its lock as one string or number. If there is only one \
+    lock, give all invocations the same name.";
 
 anomalies! {
     /// The ways in which a lock can fail to be linearizable.
     Anomaly {
         /// An acquire succeeded while the lock was held.
         TwoHolders = "two-holders",
-        /// A release succeeded while the lock was free.
+        /// A release succeeded while the lock was free, or while another owner held a re-entrant lock.
         NoHolder = "no-holder",
+        /// A new holder's fencing token was not greater than all earlier ones, or a holder's token changed.
+        WrongToken = "wrong-token",
     }
 }
 
-/// The model of a lock. Its state is whether the lock is held.
-struct Mutex;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum MutexOp {
-    Acquire,
-    Release,
-}
-
-impl Model for Mutex {
-    type State = bool;
-    type Op = MutexOp;
-
-    fn initial(&self) -> bool {
-        false
-    }
-
-    fn step(&self, is_held: bool, op: MutexOp) -> Option<bool> {
-        (is_held == (op == MutexOp::Release)).then_some(!is_held)
-    }
-
-    fn access(&self, op: MutexOp) -> Access<bool> {
-        Access::Transition(op == MutexOp::Release, op == MutexOp::Acquire)
-    }
-}
+/// The anomalies in the order in which they are reported.
+const ANOMALIES: [Anomaly; 3] = [Anomaly::TwoHolders, Anomaly::NoHolder, Anomaly::WrongToken];
 
 /// The result of checking every lock in a history.
 #[derive(Debug, Clone, PartialEq)]
@@ -55,149 +56,142 @@ pub struct MutexReport {
     pub lock_count: usize,
     /// The number of successful acquires.
     pub acquire_count: usize,
-    /// Whether several processes took part, but no two of them used the same lock.
+    /// Whether there are several locks and several threads, but no two threads used the same lock.
     pub is_unshared: bool,
     /// The first conflict on each lock that has one, in history order.
     pub conflicts: Vec<Conflict>,
     /// The locks on which the search gave up.
     pub undecided: Vec<(Value, GaveUp)>,
+    /// The first successful acquire without a fencing token, if tokens are checked.
+    pub without_token: Option<u64>,
+    caveats: Vec<Caveat>,
 }
 
-/// The first operation on a lock that cannot be linearized.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Conflict {
-    /// The name of the lock, or nil.
-    pub lock: Value,
-    /// The completion of the operation.
-    pub op: Op,
-    /// The completion of the acquire that held the lock at that time, or of the release that had freed it.
-    pub previous: Option<Op>,
-    /// The holder's next release: its completion if it failed before `op` completed, and otherwise its invocation.
-    pub holder_release: Option<Op>,
-}
-
-/// The operations on one lock, in invocation order.
-#[derive(Default)]
-struct Lock {
-    /// The history positions of all invocations, including those that failed.
-    invocations: Vec<usize>,
-    /// The operations that took effect, or may have.
-    calls: Vec<Call<MutexOp>>,
-}
-
-/// Returns the name of the lock in an invocation's value, or `None` if the value is malformed. The name is either the
-/// value itself, or the key of a `[key value]` pair as Jepsen's `independent` generators record it.
-pub fn lock_name(value: &Value) -> Option<Cow<'_, Value>> {
-    let name = pair(value).map_or(Cow::Borrowed(value), |(key, _)| key);
-    (name.items().is_none() && name.entries().is_none()).then_some(name)
+/// Returns whether the checker reads an operation field with this name.
+#[must_use]
+pub fn reads_field(name: &str, models: &[String]) -> bool {
+    let is_reentrant = models.iter().any(|model| model == REENTRANT);
+    name == names::LOCK_KEY || TOKEN_KEYS.contains(&name) || is_reentrant && OWNER_KEYS.contains(&name)
 }
 
 /// Checks a history whose operations are all well-formed acquires and releases.
-#[must_use]
-pub fn check(history: &History, budget: &SearchBudget) -> MutexReport {
-    let (names, locks) = by_lock(history);
-    let (mut conflicts, mut undecided) = (Vec::new(), Vec::new());
-    for (name, lock) in names.values().iter().zip(&locks) {
-        match linearize(&Mutex, &lock.calls, StepBudget::new(budget)) {
-            SearchOutcome::Linearizable(_) => {}
-            SearchOutcome::GaveUp(gave_up) => undecided.push((name.clone(), gave_up)),
-            SearchOutcome::Violation(call) => conflicts.push(Conflict::new(history, name, lock, call)),
-        }
+///
+/// # Errors
+/// Fails if the verdict depends on a guess about the names of the locks.
+pub fn check(history: &History, models: &[String], budget: &SearchBudget) -> Result<MutexReport, CheckError> {
+    let has = |name| models.iter().any(|model| model == name);
+    let checker = Checker::new(history, Mutex { is_reentrant: has(REENTRANT), is_fenced: has(FENCING_TOKENS) });
+    let readings = names::readings(&checker.operations, checker.model.is_fenced);
+    let reports = readings.into_iter().map(|naming| Ok((naming.in_words(), checker.check(naming, budget)?)));
+    let reports = reports.collect::<Result<Vec<_>, CheckError>>()?;
+    let refuted = reports.iter().find_map(|(naming, report)| Some((naming, report.conflicts.first()?)));
+    let accepted = reports.iter().find(|(_, report)| report.conflicts.is_empty());
+    if let Some(((refuted, conflict), (accepted, _))) = refuted.zip(accepted) {
+        return Err(CheckError::Ambiguous(format!(
+            "the values do not show which lock each operation is for. If {refuted}, then {}. If {accepted}, then no \
+             conflict was found. {NAME_THE_LOCKS}",
+            conflict.title()
+        )));
     }
-    conflicts.sort_by_key(|conflict| conflict.op.index);
-    let process = |position: &usize| history.ops()[*position].process;
-    let is_private = |lock: &Lock| lock.invocations.iter().all(|at| process(at) == process(&lock.invocations[0]));
-    let has_several_processes = locks.iter().any(|it| process(&it.invocations[0]) != process(&locks[0].invocations[0]));
-    MutexReport {
-        lock_count: locks.len(),
-        acquire_count: history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok && op.f == "acquire").count(),
-        is_unshared: has_several_processes && locks.iter().all(is_private),
-        conflicts,
-        undecided,
-    }
+    // A reading in which no lock is shared says nothing, but a search that gave up may have missed a conflict.
+    let reports = reports.into_iter().map(|(_, report)| report);
+    Ok(reports.min_by_key(|it| (it.undecided.is_empty(), it.verdict())).expect("every history has a reading"))
 }
 
-/// Groups the operations by lock, in order of first use.
-fn by_lock(history: &History) -> (Interner, Vec<Lock>) {
-    let (mut names, mut locks) = (Interner::default(), Vec::<Lock>::new());
-    for (invocation, op) in history.client_ops().filter(|(_, op)| op.kind == OpKind::Invoke) {
-        let id = names.intern(&lock_name(&op.value).unwrap_or(Cow::Borrowed(&op.value)));
-        locks.resize_with(names.values().len(), Lock::default);
-        locks[id].invocations.push(invocation);
-        let ends_as = |kind| history.partner(invocation).filter(|at| history.ops()[*at].kind == kind);
-        if ends_as(OpKind::Fail).is_none() {
-            let effect = if op.f == "acquire" { MutexOp::Acquire } else { MutexOp::Release };
-            locks[id].calls.push(Call { effect, invocation, completion: ends_as(OpKind::Ok) });
-        }
-    }
-    (names, locks)
+/// The facts of a history that do not depend on the names of its locks. The lists have an entry for each operation.
+struct Checker<'a> {
+    history: &'a History,
+    model: Mutex,
+    operations: Vec<Operation<'a>>,
+    effects: Vec<MutexOp>,
+    tokens: Vec<Option<i64>>,
+    /// The number of client threads, if a thread had several processes.
+    threads: Option<u64>,
 }
 
-impl Conflict {
-    /// Describes the conflict of `lock.calls[culprit]`, the first call to complete that cannot be linearized.
-    fn new(history: &History, name: &Value, lock: &Lock, culprit: usize) -> Self {
-        let (ops, culprit) = (history.ops(), &lock.calls[culprit]);
-        let end = culprit.end();
-        // Every linearization of the earlier calls ends in the state in which the culprit is illegal. Its last call is
-        // acknowledged, because the culprit would be legal without that call.
-        let earlier = lock.calls.iter().filter(|call| call.invocation < end && call.invocation != culprit.invocation);
-        let earlier: Vec<_> =
-            earlier.map(|call| Call { completion: call.completion.filter(|at| *at < end), ..*call }).collect();
-        let previous = match linearize(&Mutex, &earlier, StepBudget::new(&SearchBudget::Steps)) {
-            SearchOutcome::Linearizable(config) => config.last.map(|last| earlier[last].end()),
-            SearchOutcome::GaveUp(_) => None,
-            SearchOutcome::Violation(_) => unreachable!("the history is linearizable before its first violation"),
+impl<'a> Checker<'a> {
+    fn new(history: &'a History, model: Mutex) -> Self {
+        let (operations, threads) = operations::operations(history);
+        let owners = if model.is_reentrant { operations::owners(&operations) } else { vec![0; operations.len()] };
+        let tokens = operations::tokens(&operations);
+        let mut sorted: Vec<i64> = tokens.iter().flatten().copied().collect();
+        sorted.sort_unstable();
+        let rank = |token: i64| TokenRank::new(to_u32(sorted.partition_point(|other| *other <= token)));
+        let effect = |((op, owner), token): ((&Operation<'_>, u32), &Option<i64>)| MutexOp {
+            is_acquire: op.is_acquire,
+            owner,
+            token: token.filter(|_| model.is_fenced).and_then(rank),
         };
-        let holder_release = previous.filter(|_| culprit.effect == MutexOp::Acquire).and_then(|acquired| {
-            let is_release = |at: &&usize| ops[**at].f == "release" && ops[**at].process == ops[acquired].process;
-            let invocation = *lock.invocations.iter().filter(|at| **at > acquired).find(is_release)?;
-            let failure = history.partner(invocation).filter(|at| ops[*at].kind == OpKind::Fail && invocation < end);
-            failure.or((invocation > end).then_some(invocation))
-        });
-        let op = |position: usize| ops[position].clone();
-        Self { lock: name.clone(), op: op(end), previous: previous.map(op), holder_release: holder_release.map(op) }
+        let effects = operations.iter().zip(owners).zip(&tokens).map(effect).collect();
+        Self { history, model, operations, effects, tokens, threads }
     }
 
-    fn anomaly(&self) -> Anomaly {
-        if self.op.f == "acquire" { Anomaly::TwoHolders } else { Anomaly::NoHolder }
-    }
-
-    fn title(&self) -> String {
-        let (lock, index) = (lock_in_words(&self.lock), self.op.index);
-        match (self.anomaly(), &self.previous) {
-            (Anomaly::TwoHolders, Some(holder)) => {
-                format!("{lock} had two holders at once: operations {} and {index}", holder.index)
+    /// Checks the history in one reading of its names.
+    fn check(&self, naming: Naming, budget: &SearchBudget) -> Result<MutexReport, CheckError> {
+        let (names, ids) = naming.locks(&self.operations);
+        let locks = self.by_lock(names, &ids);
+        let (mut conflicts, mut undecided) = (Vec::new(), Vec::new());
+        for lock in &locks {
+            match lock.first_conflict(self.history, self.model, budget) {
+                Ok(conflict) => conflicts.extend(conflict),
+                Err(gave_up) => undecided.push((lock.name.clone(), gave_up)),
             }
-            (Anomaly::TwoHolders, None) => format!("operation {index} acquired {lock} while it was held"),
-            (Anomaly::NoHolder, _) => format!("operation {index} released {lock} while nobody held it"),
         }
-    }
-
-    fn paragraph(&self) -> Paragraph {
-        let (verb, opposite) = match self.anomaly() {
-            Anomaly::TwoHolders => ("acquired", "release"),
-            Anomaly::NoHolder => ("released", "acquire"),
+        conflicts.sort_by_key(|conflict| conflict.op.index);
+        // An operation with an unknown outcome need not take effect, so its lock matters only before a conflict.
+        let last_conflict = conflicts.last().map(|conflict| conflict.op.index);
+        let matters = |op: &Operation<'_>| {
+            op.outcome == OpKind::Ok || op.outcome == OpKind::Info && Some(op.invocation.index) < last_conflict
         };
-        let mut lines = vec![self.title()];
-        if let Some(previous) = &self.previous {
-            lines.push(format!(
-                "Operation {} {verb} the lock, and so did operation {}. No {opposite} can have taken effect between \
-                 them.",
-                previous.index, self.op.index
-            ));
+        if let Some((op, _)) = self.operations.iter().zip(&ids).find(|(op, id)| id.is_none() && matters(op)) {
+            let (f, index) = (&op.invocation.f, op.invocation.index);
+            return Err(CheckError::Ambiguous(format!(
+                "the {f} at index {index} names no lock, and the earlier operations of its process do not show which \
+                 lock it is for. {NAME_THE_LOCKS}"
+            )));
         }
-        lines.extend(self.holder_release.as_ref().map(|release| match release.kind {
-            OpKind::Fail => format!(
-                "The first holder's release (operation {}) is reported as failed, so it did not free the lock. A \
-                 client that stops using a lock must report its release as ok or info, even if its lease has expired.",
-                release.index
-            ),
-            OpKind::Invoke | OpKind::Ok | OpKind::Info => {
-                format!("The first holder began its release only afterwards (operation {}).", release.index)
+        let users = self.operations.iter().zip(&ids).filter_map(|(op, id)| Some(((*id)?, op.thread)));
+        let users: BTreeSet<_> = users.collect();
+        let has_several_threads = self.operations.iter().any(|op| op.thread != self.operations[0].thread);
+        let acquires = || self.operations.iter().zip(&self.tokens).filter(|(op, _)| op.is_successful_acquire());
+        let without_token = acquires().find(|(_, token)| self.model.is_fenced && token.is_none());
+        Ok(MutexReport {
+            lock_count: locks.len(),
+            acquire_count: acquires().count(),
+            is_unshared: has_several_threads && locks.len() > 1 && users.len() == locks.len(),
+            conflicts,
+            undecided,
+            without_token: without_token.and_then(|(op, _)| Some(op.completion?.index)),
+            caveats: self.caveats(naming),
+        })
+    }
+
+    /// Groups the operations by their lock, which `ids` gives as an index into `names`.
+    fn by_lock(&self, names: Vec<Value>, ids: &[Option<usize>]) -> Vec<Lock> {
+        let mut locks: Vec<_> = names.into_iter().map(|name| Lock { name, ..Lock::default() }).collect();
+        for (index, op) in self.operations.iter().enumerate() {
+            let Some(lock) = ids[index].map(|id| &mut locks[id]) else { continue };
+            lock.invocations.push(op.position);
+            if op.outcome != OpKind::Fail {
+                let completion = self.history.partner(op.position).filter(|_| op.outcome == OpKind::Ok);
+                lock.calls.push(Call { effect: self.effects[index], invocation: op.position, completion });
+                lock.tokens.push(self.tokens[index]);
             }
-        }));
-        let ops = [self.previous.as_ref(), Some(&self.op), self.holder_release.as_ref()];
-        Paragraph::new(self.anomaly().name(), lines).with_ops(ops.into_iter().flatten().map(|op| op.index))
+        }
+        locks
+    }
+
+    fn caveats(&self, naming: Naming) -> Vec<Caveat> {
+        let has_values = self.operations.iter().any(|op| !op.invocation.value.is_nil());
+        let is_documented = naming == Naming::Value || naming == Naming::OneLock && !has_values;
+        let infers_owners = self.model.is_reentrant && self.operations.iter().all(|op| op.field(&OWNER_KEYS).is_none());
+        let ignores_tokens = !self.model.is_fenced && self.tokens.iter().any(Option::is_some);
+        let caveats = [
+            (!is_documented).then_some(Caveat::LockNames(naming.in_words())),
+            self.threads.filter(|_| infers_owners).map(Caveat::OwnersAreThreads),
+            ignores_tokens.then_some(Caveat::IgnoredTokens(FENCING_TOKENS)),
+        ];
+        caveats.into_iter().flatten().collect()
     }
 }
 
@@ -216,7 +210,13 @@ impl MutexReport {
             return Some(Violation::unchecked("mutual exclusion", "no acquire succeeded"));
         }
         let reason = "no two processes used the same lock (the value of an invocation is the name of its lock)";
-        self.is_unshared.then(|| Violation::unchecked("mutual exclusion", reason))
+        if self.is_unshared {
+            return Some(Violation::unchecked("mutual exclusion", reason));
+        }
+        self.without_token.map(|index| {
+            let reason = format!("operation {index} returned no integer token, such as 7 or {{\"token\":7}}");
+            Violation::unchecked("the order of the fencing tokens", &reason)
+        })
     }
 
     fn conflicts_of(&self, anomaly: Anomaly) -> impl Iterator<Item = &Conflict> {
@@ -248,12 +248,16 @@ impl CheckReport for MutexReport {
             let sentence = if count == 1 { title } else { format!("{title} ({count} locks have this anomaly)") };
             Some(Violation { anomaly: anomaly.name(), count, sentence })
         };
-        [Anomaly::TwoHolders, Anomaly::NoHolder].into_iter().filter_map(violation).collect()
+        ANOMALIES.into_iter().filter_map(violation).collect()
+    }
+
+    fn caveats(&self) -> Vec<Caveat> {
+        self.caveats.clone()
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
         let examples = |anomaly| self.conflicts_of(anomaly).take(MAX_EXAMPLES).map(Conflict::paragraph);
-        [Anomaly::TwoHolders, Anomaly::NoHolder].into_iter().flat_map(examples).collect()
+        ANOMALIES.into_iter().flat_map(examples).collect()
     }
 }
 

@@ -40,7 +40,8 @@ pub(super) const OPTIONS: &[TestOption] = &[
         value: Some("M,..."),
         commands: &[Test, Swarm, Check],
         group: Group::Verdict,
-        help: "Consistency models to check; -w queue accepts exactly-once, and -w bank negative-balances",
+        help: "Consistency models to check; -w queue accepts exactly-once and fifo, -w mutex reentrant and \
+               fencing-tokens, and -w bank negative-balances",
         brief: Some("Guarantees"),
         default: Some("strict-serializable"),
         other_defaults: &[
@@ -50,7 +51,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
         brief_defaults: &[(Swarm, "depends on -w")],
         choices: WorkloadKind::model_names,
         example: "read-committed , prefix",
-        read: |test, text| set(&mut test.consistency_models, models(text)),
+        read: |test, text| set(&mut test.consistency_models, models(text, test.workload)),
         show: |test| one(test.consistency_models.join(",")),
         ..OPTION
     },
@@ -101,12 +102,11 @@ fn availability(text: &str) -> Result<Availability, Refusal> {
 
 /// Parses a comma-separated list of consistency models: `a,b` as in elle-cli, or `a , b` as in Maelstrom (protocol
 /// §4.6). An unknown name is rejected here because the test could not reach a verdict.
-fn models(text: &str) -> Result<Vec<String>, Refusal> {
+fn models(text: &str, workload: WorkloadKind) -> Result<Vec<String>, Refusal> {
     let names: Vec<_> = text.split(',').map(|name| name.trim().to_owned()).collect();
     let Err(problem) = WorkloadKind::check_models(None, &names) else { return Ok(names) };
     let known = WorkloadKind::model_names();
-    Err(Refusal {
-        unknown: names.into_iter().find(|name| !known.contains(&name.as_str())),
-        ..Refusal::because(problem)
-    })
+    let unknown = names.into_iter().find(|name| !known.contains(&name.as_str()));
+    let of_workload = unknown.as_deref().and_then(|name| workload.unknown_model(name));
+    Err(Refusal { unknown, ..Refusal::because(of_workload.unwrap_or_else(|| problem.to_string())) })
 }

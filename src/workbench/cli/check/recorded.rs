@@ -1,11 +1,12 @@
-//! Recovers the requirements and the verdict of a run from its files, for `gloomers check` without `-w`.
+//! Recovers the requirements and the verdict of a run from its files, for `gloomers check`.
 
 use std::path::Path;
 
-use gossip_gloomers_checker::check::{Availability, Verdict};
+use gossip_gloomers_checker::check::txn::DEFAULT_MODEL;
+use gossip_gloomers_checker::check::{Availability, CheckerOptions, Verdict};
 use gossip_gloomers_checker::{edn, text_file};
 use gossip_gloomers_diagnosis::explain::RunInfo;
-use gossip_gloomers_simulator::judge::{Check, Note, StoredRules};
+use gossip_gloomers_simulator::judge::{Check, Note, RunFinding, StoredRules};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::runner::options::Overrides;
 use serde_json::Value as Json;
@@ -19,6 +20,12 @@ pub(super) struct RecordedRun {
     pub(super) availability: Option<Availability>,
     /// Whether the run is known to have been strict.
     pub(super) is_strict: bool,
+    /// Whether the run had client programs.
+    pub(super) has_client_programs: bool,
+    /// The run's consistency models, if it has a journal.
+    pub(super) models: Option<Vec<String>>,
+    /// Whether the run is known to have had `--excuse-faults`.
+    excuses_faults: bool,
     /// The run's results, or null if it has none.
     results: Json,
 }
@@ -44,28 +51,66 @@ impl RecordedRun {
         Self {
             availability: given.test.availability.or(run.filter(|run| run.is_total).map(|_| Availability::Total)),
             is_strict: words.iter().any(|word| word == "--strict") || has_client_programs || has_failed_strictly,
+            has_client_programs,
+            models: run.map(|run| run.models.clone()),
+            excuses_faults: words.iter().any(|word| word == "--excuse-faults")
+                || run.is_some_and(|it| it.excuses_kills),
             results,
         }
     }
 
-    /// Returns a note for each part of the run's verdict that a check with these `rules` and this `availability` does
-    /// not repeat, and a note if the check's `verdict` is not the run's.
-    pub(super) fn notes(&self, rules: &StoredRules, availability: Option<Availability>, verdict: Verdict) -> Vec<Note> {
+    /// Returns the run's verdict, if it has one.
+    fn verdict(&self) -> Option<Verdict> {
+        let valid = self.results.get("valid").filter(|valid| !valid.is_null())?;
+        Some(valid.as_bool().map_or(Verdict::Unknown, Verdict::from))
+    }
+
+    /// Returns the findings of the run's strict checks, except those that a check of the history repeats.
+    pub(super) fn findings(&self) -> Vec<RunFinding> {
+        // A strict run also lists the checks that were undecided. Other runs list only failures.
+        let is_undecided = self.is_strict && self.verdict() == Some(Verdict::Unknown);
+        let verdict = if is_undecided { Verdict::Unknown } else { Verdict::False };
+        let finding = |finding: &Json| {
+            let check = finding["check"].as_str().filter(|check| *check != Check::Gloomers.name())?;
+            Some(RunFinding { check: check.to_owned(), verdict, why: finding["why"].as_str()?.to_owned() })
+        };
+        let findings = self.results[Check::Gloomers.name()]["strict-findings"].as_array();
+        findings.into_iter().flatten().filter_map(finding).collect()
+    }
+
+    /// Returns the run's options that a check with these `rules` and `options` does not apply.
+    fn omitted_options(&self, rules: &StoredRules, options: &CheckerOptions) -> impl Iterator<Item = String> {
+        let models = self.models.as_ref().filter(|it| **it != options.consistency_models && **it != [DEFAULT_MODEL]);
+        let omitted = [
+            models.map(|models| format!("--consistency-models {}", models.join(","))),
+            (self.availability.is_some() && options.availability.is_none()).then(|| "--availability".to_owned()),
+            (self.is_strict && !rules.is_strict).then(|| "--strict".to_owned()),
+            self.excuses_faults.then(|| "--excuse-faults".to_owned()),
+        ];
+        omitted.into_iter().flatten()
+    }
+
+    /// Returns a note for each part of the run's verdict that a check with these `rules` and `options` does not
+    /// repeat, and a note if the check's `verdict` is not the run's.
+    pub(super) fn notes(&self, rules: &StoredRules, options: &CheckerOptions, verdict: Verdict) -> Vec<Note> {
         let result = |check: Check| &self.results[check.name()];
         let failed = result(Check::Gloomers)["signature"]["check"].as_str().map(str::to_owned);
-        let of_run = self.results.get("valid").map(|valid| valid.as_bool().map_or(Verdict::Unknown, Verdict::from));
-        let other_verdict = of_run.filter(|it| *it != verdict).map(|it| Note::OtherVerdictOfRun(it, failed));
+        let other_verdict = match self.verdict() {
+            Some(of_run) => (of_run != verdict).then_some(Note::OtherVerdictOfRun(of_run, failed)),
+            None => self.results["error"].as_str().map(|why| Note::NoVerdictOfRun(why.to_owned())),
+        };
         let omitted = [
             (Note::CheckerNotRepeated, result(Check::Checker).is_object() && rules.checker.is_none()),
             (Note::AssertionsNotRepeated, result(Check::Assertions).is_object()),
             (Note::RunChecksNotRepeated, self.is_strict),
             (
                 Note::UnknownAvailability,
-                !passes(result(Check::Availability)) && availability.or(self.availability).is_none(),
+                !passes(result(Check::Availability)) && options.availability.or(self.availability).is_none(),
             ),
         ];
         other_verdict
             .into_iter()
+            .chain(self.omitted_options(rules, options).map(Note::OptionNotRepeated))
             .chain(omitted.into_iter().filter_map(|(note, applies)| applies.then_some(note)))
             .collect()
     }

@@ -4,7 +4,169 @@ use super::*;
 use crate::check::testing::{lines_of, run, summary};
 
 fn checked<L: AsRef<str>>(lines: &[L]) -> MutexReport {
-    check(&run(lines), &SearchBudget::Steps)
+    checked_as(&[], lines).expect("the history is not ambiguous")
+}
+
+fn checked_as<L: AsRef<str>>(models: &[&str], lines: &[L]) -> Result<MutexReport, CheckError> {
+    let models: Vec<_> = models.iter().map(ToString::to_string).collect();
+    check(&run(lines), &models, &SearchBudget::Steps)
+}
+
+/// Returns the verdict with its reasons, or the reason for a refusal.
+fn judged<L: AsRef<str>>(models: &[&str], lines: &[L]) -> String {
+    checked_as(models, lines).map_or_else(|error| format!("refused: {error}"), |report| summary(&report))
+}
+
+/// The values of the invocation and the completion of an acquire, and those of its release.
+type Hold = [String; 4];
+
+/// Returns a history in which the processes 0 and 1 each hold a lock, one after the other or at the same time.
+fn two_holds(holds: &[Hold; 2], overlaps: bool) -> Vec<String> {
+    let op = |process: usize, f: &str, at: usize| {
+        let hold = &holds[process];
+        [format!("{process} invoke {f} {}", hold[at]), format!("{process} ok {f} {}", hold[at + 1])]
+    };
+    let mut ops = [op(0, "acquire", 0), op(0, "release", 2), op(1, "acquire", 0), op(1, "release", 2)];
+    ops.swap(1, 1 + usize::from(overlaps));
+    ops.concat()
+}
+
+/// Fills in a form: `L` is the lock, `P` the process, `T` a token, and `A` and `R` are the IDs of the two requests.
+fn holds(form: [&str; 4], locks: [&str; 2]) -> [Hold; 2] {
+    [0, 1].map(|process| {
+        let numbers = [("P", process), ("T", 70 + process), ("A", 10 + process), ("R", 20 + process)];
+        let fill = |text: String, (name, number): &(&str, usize)| text.replace(name, &number.to_string());
+        form.map(|value| numbers.iter().fold(value.replace('L', locks[process]), fill))
+    })
+}
+
+fn word(form: [&str; 4], locks: [&str; 2], overlaps: bool) -> String {
+    let judged = judged(&[], &two_holds(&holds(form, locks), overlaps));
+    judged.split(':').next().unwrap_or_default().to_owned()
+}
+
+#[test]
+fn request_ids_tokens_and_statuses_are_no_names() {
+    let uuid = |id| format!("\"0b6f3c1e-52d4-4a07-9c11-7e20a4d8f3{id}\"");
+    for form in [
+        ["\"A\"", "{:client \"nP\", :fence T, :uid \"A\"}", "\"R\"", "{:client \"nP\", :fence 0, :uid \"R\"}"],
+        ["A", "{\"uid\" A}", "A", "{\"uid\" A}"],
+        [&uuid("A"), &uuid("A"), &uuid("R"), &uuid("R")],
+        ["A", "A", "R", "R"],
+        ["nil", "T", "nil", ":timeout"],
+        ["nil", "{:token T}", "T", "T"],
+        ["[nil A]", "[nil A]", "[nil R]", "[nil R]"],
+    ] {
+        assert_eq!([false, true].map(|overlaps| word(form, [""; 2], overlaps)), ["valid", "invalid"], "{form:?}");
+    }
+}
+
+#[test]
+fn a_lock_is_found_wherever_its_operations_name_it() {
+    for form in [
+        ["[L 5]", "[L 5 T]", "[nil nil]", "[L nil T]"],
+        ["[L P]", "[L P]", "[L nil]", "[L nil]"],
+        ["[L A]", "[L A]", "[L R]", "[L R]"],
+        ["[nil nil]", "[L T]", "[nil nil]", "[L T]"],
+        ["L", "L", "nil", "L"],
+        ["L", "L", "nil", "nil"],
+        ["L", "T", "T", "T"],
+        ["nil", "{:lock L, :token T}", "nil", "{\"lock\" L}"],
+        ["A, :lock L", "A", "R, :lock L", "R"],
+    ] {
+        let words = [(["1", "1"], false), (["1", "1"], true), (["1", "2"], true)].map(|(l, it)| word(form, l, it));
+        // Two locks that nobody shares show no conflict, and no mutual exclusion either.
+        assert_eq!(words, ["valid", "invalid", "unknown"], "{form:?}");
+    }
+}
+
+#[test]
+fn a_conflict_that_depends_on_the_reading_of_the_values_is_refused() {
+    for form in [["[\"orders\" L]"; 4], ["nil", "\"L\"", "nil", "\"L\""], ["nil", "{:name L}", "L", "L"]] {
+        let words = [(["1", "1"], false), (["1", "1"], true), (["1", "2"], true)].map(|(l, it)| word(form, l, it));
+        assert_eq!(words, ["valid", "invalid", "refused"], "{form:?}");
+    }
+    let expected = "refused: the values do not show which lock each operation is for. If each value, or the first part \
+                    of each pair, is the name of a lock, then lock 7 had two holders at once: operations 1 and 3. If \
+                    both parts of each pair form the name of a lock, then no conflict was found.";
+    assert!(judged(&[], &["0 ok acquire [7 1]", "1 ok acquire [7 2]"]).starts_with(expected));
+    assert!(judged(&[], &["0 ok acquire 1", "0 ok release 2"]).starts_with("refused"));
+    let counted = ["0 ok acquire 1", "0 ok release 2", "1 fail acquire 1", "1 ok acquire 2", "1 ok release 3"];
+    assert!(judged(&[], &counted).starts_with("refused"), "each process numbers its own requests");
+}
+
+#[test]
+fn a_release_of_an_unknown_lock_is_refused_if_it_matters() {
+    let with = |rest: &[&str]| judged(&[], &[&["0 ok acquire 1", "0 ok acquire 2", "1 fail acquire 1"], rest].concat());
+    assert!(with(&["0 ok release nil"]).starts_with("refused: the release at index 6 names no lock"));
+    assert_eq!(with(&["0 info release nil"]), "valid: ");
+    assert!(with(&["0 info release nil", "1 ok acquire 1"]).starts_with("refused"));
+}
+
+#[test]
+fn the_processes_of_one_thread_do_not_share_a_lock() {
+    let lines = ["0 ok acquire :a", "1 ok acquire :b", "0 info release :a", "2 ok acquire :a"];
+    assert!(judged(&[], &lines).starts_with("unknown"));
+}
+
+#[test]
+fn each_new_holder_needs_a_greater_token() {
+    for result in ["{:fence #}", "{\"token\" #}", "#", "[nil #]", "nil, :token #"] {
+        let with = |models: &[&str], tokens: [&str; 2]| {
+            let holds = tokens.map(|it| ["nil", &result.replace('#', it), "nil", "{:fence 0}"].map(str::to_owned));
+            checked_as(models, &two_holds(&holds, false)).expect("not ambiguous")
+        };
+        let expected =
+            "invalid: operation 5 acquired the lock with the fencing token 5, although operation 1 had got 7";
+        assert_eq!(summary(&with(&[FENCING_TOKENS], ["7", "5"])), expected, "{result}");
+        let verdicts =
+            [["7", "7"], ["7", "0"], ["-1", "8"], ["7", "nil"]].map(|it| with(&[FENCING_TOKENS], it).verdict());
+        assert_eq!(verdicts, [Verdict::False, Verdict::False, Verdict::True, Verdict::Unknown], "{result}");
+        let ignored = with(&[], ["7", "5"]);
+        assert_eq!(
+            (ignored.verdict(), ignored.caveats()),
+            (Verdict::True, vec![Caveat::IgnoredTokens(FENCING_TOKENS)])
+        );
+    }
+    let names = judged(&[FENCING_TOKENS], &["0 ok acquire 1", "0 ok release 1", "1 ok acquire 1"]);
+    assert!(names.starts_with("unknown") && names.contains("operation 1 returned no integer token"), "{names}");
+}
+
+#[test]
+fn a_reentrant_lock_is_free_after_as_many_releases_as_acquires() {
+    let twice = ["0 ok acquire nil", "0 ok acquire nil", "0 ok release nil"];
+    let with = |rest: &[&str]| judged(&[REENTRANT], &[&twice[..], rest].concat());
+    assert_eq!(with(&["0 ok release nil", "1 ok acquire nil"]), "valid: ");
+    assert_eq!(with(&["0 info release nil", "1 ok acquire nil"]), "valid: ");
+    assert_eq!(with(&["1 ok acquire nil"]), "invalid: the lock had two holders at once: operations 3 and 7");
+    assert_eq!(with(&["1 ok release nil"]), "invalid: operation 7 released the lock, which its owner did not hold");
+    let hint = "Both acquires belong to process 0. If the lock is re-entrant, pass --consistency-models reentrant.";
+    assert_eq!(lines_of(&checked(&twice)).last().map(String::as_str), Some(hint));
+}
+
+#[test]
+fn an_owner_outlives_its_process() {
+    let crash = ["0 ok acquire nil", "1 fail acquire nil", "0 info acquire nil"];
+    let report = checked_as(&[REENTRANT], &[&crash[..], &["5 ok release nil"]].concat()).expect("not ambiguous");
+    assert_eq!((report.verdict(), report.caveats()), (Verdict::True, vec![Caveat::OwnersAreThreads(5)]));
+    assert!(judged(&[REENTRANT], &[&crash[..], &["1 ok release nil"]].concat()).starts_with("invalid"));
+    let named = |owner| {
+        let release = format!("1 ok release {{:client {owner}}}");
+        judged(&[REENTRANT], &["0 invoke acquire nil", "0 ok acquire {:client :a}", "1 invoke release nil", &release])
+    };
+    assert!(named(":a").starts_with("valid") && named(":b").starts_with("invalid"));
+}
+
+#[test]
+fn the_holder_of_a_reentrant_lock_keeps_its_token() {
+    let with = |token| {
+        let again = format!("0 ok acquire {token}");
+        judged(
+            &[REENTRANT, FENCING_TOKENS],
+            &["0 invoke acquire nil", "0 ok acquire 7", "0 invoke acquire nil", &again],
+        )
+    };
+    assert!(with(7).starts_with("valid") && with(8).starts_with("invalid"));
 }
 
 #[test]
