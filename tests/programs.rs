@@ -23,6 +23,7 @@ mod servers;
 mod sockets;
 mod stored_runs;
 mod swarm;
+mod system_calls;
 mod systems;
 mod verdicts;
 mod workloads;

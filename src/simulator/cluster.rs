@@ -32,6 +32,7 @@ use std::io;
 
 use assertions::Assertions;
 use gossip_gloomers_runtime::time::{Duration, Time};
+pub use gossip_gloomers_tracer::Threads;
 
 use crate::network::jitter::Delays;
 use crate::network::{SocketLinks, Stderr, Transfer};
@@ -260,6 +261,17 @@ pub trait OwnCluster: Cluster {
     /// first line of output, which is normally the reply to `init` or the end of a client's setup turn.
     fn startup_work(&self) -> u64 {
         0
+    }
+
+    /// Completes the logs of system calls, if there are any. Call this once the test has ended. `zero` is the start of
+    /// the history. Returns a remark for each log that is incomplete.
+    fn finish_call_logs(&mut self, _zero: Time) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns whether a node's program ran with several threads in virtual time, and whether they were preempted.
+    fn threads(&self, _node: usize) -> Threads {
+        Threads::Single
     }
 }
 

@@ -115,6 +115,9 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         // Faults were not healed and operations are missing, so a value that appears lost may only be delayed.
         assessment.verdict = Verdict::Unknown;
     }
+    if let (Verdict::True, Some(extended)) = (assessment.verdict, &mut assessment.results.extended) {
+        extended.remarks.extend(evidence::missing_preemption(outcome, config));
+    }
     assessment
 }
 

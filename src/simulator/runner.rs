@@ -91,8 +91,13 @@ pub fn run(config: &TestConfig, cluster: &mut dyn Cluster, watch: &mut dyn Watch
 /// Builds the cluster for a test and runs the test on it. A test that is aborted midway returns a partial outcome.
 pub fn execute(config: &TestConfig, host: &HostResources<'_>, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
     let cluster = &mut *config.cluster(host)?;
-    let outcome = assertions::add(run_until_aborted(config, cluster, watch), cluster)?;
-    Ok(Outcome { startup_work: cluster.startup_work(), ..outcome })
+    let result = assertions::add(run_until_aborted(config, cluster, watch), cluster);
+    let zero = result.as_ref().map_or(0, |outcome| outcome.journal.zero_ns());
+    let incomplete = cluster.finish_call_logs(Time::from_nanos(zero));
+    let mut outcome = result?;
+    outcome.extended.remarks.extend(incomplete.into_iter().map(Remark::Reported));
+    let threads = (0..config.nodes.len()).map(|node| cluster.threads(node)).max().unwrap_or_default();
+    Ok(Outcome { startup_work: cluster.startup_work(), threads, ..outcome })
 }
 
 /// Like [`run`], but returns a partial outcome if the test is aborted after its first operation.

@@ -24,7 +24,7 @@ mod skip;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 pub use network::{DelaySampler, Links, Transfer, TransferOutcome};
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
-pub use ptrace::{CapturedWrite, Pace, Status, Tracer, block_sigchld, unblock_sigchld_on_spawn};
+pub use ptrace::{CapturedWrite, LoggedCall, Pace, Status, Tracer, block_sigchld, unblock_sigchld_on_spawn};
 
 /// A fault of the disk that holds a node's folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,4 +37,16 @@ pub enum DiskFault {
     SyncError,
     /// Writes and syncs block until the fault ends.
     Stall,
+}
+
+/// Whether the races between a node's threads had a chance to occur.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Threads {
+    /// No process has run with several threads since its node started up.
+    #[default]
+    Single,
+    /// A process has run with several threads, but no thread has been preempted.
+    NotPreempted,
+    /// A thread has been preempted between two system calls.
+    Preempted,
 }

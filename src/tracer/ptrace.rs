@@ -7,7 +7,9 @@
 
 mod aio;
 mod aio_layout;
+mod arguments;
 mod budget;
+mod call_log;
 mod captures;
 mod clocks;
 mod contents;
@@ -40,6 +42,7 @@ mod pace;
 mod path_calls;
 mod paths;
 mod pids;
+mod points;
 mod process;
 mod procfs;
 mod program;
@@ -66,6 +69,7 @@ mod vdso;
 mod waits;
 mod work;
 
+pub use call_log::LoggedCall;
 pub use captures::CapturedWrite;
 pub use nodes::Status;
 pub use pace::Pace;
@@ -234,6 +238,8 @@ pub struct Tracer {
     observer: Option<Rc<RefCell<dyn Observer>>>,
     /// See [`Tracer::capture`].
     sink: Option<captures::Sink>,
+    /// See [`Tracer::log_calls`].
+    log: Option<call_log::CallLog>,
     /// See [`Tracer::busy_thread`].
     busy: Option<ThreadId>,
     devices: FileCache<Option<Device>>,
@@ -290,6 +296,7 @@ impl Tracer {
     pub fn new(names: Vec<String>, seed: u64, folder: &Path, program: &Path) -> io::Result<Self> {
         let mut rng = stream(seed, Purpose::Order, 0);
         let first_slot = rng.random_range(0..PID_SLOTS);
+        let switches = Switches::new(seed, names.len());
         Ok(Self {
             seed,
             now: Time::ZERO,
@@ -310,12 +317,13 @@ impl Tracer {
             write_times: HashMap::new(),
             names,
             preempted: false,
-            switches: Switches::new(seed),
+            switches,
             pace: None,
             work: 0,
             startup_work: 0,
             observer: None,
             sink: None,
+            log: None,
             busy: None,
             devices: FileCache::new(),
             random_instructions: FileCache::new(),
@@ -404,7 +412,7 @@ impl Tracer {
         state.wrote = true;
         self.count_work(self.threads[thread].node, Work::Turn);
         self.update_time_table(self.threads[thread].process)?;
-        self.maybe_set_breakpoint(self.threads[thread].process);
+        self.before_turn(thread)?;
         loop {
             self.nodes[self.threads[thread].node].disk.on_return(thread);
             self.resume(thread, resume)?;
@@ -421,10 +429,10 @@ impl Tracer {
     }
 
     /// Resumes a stopped thread. If the thread has been killed, a later wait reports its exit.
-    fn resume(&self, thread: ThreadId, resume: Resume) -> io::Result<()> {
-        let Thread { tid, at_exit, entered, delay, .. } = self.threads[thread];
-        let has_work_at_exit = at_exit.is_some() || delay.is_some() || self.threads[thread].file_call.is_some();
-        let until = if has_work_at_exit { Until::CallEnd } else { Until::NextEvent };
+    fn resume(&mut self, thread: ThreadId, resume: Resume) -> io::Result<()> {
+        let Thread { tid, entered, .. } = self.threads[thread];
+        let stops_at_exit = self.log_resumption(thread, resume) || self.threads[thread].has_work_at_exit();
+        let until = if stops_at_exit { Until::CallEnd } else { Until::NextEvent };
         let resumed = match resume {
             Resume::Continue => system::resume(tid, until, 0),
             Resume::Signal(signal) => system::resume(tid, until, signal),

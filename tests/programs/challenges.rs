@@ -50,6 +50,28 @@ fn a_manifest_passes_arguments_and_one_crash_does_not_stop_other_challenges() {
 }
 
 #[test]
+fn a_program_with_several_threads_must_also_pass_with_preemption() {
+    let Some((folder, source)) = program("node_asyncio.py") else { return };
+    // The program crashes if it sees several CPUs. With an argument, it has a second thread.
+    let start = "import os, runpy, sys, threading\n\
+                 if sys.argv[1:]: threading.Thread(target=threading.Event().wait, daemon=True).start()\n\
+                 if len(os.sched_getaffinity(0)) > 1: sys.exit(3)\n\
+                 runpy.run_path(os.path.join(os.path.dirname(__file__), 'node.py'), run_name='__main__')\n";
+    std::fs::copy(source, folder.path().join("node.py")).expect("copy the program");
+    std::fs::write(folder.path().join("start.py"), start).expect("write the file");
+    let run = |argument: &str, options: &[&str]| {
+        std::fs::write(folder.path().join("mine"), format!("1 = python3 start.py {argument}")).expect("write the file");
+        challenges(folder.path(), &[&["--manifest", "mine", "--only", "1"], options].concat())
+    };
+    for (options, shown) in [(&[][..], "--processors 2"), (&["--processors", "3"], "--processors 3")] {
+        let (status, table) = run("threads", options);
+        assert!(status == 1 && row(&table, "1")[1] == "missed" && mentions(&table, "fails when preempted"), "{table}");
+        assert!(table.lines().any(|line| line.starts_with("  gloomers test") && line.contains(shown)), "{table}");
+    }
+    assert_eq!([run("threads", &["--processors", "1"]).0, run("", &[]).0], [0, 0]);
+}
+
+#[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn the_examples_meet_the_challenges_that_depend_on_timing() {
     let Some((folder, example)) = program("../../examples/challenges/ids.py") else { return };

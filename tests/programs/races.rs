@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{SOURCES, can_trace, compile_c, program, run_without_search};
+use super::{ECHO, SOURCES, can_trace, compile_c, program, run_without_search};
 use crate::executables;
 use crate::skip::skip;
 
@@ -38,4 +38,33 @@ fn a_missing_lock_causes_a_failure_only_with_several_cpus() {
     let (seed, failed) = runs.find(|(_, run)| run.status == 1).expect("some seed produces a duplicate ID");
     assert_eq!((run(seed, 1, &[]).status, run(seed, 4, &[Path::new("lock")]).status), (0, 0));
     assert_eq!(run(seed, 4, &[]).history, failed.history);
+}
+
+const IDS: &str = "-w unique-ids --node-count 1 --concurrency 8 --rate 1000 --time-limit 1";
+
+#[test]
+fn another_thread_may_run_after_a_write_to_stdout_unless_there_is_no_jitter() {
+    let Some((_folder, node)) = program("unlocked_ids.c") else { return };
+    let run =
+        |seed, jitter| run_without_search(&node, seed, &format!("{IDS} --jitter {jitter}"), &[Path::new("split")]);
+    assert!((1..=10).any(|seed| run(seed, "quiet").reports("printed an empty line")));
+    let exact = run(1, "none");
+    assert!(exact.reports("Everything looks good"), "{}", exact.stdout);
+}
+
+#[test]
+fn a_pass_says_if_a_program_with_several_threads_was_not_preempted() {
+    let Some(((_folder, threads), (_other, single))) = program("unlocked_ids.c").zip(program("node_echo.c")) else {
+        return;
+    };
+    let stripped = compile_c("unlocked_ids.c", "-s").expect("the program was compiled before");
+    let notes = |node: &Path, options: &str| {
+        let run = run_without_search(node, 1, options, &[Path::new("lock")]);
+        assert_eq!(run.status, 0, "{}", run.stdout);
+        ["threads were not preempted; --processors 2", "no thread was preempted"].map(|note| run.reports(note))
+    };
+    let preempting = format!("{IDS} --processors 2");
+    assert_eq!(notes(&threads, IDS), [true, false]);
+    assert_eq!(notes(&stripped, &preempting), [false, true]);
+    assert_eq!([notes(&threads, &preempting), notes(&single, ECHO)], [[false; 2]; 2]);
 }

@@ -1,5 +1,6 @@
 //! Starts a program as a node and captures its output. Used both in real time and in virtual time.
 
+pub(super) mod call_logs;
 pub mod executable;
 pub(super) mod kept_files;
 pub(super) mod log;
@@ -33,6 +34,8 @@ pub struct Launch {
     pub logs: Option<PathBuf>,
     /// Whether to copy the nodes' stderr to our own.
     pub log_stderr: bool,
+    /// The folder for the logs of the programs' system calls in virtual time; `None` to log no calls.
+    pub call_logs: Option<PathBuf>,
     /// The nodes' data folders, which survive restarts.
     pub folders: Folders,
     /// Whether each node also receives its data folder as `--data-dir`.
@@ -67,6 +70,7 @@ impl Launch {
             arguments,
             logs: None,
             log_stderr: false,
+            call_logs: None,
             folders: Folders::temporary(),
             durable: false,
             files: None,

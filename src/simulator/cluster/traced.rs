@@ -18,6 +18,7 @@ use mio::unix::pipe::{Receiver, Sender};
 use crate::cluster::assertions::{Assertions, Collector, OUTPUT_VARIABLE};
 use crate::cluster::probe::SharedProbe;
 use crate::cluster::program::Launch;
+use crate::cluster::program::call_logs::CallLogs;
 use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::kept_files::RunFiles;
 use crate::cluster::program::log::{Log, incomplete_logs};
@@ -71,6 +72,7 @@ pub struct TracedCluster {
     probe: Option<SharedProbe>,
     /// The tracer feeds the collector while the programs run.
     assertions: Option<Rc<RefCell<Collector>>>,
+    call_logs: Option<Rc<RefCell<CallLogs>>>,
 }
 
 /// The I/O state of one node.
@@ -146,7 +148,12 @@ impl TracedCluster {
                 .capture(move |it| collector.borrow_mut().feed(it.node, it.thread, it.at, it.bytes))
                 .map_err(explain)?;
         }
+        let call_logs = launch.call_logs.as_ref().map(|folder| Rc::new(RefCell::new(CallLogs::create(folder, &names))));
+        if let Some(logs) = call_logs.clone() {
+            tracer.log_calls(move |it| logs.borrow_mut().write(it.node, it.at, it.thread, it.text));
+        }
         Ok(Self {
+            call_logs,
             tracer,
             _files: files,
             delays: Delays::default(),
@@ -547,6 +554,16 @@ impl OwnCluster for TracedCluster {
 
     fn startup_work(&self) -> u64 {
         self.tracer.startup_work()
+    }
+
+    fn finish_call_logs(&mut self, zero: Time) -> Vec<String> {
+        let Some(logs) = self.call_logs.take() else { return Vec::new() };
+        self.tracer.end_log();
+        logs.borrow_mut().finish(zero)
+    }
+
+    fn threads(&self, node: usize) -> tracer::Threads {
+        self.tracer.threads(node)
     }
 }
 

@@ -5,6 +5,7 @@ use gossip_gloomers_checker::check::{CheckError, CheckReport, txn};
 use super::checks::violation;
 use super::failure::describe;
 use super::{Check, CheckOutcome, Results, progress};
+use crate::cluster::Threads;
 use crate::network::jitter::Jitter;
 use crate::runner::{Outcome, OverlapRemedy, Remark, RequestResult, TestConfig};
 
@@ -72,4 +73,10 @@ pub(super) fn missing_overlap(outcome: &Outcome, config: &TestConfig) -> Option<
     } else {
         OverlapRemedy::Rate
     }))
+}
+
+/// Returns a remark if a node had several threads, but the test could not have found a data race between them.
+pub(super) fn missing_preemption(outcome: &Outcome, config: &TestConfig) -> Option<Remark> {
+    let remark = if config.processors == 1 { Remark::NotPreempted } else { Remark::NoPreemptionPoint };
+    (outcome.threads == Threads::NotPreempted).then_some(remark)
 }

@@ -7,9 +7,9 @@ use gossip_gloomers_runtime::time::Duration;
 use super::{
     Convergence, Guarantees, Lateness, OperationErrors, Remark, RequestLog, StaleReader, TestError, Throughput,
 };
-use crate::cluster::OutputTail;
 use crate::cluster::assertions::Assertions;
 use crate::cluster::crash_output::DataRace;
+use crate::cluster::{OutputTail, Threads};
 use crate::nemesis::NemesisAction;
 use crate::network::{Counts, Delivery, Journal, Muted, TrailingText};
 
@@ -46,6 +46,8 @@ pub struct Outcome {
     pub work: u64,
     /// The estimated cost of starting and restarting the programs, in the same unit.
     pub startup_work: u64,
+    /// Whether any node had several threads in virtual time, and whether any was preempted.
+    pub threads: Threads,
     /// Additional results that Maelstrom does not record.
     pub extended: ExtendedResults,
 }

@@ -14,6 +14,10 @@ pub enum Remark {
     PartitionsDroppedNothing,
     /// The workload looks for races, but no two operations were concurrent.
     NoOverlap(OverlapRemedy),
+    /// A program with several threads passed, but `--processors` was 1.
+    NotPreempted,
+    /// A program with several threads passed, and `--processors` found no point at which to preempt it.
+    NoPreemptionPoint,
     /// A part of the requested property was not checked.
     NotChecked(Caveat),
     /// Nodes exited after injected disk errors. Holds the first exits, each with its status, and the number of others.
@@ -76,6 +80,11 @@ impl fmt::Display for Remark {
                 };
                 write!(f, "no two operations overlapped, so this test could not find a race between them; {remedy}")
             }
+            Self::NotPreempted => f.write_str("threads were not preempted; --processors 2 looks for data races"),
+            Self::NoPreemptionPoint => f.write_str(
+                "no thread was preempted between system calls, so data races may be hidden; --processors needs an \
+                 executable with symbols, and does not reach libraries or JIT-compiled code",
+            ),
             Self::NotChecked(caveat) => caveat.fmt(f),
             Self::FailStops(first, more) => {
                 write!(f, "nodes exited after injected disk errors, which is not a crash: {}", list(first, *more))

@@ -28,6 +28,8 @@ pub struct HostResources<'a> {
     pub files: Option<PathBuf>,
     /// Whether to copy the nodes' stderr to our own.
     pub log_stderr: bool,
+    /// The folder for the logs of the programs' system calls in virtual time.
+    pub call_logs: Option<PathBuf>,
     /// The signal handlers, which are required to run processes in real time.
     pub interrupts: Option<&'a SignalHandlers>,
     /// An observer of the threads of programs in virtual time.
@@ -159,6 +161,7 @@ impl TestConfig {
             logs,
             files,
             log_stderr,
+            call_logs: host.call_logs.clone(),
             folders,
             durable: self.durable,
             client,

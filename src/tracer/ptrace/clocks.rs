@@ -179,7 +179,7 @@ impl Tracer {
             self.processes[process].memory.write(address, &bytes)?;
         }
         let entry = auxiliary_entry(&auxiliary, AT_ENTRY).unwrap_or_default();
-        self.find_functions(process, entry);
+        self.find_points(process, entry);
         // Reading symbols is slow, and a program without `RDRAND` or `RDSEED` has no `std::random_device` of its own.
         if self.find_random_instructions(process, entry) {
             self.replace_own_device(process, entry);

@@ -29,6 +29,7 @@ impl Tracer {
         }
         match row.support {
             Support::Handled(handler) | Support::Refused(handler) => handler(self, thread, call),
+            Support::Paths(paths, effect) => self.path_call(thread, call, paths, effect),
             Support::Noted => Ok(Decision::noted(row.remark)),
             Support::Missing => Ok(self.refuse_missing(thread, call)),
             // Only a filter that the program has installed itself traps these calls.

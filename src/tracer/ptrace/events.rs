@@ -7,12 +7,12 @@ use std::os::unix::fs::MetadataExt as _;
 use libc::{c_int, pid_t};
 
 use super::memory::Memory;
+use super::points::Points;
 use super::process::{
     AtExit, Decision, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting,
 };
-use super::program::Functions;
 use super::registers::{CLONE_CHILD_TID, Call};
-use super::system::{self, Until, Waited};
+use super::system::{self, EXIT_STOP, Until, Waited};
 use super::work::Work;
 use super::{Tracer, ignore_no_such_thread};
 use crate::kernel::descriptors::WakeReason;
@@ -24,8 +24,6 @@ const CLONE_CHILD_SETTID: u64 = libc::CLONE_CHILD_SETTID as u64;
 const CLONE_THREAD: u64 = libc::CLONE_THREAD as u64;
 /// The set-user-ID bit of a file's mode.
 const SET_USER_ID: u32 = 0o4000;
-/// The stop signal of a syscall-exit-stop under `PTRACE_O_TRACESYSGOOD`.
-const SYSCALL_EXIT_STOP: c_int = libc::SIGTRAP | 0x80;
 
 impl Tracer {
     /// Handles a thread's wait status. Returns how to resume the thread, or `None` if it must not be resumed now.
@@ -36,7 +34,7 @@ impl Tracer {
         }
         let handled = match (libc::WSTOPSIG(status), status >> 16) {
             (libc::SIGTRAP, libc::PTRACE_EVENT_SECCOMP) => self.on_call(thread),
-            (SYSCALL_EXIT_STOP, 0) => self.on_call_exit(thread),
+            _ if status == EXIT_STOP => self.on_call_exit(thread),
             (
                 libc::SIGTRAP,
                 event @ (libc::PTRACE_EVENT_CLONE | libc::PTRACE_EVENT_FORK | libc::PTRACE_EVENT_VFORK),
@@ -65,8 +63,15 @@ impl Tracer {
         }
         self.threads[thread].last_call = call.number;
         self.threads[thread].entered = Some(call);
-        self.sample_call_delay(thread, call.number);
-        let (waiting, due, on_timeout, mask) = match self.decide(thread, &call) {
+        let replaced = if self.switches_at_stdout(thread) { self.trap_stdout(thread, &call)? } else { None };
+        let decision = replaced.map_or_else(
+            || {
+                self.sample_call_delay(thread, &call);
+                self.decide(thread, &call)
+            },
+            Ok,
+        );
+        let (waiting, due, on_timeout, mask) = match decision {
             // An argument points to invalid memory. Let the call run so that the kernel reports the error.
             Err(error) if matches!(error.raw_os_error(), Some(libc::EIO | libc::EFAULT)) => {
                 return Ok(Some(Resume::Continue));
@@ -96,6 +101,7 @@ impl Tracer {
             // A sleep already includes wake-up latency.
             self.threads[thread].delay = None;
         }
+        let due = due.map(|due| self.extend_polling_sleep(thread, &call, due));
         let due = due.map(|node_time| self.clocks.due_from(self.threads[thread].node, self.now, node_time));
         self.park(thread, Parked { call, waiting, due, on_timeout, mask });
         Ok(None)
@@ -111,7 +117,7 @@ impl Tracer {
         if let Some(parent) = parent {
             let parent = &self.processes[parent];
             (process.clock_table, process.table) = (parent.clock_table, parent.table);
-            (process.functions, process.breakpoints) = (parent.functions.clone(), parent.breakpoints.clone());
+            (process.points, process.breakpoints) = (parent.points.clone(), parent.breakpoints.clone());
             process.traps_stdout = parent.traps_stdout;
             process.watched.clone_from(&parent.watched);
             process.random_instructions.clone_from(&parent.random_instructions);
@@ -187,7 +193,7 @@ impl Tracer {
         if event == libc::PTRACE_EVENT_VFORK {
             let child = self.threads[spawned].process;
             self.processes[child].vfork_caller = Some(thread);
-            self.processes[child].functions = Functions::default();
+            self.processes[child].points = Points::default();
             self.threads[thread].state = ThreadState::InVfork;
             self.resume(thread, Resume::Continue)?;
             return Ok(None);
@@ -322,6 +328,7 @@ impl Tracer {
     }
 
     fn remove_thread(&mut self, thread: ThreadId) {
+        self.log_return(thread, None);
         self.stop_waiting(thread);
         // A parked call holds duplicates of the file descriptors that it waits for.
         (self.threads[thread].woken, self.threads[thread].interrupted) = (None, None);

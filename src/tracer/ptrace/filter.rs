@@ -23,6 +23,8 @@ const FOREIGN: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned();
 pub(super) const WRITES: [libc::c_long; 2] = [libc::SYS_write, libc::SYS_writev];
 /// The event message of a stop that happens only because writes are observed.
 pub(super) const OBSERVED_ONLY: u32 = 1;
+/// The event message of a stop that happens only because calls are logged.
+pub(super) const LOGGED_ONLY: u32 = 2;
 
 /// The calls that a filter traps in order to simulate them.
 #[derive(Debug, Clone, Copy)]
@@ -52,15 +54,18 @@ pub(super) struct Settings {
     pub(super) base: Base,
     /// Whether the remaining writes to stdout are trapped too, for the observer.
     pub(super) is_observed: bool,
+    /// Whether all remaining calls are trapped too, for the log.
+    pub(super) is_logged: bool,
     /// Whether the system lacks namespaces. See [`Trap::SharedHost`].
     pub(super) shares_host: bool,
 }
 
 /// Returns the filter for a run.
 pub(super) fn of(settings: Settings) -> &'static [sock_filter] {
-    static FILTERS: [OnceLock<Vec<sock_filter>>; 12] = [const { OnceLock::new() }; 12];
-    let Settings { base, is_observed, shares_host } = settings;
-    FILTERS[4 * base as usize + 2 * usize::from(is_observed) + usize::from(shares_host)].get_or_init(|| {
+    static FILTERS: [OnceLock<Vec<sock_filter>>; 24] = [const { OnceLock::new() }; 24];
+    let Settings { base, is_observed, is_logged, shares_host } = settings;
+    let index = [is_observed, is_logged, shares_host].iter().fold(base as usize, |sum, is| 2 * sum + usize::from(*is));
+    FILTERS[index].get_or_init(|| {
         let rows = syscalls::by_number().iter().chain([&None]);
         let mut rules: Vec<_> = (0..).zip(rows).map(|(number, row)| (number, rule(number, *row, settings))).collect();
         let fields = |it: &sock_filter| (it.code, it.jt, it.jf, it.k);
@@ -80,20 +85,24 @@ pub(super) fn for_stdout() -> Vec<sock_filter> {
 /// Builds the instructions that decide about one system call.
 fn rule(number: u32, row: Option<&Syscall>, settings: Settings) -> Vec<sock_filter> {
     let Some(row) = row else { return vec![end(TRAP)] };
-    if let Support::Fails(errno) = row.support {
-        return vec![end(libc::SECCOMP_RET_ERRNO | errno.cast_unsigned())];
-    }
+    let otherwise = if settings.is_logged {
+        TRAP | LOGGED_ONLY
+    } else if let Support::Fails(errno) = row.support {
+        libc::SECCOMP_RET_ERRNO | errno.cast_unsigned()
+    } else {
+        ALLOW
+    };
     let mut rule = if i64::from(number) == libc::SYS_execve { allow_first_execve() } else { Vec::new() };
     match row.trap {
         Trap::Always => rule.push(end(TRAP)),
         Trap::SharedHost if settings.shares_host => rule.push(end(TRAP)),
-        Trap::Never | Trap::SharedHost => rule.push(end(ALLOW)),
+        Trap::Never | Trap::SharedHost => rule.push(end(otherwise)),
         Trap::If(cases) => {
             rule.extend(cases.iter().flat_map(|tests| end_if(TRAP, tests, settings.base)));
             if settings.is_observed && WRITES.contains(&number.into()) {
                 rule.extend(end_if(TRAP | OBSERVED_ONLY, &[Test::Is(0, &[1])], settings.base));
             }
-            rule.push(end(ALLOW));
+            rule.push(end(otherwise));
         }
     }
     rule
@@ -197,7 +206,7 @@ mod tests {
     use crate::ptrace::pids;
 
     fn filter(base: Base, is_observed: bool) -> &'static [sock_filter] {
-        of(Settings { base, is_observed, shares_host: false })
+        of(Settings { base, is_observed, is_logged: false, shares_host: false })
     }
 
     /// Interprets the default filter as the kernel would, and returns its action.
@@ -243,7 +252,7 @@ mod tests {
                     Some((_, Trap::Never | Trap::SharedHost)) => ALLOW,
                     Some((_, Trap::Always)) | None => TRAP,
                 };
-                let filter = of(Settings { base: Base::Plain, is_observed: false, shares_host });
+                let filter = of(Settings { base: Base::Plain, is_observed: false, is_logged: false, shares_host });
                 assert_eq!(run_filter(filter, registers::ARCHITECTURE, number, [0; 6]), expected, "call {number}");
             }
         }

@@ -7,18 +7,13 @@ use std::io;
 use rustix::io::Errno;
 
 use super::disk_writes::CLONE_REQUESTS;
+use super::Tracer;
 use super::interfaces::INTERFACE_REQUESTS;
 use super::process::{Decision, Parked, ThreadId, Waiting};
 use super::registers::Call;
-use super::{Tracer, path_calls};
 use crate::kernel::polling::FREE_READS;
 
 impl Tracer {
-    pub(super) fn on_path_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        let (paths, effect) = path_calls::of(call.number).expect("the call takes a path");
-        self.path_call(thread, call, paths, effect)
-    }
-
     pub(super) fn on_getcwd(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         self.getcwd_call(thread, call)
     }

@@ -48,6 +48,7 @@ impl Tracer {
         let filter = filter::of(Settings {
             base,
             is_observed: self.observer.is_some(),
+            is_logged: self.log.is_some(),
             shares_host: !self.sandbox.has_namespaces(),
         });
         let enter_sandbox = self.sandbox.prepare(node, self.nodes[node].ipc.as_ref())?;

@@ -5,6 +5,7 @@
 //! effect by then, so nothing that other threads do during the delay can make it block.
 
 use super::process::{Resume, Thread, ThreadId, ThreadState};
+use super::registers::Call;
 use super::{Tracer, syscalls};
 use crate::network::DelaySampler;
 use gossip_gloomers_runtime::time::Duration;
@@ -53,19 +54,29 @@ impl Tracer {
         self.nodes[node].is_starting = false;
     }
 
-    /// Returns whether a thread's calls may be delayed. A single-threaded node has no operations that could overlap.
-    fn is_paced(&self, thread: ThreadId) -> bool {
+    /// Returns whether a thread's node has started up and has other threads, whose operations could overlap with its own.
+    fn is_concurrent(&self, thread: ThreadId) -> bool {
         let Thread { process, node, .. } = self.threads[thread];
         let state = &self.nodes[node];
-        let is_concurrent = state.processes.len() > 1 || self.processes[process].threads.len() > 1;
-        self.pace.is_some() && !state.is_starting && is_concurrent
+        !state.is_starting && (state.processes.len() > 1 || self.processes[process].threads.len() > 1)
+    }
+
+    /// Returns whether a thread's calls may be delayed.
+    fn is_paced(&self, thread: ThreadId) -> bool {
+        self.pace.is_some() && self.is_concurrent(thread)
+    }
+
+    /// Returns whether other threads may run after this thread writes to stdout, so that such writes must be trapped.
+    pub(super) fn switches_at_stdout(&self, thread: ThreadId) -> bool {
+        (self.pace.is_some() || self.switches.cpus > 1) && self.is_concurrent(thread)
     }
 
     /// Samples the delay of the system call that a thread has entered.
-    pub(super) fn sample_call_delay(&mut self, thread: ThreadId, call: i64) {
-        let applies = self.is_paced(thread) && syscalls::find(call).is_some_and(|row| row.is_paced);
-        let pace = self.pace.as_mut().filter(|_| applies);
-        self.threads[thread].delay = pace.map(|pace| (pace.call)()).filter(|delay| !delay.is_zero());
+    pub(super) fn sample_call_delay(&mut self, thread: ThreadId, call: &Call) {
+        let applies = self.is_concurrent(thread) && syscalls::find(call.number).is_some_and(|row| row.is_paced);
+        let jitter = self.pace.as_mut().filter(|_| applies).map(|pace| (pace.call)()).filter(|delay| !delay.is_zero());
+        let wake_up = applies.then(|| self.switches.sample_wake_delay(self.threads[thread].node, call, self.now));
+        self.threads[thread].delay = jitter.max(wake_up.flatten());
     }
 
     /// Adds a packet delay to a read from a Unix socket that the program created itself. Such data bypasses the

@@ -1,6 +1,6 @@
-//! Describes the system calls that take paths: which arguments are paths, and what the call does to them.
+//! The terms in which the table of system calls describes a call's paths, and what the call does to them.
 
-use super::registers::{Call, calls};
+use super::registers::Call;
 
 /// A path among the arguments of a system call.
 #[derive(Debug, Clone, Copy)]
@@ -68,73 +68,20 @@ const fn relative(index: usize, link: Link) -> PathArgument {
     PathArgument { index, has_folder: true, link }
 }
 
-const FIRST: &[PathArgument] = &[plain(0, Link::Followed)];
-const FIRST_ITSELF: &[PathArgument] = &[plain(0, Link::Kept)];
-const DESCRIPTOR: &[PathArgument] = &[relative(1, Link::NoPath)];
-const SECOND: &[PathArgument] = &[plain(1, Link::Followed)];
-const BOTH: &[PathArgument] = &[plain(0, Link::Kept), plain(1, Link::Kept)];
-const RELATIVE: &[PathArgument] = &[relative(1, Link::Followed)];
-const RELATIVE_ITSELF: &[PathArgument] = &[relative(1, Link::Kept)];
-const RELATIVE_FLAGS_2: &[PathArgument] = &[relative(1, Link::FollowedUnless(2))];
-const RELATIVE_FLAGS_3: &[PathArgument] = &[relative(1, Link::FollowedUnless(3))];
-const RELATIVE_FLAGS_4: &[PathArgument] = &[relative(1, Link::FollowedUnless(4))];
-const BOTH_RELATIVE: &[PathArgument] = &[relative(1, Link::Kept), relative(3, Link::Kept)];
-const LINKED_AND_RELATIVE: &[PathArgument] = &[relative(1, Link::FollowedIf(4)), relative(3, Link::Kept)];
-const TARGET_AND_SECOND: &[PathArgument] = &[plain(0, Link::Target), plain(1, Link::Kept)];
-const TARGET_AND_RELATIVE: &[PathArgument] = &[plain(0, Link::Target), relative(2, Link::Kept)];
-
-/// The number of `fchmodat2` on all architectures.
-const FCHMODAT2: i64 = 452;
-
-/// Returns the paths and the effect of a system call, or `None` if it takes no path.
-pub(super) const fn of(call: i64) -> Option<(&'static [PathArgument], Effect)> {
-    Some(match call {
-        calls::SYS_open => (FIRST, Effect::Opens(OpenFlags::Argument(1))),
-        calls::SYS_creat => (FIRST, Effect::Opens(OpenFlags::Implied)),
-        libc::SYS_openat => (RELATIVE, Effect::Opens(OpenFlags::Argument(2))),
-        libc::SYS_openat2 => (RELATIVE, Effect::Opens(OpenFlags::Pointer(2))),
-        calls::SYS_stat => (FIRST, Effect::Describes(1)),
-        calls::SYS_lstat => (FIRST_ITSELF, Effect::Describes(1)),
-        libc::SYS_newfstatat => (RELATIVE_FLAGS_3, Effect::Describes(2)),
-        libc::SYS_statx => (RELATIVE_FLAGS_2, Effect::Describes(4)),
-        libc::SYS_statfs => (FIRST, Effect::DescribesVolume),
-        calls::SYS_readlink => (FIRST_ITSELF, Effect::ReadsLink),
-        libc::SYS_readlinkat => (RELATIVE_ITSELF, Effect::ReadsLink),
-        calls::SYS_mkdir | calls::SYS_mknod => (FIRST_ITSELF, Effect::Creates),
-        libc::SYS_mkdirat | libc::SYS_mknodat => (RELATIVE_ITSELF, Effect::Creates),
-        calls::SYS_link => (BOTH, Effect::Links),
-        libc::SYS_linkat => (LINKED_AND_RELATIVE, Effect::Links),
-        calls::SYS_symlink => (TARGET_AND_SECOND, Effect::Creates),
-        libc::SYS_symlinkat => (TARGET_AND_RELATIVE, Effect::Creates),
-        calls::SYS_unlink | calls::SYS_rmdir => (FIRST_ITSELF, Effect::Removes),
-        libc::SYS_unlinkat => (RELATIVE_ITSELF, Effect::Removes),
-        calls::SYS_rename => (BOTH, Effect::Renames),
-        calls::SYS_renameat | libc::SYS_renameat2 => (BOTH_RELATIVE, Effect::Renames),
-        libc::SYS_truncate => (FIRST, Effect::Truncates),
-        calls::SYS_chmod
-        | calls::SYS_chown
-        | calls::SYS_utime
-        | calls::SYS_utimes
-        | libc::SYS_setxattr
-        | libc::SYS_removexattr => (FIRST, Effect::ChangesAttributes),
-        calls::SYS_lchown | libc::SYS_lsetxattr | libc::SYS_lremovexattr => (FIRST_ITSELF, Effect::ChangesAttributes),
-        libc::SYS_fchmodat | calls::SYS_futimesat => (RELATIVE, Effect::ChangesAttributes),
-        FCHMODAT2 | libc::SYS_utimensat => (RELATIVE_FLAGS_3, Effect::ChangesAttributes),
-        libc::SYS_fchmod | libc::SYS_fchown | libc::SYS_fsetxattr | libc::SYS_fremovexattr => {
-            (DESCRIPTOR, Effect::ChangesAttributes)
-        }
-        libc::SYS_fchownat => (RELATIVE_FLAGS_4, Effect::ChangesAttributes),
-        calls::SYS_access | libc::SYS_chdir | libc::SYS_execve | libc::SYS_getxattr | libc::SYS_listxattr => {
-            (FIRST, Effect::Other)
-        }
-        libc::SYS_lgetxattr | libc::SYS_llistxattr => (FIRST_ITSELF, Effect::Other),
-        libc::SYS_faccessat => (RELATIVE, Effect::Other),
-        libc::SYS_faccessat2 => (RELATIVE_FLAGS_3, Effect::Other),
-        libc::SYS_execveat => (RELATIVE_FLAGS_4, Effect::Other),
-        libc::SYS_inotify_add_watch => (SECOND, Effect::Other),
-        _ => return None,
-    })
-}
+pub(super) const FIRST: &[PathArgument] = &[plain(0, Link::Followed)];
+pub(super) const FIRST_ITSELF: &[PathArgument] = &[plain(0, Link::Kept)];
+pub(super) const DESCRIPTOR: &[PathArgument] = &[relative(1, Link::NoPath)];
+pub(super) const SECOND: &[PathArgument] = &[plain(1, Link::Followed)];
+pub(super) const BOTH: &[PathArgument] = &[plain(0, Link::Kept), plain(1, Link::Kept)];
+pub(super) const RELATIVE: &[PathArgument] = &[relative(1, Link::Followed)];
+pub(super) const RELATIVE_ITSELF: &[PathArgument] = &[relative(1, Link::Kept)];
+pub(super) const RELATIVE_FLAGS_2: &[PathArgument] = &[relative(1, Link::FollowedUnless(2))];
+pub(super) const RELATIVE_FLAGS_3: &[PathArgument] = &[relative(1, Link::FollowedUnless(3))];
+pub(super) const RELATIVE_FLAGS_4: &[PathArgument] = &[relative(1, Link::FollowedUnless(4))];
+pub(super) const BOTH_RELATIVE: &[PathArgument] = &[relative(1, Link::Kept), relative(3, Link::Kept)];
+pub(super) const LINKED_AND_RELATIVE: &[PathArgument] = &[relative(1, Link::FollowedIf(4)), relative(3, Link::Kept)];
+pub(super) const TARGET_AND_SECOND: &[PathArgument] = &[plain(0, Link::Target), plain(1, Link::Kept)];
+pub(super) const TARGET_AND_RELATIVE: &[PathArgument] = &[plain(0, Link::Target), relative(2, Link::Kept)];
 
 /// Returns the flags of a call that renames.
 pub(super) const fn rename_flags(call: &Call) -> u32 {

@@ -12,7 +12,8 @@ use rustix::process::{PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 use super::file_calls::FileCall;
 use super::memory::Memory;
 use super::messages::Operation;
-use super::program::{Breakpoint, Functions, RandomSites, Watched};
+use super::points::Points;
+use super::program::{Breakpoint, RandomSites, Watched};
 use super::registers::{ArgumentChange, Call};
 use super::siginfo::Layout;
 use super::vdso::ClockTable;
@@ -47,8 +48,8 @@ pub(super) struct Process {
     /// Whether the process has the filter that traps `write` to stdout.
     pub(super) traps_stdout: bool,
     pub(super) threads: Vec<ThreadId>,
-    /// The functions of the executable, which are the candidates for `breakpoints`.
-    pub(super) functions: Functions,
+    /// The candidates for `breakpoints`.
+    pub(super) points: Points,
     pub(super) breakpoints: Vec<Breakpoint>,
     /// The instructions that the observer watches.
     pub(super) watched: Watched,
@@ -86,7 +87,7 @@ impl Process {
             reported: 0,
             traps_stdout: false,
             threads: Vec::new(),
-            functions: Functions::default(),
+            points: Points::default(),
             breakpoints: Vec::new(),
             watched: Watched::default(),
             random_instructions: RandomSites::default(),
@@ -174,6 +175,13 @@ pub(super) struct Thread {
     pub(super) polling: Polling,
     /// The number of the last system call, for the error message if the run makes no progress.
     pub(super) last_call: i64,
+}
+
+impl Thread {
+    /// Returns whether the simulation needs the thread to stop at the exit of its system call.
+    pub(super) const fn has_work_at_exit(&self) -> bool {
+        self.at_exit.is_some() || self.delay.is_some() || self.file_call.is_some()
+    }
 }
 
 #[expect(clippy::large_enum_variant, reason = "threads are few, and most are parked")]

@@ -73,6 +73,11 @@ impl Call {
         system::set_registers(tid, &registers)
     }
 
+    /// Returns whether these registers are those that [`Call::restart`] gives a thread for the call `entered`.
+    pub(super) fn is_restart_of(&self, entered: &Self) -> bool {
+        self.position().wrapping_add(arch::SYSTEM_CALL.len() as u64) == entered.position()
+    }
+
     /// Changes an argument of the call. [`Call::finish`] restores the original value.
     pub(super) fn change(&self, tid: pid_t, change: ArgumentChange) -> io::Result<()> {
         let mut registers = self.registers;
@@ -114,15 +119,11 @@ impl Call {
         system::set_registers(tid, &registers)
     }
 
-    /// Returns whether the next instruction can safely be single-stepped.
-    pub(super) fn can_step(&self, memory: &Memory) -> bool {
-        arch::can_step(&self.registers, memory)
-    }
-
-    /// Like [`Call::can_step`], but also excludes system calls and breakpoints.
+    /// Returns whether the next instruction can safely be single-stepped, and is not a system call or a breakpoint.
     pub(super) fn is_at_plain_instruction(&self, memory: &Memory) -> bool {
-        let is_special = |bytes: [u8; 4]| bytes.starts_with(&arch::SYSTEM_CALL) || bytes.starts_with(&BREAKPOINT);
-        self.can_step(memory) && memory.read(self.position()).is_ok_and(|bytes| !is_special(bytes))
+        memory.read(self.position()).is_ok_and(|code: [u8; 5]| {
+            arch::can_step(code) && !code.starts_with(&arch::SYSTEM_CALL) && !code.starts_with(&BREAKPOINT)
+        })
     }
 
     pub(super) const fn registers(&self) -> &Registers {

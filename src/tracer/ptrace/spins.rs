@@ -11,17 +11,12 @@ use libc::c_int;
 
 use super::process::{Thread, ThreadId};
 use super::registers::{Call, on_step};
-use super::system::{self, Registers, Until, Waited};
+use super::system::{self, INTERRUPTED, Registers, STEPPED, TRAPPED, Until, Waited};
 use super::{Tracer, ignore_no_such_thread};
 
 /// The maximum number of instructions in a loop that is recognized as spinning. A loop of a few lines of Python takes
 /// up to about a thousand.
 const MAX_PERIOD: usize = 2_000;
-
-/// The wait status of a thread that has received `SIGSTOP`.
-pub(super) const INTERRUPTED: c_int = libc::SIGSTOP << 8 | 0x7f;
-const STEPPED: c_int = libc::SIGTRAP << 8 | 0x7f;
-const TRAPPED: c_int = libc::PTRACE_EVENT_SECCOMP << 16 | STEPPED;
 
 /// The result of examining a running thread.
 pub(super) enum Activity {
@@ -39,8 +34,7 @@ impl Tracer {
     /// Stops a running thread, without examining it unless `examines` is set.
     pub(super) fn examine(&mut self, thread: ThreadId, examines: bool) -> io::Result<Activity> {
         let Thread { tid, process, .. } = self.threads[thread];
-        let process = &self.processes[process];
-        system::signal_thread(process.pid, tid, libc::SIGSTOP).or_else(ignore_no_such_thread)?;
+        system::signal_thread(self.processes[process].pid, tid, libc::SIGSTOP).or_else(ignore_no_such_thread)?;
         loop {
             match next_stop(tid)? {
                 Some(INTERRUPTED) => break,
@@ -50,6 +44,7 @@ impl Tracer {
                     Call::of(tid)?.restart(tid)?;
                     system::resume(tid, Until::NextEvent, 0)?;
                 }
+                Some(status) if self.absorb_stop(thread, status)? => {}
                 other => {
                     // After a breakpoint, the thread may be single-stepped, and the signal then has to preempt it.
                     self.threads[thread].has_stray_stop = other != Some(STEPPED);
@@ -57,6 +52,7 @@ impl Tracer {
                 }
             }
         }
+        let process = &self.processes[process];
         let (mut cycles, mut before) = (Cycles::default(), Call::none(tid)?);
         while examines && !cycles.is_hopeless() && before.is_at_plain_instruction(&process.memory) {
             system::resume(tid, Until::NextInstruction, 0)?;

@@ -9,8 +9,8 @@ use libc::pid_t;
 use rustix::net::SocketAddrAny;
 
 use super::process::{Resume, Thread, ThreadId, ThreadState};
-use super::spins::{Activity, INTERRUPTED};
-use super::system::{self, Waited};
+use super::spins::Activity;
+use super::system::{self, INTERRUPTED, Waited};
 use super::unsealed::Unsealed;
 use super::{Tracer, ignore_no_such_thread, syscalls};
 use crate::kernel::descriptors::WakeReason;
@@ -141,7 +141,7 @@ impl Nondeterminism {
         let addresses = self.addresses_vary.then(|| ADDRESSES_VARY.to_owned());
         let randomness = self.has_hardware_randomness.then(|| HARDWARE_RANDOMNESS.to_owned());
         let unsimulated = self.unsimulated.iter().map(|(remark, (node, calls))| {
-            let (calls, remark) = (Vec::from_iter(calls.iter().cloned()).join(", "), remark.trim_end_matches('.'));
+            let (calls, remark) = (calls.iter().cloned().collect::<Vec<_>>().join(", "), remark.trim_end_matches('.'));
             format!("{node} made a system call that is not simulated ({calls}). {remark}")
         });
         inexact
@@ -174,6 +174,13 @@ impl Tracer {
         let (mut since, mut asleep, mut device, mut next_examination) = (None, 0, None, SPIN_CPU);
         loop {
             match system::wait(tid, true)? {
+                Waited::Changed(_, status) if self.absorb_stop(thread, status)? => {
+                    // The thread may stop so often that no tick interrupts a wait.
+                    asleep = 0;
+                    if !system::take_tick() {
+                        continue;
+                    }
+                }
                 Waited::Changed(_, status) => return Ok(Some(status)),
                 Waited::Nothing => {}
                 Waited::NoChild => {
@@ -264,6 +271,7 @@ impl Tracer {
     /// Advances time after a busy thread has been interrupted, and reschedules the thread.
     pub(super) fn preempt(&mut self, thread: ThreadId) -> io::Result<()> {
         self.nondeterminism.interrupted += 1;
+        self.switches.on_spin(self.threads[thread].node, self.now);
         self.pass_time(thread, 1)?;
         self.make_ready(thread, Resume::Continue);
         Ok(())
@@ -319,15 +327,18 @@ impl Tracer {
         let mut block = block;
         while let Waited::Changed(tid, status) = system::wait(-1, block)? {
             block = false;
-            if tid == running {
-                return Ok(Some(status));
-            }
             let Some(&thread) = self.by_tid.get(&tid) else {
                 // This is a new thread. Its parent's clone event will follow, and the handler for that event looks the
                 // thread up in `early`.
                 self.early.insert(tid);
                 continue;
             };
+            let is_absorbed = self.absorb_stop(thread, status)?;
+            if tid == running {
+                return Ok((!is_absorbed).then_some(status));
+            } else if is_absorbed {
+                continue;
+            }
             if libc::WIFSTOPPED(status) && status >> 16 == libc::PTRACE_EVENT_EXIT {
                 system::resume(tid, system::Until::NextEvent, 0).or_else(ignore_no_such_thread)?;
             } else if let Some(resume) = self.on_stop(thread, status)? {

@@ -1,52 +1,125 @@
 //! Switches threads at points between their system calls, to expose races that occur on a machine with several CPUs.
 //!
 //! Normally a thread runs until its next system call, so the code in between appears atomic and a missing lock goes
-//! unnoticed. This module sets a breakpoint at the start of a randomly chosen function. The thread that hits it is
-//! single-stepped for a few instructions and then suspended while other threads run. Most function calls are stepped
-//! over, because a step takes 15 µs and a function may run millions of instructions.
+//! unnoticed. This module sets a breakpoint at a randomly chosen [point](super::points). The thread that hits it is
+//! suspended while other threads run. Sometimes the thread is first single-stepped, which finds further points. Most
+//! function calls are stepped over, because a step takes 15 µs and a function may run millions of instructions.
 
 use std::io;
+use std::ops::RangeInclusive;
 
 use chacha20::ChaCha8Rng;
 use rand::RngExt as _;
 
 use super::elf::FileCache;
+use super::filter::WRITES;
+use super::points::{FilePoints, Kind, Points};
 use super::process::{OnTimeout, Parked, Process, ProcessId, Resume, Thread, ThreadId, ThreadState, Waiting};
-use super::program::{Breakpoint, Functions, Offsets};
+use super::program::Breakpoint;
 use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call, on_step};
 use super::system::{self, Until};
 use super::work::Work;
 use super::{Purpose, Tracer, stream};
-use gossip_gloomers_runtime::time::Duration;
+use crate::Threads;
+use gossip_gloomers_runtime::time::{Duration, Time};
 
-/// A breakpoint is set on one in this many thread resumptions.
+/// A breakpoint is set on one in this many turns of a thread.
 const BREAKPOINT_ONE_IN: u32 = 16;
 /// The maximum number of breakpoints per process. Old ones are replaced, because most functions are never called.
 const MAX_BREAKPOINTS: usize = 16;
-/// A thread takes fewer than 2^8 steps from a breakpoint to the switch. Each breakpoint's bound is a random power of
-/// two, so that small step counts are as likely as large ones.
+/// A thread takes fewer than 2^8 steps through known points. Each breakpoint's bound is a random power of two, so that
+/// small step counts are as likely as large ones.
 const MAX_STEP_BITS: u32 = 8;
-/// The maximum number of single steps per run. That many steps take about a second of real time.
-const MAX_STEPS_PER_RUN: u32 = 60_000;
+/// The number of single steps that a run may take at once. That many steps take about 0.1 s of real time.
+const INITIAL_STEPS: i64 = 6_000;
+/// Each breakpoint that is set allows this many more steps, so that steps remain a small share of a long run.
+const STEPS_PER_BREAKPOINT: i64 = 2;
 /// One in this many function calls is stepped into instead of over.
 const STEP_INTO_ONE_IN: u32 = 8;
-/// The maximum time for which a switched-out thread is suspended, in nanoseconds, as on a busy machine. Half of the
-/// switches last only until all other threads block.
+/// The maximum time for which a thread is suspended, in nanoseconds, as on a busy machine. It must exceed the 5 ms
+/// after which a Python thread asks for the interpreter's lock.
 const MAX_SUSPENSION_NS: u64 = 20_000_000;
+/// The bound of each suspension is the maximum, halved up to this many times.
+const MAX_HALVINGS: u32 = 3;
+/// The total time for which a node's threads may be suspended at once, so that even a short test finds races.
+const INITIAL_SUSPENSION: Duration = Duration::from_secs(1);
+/// Beyond that, a node's threads are suspended for at most one part in this many of the time, so that it keeps up.
+const SUSPENSION_ONE_IN: u32 = 8;
+/// Preemption ends once threads have spun this often while another thread was suspended, perhaps with a spin lock. It
+/// takes 100 ms of CPU time to recognize each spin.
+const MAX_SPINS: u32 = 10;
+/// The maximum time for which a thread loses its CPU to the thread that it has woken, in nanoseconds.
+const MAX_WAKE_DELAY_NS: u64 = 300_000;
+/// One node at a time is busy in that way, for this long.
+const BUSY_PERIOD: Duration = Duration::from_millis(100);
+/// The lengths of the sleeps with which a thread polls its process. With several CPUs, Go's monitor thread sleeps for
+/// 20 µs dozens of times after each message, which would be four fifths of all system calls.
+const POLLING_SLEEPS: RangeInclusive<Duration> = Duration::from_micros(10)..=Duration::from_micros(50);
+/// The length to which such a sleep is extended.
+const EXTENDED_SLEEP: Duration = Duration::from_micros(2_500);
 
 /// The state of random thread switching.
 pub(super) struct Switches {
     /// The number of CPUs that programs see. With one CPU, threads are never switched.
     pub(super) cpus: u32,
-    /// The number of single steps that the run has left.
-    left: u32,
+    /// The number of single steps that the run has left. A thread that is being stepped may overdraw it.
+    steps_left: i64,
+    /// See [`MAX_SPINS`].
+    spins: u32,
+    nodes: Vec<NodeSwitches>,
     rng: ChaCha8Rng,
-    files: FileCache<Offsets>,
+    files: FileCache<FilePoints>,
+}
+
+#[derive(Debug, Clone, Default)]
+struct NodeSwitches {
+    threads: Threads,
+    /// The sum of all suspensions.
+    suspended: Duration,
+    /// The ends of the latest suspensions.
+    ends: Vec<Time>,
+    /// The thread whose sleep is extended, and the time on the node's clock until which it asked to sleep.
+    poller: Option<(ThreadId, Time)>,
+    /// Whether that sleep was cut short, so that the next one must not be extended.
+    has_news: bool,
+}
+
+impl NodeSwitches {
+    fn has_suspended_thread(&self, now: Time) -> bool {
+        self.ends.iter().any(|end| *end >= now)
+    }
 }
 
 impl Switches {
-    pub(super) fn new(seed: u64) -> Self {
-        Self { cpus: 1, left: MAX_STEPS_PER_RUN, rng: stream(seed, Purpose::Switches, 0), files: FileCache::new() }
+    pub(super) fn new(seed: u64, nodes: usize) -> Self {
+        let (nodes, rng) = (vec![NodeSwitches::default(); nodes], stream(seed, Purpose::Switches, 0));
+        Self { cpus: 1, steps_left: INITIAL_STEPS, spins: 0, nodes, rng, files: FileCache::new() }
+    }
+
+    /// Returns whether another thread of a node may be suspended. One CPU stays free, or no thread could overtake the
+    /// suspended ones.
+    fn may_suspend(&mut self, node: usize, now: Time) -> bool {
+        let NodeSwitches { suspended, ends, .. } = &mut self.nodes[node];
+        ends.retain(|end| *end > now);
+        let allowed = INITIAL_SUSPENSION + now.since(Time::ZERO) / SUSPENSION_ONE_IN;
+        ends.len() + 1 < self.cpus as usize && *suspended < allowed && self.spins < MAX_SPINS
+    }
+
+    /// Records that a thread of a node had to be interrupted.
+    pub(super) fn on_spin(&mut self, node: usize, now: Time) {
+        self.spins += u32::from(self.nodes[node].has_suspended_thread(now));
+    }
+
+    /// Samples the delay of a call that wakes a thread or the reader of stdout. On a busy machine, the woken thread
+    /// often takes the waker's CPU. Returns `None` for other calls, with one CPU, and if another node is the busy one.
+    pub(super) fn sample_wake_delay(&mut self, node: usize, call: &Call, now: Time) -> Option<Duration> {
+        let wakes = match call.number {
+            libc::SYS_futex => call.arguments[1] as i32 & libc::FUTEX_CMD_MASK == libc::FUTEX_WAKE,
+            number => WRITES.contains(&number) && call.arguments[0] == 1,
+        };
+        let period = now.since(Time::ZERO).as_nanos() / BUSY_PERIOD.as_nanos();
+        let is_busy = period % self.nodes.len() as u128 == node as u128;
+        (self.cpus > 1 && wakes && is_busy).then(|| Duration::from_nanos(self.rng.random_range(0..MAX_WAKE_DELAY_NS)))
     }
 }
 
@@ -57,28 +130,71 @@ impl Tracer {
         self.switches.cpus = cpus.clamp(1, 64);
     }
 
-    /// Loads the function addresses of a newly executed program whose entry point is loaded at `entry`.
-    pub(super) fn find_functions(&mut self, process: ProcessId, entry: u64) {
-        self.processes[process].breakpoints.clear();
-        self.processes[process].functions = Functions::default();
-        if self.switches.cpus < 2 {
-            return;
-        }
-        let path = format!("/proc/{}/exe", self.processes[process].pid);
-        let file = self.switches.files.of(&path, Offsets::of).unwrap_or_default();
-        self.processes[process].functions = Functions { start: entry.wrapping_sub(file.entry), file };
+    /// Returns whether a node has had several threads so far, and whether they were preempted.
+    #[must_use]
+    pub fn threads(&self, node: usize) -> Threads {
+        self.switches.nodes[node].threads
     }
 
-    /// Decides at random whether to set a breakpoint in a process before one of its threads resumes.
-    pub(super) fn maybe_set_breakpoint(&mut self, process: ProcessId) {
-        let Switches { cpus, left, rng, .. } = &mut self.switches;
-        let Process { functions, breakpoints, .. } = &self.processes[process];
-        let has_threads = self.threads.len() > self.processes.len();
-        if *cpus < 2 || *left == 0 || !has_threads || !rng.random_ratio(1, BREAKPOINT_ONE_IN) {
+    /// Loads the points of a newly executed program whose entry point is loaded at `entry`.
+    pub(super) fn find_points(&mut self, process: ProcessId, entry: u64) {
+        let Process { pid, breakpoints, points, .. } = &mut self.processes[process];
+        breakpoints.clear();
+        let path = (self.switches.cpus > 1).then(|| format!("/proc/{pid}/exe"));
+        let file = path.and_then(|path| self.switches.files.of(&path, FilePoints::of));
+        *points = Points::new(file.unwrap_or_default(), entry);
+    }
+
+    /// Returns the time on the node's clock until which a thread sleeps that has asked to sleep until `due`.
+    pub(super) fn extend_polling_sleep(&mut self, thread: ThreadId, call: &Call, due: Time) -> Time {
+        let node = self.threads[thread].node;
+        // With a second argument, an interrupted sleep would report more remaining time than it was asked to take.
+        let is_plain_sleep = call.number == libc::SYS_nanosleep && call.arguments[1] == 0;
+        if self.switches.cpus == 1 || !is_plain_sleep || self.threads(node) == Threads::Single {
+            return due;
+        }
+        let (now, state) = (self.node_time(node), &mut self.switches.nodes[node]);
+        if !POLLING_SLEEPS.contains(&due.since(now)) || std::mem::take(&mut state.has_news) {
+            return due;
+        }
+        state.poller = Some((thread, due));
+        now + EXTENDED_SLEEP
+    }
+
+    /// Prepares a thread's turn.
+    pub(super) fn before_turn(&mut self, thread: ThreadId) -> io::Result<()> {
+        self.maybe_set_breakpoint(thread);
+        let node = self.threads[thread].node;
+        let (now, state) = (self.node_time(node), &mut self.switches.nodes[node]);
+        if state.poller.take_if(|(poller, _)| *poller == thread).is_some() || !state.has_suspended_thread(self.now) {
+            return Ok(());
+        }
+        // While one of Go's CPUs is held up, its monitor must hand the other one from thread to thread without delay.
+        let Some((poller, _)) = state.poller.take_if(|(_, due)| *due <= now) else { return Ok(()) };
+        state.has_news = true;
+        self.expire(poller)
+    }
+
+    /// Decides at random whether to set a breakpoint in a thread's process.
+    fn maybe_set_breakpoint(&mut self, thread: ThreadId) {
+        let Thread { process, node, .. } = self.threads[thread];
+        let Process { points, breakpoints, threads, .. } = &self.processes[process];
+        if self.nodes[node].is_starting {
             return;
         }
-        let Some(function) = functions.file.pick(rng) else { return };
-        let address = functions.start.wrapping_add(function);
+        let seen = &mut self.switches.nodes[node].threads;
+        if threads.len() > 1 {
+            *seen = Threads::NotPreempted.max(*seen);
+        }
+        if *seen == Threads::Single
+            || !self.switches.may_suspend(node, self.now)
+            || !self.switches.rng.random_ratio(1, BREAKPOINT_ONE_IN)
+        {
+            return;
+        }
+        let Switches { steps_left, rng, .. } = &mut self.switches;
+        let Some(address) = points.pick(rng) else { return };
+        *steps_left += STEPS_PER_BREAKPOINT;
         let end = 1 << rng.random_range(0..=MAX_STEP_BITS);
         let steps = rng.random_range(0..end);
         if breakpoints.len() >= MAX_BREAKPOINTS {
@@ -93,7 +209,9 @@ impl Tracer {
     /// child is skipped too.
     fn set_breakpoint(&mut self, process: ProcessId, address: u64, steps: u32) {
         let shares = |other: &Process| other.vfork_caller.is_some_and(|caller| self.threads[caller].process == process);
-        if !self.processes[process].functions.contains(address) || self.processes.iter().any(shares) {
+        let Process { points, node, .. } = &self.processes[process];
+        let mut others = self.nodes[*node].processes.iter().map(|other| &self.processes[*other]);
+        if points.kind_at(address).is_none() || others.any(shares) {
             return;
         }
         let Process { memory, breakpoints, .. } = &mut self.processes[process];
@@ -133,38 +251,67 @@ impl Tracer {
         Ok(Some(steps))
     }
 
-    /// Single-steps a thread up to `steps` times and then suspends it.
-    pub(super) fn step(&mut self, thread: ThreadId, steps: u32) -> io::Result<Option<Resume>> {
+    /// Single-steps a thread and then suspends it. The thread takes up to `steps` steps through known points.
+    pub(super) fn step(&mut self, thread: ThreadId, mut steps: u32) -> io::Result<Option<Resume>> {
         let Thread { tid, process, node, .. } = self.threads[thread];
         self.threads[thread].state = ThreadState::Running;
         let mut before = Call::none(tid)?;
-        for left in (0..steps).rev() {
+        loop {
             self.take_breakpoint(process, before.position());
-            if !before.can_step(&self.processes[process].memory) {
+            let Process { points, memory, .. } = &self.processes[process];
+            let kind = points.kind_at(before.position());
+            if kind == Some(Kind::Runtime) {
+                return Ok(Some(Resume::Continue));
+            }
+            if !before.is_at_plain_instruction(memory) {
                 break;
             }
-            self.switches.left = self.switches.left.saturating_sub(1);
+            // New code of the kinds that matter most is followed to its end.
+            let is_free = points.learn(before.position()) && kind != Some(Kind::Other);
+            if !is_free {
+                if steps == 0 || self.switches.steps_left <= 0 {
+                    break;
+                }
+                steps -= 1;
+            }
+            self.switches.steps_left -= 1;
             self.count_work(node, Work::Step);
             system::resume(tid, Until::NextInstruction, 0)?;
             let Some(status) = self.wait_for(thread)? else { return Ok(None) };
             if !libc::WIFSTOPPED(status) || status >> 8 != libc::SIGTRAP {
-                // The thread has reached a system call or exited.
+                // The thread has received a signal or exited.
                 return self.on_stop(thread, status);
             }
-            let after = Call::none(tid)?;
-            if let Some(address) = on_step(&before, &after, &self.processes[process].memory)?
-                && !self.switches.rng.random_ratio(1, STEP_INTO_ONE_IN)
+            let (after, Process { points, memory, .. }) = (Call::none(tid)?, &self.processes[process]);
+            if let Some(address) = on_step(&before, &after, memory)?
+                && (points.kind_at(after.position()) == Some(Kind::Runtime)
+                    || !self.switches.rng.random_ratio(1, STEP_INTO_ONE_IN))
             {
-                self.set_breakpoint(process, address, left);
+                self.set_breakpoint(process, address, steps);
                 return Ok(Some(Resume::Continue));
             }
             before = after;
         }
+        Ok(self.suspend(thread, &before))
+    }
+
+    /// Suspends a thread that is stopped with the registers `at`, unless its node has been held up enough.
+    fn suspend(&mut self, thread: ThreadId, at: &Call) -> Option<Resume> {
+        let node = self.threads[thread].node;
+        if !self.switches.may_suspend(node, self.now) {
+            return Some(Resume::Continue);
+        }
         self.show(thread, |observer, stop| observer.on_switch(stop));
         let rng = &mut self.switches.rng;
-        let wait = Duration::from_nanos(if rng.random() { 0 } else { rng.random_range(0..MAX_SUSPENSION_NS) });
-        let due = Some(self.due(node, self.node_time(node) + wait));
-        self.park(thread, Parked { call: before, waiting: Waiting::Time, due, on_timeout: OnTimeout::Run, mask: None });
-        Ok(None)
+        let end = MAX_SUSPENSION_NS >> rng.random_range(0..=MAX_HALVINGS);
+        let wait = Duration::from_nanos(rng.random_range(0..end));
+        let due = self.due(node, self.node_time(node) + wait);
+        let state = &mut self.switches.nodes[node];
+        state.threads = Threads::Preempted;
+        state.suspended += wait;
+        state.ends.push(due.at);
+        let (waiting, on_timeout) = (Waiting::Time, OnTimeout::Run);
+        self.park(thread, Parked { call: *at, waiting, due: Some(due), on_timeout, mask: None });
+        None
     }
 }

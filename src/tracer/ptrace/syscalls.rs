@@ -8,7 +8,7 @@ mod table;
 
 use std::sync::LazyLock;
 
-pub(super) use row::{CALL_WORK, Support, Syscall, Test, Trap};
+pub(super) use row::{Argument, CALL_WORK, Support, Syscall, Test, Trap};
 
 /// The rows of this architecture's system calls, indexed by number.
 static BY_NUMBER: LazyLock<Vec<Option<&Syscall>>> = LazyLock::new(|| {
@@ -95,7 +95,9 @@ mod tests {
             let name = signature.name;
             assert!(names.insert(name) && signature.arguments.len() <= 6, "{name}");
             let needs_tracer = match support {
-                Support::Handled(_) | Support::Noted | Support::Refused(_) | Support::Missing => true,
+                Support::Handled(_) | Support::Paths(..) | Support::Noted | Support::Refused(_) | Support::Missing => {
+                    true
+                }
                 Support::Untrapped | Support::Harmless | Support::NotedIfItBlocks | Support::Fails(_) => false,
             };
             assert_eq!(needs_tracer, !matches!(trap, Trap::Never), "{name}");

@@ -36,6 +36,15 @@ pub(super) const HARDWARE_BREAKPOINTS: usize = if cfg!(target_arch = "x86_64") {
 /// The offset of the debug registers for `PTRACE_POKEUSER` on x86-64.
 const DEBUG_REGISTERS: usize = 848;
 
+/// The wait status of a thread that has received `SIGSTOP`.
+pub(super) const INTERRUPTED: c_int = libc::SIGSTOP << 8 | 0x7f;
+/// The wait status after a single step or a breakpoint.
+pub(super) const STEPPED: c_int = libc::SIGTRAP << 8 | 0x7f;
+/// The wait status at the entry of a trapped system call.
+pub(super) const TRAPPED: c_int = libc::PTRACE_EVENT_SECCOMP << 16 | STEPPED;
+/// The wait status at the exit of a system call, under `PTRACE_O_TRACESYSGOOD`.
+pub(super) const EXIT_STOP: c_int = 0x80 << 8 | STEPPED;
+
 /// The result of [`wait`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Waited {

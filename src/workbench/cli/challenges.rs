@@ -35,8 +35,9 @@ const AFTER_HELP: &str = "With --bin-dir, programs are matched to challenges by 
     NAME = COMMAND LINE, and paths may be relative to the manifest.\n\n\
     Programs run in virtual time where possible; with --real, all challenges take nine minutes. To pass a challenge, \
     a program must get a valid verdict, keep replying, retain what was written, and stay within the published \
-    limits. A challenge without a program does not count as a failure. With several folders, as in --bin-dir \
-    submissions/*/, the table has one row per folder.\n\n\
+    limits. A program with several threads must also pass a second test, in which its threads are preempted. A \
+    challenge without a program does not count as a failure. With several folders, as in --bin-dir submissions/*/, \
+    the table has one row per folder.\n\n\
     Exit status: 0 if every challenge was met, 1 if a challenge was not met, 254 for invalid arguments, 255 if a \
     challenge could not be run, 130 after Ctrl-C.";
 
@@ -140,7 +141,8 @@ fn read(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), Reje
     let mut words = Vec::new();
     for option in options::all().filter(|option| !matches!(option.name, "seed" | "real" | "virtual-time")) {
         let Some(text) = given.text(option.name) else { continue };
-        words.extend(option.words(text.to_owned()));
+        // Preemption slows a node down, so it applies only to a second test, in which no limits count.
+        words.extend(option.words(text.to_owned()).into_iter().filter(|_| option.name != "processors"));
         reader.errors.extend(real.then(|| format!("--{} cannot be used with --real", option.name)));
     }
     reader.check()?;
@@ -156,7 +158,8 @@ fn read(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), Reje
         real = true;
     }
     let (seed, store) = (given.test.seed, arguments.common.store());
-    Ok((plan, ChallengeRunner { seed, real, options: words, check_timeout, store, interrupts: None }))
+    let processors = given.has("processors").then_some(given.test.processors);
+    Ok((plan, ChallengeRunner { seed, real, processors, options: words, check_timeout, store, interrupts: None }))
 }
 
 impl Plan {

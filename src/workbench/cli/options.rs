@@ -50,6 +50,8 @@ pub struct TestOptions {
     pub log_net_send: bool,
     /// Whether to log each message when it is received.
     pub log_net_recv: bool,
+    /// Whether to log the programs' system calls.
+    pub log_syscalls: bool,
     /// The maximum number of tests to run.
     pub test_count: u64,
     /// The seed of the first test, or `None` to pick a seed at random.

@@ -29,8 +29,8 @@ pub(super) fn create_store(output: &Output<'_>, config: &TestConfig) -> RunFolde
 /// Runs a test and shows its progress. The nodes' logs and data go into the run folder.
 pub(super) fn run(options: &TestOptions, store: &RunFolder, interrupts: &SignalHandlers) -> Result<Outcome, TestError> {
     let (logs, data, files) = (Some(store.node_logs()), Some(store.path("data")), Some(store.path("files")));
-    let host =
-        HostResources { logs, data, files, log_stderr: options.log_stderr, interrupts: Some(interrupts), probe: None };
+    let (log_stderr, call_logs) = (options.log_stderr, options.log_syscalls.then(|| store.path("syscalls")));
+    let host = HostResources { logs, data, files, log_stderr, call_logs, interrupts: Some(interrupts), probe: None };
     let mut progress = TestProgress::new(options).until(interrupts.catch());
     if options.config.virtual_time {
         progress = progress.in_virtual_time();

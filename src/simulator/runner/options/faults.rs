@@ -120,7 +120,10 @@ pub(super) const OPTIONS: &[TestOption] = &[
         group: Group::Clock,
         help: "Number of CPUs that a program sees; with two or more, running threads are also preempted",
         default: Some("1"),
-        other_defaults: &[(Swarm, "random, 1 or 4")],
+        other_defaults: &[
+            (Swarm, "random, 1 or 4"),
+            (Challenges, "2, in a second test of programs with several threads"),
+        ],
         example: "2",
         read: |test, text| set(&mut test.processors, parsed(text)),
         is_in_range: |test| (1..=MAX_PROCESSORS).contains(&test.processors),

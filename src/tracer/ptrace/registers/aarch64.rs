@@ -21,33 +21,10 @@ pub(in crate::ptrace) mod calls {
     pub(in crate::ptrace) const SYS_alarm: c_long = -1;
     pub(in crate::ptrace) const SYS_epoll_wait: c_long = -2;
     pub(in crate::ptrace) const SYS_getpgrp: c_long = -3;
-    pub(in crate::ptrace) const SYS_open: c_long = -4;
-    pub(in crate::ptrace) const SYS_pause: c_long = -5;
-    pub(in crate::ptrace) const SYS_poll: c_long = -6;
-    pub(in crate::ptrace) const SYS_select: c_long = -7;
-    pub(in crate::ptrace) const SYS_signalfd: c_long = -8;
-    pub(in crate::ptrace) const SYS_time: c_long = -9;
-    pub(in crate::ptrace) const SYS_access: c_long = -10;
-    pub(in crate::ptrace) const SYS_lstat: c_long = -11;
-    pub(in crate::ptrace) const SYS_readlink: c_long = -12;
-    pub(in crate::ptrace) const SYS_stat: c_long = -13;
-    pub(in crate::ptrace) const SYS_creat: c_long = -14;
-    pub(in crate::ptrace) const SYS_mkdir: c_long = -15;
-    pub(in crate::ptrace) const SYS_mknod: c_long = -16;
-    pub(in crate::ptrace) const SYS_link: c_long = -17;
-    pub(in crate::ptrace) const SYS_symlink: c_long = -18;
-    pub(in crate::ptrace) const SYS_unlink: c_long = -19;
-    pub(in crate::ptrace) const SYS_rmdir: c_long = -20;
-    pub(in crate::ptrace) const SYS_rename: c_long = -21;
-    pub(in crate::ptrace) const SYS_chmod: c_long = -22;
-    pub(in crate::ptrace) const SYS_chown: c_long = -23;
-    pub(in crate::ptrace) const SYS_lchown: c_long = -24;
-    pub(in crate::ptrace) const SYS_utime: c_long = -25;
-    pub(in crate::ptrace) const SYS_utimes: c_long = -26;
-    pub(in crate::ptrace) const SYS_futimesat: c_long = -27;
-    pub(in crate::ptrace) const SYS_dup2: c_long = -28;
-    /// This call exists, but not every C library has a name for it.
-    pub(in crate::ptrace) const SYS_renameat: c_long = 38;
+    pub(in crate::ptrace) const SYS_pause: c_long = -4;
+    pub(in crate::ptrace) const SYS_poll: c_long = -5;
+    pub(in crate::ptrace) const SYS_select: c_long = -6;
+    pub(in crate::ptrace) const SYS_time: c_long = -7;
 }
 
 /// The register indices of the system call number, arguments and result, and of the instruction pointer.
@@ -118,7 +95,7 @@ pub(in crate::ptrace) const BREAKPOINT: [u8; 4] = [0x00, 0x00, 0x20, 0xd4];
 pub(in crate::ptrace) const AFTER_BREAKPOINT: u64 = 0;
 
 /// Returns whether the next instruction can safely be single-stepped, which is always the case on ARM64.
-pub(super) fn can_step(_: &Registers, _: &Memory) -> bool {
+pub(super) fn can_step(_: [u8; 5]) -> bool {
     true
 }
 

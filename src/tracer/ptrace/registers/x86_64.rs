@@ -140,9 +140,8 @@ const POP_FLAGS: [u8; 1] = [0x9d];
 
 /// Returns whether the next instruction can safely be single-stepped. `popf` cannot, and a random number instruction
 /// must hit its hardware breakpoint instead.
-pub(super) fn can_step(registers: &Registers, memory: &Memory) -> bool {
-    let is_plain = |bytes: [u8; 5]| !bytes.starts_with(&POP_FLAGS) && RandomInstruction::decode(bytes).is_none();
-    memory.read(registers[RIP]).is_ok_and(is_plain)
+pub(super) fn can_step(code: [u8; 5]) -> bool {
+    !code.starts_with(&POP_FLAGS) && RandomInstruction::decode(code).is_none()
 }
 
 /// Clears the trap flag from the flags that a stepped `pushf` saved. Otherwise the program would trap again when it

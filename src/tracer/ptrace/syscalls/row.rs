@@ -3,6 +3,7 @@
 use std::io;
 
 use crate::ptrace::Tracer;
+use crate::ptrace::path_calls::{Effect, PathArgument};
 use crate::ptrace::process::{Decision, ThreadId};
 use crate::ptrace::registers::Call;
 
@@ -38,7 +39,6 @@ pub(in crate::ptrace) struct Signature {
     pub(in crate::ptrace) name: &'static str,
     pub(super) x86_64: u16,
     pub(super) aarch64: u16,
-    #[cfg_attr(not(test), expect(dead_code, reason = "only the tests read it so far"))]
     pub(in crate::ptrace) arguments: &'static [Argument],
 }
 
@@ -47,6 +47,8 @@ pub(in crate::ptrace) struct Signature {
 pub(in crate::ptrace) enum Support {
     /// The call is modeled by this handler.
     Handled(Handler),
+    /// The call is modeled by [`Tracer::path_call`]. It takes these paths, and has this effect on the last one.
+    Paths(&'static [PathArgument], Effect),
     /// The call is modeled without a handler: it runs in the kernel, and the simulation accounts for its effect.
     Untrapped,
     /// The call cannot affect time, randomness, files or other nodes.
@@ -150,6 +152,10 @@ impl Signature {
 
     pub(super) const fn handled(self, handler: Handler) -> Syscall {
         self.with(Support::Handled(handler), Trap::Always, "")
+    }
+
+    pub(super) const fn on_paths(self, paths: &'static [PathArgument], effect: Effect) -> Syscall {
+        self.with(Support::Paths(paths, effect), Trap::Always, "")
     }
 
     pub(super) const fn untrapped(self, remark: &'static str) -> Syscall {

@@ -5,10 +5,10 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use gossip_gloomers_checker::check::SearchBudget;
+use gossip_gloomers_checker::check::{SearchBudget, Verdict};
 use gossip_gloomers_checker::quote::shell_word;
-use gossip_gloomers_simulator::cluster::Halt;
 use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
+use gossip_gloomers_simulator::cluster::{Halt, Threads};
 use gossip_gloomers_simulator::judge::{Judgement, judge};
 use gossip_gloomers_simulator::runner::options::with_store;
 use gossip_gloomers_simulator::runner::{HostResources, TestConfig, TestError, Unwatched, execute};
@@ -25,11 +25,16 @@ use crate::report::run_report::RunReport;
 use crate::report::screen::Screen;
 use crate::time_limit::time_limit;
 
+/// The number of CPUs in the second test of a program with several threads, unless `--processors` is given.
+const PROCESSORS: u32 = 2;
+
 /// The settings shared by all challenges of one command.
 pub(super) struct ChallengeRunner {
     pub(super) seed: u64,
     /// Whether processes run in real time.
     pub(super) real: bool,
+    /// The value of `--processors`, if it was given.
+    pub(super) processors: Option<u32>,
     /// Further arguments for every test, such as `--jitter busy`.
     pub(super) options: Vec<String>,
     /// The value of `--check-timeout`, if it was given.
@@ -52,6 +57,8 @@ pub(super) struct ChallengeRun {
     pub(super) result: Result<ChallengeResult, NotRun>,
     /// The output that `gloomers test` would have printed.
     printed: String,
+    /// Whether a node had several threads in virtual time.
+    has_threads: bool,
 }
 
 /// The reason why a challenge has no result.
@@ -120,16 +127,46 @@ impl ChallengeRun {
 }
 
 impl ChallengeRunner {
-    /// Runs a challenge against the matching program, or against the built-in node if `programs` is `None`.
+    /// Runs a challenge against the matching program, or against the built-in node if `programs` is `None`. A program
+    /// with several threads that meets the challenge is tested again with preemption.
     pub(super) fn run(
         &self,
         challenge: &Challenge,
         programs: Option<&Programs>,
         output: &Output<'_>,
     ) -> io::Result<ChallengeRun> {
+        let first = self.run_test(challenge, programs, 1, output)?;
+        let processors = self.processors.unwrap_or(PROCESSORS);
+        let result = match &first.result {
+            Ok(result) if first.has_threads && processors > 1 && first.challenge.is_met(result) => result.clone(),
+            Ok(_) | Err(_) => return Ok(first),
+        };
+        let second = self.run_test(challenge, programs, processors, output)?;
+        let why = match &second.result {
+            Err(NotRun::NoProgram | NotRun::Interrupted) => return Ok(second),
+            Err(NotRun::Failed(why)) => why.clone(),
+            Ok(ChallengeResult { verdict: Verdict::True, shortcoming, .. }) => match shortcoming {
+                None | Some(Shortcoming::TooFewOperations) => return Ok(first),
+                Some(Shortcoming::Caveat(caveat)) => caveat.why.clone(),
+                Some(other) => other.text().to_owned(),
+            },
+            Ok(ChallengeResult { verdict, .. }) => format!("the verdict is {}", verdict.word()),
+        };
+        let shortcoming = Some(Shortcoming::Preempted(format!("with --processors {processors}, {why}")));
+        Ok(ChallengeRun { result: Ok(ChallengeResult { shortcoming, ..result }), ..second })
+    }
+
+    /// Runs one test of a challenge, in which programs see this many `processors`.
+    fn run_test(
+        &self,
+        challenge: &Challenge,
+        programs: Option<&Programs>,
+        processors: u32,
+        output: &Output<'_>,
+    ) -> io::Result<ChallengeRun> {
         let challenge = if programs.is_some() { challenge.published() } else { *challenge };
         let program = programs.map(|programs| programs.of(&challenge));
-        let words = self.words(&challenge, program.flatten());
+        let words = self.words(&challenge, program.flatten(), processors);
         let command = words.iter().map(|word| shell_word(word)).collect::<Vec<_>>().join(" ");
         let mut attempt = ChallengeRun {
             challenge,
@@ -137,6 +174,7 @@ impl ChallengeRunner {
             command,
             result: Err(NotRun::NoProgram),
             printed: String::new(),
+            has_threads: false,
         };
         if matches!(program, Some(None)) {
             return Ok(attempt);
@@ -152,23 +190,19 @@ impl ChallengeRunner {
         };
         options.report.check_timeout = self.check_timeout.unwrap_or(options.report.check_timeout);
         options.report.store.clone_from(&self.store);
-        let (mut config, mut printed) = (options.config.clone(), Vec::new());
+        let mut config = options.config.clone();
         attempt.result = match &self.interrupts {
             None => run_without_files(&challenge, &config, self.check_timeout),
-            Some(interrupts) => run_as_test(&challenge, options, interrupts, output, &mut printed)?,
+            Some(interrupts) => run_as_test(&mut attempt, options, interrupts, output)?,
         };
         // If a challenge failed because of a problem that only --strict rejects, the replay command needs --strict.
         let has_caveat = |result: &ChallengeResult| matches!(result.shortcoming, Some(Shortcoming::Caveat(_)));
         config.rules.is_strict = challenge.strict || attempt.result.as_ref().is_ok_and(has_caveat);
-        Ok(ChallengeRun {
-            replay: with_store(config.command(None), self.store.as_deref()),
-            printed: String::from_utf8_lossy(&printed).into_owned(),
-            ..attempt
-        })
+        Ok(ChallengeRun { replay: with_store(config.command(None), self.store.as_deref()), ..attempt })
     }
 
     /// Returns the `gloomers test` arguments that run a challenge, against `program` if one is given.
-    fn words(&self, challenge: &Challenge, program: Option<&Program>) -> Vec<String> {
+    fn words(&self, challenge: &Challenge, program: Option<&Program>, processors: u32) -> Vec<String> {
         let mut words: Vec<_> = challenge.options.split_whitespace().map(str::to_owned).collect();
         let mut arguments: Vec<_> = challenge.arguments.split_whitespace().map(str::to_owned).collect();
         if self.real || program.is_some() {
@@ -180,6 +214,9 @@ impl ChallengeRunner {
             arguments.extend_from_slice(&program.arguments);
         }
         words.extend_from_slice(&self.options);
+        if processors > 1 {
+            words.extend(["--processors".to_owned(), processors.to_string()]);
+        }
         words.extend((!arguments.is_empty()).then(|| "--".to_owned()));
         words.extend(arguments);
         words
@@ -201,13 +238,13 @@ fn run_without_files(
     }
 }
 
-/// Runs a challenge exactly as `gloomers test` does, including writing a run folder.
+/// Runs a challenge exactly as `gloomers test` does, including writing a run folder. Stores the report and the
+/// use of threads in `attempt`.
 fn run_as_test(
-    challenge: &Challenge,
+    attempt: &mut ChallengeRun,
     mut options: TestOptions,
     interrupts: &SignalHandlers,
     output: &Output<'_>,
-    printed: &mut Vec<u8>,
 ) -> io::Result<Result<ChallengeResult, NotRun>> {
     // The table already shows progress and failures.
     options.quiet = true;
@@ -222,12 +259,15 @@ fn run_as_test(
         Err(failure) => return Ok(Err(NotRun::Failed(failure.to_string()))),
     };
     let shortcoming = Shortcoming::of(&outcome.history, outcome.extended.convergence.as_ref());
+    attempt.has_threads = outcome.threads != Threads::Single;
     let missing_before = store.write_errors().len();
     let test = phases::record(&options.config, outcome, &mut store);
     let judgement = phases::judge(&test, &options.report);
     let diagnosis = phases::diagnose(&test, &judgement, &mut store);
     let report = RunReport::new(&test, judgement, diagnosis, None, &options.report, &mut store);
-    report.render(&options.report, &mut store, printed, Screen::Redirected)?;
+    let mut printed = Vec::new();
+    report.render(&options.report, &mut store, &mut printed, Screen::Redirected)?;
+    attempt.printed = String::from_utf8_lossy(&printed).into_owned();
     for why in &store.write_errors()[missing_before..] {
         warn(why);
     }
@@ -237,6 +277,6 @@ fn run_as_test(
             let crashes = report.broken.expect("a test without a verdict has a description of its crashes");
             Err(NotRun::Failed(format!("{crashes}; see {}", store.folder().display())))
         }
-        (_, Some(assessment)) => Ok(ChallengeResult::of(challenge, assessment, shortcoming)),
+        (_, Some(assessment)) => Ok(ChallengeResult::of(&attempt.challenge, assessment, shortcoming)),
     })
 }

@@ -63,6 +63,9 @@ pub(super) struct TimeArguments {
     /// Run each test twice and compare the messages, history, results, cause and logs byte for byte
     #[arg(long)]
     pub(super) check_determinism: bool,
+    /// Log every system call of the programs, as strace does, to syscalls/NODE.log in the run's folder
+    #[arg(long)]
+    pub(super) log_syscalls: bool,
 }
 
 /// The logs that are printed while a test runs.

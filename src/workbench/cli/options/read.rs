@@ -42,6 +42,13 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     if time.check_determinism && !config.virtual_time {
         reader.errors.push("--check-determinism requires --virtual-time: real-time runs always differ".to_owned());
     }
+    if time.log_syscalls && !config.virtual_time {
+        reader.errors.push("--log-syscalls requires --virtual-time: in real time, use strace".to_owned());
+    } else if time.log_syscalls && !config.has_programs() {
+        reader
+            .errors
+            .push("--log-syscalls needs a program: in virtual time, built-in nodes make no system calls".into());
+    }
     reader.check()?;
 
     // The workload's own requirements can be checked only once all other options are valid.
@@ -66,6 +73,7 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
         log_stderr: logs.log_stderr,
         log_net_send: logs.log_net_send,
         log_net_recv: logs.log_net_recv,
+        log_syscalls: time.log_syscalls,
         test_count: test_count.unwrap_or(1),
         check_determinism: time.check_determinism,
         experiments: experiments.unwrap_or(MAX_RUNS),

@@ -25,16 +25,20 @@ pub enum Shortcoming {
     NothingStored,
     /// No register ended up with the same value on all nodes.
     NothingReplicated,
+    /// The program failed a second test, in which its threads were preempted. Holds the reason.
+    Preempted(String),
 }
 
 impl Shortcoming {
-    pub(super) fn text(&self) -> &'static str {
+    /// Returns a few words for the table.
+    pub fn text(&self) -> &'static str {
         match self {
             Self::Caveat(caveat) if caveat.check == Check::Progress => "stalled",
             Self::Caveat(_) => "inconclusive",
             Self::TooFewOperations => "too few operations",
             Self::NothingStored => "no value was ever read",
             Self::NothingReplicated => "no value was replicated",
+            Self::Preempted(_) => "fails when preempted",
         }
     }
 

@@ -2,6 +2,7 @@
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_simulator::judge::CheckOutcome;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
 
 use super::{Challenge, ChallengeResult, Published, Shortcoming};
@@ -130,10 +131,9 @@ pub(super) fn verdict(challenge: &Challenge, attempt: &ChallengeResult) -> &'sta
 
 /// Formats the verdict, the measurements and the limits on one line.
 pub(super) fn comparison(challenge: &Challenge, attempt: &ChallengeResult) -> String {
-    let why = if let Some(Shortcoming::Caveat(caveat)) = &attempt.shortcoming {
-        format!("; {}", caveat.why)
-    } else {
-        String::new()
+    let why = match &attempt.shortcoming {
+        Some(Shortcoming::Caveat(CheckOutcome { why, .. }) | Shortcoming::Preempted(why)) => format!("; {why}"),
+        Some(_) | None => String::new(),
     };
     format!("{}: {} (limit: {}){why}", verdict(challenge, attempt), measured(attempt), limit(challenge))
 }

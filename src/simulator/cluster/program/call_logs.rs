@@ -1,0 +1,110 @@
+//! The files of `--log-syscalls`, one for each host.
+//!
+//! Lines are written as they occur, with times since the start of the run. Once the test has ended, the times are
+//! rewritten to count from the start of the history, like all other times that the user sees.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
+use std::path::{Path, PathBuf};
+
+use gossip_gloomers_runtime::time::Time;
+
+use super::file_name;
+use super::log::MAX_LOG_BYTES;
+
+/// The logs of all hosts.
+pub(in crate::cluster) struct CallLogs(Vec<CallLog>);
+
+struct CallLog {
+    host: String,
+    path: PathBuf,
+    file: io::Result<BufWriter<File>>,
+    /// The number of bytes that still fit, or `None` once a line has been dropped.
+    capacity: Option<u64>,
+}
+
+/// Formats a time as seconds, with six decimal places.
+fn seconds(micros: i64) -> String {
+    let sign = if micros < 0 { "-" } else { "" };
+    format!("{:>11}", format!("{sign}{}.{:06}", micros.abs() / 1_000_000, micros.abs() % 1_000_000))
+}
+
+fn micros(time: Time) -> i64 {
+    i64::try_from(time.since(Time::ZERO).as_micros()).expect("a test is shorter than 292,000 years")
+}
+
+impl CallLogs {
+    /// Creates `folder`, and an empty log in it for each host.
+    pub(in crate::cluster) fn create(folder: &Path, hosts: &[String]) -> Self {
+        let create = |host: &String| {
+            let path = folder.join(format!("{}.log", file_name(host)));
+            let file = fs::create_dir_all(folder).and_then(|()| File::create(&path)).map(BufWriter::new);
+            CallLog { host: host.clone(), path, file, capacity: Some(MAX_LOG_BYTES) }
+        };
+        Self(hosts.iter().map(create).collect())
+    }
+
+    pub(in crate::cluster) fn write(&mut self, host: usize, at: Time, thread: i32, text: &str) {
+        let CallLog { file: file @ Ok(_), capacity: capacity @ Some(_), .. } = &mut self.0[host] else { return };
+        let line = format!("{} {thread} {text}\n", seconds(micros(at)));
+        *capacity = capacity.and_then(|left| left.checked_sub(line.len() as u64));
+        if let (Ok(writer), Some(_)) = (&mut *file, capacity)
+            && let Err(error) = writer.write_all(line.as_bytes())
+        {
+            *file = Err(error);
+        }
+    }
+
+    /// Makes all times count from `zero`. Returns a remark for each log that is incomplete.
+    pub(in crate::cluster) fn finish(&mut self, zero: Time) -> Vec<String> {
+        let finish = |CallLog { host, path, file, capacity }| {
+            let problem = match file.and_then(|mut file| file.flush()).and_then(|()| shift(&path, micros(zero))) {
+                Err(error) => format!("could not be written ({error})"),
+                Ok(()) if capacity.is_none() => format!("was truncated at {} MiB", MAX_LOG_BYTES >> 20),
+                Ok(()) => return None,
+            };
+            Some(format!("the log of {host}'s system calls {problem}"))
+        };
+        self.0.drain(..).filter_map(finish).collect()
+    }
+}
+
+/// Subtracts `zero` microseconds from the time of each line in a log.
+fn shift(path: &Path, zero: i64) -> io::Result<()> {
+    let shifted = path.with_extension("new");
+    let mut writer = BufWriter::new(File::create(&shifted)?);
+    for line in BufReader::new(File::open(path)?).lines() {
+        let line = line?;
+        let (time, rest) = line.trim_start().split_once(' ').ok_or(io::ErrorKind::InvalidData)?;
+        let time: i64 = time.replace('.', "").parse().map_err(io::Error::other)?;
+        writeln!(writer, "{} {rest}", seconds(time - zero))?;
+    }
+    writer.flush()?;
+    fs::rename(shifted, path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_count_from_the_start_of_the_history_and_a_full_log_is_reported() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut logs = CallLogs::create(folder.path(), &["n0".to_owned()]);
+        let texts = ["getpid() = 7", "sync() = 0", &"x".repeat(usize::try_from(MAX_LOG_BYTES).expect("fits")), "y"];
+        for (millis, text) in [500, 2_000, 3_000, 4_000].into_iter().zip(texts) {
+            logs.write(0, Time::from_nanos(millis * 1_000_000), 7, text);
+        }
+        let remarks = logs.finish(Time::from_nanos(750_000_000));
+        assert_eq!(remarks, ["the log of n0's system calls was truncated at 64 MiB"]);
+        let text = fs::read_to_string(folder.path().join("n0.log")).expect("the log exists");
+        assert_eq!(text, "  -0.250000 7 getpid() = 7\n   1.250000 7 sync() = 0\n");
+    }
+
+    #[test]
+    fn a_log_that_cannot_be_written_is_reported() {
+        let mut logs = CallLogs::create("/dev/null/syscalls".as_ref(), &["n0".to_owned()]);
+        logs.write(0, Time::ZERO, 7, "sync() = 0");
+        assert!(logs.finish(Time::ZERO)[0].contains("could not be written"));
+    }
+}

@@ -1,0 +1,156 @@
+//! Logs every system call with its arguments and its result, as `strace` does.
+//!
+//! The log must not change the run. It needs further stops, at calls that are not trapped otherwise and at the exit of
+//! every call. A thread is resumed from such a stop at once, and the rest of the tracer never sees it.
+
+use std::collections::HashMap;
+use std::io;
+
+use libc::c_int;
+
+use super::arguments::{describe_at_entry, describe_at_exit, describe_result, signal_name};
+use super::filter::LOGGED_ONLY;
+use super::process::{Resume, Thread, ThreadId};
+use super::registers::Call;
+use super::syscalls::{self, Support};
+use super::system::{self, EXIT_STOP, TRAPPED};
+use super::{Tracer, ignore_no_such_thread};
+use gossip_gloomers_runtime::time::Time;
+
+/// A line in the log of a node's system calls.
+#[derive(Debug, Clone, Copy)]
+pub struct LoggedCall<'a> {
+    /// The index of the node.
+    pub node: usize,
+    /// The ID that the thread has on its node.
+    pub thread: i32,
+    /// The virtual time. It never decreases from one line of a node to the next.
+    pub at: Time,
+    /// The call or the signal, in printable ASCII.
+    pub text: &'a str,
+}
+
+pub(super) struct CallLog {
+    sink: Box<dyn FnMut(LoggedCall<'_>)>,
+    /// The call that each thread has entered, until the thread returns from it.
+    entered: HashMap<ThreadId, Entered>,
+    /// For each node, the thread whose call has no line yet. A call that returns at once needs only one line.
+    unwritten: HashMap<usize, ThreadId>,
+}
+
+struct Entered {
+    call: Call,
+    at: Time,
+    arguments: Vec<String>,
+    /// Whether the thread has stopped at the call's exit.
+    has_ended: bool,
+}
+
+impl Entered {
+    fn text(&self) -> String {
+        let name = syscalls::find(self.call.number).map(|row| row.signature.name.to_owned());
+        format!("{}({})", name.unwrap_or_else(|| format!("syscall_{}", self.call.number)), self.arguments.join(", "))
+    }
+}
+
+impl Tracer {
+    /// Passes a line for every system call to `sink`. Call this before any command is [prepared](Tracer::prepare).
+    pub fn log_calls(&mut self, sink: impl FnMut(LoggedCall<'_>) + 'static) {
+        self.log = Some(CallLog { sink: Box::new(sink), entered: HashMap::new(), unwritten: HashMap::new() });
+    }
+
+    /// Logs the calls that are still in progress, and stops logging. No thread may run afterwards.
+    pub fn end_log(&mut self) {
+        (0..self.threads.len()).for_each(|thread| self.log_return(thread, None));
+        self.log = None;
+    }
+
+    /// Shows a stop to the log. If the stop exists only for the log, resumes the thread and returns true.
+    pub(super) fn absorb_stop(&mut self, thread: ThreadId, status: c_int) -> io::Result<bool> {
+        let Some(log) = &mut self.log else { return Ok(false) };
+        let is_for_log = match (status, log.entered.get_mut(&thread)) {
+            (TRAPPED, _) => self.log_entry(thread).or_else(|error| ignore_no_such_thread(error).map(|()| false))?,
+            (EXIT_STOP, Some(entered)) => {
+                entered.has_ended = true;
+                !self.threads[thread].has_work_at_exit()
+            }
+            _ => false,
+        };
+        if is_for_log {
+            self.resume(thread, Resume::Continue)?;
+        }
+        Ok(is_for_log)
+    }
+
+    /// Records the call that a thread is entering. Returns whether it is trapped only for the log.
+    fn log_entry(&mut self, thread: ThreadId) -> io::Result<bool> {
+        let Thread { tid, node, process, .. } = self.threads[thread];
+        let call = Call::of(tid)?;
+        self.write_unfinished(node);
+        let arguments = describe_at_entry(&call, &self.processes[process].memory);
+        let log = self.log.as_mut().expect("calls are logged");
+        log.entered.insert(thread, Entered { call, at: self.now, arguments, has_ended: false });
+        log.unwritten.insert(node, thread);
+        let is_for_log = system::event_message(tid)? == u64::from(LOGGED_ONLY);
+        if let Some(Support::Fails(errno)) = syscalls::find(call.number).map(|row| row.support) {
+            call.skip(tid, -i64::from(errno))?;
+        }
+        Ok(is_for_log)
+    }
+
+    /// Logs the call from which a thread is about to return, and the signal that it is about to receive. Returns
+    /// whether the thread is still in a call, at whose exit it must stop.
+    pub(super) fn log_resumption(&mut self, thread: ThreadId, resume: Resume) -> bool {
+        let Some(log) = &self.log else { return false };
+        match log.entered.get(&thread) {
+            Some(Entered { has_ended: false, .. }) => return true,
+            Some(_) => self.log_return(thread, Call::of(self.threads[thread].tid).ok().as_ref()),
+            None => {}
+        }
+        if let Resume::Signal(signal) = resume {
+            self.write_line(thread, &format!("--- {} ---", signal_name(signal)));
+        }
+        false
+    }
+
+    /// Logs the end of a thread's call, if it is in one. `exit` holds its registers, unless the call never returns.
+    pub(super) fn log_return(&mut self, thread: ThreadId, exit: Option<&Call>) {
+        let Thread { node, process, .. } = self.threads[thread];
+        let Some(log) = &mut self.log else { return };
+        let Some(began) = log.entered.get(&thread).map(|entered| entered.at) else { return };
+        if began == self.now && log.unwritten.get(&node) == Some(&thread) {
+            log.unwritten.remove(&node);
+        }
+        self.write_unfinished(node);
+        let Some(mut entered) = self.log.as_mut().and_then(|log| log.entered.remove(&thread)) else { return };
+        let result = match exit {
+            // The tracer has run a call of its own instead, and the thread makes this one again.
+            Some(exit) if exit.is_restart_of(&entered.call) => return,
+            Some(exit) => {
+                let memory = &self.processes[process].memory;
+                describe_at_exit(&entered.call, exit.result(), memory, &mut entered.arguments);
+                describe_result(exit.result())
+            }
+            None => "?".to_owned(),
+        };
+        let took = self.now.since(began);
+        let took = if took.is_zero() { String::new() } else { format!(" <{:.6}>", took.as_secs_f64()) };
+        self.write_line(thread, &format!("{} = {result}{took}", entered.text()));
+    }
+
+    /// Writes the line of the call that a node has entered last, if it has none yet.
+    fn write_unfinished(&mut self, node: usize) {
+        let Some(CallLog { sink, entered, unwritten }) = &mut self.log else { return };
+        let Some(thread) = unwritten.remove(&node) else { return };
+        let (entered, thread) = (&entered[&thread], self.threads[thread].virtual_tid);
+        sink(LoggedCall { node, thread, at: entered.at, text: &format!("{} ...", entered.text()) });
+    }
+
+    fn write_line(&mut self, thread: ThreadId, text: &str) {
+        let Thread { node, virtual_tid, .. } = self.threads[thread];
+        self.write_unfinished(node);
+        if let Some(log) = &mut self.log {
+            (log.sink)(LoggedCall { node, thread: virtual_tid, at: self.now, text });
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! The points in an executable at which a thread can be preempted.
+//!
+//! A breakpoint must be at the start of an instruction, and is useful only in code that runs. At first, only the starts
+//! of the functions are known. Every instruction that a thread is single-stepped through becomes a point too, so a
+//! later preemption there costs one stop instead of many steps.
+
+use std::cell::RefCell;
+use std::collections::HashSet;
+use std::fs::File;
+use std::rc::Rc;
+
+use chacha20::ChaCha8Rng;
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
+
+use super::elf::{Symbol, Symbols};
+
+/// A Go program has thousands of functions, but most of its races are in its own code and in map writes.
+const MAIN: [&str; 1] = ["main."];
+const MAP_WRITES: [&str; 2] = ["runtime.mapassign", "runtime.mapdelete"];
+/// The rest of Go's runtime is never preempted, because its other threads would spin meanwhile.
+const RUNTIME: [&str; 3] = ["runtime.", "runtime/", "internal/runtime/"];
+
+/// The kinds of code from which points are picked, each with its weight.
+const WEIGHTS: [(Kind, u32); 3] = [(Kind::Main, 4), (Kind::MapWrite, 1), (Kind::Other, 1)];
+/// One in this many picks is the start of any function, which may lead to code that has not been seen yet.
+const FUNCTION_ONE_IN: u32 = 3;
+
+/// The kind of code at an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Main,
+    MapWrite,
+    Other,
+    Runtime,
+}
+
+impl Kind {
+    fn of(function: &Symbol<'_>) -> Self {
+        let kinds = [(&MAIN[..], Self::Main), (&MAP_WRITES, Self::MapWrite), (&RUNTIME, Self::Runtime)];
+        let found = kinds.iter().find(|(prefixes, _)| prefixes.iter().any(|prefix| function.starts_with(prefix)));
+        found.map_or(Self::Other, |(_, kind)| *kind)
+    }
+}
+
+/// The points in an executable file, which all processes of a run share. Addresses are those of the file.
+#[derive(Debug, Default)]
+pub(super) struct FilePoints {
+    entry: u64,
+    /// The start, the end and the kind of each function, sorted by address.
+    functions: Vec<(u64, u64, Kind)>,
+    /// The starts of the functions, indexed by kind.
+    starts: [Vec<u64>; 4],
+    executed: RefCell<Executed>,
+}
+
+/// The instructions that threads have been seen to execute.
+#[derive(Debug, Default)]
+struct Executed {
+    all: HashSet<u64>,
+    /// The same addresses, indexed by kind and in order of discovery.
+    by_kind: [Vec<u64>; 4],
+}
+
+impl FilePoints {
+    pub(super) fn of(file: &File) -> Self {
+        let symbols = Symbols::read(file).unwrap_or_default();
+        let sized = symbols.functions().filter(|function| function.length > 0);
+        let functions = sized.map(|it| (it.offset, it.offset.saturating_add(it.length), Kind::of(&it)));
+        Self::new(symbols.entry, functions.collect())
+    }
+
+    fn new(entry: u64, mut functions: Vec<(u64, u64, Kind)>) -> Self {
+        functions.sort_by_key(|(start, ..)| *start);
+        functions.dedup_by_key(|(start, ..)| *start);
+        let mut starts = <[Vec<u64>; 4]>::default();
+        for (start, _, kind) in &functions {
+            starts[*kind as usize].push(*start);
+        }
+        Self { entry, functions, starts, executed: RefCell::default() }
+    }
+}
+
+/// The points in a process's executable. Addresses are those of the process.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Points {
+    /// The offset at which the executable is loaded.
+    offset: u64,
+    file: Rc<FilePoints>,
+}
+
+impl Points {
+    /// Places a file's points in a process that has loaded the file's entry point at `entry`.
+    pub(super) fn new(file: Rc<FilePoints>, entry: u64) -> Self {
+        Self { offset: entry.wrapping_sub(file.entry), file }
+    }
+
+    /// Returns the kind of code at an address, or `None` if it is outside the executable's functions. Without symbols
+    /// for all functions, the code between two functions counts as [`Kind::Other`].
+    pub(super) fn kind_at(&self, address: u64) -> Option<Kind> {
+        let (address, functions) = (address.wrapping_sub(self.offset), &self.file.functions);
+        let after = functions.partition_point(|(start, ..)| *start <= address);
+        let (_, end, kind) = functions[after.checked_sub(1)?];
+        if address < end { Some(kind) } else { (after < functions.len()).then_some(Kind::Other) }
+    }
+
+    /// Records that a thread is about to execute the instruction at `address`. Returns whether that point is new.
+    pub(super) fn learn(&self, address: u64) -> bool {
+        let Some(kind) = self.kind_at(address) else { return false };
+        let (address, mut executed) = (address.wrapping_sub(self.offset), self.file.executed.borrow_mut());
+        let is_new = executed.all.insert(address);
+        executed.by_kind[kind as usize].extend(is_new.then_some(address));
+        is_new
+    }
+
+    /// Picks a point at random.
+    pub(super) fn pick(&self, rng: &mut ChaCha8Rng) -> Option<u64> {
+        let FilePoints { starts, executed, .. } = &*self.file;
+        let weight = |(kind, weight): &(Kind, u32)| if starts[*kind as usize].is_empty() { 0 } else { *weight };
+        let kind = WEIGHTS.choose_weighted(rng, weight).ok()?.0 as usize;
+        let executed = &executed.borrow().by_kind[kind];
+        let is_start = executed.is_empty() || rng.random_ratio(1, FUNCTION_ONE_IN);
+        let point = if is_start { &starts[kind] } else { executed }.choose(rng)?;
+        Some(point.wrapping_add(self.offset))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use rand::SeedableRng as _;
+
+    use super::*;
+
+    #[test]
+    fn picks_are_function_starts_and_executed_instructions_outside_the_runtime() {
+        let functions = vec![(30, 40, Kind::Runtime), (10, 20, Kind::Main), (50, 60, Kind::Other)];
+        let points = Points::new(Rc::new(FilePoints::new(10, functions)), 1_010);
+        let learned = [1_012, 1_012, 1_025, 1_035, 1_009, 1_060].map(|address| points.learn(address));
+        assert_eq!(learned, [true, false, true, true, false, false]);
+        let mut rng = ChaCha8Rng::seed_from_u64(1);
+        let picked: BTreeSet<_> = (0..1_000).filter_map(|_| points.pick(&mut rng)).collect();
+        assert_eq!(Vec::from_iter(picked), [1_010, 1_012, 1_025, 1_050]);
+        assert_eq!(Points::default().pick(&mut rng), None);
+    }
+}
