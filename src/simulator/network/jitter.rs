@@ -158,13 +158,13 @@ impl Delays {
     }
 
     /// Returns when `reader` reads a line that its node writes at `written`. The results for one reader never decrease.
+    /// With jitter, each line of a burst gets its own time, so that other messages can arrive between two of them.
     pub fn reading(&mut self, reader: &mut OutputReader, written: Time) -> Time {
-        let is_idle = reader.busy_until <= written;
+        let is_idle = reader.lines == 0 || reader.busy_until < written;
         reader.lines += 1;
         reader.busy_until = reader.busy_until.max(written);
-        if let Self(Some(source)) = self
-            && let Some(reading) = &source.profile.reading
-        {
+        if let Self(Some(source)) = self {
+            let reading = &source.profile.reading;
             let in_burst = if reader.lines <= COLD_LINES { reading.within_cold_burst } else { reading.within_burst };
             reader.busy_until =
                 source.postpone(reader.busy_until, if is_idle { reading.after_waiting } else { in_burst });
@@ -277,14 +277,17 @@ mod tests {
         let (mut delivered, mut replied) = (Vec::new(), Vec::new());
         for seed in 1..=2 {
             let journal = journal(Jitter::Quiet, seed);
-            let mut asked = BTreeMap::new();
+            let (mut asked, mut last_sent) = (BTreeMap::new(), BTreeMap::new());
             for record in journal.records().iter().filter(|record| record.sent > Time::from_millis(1_000)) {
+                // Maelstrom's journals have the time at which a line was read, and ours the time at which it was
+                // written. The two agree only for the first line of a burst.
+                let is_first = last_sent.insert(record.src.clone(), record.sent) != Some(record.sent);
                 let Some(arrived) = record.arrivals().next() else { continue };
                 if record.src.starts_with('c') {
                     asked.insert(record.src.clone(), arrived);
                 } else if let Some(asked) = asked.remove(&record.dest) {
                     replied.push(ms(record.sent.since(asked)));
-                } else if record.dest.starts_with('n') {
+                } else if record.dest.starts_with('n') && is_first {
                     delivered.push(ms(arrived.since(record.sent)) - 99.0);
                 }
             }

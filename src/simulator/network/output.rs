@@ -80,13 +80,17 @@ mod tests {
     use crate::network::{Conditions, Delivery, Latency, Shape};
 
     fn overloaded(seed: u64) -> Network {
-        let latency = Latency { shape: Shape::Constant, mean_ms: 100 };
+        network(Jitter::Overloaded, 100, seed)
+    }
+
+    fn network(jitter: Jitter, mean_ms: u64, seed: u64) -> Network {
+        let latency = Latency { shape: Shape::Constant, mean_ms };
         let conditions = Conditions { latency, delivery: Delivery::Held, loss: 0.0, duplication: 0.0 };
         let mut network = Network::new(conditions, seed);
         network.add_receiver("n0");
         network.add_receiver("n1");
         network.open_client();
-        network.delay(Delays::new(Jitter::Overloaded, seed, 4));
+        network.delay(Delays::new(jitter, seed, 4));
         network
     }
 
@@ -110,6 +114,22 @@ mod tests {
         assert_eq!((network.due(1), network.in_flight(1).count()), (None, 1));
         let read = read_all(&mut network);
         assert!(network.due(1) >= Some(read + Duration::from_millis(99)));
+    }
+
+    #[test]
+    fn a_request_can_arrive_inside_a_burst_with_any_jitter_but_none() {
+        for jitter in Jitter::ALL {
+            let mut network = network(jitter, 0, 1);
+            (0..100).for_each(|_| print(&mut network, "n1", Time::ZERO));
+            let sent = network.next_output().unwrap_or(Time::ZERO);
+            network.read_output(sent);
+            network.send("c0", "n1", "{}", sent).expect("the client is open");
+            while let Some(at) = network.next_output() {
+                network.read_output(at);
+            }
+            let position = network.in_flight(1).position(|(_, message)| &*message.src == "c0");
+            assert_eq!((1..100).contains(&position.expect("the request is queued")), jitter != Jitter::None);
+        }
     }
 
     #[test]

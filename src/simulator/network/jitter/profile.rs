@@ -60,8 +60,8 @@ pub(super) struct Profile {
     pub delivery_when_running: &'static Quantiles,
     /// The delay until a node reads its input or fires its timers.
     pub waking: &'static Quantiles,
-    /// The delays of a node's output, or `None` if output is read as soon as it is written.
-    pub reading: Option<Reading>,
+    /// The delays of a node's output.
+    pub reading: Reading,
     /// The stalls of the whole machine, caused by garbage collection or by another virtual machine on the same host.
     pub machine: Stalls,
     /// The stalls of each individual node.
@@ -73,6 +73,10 @@ pub(super) struct Profile {
 /// The delivery delay on an idle machine if the message was already due.
 const IMMEDIATE_DELIVERY: &Quantiles =
     &[(0, 20), (1_000, 60), (5_000, 100), (7_500, 140), (9_000, 280), (9_500, 540), (ALL, 1_500)];
+
+/// The time between two lines of a burst on an idle machine. It is fitted to the gaps during which Maelstrom's thread
+/// kept its core, in two journals of a busy machine.
+const NEXT_LINE: &Quantiles = &[(0, 11), (5_000, 40), (9_000, 120), (ALL, 240)];
 
 /// An idle machine, fitted to three journals. The stalls match the groups of messages that were delayed together. The
 /// startup delays come from four other runs.
@@ -111,7 +115,8 @@ pub(super) const QUIET: Profile = Profile {
     delivery_when_idle: IMMEDIATE_DELIVERY,
     delivery_when_running: IMMEDIATE_DELIVERY,
     waking: &[(0, 100), (1_000, 260), (5_000, 420), (7_500, 600), (9_000, 1_400), (9_500, 2_300), (ALL, 4_000)],
-    reading: None,
+    // The delay of a single line is already part of `waking` and of the delivery delays.
+    reading: Reading { after_waiting: &[(0, 0), (ALL, 0)], within_burst: NEXT_LINE, within_cold_burst: NEXT_LINE },
     machine: Stalls { interval: Duration::from_millis(500), length: &[(0, 0), (9_000, 3_000), (ALL, 11_000)] },
     node: Stalls { interval: Duration::from_secs(1), length: &[(0, 0), (ALL, 3_000)] },
     // The median comes from the storage log's benchmark on ext4.
@@ -145,7 +150,7 @@ pub(super) const OVERLOADED: Profile = Profile {
     ],
     delivery_when_running: &[(0, 10), (5_000, 80), (9_000, 290), (9_500, 860), (9_900, 12_500), (ALL, 36_000)],
     waking: &[(0, 100), (5_000, 240), (9_000, 610), (9_500, 960), (9_900, 4_400), (ALL, 16_000)],
-    reading: Some(Reading {
+    reading: Reading {
         after_waiting: &[
             (0, 10),
             (5_000, 80),
@@ -165,7 +170,7 @@ pub(super) const OVERLOADED: Profile = Profile {
             (9_900, 32_500),
             (ALL, 45_000),
         ],
-    }),
+    },
     machine: Stalls { interval: Duration::from_millis(500), length: &[(0, 0), (9_000, 8_000), (ALL, 45_000)] },
     node: Stalls { interval: Duration::from_secs(1), length: &[(0, 0), (9_900, 5_000), (ALL, 48_000)] },
     syncing: BUSY.syncing,
