@@ -86,6 +86,7 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         is_total: config.availability == Some(Availability::Total),
         excuses_kills: config.excuses_kills(),
         is_flooded: outcome.aborted_by.as_ref().is_some_and(is_flood),
+        has_slow_flood: outcome.extended.slow_flood.is_some(),
         has_power_loss: config.power_loss,
         tested: config.describe_nodes(),
         client_programs: Some(config.client_hosts()).filter(|hosts| !hosts.is_empty()).map(|hosts| ClientPrograms {

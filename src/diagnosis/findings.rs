@@ -48,8 +48,9 @@ impl Findings {
         let ExplainedAnomalies { explanations, omitted: left, decisive, strict, .. } =
             explain_with_added(evidence, results.map(|results| &*results.workload), added);
         let decisive = explanations.len().min(if is_strict { decisive + strict } else { decisive });
-        // After a crash or a flood, every other finding may be a consequence, but an assertion may be the cause.
-        let crashed = count_crashes(&explanations);
+        // After a crash or a flood that cut the test short, every other finding may be a consequence, but an assertion
+        // may be the cause.
+        let crashed = if evidence.setting.has_slow_flood { 0 } else { count_crashes(&explanations) };
         let crashed = if crashed > 0 { crashed + evidence.setting.violations.len() } else { 0 };
         let important = [crashed, decisive].into_iter().find(|count| *count > 0).unwrap_or(explanations.len());
         Self { explanations, omitted: left, important, ..Self::default() }

@@ -5,6 +5,8 @@
 //! and clients drive all three. Nodes are identified by their index.
 
 pub mod assertions;
+#[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
+mod backlog;
 pub mod builtin;
 pub mod crash_output;
 mod folders;
@@ -176,6 +178,12 @@ pub trait Cluster {
         false
     }
 
+    /// Returns the number of a node's disk accesses that disk faults have failed or blocked since the start of the test,
+    /// or `None` if the cluster does not count them.
+    fn disk_fault_count(&self, _node: usize) -> Option<u64> {
+        None
+    }
+
     /// Simulates a power failure on a node that was just killed. Returns a short phrase for each change that the
     /// failure undid, such as `3 writes to wal/1.log`. The phrases contain file names that the node chose.
     fn cut_power(&mut self, _node: usize) -> Vec<String> {
@@ -272,6 +280,12 @@ pub trait OwnCluster: Cluster {
     /// Returns whether a node's program ran with several threads in virtual time, and whether they were preempted.
     fn threads(&self, _node: usize) -> Threads {
         Threads::Single
+    }
+
+    /// Returns the host that would have fallen furthest behind if computing took virtual time, and by how much. The
+    /// result depends on the machine.
+    fn longest_backlog(&self) -> Option<(usize, Duration)> {
+        None
     }
 }
 

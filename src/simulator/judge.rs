@@ -15,6 +15,7 @@ mod excuses;
 mod failure;
 mod final_reads;
 pub mod metrics;
+mod muting;
 mod outcomes;
 mod progress;
 mod results;
@@ -170,8 +171,8 @@ impl Assessment {
         if self.warnings.is_empty() { self.verdict } else { Verdict::False }
     }
 
-    /// Returns the finding that undermines a valid verdict, if any: the run was incomplete, exercised nothing, or
-    /// stalled permanently.
+    /// Returns the finding that undermines a valid verdict, if any: the run was incomplete, exercised nothing,
+    /// flooded the network or stalled permanently.
     pub fn caveat(&self) -> Option<&CheckOutcome> {
         let caveats = self.warnings.iter().filter(|warning| warning.check.is_caveat());
         caveats.min_by_key(|caveat| caveat.check.rank()).filter(|_| self.verdict == Verdict::True)
@@ -179,11 +180,7 @@ impl Assessment {
 
     /// Returns the verdict as one word for users. A pass with a [caveat](Self::caveat) is not called valid.
     pub fn word(&self) -> &'static str {
-        match self.caveat() {
-            None => self.verdict.word(),
-            Some(caveat) if caveat.check == Check::Progress => "stalled",
-            Some(_) => "inconclusive",
-        }
+        self.caveat().map_or(self.verdict.word(), |caveat| caveat.check.caveat_word())
     }
 
     /// If the verdict is invalid, returns the failed check that most likely caused the other failures.

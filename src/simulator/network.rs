@@ -26,6 +26,7 @@ use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::Time;
 use inbox::Inbox;
 use journal::Slot;
+use message_faults::MessageFaults;
 use output::Written;
 use smallvec::SmallVec;
 
@@ -36,7 +37,7 @@ pub use journal::{CrashRecord, Endpoint, Fate, Journal, MessageRecord, MuteRecor
 pub use latency::{Latencies, Latency, Shape};
 pub use line::MAX_LINE_BYTES;
 pub use line::{BadLine, EmbeddedList, LineSplitter};
-pub use message_faults::MessageFault;
+pub use message_faults::{FaultCounts, MessageFault, MessagePosition};
 pub use socket_links::SocketLinks;
 
 /// A message in flight.
@@ -200,8 +201,7 @@ pub struct Network {
     latencies: Latencies,
     /// The random number generator for message faults. It is separate so that faults do not change the latencies.
     fault_rng: ChaCha8Rng,
-    /// The scripted faults, keyed by sender, receiver and the message's sequence number on that link, starting at 1.
-    planned: HashMap<(usize, usize, u32), MessageFault>,
+    faults: MessageFaults,
     delays: Delays,
     participants: HashMap<Rc<str>, Participant>,
     receivers: Vec<Receiver>,
@@ -236,7 +236,7 @@ impl Network {
             conditions,
             latencies: Latencies::new(conditions.latency, seed),
             fault_rng: stream(seed, FAULT_STREAM),
-            planned: HashMap::new(),
+            faults: MessageFaults::default(),
             delays: Delays::default(),
             participants: HashMap::new(),
             receivers: Vec::new(),

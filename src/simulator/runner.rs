@@ -20,8 +20,10 @@ mod client_kind;
 mod config;
 mod convergence;
 mod disks;
+mod echoes;
 mod error;
 mod fault_free_period;
+mod fault_ledger;
 mod fault_timeline;
 mod faults;
 mod flood;
@@ -39,6 +41,7 @@ mod remark;
 mod request_log;
 mod router;
 mod scenario_player;
+mod slow_flood;
 mod staleness;
 mod startup;
 mod subject;
@@ -49,6 +52,8 @@ mod throughput;
 use breakpoint::Breakpoint;
 use chacha20::ChaCha8Rng;
 use client::{Client, Completion};
+use echoes::Echoes;
+use fault_ledger::FaultLedger;
 use faults::Injector;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use scenario_player::ScenarioPlayer;
@@ -62,6 +67,7 @@ use crate::network::jitter::{Delays, stream};
 pub use config::{ConfigProblem, MAX_NODES, Rules, TestConfig};
 pub use convergence::{Convergence, Divergence};
 pub use error::{ClientFailure, TestError, client_failure, culprit, is_flood, is_requested};
+pub use fault_ledger::EffectiveFault;
 pub use guarantees::Guarantees;
 pub use lateness::Lateness;
 pub use node_source::NodeSource;
@@ -71,6 +77,7 @@ pub use outcome::{Crash, ExtendedResults, Outcome};
 pub use programs::{ClientProgram, Server};
 pub use remark::{OverlapRemedy, Remark};
 pub use request_log::{RequestLog, RequestRecord, RequestResult};
+pub use slow_flood::SlowFlood;
 pub use staleness::StaleReader;
 pub use subject::HostResources;
 pub use throughput::Throughput;
@@ -97,7 +104,7 @@ pub fn execute(config: &TestConfig, host: &HostResources<'_>, watch: &mut dyn Wa
     let mut outcome = result?;
     outcome.extended.remarks.extend(incomplete.into_iter().map(Remark::Reported));
     let threads = (0..config.nodes.len()).map(|node| cluster.threads(node)).max().unwrap_or_default();
-    Ok(Outcome { startup_work: cluster.startup_work(), threads, ..outcome })
+    Ok(Outcome { startup_work: cluster.startup_work(), threads, longest_backlog: cluster.longest_backlog(), ..outcome })
 }
 
 /// Like [`run`], but returns a partial outcome if the test is aborted after its first operation.
@@ -122,6 +129,7 @@ fn run_with_generator(
     let mut test = Test {
         config,
         breakpoint: Breakpoint::new(testbed.router.watch.first_stop()),
+        ledger: FaultLedger::new(&testbed),
         testbed,
         generator,
         threads: Threads::new(config.concurrency),
@@ -130,6 +138,7 @@ fn run_with_generator(
         nemesis_rng: stream(config.seed, 2),
         injector: Injector::new(config.nodes.len()),
         scenario: ScenarioPlayer::new(config.scenario.clone()),
+        is_shortened: false,
         throughput: Throughput {
             counts_turns: !config.guarantees().obeys_generator,
             ..Throughput::requested(config.rate, config.time_limit, config.concurrency)
@@ -162,8 +171,12 @@ struct Test<'a> {
     nemesis_rng: ChaCha8Rng,
     /// Injects the faults of the nemesis and the scenario.
     injector: Injector,
+    /// Records what those faults did.
+    ledger: FaultLedger,
     scenario: ScenarioPlayer,
     breakpoint: Breakpoint,
+    /// Whether a flood ended the main phase before the time limit.
+    is_shortened: bool,
     throughput: Throughput,
 }
 
@@ -208,6 +221,9 @@ impl Test<'_> {
             self.handle_replies()?;
             let now = self.testbed.router.cluster.now();
             self.throughput.duration = phase.began().map_or(Duration::ZERO, |began| now.since(began));
+            if self.testbed.router.has_expensive_flood() {
+                self.is_shortened |= phase.end_early(now);
+            }
             let step = phase.next(now, &self.threads, self.injector.is_idle(), &mut self.nemesis_rng);
             match step {
                 PhaseStep::Client => {
@@ -224,6 +240,7 @@ impl Test<'_> {
                     phase.on_nemesis_operation(stream, now, &mut self.nemesis_rng);
                     let action = self.nemesis.next_action(stream, self.config.nodes.len(), &mut self.nemesis_rng);
                     self.testbed.recorder.faults.push((now.since(self.testbed.recorder.zero), action.clone()));
+                    self.ledger.on_nemesis_action(&action, &mut self.testbed);
                     self.injector.inject(&mut self.testbed, action)?;
                 }
                 PhaseStep::Wait(until) => {
@@ -249,7 +266,8 @@ impl Test<'_> {
         }
         self.testbed.router.watch.on_phase(Phase::Recovering);
         self.recover()?;
-        if self.config.has_programs() {
+        // Without jitter, a message that circulates on a network without latency would stop the clock.
+        if self.config.has_programs() && !self.testbed.router.echoes().is_some_and(Echoes::has_endless_chain) {
             // Turn jitter off. It serves no purpose here, because final reads have no writes to race with, and it can
             // do harm: a final poll may call a service for each of thousands of messages. A real, warmed-up machine
             // does that within the timeout, but a simulated machine with the wake-up delays of an idle one does not.

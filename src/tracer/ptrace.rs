@@ -15,6 +15,7 @@ mod clocks;
 mod contents;
 mod copies;
 mod cores;
+mod cpu_time;
 mod decide;
 mod disk;
 mod disk_syncs;

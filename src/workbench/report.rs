@@ -7,6 +7,7 @@
 
 pub mod cause;
 pub mod challenges;
+pub mod computing;
 pub mod escape;
 mod faults;
 pub mod json_lines;

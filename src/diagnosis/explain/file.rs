@@ -369,6 +369,7 @@ mod tests {
         let (nodes, models) = (vec!["n0".into(), "n1".into()], vec!["serializable".into()]);
         let setting = RunInfo {
             is_flooded: false,
+            has_slow_flood: false,
             has_power_loss: false,
             workload,
             nodes,

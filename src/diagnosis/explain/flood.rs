@@ -17,9 +17,9 @@ const MAX_HOPS: usize = 6;
 /// The maximum number of characters quoted from a body.
 const MAX_BODY: usize = 100;
 
-/// Explains the flood that cut the test short, if there was one.
+/// Explains the flood of a test, if there was one.
 pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
-    if !evidence.setting.is_flooded {
+    if !evidence.setting.is_flooded && !evidence.setting.has_slow_flood {
         return None;
     }
     let all: Vec<_> = evidence.server_messages().filter(|record| evidence.is_node(&record.src)).collect();

@@ -31,6 +31,9 @@ pub struct RunInfo {
     /// Whether the test was cut short because the nodes flooded the network.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_flooded: bool,
+    /// Whether the test ran to completion, but the nodes still flooded the network after it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_slow_flood: bool,
     /// Whether each kill simulated a power failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_power_loss: bool,

@@ -90,6 +90,7 @@ impl Run {
         let nodes = NODES.map(str::to_owned).to_vec();
         let setting = RunInfo {
             is_flooded: false,
+            has_slow_flood: false,
             has_power_loss: false,
             workload: WorkloadKind::Broadcast,
             nodes,

@@ -57,8 +57,6 @@ pub struct SimulatedCluster {
     with_output: Vec<usize>,
     /// The nodes that have exited after an injected disk error and have not been reported yet.
     exited: VecDeque<usize>,
-    /// Whether a node without a disk was given a disk fault.
-    has_ignored_disk_fault: bool,
 }
 
 /// The simulated machine that a node runs on, which persists across restarts.
@@ -77,6 +75,8 @@ struct NodeHost {
     disk_fault: Option<DiskFault>,
     /// Whether a write of the current process, or of the last one, failed because of `disk_fault`.
     has_seen_disk_error: bool,
+    /// The number of writes that disk faults have failed or blocked.
+    disk_fault_count: u64,
     process: Option<NodeProcess>,
 }
 
@@ -182,6 +182,7 @@ impl SimulatedCluster {
             disk: disk.cloned(),
             disk_fault: None,
             has_seen_disk_error: false,
+            disk_fault_count: 0,
             process: None,
         };
         Self {
@@ -194,7 +195,6 @@ impl SimulatedCluster {
             wake_ups: BTreeSet::new(),
             with_output: Vec::new(),
             exited: VecDeque::new(),
-            has_ignored_disk_fault: false,
         }
     }
 
@@ -240,7 +240,10 @@ impl SimulatedCluster {
                     process.state = ProcessState::WriteFailed;
                 }
                 _ if is_killed => return self.end(node),
-                (Some(_), Some(_)) if *disk_fault == Some(DiskFault::Stall) => process.held_from = Some(start),
+                (Some(_), Some(_)) if *disk_fault == Some(DiskFault::Stall) => {
+                    process.held_from = Some(start);
+                    host.disk_fault_count += 1;
+                }
                 (Some(disk), Some(batch)) if disk_fault.is_some() => {
                     // A full disk may take a part of the batch, and a failed sync may or may not have stored it.
                     if *disk_fault != Some(DiskFault::Error) {
@@ -249,6 +252,7 @@ impl SimulatedCluster {
                     process.machine.on_unstored(start);
                     process.state = ProcessState::WriteFailed;
                     host.has_seen_disk_error = true;
+                    host.disk_fault_count += 1;
                 }
                 (Some(disk), Some(batch)) => {
                     let until = self.now + self.delays.syncing();
@@ -482,7 +486,6 @@ impl Cluster for SimulatedCluster {
     fn set_disk_fault(&mut self, node: usize, fault: Option<DiskFault>) {
         let host = &mut self.hosts[node];
         host.disk_fault = fault;
-        self.has_ignored_disk_fault |= fault.is_some() && host.disk.is_none();
         if host.process.as_ref().is_some_and(|process| process.held_from.is_some()) {
             self.run_due(node);
         }
@@ -496,9 +499,8 @@ impl Cluster for SimulatedCluster {
         self.exited.pop_front()
     }
 
-    fn remarks(&self) -> Vec<String> {
-        let remark = "the disk faults had no effect, because the nodes have no disks";
-        Vec::from_iter(self.has_ignored_disk_fault.then(|| remark.to_owned()))
+    fn disk_fault_count(&self, node: usize) -> Option<u64> {
+        Some(self.hosts[node].disk_fault_count)
     }
 
     fn delay(&mut self, delays: Delays) {

@@ -16,6 +16,7 @@ use gossip_gloomers_tracer::{self as tracer, Tracer, folders};
 use mio::unix::pipe::{Receiver, Sender};
 
 use crate::cluster::assertions::{Assertions, Collector, OUTPUT_VARIABLE};
+use crate::cluster::backlog::Backlog;
 use crate::cluster::probe::SharedProbe;
 use crate::cluster::program::Launch;
 use crate::cluster::program::call_logs::CallLogs;
@@ -84,6 +85,7 @@ struct NodeIo {
     lag: Duration,
     /// The simulated delay of the node's next wake-up.
     waking: Duration,
+    backlog: Backlog,
 }
 
 struct Pipes {
@@ -131,7 +133,14 @@ impl TracedCluster {
     /// Fails if the operating system cannot create a timer or a temporary folder.
     pub fn new(launch: Launch, names: Vec<String>, seed: u64) -> io::Result<Self> {
         let zero = Duration::ZERO;
-        let host = || NodeIo { pipes: None, log: None, by: ExecMode::System, lag: zero, waking: zero };
+        let host = || NodeIo {
+            pipes: None,
+            log: None,
+            by: ExecMode::System,
+            lag: zero,
+            waking: zero,
+            backlog: Backlog::default(),
+        };
         let files = RunFiles::of(&launch);
         let explain =
             |error| io::Error::other(format!("cannot set up virtual time in {}: {error}", files.path().display()));
@@ -237,6 +246,7 @@ impl TracedCluster {
             if self.hosts[node].pipes.as_ref().is_some_and(|pipes| pipes.stdout.lines.unended() > MAX_UNENDED_BYTES) {
                 drained.endless = Some(node);
             }
+            self.hosts[node].backlog.on_run(now, self.tracer.user_time(node), bytes > 0);
             if bytes > 0 {
                 self.tracer.end_startup(node);
             }
@@ -303,6 +313,7 @@ impl Cluster for TracedCluster {
         let started = self.tracer.start(node, &process);
         let host = &mut self.hosts[node];
         host.by = by;
+        host.backlog.restart();
         host.log.get_or_insert_with(|| self.launch.log(&self.names[node])).capture.restart();
         let stdin = process.stdin.take().map(Sender::from);
         let stdout = process.stdout.take().map(Receiver::from);
@@ -466,6 +477,10 @@ impl Cluster for TracedCluster {
         self.tracer.has_seen_disk_error(node)
     }
 
+    fn disk_fault_count(&self, node: usize) -> Option<u64> {
+        Some(self.tracer.disk_fault_count(node))
+    }
+
     fn delay(&mut self, delays: Delays) {
         self.delays = delays;
         self.tracer.set_stalls(self.delays.stalls());
@@ -564,6 +579,10 @@ impl OwnCluster for TracedCluster {
 
     fn threads(&self, node: usize) -> tracer::Threads {
         self.tracer.threads(node)
+    }
+
+    fn longest_backlog(&self) -> Option<(usize, Duration)> {
+        self.hosts.iter().map(|host| host.backlog.longest()).enumerate().max_by_key(|(_, backlog)| *backlog)
     }
 }
 

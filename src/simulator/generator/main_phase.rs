@@ -54,6 +54,12 @@ impl MainPhase {
         self.awaits_clients = false;
     }
 
+    /// Moves the time limit to `now`. Returns whether that shortens the phase.
+    pub fn end_early(&mut self, now: Time) -> bool {
+        let elapsed = self.began.map(|began| now.since(began)).filter(|elapsed| *elapsed < self.limit);
+        elapsed.inspect(|elapsed| self.limit = *elapsed).is_some()
+    }
+
     /// Returns the next step at `now`. `rng` must be the nemesis's own random number generator, so that the clients'
     /// random choices do not depend on whether there is a nemesis.
     ///

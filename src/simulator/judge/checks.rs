@@ -49,6 +49,8 @@ pub enum Check {
     Completed,
     /// Whether the run gave the checker anything to check.
     Evidence,
+    /// Whether the nodes' traffic died down once the clients were idle.
+    Flood,
     /// Whether the nodes kept serving clients once all faults had healed.
     Progress,
     /// Whether all final reads succeeded and returned the same values.
@@ -81,6 +83,7 @@ impl Check {
             Self::Races => "races",
             Self::Completed => "completed",
             Self::Evidence => "evidence",
+            Self::Flood => "flood",
             Self::Progress => "progress",
             Self::FinalReads => "final-reads",
         }
@@ -109,7 +112,18 @@ impl Check {
 
     /// Returns whether failing this check adds a caveat to a valid verdict, even without `--strict`.
     pub const fn is_caveat(self) -> bool {
-        matches!(self, Self::Completed | Self::Evidence | Self::Progress)
+        matches!(self, Self::Completed | Self::Evidence | Self::Flood | Self::Progress)
+    }
+
+    /// Returns the word that replaces "valid" if this check is the [caveat](Self::is_caveat) of a run.
+    pub const fn caveat_word(self) -> &'static str {
+        if matches!(self, Self::Flood) {
+            "flooded"
+        } else if matches!(self, Self::Progress) {
+            "stalled"
+        } else {
+            "inconclusive"
+        }
     }
 
     /// Orders failed checks so that a cause comes before its effects: a muted node loses values, and lost values make
@@ -120,7 +134,7 @@ impl Check {
             Self::Muted => 1,
             Self::Races => 2,
             Self::Workload | Self::Checker => 3,
-            Self::Progress | Self::Run => 4,
+            Self::Flood | Self::Progress | Self::Run => 4,
             Self::Reads | Self::Gloomers => 5,
             Self::Converged => 6,
             Self::Evidence | Self::Coverage => 7,
@@ -183,6 +197,7 @@ impl CheckOutcome {
             | Check::Races
             | Check::Completed
             | Check::Evidence
+            | Check::Flood
             | Check::Progress
             | Check::FinalReads => &self.why,
         }

@@ -9,6 +9,7 @@ use gossip_gloomers_checker::check::{CheckReport, CheckerOptions, Verdict};
 use gossip_gloomers_checker::history::History;
 
 use super::discount::{discounted, has_kills, loses_quorum, until_total_state_loss};
+use super::muting::Muting;
 use super::results::report;
 use super::{Check, CheckOutcome, Layout, Results, evidence};
 use crate::runner::{Convergence, Outcome, RequestResult, TestConfig};
@@ -56,7 +57,12 @@ pub fn check_after_kills<'a>(
 
 /// Changes excusable findings to passes, or to unknown verdicts where nothing was checked.
 pub(super) fn apply(checks: &mut [CheckOutcome], outcome: &Outcome, config: &TestConfig, results: &Results) {
+    let muting = Muting::of(outcome, config);
     for check in checks {
+        if check.verdict != Verdict::True && muting.as_ref().is_some_and(|muting| muting.excuses(check)) {
+            check.verdict = Verdict::Unknown;
+            continue;
+        }
         match excuse(check, outcome, config, results) {
             Some(Verdict::True) => *check = CheckOutcome::of(check.check, &[], &[]),
             Some(verdict) => check.verdict = verdict,
@@ -74,10 +80,8 @@ fn excuse(check: &CheckOutcome, outcome: &Outcome, config: &TestConfig, results:
     let declined = || results.stats.never_succeeded().map(|(f, _)| count_declined(f));
     let loss = if config.excuses_kills() { config.workload.descriptor().swarm.loss } else { LossOnKill::Nothing };
     let may_stop = || loss == LossOnKill::Everything && loses_quorum(history, Layout::of(config));
-    let is_muting = is_muted_by_faults(outcome, config) && may_follow_from_muting(check.check, config.workload);
     match (check.check, check.verdict) {
         (_, Verdict::True) => None,
-        _ if is_muting => Some(Verdict::Unknown),
         // Discounting may have left the checker no writes to check, but the replica comparison still covered them.
         (Check::Workload, Verdict::Unknown) => {
             let is_undecidable = results.check_error().is_some();
@@ -95,23 +99,4 @@ fn excuse(check: &CheckOutcome, outcome: &Outcome, config: &TestConfig, results:
         (Check::Progress, _) => may_stop().then_some(Verdict::True),
         _ => None,
     }
-}
-
-/// Returns whether a node was muted for a late reply that a fault or the network may have delayed.
-///
-/// Maelstrom mutes a node that replies to a client after the client has timed out. A paused program cannot know about
-/// the timeout, and a node with a disk may be paused while it persists its reply.
-fn is_muted_by_faults(outcome: &Outcome, config: &TestConfig) -> bool {
-    let may_reply_late = config.has_programs() || config.durable;
-    let was_delayed = outcome.requests.fault_free.had_faults() || config.latency.mean_ms > 0;
-    may_reply_late && was_delayed && outcome.extended.muted.first().is_some_and(|muted| muted.late_reply)
-}
-
-/// Returns whether a correct cluster can fail this check once one of its nodes is muted. Muting can make the cluster
-/// lose values, but cannot make it issue a duplicate ID or violate linearizability.
-fn may_follow_from_muting(check: Check, workload: WorkloadKind) -> bool {
-    if matches!(check, Check::Workload | Check::Gloomers) {
-        return workload.descriptor().data.has_final_state();
-    }
-    !matches!(check, Check::Completed | Check::Races | Check::Assertions)
 }

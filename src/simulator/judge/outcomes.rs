@@ -58,7 +58,8 @@ fn of_workload(report: &dyn CheckReport) -> Option<CheckOutcome> {
     Some(CheckOutcome::of(Check::Gloomers, &violations, &["results.edn", "report.html"]))
 }
 
-/// Returns the strict checks that apply to every workload: convergence, muted nodes, unread output and data races.
+/// Returns the strict checks that apply to every workload: convergence, muted nodes, unread output, data races and
+/// floods.
 fn of_run(extended: &ExtendedResults) -> Vec<CheckOutcome> {
     let ExtendedResults { muted, trailing_text: unread, races, convergence, .. } = extended;
     let converged = convergence.as_ref().map(|convergence| {
@@ -79,5 +80,9 @@ fn of_run(extended: &ExtendedResults) -> Vec<CheckOutcome> {
     let muted = CheckOutcome { look_at, ..outcome(Check::Muted, muted.iter().map(Muted::in_words).collect(), &[]) };
     let unread = outcome(Check::Unread, unread.iter().map(TrailingText::describe).collect(), &[]);
     let races = outcome(Check::Races, races.iter().map(DataRace::describe).collect(), &["report.html", "node-logs"]);
-    converged.into_iter().chain([muted, unread, races]).collect()
+    let flood = extended
+        .slow_flood
+        .as_ref()
+        .map(|flood| CheckOutcome::of(Check::Flood, &[violation(flood.name(), flood.to_string())], &["report.html"]));
+    converged.into_iter().chain([muted, unread, races]).chain(flood).collect()
 }

@@ -17,7 +17,7 @@ use gossip_gloomers_runtime::time::Duration;
 use super::{AddedReport, AssertionsReport, Check};
 use crate::cluster::crash_output::DataRace;
 use crate::network::Delivery;
-use crate::runner::{Convergence, ExtendedResults, Guarantees, Throughput};
+use crate::runner::{Convergence, EffectiveFault, ExtendedResults, Guarantees, Throughput};
 use crate::workload::WorkloadKind;
 
 /// The reports of all checkers on one run.
@@ -209,8 +209,13 @@ impl ExtendedResults {
             Value::record([("nodes", Value::Vector(nodes.collect())), ("accesses", Value::str(race.to_string()))])
         });
         let races = (!self.races.is_empty()).then(|| ("races", Value::Vector(races.collect())));
-        let entries = entries.into_iter().chain(converged).chain(races).chain(cut_short).chain(cause).chain(remarks);
-        Value::record(entries.chain(judged))
+        let faults = self.effective_faults.iter().map(|EffectiveFault { name, count, unit }| {
+            let count = Value::Int(i64::try_from(*count).unwrap_or(i64::MAX));
+            Value::record([("fault", Value::str(*name)), ("count", count), ("unit", Value::str(*unit))])
+        });
+        let faults = (!self.effective_faults.is_empty()).then(|| ("faults", Value::Vector(faults.collect())));
+        let entries = entries.into_iter().chain(faults).chain(converged).chain(races).chain(cut_short).chain(cause);
+        Value::record(entries.chain(remarks).chain(judged))
     }
 }
 

@@ -9,6 +9,7 @@ use super::*;
 use crate::cluster::simulated::cluster_with_factory;
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
+use crate::network::{BadLine, Latency, Muted, Shape};
 use crate::runner::{HostResources, NodeSource, OverlapRemedy, Remark, Rules, Unwatched, execute};
 use crate::scenario::Scenario;
 use crate::workload::WorkloadKind;
@@ -215,4 +216,32 @@ fn a_test_whose_operations_never_overlap_names_the_option_that_helps() {
     assert_eq!(remedy(TestConfig { rate: 2.0, ..jittery.clone() }), Some(OverlapRemedy::Rate));
     assert_eq!(remedy(jittery), None);
     assert_eq!(remedy(config(WorkloadKind::Broadcast, Rules::default())), None, "broadcast does not look for races");
+}
+
+/// Returns the verdict of a check under `--excuse-faults` if both nodes stall, and the given nodes were muted. Each is
+/// paired with whether it was muted for a late reply.
+fn verdict_with_muted(workload: WorkloadKind, muted: &[(&str, bool)], check: Check) -> Verdict {
+    let latency = Latency { shape: Shape::Constant, mean_ms: 1 };
+    let config = breaking(TestConfig { latency, ..config(workload, SWARM) }, Breakdown::Ignores, |_| true);
+    let mut outcome = execute(&config, &HostResources::default(), &mut Unwatched).expect("the test runs");
+    let mute = |&(node, late_reply): &(&str, bool)| Muted {
+        node: node.into(),
+        line: String::new(),
+        reason: BadLine::Empty,
+        late_reply,
+    };
+    outcome.extended.muted = muted.iter().map(mute).collect();
+    // Only a program or a node with a disk has an excuse for a late reply.
+    let assessment = assess(&outcome, &TestConfig { durable: true, ..config }, SearchBudget::Steps);
+    assessment.checks.iter().find(|it| it.check == check).expect("the check ran").verdict
+}
+
+#[test]
+fn a_late_reply_excuses_only_its_node_and_the_nodes_that_exchange_messages_with_it() {
+    use WorkloadKind::{Echo, GSet};
+    assert_eq!(verdict_with_muted(Echo, &[("n0", true)], Check::Progress), Verdict::False);
+    assert_eq!(verdict_with_muted(Echo, &[("n0", true), ("n1", true)], Check::Progress), Verdict::Unknown);
+    assert_eq!(verdict_with_muted(GSet, &[("n0", true)], Check::Progress), Verdict::Unknown);
+    assert_eq!(verdict_with_muted(GSet, &[("n0", true)], Check::Muted), Verdict::Unknown);
+    assert_eq!(verdict_with_muted(GSet, &[("n0", true), ("n1", false)], Check::Muted), Verdict::False);
 }

@@ -41,12 +41,14 @@ pub(super) struct Inbox {
     blocked: Vec<usize>,
     /// The messages that were dropped since the last call to [`Inbox::dropped`].
     dropped: Vec<Slot>,
+    /// The number of messages that partitions have dropped.
+    pub(super) partitioned: u64,
 }
 
 impl Inbox {
     pub(super) fn new(delivery: Delivery) -> Self {
         let (queue, blocked, dropped) = (BTreeMap::new(), Vec::new(), Vec::new());
-        Self { delivery, queue, pushed: 0, held: None, blocked, dropped }
+        Self { delivery, queue, pushed: 0, held: None, blocked, dropped, partitioned: 0 }
     }
 
     /// Replaces the set of blocked senders.
@@ -89,7 +91,7 @@ impl Inbox {
                     if !self.is_blocked(&message) {
                         return Some((due, message));
                     }
-                    self.dropped.extend(message.slot);
+                    self.drop_blocked(&message);
                 }
                 None
             }
@@ -118,7 +120,7 @@ impl Inbox {
         while self.held.is_none() {
             let Some((_, message)) = self.queue.pop_first() else { return };
             if self.is_blocked(&message) {
-                self.dropped.extend(message.slot);
+                self.drop_blocked(&message);
             } else {
                 let sleep = message.deadline.since(now + WAKING).as_millis();
                 let sleep = Duration::from_millis(u64::try_from(sleep).unwrap_or(u64::MAX));
@@ -126,6 +128,11 @@ impl Inbox {
                 self.held = Some((delays.delivery(now + sleep, thread), message));
             }
         }
+    }
+
+    fn drop_blocked(&mut self, message: &Message) {
+        self.partitioned += 1;
+        self.dropped.extend(message.slot);
     }
 
     fn is_blocked(&self, message: &Message) -> bool {

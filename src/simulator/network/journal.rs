@@ -426,16 +426,6 @@ impl Journal {
         self.truncated_at
     }
 
-    /// Returns whether the nodes exchanged messages and no partition dropped any. Returns false if some server messages
-    /// were not recorded. `nodes` is the node count; higher indices are services.
-    #[must_use]
-    pub fn partitions_dropped_nothing(&self, nodes: usize) -> bool {
-        let is_node = |end: Endpoint| matches!(end, Endpoint::Receiver(index) if index < nodes);
-        let is_refused = |record: &MessageRecord| record.fates.iter().any(|(_, fate)| *fate == Fate::Partitioned);
-        let has_traffic = self.links().any(|(from, to, _)| is_node(from) && is_node(to));
-        has_traffic && !self.servers.full && !self.records.iter().any(is_refused)
-    }
-
     /// Returns the recorded messages in the order of sending.
     pub fn records(&self) -> &[MessageRecord] {
         &self.records

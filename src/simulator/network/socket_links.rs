@@ -7,7 +7,7 @@ use chacha20::ChaCha8Rng;
 use gossip_gloomers_runtime::time::Duration;
 use rand::RngExt as _;
 
-use super::Latency;
+use super::{FaultCounts, Latency};
 
 /// A shared handle to the links between nodes.
 #[derive(Debug, Clone)]
@@ -20,11 +20,19 @@ struct LinkState {
     /// For each node, the senders whose traffic it drops.
     blocked: Vec<Vec<usize>>,
     rng: ChaCha8Rng,
+    /// The packets that faults have dropped.
+    counts: FaultCounts,
 }
 
 impl SocketLinks {
     pub(super) fn new(latency: Latency, rng: ChaCha8Rng) -> Self {
-        Self(Rc::new(RefCell::new(LinkState { latency, loss: 0.0, blocked: Vec::new(), rng })))
+        let counts = FaultCounts::default();
+        Self(Rc::new(RefCell::new(LinkState { latency, loss: 0.0, blocked: Vec::new(), rng, counts })))
+    }
+
+    /// Returns the numbers of packets that faults have dropped.
+    pub(super) fn counts(&self) -> FaultCounts {
+        self.0.borrow().counts
     }
 
     /// Partitions the links: each node drops traffic from the senders listed at its index.
@@ -42,9 +50,11 @@ impl SocketLinks {
     #[must_use]
     pub fn latency(&self, from: usize, to: usize) -> Option<Duration> {
         let is_cut = self.is_cut(from, to);
-        let LinkState { latency, loss, rng, .. } = &mut *self.0.borrow_mut();
+        let LinkState { latency, loss, rng, counts, .. } = &mut *self.0.borrow_mut();
         let after = latency.draw(rng);
         let is_lost = *loss > 0.0 && rng.random_bool(*loss);
+        counts.partitioned += u64::from(is_cut);
+        counts.lost += u64::from(is_lost && !is_cut);
         (!is_cut && !is_lost).then_some(after)
     }
 

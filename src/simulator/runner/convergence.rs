@@ -140,7 +140,10 @@ impl Test<'_> {
         probes: &[Box<dyn ConvergenceProbe>],
         max_values: usize,
     ) -> Result<Option<Divergence>, TestError> {
-        self.recover()?;
+        // A flood makes a second recovery period expensive.
+        if !(self.generator.has_final_phase() && self.testbed.router.has_expensive_flood()) {
+            self.recover()?;
+        }
         let running =
             (0..self.config.nodes.len()).filter(|node| self.testbed.router.cluster.status(*node) == Status::Alive);
         let running: Vec<usize> = running.collect();

@@ -83,6 +83,11 @@ impl Disks {
         self.fail_stops.remark(Remark::FailStops).into_iter().chain(self.power_failures.remark(Remark::PowerFailures))
     }
 
+    /// Returns the number of power failures that undid a change.
+    pub(super) fn power_failures(&self) -> u64 {
+        (self.power_failures.first.len() + self.power_failures.more) as u64
+    }
+
     /// Starts a disk fault on a node. Returns the outcome for the history.
     pub(super) fn break_disk(&mut self, testbed: &mut Testbed<'_>, node: usize, fault: DiskFault) -> &'static str {
         if !testbed.is_running(node) {

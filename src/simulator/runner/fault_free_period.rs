@@ -68,7 +68,8 @@ impl Test<'_> {
         }
     }
 
-    /// Compares the replicas and, if `is_required` or if the last requests failed, runs the fault-free period.
+    /// Compares the replicas, runs the fault-free period if `is_required` or if the last requests failed, and looks for
+    /// a slow flood.
     ///
     /// The history is already closed. A node that crashes now is not among the outcome's crashes, so the crash is
     /// recorded in the request log.
@@ -79,17 +80,23 @@ impl Test<'_> {
         }
         let can_continue =
             !matches!(outcome.extended.convergence, Some(Convergence::Different(Divergence::Aborted(_))));
-        if (is_required || is_suspect) && can_continue {
-            match self.run_fault_free_period() {
-                Err(error) if is_requested(&error) || client_failure(&error).is_some() => {
-                    outcome.extended.abort_reason = Some(error.to_string()).filter(|_| !is_requested(&error));
-                    outcome.aborted_by = Some(error);
-                }
-                result => self.testbed.log.aborted = result.err().map(|error| error.to_string()),
-            }
+        // More operations would feed a flood.
+        let is_flooding = self.testbed.router.has_expensive_flood();
+        let needs_operations = (is_required || is_suspect) && !is_flooding;
+        let mut result = if needs_operations && can_continue { self.run_fault_free_period() } else { Ok(()) };
+        let crash = self.testbed.crashes().first().map(|crash| format!("{} crashed ({})", crash.node, crash.status));
+        if self.config.virtual_time && can_continue && result.is_ok() && crash.is_none() {
+            let has_recovered =
+                (self.generator.has_final_phase() || outcome.extended.convergence.is_some()) && !needs_operations;
+            result = self.find_slow_flood(has_recovered).map(|flood| outcome.extended.slow_flood = flood);
         }
-        if let Some(crash) = self.testbed.crashes().first() {
-            self.testbed.log.aborted = Some(format!("{} crashed ({})", crash.node, crash.status));
+        match result {
+            Err(error) if is_requested(&error) || client_failure(&error).is_some() => {
+                outcome.extended.abort_reason = Some(error.to_string()).filter(|_| !is_requested(&error));
+                outcome.aborted_by = Some(error);
+                self.testbed.log.aborted = crash;
+            }
+            result => self.testbed.log.aborted = crash.or(result.err().map(|error| error.to_string())),
         }
     }
 }

@@ -16,6 +16,13 @@ enum FaultSource {
     Instant,
 }
 
+impl FaultSource {
+    /// A partition of either kind replaces the previous one, and healing either kind restores the whole network.
+    const fn of(fault: Fault) -> Self {
+        Self::Nemesis(if fault.cuts() { Fault::Partition } else { fault })
+    }
+}
+
 /// Tracks the periods of a test in which no fault is active.
 #[derive(Debug, Clone, Default)]
 pub struct FaultTimeline {
@@ -29,9 +36,12 @@ pub struct FaultTimeline {
 impl FaultTimeline {
     /// Records that the nemesis injects or heals a fault.
     pub fn on_transition(&mut self, turn: FaultTransition, now: Duration) {
-        // A partition of either kind replaces the previous one, and healing either kind restores the whole network.
-        let fault = if turn.fault() == Fault::OneWay { Fault::Partition } else { turn.fault() };
-        self.set(FaultSource::Nemesis(fault), matches!(turn, FaultTransition::Begins(_)), now);
+        self.set(FaultSource::of(turn.fault()), matches!(turn, FaultTransition::Begins(_)), now);
+    }
+
+    /// Returns whether a fault has been injected and not healed.
+    pub fn is_active(&self, fault: Fault) -> bool {
+        self.active.contains(&FaultSource::of(fault))
     }
 
     /// Records whether the network drops or duplicates messages at random from now on.

@@ -64,6 +64,11 @@ impl Injector {
         self.disks.remarks()
     }
 
+    /// Returns the number of power failures that undid a change.
+    pub(super) fn power_failures(&self) -> u64 {
+        self.disks.power_failures()
+    }
+
     /// Executes a nemesis operation. A restart completes later, once [`Self::on_restarted`] has seen every reply.
     pub(super) fn inject(&mut self, testbed: &mut Testbed<'_>, action: NemesisAction) -> Result<(), TestError> {
         let NemesisAction { transition: turn, invocation_value: wanted, effect } = action;

@@ -4,6 +4,8 @@
 //! wasteful programs reach too. So the detector counts only the *excess*: the messages that a timer on each link does
 //! not explain. An excess is a flood if it is large, grows quickly, and is out of proportion to the clients' requests.
 //! The rules use only counts, so a test is cut short at the same point on every machine.
+//!
+//! The detector also collects the evidence for floods that grow too slowly for these rules; see `slow_flood.rs`.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -12,7 +14,9 @@ use std::io;
 use gossip_gloomers_checker::json;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
+use super::echoes::Echoes;
 use crate::cluster::Flooded;
+use crate::network::Message;
 
 /// Each link may carry one message in this interval without causing an excess.
 const LINK_INTERVAL: Duration = Duration::from_millis(10);
@@ -70,6 +74,15 @@ struct Excess {
     copies: HashMap<u64, u32>,
 }
 
+/// The traffic in a period of time.
+#[derive(Debug)]
+pub(super) struct Tally {
+    /// The number of messages between nodes, without replies.
+    pub(super) messages: u32,
+    /// For each node, the number of its requests that services refused.
+    pub(super) refusals: Vec<u32>,
+}
+
 /// Watches one test for a flood.
 #[derive(Debug)]
 pub(super) struct FloodDetector {
@@ -83,12 +96,52 @@ pub(super) struct FloodDetector {
     /// The time at which each such message in a burst was last sent, keyed by its [`fingerprint`].
     attempts: HashMap<u64, Time>,
     excess: Option<Excess>,
+    tally: Tally,
+    /// When a service last refused a request.
+    last_refusal: Option<Time>,
+    /// Present only for programs with jitter.
+    pub(super) echoes: Option<Echoes>,
 }
 
 impl FloodDetector {
     pub(super) fn new(nodes: usize) -> Self {
         let (links, last_unanswerable, attempts) = Default::default();
-        Self { nodes: nodes as u64, requests: 0, links, last_unanswerable, attempts, excess: None }
+        let (tally, nodes) = (Tally { messages: 0, refusals: vec![0; nodes] }, nodes as u64);
+        let (excess, last_refusal, echoes) = (None, None, None);
+        Self { nodes, requests: 0, links, last_unanswerable, attempts, excess, tally, last_refusal, echoes }
+    }
+
+    /// Returns the traffic since the previous call.
+    pub(super) fn take_tally(&mut self) -> Tally {
+        let refusals = vec![0; self.tally.refusals.len()];
+        std::mem::replace(&mut self.tally, Tally { messages: 0, refusals })
+    }
+
+    /// Returns whether the last `period` had an excess or a refusal. Heartbeats cause neither.
+    pub(super) fn has_dense_traffic(&self, now: Time, period: Duration) -> bool {
+        let latest = self.excess.as_ref().map(|excess| excess.last).max(self.last_refusal);
+        latest.is_some_and(|latest| now.since(latest) <= period)
+    }
+
+    /// Follows a message that a node sent to a node or a service, in case it is an echo.
+    pub(super) fn follow(&mut self, node: usize, sent: &Message, now: Time) {
+        if let Some(echoes) = &mut self.echoes
+            && !is_reply(&sent.body)
+            && let Some(content) = content_hash(&sent.body, &sent.src)
+        {
+            echoes.on_send(node, sent.id, content, now);
+        }
+    }
+
+    /// Counts a request that a service has handled. `refusal` is the reply, if that is an error.
+    pub(super) fn on_served(&mut self, request: &Message, refusal: Option<&Message>, now: Time) {
+        if let Some(count) = refusal.and_then(|refusal| self.tally.refusals.get_mut(refusal.receiver?)) {
+            *count = count.saturating_add(1);
+            self.last_refusal = Some(now);
+        }
+        if let Some(echoes) = &mut self.echoes {
+            echoes.on_served(request.id, refusal.map(|refusal| refusal.id));
+        }
     }
 
     /// Counts a client's request.
@@ -112,9 +165,10 @@ impl FloodDetector {
 
     /// Counts a message between two nodes that can reach each other.
     pub(super) fn on_message(&mut self, link: [usize; 2], body: &str, now: Time) {
-        if body.contains("\"in_reply_to\"") {
+        if is_reply(body) {
             return;
         }
+        self.tally.messages = self.tally.messages.saturating_add(1);
         let allowed_from = self.links.entry(link).or_insert(now);
         if now >= *allowed_from {
             *allowed_from = now + LINK_INTERVAL;
@@ -159,14 +213,27 @@ impl FloodDetector {
     }
 }
 
-/// Hashes a link and a body without its `msg_id`. Returns `None` for an acknowledgment that has no `in_reply_to`.
+/// Returns whether a body is that of a reply.
+pub(super) fn is_reply(body: &str) -> bool {
+    body.contains("\"in_reply_to\"")
+}
+
+/// Hashes a link and the content of a body. Returns `None` for an acknowledgment that has no `in_reply_to`.
 fn fingerprint(link: [usize; 2], body: &str) -> Option<u64> {
     let mut hasher = DefaultHasher::new();
-    link.hash(&mut hasher);
+    (link, content_hash(body, "")?).hash(&mut hasher);
+    Some(hasher.finish())
+}
+
+/// Hashes a body without its `msg_id` and without the fields that name its `sender`. Returns `None` for an
+/// acknowledgment that has no `in_reply_to`.
+fn content_hash(body: &str, sender: &str) -> Option<u64> {
+    let mut hasher = DefaultHasher::new();
     for (key, value) in json::members(body).ok()? {
         match &*key {
             "msg_id" => {}
             "type" if value.get().ends_with("_ok\"") => return None,
+            _ if value.get().trim_matches('"') == sender => {}
             _ => (key, value.get()).hash(&mut hasher),
         }
     }

@@ -5,7 +5,8 @@ use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::{
-    Convergence, Guarantees, Lateness, OperationErrors, Remark, RequestLog, StaleReader, TestError, Throughput,
+    Convergence, EffectiveFault, Guarantees, Lateness, OperationErrors, Remark, RequestLog, SlowFlood, StaleReader,
+    TestError, Throughput,
 };
 use crate::cluster::assertions::Assertions;
 use crate::cluster::crash_output::DataRace;
@@ -48,6 +49,9 @@ pub struct Outcome {
     pub startup_work: u64,
     /// Whether any node had several threads in virtual time, and whether any was preempted.
     pub threads: Threads,
+    /// The host that would have fallen furthest behind if computing took virtual time, and by how much. Unlike the rest
+    /// of an outcome in virtual time, this depends on the machine.
+    pub longest_backlog: Option<(usize, Duration)>,
     /// Additional results that Maelstrom does not record.
     pub extended: ExtendedResults,
 }
@@ -85,6 +89,10 @@ pub struct ExtendedResults {
     pub stale_readers: Vec<StaleReader>,
     /// Whether all replicas were equal at the end; `None` if they were not compared.
     pub convergence: Option<Convergence>,
+    /// The flood that continued after the test, if there was one.
+    pub slow_flood: Option<SlowFlood>,
+    /// The kinds of fault that took effect. Those that did not are among the remarks.
+    pub effective_faults: Vec<EffectiveFault>,
     /// The reason why the test was aborted, if it was.
     pub abort_reason: Option<String>,
     /// Notes about the run that do not affect the verdict.

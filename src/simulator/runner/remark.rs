@@ -5,13 +5,17 @@ use std::fmt;
 use gossip_gloomers_checker::check::Caveat;
 use gossip_gloomers_runtime::time::Duration;
 
+use super::fault_ledger::IneffectiveFault;
+
 /// A remark on a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Remark {
     /// A program ran in virtual time and never depended on the real clock.
     Exact,
-    /// The nemesis partitioned the network, but no message was dropped.
-    PartitionsDroppedNothing,
+    /// A requested fault or a step of the scenario did nothing.
+    NoEffect(IneffectiveFault),
+    /// The main phase was ended early, because endless loops of messages made the test expensive.
+    Shortened,
     /// The workload looks for races, but no two operations were concurrent.
     NoOverlap(OverlapRemedy),
     /// A program with several threads passed, but `--processors` was 1.
@@ -69,8 +73,9 @@ impl fmt::Display for Remark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Exact => f.write_str("the run never depended on the real clock, so the same seed reproduces it"),
-            Self::PartitionsDroppedNothing => {
-                f.write_str("the partitions did not drop any messages; try more nodes or a longer test")
+            Self::NoEffect(fault) => fault.fmt(f),
+            Self::Shortened => {
+                f.write_str("the main phase was ended early, because the nodes repeated messages without pause")
             }
             Self::NoOverlap(remedy) => {
                 let remedy = match remedy {

@@ -6,6 +6,7 @@ use gossip_gloomers_checker::json;
 use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
+use super::echoes::Echoes;
 use super::flood::{Flood, FloodDetector};
 use super::{Lateness, Watch};
 use crate::cluster::{Cluster, Halt, Status};
@@ -64,6 +65,8 @@ pub(super) struct Router<'a> {
     work_ns: u64,
     /// Present only in virtual time. A test in real time ends on time even if its nodes flood the network.
     pub(super) flood: Option<FloodDetector>,
+    /// Whether messages stay queued instead of being delivered to the nodes.
+    pub(super) is_holding_messages: bool,
 }
 
 impl<'a> Router<'a> {
@@ -96,11 +99,22 @@ impl<'a> Router<'a> {
             last_line: vec![None; nodes.len()],
             work_ns: 0,
             flood: None,
+            is_holding_messages: false,
         }
     }
 
     pub(super) fn nodes(&self) -> usize {
         self.down.len()
+    }
+
+    /// Returns the chains of echoes, if they are followed in this test.
+    pub(super) fn echoes(&self) -> Option<&Echoes> {
+        self.flood.as_ref()?.echoes.as_ref()
+    }
+
+    /// Returns whether endless chains of echoes make the test expensive.
+    pub(super) fn has_expensive_flood(&self) -> bool {
+        self.echoes().is_some_and(Echoes::is_expensive_flood)
     }
 
     /// Returns the cost of the test so far, in approximate microseconds on an idle machine. The cost is estimated from
@@ -189,6 +203,9 @@ impl<'a> Router<'a> {
         self.check_interrupt()?;
         let (now, work) = (self.cluster.now(), self.work());
         self.flood.as_mut().map_or(Ok(()), |flood| flood.check(now, work)).map_err(Flood::into_error)?;
+        if let Some(echoes) = self.flood.as_mut().and_then(|flood| flood.echoes.as_mut()) {
+            echoes.count(now, work, || self.down.contains(&true) || self.paused.contains(&true));
+        }
         if self.watch.work_limit().is_some_and(|limit| work > limit) {
             return Err(Halt::Stopped);
         }
@@ -218,10 +235,13 @@ impl<'a> Router<'a> {
                 match network.accept(node, line, now) {
                     Ok(Some(sent)) => {
                         if let Some(flood) = flood
-                            && let Some(to) = sent.receiver.filter(|to| *to < down.len())
+                            && let Some(to) = sent.receiver
                         {
+                            flood.follow(node, &sent, now);
                             let links = network.socket_links();
-                            if down[to] || paused[to] || links.is_cut(node, to) || links.is_cut(to, node) {
+                            if to >= down.len() {
+                                // A request to a service counts once the service has refused it.
+                            } else if down[to] || paused[to] || links.is_cut(node, to) || links.is_cut(to, node) {
                                 flood.on_unanswerable_message([node, to], &sent.body, now);
                             } else {
                                 flood.on_message([node, to], &sent.body, now);
@@ -289,6 +309,9 @@ impl<'a> Router<'a> {
                 let Some((due, message)) = self.network.take(node, now) else { break };
                 assert!(due <= now, "a message was delivered before it was due");
                 self.lateness.add(now.since(due));
+                if let Some(echoes) = self.flood.as_mut().and_then(|flood| flood.echoes.as_mut()) {
+                    echoes.on_delivery(node, message.id, now);
+                }
                 self.line.clear();
                 message.write(&mut self.line);
                 self.cluster.deliver(node, &self.line);
@@ -312,9 +335,11 @@ impl<'a> Router<'a> {
             let now = self.cluster.now();
             let Some((_, message)) = self.network.take(receiver, now) else { return };
             if let Some(body) = self.services.handle(service, &message.src, &message.body, now) {
-                let sent = self.network.send(&message.dest, &message.src, &body, now);
                 // Sending fails if a node used a client's ID as `src` and that client has since been closed.
-                drop(sent);
+                let reply = self.network.send(&message.dest, &message.src, &body, now).ok();
+                if let Some(flood) = &mut self.flood {
+                    flood.on_served(&message, reply.filter(|_| Services::is_refusal(&body)).as_ref(), now);
+                }
             }
         }
     }
@@ -325,7 +350,7 @@ impl<'a> Router<'a> {
     }
 
     fn can_deliver_to(&self, node: usize) -> bool {
-        !self.down[node] && self.cluster.accepts(node)
+        !self.down[node] && !self.is_holding_messages && self.cluster.accepts(node)
     }
 
     fn expire(&mut self, now: Time) {

@@ -43,6 +43,11 @@ impl ScenarioPlayer {
         self.scenario == *original
     }
 
+    /// Returns the steps that have not been executed.
+    pub(super) fn remaining_steps(&self) -> &[ScenarioStep] {
+        &self.scenario.steps()[self.done..]
+    }
+
     /// Returns when the next step is due.
     pub(super) fn next_step(&self) -> Option<Duration> {
         self.scenario.steps().get(self.done).map(|step| step.at)
@@ -52,7 +57,7 @@ impl ScenarioPlayer {
     /// by its sequence number, since they apply regardless of their time.
     pub(super) fn next_timed_step(&self) -> Option<Duration> {
         let is_timed = |step: &&ScenarioStep| !matches!(step.action, ScenarioAction::Message { number: Some(_), .. });
-        self.scenario.steps()[self.done..].iter().find(is_timed).map(|step| step.at)
+        self.remaining_steps().iter().find(is_timed).map(|step| step.at)
     }
 
     /// Returns whether any executed step has injected this kind of fault.
@@ -82,15 +87,22 @@ impl Test<'_> {
     /// Executes the steps that are due.
     pub(super) fn run_due_steps(&mut self) -> Result<(), TestError> {
         while self.injector.is_idle() && self.scenario.next_step().is_some_and(|due| due <= self.testbed.elapsed()) {
-            let ScenarioStep { action, .. } = self.scenario.scenario.steps()[self.scenario.done].clone();
+            let step = self.scenario.remaining_steps()[0].clone();
             self.scenario.done += 1;
-            match action {
-                ScenarioAction::Fault(action) => self.injector.inject(&mut self.testbed, action)?,
+            match step.action.clone() {
+                ScenarioAction::Fault(action) => {
+                    self.ledger.on_fault_step(&step, &action, &mut self.testbed);
+                    self.injector.inject(&mut self.testbed, action)?;
+                }
                 ScenarioAction::Message { ends, number, message_fault } => {
                     self.testbed.log.fault_free.on_instant(self.testbed.elapsed());
-                    self.testbed.router.network.plan(ends, number, message_fault);
+                    let position = self.testbed.router.network.plan(ends, number, message_fault);
+                    self.ledger.on_message_step(&step, position, message_fault);
                 }
-                ScenarioAction::Loss(share) => self.testbed.set_message_loss(share),
+                ScenarioAction::Loss(share) => {
+                    self.ledger.on_loss_step(&step, share, &self.testbed);
+                    self.testbed.set_message_loss(share);
+                }
                 ScenarioAction::Send { node, body } => {
                     let client = self.testbed.router.open_client(node, node);
                     self.scenario.waiting.push(client);

@@ -2,10 +2,10 @@
 
 use std::rc::Rc;
 
+use super::fault_ledger::Ending;
 use super::router::Router;
 use super::{Crash, ExtendedResults, Outcome, Phase, Remark, StaleReader, Test, TestError};
 use crate::cluster::crash_output::{data_races, excerpt};
-use crate::nemesis::Fault;
 use crate::network::CrashRecord;
 
 impl Test<'_> {
@@ -47,11 +47,14 @@ impl Test<'_> {
         let transfers = self.testbed.router.cluster.transfers();
         let messages = self.testbed.router.network.counts().all.msg + journal.ignored_messages().len();
         let journal = journal.with_transfers(&hosts, messages, &transfers);
-        if self.config.nemesis.contains(&Fault::Partition)
-            && journal.partitions_dropped_nothing(self.config.nodes.len())
-        {
-            remarks.push(Remark::PartitionsDroppedNothing);
-        }
+        let ending = Ending {
+            remaining_steps: self.scenario.remaining_steps(),
+            power_failures: self.injector.power_failures(),
+            has_sockets: !transfers.is_empty(),
+        };
+        let (effective_faults, ineffective_faults) = std::mem::take(&mut self.ledger).close(&self.testbed, ending);
+        remarks.extend(ineffective_faults.into_iter().map(Remark::NoEffect));
+        remarks.extend(self.is_shortened.then_some(Remark::Shortened));
         let extended = ExtendedResults {
             seed: self.config.seed,
             virtual_time: self.config.virtual_time,
@@ -67,6 +70,8 @@ impl Test<'_> {
             errors: std::mem::take(&mut self.testbed.recorder.errors),
             stale_readers: outdated,
             convergence: None,
+            slow_flood: None,
+            effective_faults,
             abort_reason: cut_short.as_ref().map(ToString::to_string),
             remarks,
             sent: self.scenario.sent_bodies().map(str::to_owned).collect(),

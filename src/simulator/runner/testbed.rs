@@ -5,6 +5,7 @@ use gossip_gloomers_checker::history::{Op, OpKind, Process};
 use gossip_gloomers_runtime::time::Duration;
 
 use super::config::TestConfig;
+use super::echoes::Echoes;
 use super::flood::FloodDetector;
 use super::observer::Watch;
 use super::outcome::Crash;
@@ -13,7 +14,7 @@ use super::request_log::RequestLog;
 use super::router::Router;
 use crate::cluster::{Cluster, Status};
 use crate::network::Network;
-use crate::network::jitter::{Delays, stream};
+use crate::network::jitter::{Delays, Jitter, stream};
 use crate::services::Services;
 use crate::workload::client::TIMEOUT;
 
@@ -50,6 +51,10 @@ impl<'a> Testbed<'a> {
         let services = Services::new(stream(config.seed, 3));
         let mut router = Router::new(network, services, &config.nodes, cluster, watch);
         router.flood = config.virtual_time.then(|| FloodDetector::new(config.nodes.len()));
+        if let Some(flood) = &mut router.flood {
+            let has_echoes = config.has_programs() && config.jitter != Jitter::None;
+            flood.echoes = has_echoes.then(|| Echoes::new(config.nodes.len()));
+        }
         router.open_client_programs(config.client_hosts().len());
         Self {
             config,

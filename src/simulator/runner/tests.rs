@@ -1,6 +1,7 @@
 //! Runs complete tests in virtual time, on nodes implemented as closures.
 
 mod calibration;
+mod fault_ledger;
 mod generators;
 mod hosts;
 

@@ -23,6 +23,8 @@ pub(super) struct Disk {
     has_room: bool,
     /// Whether the node's program has been given an error because of a fault.
     pub(super) has_failed: bool,
+    /// The number of calls that faults have failed, shortened or blocked.
+    pub(super) fault_count: u64,
     /// The threads that wait for the end of [`DiskFault::Stall`].
     pub(super) stalled: Vec<ThreadId>,
     /// The syncs that take effect when their threads return from the call.
@@ -125,6 +127,7 @@ impl Disk {
             fault: None,
             has_room: false,
             has_failed: false,
+            fault_count: 0,
             stalled: Vec::new(),
             syncing: Vec::new(),
             aio: AioContexts::default(),
@@ -157,6 +160,7 @@ impl Disk {
             Some(DiskFault::Full | DiskFault::SyncError | DiskFault::Stall) | None => return Ok(()),
         };
         self.has_failed = true;
+        self.fault_count += 1;
         Err(error)
     }
 

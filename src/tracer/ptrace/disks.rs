@@ -101,6 +101,12 @@ impl Tracer {
         self.nodes[node].disk.has_failed
     }
 
+    /// Returns the number of a node's system calls that disk faults have failed, shortened or blocked.
+    #[must_use]
+    pub fn disk_fault_count(&self, node: usize) -> u64 {
+        self.nodes[node].disk.fault_count
+    }
+
     /// Returns the notes about changes to files that a disk fault or a power failure did not reach.
     pub(super) fn disk_warnings(&self) -> impl Iterator<Item = String> {
         let disks = || self.names.iter().zip(self.nodes.iter().map(|state| &state.disk));
@@ -192,6 +198,7 @@ impl Tracer {
         }
         (self.threads[thread].state, self.threads[thread].delay) = (ThreadState::Ready(resume), None);
         self.nodes[node].disk.stalled.push(thread);
+        self.nodes[node].disk.fault_count += 1;
         Ok(None)
     }
 

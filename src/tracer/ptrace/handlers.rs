@@ -6,8 +6,8 @@ use std::io;
 
 use rustix::io::Errno;
 
-use super::disk_writes::CLONE_REQUESTS;
 use super::Tracer;
+use super::disk_writes::CLONE_REQUESTS;
 use super::interfaces::INTERFACE_REQUESTS;
 use super::process::{Decision, Parked, ThreadId, Waiting};
 use super::registers::Call;

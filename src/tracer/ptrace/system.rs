@@ -134,6 +134,16 @@ type Request = c_int;
 #[cfg(not(target_env = "musl"))]
 type Request = libc::c_uint;
 
+/// Returns the CPU time that a process has spent in user mode, or `None` if the process is gone.
+pub(super) fn user_time(pid: pid_t) -> Option<std::time::Duration> {
+    /// The low bits of a process's clock ID that select its user time (`CPUCLOCK_VIRT` in the kernel).
+    const USER_TIME: libc::clockid_t = 1;
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the kernel writes one `timespec` to `time`.
+    let result = unsafe { libc::clock_gettime(!pid << 3 | USER_TIME, &raw mut time) };
+    (result == 0).then_some(std::time::Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?))
+}
+
 /// Makes a ptrace request whose data is an integer.
 fn request(request: Request, tid: pid_t, data: c_long) -> io::Result<()> {
     // SAFETY: the requests passed to this function treat neither the address nor the data as a pointer.

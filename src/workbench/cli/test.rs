@@ -12,12 +12,13 @@ use gossip_gloomers_simulator::runner::NodeSource;
 use gossip_gloomers_simulator::runner::activity::Activity;
 
 use super::options::{self, TestArguments, TestOptions};
+use super::output::warn;
 use super::{LABEL_WIDTH, Output, phases, print_tested, reject};
 use crate::exit_status::{BROKEN, INTERRUPTED, NONDETERMINISTIC, VALID};
-use crate::report::json_lines;
 use crate::report::run_report::RunReport;
 use crate::report::screen::{Color, Screen};
 use crate::report::store::RunFolder;
+use crate::report::{computing, json_lines};
 
 /// Configures the tests that the arguments ask for, and runs them until one is not valid. Returns the exit status.
 pub(super) fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Result<u8> {
@@ -62,6 +63,7 @@ fn run_test(options: &TestOptions, interrupts: &SignalHandlers, output: &mut Out
     };
     let test = phases::record(&options.config, outcome, &mut store);
     let judgement = phases::judge(&test, &options.report);
+    computing::warning(test.config, &test.outcome, &judgement, "omit --virtual-time").into_iter().for_each(warn);
     let diagnosis = phases::diagnose(&test, &judgement, &mut store);
     let cause = experiments::find_cause(options, interrupts, &test, &judgement, &diagnosis, &mut store);
     let report = RunReport::new(&test, judgement, diagnosis, cause, &options.report, &mut store);

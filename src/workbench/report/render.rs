@@ -108,6 +108,7 @@ impl RunReport<'_> {
         let Self { outcome, config, has_command, .. } = *self;
         let facts = SummaryContext {
             has_command,
+            faults: outcome.extended.effective_faults.clone(),
             is_measured: Challenge::measures(config),
             folder: Some(store.folder().to_owned()),
             html_report: Some(store.path("report.html")).filter(|path| path.is_file()),

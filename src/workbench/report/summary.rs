@@ -9,7 +9,7 @@ use gossip_gloomers_simulator::cluster::Halt;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
 use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Results};
 use gossip_gloomers_simulator::network::Muted;
-use gossip_gloomers_simulator::runner::{Convergence, TestError, Throughput};
+use gossip_gloomers_simulator::runner::{Convergence, EffectiveFault, TestError, Throughput};
 
 use crate::report::challenges::Challenge;
 use crate::report::screen::{Color, Screen};
@@ -29,6 +29,8 @@ pub struct SummaryContext {
     pub html_report: Option<PathBuf>,
     /// An error message for each file that could not be written.
     pub write_errors: Vec<String>,
+    /// The kinds of fault that took effect.
+    pub faults: Vec<EffectiveFault>,
     /// Additional notes.
     pub notes: Vec<String>,
 }
@@ -79,6 +81,7 @@ pub fn summary(assessment: &Assessment, facts: &SummaryContext, screen: Screen) 
 pub fn crash_summary(nodes: &str, facts: &SummaryContext, screen: Screen) -> Summary {
     let (mut verdict, mut details) = (SummaryText::new(screen), SummaryText::new(screen));
     verdict.painted("verdict", &format!("{}, because {} crashed", screen.paint(Color::Red, "none"), one_line(nodes)));
+    details.faults(facts);
     details.notes_and_files(facts);
     Summary { verdict: verdict.text, details: details.text }
 }
@@ -109,6 +112,7 @@ pub fn closing(assessment: &Assessment, cut_short: Option<&TestError>, screen: S
         (Some(TestError::Halt(Halt::Stopped)), _) => "The test was stopped as requested.",
         (Some(_), _) => "The test did not run to completion.",
         (None, Some(Check::Progress)) => "Maelstrom's rules pass this run, but it stalled.",
+        (None, Some(Check::Flood)) => "Maelstrom's rules pass this run, but the nodes flooded the network.",
         (None, Some(_)) => "Maelstrom's rules pass this run, but it is inconclusive.",
         (None, None) => closing_line(assessment.verdict),
     };
@@ -205,6 +209,7 @@ impl SummaryText {
         if let Some(extended) = extended {
             self.main_phase(&extended.throughput);
         }
+        self.faults(facts);
         let OutcomeCounts { ok, fail, info } = results.stats.total;
         self.line("operations", &format!("{ok} ok, {fail} fail, {info} info"));
         for error in extended.into_iter().flat_map(|extended| extended.errors.iter()) {
@@ -247,6 +252,12 @@ impl SummaryText {
         }
         for remark in extended.remarks.iter().filter(|remark| remark.is_shown()) {
             self.line("note", &remark.to_string());
+        }
+    }
+
+    fn faults(&mut self, facts: &SummaryContext) {
+        if !facts.faults.is_empty() {
+            self.line("faults", &facts.faults.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
         }
     }
 

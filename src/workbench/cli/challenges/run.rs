@@ -19,6 +19,7 @@ use crate::cli::output::warn;
 use crate::cli::{Output, phases};
 use crate::exit_status::{BROKEN, INTERRUPTED, INVALID, VALID};
 use crate::report::challenges::{Challenge, ChallengeResult, Grade, Shortcoming};
+use crate::report::computing;
 use crate::report::junit::{Case, CaseResult, FailureDetails};
 use crate::report::options::RunPath;
 use crate::report::run_report::RunReport;
@@ -263,6 +264,9 @@ fn run_as_test(
     let missing_before = store.write_errors().len();
     let test = phases::record(&options.config, outcome, &mut store);
     let judgement = phases::judge(&test, &options.report);
+    if let Some(warning) = computing::warning(test.config, &test.outcome, &judgement, "add --real") {
+        warn(format_args!("Challenge {}: {warning}", challenge.name));
+    }
     let diagnosis = phases::diagnose(&test, &judgement, &mut store);
     let report = RunReport::new(&test, judgement, diagnosis, None, &options.report, &mut store);
     let mut printed = Vec::new();

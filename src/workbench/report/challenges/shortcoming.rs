@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, OpKind};
-use gossip_gloomers_simulator::judge::{Check, CheckOutcome};
+use gossip_gloomers_simulator::judge::CheckOutcome;
 use gossip_gloomers_simulator::runner::{Convergence, Divergence};
 
 /// The minimum number of reads needed to conclude that the nodes store nothing if no read returns a value. A register
@@ -17,7 +17,7 @@ const MIN_READS: usize = 100;
 /// The reason why a valid test does not meet a challenge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Shortcoming {
-    /// The judge found that the run was inconclusive or that nodes stalled.
+    /// The judge found that the run was inconclusive, or that nodes stalled or flooded the network.
     Caveat(CheckOutcome),
     /// The main phase invoked far fewer operations than requested.
     TooFewOperations,
@@ -33,8 +33,7 @@ impl Shortcoming {
     /// Returns a few words for the table.
     pub fn text(&self) -> &'static str {
         match self {
-            Self::Caveat(caveat) if caveat.check == Check::Progress => "stalled",
-            Self::Caveat(_) => "inconclusive",
+            Self::Caveat(caveat) => caveat.check.caveat_word(),
             Self::TooFewOperations => "too few operations",
             Self::NothingStored => "no value was ever read",
             Self::NothingReplicated => "no value was replicated",

@@ -1,0 +1,80 @@
+//! Tests that a run names the faults that took effect, and the options and steps that did not.
+
+use gossip_gloomers_runtime::time::Duration;
+
+use crate::nemesis::Fault;
+use crate::runner::{HostResources, Remark, TestConfig, Unwatched, execute};
+use crate::scenario::{Scenario, ScenarioAction, ScenarioStep};
+use crate::workload::WorkloadKind;
+
+fn config(workload: WorkloadKind, nodes: usize, steps: &[&str]) -> TestConfig {
+    let nodes = TestConfig::numbered_nodes(nodes);
+    let step = |(second, text): (u64, &&str)| ScenarioStep {
+        at: Duration::from_secs(second),
+        text: (*text).to_owned(),
+        action: ScenarioAction::parse(text, &nodes).expect("a valid step"),
+    };
+    TestConfig {
+        workload,
+        scenario: Scenario::of((1..).zip(steps).map(step)),
+        concurrency: nodes.len(),
+        nodes,
+        rate: 50.0,
+        time_limit: Duration::from_secs(20),
+        nemesis_interval: Duration::from_millis(500),
+        virtual_time: true,
+        ..TestConfig::default()
+    }
+}
+
+/// Returns the names of the faults that took effect, and the notes on those that did not.
+fn ledger(config: &TestConfig) -> (Vec<&'static str>, Vec<String>) {
+    let extended = execute(config, &HostResources::default(), &mut Unwatched).expect("the test runs").extended;
+    let notes = extended.remarks.iter().filter(|remark| matches!(remark, Remark::NoEffect(_)));
+    (extended.effective_faults.iter().map(|fault| fault.name).collect(), notes.map(ToString::to_string).collect())
+}
+
+#[test]
+fn every_kind_of_fault_is_listed_if_it_takes_effect() {
+    for fault in Fault::ALL {
+        let config = TestConfig { nemesis: vec![fault], durable: true, ..config(WorkloadKind::GSet, 3, &[]) };
+        assert_eq!(ledger(&config), (vec![fault.name()], Vec::new()));
+    }
+    let steps = ["lose n0 > n1", "repeat n0 > n1", "delay n1 > n0 by 1s", "loss 0.5", "loss 0"];
+    let config = TestConfig { duplication: 0.5, ..config(WorkloadKind::GSet, 2, &steps) };
+    assert_eq!(ledger(&config), (vec!["lose", "repeat", "delay", "loss", "duplication"], Vec::new()));
+}
+
+#[test]
+fn options_that_meet_no_message_and_no_disk_are_named() {
+    let nemesis = vec![Fault::Partition, Fault::OF_DISKS[0]];
+    let config = TestConfig { nemesis, loss: 0.5, duplication: 0.5, ..config(WorkloadKind::Echo, 1, &[]) };
+    let (effective, notes) = ledger(&config);
+    let options: Vec<_> = notes.iter().filter_map(|note| Some(note.split_once(" had no effect: ")?.0)).collect();
+    assert_eq!(options, ["--nemesis partition", "--nemesis disk-error", "--loss", "--duplication"]);
+    assert!(effective.is_empty() && notes[0].contains("there is only one node"), "{notes:?}");
+}
+
+#[test]
+fn a_fault_that_the_nemesis_never_draws_is_named() {
+    let warm_up = Duration::from_secs(60);
+    let (_, notes) = ledger(&TestConfig { nemesis: vec![Fault::Kill], warm_up, ..config(WorkloadKind::Echo, 1, &[]) });
+    assert!(notes.len() == 1 && notes[0].contains("never injected"), "{notes:?}");
+}
+
+#[test]
+fn each_step_that_does_nothing_is_named_even_if_another_of_its_kind_takes_effect() {
+    // Followers send only to the hub, n0.
+    let steps =
+        ["heal", "cut n1 | n2", "cut n0 | n1", "heal", "lose n0 > n1 9999", "kill n2", "kill n2", "start", "start"];
+    let (effective, notes) = ledger(&config(WorkloadKind::GSet, 3, &steps));
+    assert_eq!(effective, ["partition", "kill"]);
+    let expected = [
+        "the step `heal` at 1s had no effect: no such fault was active",
+        "the step `cut n1 | n2` at 2s had no effect: it dropped no message",
+        "the step `lose n0 > n1 9999` at 5s had no effect: it was applied to no message",
+        "the step `kill n2` at 7s had no effect: its nodes were down",
+        "the step `start` at 9s had no effect: no such fault was active",
+    ];
+    assert_eq!(notes, expected);
+}

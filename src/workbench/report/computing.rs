@@ -1,0 +1,58 @@
+//! Warns when a node computed for so long that a latency limit is in doubt.
+//!
+//! The warning depends on the machine, so it goes to stderr and into none of the results that a seed determines.
+
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::judge::Judgement;
+use gossip_gloomers_simulator::judge::metrics::Metrics;
+use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
+
+use super::challenges::Challenge;
+
+/// The shortest timeout of Maelstrom's clients, which is a limit in every test.
+const SHORTEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// A shorter backlog may be the noise of the measurement, or the warm-up of an interpreter.
+const MIN_BACKLOG: Duration = Duration::from_millis(100);
+
+/// Returns the warning for a test, if it needs one. `remedy` says how to run the test in real time.
+pub fn warning(config: &TestConfig, outcome: &Outcome, judgement: &Judgement, remedy: &str) -> Option<String> {
+    // Other tests have no limits on latency, and cannot run in real time.
+    let (node, backlog) = outcome.longest_backlog.filter(|_| config.guarantees().speaks_maelstrom)?;
+    let metrics = judgement.assessment().filter(|_| Challenge::measures(config)).map(|it| Metrics::of(&it.results));
+    (backlog >= tolerated_backlog(metrics)).then(|| {
+        format!(
+            "Computing takes no virtual time, so the latencies of this test are in doubt: {} used so much CPU time \
+             that it would fall about {:.1} s behind on this machine. To check in real time, {remedy}.",
+            config.hosts()[node],
+            backlog.as_secs_f64(),
+        )
+    })
+}
+
+/// Returns the backlog from which a limit is in doubt. `metrics` are given if the challenges' limits apply.
+fn tolerated_backlog(metrics: Option<Metrics>) -> Duration {
+    let margins = metrics.iter().flat_map(|metrics| {
+        let met = Challenge::efficiency().map(|challenge| challenge.limits).filter(|limits| metrics.meet(limits));
+        met.flat_map(|limits| [limits.median_ms.zip(metrics.median_ms), limits.max_ms.zip(metrics.max_ms)])
+    });
+    let margins = margins.flatten().map(|(limit, measured)| Duration::from_secs_f64((limit - measured) / 1e3));
+    margins.fold(SHORTEST_TIMEOUT, Duration::min).max(MIN_BACKLOG)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tolerated_backlog_is_the_smallest_margin_of_a_challenge_that_is_met() {
+        let tolerated = |median, max| {
+            let metrics = Metrics { msgs_per_op: Some(1.0), median_ms: Some(median), max_ms: Some(max) };
+            tolerated_backlog(Some(metrics))
+        };
+        assert_eq!(tolerated(150.0, 200.0), Duration::from_millis(250));
+        assert_eq!(tolerated(150.0, 599.0), MIN_BACKLOG);
+        // Only 3e is met.
+        assert_eq!(tolerated(450.0, 1_500.0), Duration::from_millis(500));
+        assert_eq!([tolerated(3_000.0, 4_000.0), tolerated_backlog(None)], [SHORTEST_TIMEOUT; 2]);
+    }
+}
