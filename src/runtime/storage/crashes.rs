@@ -147,7 +147,7 @@ impl Disk {
                     1 => file.change(&change, |_| 0..0),
                     2 => file.change(&change, |length| random.random_range(0..=length)..length),
                     _ => {
-                        file.change(&change, |length| random.random_range(0..=length)..random.random_range(0..=length))
+                        file.change(&change, |length| random.random_range(0..=length)..random.random_range(0..=length));
                     }
                 }
             }

@@ -73,6 +73,7 @@ impl<'a> Muting<'a> {
             | Check::Reads
             | Check::Unread
             | Check::Races
+            | Check::Run
             | Check::Completed => false,
         }
     }

@@ -215,9 +215,9 @@ impl Unsynced {
             let writes: Vec<_> = queue.chunk_by(|one, next| one.serial == next.serial).collect();
             // The queue stops at this offset of this write.
             let stop = writes.get(rng.random_range(0..=writes.len())).map_or((Serial::MAX, 0), |parts| {
-                let (first, last) = (&parts[0], &parts[parts.len() - 1]);
+                let (first, end) = (&parts[0], &parts[parts.len() - 1]);
                 let is_torn = is_in_order || rng.random();
-                let at = if is_torn { rng.random_range(first.range.start..last.range.end) } else { 0 };
+                let at = if is_torn { rng.random_range(first.range.start..end.range.end) } else { 0 };
                 // Little of a mapped page may have changed, so tearing it would usually keep the change.
                 let unit = if first.is_mapped { PAGE } else { SECTOR };
                 (first.serial, at / unit * unit)

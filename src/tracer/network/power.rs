@@ -15,7 +15,9 @@ impl Network {
     pub(crate) fn cut_power(&mut self, node: usize, now: Time) {
         self.paths.has_power[node] = false;
         let own: Vec<_> = self.sockets.iter().filter(|(_, socket)| socket.node == node).map(|(id, _)| *id).collect();
-        own.into_iter().for_each(|id| self.remove(id));
+        for id in own {
+            self.remove(id);
+        }
         for id in self.connections.keys().copied().collect::<Vec<_>>() {
             let sides = &self.connections[&id].sides;
             let Some(side) = sides.iter().position(|side| side.node == node) else { continue };

@@ -196,7 +196,9 @@ mod tests {
             let mut names = created([1, 2, 3]);
             let covered = names.last(Some(folder(inode)));
             names.push(change(inode, Former::Nothing));
-            covered.into_iter().for_each(|serial| names.sync(serial));
+            for serial in covered {
+                names.sync(serial);
+            }
             assert_eq!(names.changes.len(), left, "{inode}");
         }
     }

@@ -265,7 +265,7 @@ fn run_as_test(
     let test = phases::record(&options.config, outcome, &mut store);
     let judgement = phases::judge(&test, &options.report);
     if let Some(warning) = computing::warning(test.config, &test.outcome, &judgement, "add --real") {
-        warn(format_args!("Challenge {}: {warning}", challenge.name));
+        warn(format_args!("Challenge {}: {warning}", attempt.challenge.name));
     }
     let diagnosis = phases::diagnose(&test, &judgement, &mut store);
     let report = RunReport::new(&test, judgement, diagnosis, None, &options.report, &mut store);
