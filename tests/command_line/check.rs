@@ -270,3 +270,11 @@ fn the_folder_of_a_run_without_a_verdict_gets_a_note() {
     let (_, output) = gloomers(&folder, &["check", ".", "-w", "lin-kv"]);
     assert!(mentions(&output, "The run itself ended without a verdict: n0 crashed"), "{output}");
 }
+
+#[test]
+fn a_possible_loss_is_unknown_even_if_no_dequeue_succeeded() {
+    let enqueue = ["0 :invoke :enqueue 1", "0 :ok :enqueue 1"];
+    let rest = ["1 :invoke :dequeue nil", "1 :info :dequeue nil", "0 :invoke :drain nil", "0 :ok :drain []"];
+    let (status, output) = run(&[&enqueue[..], &rest].concat(), "HISTORY -w queue");
+    assert!(status == 2 && mentions(&output, "may be lost"), "{output}");
+}

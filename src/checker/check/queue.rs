@@ -205,6 +205,12 @@ impl QueueReport {
         Some(Paragraph::new("lost", lines).with_ops(examples.map(|(_, op)| *op).chain([drain])))
     }
 
+    /// Returns whether only indeterminate operations stand between the history and the loss of a message.
+    #[must_use]
+    pub fn may_have_lost(&self) -> bool {
+        self.possible_loss().is_some()
+    }
+
     /// Returns the messages that later messages overtook.
     #[must_use]
     pub fn overtaken(&self) -> &[Overtaken] {

@@ -17,6 +17,7 @@ use gossip_gloomers_checker::check::kafka::commits;
 use gossip_gloomers_checker::check::linearizable::LinearizableReport;
 use gossip_gloomers_checker::check::linearizable::mutex::{self, MutexReport};
 use gossip_gloomers_checker::check::net::Counts;
+use gossip_gloomers_checker::check::queue::QueueReport;
 use gossip_gloomers_checker::check::txn::{Anomaly, TxnReport};
 use gossip_gloomers_checker::check::{Caveat, CheckError, CheckerOptions, ModelGap, Verdict, keyed, quoted};
 use gossip_gloomers_checker::edn::Value;
@@ -159,9 +160,10 @@ pub fn judge_stored(
     let data = workload.descriptor().data;
     let mut ignores_stats = rules.ignores_stats;
     if !rules.has_client_programs {
-        // If the history could not be checked, skip the statistics rule too: exit status 1 would suggest that a
+        // If the history could not be decided, skip the statistics rule too: exit status 1 would suggest that a
         // violation was found.
         ignores_stats |= require_coverage(&mut checks, data, history, options, &results, rules.is_strict);
+        ignores_stats |= results.workload_as::<QueueReport>().is_some_and(QueueReport::may_have_lost);
     } else if checks.iter().all(|it| it.verdict != Verdict::False || it.check == Check::Stats && ignores_stats) {
         checks.extend(coverage(data, history, options, &results));
     }

@@ -4,6 +4,7 @@ mod conflict;
 mod model;
 mod names;
 mod operations;
+mod parts;
 
 use std::collections::BTreeSet;
 
@@ -13,6 +14,7 @@ use model::{Mutex, MutexOp, TokenRank};
 use names::Naming;
 pub use names::lock_name;
 use operations::{OWNER_KEYS, Operation, TOKEN_KEYS};
+use parts::Part;
 
 use super::model::Call;
 use super::search::GaveUp;
@@ -82,14 +84,18 @@ pub fn check(history: &History, models: &[String], budget: &SearchBudget) -> Res
     let has = |name| models.iter().any(|model| model == name);
     let checker = Checker::new(history, Mutex { is_reentrant: has(REENTRANT), is_fenced: has(FENCING_TOKENS) });
     let readings = names::readings(&checker.operations, checker.model.is_fenced);
-    let reports = readings.into_iter().map(|naming| Ok((naming.in_words(), checker.check(naming, budget)?)));
+    let reports = readings.into_iter().map(|naming| Ok((naming, checker.check(naming, budget)?)));
     let reports = reports.collect::<Result<Vec<_>, CheckError>>()?;
     let refuted = reports.iter().find_map(|(naming, report)| Some((naming, report.conflicts.first()?)));
     let accepted = reports.iter().find(|(_, report)| report.conflicts.is_empty());
-    if let Some(((refuted, conflict), (accepted, _))) = refuted.zip(accepted) {
+    let accepted = accepted.map(|(naming, _)| naming.in_words().to_owned());
+    if let Some((refuted, conflict)) = refuted
+        && let Some(accepted) = accepted.or_else(|| checker.explaining_part(*refuted, budget).map(Part::in_words))
+    {
         return Err(CheckError::Ambiguous(format!(
-            "the values do not show which lock each operation is for. If {refuted}, then {}. If {accepted}, then no \
+            "the values do not show which lock each operation is for. If {}, then {}. If {accepted}, then no \
              conflict was found. {NAME_THE_LOCKS}",
+            refuted.in_words(),
             conflict.title()
         )));
     }
@@ -163,6 +169,16 @@ impl<'a> Checker<'a> {
             undecided,
             without_token: without_token.and_then(|(op, _)| Some(op.completion?.index)),
             caveats: self.caveats(naming),
+        })
+    }
+
+    /// Returns a part of the values that may belong to the names, and with which `naming` has no conflict.
+    fn explaining_part(&self, naming: Naming, budget: &SearchBudget) -> Option<Part<'a>> {
+        let (_, locks) = naming.locks(&self.operations);
+        Part::candidates(&self.operations, naming != Naming::OneLock).into_iter().find(|part| {
+            let (count, ids) = part.split(&self.operations, &locks);
+            let locks = self.by_lock(vec![Value::Nil; count], &ids);
+            locks.iter().all(|lock| lock.first_conflict(self.history, self.model, budget) == Ok(None))
         })
     }
 

@@ -66,7 +66,7 @@ fn an_operation_that_began_after_a_drain_excuses_nothing() {
 
 #[test]
 fn a_dequeue_may_return_a_batch() {
-    for batch in ["[1 2]", "(2 1)", "#{1 2}"] {
+    for batch in ["[1 2]", "(2 1)", "#{1 2}", "[1 2 nil]"] {
         let report = checked(&[&format!("1 ok dequeue {batch}"), "1 ok dequeue []", "1 ok drain []"]);
         assert_eq!((report.verdict(), report.delivered_count), (Verdict::True, 2), "{batch}");
     }
@@ -90,7 +90,9 @@ fn a_message_may_be_a_list() {
 
 #[test]
 fn lists_that_may_have_another_meaning_are_refused() {
-    let cases: [(&[&str], &str); 4] = [
+    let cases: [(&[&str], &str); 6] = [
+        (&["0 ok enqueue 1", "1 ok dequeue {:messages [1]}"], "contains the message 1"),
+        (&["0 ok enqueue 1", "1 ok dequeue [{:offset 0, :body 1}]"], "contains the message 1"),
         (&["0 ok enqueue 1", "0 ok enqueue [1]", "1 ok dequeue [1]"], "may be one message or a batch"),
         (&["0 ok enqueue [1 2]", "1 ok drain [1 2]"], "the enqueues seem to be batches"),
         (&["0 ok enqueue [1 2]", "1 ok dequeue [1]"], "the enqueues seem to be batches"),

@@ -147,7 +147,8 @@ impl Tracks {
     /// Returns the messages of a batch, or else the value itself.
     fn unpacked(&mut self, value: &Value) -> Vec<Value> {
         if self.is_batch(value) {
-            return value.items().into_iter().flatten().map(Cow::into_owned).collect();
+            // A client may fill a short batch with nil, which is no message.
+            return value.items().into_iter().flatten().filter(|it| !it.is_nil()).map(Cow::into_owned).collect();
         }
         if value.items().is_some_and(|mut items| items.all(|it| self.is_enqueued(&it))) {
             self.double_meaning.get_or_insert_with(|| value.clone());
@@ -179,9 +180,33 @@ impl Tracks {
                 quoted(list)
             ));
         }
-        if is_valid || !self.has_lists {
+        if is_valid {
             return None;
         }
+        self.has_lists.then(|| self.doubt_about_lists(history, report)).flatten().or_else(|| {
+            let mut invented = report.unexpected.iter().filter(|it| it.enqueue.is_none());
+            let (wrapper, message) = invented.find_map(|it| Some((it, self.undelivered_within(&it.message)?)))?;
+            Some(format!(
+                "operation {} returned {}, which no client enqueued, but which contains the message {}. Return the \
+                 messages as they were enqueued, alone or in a list.",
+                wrapper.delivery,
+                quoted(&wrapper.message),
+                quoted(&message)
+            ))
+        })
+    }
+
+    /// Returns a message within a list or a map, such as `{:offset 0, :body 7}`, that was not delivered otherwise.
+    fn undelivered_within(&self, value: &Value) -> Option<Value> {
+        let of_map = value.entries().into_iter().flatten().map(|(_, it)| Cow::Borrowed(it));
+        value.items().into_iter().flatten().chain(of_map).find_map(|part| {
+            let is_undelivered = self.messages.of(&part).is_some_and(|id| self.all[id].deliveries.is_empty());
+            if is_undelivered { Some(part.into_owned()) } else { self.undelivered_within(&part) }
+        })
+    }
+
+    /// Returns the reason why the enqueued lists may not be messages.
+    fn doubt_about_lists(&self, history: &History, report: &QueueReport) -> Option<String> {
         let is_keyed =
             |op: &Op| op.value.items().is_some_and(|it| it.len() == 2 && it.last().is_some_and(|it| it.is_nil()));
         if let Some((op, _)) = history.pairs().find(|(op, _)| op.f != "enqueue" && is_keyed(op)) {

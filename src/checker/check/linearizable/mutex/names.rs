@@ -16,10 +16,10 @@ use crate::history::OpKind;
 /// The key under which an operation or its result names its lock beyond doubt.
 pub(super) const LOCK_KEY: &str = "lock";
 /// The keys under which a result may hold the name of its lock, or something else.
-const NAME_KEYS: [&str; 3] = ["name", "key", "resource"];
+pub(super) const NAME_KEYS: [&str; 3] = ["name", "key", "resource"];
 /// The keys under which a result repeats the ID of its request. Hazelcast's tests use `uid`.
-const REQUEST_KEYS: [&str; 4] = ["uid", "uuid", "request-id", "request_id"];
-/// The number of operations from which values that never repeat count as request IDs: two acquires and two releases.
+pub(super) const REQUEST_KEYS: [&str; 4] = ["uid", "uuid", "request-id", "request_id"];
+/// The number of operations from which values that never repeat count as request IDs.
 const MIN_REQUEST_IDS: usize = 4;
 
 /// A way to read the names of the locks.
@@ -64,7 +64,7 @@ fn head(value: &Value) -> Option<Value> {
 }
 
 /// Returns the name that an operation states: in a field, in its invocation, or in the pair that its completion fills.
-fn stated(op: &Operation<'_>) -> Option<Value> {
+pub(super) fn stated(op: &Operation<'_>) -> Option<Value> {
     let (value, field) = (&op.invocation.value, op.field(&[LOCK_KEY]));
     let filled = || op.completion.map(|op| &op.value).filter(|it| it.items().and(pair(value)).is_some()).and_then(head);
     op.invocation.extra(LOCK_KEY).cloned().or_else(|| head(value)).or_else(|| field.cloned()).or_else(filled)
@@ -95,7 +95,9 @@ impl Naming {
             Self::OneLock => Some(Value::Nil),
         };
         let mut names: Vec<_> = operations.iter().map(name).collect();
-        if operations.iter().zip(&names).any(|(op, name)| op.is_successful_acquire() && name.is_none()) {
+        let has_acquires = operations.iter().any(|op| op.is_acquire);
+        if !has_acquires || operations.iter().zip(&names).any(|(op, name)| op.is_successful_acquire() && name.is_none())
+        {
             // One of the locks has no name.
             return names.into_iter().map(|name| name.or(Some(Value::Nil))).collect();
         }
@@ -165,7 +167,7 @@ pub(super) fn readings(operations: &[Operation<'_>], is_fenced: bool) -> Vec<Nam
     if let Some(readings) = without_common_names(operations) {
         return readings;
     }
-    if has_stray_releases(operations) {
+    if has_stray_releases(operations) || has_unique_acquires(operations) {
         return vec![Naming::Value, Naming::OneLock];
     }
     has_two_part_names(operations).then_some(Naming::WholePair).into_iter().chain([Naming::Value]).collect()
@@ -218,6 +220,14 @@ fn has_stray_releases(operations: &[Operation<'_>]) -> bool {
         first_acquires.get(&Some(name.identity())).is_none_or(|first| end.index < *first)
     });
     has_stray && Naming::Value.matched_releases(operations) == 0 && Naming::OneLock.matched_releases(operations) > 0
+}
+
+/// Returns whether several threads take part and each acquire has a value of its own, which may be a request ID.
+fn has_unique_acquires(operations: &[Operation<'_>]) -> bool {
+    let acquires = || operations.iter().filter(|op| op.is_acquire);
+    let are_many = acquires().count() >= MIN_REQUEST_IDS || acquires().all(|op| is_uuid(&op.invocation.value));
+    let has_several_threads = operations.iter().any(|op| op.thread != operations[0].thread);
+    are_many && has_several_threads && identities(acquires().filter_map(stated)).len() == acquires().count()
 }
 
 /// Returns whether the second parts of pairs may belong to the names: they tell acquires with the same key apart, and

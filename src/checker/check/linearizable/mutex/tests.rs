@@ -95,6 +95,68 @@ fn a_conflict_that_depends_on_the_reading_of_the_values_is_refused() {
     assert!(judged(&[], &counted).starts_with("refused"), "each process numbers its own requests");
 }
 
+/// Returns the verdict on four holds. The first two overlap, and then the processes swap their locks.
+fn word_after_swap(form: [&str; 4], [a, b]: [&str; 2]) -> String {
+    let later =
+        form.map(|value| ["A", "R", "T"].iter().fold(value.to_owned(), |it, id| it.replace(id, &format!("1{id}"))));
+    let later = holds(later.each_ref().map(String::as_str), [b, a]);
+    let lines = [two_holds(&holds(form, [a, b]), true), two_holds(&later, false)].concat();
+    judged(&[], &lines).split(':').next().unwrap_or_default().to_owned()
+}
+
+#[test]
+fn a_name_in_an_unexpected_place_causes_no_false_alarm() {
+    for form in [
+        ["[A L]", "[A L]", "[R L]", "[R L]"],
+        ["nil", "L", "nil", "nil"],
+        ["nil", "[L T]", "nil", "nil"],
+        ["nil", "[:orders L]", "nil", "[:orders L]"],
+        ["[:orders L]", "[:orders L]", "nil", "nil"],
+        ["nil", "{:id L, :token T}", "nil", "{:id L}"],
+        ["A", "{:name L, :uid A}", "R", "{:uid R}"],
+        ["A", "L", "R", "L"],
+        ["5000", "L", "nil", "L"],
+    ] {
+        assert_eq!([["1", "1"], ["1", "2"]].map(|it| word_after_swap(form, it)), ["invalid", "refused"], "{form:?}");
+    }
+}
+
+#[test]
+fn owners_servers_lease_times_and_counters_excuse_no_conflict() {
+    for form in [
+        ["nil", "{:session P}", "nil", "{:session P}"],
+        ["nil", "{:node L}", "nil", "{:node L}"],
+        ["[7 L]", "[7 L T]", "[nil nil]", "[7 nil T]"],
+    ] {
+        assert_eq!(word_after_swap(form, ["1", "2"]), "invalid", "{form:?}");
+    }
+    let with_terms = |terms: [u8; 5]| {
+        let hold = |(process, term)| {
+            let f = |line: &str| format!("{process} {line}");
+            [f("invoke acquire nil"), f(&format!("ok acquire {term}")), f("ok release nil")]
+        };
+        let mut lines: Vec<_> = (0..).zip(terms).flat_map(hold).collect();
+        lines.remove(2);
+        judged(&[], &lines)
+    };
+    assert!(with_terms([1, 2, 2, 3, 3]).starts_with("invalid"));
+    assert!(with_terms([1, 2, 2, 3, 2]).starts_with("refused"));
+}
+
+#[test]
+fn only_the_first_parts_of_a_value_are_tried_as_names() {
+    let after = |count| word_after_swap(["nil", &format!("[{}L]", "0 ".repeat(count)), "nil", "nil"], ["1", "2"]);
+    assert_eq!([parts::MAX_PARTS - 1, parts::MAX_PARTS].map(after), ["refused", "invalid"]);
+}
+
+#[test]
+fn a_value_that_each_hold_has_to_itself_may_be_a_request_id() {
+    let uuid = "\"0b6f3c1e-52d4-4a07-9c11-7e20a4d8f3A\"";
+    assert_eq!([false, true].map(|overlaps| word([uuid; 4], [""; 2], overlaps)), ["valid", "refused"]);
+    assert_eq!(word_after_swap(["A", "A", "nil", "nil"], [""; 2]), "refused");
+    assert_eq!(judged(&[], &[1, 2, 3, 4].map(|lock| format!("0 ok acquire {lock}"))), "valid: ");
+}
+
 #[test]
 fn a_release_of_an_unknown_lock_is_refused_if_it_matters() {
     let with = |rest: &[&str]| judged(&[], &[&["0 ok acquire 1", "0 ok acquire 2", "1 fail acquire 1"], rest].concat());
