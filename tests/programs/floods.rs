@@ -21,16 +21,18 @@ fn messages_that_circulate_are_named_above_the_closing_line_and_fail_a_strict_te
 
 #[test]
 fn requests_that_a_service_keeps_refusing_are_a_flood() {
-    let Some(run) = run("refused", "-w g-set --node-count 1 --rate 30 --time-limit 1 --latency 15") else { return };
-    assert!(run.status == 0 && run.reports("n0 kept sending requests that a service refused"), "{}", run.stdout);
-    assert!(run.stdout.ends_with("but the nodes flooded the network.\n"), "{}", run.stdout);
+    for mode in ["refused", "rereads"] {
+        let Some(run) = run(mode, "-w g-set --node-count 1 --rate 30 --time-limit 1 --latency 15") else { return };
+        assert!(run.status == 0 && run.reports("n0 kept sending requests that a service refused"), "{}", run.stdout);
+        assert!(run.stdout.ends_with("but the nodes flooded the network.\n"), "{}", run.stdout);
+    }
 }
 
 #[test]
 fn timers_and_tokens_are_no_flood() {
     // Here each message arrives at the very instant at which its receiver's timer sends the same message.
     let coinciding = "--latency 60 --jitter none --delivery free";
-    for (mode, options) in [("resends", coinciding), ("token", "--latency 8")] {
+    for (mode, options) in [("resends", coinciding), ("token", "--latency 8"), ("polls", "--latency 1")] {
         let Some(run) = run(mode, &format!("-w g-set --node-count 2 --rate 10 --time-limit 1 --strict {options}"))
         else {
             return;

@@ -96,7 +96,7 @@ impl Echoes {
 
     /// Counts the endless chains and forgets those that have ended, if that is due. `work` is the test's total.
     ///
-    /// While a node is killed or paused, the others may be waiting for a lock that it holds, so every chain starts again.
+    /// While a node is killed or paused, the others may be waiting for a lock that it holds, so every chain restarts.
     pub(super) fn count(&mut self, now: Time, work: u64, is_any_node_stopped: impl FnOnce() -> bool) {
         let elapsed = now.since(self.census.at);
         if elapsed < COUNT_INTERVAL {
@@ -127,6 +127,11 @@ impl Echoes {
         self.census.circulating + self.census.refused > 0
     }
 
+    /// Returns whether a request has been refused and sent again at once for longer than a client waits.
+    pub(super) const fn has_endless_refusal(&self) -> bool {
+        self.census.refused > 0
+    }
+
     /// Returns whether more messages circulate than a protocol would pass around on purpose.
     pub(super) const fn is_circulating(&self) -> bool {
         self.census.circulating > CHAINS_PER_NODE * self.nodes
@@ -134,7 +139,7 @@ impl Echoes {
 
     /// Returns whether the chains are a flood that makes the test expensive.
     pub(super) const fn is_expensive_flood(&self) -> bool {
-        self.census.is_expensive && (self.is_circulating() || self.census.refused > 0)
+        self.census.is_expensive && (self.is_circulating() || self.has_endless_refusal())
     }
 }
 

@@ -4,10 +4,11 @@
 //! Some faults, such as a kill, take effect at once. Others, such as a partition, take effect only when a message or a
 //! disk access meets them. For those, the ledger reads a [`Counter`] when the fault starts and when it is replaced.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::testbed::Testbed;
+use crate::cluster::Skew;
 use crate::nemesis::{Fault, FaultEffect, FaultTransition, NemesisAction};
 use crate::network::{MessageFault, MessagePosition};
 use crate::scenario::{ScenarioAction, ScenarioStep, format_duration};
@@ -49,6 +50,8 @@ pub(super) struct FaultLedger {
     entries: Vec<Entry>,
     /// For each counter, the index of the entry that its increases belong to, and its value when that entry took over.
     owners: BTreeMap<Counter, (usize, u64)>,
+    /// Whether the network drops messages at random.
+    is_losing: bool,
 }
 
 /// A kind of fault that took effect.
@@ -73,12 +76,15 @@ impl fmt::Display for EffectiveFault {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IneffectiveFault {
     request: String,
+    /// Whether the fault may have had effects, but none on files.
+    is_only_of_files: bool,
     reason: String,
 }
 
 impl fmt::Display for IneffectiveFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} had no effect: {}", self.request, self.reason)
+        let scope = if self.is_only_of_files { " on files" } else { "" };
+        write!(f, "{} had no effect{scope}: {}", self.request, self.reason)
     }
 }
 
@@ -139,6 +145,7 @@ impl FaultLedger {
         if config.loss > 0.0 {
             let entry = ledger.add_injected(Kind::Loss, "--loss".to_owned());
             ledger.hand_over(Counter::Lost, entry, testbed);
+            ledger.is_losing = true;
         }
         ledger
     }
@@ -168,7 +175,10 @@ impl FaultLedger {
         if share > 0.0 {
             let entry = self.add_injected(Kind::Loss, describe(step));
             self.hand_over(Counter::Lost, entry, testbed);
+        } else if !self.is_losing {
+            self.add_injected(Kind::Ending, describe(step));
         }
+        self.is_losing = share > 0.0;
     }
 
     fn add(&mut self, kind: Kind, request: String) -> usize {
@@ -184,6 +194,7 @@ impl FaultLedger {
 
     fn inject(&mut self, entry: usize, action: &NemesisAction, testbed: &mut Testbed<'_>) {
         self.entries[entry].was_injected = true;
+        let is_active = testbed.log.fault_free.is_active(action.transition.fault());
         let takes_effect_now = match &action.effect {
             FaultEffect::Partition(_) => return self.hand_over(Counter::Partitioned, entry, testbed),
             FaultEffect::Disk(_, nodes) => {
@@ -193,16 +204,18 @@ impl FaultLedger {
             FaultEffect::Pause(nodes) => {
                 nodes.iter().any(|node| testbed.is_running(*node) && !testbed.router.paused[*node])
             }
-            FaultEffect::Slow(_) | FaultEffect::Skew(_) | FaultEffect::SkewBack { .. } | FaultEffect::ClockBack(_) => {
-                true
-            }
+            // The normal speed may replace an earlier fault.
+            FaultEffect::Slow(lags) => is_active || lags.iter().any(|(_, lag)| !lag.is_zero()),
+            FaultEffect::Skew(skews) => is_active || skews.iter().any(|(_, skew)| *skew != Skew::default()),
+            FaultEffect::SkewBack { faster_ppm, back, .. } => is_active || *faster_ppm != 0 || !back.is_zero(),
+            FaultEffect::ClockBack(jumps) => jumps.iter().any(|(_, back)| !back.is_zero()),
             FaultEffect::Restart => testbed.router.down.contains(&true),
             FaultEffect::Heal
             | FaultEffect::Resume
             | FaultEffect::EndSlow
             | FaultEffect::EndSkew
             | FaultEffect::EndClockBack
-            | FaultEffect::EndDisk(_) => testbed.log.fault_free.is_active(action.transition.fault()),
+            | FaultEffect::EndDisk(_) => is_active,
         };
         self.entries[entry].effects += u64::from(takes_effect_now);
     }
@@ -231,8 +244,13 @@ impl FaultLedger {
                 None => effective.push(EffectiveFault { name, count: *effects, unit: kind.unit() }),
             }
         }
-        let explain =
-            |entry: Entry| IneffectiveFault { reason: reason(&entry, testbed, ending), request: entry.request };
+        let has_kills = effective.iter().any(|fault| fault.name == Fault::Kill.name());
+        let explain = |entry: Entry| IneffectiveFault {
+            // A power failure also leaves connections open and clears shared memory.
+            is_only_of_files: entry.kind == Kind::PowerLoss && has_kills && testbed.config.has_programs(),
+            reason: reason(&entry, testbed, ending, has_kills),
+            request: entry.request,
+        };
         (effective, self.entries.into_iter().filter(|entry| entry.effects == 0).map(explain).collect())
     }
 
@@ -254,14 +272,16 @@ impl FaultLedger {
                 | ScenarioAction::Send { .. } => drop(self.add(Kind::Ending, describe(step))),
             }
         }
+        // Several steps may select the same message.
+        let mut positions = BTreeSet::new();
         for entry in &mut self.entries {
             if let Kind::Message(position, fault) = entry.kind {
-                entry.effects = network.has_applied(position, fault).into();
+                entry.effects = (network.has_applied(position, fault) && positions.insert(position)).into();
             }
         }
         for (is_requested, kind, option, effects) in [
             (config.duplication > 0.0, Kind::Duplication, "--duplication", network.fault_counts().duplicated),
-            (config.power_loss && config.has_programs(), Kind::PowerLoss, "--power-loss", ending.power_failures),
+            (config.power_loss, Kind::PowerLoss, "--power-loss", ending.power_failures),
         ] {
             let entry = Entry { kind, request: option.to_owned(), was_injected: true, effects };
             self.entries.extend(is_requested.then_some(entry));
@@ -281,7 +301,7 @@ fn describe(step: &ScenarioStep) -> String {
 }
 
 /// Explains why an entry had no effect.
-fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: Ending<'_>) -> String {
+fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: Ending<'_>, has_kills: bool) -> String {
     let config = testbed.config;
     let sockets = if ending.has_sockets { ", and it does not apply to traffic on sockets" } else { "" };
     let (reason, detail) = match entry.kind {
@@ -295,12 +315,15 @@ fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: Ending<'_>) -> String {
         ),
         Kind::Nemesis(Fault::Disk(_)) => ("it failed or blocked no disk operation", ""),
         Kind::Nemesis(Fault::Pause) => ("its nodes were down or already paused", ""),
-        Kind::Nemesis(_) => ("its nodes were down", ""),
+        Kind::Nemesis(Fault::Kill) => ("its nodes were down", ""),
+        Kind::Nemesis(_) => ("it left the speed and the clocks of the nodes as they were", ""),
         Kind::Ending => ("no such fault was active", ""),
         Kind::Message(..) => ("it was applied to no message", sockets),
         Kind::Loss => ("it dropped no message", ""),
         Kind::Duplication => ("it duplicated no message", sockets),
-        Kind::PowerLoss => ("no power failure undid a change to a file", ""),
+        Kind::PowerLoss if !config.has_programs() => ("it applies only to programs, given with --bin or --server", ""),
+        Kind::PowerLoss if has_kills => ("no power failure undid a change", ""),
+        Kind::PowerLoss => ("no node was killed", "; it turns each kill into a power failure"),
     };
     [reason, detail].concat()
 }

@@ -79,8 +79,19 @@ struct Excess {
 pub(super) struct Tally {
     /// The number of messages between nodes, without replies.
     pub(super) messages: u32,
-    /// For each node, the number of its requests that services refused.
-    pub(super) refusals: Vec<u32>,
+    /// For each node, the number of its requests that services refused, without reads.
+    refusals: Vec<u32>,
+    /// The number of refused reads, by node and content.
+    refused_reads: HashMap<(usize, u64), u32>,
+}
+
+impl Tally {
+    /// Returns the number of a node's refused requests. A node may poll many missing keys on a timer, so only the most
+    /// frequent read counts, unless `counts_all_reads`.
+    pub(super) fn refusals(&self, node: usize, counts_all_reads: bool) -> u32 {
+        let reads = self.refused_reads.iter().filter(|((reader, _), _)| *reader == node).map(|(_, count)| *count);
+        self.refusals[node] + if counts_all_reads { reads.sum() } else { reads.max().unwrap_or(0) }
+    }
 }
 
 /// Watches one test for a flood.
@@ -96,7 +107,8 @@ pub(super) struct FloodDetector {
     /// The time at which each such message in a burst was last sent, keyed by its [`fingerprint`].
     attempts: HashMap<u64, Time>,
     excess: Option<Excess>,
-    tally: Tally,
+    /// Present only while the traffic is being measured.
+    tally: Option<Tally>,
     /// When a service last refused a request.
     last_refusal: Option<Time>,
     /// Present only for programs with jitter.
@@ -106,15 +118,28 @@ pub(super) struct FloodDetector {
 impl FloodDetector {
     pub(super) fn new(nodes: usize) -> Self {
         let (links, last_unanswerable, attempts) = Default::default();
-        let (tally, nodes) = (Tally { messages: 0, refusals: vec![0; nodes] }, nodes as u64);
-        let (excess, last_refusal, echoes) = (None, None, None);
-        Self { nodes, requests: 0, links, last_unanswerable, attempts, excess, tally, last_refusal, echoes }
+        let (excess, tally, last_refusal, echoes) = (None, None, None, None);
+        Self {
+            nodes: nodes as u64,
+            requests: 0,
+            links,
+            last_unanswerable,
+            attempts,
+            excess,
+            tally,
+            last_refusal,
+            echoes,
+        }
     }
 
-    /// Returns the traffic since the previous call.
+    /// Starts to measure the traffic of this many nodes.
+    pub(super) fn begin_tally(&mut self, nodes: usize) {
+        self.tally = Some(Tally { messages: 0, refusals: vec![0; nodes], refused_reads: HashMap::new() });
+    }
+
+    /// Returns the traffic since [`Self::begin_tally`].
     pub(super) fn take_tally(&mut self) -> Tally {
-        let refusals = vec![0; self.tally.refusals.len()];
-        std::mem::replace(&mut self.tally, Tally { messages: 0, refusals })
+        self.tally.take().expect("the traffic is being measured")
     }
 
     /// Returns whether the last `period` had an excess or a refusal. Heartbeats cause neither.
@@ -135,9 +160,14 @@ impl FloodDetector {
 
     /// Counts a request that a service has handled. `refusal` is the reply, if that is an error.
     pub(super) fn on_served(&mut self, request: &Message, refusal: Option<&Message>, now: Time) {
-        if let Some(count) = refusal.and_then(|refusal| self.tally.refusals.get_mut(refusal.receiver?)) {
-            *count = count.saturating_add(1);
+        if let Some(node) = refusal.and_then(|refusal| refusal.receiver).filter(|node| (*node as u64) < self.nodes) {
             self.last_refusal = Some(now);
+            if let Some(tally) = &mut self.tally {
+                match content_hash(&request.body, "").filter(|_| is_read(&request.body)) {
+                    Some(content) => *tally.refused_reads.entry((node, content)).or_default() += 1,
+                    None => tally.refusals[node] += 1,
+                }
+            }
         }
         if let Some(echoes) = &mut self.echoes {
             echoes.on_served(request.id, refusal.map(|refusal| refusal.id));
@@ -168,7 +198,9 @@ impl FloodDetector {
         if is_reply(body) {
             return;
         }
-        self.tally.messages = self.tally.messages.saturating_add(1);
+        if let Some(tally) = &mut self.tally {
+            tally.messages += 1;
+        }
         let allowed_from = self.links.entry(link).or_insert(now);
         if now >= *allowed_from {
             *allowed_from = now + LINK_INTERVAL;
@@ -216,6 +248,10 @@ impl FloodDetector {
 /// Returns whether a body is that of a reply.
 pub(super) fn is_reply(body: &str) -> bool {
     body.contains("\"in_reply_to\"")
+}
+
+fn is_read(body: &str) -> bool {
+    json::members(body).into_iter().flatten().any(|(key, value)| &*key == "type" && value.get() == "\"read\"")
 }
 
 /// Hashes a link and the content of a body. Returns `None` for an acknowledgment that has no `in_reply_to`.

@@ -18,8 +18,8 @@ const WINDOW: Duration = Duration::from_millis(250);
 const WINDOWS: u32 = 4;
 /// The lowest rate of circulating messages that is a flood, per second.
 const MIN_MESSAGE_RATE: u32 = 100;
-/// The lowest rate of one node's refused requests that is a flood, per second. A node that polls two missing keys every
-/// 10 ms stays below it.
+/// The lowest rate of one node's refused requests that is a flood, per second. A node that polls missing keys every
+/// 5 ms stays below it.
 const MIN_REFUSAL_RATE: u32 = 250;
 /// The number of messages per link that may circulate on purpose, as tokens or as heartbeats without a pause.
 const MESSAGES_PER_LINK: usize = 2;
@@ -94,12 +94,13 @@ impl Test<'_> {
     fn steady_rates(&mut self) -> Result<Option<Rates>, TestError> {
         let mut lowest = Rates { messages: u32::MAX, refusals: vec![u32::MAX; self.config.nodes.len()] };
         for _ in 0..WINDOWS {
-            self.detector().take_tally();
+            self.detector().begin_tally(lowest.refusals.len());
             self.idle_for(WINDOW)?;
             let (now, tally) = (self.testbed.router.cluster.now(), self.detector().take_tally());
             lowest.messages = lowest.messages.min(tally.messages.saturating_mul(WINDOWS));
-            for (lowest, count) in lowest.refusals.iter_mut().zip(tally.refusals) {
-                *lowest = count.saturating_mul(WINDOWS).min(*lowest);
+            let retries_at_once = self.detector().echoes.as_ref().is_some_and(Echoes::has_endless_refusal);
+            for (node, lowest) in lowest.refusals.iter_mut().enumerate() {
+                *lowest = tally.refusals(node, retries_at_once).saturating_mul(WINDOWS).min(*lowest);
             }
             let is_heavy =
                 lowest.messages >= MIN_MESSAGE_RATE || lowest.refusals.iter().any(|rate| *rate >= MIN_REFUSAL_RATE);

@@ -78,3 +78,18 @@ fn each_step_that_does_nothing_is_named_even_if_another_of_its_kind_takes_effect
     ];
     assert_eq!(notes, expected);
 }
+
+#[test]
+fn steps_that_change_nothing_and_a_power_loss_without_programs_are_named() {
+    let steps = ["loss 0", "skew n0 1", "kill n1"];
+    let config = TestConfig { power_loss: true, ..config(WorkloadKind::Echo, 2, &steps) };
+    let (effective, notes) = ledger(&config);
+    assert!(effective == ["kill"] && notes.len() == 3, "{notes:?}");
+    assert!(notes[2].starts_with("--power-loss had no effect: it applies only to programs"), "{notes:?}");
+}
+
+#[test]
+fn only_one_of_two_steps_for_the_same_message_takes_effect() {
+    let (effective, notes) = ledger(&config(WorkloadKind::GSet, 2, &["lose n0 > n1 20", "lose n0 > n1 20"]));
+    assert!(effective == ["lose"] && notes.len() == 1, "{notes:?}");
+}
