@@ -178,8 +178,8 @@ pub trait Cluster {
         false
     }
 
-    /// Returns the number of a node's disk accesses that disk faults have failed or blocked since the start of the test,
-    /// or `None` if the cluster does not count them.
+    /// Returns the number of a node's disk accesses that disk faults have failed or blocked so far, or `None` if the
+    /// cluster does not count them.
     fn disk_fault_count(&self, _node: usize) -> Option<u64> {
         None
     }

@@ -69,7 +69,7 @@ impl Services {
     }
 
     /// Returns whether a body that [`Services::handle`] returned is an error.
-    pub fn is_refusal(body: &str) -> bool {
+    pub(crate) fn is_refusal(body: &str) -> bool {
         body.starts_with(r#"{"type":"error""#)
     }
 

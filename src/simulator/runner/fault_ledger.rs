@@ -5,8 +5,8 @@
 //! disk access meets them. For those, the ledger reads a [`Counter`] when the fault starts and when it is replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
+use super::fault_summary::{EffectiveFault, IneffectiveFault};
 use super::testbed::Testbed;
 use crate::cluster::Skew;
 use crate::nemesis::{Fault, FaultEffect, FaultTransition, NemesisAction};
@@ -52,40 +52,6 @@ pub(super) struct FaultLedger {
     owners: BTreeMap<Counter, (usize, u64)>,
     /// Whether the network drops messages at random.
     is_losing: bool,
-}
-
-/// A kind of fault that took effect.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EffectiveFault {
-    /// The fault's name in options and scenarios.
-    pub name: &'static str,
-    /// The number of effects.
-    pub count: u64,
-    /// What is counted, in the singular.
-    pub unit: &'static str,
-}
-
-impl fmt::Display for EffectiveFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, count, unit } = self;
-        write!(f, "{name} ({count} {unit}{})", if *count == 1 { "" } else { "s" })
-    }
-}
-
-/// An option or a step that had no effect.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct IneffectiveFault {
-    request: String,
-    /// Whether the fault may have had effects, but none on files.
-    is_only_of_files: bool,
-    reason: String,
-}
-
-impl fmt::Display for IneffectiveFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scope = if self.is_only_of_files { " on files" } else { "" };
-        write!(f, "{} had no effect{scope}: {}", self.request, self.reason)
-    }
 }
 
 /// The facts about a finished test that the ledger cannot observe itself.

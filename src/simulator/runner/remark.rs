@@ -5,7 +5,7 @@ use std::fmt;
 use gossip_gloomers_checker::check::Caveat;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::fault_ledger::IneffectiveFault;
+use super::fault_summary::IneffectiveFault;
 
 /// A remark on a run.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -196,7 +196,7 @@ mod tests {
             let mut names = created([1, 2, 3]);
             let covered = names.last(Some(folder(inode)));
             names.push(change(inode, Former::Nothing));
-            for serial in covered {
+            if let Some(serial) = covered {
                 names.sync(serial);
             }
             assert_eq!(names.changes.len(), left, "{inode}");

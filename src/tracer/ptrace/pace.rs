@@ -54,7 +54,7 @@ impl Tracer {
         self.nodes[node].is_starting = false;
     }
 
-    /// Returns whether a thread's node has started up and has other threads, whose operations could overlap with its own.
+    /// Returns whether a thread's node has started up and has other threads, whose operations could overlap its own.
     fn is_concurrent(&self, thread: ThreadId) -> bool {
         let Thread { process, node, .. } = self.threads[thread];
         let state = &self.nodes[node];
