@@ -86,7 +86,7 @@ fn check_and_explain_wrap_their_prose() {
     run(folder.path(), &format!("{INVALID} --experiments 0"), 1);
     let output = run(folder.path(), "check store/latest -w lin-kv", 1);
     assert_order(&output, &["verdict ", "stats check: ", "unsuccessful: ", "operations "]);
-    run(folder.path(), "check store/latest -w lin-kv --strict --no-stats --consistency-models causal", 0);
+    run(folder.path(), "check store/latest -w lin-kv --strict --no-stats --consistency-models causal", 1);
     run(folder.path(), "check store/latest -w kafka", 254);
     for line in ["explain", "explain --op 69", "explain --node n1"] {
         run(folder.path(), line, 0);

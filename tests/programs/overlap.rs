@@ -90,9 +90,11 @@ fn a_race_across_each_kind_of_call_fails_and_its_fixed_version_passes() {
         [("counter_callbacks.py", 3), ("counter_manager.py", 4), ("go kafka log", 2), ("txn_tcp.py", 2)]
     {
         let race = *RACES.iter().find(|race| race.command == command).expect("the race is in RACES");
-        let status = |arguments| programs.virtual_status(race, seconds, 1, arguments);
-        let Some(broken) = status(&[]) else { continue };
-        assert_eq!((broken, status(&["fixed"])), (INVALID, Some(VALID)), "{race:?}");
+        let status = |seed, arguments: &[&str]| programs.virtual_status(race, seconds, seed, arguments);
+        let Some(fixed) = status(1, &["fixed"]) else { continue };
+        assert_eq!(fixed, VALID, "{race:?}");
+        // These tests are short, so a seed can miss the race.
+        assert!((1..=4).any(|seed| status(seed, &[]) == Some(INVALID)), "{race:?}");
     }
 }
 

@@ -132,7 +132,10 @@ fn no_placement_of_faults_breaks_three_nodes_if_every_message_arrives_twice() {
 #[test]
 fn a_node_retransmits_a_dropped_message_to_its_new_parent() {
     let settings = Settings { max_staleness: Some(Duration::ZERO) };
-    let scope = Scope { nodes: 3, settings, duplicates: true, fault_duration: Duration::from_secs(4) };
-    (15..40)
-        .for_each(|lost| _ = scope.run(&[(14, Fault::Partition(0, 1)), (14, Fault::Restart(1)), (lost, Fault::Loss)]));
+    let scope = Scope { nodes: 3, settings, duplicates: true, fault_duration: Duration::from_secs(6) };
+    let faults = [(14, Fault::Partition(0, 1)), (14, Fault::Restart(1))];
+    // Only messages of the fault phase are dropped, because the time for repair starts at its end.
+    for lost in 15..=scope.run(&faults) {
+        scope.run(&[faults[0], faults[1], (lost, Fault::Loss)]);
+    }
 }

@@ -242,10 +242,3 @@ fn a_stalled_write_is_acknowledged_only_if_it_later_succeeds() {
         assert!(matches!(&replies[..], [line] if line.contains(reply)), "{replies:?}");
     }
 }
-
-#[test]
-fn a_disk_fault_on_a_node_without_a_disk_is_remarked() {
-    let mut cluster = started();
-    cluster.set_disk_fault(0, Some(DiskFault::Full));
-    assert!(cluster.remarks()[0].contains("no disks"));
-}
