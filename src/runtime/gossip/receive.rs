@@ -18,7 +18,7 @@ use crate::wire::Items;
 /// Two lost messages within `LOSS_WINDOW` indicate a lossy network. For the duration of `REPEAT_FOR`, every message
 /// then repeats all unacknowledged operations. This costs bytes, but repairs a loss without waiting to detect it.
 const LOSS_WINDOW: Duration = Duration::from_secs(5);
-const REPEAT_FOR: Duration = Duration::from_secs(10);
+const REPEAT_FOR: Duration = Duration::from_secs(5);
 
 impl Replica {
     /// Handles a peer's message, and applies new operations to `view`.
