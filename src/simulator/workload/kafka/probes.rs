@@ -7,7 +7,7 @@ use crate::workload::client::Request;
 use crate::workload::convergence_probe::{ConvergenceProbe, items};
 use crate::workload::field;
 
-/// Reads all messages and offsets in a key's log, by polling until a poll returns nothing.
+/// Reads all messages and offsets in a key's log, by polling until a poll returns no later offset.
 #[derive(Debug)]
 pub(super) struct LogProbe(pub(super) Box<str>);
 
@@ -21,15 +21,15 @@ impl ConvergenceProbe for LogProbe {
     }
 
     fn request(&self, received: &[Value]) -> Request {
-        let next = received.iter().filter_map(|pair| pair.items()?.next()?.as_int()).max();
-        let next = next.map_or(0, |offset| offset.saturating_add(1));
+        let next = highest_offset(received).map_or(0, |offset| offset.saturating_add(1));
         let body = format!("{{\"type\":\"poll\",\"offsets\":{{{}:{next}}}}}", quoted(&self.0));
         Request::new(body, "poll_ok", &[("msgs", is_log)])
     }
 
     fn receive(&self, reply: Vec<(Box<str>, Value)>, received: &mut Vec<Value>) -> bool {
         let page = items(&under(&field(reply, "msgs"), &self.0));
-        let more = !page.is_empty();
+        // A node with a corrupt log may return the same messages forever.
+        let more = highest_offset(&page) > highest_offset(received);
         received.extend(page);
         more
     }
@@ -49,6 +49,10 @@ impl ConvergenceProbe for CommittedProbe {
         received.push(under(&field(reply, "offsets"), &self.0));
         false
     }
+}
+
+fn highest_offset(pairs: &[Value]) -> Option<i64> {
+    pairs.iter().filter_map(|pair| pair.items()?.next()?.as_int()).max()
 }
 
 fn quoted(key: &str) -> String {
@@ -80,6 +84,13 @@ mod tests {
         assert_eq!(log.request(&received).body, r#"{"type":"poll","offsets":{"5":4}}"#);
         assert!(!log.receive(reply("msgs", r#"{"5":[]}"#), &mut received));
         assert_eq!(received, [Value::ints(vec![0, 7]), Value::ints(vec![3, 8])]);
+    }
+
+    #[test]
+    fn reading_ends_if_a_node_returns_no_later_offset() {
+        let (log, mut received) = (LogProbe("5".into()), Vec::new());
+        assert!(log.receive(reply("msgs", r#"{"5":[[0,7],[0,8]]}"#), &mut received));
+        assert!(!log.receive(reply("msgs", r#"{"5":[[0,8]]}"#), &mut received));
     }
 
     #[test]
