@@ -107,8 +107,8 @@ enum Event {
     Refusal(usize, Datagram),
     /// The given side's connection fails, because its peer reset it or retransmission timed out.
     Reset(ConnectionId, usize, Errno),
-    /// The given side's keepalive timer expires. The count is the number of probes that it has sent.
-    Probe(ConnectionId, usize, u32),
+    /// The given side's keepalive timer expires, unless it has been restarted.
+    Probe(ConnectionId, usize),
 }
 
 /// The effects of one [`Network::exchange`].
@@ -329,7 +329,7 @@ impl Network {
                 Event::Refusal(node, datagram) => self.on_refusal(node, datagram, find),
                 Event::Retry(connection, side) => self.transmit(connection, side, None, now),
                 Event::Reset(connection, side, error) => self.reset(connection, side, error, find),
-                Event::Probe(connection, side, sent) => self.probe(connection, side, sent, now),
+                Event::Probe(connection, side) => self.probe(connection, side, now),
             }
         }
         self.effects.any |= any;
@@ -393,7 +393,9 @@ impl Network {
             }
             delivery @ (Delivery::Arrives { .. } | Delivery::Lost) => delivery,
         };
+        let socket = found.sides[from].socket.and_then(|socket| self.sockets.get(&socket));
         let stream = &mut found.sides[from].stream;
+        stream.user_timeout = socket.and_then(|socket| socket.options.user_timeout());
         let steps = match segment {
             Some(segment) => stream.send(segment, now, &mut cross),
             None => stream.retry(now, &mut cross),

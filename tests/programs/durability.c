@@ -171,6 +171,12 @@ static void fail(void) {
     submit(IOCB_CMD_FSYNC, file, 0, 0, 0), fprintf(stderr, "%s\n", !reap() ? "ok" : errno == EIO ? "EIO" : "other");
 }
 
+// Leaves unsynced data in this many files.
+static void scatter(int count) {
+    char name[32];
+    while (count--) sprintf(name, "%d", count), MUST(write(create(name), "new", 3) == 3);
+}
+
 static int waited_file, waited_pipe[2];
 
 static void *await_others(void *unused) {
@@ -204,5 +210,8 @@ int main(int count, char **arguments) {
     if (IS("fill")) fill();
     if (IS("fail")) fail();
     if (IS("wait")) wait_for_others();
+    if (IS("scatter")) scatter(atoi(arguments[3]));
+    if (IS("share")) MUST(create("/dev/shm/file") >= 0);
+    while (IS("watch-space") && !is_full()) usleep(10000);
     return pause();
 }

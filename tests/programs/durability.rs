@@ -94,6 +94,32 @@ fn disk_faults_affect_every_kind_of_write_and_a_mapping_gets_a_note() {
 }
 
 #[test]
+fn a_full_disk_has_an_effect_if_a_program_only_asks_for_the_free_space() {
+    for (function, has_effect) in [("watch-space", true), ("nothing", false)] {
+        let Some(run) = run([function, "-"], "--time-limit 1", [(500, "disk-full n0".into())]) else { return };
+        assert_eq!(run.reports("had no effect"), !has_effect, "{}", run.stdout);
+    }
+}
+
+#[test]
+fn a_power_failure_has_an_effect_only_if_it_loses_something() {
+    for (function, has_effect) in [("share", true), ("nothing", false)] {
+        let steps = [(500, "kill n0".into()), (600, "start".into())];
+        let Some(run) = run([function, "-"], "--time-limit 1 --power-loss", steps) else { return };
+        assert_eq!(run.reports("--power-loss had no effect"), !has_effect, "{}", run.stdout);
+    }
+}
+
+#[test]
+fn a_power_failure_after_more_unsynced_files_than_are_recorded_gets_a_note() {
+    for (files, is_noted) in [("32", false), ("33", true)] {
+        let steps = [(500, "kill n0".into()), (600, "start".into())];
+        let Some(run) = run(["scatter", files], "--time-limit 1 --power-loss", steps) else { return };
+        assert_eq!(run.reports("not all unsynced changes of n0 could be recorded"), is_noted, "{}", run.stdout);
+    }
+}
+
+#[test]
 fn waiting_for_an_event_or_for_data_to_splice_takes_virtual_time() {
     let Some(run) = run(["wait", "-"], "--time-limit 2 --power-loss", [(1_900, "heal".into())]) else { return };
     assert_eq!(run.log, "wrote 3, spliced 2\nabw\n");
@@ -112,6 +138,10 @@ fn a_machine_without_power_closes_no_connection_and_resets_them_after_its_restar
         "early ConnectionResetError 5",
         "late ConnectionResetError 7",
         "patient ConnectionResetError 8",
+        "belated ConnectionResetError 6",
+        "limited TimeoutError 3",
+        "overridden TimeoutError 4",
     ];
     assert_eq!(run.log.lines().map(str::to_owned).collect::<BTreeSet<_>>(), set(expected), "{}", run.stdout);
+    assert!(run.reports("power-loss (1 time)") && !run.reports("had no effect"), "{}", run.stdout);
 }

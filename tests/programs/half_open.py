@@ -21,11 +21,13 @@ def serve():
         accepted.append(listener.accept())
 
 
-def watch(name, connect_at=0.5, send_at=None, size=1, keepalive=None):
+def watch(name, connect_at=0.5, send_at=None, size=1, keepalive=None, user_timeout=0):
     sleep_until(connect_at)
     try:
         connection = socket.create_connection(("n1", 7000))
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, user_timeout)
         if keepalive:
+            sleep_until(2.5 if name == "belated" else 0)
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             for option, value in zip((socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT), keepalive):
                 connection.setsockopt(socket.IPPROTO_TCP, option, value)
@@ -46,6 +48,9 @@ WATCHES = [
     {"name": "connecting", "connect_at": 2.5},
     {"name": "patient", "keepalive": (1, 5, 3)},
     {"name": "impatient", "keepalive": (1, 1, 1)},
+    {"name": "belated", "keepalive": (4, 1, 1)},
+    {"name": "limited", "send_at": 2.5, "user_timeout": 1000},
+    {"name": "overridden", "keepalive": (1, 1, 9), "user_timeout": 2000},
 ]
 
 for line in sys.stdin:

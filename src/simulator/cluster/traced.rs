@@ -454,12 +454,12 @@ impl Cluster for TracedCluster {
         self.tracer.simulate_power_failures();
     }
 
-    fn cut_power(&mut self, node: usize) -> Vec<String> {
+    fn cut_power(&mut self, node: usize) -> (Vec<String>, bool) {
         self.tracer.cut_power(node).unwrap_or_else(|error| {
             let name = &self.names[node];
             self.power_error
                 .get_or_insert(format!("a power failure of {name} could not be simulated in full: {error}"));
-            Vec::new()
+            (Vec::new(), true)
         })
     }
 

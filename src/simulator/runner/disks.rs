@@ -34,6 +34,8 @@ pub(super) struct Disks {
     fail_stops: Events,
     /// The power failures that undid something.
     power_failures: Events,
+    /// The number of power failures that had an effect that a plain kill does not have.
+    effective_power_failures: u64,
 }
 
 /// The first few events of one kind, and the number of later ones.
@@ -65,6 +67,7 @@ impl Disks {
             undone: Vec::new(),
             fail_stops: Events::default(),
             power_failures: Events::default(),
+            effective_power_failures: 0,
         }
     }
 
@@ -83,9 +86,9 @@ impl Disks {
         self.fail_stops.remark(Remark::FailStops).into_iter().chain(self.power_failures.remark(Remark::PowerFailures))
     }
 
-    /// Returns the number of power failures that undid a change.
-    pub(super) fn power_failures(&self) -> u64 {
-        (self.power_failures.first.len() + self.power_failures.more) as u64
+    /// Returns the number of power failures that had an effect that a plain kill does not have.
+    pub(super) const fn power_failures(&self) -> u64 {
+        self.effective_power_failures
     }
 
     /// Starts a disk fault on a node. Returns the outcome for the history.
@@ -129,7 +132,8 @@ impl Disks {
 
     /// Simulates a power failure on a node that was just killed, and keeps what it undid for the history.
     pub(super) fn cut_power(&mut self, testbed: &mut Testbed<'_>, node: usize) {
-        let changes = testbed.router.cluster.cut_power(node);
+        let (changes, has_other_effect) = testbed.router.cluster.cut_power(node);
+        self.effective_power_failures += u64::from(has_other_effect || !changes.is_empty());
         if changes.is_empty() {
             return;
         }

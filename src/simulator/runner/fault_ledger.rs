@@ -59,7 +59,7 @@ pub(super) struct FaultLedger {
 pub(super) struct Ending<'a> {
     /// The steps of the scenario that were not executed.
     pub(super) remaining_steps: &'a [ScenarioStep],
-    /// The number of power failures that undid a change.
+    /// The number of power failures that had an effect that a plain kill does not have.
     pub(super) power_failures: u64,
     /// Whether any program sent data over a socket.
     pub(super) has_sockets: bool,
@@ -288,7 +288,7 @@ fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: Ending<'_>, has_kills: b
         Kind::Loss => ("it dropped no message", ""),
         Kind::Duplication => ("it duplicated no message", sockets),
         Kind::PowerLoss if !config.has_programs() => ("it applies only to programs, given with --bin or --server", ""),
-        Kind::PowerLoss if has_kills => ("no power failure undid a change", ""),
+        Kind::PowerLoss if has_kills => ("no power failure undid a change or left a connection half open", ""),
         Kind::PowerLoss => ("no node was killed", "; it turns each kill into a power failure"),
     };
     [reason, detail].concat()

@@ -64,8 +64,8 @@ impl Injector {
         self.disks.remarks()
     }
 
-    /// Returns the number of power failures that undid a change.
-    pub(super) fn power_failures(&self) -> u64 {
+    /// Returns the number of power failures that had an effect that a plain kill does not have.
+    pub(super) const fn power_failures(&self) -> u64 {
         self.disks.power_failures()
     }
 

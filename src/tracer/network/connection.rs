@@ -52,6 +52,8 @@ pub(super) struct Side {
     pub(super) in_flight: usize,
     /// Segments that have arrived but have not been written to the program's socket.
     pub(super) arrived: VecDeque<Segment>,
+    /// The time at which the keepalive timer expires, and the number of probes sent so far.
+    pub(super) next_probe: Option<(Time, u32)>,
 }
 
 /// How a side of a connection has ended.
@@ -77,6 +79,7 @@ impl Side {
             stream: Stream::default(),
             in_flight: 0,
             arrived: VecDeque::new(),
+            next_probe: None,
         }
     }
 }
@@ -310,7 +313,7 @@ impl Network {
         {
             let (node, socket, end) = (side.node, side.socket, side.end);
             let delivered = match (&mut segment, socket) {
-                (Segment::Established, None) if end.is_none() => self.enqueue_for_accept(id),
+                (Segment::Established, None) if end.is_none() => self.enqueue_for_accept(id, now),
                 (Segment::Fin, None) if end == Some(End::Finished) => Ok(()),
                 (Segment::Established, _) | (_, None) => Err(Errno::CONNRESET),
                 (Segment::Fin, Some(socket)) => {

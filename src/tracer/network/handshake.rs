@@ -258,7 +258,7 @@ impl Network {
     }
 
     /// Creates the server's socket for an established connection, and adds it to the accept queue.
-    pub(super) fn enqueue_for_accept(&mut self, connection: ConnectionId) -> Result<(), Errno> {
+    pub(super) fn enqueue_for_accept(&mut self, connection: ConnectionId, now: Time) -> Result<(), Errno> {
         let listener = self.listener_for(connection).ok_or(Errno::CONNREFUSED)?;
         let Socket { node, family, ref options, ref name, requested, .. } = self.sockets[&listener];
         let endpoint = local_socket(SocketType::STREAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK)?;
@@ -275,6 +275,7 @@ impl Network {
         self.hold_port(id, local.port());
         self.sockets[&id].size_buffers(None);
         self.side_mut(connection, SERVER).socket = Some(id);
+        self.start_keepalive(connection, SERVER, now);
         self.unaccepted.insert(id, self.connections[&connection].sides[CLIENT].address);
         if let SocketState::Listening { queue, .. } = &mut self.socket_mut(listener).state {
             queue.push_back(id);

@@ -143,7 +143,7 @@ fn timeval(value: &[u8]) -> Option<(i64, i64)> {
 }
 
 /// When a connection sends keepalive probes.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Keepalive {
     /// The silence before the first probe.
     pub(super) idle: Duration,
@@ -238,14 +238,27 @@ impl Options {
 
     /// Returns the keepalive settings of a TCP socket, if `SO_KEEPALIVE` is on.
     pub(super) fn keepalive(&self) -> Option<Keepalive> {
+        if !self.is_on((SOL_SOCKET, libc::SO_KEEPALIVE)) {
+            return None;
+        }
         let value = |name| Some(u32::from_ne_bytes(*self.get((IPPROTO_TCP, name), false).ok()?.first_chunk()?));
         let seconds = |name| value(name).map(|seconds| Duration::from_secs(seconds.into()));
         let (idle, interval) = (seconds(libc::TCP_KEEPIDLE)?, seconds(libc::TCP_KEEPINTVL)?);
-        self.is_on((SOL_SOCKET, libc::SO_KEEPALIVE)).then_some(Keepalive {
-            idle,
-            interval,
-            probes: value(libc::TCP_KEEPCNT)?,
-        })
+        // As in Linux, `TCP_USER_TIMEOUT` overrides `TCP_KEEPCNT`.
+        let probes = match self.user_timeout() {
+            Some(timeout) => {
+                let probes = timeout.saturating_sub(idle).as_millis().div_ceil(interval.as_millis());
+                u32::try_from(probes.max(1)).expect("the timeout is an `int` of milliseconds")
+            }
+            None => value(libc::TCP_KEEPCNT)?,
+        };
+        Some(Keepalive { idle, interval, probes })
+    }
+
+    /// Returns how long data may stay unacknowledged, if `TCP_USER_TIMEOUT` is set.
+    pub(super) fn user_timeout(&self) -> Option<Duration> {
+        let millis = self.number((IPPROTO_TCP, libc::TCP_USER_TIMEOUT)).filter(|millis| *millis > 0)?;
+        Some(Duration::from_millis(millis as u64))
     }
 
     /// Returns whether closing the socket resets its connection, because `SO_LINGER` is on with a time of zero.

@@ -177,6 +177,7 @@ impl Network {
         socket: &OwnedFd,
         option: OptionName,
         value: &[u8],
+        now: Time,
     ) -> Result<(), Errno> {
         let state = self.socket_mut(id);
         if !has_level(option.0, state.family, state.is_datagram) {
@@ -185,12 +186,18 @@ impl Network {
         if option == V6_ONLY && state.binding.is_some() {
             return Err(Errno::INVAL);
         }
+        let keepalive = state.options.keepalive();
         state.options.set(option, state.is_datagram, value)?;
         if matches!(option, SEND_BUFFER | RECEIVE_BUFFER) && matches!(state.state, SocketState::Established(..)) {
             state.size_buffers(Some(socket));
         }
         if QUEUE_REFUSALS.contains(&option) && !state.options.is_on(option) {
             state.discard_refusals(socket);
+        }
+        if let SocketState::Established(connection, side) = state.state
+            && state.options.keepalive() != keepalive
+        {
+            self.start_keepalive(connection, side, now);
         }
         Ok(())
     }

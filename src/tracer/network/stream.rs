@@ -62,6 +62,10 @@ pub(super) struct Stream {
     retries: Option<u32>,
     /// The arrival time of the latest segment. Later segments never arrive before it.
     last_arrival: Time,
+    /// The time of the first attempt to send the segment that is being retransmitted.
+    first_attempt: Time,
+    /// How long a segment may stay unacknowledged before the connection fails (`TCP_USER_TIMEOUT`).
+    pub(super) user_timeout: Option<Duration>,
 }
 
 impl Stream {
@@ -86,7 +90,7 @@ impl Stream {
     pub(super) fn lose_acknowledgment(&mut self, now: Time) -> Option<Time> {
         self.retries.is_none().then(|| {
             self.unacknowledged.push_front(None);
-            self.retries = Some(0);
+            (self.retries, self.first_attempt) = (Some(0), now);
             now + MIN_RTO
         })
     }
@@ -104,6 +108,14 @@ impl Stream {
     fn transmit(&mut self, now: Time, cross: &mut dyn FnMut() -> Delivery) -> Vec<StreamEvent> {
         let mut steps = Vec::new();
         while let Some(segment) = self.unacknowledged.front_mut() {
+            if self.retries.is_none() {
+                self.first_attempt = now;
+            }
+            let deadline = self.user_timeout.map(|timeout| self.first_attempt + timeout);
+            if deadline.is_some_and(|deadline| deadline <= now) {
+                steps.push(StreamEvent::GiveUp);
+                return steps;
+            }
             let is_delivered = match cross() {
                 Delivery::Lost => {
                     steps.push(StreamEvent::Lost(segment.as_ref().map_or(0, Segment::length)));
@@ -120,10 +132,11 @@ impl Stream {
             if !is_delivered {
                 let retries = self.retries.map_or(0, |retries| retries + 1);
                 self.retries = Some(retries);
-                steps.push(if retries > MAX_RETRIES {
-                    StreamEvent::GiveUp
-                } else {
-                    StreamEvent::Retry(now + (MIN_RTO * (1 << retries)).min(MAX_RTO))
+                let next = now + (MIN_RTO * (1 << retries.min(MAX_RETRIES))).min(MAX_RTO);
+                steps.push(match deadline {
+                    Some(deadline) => StreamEvent::Retry(next.min(deadline)),
+                    None if retries > MAX_RETRIES => StreamEvent::GiveUp,
+                    None => StreamEvent::Retry(next),
                 });
                 return steps;
             }
@@ -187,16 +200,17 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_times_out_after_about_fifteen_minutes() {
-        let mut stream = Stream::default();
-        let mut steps = stream.send(bytes("a"), at(0), &mut || Delivery::Lost);
-        let mut now = at(0);
-        while let [StreamEvent::Lost(1), StreamEvent::Retry(next)] = steps[..] {
-            now = next;
-            steps = stream.retry(now, &mut || Delivery::Lost);
+    fn a_connection_times_out_after_about_fifteen_minutes_or_after_its_user_timeout() {
+        for (seconds, expected) in [(None, 924), (Some(2), 2), (Some(10_000), 10_000)] {
+            let mut stream = Stream { user_timeout: seconds.map(Duration::from_secs), ..Stream::default() };
+            let mut now = at(5_000);
+            let mut steps = stream.send(bytes("a"), now, &mut || Delivery::Lost);
+            while let [StreamEvent::Lost(1), StreamEvent::Retry(next)] = steps[..] {
+                now = next;
+                steps = stream.retry(now, &mut || Delivery::Lost);
+            }
+            assert_eq!((steps.last(), now.since(at(5_000)).as_secs()), (Some(&StreamEvent::GiveUp), expected));
         }
-        assert_eq!(steps, [StreamEvent::Lost(1), StreamEvent::GiveUp]);
-        assert_eq!(now.since(Time::ZERO).as_secs(), 924);
     }
 
     proptest! {

@@ -23,7 +23,7 @@ pub(super) struct Disk {
     has_room: bool,
     /// Whether the node's program has been given an error because of a fault.
     pub(super) has_failed: bool,
-    /// The number of calls that faults have failed, shortened or blocked.
+    /// The number of calls that faults have failed, shortened or blocked, or that have found no free space.
     pub(super) fault_count: u64,
     /// The threads that wait for the end of [`DiskFault::Stall`].
     pub(super) stalled: Vec<ThreadId>,

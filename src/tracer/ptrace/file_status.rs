@@ -149,7 +149,7 @@ impl Tracer {
     }
 
     /// Replaces the type and the sizes in a `struct statfs`, unless the file system has no size, like `/proc`.
-    fn correct_volume(&self, thread: ThreadId, buffer: u64, kind: Option<u64>) -> io::Result<()> {
+    fn correct_volume(&mut self, thread: ThreadId, buffer: u64, kind: Option<u64>) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
         let memory = &self.processes[process].memory;
         let (block_bytes, blocks) = (memory.read_u64(buffer + 8)?.max(1), memory.read_u64(buffer + 16)?);
@@ -157,7 +157,11 @@ impl Tracer {
             return Ok(());
         }
         kind.map_or(Ok(()), |kind| memory.write(buffer, &kind.to_ne_bytes()))?;
-        let free = if self.nodes[node].disk.fault == Some(DiskFault::Full) { 0 } else { FREE_BYTES / block_bytes };
+        let disk = &mut self.nodes[node].disk;
+        let is_full = disk.fault == Some(DiskFault::Full);
+        // A program may refuse to write once it has seen this, and then no other call meets the fault.
+        disk.fault_count += u64::from(is_full);
+        let free = if is_full { 0 } else { FREE_BYTES / block_bytes };
         // The fields from `f_blocks` to `f_fsid`.
         let fields = [VOLUME_BYTES / block_bytes, free, free, INODES, INODES / 2, 0];
         memory.write(buffer + 16, fields.map(u64::to_ne_bytes).as_flattened())

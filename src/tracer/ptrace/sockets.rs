@@ -142,7 +142,7 @@ impl Tracer {
                 let length = usize::try_from(length as i32).map_err(|_| Errno::INVAL)?;
                 let mut bytes = vec![0; length.min(MAX_OPTION_BYTES)];
                 memory.read_into(value, &mut bytes).map_err(fault)?;
-                self.network.set_option(id, socket, option, &bytes)?;
+                self.network.set_option(id, socket, option, &bytes, self.now)?;
             }
             _ => {
                 let capacity = memory.read_u32(length).map_err(fault)? as usize;
