@@ -274,7 +274,8 @@ impl Tracer {
         self.switches.on_spin(self.threads[thread].node, self.now);
         self.pass_time(thread, 1)?;
         self.make_ready(thread, Resume::Continue);
-        Ok(())
+        // The thread may be waiting for one that is due now. A caller with frequent events would never wake that one.
+        self.wake_due()
     }
 
     /// Counts a ptrace stop, and returns whether time was advanced. Time advances if a node stops very often at one

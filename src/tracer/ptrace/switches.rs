@@ -30,7 +30,7 @@ const MAX_BREAKPOINTS: usize = 16;
 /// A thread takes fewer than 2^8 steps through known points. Each breakpoint's bound is a random power of two, so that
 /// small step counts are as likely as large ones.
 const MAX_STEP_BITS: u32 = 8;
-/// The number of single steps that a run may take at once. That many steps take about 0.1 s of real time.
+/// The budget for single steps at the start of a run. That many steps take about 0.1 s of real time.
 const INITIAL_STEPS: i64 = 6_000;
 /// Each breakpoint that is set allows this many more steps, so that steps remain a small share of a long run.
 const STEPS_PER_BREAKPOINT: i64 = 2;
@@ -41,17 +41,20 @@ const STEP_INTO_ONE_IN: u32 = 8;
 const MAX_SUSPENSION_NS: u64 = 20_000_000;
 /// The bound of each suspension is the maximum, halved up to this many times.
 const MAX_HALVINGS: u32 = 3;
-/// The total time for which a node's threads may be suspended at once, so that even a short test finds races.
+/// The budget for the suspensions of a node's threads at the start, so that even a short test finds races.
 const INITIAL_SUSPENSION: Duration = Duration::from_secs(1);
 /// Beyond that, a node's threads are suspended for at most one part in this many of the time, so that it keeps up.
 const SUSPENSION_ONE_IN: u32 = 8;
 /// Preemption ends once threads have spun this often while another thread was suspended, perhaps with a spin lock. It
 /// takes 100 ms of CPU time to recognize each spin.
 const MAX_SPINS: u32 = 10;
-/// The maximum time for which a thread loses its CPU to the thread that it has woken, in nanoseconds.
-const MAX_WAKE_DELAY_NS: u64 = 300_000;
-/// One node at a time is busy in that way, for this long.
+/// How long one node stays busy. Only the threads of the busy node lose their CPU in system calls.
 const BUSY_PERIOD: Duration = Duration::from_millis(100);
+/// How long a thread loses its CPU to the thread that it has woken. The minimum lets the woken thread get to work.
+const WAKE_DELAYS: RangeInclusive<Duration> = Duration::from_micros(100)..=Duration::from_micros(300);
+/// The delay of the first write to stdout in a busy period. Meanwhile other threads get ready to write too, which takes
+/// 5 ms in Python and two [extended sleeps](EXTENDED_SLEEP) in Go.
+const FIRST_WRITE_DELAYS: RangeInclusive<Duration> = Duration::from_millis(6)..=Duration::from_millis(10);
 /// The lengths of the sleeps with which a thread polls its process. With several CPUs, Go's monitor thread sleeps for
 /// 20 µs dozens of times after each message, which would be four fifths of all system calls.
 const POLLING_SLEEPS: RangeInclusive<Duration> = Duration::from_micros(10)..=Duration::from_micros(50);
@@ -66,9 +69,19 @@ pub(super) struct Switches {
     steps_left: i64,
     /// See [`MAX_SPINS`].
     spins: u32,
+    busy: BusyPeriod,
     nodes: Vec<NodeSwitches>,
     rng: ChaCha8Rng,
     files: FileCache<FilePoints>,
+}
+
+/// See [`BUSY_PERIOD`].
+#[derive(Default)]
+struct BusyPeriod {
+    node: usize,
+    until: Time,
+    /// Whether the node has written to stdout during the period.
+    has_written: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -93,7 +106,15 @@ impl NodeSwitches {
 impl Switches {
     pub(super) fn new(seed: u64, nodes: usize) -> Self {
         let (nodes, rng) = (vec![NodeSwitches::default(); nodes], stream(seed, Purpose::Switches, 0));
-        Self { cpus: 1, steps_left: INITIAL_STEPS, spins: 0, nodes, rng, files: FileCache::new() }
+        Self {
+            cpus: 1,
+            steps_left: INITIAL_STEPS,
+            spins: 0,
+            busy: BusyPeriod::default(),
+            nodes,
+            rng,
+            files: FileCache::new(),
+        }
     }
 
     /// Returns whether another thread of a node may be suspended. One CPU stays free, or no thread could overtake the
@@ -113,13 +134,22 @@ impl Switches {
     /// Samples the delay of a call that wakes a thread or the reader of stdout. On a busy machine, the woken thread
     /// often takes the waker's CPU. Returns `None` for other calls, with one CPU, and if another node is the busy one.
     pub(super) fn sample_wake_delay(&mut self, node: usize, call: &Call, now: Time) -> Option<Duration> {
-        let wakes = match call.number {
-            libc::SYS_futex => call.arguments[1] as i32 & libc::FUTEX_CMD_MASK == libc::FUTEX_WAKE,
-            number => WRITES.contains(&number) && call.arguments[0] == 1,
-        };
-        let period = now.since(Time::ZERO).as_nanos() / BUSY_PERIOD.as_nanos();
-        let is_busy = period % self.nodes.len() as u128 == node as u128;
-        (self.cpus > 1 && wakes && is_busy).then(|| Duration::from_nanos(self.rng.random_range(0..MAX_WAKE_DELAY_NS)))
+        let writes = WRITES.contains(&call.number) && call.arguments[0] == 1;
+        let operation = call.arguments[1] as i32 & libc::FUTEX_CMD_MASK;
+        let wakes = writes || call.number == libc::SYS_futex && operation == libc::FUTEX_WAKE;
+        (self.cpus > 1 && wakes).then(|| self.sample_busy_delay(node, writes, now))?
+    }
+
+    fn sample_busy_delay(&mut self, node: usize, writes: bool, now: Time) -> Option<Duration> {
+        if now >= self.busy.until {
+            let node = self.rng.random_range(0..self.nodes.len());
+            self.busy = BusyPeriod { node, until: now + BUSY_PERIOD, has_written: false };
+        }
+        if self.busy.node != node {
+            return None;
+        }
+        let is_first_write = writes && !std::mem::replace(&mut self.busy.has_written, true);
+        Some(self.rng.random_range(if is_first_write { FIRST_WRITE_DELAYS } else { WAKE_DELAYS }))
     }
 }
 
@@ -145,7 +175,7 @@ impl Tracer {
         *points = Points::new(file.unwrap_or_default(), entry);
     }
 
-    /// Returns the time on the node's clock until which a thread sleeps that has asked to sleep until `due`.
+    /// Returns when a thread's sleep ends, given the requested end `due`. Both times are on the node's clock.
     pub(super) fn extend_polling_sleep(&mut self, thread: ThreadId, call: &Call, due: Time) -> Time {
         let node = self.threads[thread].node;
         // With a second argument, an interrupted sleep would report more remaining time than it was asked to take.
@@ -313,5 +343,44 @@ impl Tracer {
         let (waiting, on_timeout) = (Waiting::Time, OnTimeout::Run);
         self.park(thread, Parked { call: *at, waiting, due: Some(due), on_timeout, mask: None });
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_node_at_a_time_is_busy_and_only_its_first_write_takes_long() {
+        let (mut switches, mut were_busy) = (Switches::new(1, 3), [false; 3]);
+        for period in 0..100 {
+            let now = Time::ZERO + BUSY_PERIOD * period;
+            let mut delays = |writes| [0, 1, 2].map(|node| switches.sample_busy_delay(node, writes, now));
+            let [wake, first, second] = [false, true, true].map(&mut delays);
+            let busy = wake.iter().position(Option::is_some).expect("a node is busy");
+            were_busy[busy] = true;
+            for (delays, range) in [(wake, WAKE_DELAYS), (first, FIRST_WRITE_DELAYS), (second, WAKE_DELAYS)] {
+                assert!(delays.iter().flatten().count() == 1 && delays[busy].is_some_and(|it| range.contains(&it)));
+            }
+        }
+        assert_eq!(were_busy, [true; 3]);
+    }
+
+    #[test]
+    fn suspensions_leave_a_cpu_free_and_end_with_the_budget_or_after_many_spins() {
+        let (mut switches, now) = (Switches { cpus: 2, ..Switches::new(1, 1) }, Time::from_millis(8_000));
+        let end = now + Duration::from_millis(1);
+        switches.nodes[0].ends.push(end);
+        assert_eq!([now, end].map(|time| switches.may_suspend(0, time)), [false, true]);
+
+        switches.nodes[0].suspended = INITIAL_SUSPENSION + now.since(Time::ZERO) / SUSPENSION_ONE_IN;
+        assert_eq!([now, end].map(|time| switches.may_suspend(0, time)), [false, true]);
+
+        for _ in 0..MAX_SPINS {
+            assert!(switches.may_suspend(0, end));
+            switches.nodes[0].ends.push(end);
+            switches.on_spin(0, now);
+        }
+        assert!(!switches.may_suspend(0, end));
     }
 }

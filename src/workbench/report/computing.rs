@@ -5,6 +5,7 @@
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::judge::Judgement;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
+use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
 
 use super::challenges::Challenge;
@@ -18,15 +19,26 @@ const MIN_BACKLOG: Duration = Duration::from_millis(100);
 pub fn warning(config: &TestConfig, outcome: &Outcome, judgement: &Judgement, remedy: &str) -> Option<String> {
     // Other tests have no limits on latency, and cannot run in real time.
     let (node, backlog) = outcome.longest_backlog.filter(|_| config.guarantees().speaks_maelstrom)?;
+    // The CPU time includes the spinning of threads that waited for a preempted thread, which no real run would have.
+    if config.processors > 1 && !outcome.extended.is_exact {
+        return None;
+    }
     let metrics = judgement.assessment().filter(|_| Challenge::measures(config)).map(|it| Metrics::of(&it.results));
     (backlog >= tolerated_backlog(metrics)).then(|| {
         format!(
             "Computing takes no virtual time, so the latencies of this test are in doubt: {} used so much CPU time \
-             that it would fall about {:.1} s behind on this machine. To check in real time, {remedy}.",
+             that it would fall about {:.1} s behind on this machine. To check in real time, {remedy}{}.",
             config.hosts()[node],
             backlog.as_secs_f64(),
+            if has_virtual_options(config) { ", and leave out the options that need virtual time" } else { "" },
         )
     })
+}
+
+/// Returns whether a test has options that are refused in real time.
+fn has_virtual_options(config: &TestConfig) -> bool {
+    let jitter = if config.jitter == config.default_jitter() { Jitter::None } else { config.jitter };
+    !TestConfig { virtual_time: false, jitter, ..config.clone() }.problems().is_empty()
 }
 
 /// Returns the backlog from which a limit is in doubt. `metrics` are given if the challenges' limits apply.
@@ -42,6 +54,14 @@ fn tolerated_backlog(metrics: Option<Metrics>) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn options_that_real_time_refuses_are_recognized() {
+        let plain = TestConfig { virtual_time: true, ..TestConfig::default() };
+        assert!(!has_virtual_options(&plain));
+        assert!(has_virtual_options(&TestConfig { processors: 2, ..plain.clone() }));
+        assert!(has_virtual_options(&TestConfig { jitter: Jitter::Busy, ..plain }));
+    }
 
     #[test]
     fn the_tolerated_backlog_is_the_smallest_margin_of_a_challenge_that_is_met() {

@@ -11,7 +11,7 @@ use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
 use gossip_gloomers_simulator::cluster::{Halt, Threads};
 use gossip_gloomers_simulator::judge::{Judgement, judge};
 use gossip_gloomers_simulator::runner::options::with_store;
-use gossip_gloomers_simulator::runner::{HostResources, TestConfig, TestError, Unwatched, execute};
+use gossip_gloomers_simulator::runner::{HostResources, Remark, TestConfig, TestError, Unwatched, execute};
 
 use super::programs::{Program, Programs};
 use crate::cli::options::TestOptions;
@@ -58,8 +58,8 @@ pub(super) struct ChallengeRun {
     pub(super) result: Result<ChallengeResult, NotRun>,
     /// The output that `gloomers test` would have printed.
     printed: String,
-    /// Whether a node had several threads in virtual time.
-    has_threads: bool,
+    /// Whether a node had several threads in virtual time, and whether they were preempted.
+    threads: Threads,
 }
 
 /// The reason why a challenge has no result.
@@ -138,8 +138,9 @@ impl ChallengeRunner {
     ) -> io::Result<ChallengeRun> {
         let first = self.run_test(challenge, programs, 1, output)?;
         let processors = self.processors.unwrap_or(PROCESSORS);
+        let can_preempt = first.threads != Threads::Single && processors > 1;
         let result = match &first.result {
-            Ok(result) if first.has_threads && processors > 1 && first.challenge.is_met(result) => result.clone(),
+            Ok(result) if can_preempt && first.challenge.is_met(result) => result.clone(),
             Ok(_) | Err(_) => return Ok(first),
         };
         let second = self.run_test(challenge, programs, processors, output)?;
@@ -147,7 +148,12 @@ impl ChallengeRunner {
             Err(NotRun::NoProgram | NotRun::Interrupted) => return Ok(second),
             Err(NotRun::Failed(why)) => why.clone(),
             Ok(ChallengeResult { verdict: Verdict::True, shortcoming, .. }) => match shortcoming {
-                None | Some(Shortcoming::TooFewOperations) => return Ok(first),
+                None | Some(Shortcoming::TooFewOperations) => {
+                    if second.threads == Threads::NotPreempted {
+                        warn(format_args!("Challenge {}: {}.", challenge.name, Remark::NoPreemptionPoint));
+                    }
+                    return Ok(first);
+                }
                 Some(Shortcoming::Caveat(caveat)) => caveat.why.clone(),
                 Some(other) => other.text().to_owned(),
             },
@@ -175,7 +181,7 @@ impl ChallengeRunner {
             command,
             result: Err(NotRun::NoProgram),
             printed: String::new(),
-            has_threads: false,
+            threads: Threads::Single,
         };
         if matches!(program, Some(None)) {
             return Ok(attempt);
@@ -260,11 +266,14 @@ fn run_as_test(
         Err(failure) => return Ok(Err(NotRun::Failed(failure.to_string()))),
     };
     let shortcoming = Shortcoming::of(&outcome.history, outcome.extended.convergence.as_ref());
-    attempt.has_threads = outcome.threads != Threads::Single;
+    attempt.threads = outcome.threads;
     let missing_before = store.write_errors().len();
     let test = phases::record(&options.config, outcome, &mut store);
     let judgement = phases::judge(&test, &options.report);
-    if let Some(warning) = computing::warning(test.config, &test.outcome, &judgement, "add --real") {
+    // No limits count in the test with preemption.
+    if test.config.processors == 1
+        && let Some(warning) = computing::warning(test.config, &test.outcome, &judgement, "add --real")
+    {
         warn(format_args!("Challenge {}: {warning}", attempt.challenge.name));
     }
     let diagnosis = phases::diagnose(&test, &judgement, &mut store);
