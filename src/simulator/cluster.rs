@@ -185,10 +185,14 @@ pub trait Cluster {
     }
 
     /// Simulates a power failure on a node that was just killed. Returns a short phrase for each change that the
-    /// failure undid, such as `3 writes to wal/1.log`, and whether it lost a file in `/dev/shm` or left a connection
-    /// half open. The phrases contain file names that the node chose.
-    fn cut_power(&mut self, _node: usize) -> (Vec<String>, bool) {
-        (Vec::new(), false)
+    /// failure undid, such as `3 writes to wal/1.log`. The phrases contain file names that the node chose.
+    fn cut_power(&mut self, _node: usize) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns whether a node's latest power failure lost a file in `/dev/shm` or left a connection half open.
+    fn has_lost_volatile_state(&self, _node: usize) -> bool {
+        false
     }
 
     /// Sets the number of CPUs that programs see and are scheduled on. Ignored in real time.

@@ -454,13 +454,15 @@ impl Cluster for TracedCluster {
         self.tracer.simulate_power_failures();
     }
 
-    fn cut_power(&mut self, node: usize) -> (Vec<String>, bool) {
-        self.tracer.cut_power(node).unwrap_or_else(|error| {
-            let name = &self.names[node];
-            self.power_error
-                .get_or_insert(format!("a power failure of {name} could not be simulated in full: {error}"));
-            (Vec::new(), true)
-        })
+    fn cut_power(&mut self, node: usize) -> Vec<String> {
+        let (changes, name) = (self.tracer.cut_power(node), &self.names[node]);
+        let describe = |error| format!("a power failure of {name} could not be simulated in full: {error}");
+        self.power_error = self.power_error.take().or_else(|| changes.as_ref().err().map(describe));
+        changes.unwrap_or_default()
+    }
+
+    fn has_lost_volatile_state(&self, node: usize) -> bool {
+        self.tracer.has_lost_volatile_state(node)
     }
 
     fn set_disk_fault(&mut self, node: usize, fault: Option<DiskFault>) {

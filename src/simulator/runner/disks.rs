@@ -132,7 +132,8 @@ impl Disks {
 
     /// Simulates a power failure on a node that was just killed, and keeps what it undid for the history.
     pub(super) fn cut_power(&mut self, testbed: &mut Testbed<'_>, node: usize) {
-        let (changes, has_other_effect) = testbed.router.cluster.cut_power(node);
+        let changes = testbed.router.cluster.cut_power(node);
+        let has_other_effect = testbed.router.cluster.has_lost_volatile_state(node);
         self.effective_power_failures += u64::from(has_other_effect || !changes.is_empty());
         if changes.is_empty() {
             return;

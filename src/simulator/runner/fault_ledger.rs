@@ -288,7 +288,7 @@ fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: Ending<'_>, has_kills: b
         Kind::Loss => ("it dropped no message", ""),
         Kind::Duplication => ("it duplicated no message", sockets),
         Kind::PowerLoss if !config.has_programs() => ("it applies only to programs, given with --bin or --server", ""),
-        Kind::PowerLoss if has_kills => ("no power failure undid a change or left a connection half open", ""),
+        Kind::PowerLoss if has_kills => ("no power failure undid a change", ""),
         Kind::PowerLoss => ("no node was killed", "; it turns each kill into a power failure"),
     };
     [reason, detail].concat()

@@ -23,6 +23,8 @@ pub(super) struct Disk {
     has_room: bool,
     /// Whether the node's program has been given an error because of a fault.
     pub(super) has_failed: bool,
+    /// Whether the latest power failure lost a file in `/dev/shm` or left a connection half open.
+    pub(super) has_lost_volatile_state: bool,
     /// The number of calls that faults have failed, shortened or blocked, or that have found no free space.
     pub(super) fault_count: u64,
     /// The threads that wait for the end of [`DiskFault::Stall`].
@@ -127,6 +129,7 @@ impl Disk {
             fault: None,
             has_room: false,
             has_failed: false,
+            has_lost_volatile_state: false,
             fault_count: 0,
             stalled: Vec::new(),
             syncing: Vec::new(),

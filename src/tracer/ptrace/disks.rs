@@ -54,26 +54,30 @@ impl Tracer {
     }
 
     /// Cuts the power of a node that has just been killed. Its shared memory is lost, and so are some of its unsynced
-    /// changes. The node is silent on the network until it is started again.
-    ///
-    /// Returns descriptions of the lost changes, and whether the failure has had another effect: it has lost a file in
-    /// `/dev/shm` or left a connection half open.
+    /// changes. Returns descriptions of those changes. The node is silent on the network until it is started again.
     ///
     /// # Errors
     ///
     /// Fails if the node's files cannot be written.
-    pub fn cut_power(&mut self, node: usize) -> io::Result<(Vec<String>, bool)> {
-        let has_other_effect = self.network.cut_power(node, self.now) | self.sandbox.clear_memory(node);
+    pub fn cut_power(&mut self, node: usize) -> io::Result<Vec<String>> {
+        self.nodes[node].disk.has_lost_volatile_state =
+            self.network.cut_power(node, self.now) | self.sandbox.clear_memory(node);
         self.nodes[node].ipc = None;
         let (disk, folder) = (&mut self.nodes[node].disk, self.sandbox.folder_of(node));
-        let Some(Cache { contents, names }) = &mut disk.cache else { return Ok((Vec::new(), has_other_effect)) };
+        let Some(Cache { contents, names }) = &mut disk.cache else { return Ok(Vec::new()) };
         let undone_names = names.lose(&self.sandbox, &folder, &mut disk.rng);
         let files =
             if contents.files().is_empty() { BTreeMap::new() } else { list_files(&self.sandbox.for_tracer(&folder)) };
         let undone = contents.lose(|id| files.get(&id).cloned(), &mut disk.rng)?;
         let name = names.unrecorded.take().map(|path| path.strip_prefix(&folder).unwrap_or(&path).to_owned());
         disk.unrecorded = disk.unrecorded.take().or(contents.unrecorded.take()).or(name);
-        Ok(([undone, undone_names].concat(), has_other_effect))
+        Ok([undone, undone_names].concat())
+    }
+
+    /// Returns whether a node's latest power failure lost a file in `/dev/shm` or left a connection half open.
+    #[must_use]
+    pub fn has_lost_volatile_state(&self, node: usize) -> bool {
+        self.nodes[node].disk.has_lost_volatile_state
     }
 
     /// Ends the calls on the disk of a node that is about to be killed. A sync that has not returned has no effect.

@@ -102,8 +102,8 @@ impl Cluster for Hosts {
         self.has_error[node]
     }
 
-    fn cut_power(&mut self, _: usize) -> (Vec<String>, bool) {
-        (self.undone.clone(), false)
+    fn cut_power(&mut self, _: usize) -> Vec<String> {
+        self.undone.clone()
     }
 }
 
