@@ -9,7 +9,7 @@ pub struct EffectiveFault {
     pub name: &'static str,
     /// The number of effects.
     pub count: u64,
-    /// What is counted, in the singular.
+    /// The unit of `count`, in the singular, such as "message".
     pub unit: &'static str,
 }
 

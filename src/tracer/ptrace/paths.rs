@@ -37,7 +37,7 @@ pub(super) struct Given {
 /// How a call uses one of its paths.
 #[derive(Clone, Copy)]
 struct Usage {
-    /// What the call changes, if anything.
+    /// The kind of change that the call makes to this path, if any.
     need: Option<Need>,
     /// Whether the call follows a symbolic link at the end of the path.
     follows: bool,

@@ -42,7 +42,7 @@ fn identity(found: &Metadata) -> Identity {
     (found.dev(), found.ino(), found.created().ok())
 }
 
-/// What a run has done to the host's files.
+/// The host's files that a run has borrowed, changed or linked.
 pub(super) struct HostFiles {
     /// The folder for borrowed files, and their number.
     borrowed: (PathBuf, usize),

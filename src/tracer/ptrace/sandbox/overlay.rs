@@ -20,7 +20,7 @@ use super::{Sandbox, exists};
 use crate::folders::{SYSTEM, TMP};
 use crate::ptrace::system::{HOST_TMP, Namespaces};
 
-/// What a call changes, besides the folder that contains its path.
+/// The kind of change that a call makes, in addition to changing the folder that contains its path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::ptrace) enum Need {
     /// The call only creates or removes the name.
