@@ -101,6 +101,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     // Check the final reads only if these checks passed: a failure of any of them would already explain missing reads.
     let has_final_reads = of_run.iter().all(|check| check.verdict == Verdict::True);
     checks.extend(of_run);
+    checks.extend(evidence::joined_messages(outcome, config));
     if has_final_reads {
         checks.extend(final_reads::check(&excused.history, config, &results));
     }

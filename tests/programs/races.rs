@@ -53,6 +53,14 @@ fn another_thread_may_run_after_a_write_to_stdout_unless_there_is_no_jitter() {
 }
 
 #[test]
+fn two_messages_on_one_line_fail_a_test_with_several_processors() {
+    let Some((_folder, node)) = program("unlocked_ids.c") else { return };
+    let run = |seed| run_without_search(&node, seed, &format!("{IDS} --processors 2"), &[Path::new("split")]);
+    let joined = (1..=10).map(run).find(|run| run.reports("printed extra text")).expect("some seed joins two messages");
+    assert!(joined.status == 1 && joined.reports("threads check: n0 wrote two messages"), "{}", joined.stdout);
+}
+
+#[test]
 fn a_pass_says_if_a_program_with_several_threads_was_not_preempted() {
     let Some(((_folder, threads), (_other, single))) = program("unlocked_ids.c").zip(program("node_echo.c")) else {
         return;

@@ -7,8 +7,8 @@ use gossip_gloomers_checker::edn::Value;
 pub(super) const NOT_COMPARED: &str = "not-compared";
 
 /// The checks of a run. Maelstrom's checks come first, in the order of its results map, followed by the
-/// [added checks](Self::ADDED), the assertions and three checks for stored histories. The rest are
-/// [strict](Self::is_strict).
+/// [added checks](Self::ADDED), the other checks that options turn on, and three checks for stored histories. The rest
+/// are [strict](Self::is_strict).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Check {
     /// Plots, which are always valid.
@@ -29,6 +29,8 @@ pub enum Check {
     Checker,
     /// [`Results::assertions`](super::Results::assertions)
     Assertions,
+    /// Whether the threads of a node kept their messages on separate lines, in a test with several processors.
+    Threads,
     /// Whether a stored history is free of `CheckReport::requested_violations`.
     Reads,
     /// Whether a stored history, or that of client programs, gave the checker anything to check.
@@ -73,6 +75,7 @@ impl Check {
             Self::Workload => "workload",
             Self::Checker => "checker",
             Self::Assertions => "assertions",
+            Self::Threads => "threads",
             Self::Reads => "reads",
             Self::Coverage => "coverage",
             Self::Run => "run",
@@ -91,22 +94,10 @@ impl Check {
 
     /// Returns whether the check affects the verdict only with `--strict`.
     pub const fn is_strict(self) -> bool {
-        use Check::{
-            Assertions, Availability, Checker, Coverage, Exceptions, Net, Perf, Reads, Run, Stats, Timeline, Workload,
-        };
-        !matches!(
+        use Check::{Completed, Converged, Evidence, FinalReads, Flood, Gloomers, Muted, Progress, Races, Unread};
+        matches!(
             self,
-            Perf | Timeline
-                | Exceptions
-                | Stats
-                | Availability
-                | Net
-                | Workload
-                | Checker
-                | Assertions
-                | Reads
-                | Coverage
-                | Run
+            Gloomers | Converged | Muted | Unread | Races | Completed | Evidence | Flood | Progress | FinalReads
         )
     }
 
@@ -132,7 +123,7 @@ impl Check {
         match self {
             Self::Assertions | Self::Completed => 0,
             Self::Muted => 1,
-            Self::Races => 2,
+            Self::Races | Self::Threads => 2,
             Self::Workload | Self::Checker => 3,
             Self::Flood | Self::Progress | Self::Run => 4,
             Self::Reads | Self::Gloomers => 5,
@@ -190,6 +181,7 @@ impl CheckOutcome {
             | Check::Workload
             | Check::Checker
             | Check::Assertions
+            | Check::Threads
             | Check::Reads
             | Check::Coverage
             | Check::Run

@@ -75,6 +75,15 @@ pub(super) fn missing_overlap(outcome: &Outcome, config: &TestConfig) -> Option<
     }))
 }
 
+/// Fails if a node with several threads wrote two messages on one line, in a test with several processors. Such a test
+/// looks for races, and it depends on chance whether the ignored message also causes an anomaly in the history.
+pub(super) fn joined_messages(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutcome> {
+    let looks_for_races = config.processors > 1 && outcome.threads != Threads::Single;
+    let joined = outcome.extended.trailing_text.iter().find(|text| looks_for_races && text.first.starts_with('{'))?;
+    let sentence = format!("{} wrote two messages on one line, so the second one was ignored", joined.node);
+    Some(CheckOutcome::of(Check::Threads, &[violation("joined-messages", sentence)], &["node-logs"]))
+}
+
 /// Returns a remark if a node had several threads, but the test could not have found a data race between them.
 pub(super) fn missing_preemption(outcome: &Outcome, config: &TestConfig) -> Option<Remark> {
     let remark = if config.processors == 1 { Remark::NotPreempted } else { Remark::NoPreemptionPoint };

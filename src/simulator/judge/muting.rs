@@ -74,6 +74,7 @@ impl<'a> Muting<'a> {
             | Check::Unread
             | Check::Races
             | Check::Run
+            | Check::Threads
             | Check::Completed => false,
         }
     }
