@@ -103,8 +103,19 @@ fn help(command: &str) -> String {
 #[test]
 fn the_documented_options_match_the_help_of_every_command() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/options.md");
-    let commands =
-        ["test", "explain", "debug", "check", "challenges", "swarm", "swarm merge", "node", "completions", "man"];
+    let commands = [
+        "test",
+        "explain",
+        "trace",
+        "debug",
+        "check",
+        "challenges",
+        "swarm",
+        "swarm merge",
+        "node",
+        "completions",
+        "man",
+    ];
     let sections = commands.map(|command| format!("\n## gloomers {command}\n\n```text\n{}```\n", help(command)));
     let expected = format!("# Options\n\nThis page shows the `--help` output of each command.\n{}", sections.concat());
     if std::env::var_os("GOLDEN").is_some_and(|value| value == "write") {

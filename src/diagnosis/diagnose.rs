@@ -5,9 +5,10 @@ use gossip_gloomers_simulator::judge::Judgement;
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig, client_failure, is_flood, is_requested};
 
-use crate::explain::{ClientPrograms, Evidence, RunInfo, silent_nodes};
+use crate::explain::{ClientPrograms, Evidence, ReportLine, RunInfo, silent_nodes};
 use crate::findings::Findings;
 use crate::locate::{self, Locations};
+use crate::trace::ShortTrace;
 
 /// A test that has run, with everything that it recorded.
 #[derive(Debug)]
@@ -51,6 +52,8 @@ pub struct Diagnosis {
     pub findings: Findings,
     /// The places in the program's source code that a replay found.
     pub locations: Locations,
+    /// The rows of the run's short trace. A run that passed or has many operations has none.
+    pub trace: Vec<ReportLine>,
 }
 
 /// Explains why a test did not pass. The diagnosis of a test that passed is empty.
@@ -70,10 +73,12 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
     if has_passed || test.was_stopped() {
         return Diagnosis { has_failed: judgement.verdict() == Verdict::False, findings, ..Diagnosis::default() };
     }
+    let trace = ShortTrace::of(&evidence, findings.explanations.first());
     let _activity = activity.then("replaying the test to find source lines");
-    let locations = Locations::find(config, &evidence, &findings.explanations, outcome.aborted_by.is_some());
+    let is_cut_short = outcome.aborted_by.is_some();
+    let locations = Locations::find(config, &evidence, &findings.explanations, &trace.messages(), is_cut_short);
     findings.add_locations(&evidence, &locations);
-    Diagnosis { has_failed: true, findings, locations }
+    Diagnosis { has_failed: true, trace: trace.lines(&evidence, &locations), findings, locations }
 }
 
 /// Extracts the part of the configuration that explanations need.

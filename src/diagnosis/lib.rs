@@ -22,6 +22,8 @@ pub mod explain;
 )]
 pub mod locate;
 
+pub mod trace;
+
 pub mod findings;
 
 pub mod diagnose;

@@ -29,7 +29,7 @@ use recorder::Recorder;
 use serde::{Deserialize, Serialize};
 use sources::Sources;
 
-use crate::explain::{Evidence, Explanation, Hint, Site, SiteEvent, Topic};
+use crate::explain::{Evidence, Explanation, Hint, Place, Site, SiteEvent, Topic};
 
 /// The name of the file in a run's folder that holds the [`Locations`].
 pub const FILE_NAME: &str = "source-lines.json";
@@ -48,13 +48,15 @@ pub struct Locations {
 }
 
 impl Locations {
-    /// Finds the source lines for the explanations of a test, which may have been cut short. If the test ran a program
-    /// in virtual time and there is anything to look for, this replays the test.
+    /// Finds the source lines for the explanations of a test, which may have been cut short, and for the messages
+    /// whose IDs are in `traced`. If the test ran a program in virtual time and there is anything to look for, this
+    /// replays the test.
     #[must_use]
     pub fn find(
         config: &TestConfig,
         evidence: &Evidence<'_>,
         explanations: &[Explanation],
+        traced: &[u64],
         is_cut_short: bool,
     ) -> Self {
         if !config.has_programs() {
@@ -66,7 +68,7 @@ impl Locations {
         failures.dedup();
         let mut sites: Vec<_> =
             failures.iter().filter_map(|(node, lines)| failure(node, lines, &mut sources)).collect();
-        let messages = sends::named(evidence, explanations);
+        let messages = sends::named(evidence, explanations, traced);
         let inspected = &explanations[..explanations.len().min(MAX_INSPECTED)];
         let suspicions: Vec<_> = inspected.iter().flat_map(|it| it.suspicions(evidence)).collect();
         let (crashes, mutes) = (evidence.journal.crashes(), evidence.journal.mutes());
@@ -139,6 +141,12 @@ impl Locations {
             }
             Err(error) => Self { missing: Some(format!("{FILE_NAME} cannot be read: {error}")), ..Self::default() },
         }
+    }
+
+    /// Returns the place at which a message was sent, if it is known.
+    pub fn origin_of(&self, id: u64) -> Option<&Place> {
+        let is_send = |site: &&Site| matches!(site.event, SiteEvent::Sent { message, .. } if message == id);
+        self.sites.iter().find(is_send)?.places.first()
     }
 
     /// Returns whether there is nothing to store.

@@ -17,6 +17,7 @@ mod stored_run;
 mod supervisor;
 mod swarm;
 mod test;
+mod trace;
 
 use std::ffi::OsString;
 use std::fmt::Display;
@@ -79,6 +80,7 @@ enum ReportingCommand {
     #[command(alias = "analyze")]
     Check(Box<check::CheckArguments>),
     Explain(explain::ExplainArguments),
+    Trace(trace::TraceArguments),
     Debug(debug::DebugArguments),
     Challenges(Box<challenges::ChallengesArguments>),
     Swarm(Box<swarm::SwarmArguments>),
@@ -97,7 +99,12 @@ impl ReportingCommand {
             Self::Check(arguments) => Some(&mut arguments.config),
             Self::Challenges(arguments) => Some(&mut arguments.config),
             Self::Swarm(arguments) => Some(&mut arguments.config),
-            Self::Explain(_) | Self::Debug(_) | Self::Completions(_) | Self::Man(_) | Self::Serve(_) => None,
+            Self::Explain(_)
+            | Self::Trace(_)
+            | Self::Debug(_)
+            | Self::Completions(_)
+            | Self::Man(_)
+            | Self::Serve(_) => None,
         }
     }
 
@@ -106,6 +113,7 @@ impl ReportingCommand {
             Self::Test(arguments) => Some(&arguments.common),
             Self::Check(arguments) => Some(&arguments.common),
             Self::Explain(arguments) => Some(&arguments.common),
+            Self::Trace(arguments) => Some(&arguments.common),
             Self::Debug(arguments) => Some(&arguments.common),
             Self::Challenges(arguments) => Some(&arguments.common),
             Self::Swarm(arguments) => Some(&arguments.common),
@@ -164,9 +172,9 @@ pub fn main() -> ExitCode {
             ExitCode::from(BAD_ARGUMENTS)
         }
         Ok(Command::Reporting(command)) => {
-            // `explain` can be rerun at any time, so its remaining output may be discarded if the reader closes the
-            // pipe, as `head` does.
-            let survives_closed_pipe = !matches!(command, ReportingCommand::Explain(_));
+            // `explain` and `trace` can be rerun at any time, so their remaining output may be discarded if the reader
+            // closes the pipe, as `head` does.
+            let survives_closed_pipe = !matches!(command, ReportingCommand::Explain(_) | ReportingCommand::Trace(_));
             with_report_output(survives_closed_pipe, |output| run_supervised(command, output))
         }
         Err(rejection) => with_report_output(false, |output| reject(&rejection, output)),
@@ -248,6 +256,7 @@ fn run(command: ReportingCommand, output: &mut Output<'_>) -> io::Result<u8> {
         ReportingCommand::Test(arguments) => test::test(&arguments, output),
         ReportingCommand::Check(arguments) => check::check(&arguments, output),
         ReportingCommand::Explain(arguments) => explain::explain(&arguments, output),
+        ReportingCommand::Trace(arguments) => trace::trace(&arguments, output),
         ReportingCommand::Debug(arguments) => debug::debug(&arguments, output),
         ReportingCommand::Challenges(arguments) => challenges::challenges(&arguments, output),
         ReportingCommand::Swarm(arguments) => swarm::swarm(&arguments, output),

@@ -2,8 +2,20 @@
 
 use super::{mentions, without_files};
 
-const COMMANDS: [&str; 11] =
-    ["", "test", "check", "explain", "debug", "challenges", "swarm", "swarm merge", "node", "completions", "man"];
+const COMMANDS: [&str; 12] = [
+    "",
+    "test",
+    "check",
+    "explain",
+    "trace",
+    "debug",
+    "challenges",
+    "swarm",
+    "swarm merge",
+    "node",
+    "completions",
+    "man",
+];
 
 fn help(line: &str) -> String {
     let (status, text) = without_files(line);

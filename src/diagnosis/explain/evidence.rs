@@ -41,7 +41,7 @@ pub struct Evidence<'a> {
 }
 
 /// An invocation and its completion, if any.
-pub(super) type OpPair<'a> = (&'a Op, Option<&'a Op>);
+pub(crate) type OpPair<'a> = (&'a Op, Option<&'a Op>);
 
 /// Returns the interval from an operation's invocation to its completion, in microseconds.
 pub(super) fn span((begin, end): OpPair<'_>) -> RangeInclusive<i64> {
@@ -50,9 +50,9 @@ pub(super) fn span((begin, end): OpPair<'_>) -> RangeInclusive<i64> {
 
 /// The requests and replies of one operation.
 #[derive(Debug, Default)]
-pub(super) struct Exchange<'a> {
-    pub(super) requests: Vec<&'a MessageRecord>,
-    pub(super) replies: Vec<&'a MessageRecord>,
+pub(crate) struct Exchange<'a> {
+    pub(crate) requests: Vec<&'a MessageRecord>,
+    pub(crate) replies: Vec<&'a MessageRecord>,
 }
 
 /// For each client, the nodes that it sent anything to, with the times in microseconds, in the order of time.
@@ -90,7 +90,7 @@ impl<'a> Evidence<'a> {
         Self { setting, history, journal, faults, by_thread, between_servers, invocations, contacts, paths, latest }
     }
 
-    pub(super) fn faults(&self) -> &Faults {
+    pub(crate) fn faults(&self) -> &Faults {
         self.faults.get_or_init(|| Faults::of(self.history))
     }
 
@@ -127,13 +127,13 @@ impl<'a> Evidence<'a> {
     }
 
     /// Returns the name of the client program that performed an operation, if the test had client programs.
-    pub(super) fn client_of(&self, op: &Op) -> Option<&'a String> {
+    pub(crate) fn client_of(&self, op: &Op) -> Option<&'a String> {
         self.setting.client_programs.as_ref()?.hosts.get(self.thread(op)?)
     }
 
     /// Returns the node that a client operation is sent to. If a client program used no node or several, returns the
     /// client's own name.
-    pub(super) fn node_of(&self, op: &Op) -> &'a str {
+    pub(crate) fn node_of(&self, op: &Op) -> &'a str {
         if let Some(client) = self.client_of(op) {
             let contacts = self.contacts.get_or_init(|| Contacts::of(self));
             let node = self.pair(op.index).and_then(|operation| contacts.only_node(client, operation));
@@ -177,7 +177,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// Returns the operation whose invocation or completion has this index.
-    pub(super) fn pair(&self, index: u64) -> Option<OpPair<'a>> {
+    pub(crate) fn pair(&self, index: u64) -> Option<OpPair<'a>> {
         let completion = |position| self.history.partner(position).map(|end| &self.history.ops()[end]);
         let invocations = self.invocations.get_or_init(|| {
             let mut invocations = HashMap::new();
@@ -204,7 +204,7 @@ impl<'a> Evidence<'a> {
 
     /// Returns the messages between a client and its node from an operation's invocation to its completion. This
     /// excludes the messages of the thread's next operation, which may be invoked at the same instant.
-    pub(super) fn exchange(&self, invocation: &Op, completion: Option<&Op>) -> Exchange<'a> {
+    pub(crate) fn exchange(&self, invocation: &Op, completion: Option<&Op>) -> Exchange<'a> {
         let Some(messages) = self.thread(invocation).and_then(|thread| self.by_thread().get(thread)) else {
             return Exchange::default();
         };
@@ -257,12 +257,12 @@ impl<'a> Evidence<'a> {
         self.setting.hosts().iter().position(|host| host == name)
     }
 
-    pub(super) fn is_client(&self, name: &str) -> bool {
+    pub(crate) fn is_client(&self, name: &str) -> bool {
         client_id(name).is_some() && !self.is_node(name)
     }
 
     /// Returns whether both the sender and the receiver are nodes or services.
-    pub(super) fn is_between_servers(&self, record: &MessageRecord) -> bool {
+    pub(crate) fn is_between_servers(&self, record: &MessageRecord) -> bool {
         !self.is_client(&record.src) && !self.is_client(&record.dest)
     }
 

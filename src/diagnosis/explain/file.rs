@@ -85,17 +85,20 @@ struct StoredStderr {
     node: String,
     text: String,
     after_ns: Vec<u64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    printed_before: Vec<u32>,
     left: usize,
     traces: Vec<(u64, Vec<String>)>,
 }
 
 impl StoredStderr {
-    fn of((node, Stderr { text, times, left, traces }): &(Rc<str>, Stderr)) -> Self {
+    fn of((node, Stderr { text, times, printed_before, left, traces }): &(Rc<str>, Stderr)) -> Self {
         let before = std::iter::once(&Time::ZERO).chain(times);
         Self {
             node: node.to_string(),
             text: text.clone(),
             after_ns: times.iter().zip(before).map(|(at, before)| at.as_nanos() - before.as_nanos()).collect(),
+            printed_before: printed_before.clone(),
             left: *left,
             traces: traces.iter().map(|(at, lines)| (at.as_nanos(), lines.clone())).collect(),
         }
@@ -108,7 +111,8 @@ impl StoredStderr {
             Time::from_nanos(now)
         });
         let traces = self.traces.into_iter().map(|(at, lines)| (Time::from_nanos(at), lines));
-        let stderr = Stderr { text: self.text, times: times.collect(), left: self.left, traces: traces.collect() };
+        let Self { text, printed_before, left, .. } = self;
+        let stderr = Stderr { text, times: times.collect(), printed_before, left, traces: traces.collect() };
         (self.node.into(), stderr)
     }
 }
@@ -363,7 +367,8 @@ mod tests {
         let crash = CrashRecord { at: Time::from_millis(8), node: "n1".into(), status, stderr_excerpt: wrote };
         let times = vec![Time::from_millis(7), Time::from_millis(7), Time::from_millis(8)];
         let traces = vec![(times[1], vec!["  File \"n.py\", line 4".into(), "KeyError: 4".into()])];
-        let stderr = Stderr { text: "<a>\n\nKeyError: 4\n".into(), times, left: 1, traces };
+        let stderr =
+            Stderr { text: "<a>\n\nKeyError: 4\n".into(), times, printed_before: vec![0, 2, 0], left: 1, traces };
         let journal = journal.with_crashes(vec![crash]).with_stderr(vec![("n1".into(), stderr)]);
         let workload = gossip_gloomers_simulator::workload::WorkloadKind::Broadcast;
         let (nodes, models) = (vec!["n0".into(), "n1".into()], vec!["serializable".into()]);

@@ -25,6 +25,8 @@ pub enum ReportLine {
     Step(String),
     /// A shell command. It is never wrapped, so that it can be copied.
     Command(String),
+    /// A row of a trace, including its indentation. It is never wrapped, so that a message stays verbatim.
+    Row(String),
 }
 
 impl ReportLine {
@@ -33,7 +35,7 @@ impl ReportLine {
     pub fn text(&self) -> &str {
         match self {
             Self::Blank => "",
-            Self::Title(text) | Self::Step(text) | Self::Command(text) => text,
+            Self::Title(text) | Self::Step(text) | Self::Command(text) | Self::Row(text) => text,
         }
     }
 

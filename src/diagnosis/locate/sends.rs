@@ -31,12 +31,16 @@ pub(super) fn of_step(evidence: &Evidence<'_>, step: &ExplanationStep) -> Vec<u6
     step.messages.iter().copied().take(MAX_PER_STEP).chain(reply.map(|reply| reply.id)).collect()
 }
 
-/// Returns the messages from nodes that the explanations name.
-pub(super) fn named<'a>(evidence: &Evidence<'a>, explanations: &[Explanation]) -> Vec<&'a MessageRecord> {
+/// Returns the messages from nodes that the explanations name, or whose IDs are in `traced`.
+pub(super) fn named<'a>(
+    evidence: &Evidence<'a>,
+    explanations: &[Explanation],
+    traced: &[u64],
+) -> Vec<&'a MessageRecord> {
     let ids = explanations.iter().flat_map(|Explanation { hints, steps, .. }| {
         hints.iter().flat_map(Hint::messages).chain(steps.iter().flat_map(|step| of_step(evidence, step)))
     });
-    let ids: HashSet<u64> = ids.take(MAX_MESSAGES).collect();
+    let ids: HashSet<u64> = traced.iter().copied().chain(ids).take(MAX_MESSAGES).collect();
     let records = evidence.journal.records().iter();
     records.filter(|record| ids.contains(&record.id) && moment(evidence, record).is_some()).collect()
 }

@@ -274,15 +274,16 @@ impl TracedCluster {
         let NodeIo { pipes: Some(pipes), log: Some(log), .. } = &mut self.hosts[node] else { return 0 };
         // One read empties a pipe. If the node has exited, a second read detects the end of the stream.
         let reads = if self.tracer.status(node) == tracer::Status::Alive { 1 } else { 2 };
-        let mut bytes = 0;
+        let mut bytes = pipes.stderr.read_stderr(reads, &mut self.chunk, log, self.tracer.now());
         let on_bytes = |read: &[u8]| {
             bytes += read.len();
+            log.capture.count_stdout(self.tracer.now(), read);
             if let Some(probe) = &self.probe {
                 probe.borrow_mut().on_output(node, self.tracer.now(), read);
             }
         };
         pipes.stdout.read(reads, &mut self.chunk, on_bytes, on_line);
-        bytes + pipes.stderr.read_stderr(reads, &mut self.chunk, log, self.tracer.now())
+        bytes
     }
 
     /// Returns when the next queued line is due at any node.
@@ -428,8 +429,7 @@ impl Cluster for TracedCluster {
     }
 
     fn slow(&mut self, node: usize, lag: Duration) {
-        let now = self.tracer.now();
-        let host = &mut self.hosts[node];
+        let (now, host) = (self.tracer.now(), &mut self.hosts[node]);
         host.lag = lag;
         // Lines must stay in order when the lag shrinks.
         for (due, _) in host.pipes.iter_mut().flat_map(|pipes| &mut pipes.lines) {

@@ -182,7 +182,7 @@ fn explained(arguments: &ExplainArguments, run: &Path) -> Result<(String, Findin
         None => all_findings(&evidence, folder),
     };
     let locations = if arguments.replay {
-        Locations::find(&stored_run::test(folder)?, &evidence, &findings.explanations, false)
+        Locations::find(&stored_run::test(folder)?, &evidence, &findings.explanations, &[], false)
     } else {
         Locations::stored(folder)
     };

@@ -37,7 +37,7 @@ pub fn print_lines(out: &mut dyn Write, screen: Screen, lines: &[ReportLine]) ->
         ReportLine::Blank => writeln!(out),
         ReportLine::Title(text) => writeln!(out, "{}", screen.wrap(text, 4)),
         ReportLine::Step(text) => writeln!(out, "{}", wrap_step(screen, text)),
-        ReportLine::Command(command) => writeln!(out, "{command}"),
+        ReportLine::Command(text) | ReportLine::Row(text) => writeln!(out, "{text}"),
     })
 }
 

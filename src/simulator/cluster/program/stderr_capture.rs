@@ -10,7 +10,7 @@ use crate::network::Stderr;
 /// The maximum number of bytes kept per node, so that even 25 nodes that log every message use only 25 MiB.
 const MAX_KEPT: usize = 1 << 20;
 /// The memory that a line uses in addition to its text, in bytes.
-const OVERHEAD: usize = size_of::<Time>();
+const OVERHEAD: usize = size_of::<Time>() + size_of::<u32>();
 
 pub(in crate::cluster) struct StderrCapture {
     node: String,
@@ -18,11 +18,28 @@ pub(in crate::cluster) struct StderrCapture {
     copied: bool,
     kept: Stderr,
     traces: TraceParser,
+    /// The last instant at which the node printed to stdout, and the number of lines that it printed then.
+    printed: (Time, u32),
 }
 
 impl StderrCapture {
     pub(super) fn new(node: &str, copied: bool) -> Self {
-        Self { node: node.to_owned(), copied, kept: Stderr::default(), traces: TraceParser::default() }
+        let (kept, traces) = Default::default();
+        Self { node: node.to_owned(), copied, kept, traces, printed: (Time::ZERO, 0) }
+    }
+
+    /// Counts the lines that the node printed to stdout. Later lines of stderr follow them in a trace.
+    #[cfg_attr(
+        not(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64"))),
+        allow(dead_code, reason = "only traced programs do several things at one instant")
+    )]
+    pub(in crate::cluster) fn count_stdout(&mut self, now: Time, bytes: &[u8]) {
+        let lines = u32::try_from(memchr::memchr_iter(b'\n', bytes).count()).unwrap_or(u32::MAX);
+        self.printed = (now, self.printed_at(now).saturating_add(lines));
+    }
+
+    fn printed_at(&self, now: Time) -> u32 {
+        if self.printed.0 == now { self.printed.1 } else { 0 }
     }
 
     /// Notes that the node has restarted, so that the following lines come from a new process.
@@ -37,7 +54,8 @@ impl StderrCapture {
         }
         let line = printable(line);
         self.traces.read(now, &line);
-        let Stderr { text, times, left, .. } = &mut self.kept;
+        let printed = self.printed_at(now);
+        let Stderr { text, times, printed_before, left, .. } = &mut self.kept;
         if *left > 0 || text.len() + line.len() + OVERHEAD * times.len() > MAX_KEPT {
             *left += 1;
             return;
@@ -45,6 +63,7 @@ impl StderrCapture {
         text.push_str(&line);
         text.push('\n');
         times.push(now);
+        printed_before.push(printed);
     }
 
     /// Returns the last lines of the current process. If the final stack trace is too long for them to show the cause,
@@ -81,7 +100,7 @@ mod tests {
         assert_eq!(record_line(&mut capture, 2, &crash)[1..], crash);
         let frame = "\t/usr/lib/go-1.19/src/runtime/proc.go:250 +0x212";
         assert_eq!(record_line(&mut capture, 2, &vec![frame; MAX_KEPT / frame.len()]), [crash[0], crash[4]]);
-        let Stderr { text, times, left, traces } = capture.kept();
+        let Stderr { text, times, left, traces, .. } = capture.kept();
         assert_eq!((text.lines().count(), times[0], times[1]), (times.len(), Time::from_millis(1_000), traces[0].0));
         assert!(text.starts_with("started\npanic: no such node\n") && text.len() < MAX_KEPT && left > 0);
         capture.restart();

@@ -37,7 +37,7 @@ const OVERRIDES: [(&[&str], &[&str]); 4] =
 const VIRTUAL_TIME_KEYS: [&str; 2] = ["jitter", "processors"];
 
 /// The commands that take only [`STORE_KEYS`] from a file.
-const STORE_READERS: [&str; 2] = ["explain", "debug"];
+const STORE_READERS: [&str; 3] = ["explain", "trace", "debug"];
 const STORE_KEYS: [&str; 2] = ["store", "quiet"];
 
 /// The keys that `challenges` refuses, because skipping them would grade the built-in nodes in place of the user's.

@@ -1,0 +1,66 @@
+//! The trace of a run: its messages, operations, faults and log lines, verbatim and in one order.
+//!
+//! `events` puts everything into that order. [`whole`] prints all of it, and [`ShortTrace`] picks the rows that fit
+//! into a report.
+
+mod echoes;
+mod event;
+mod events;
+mod excerpt;
+mod faults;
+mod folding;
+mod ranks;
+mod rows;
+mod short;
+
+use std::ops::RangeInclusive;
+
+pub use short::ShortTrace;
+
+use crate::explain::Evidence;
+use crate::locate::Locations;
+use event::Event;
+use folding::{Folding, Role};
+use rows::{RowWriter, TICK_US};
+
+/// The part of a trace that the user asked for.
+#[derive(Debug, Clone)]
+pub struct Filter {
+    /// The nodes, clients and services whose events are wanted. If it is empty, all are.
+    pub hosts: Vec<String>,
+    /// The wanted times, in microseconds since the start of the history. A message counts both when it is sent and when
+    /// it arrives or is dropped.
+    times_us: RangeInclusive<i64>,
+}
+
+impl Filter {
+    /// Creates a filter. `to_us` includes all times that a row prints as that time.
+    pub fn new(hosts: Vec<String>, from_us: Option<i64>, to_us: Option<i64>) -> Self {
+        let to_us = to_us.map_or(i64::MAX, |us| (us - us % TICK_US).saturating_add(TICK_US - 1));
+        Self { hosts, times_us: from_us.unwrap_or(i64::MIN)..=to_us }
+    }
+
+    fn admits(&self, evidence: &Evidence<'_>, event: &Event<'_>) -> bool {
+        let fates = event.record().into_iter().flat_map(|record| &record.fates).map(|(at, _)| *at);
+        (self.hosts.is_empty() || self.hosts.iter().any(|host| event.concerns(host)))
+            && fates.chain([event.at]).any(|at| self.times_us.contains(&evidence.us(at)))
+    }
+}
+
+/// Returns whether the run has a node, a client or a service of this name.
+pub fn has_host(evidence: &Evidence<'_>, name: &str) -> bool {
+    evidence.host_index(name).is_some()
+        || evidence.journal.records().iter().any(|record| &*record.src == name || &*record.dest == name)
+}
+
+/// Returns one row for each event that passes the filter. Only socket transfers are folded, and nothing is cut.
+pub fn whole(evidence: &Evidence<'_>, locations: &Locations, filter: &Filter) -> Vec<String> {
+    let mut events = events::of(evidence);
+    events.retain(|event| filter.admits(evidence, event));
+    let rows = folding::fold(&events, &vec![Role::Other; events.len()], Folding::Transfers);
+    let writer = RowWriter { evidence, events: &events, locations, focus: None };
+    rows.iter().map(|row| writer.text(row)).collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,100 @@
+//! Describes the nemesis operations of a history as rows of a trace.
+
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::Op;
+use gossip_gloomers_simulator::nemesis::{Fault, FaultTransition, UNDONE};
+
+use super::event::EventKind;
+use crate::explain::Evidence;
+
+/// Reads the nemesis entries of a history in order.
+pub(super) struct FaultReader<'a, 'b> {
+    evidence: &'b Evidence<'a>,
+    /// The names of the operations whose completions are still to come.
+    pending: Vec<&'a str>,
+    /// The faults that have begun and not ended.
+    active: Vec<Fault>,
+    paused: Vec<&'a str>,
+}
+
+impl<'a, 'b> FaultReader<'a, 'b> {
+    pub(super) const fn new(evidence: &'b Evidence<'a>) -> Self {
+        Self { evidence, pending: Vec::new(), active: Vec::new(), paused: Vec::new() }
+    }
+
+    /// Describes the entry at a position of the history. An operation takes effect at its invocation, but only its
+    /// completion says what it did. Completions, and operations that changed nothing, give no rows.
+    pub(super) fn describe(&mut self, position: usize) -> Vec<EventKind<'a>> {
+        let ops = self.evidence.history.ops();
+        let name = &*ops[position].f;
+        if let Some(index) = self.pending.iter().position(|pending| *pending == name) {
+            self.pending.remove(index);
+            return Vec::new();
+        }
+        self.pending.push(name);
+        let Some(done) = ops[position + 1..].iter().find(|op| !op.is_client() && op.f == name) else {
+            return vec![incident(&[], format_args!("`{name}` begins, and never completes"))];
+        };
+        match FaultTransition::of(name).filter(|turn| !matches!(turn.fault(), Fault::Kill | Fault::Pause)) {
+            Some(FaultTransition::Begins(fault)) => self.begin(fault, done),
+            Some(FaultTransition::Ends(fault)) => self.end(fault).into_iter().collect(),
+            None => outcomes(done).filter_map(|(node, outcome)| self.stop_or_start(node, outcome, done)).collect(),
+        }
+    }
+
+    fn begin(&mut self, fault: Fault, done: &'a Op) -> Vec<EventKind<'a>> {
+        self.active.push(fault);
+        if fault.cuts() {
+            let partition = self.evidence.faults().partitions.iter().rfind(|cut| cut.from_us == done.time / 1_000);
+            let name = partition.filter(|cut| !cut.is_empty()).map(crate::explain::PartitionSpan::name);
+            let name = name.as_deref().unwrap_or("a partition that separates no nodes");
+            return vec![incident(&[], format_args!("{name} starts"))];
+        }
+        let affected = outcomes(done).filter(|(_, outcome)| outcome.as_keyword() != Some("not-running"));
+        let describe = |(node, outcome): (&str, &Value)| {
+            let details = if outcome.as_keyword().is_some() { String::new() } else { format!(" {outcome}") };
+            incident(&[node], format_args!("`{}` starts on {node}{details}", fault.name()))
+        };
+        affected.map(describe).collect()
+    }
+
+    fn end(&mut self, fault: Fault) -> Option<EventKind<'a>> {
+        let before = self.active.len();
+        self.active.retain(|active| *active != fault && !(active.cuts() && fault.cuts()));
+        let text = if fault.cuts() { "the partition heals".to_owned() } else { format!("`{}` ends", fault.name()) };
+        (self.active.len() < before).then(|| incident(&[], text))
+    }
+
+    fn stop_or_start(&mut self, node: &'a str, outcome: &Value, done: &Op) -> Option<EventKind<'a>> {
+        let was_paused = self.paused.contains(&node);
+        let what = match outcome.as_keyword()? {
+            "killed" if self.evidence.setting.has_power_loss => format!("loses power{}", undone(done, node)),
+            "killed" => "is killed".to_owned(),
+            "exited" => "exits after a disk error".to_owned(),
+            "started" => "is restarted".to_owned(),
+            "paused" => "is paused".to_owned(),
+            "resumed" if was_paused => "is resumed".to_owned(),
+            _ => return None,
+        };
+        self.paused.retain(|paused| *paused != node);
+        self.paused.extend((outcome.as_keyword() == Some("paused")).then_some(node));
+        Some(incident(&[node], format_args!("{node} {what}")))
+    }
+}
+
+fn incident<'a>(hosts: &[&str], text: impl std::fmt::Display) -> EventKind<'a> {
+    EventKind::Incident { hosts: hosts.iter().map(ToString::to_string).collect(), text: format!("fault: {text}") }
+}
+
+/// Returns what an operation did to each node.
+fn outcomes(done: &Op) -> impl Iterator<Item = (&str, &Value)> {
+    done.value.entries().unwrap_or_default().iter().filter_map(|(node, outcome)| Some((node.as_str()?, outcome)))
+}
+
+/// Returns a clause that lists the changes that a power failure undid on a node, if there are any.
+fn undone(kill: &Op, node: &str) -> String {
+    let lists = kill.extra(UNDONE).and_then(Value::entries).unwrap_or_default().iter();
+    let changes = lists.filter(|(name, _)| name.as_str() == Some(node)).filter_map(|(_, list)| list.items()).flatten();
+    let changes: Vec<_> = changes.filter_map(|change| change.as_str().map(str::to_owned)).collect();
+    if changes.is_empty() { String::new() } else { format!(", which undoes {}", changes.join(", ")) }
+}

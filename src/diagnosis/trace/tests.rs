@@ -1,0 +1,1 @@
+//! Tests traces of small scripted runs.
