@@ -61,9 +61,9 @@ impl Run {
         mentions(&self.stdout, phrase)
     }
 
-    /// Returns whether the report says that the seed is enough to reproduce the run. Only a test that passed says so.
+    /// Returns whether the results say that the seed is enough to reproduce the run.
     fn is_deterministic(&self) -> bool {
-        self.reports("pass this run's seed to --seed to replay it")
+        self.results.contains("the same seed reproduces it")
     }
 }
 

@@ -122,6 +122,10 @@ pub enum CheckError {
         problem: String,
         /// The indices of the operation and of the operations that it should be compared with.
         ops: Vec<u64>,
+        /// The key that has the result, as JSON, if the workload has keys.
+        key: Option<String>,
+        /// The value that is impossible, as JSON, if there is a single one.
+        value: Option<String>,
     },
     /// The values can be read in several ways, and the verdict depends on the choice.
     #[error("{0}")]
@@ -132,11 +136,17 @@ pub enum CheckError {
 }
 
 impl CheckError {
+    /// Returns whether the history contradicts itself. A history that is too large or ambiguous is not the nodes' fault.
+    #[must_use]
+    pub const fn is_contradiction(&self) -> bool {
+        !matches!(self, Self::TooManyEdges { .. } | Self::Ambiguous(_))
+    }
+
     /// Creates the error for an operation whose value does not have the shape that the workload requires.
     fn malformed(op: &Op, problem: &str) -> Self {
         let value = quote(&op.value.to_string());
         let problem = format!("the operation at index {} (:{} {value}) is malformed: {problem}", op.index, op.f);
-        Self::Impossible { problem, ops: vec![op.index] }
+        Self::Impossible { problem, ops: vec![op.index], key: None, value: None }
     }
 }
 
@@ -160,10 +170,18 @@ pub fn quoted(value: &Value) -> String {
     quote(&value.to_json())
 }
 
-/// Joins values with `separator` and truncates the result to [`MAX_LIST_CHARS`].
+/// Joins values with `separator` up to [`MAX_LIST_CHARS`]. Only the first value may be cut, because a part of a number
+/// looks like another number.
 fn brief_list<T: AsRef<str>>(values: &[T], separator: &str) -> String {
     let values: Vec<&str> = values.iter().map(AsRef::as_ref).collect();
-    truncate_chars(&values.join(separator), MAX_LIST_CHARS)
+    let mut length = 0;
+    let fits = |value: &&&str| {
+        length += value.chars().count() + separator.len();
+        length <= MAX_LIST_CHARS + separator.len()
+    };
+    let count = values.iter().take_while(fits).count().max(1).min(values.len());
+    let more = if count < values.len() { format!("{separator}…") } else { String::new() };
+    truncate_chars(&values[..count].join(separator), MAX_LIST_CHARS) + &more
 }
 
 /// Returns `part / whole` as a 32-bit float, the precision that Maelstrom reports.

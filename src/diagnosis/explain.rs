@@ -19,6 +19,7 @@ mod cost;
 mod counters;
 mod crashes;
 mod evidence;
+mod excerpt;
 mod facts;
 mod faults;
 pub mod file;
@@ -355,7 +356,9 @@ fn sort_by_time(steps: &mut Vec<ExplanationStep>) {
 
 /// Returns a hint if the steps involve several nodes that must agree but never communicated.
 fn no_communication_hint(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> Option<Hint> {
-    let mut nodes = steps.iter().filter_map(|step| step.node.as_ref()).filter(|name| evidence.is_node(name));
+    // A node that merely had a fault in the meantime is not involved.
+    let involved = steps.iter().filter(|step| step.op.is_some() || !step.messages.is_empty());
+    let mut nodes = involved.filter_map(|step| step.node.as_ref()).filter(|name| evidence.is_node(name));
     let are_several = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
     let is_silent = evidence.server_messages().next().is_none() && evidence.journal.transfers().is_empty();
     (are_several && is_silent && evidence.setting.workload.descriptor().data != Data::Ids)
@@ -468,10 +471,8 @@ impl ExplainedAnomalies {
     #[must_use]
     pub fn of(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>) -> Self {
         let report = report.filter(|_| evidence.journal.crashes().is_empty());
-        let mut of_values = report
-            .filter(|_| clients::are_nodes_known(evidence))
-            .and_then(|report| Self::of_values(evidence, report))
-            .filter(|it| !it.explanations.is_empty());
+        let mut of_values =
+            report.and_then(|report| Self::of_values(evidence, report)).filter(|it| !it.explanations.is_empty());
         for explanation in of_values.iter_mut().flat_map(|cases| &mut cases.explanations) {
             sockets::add_context(evidence, &mut explanation.steps);
             hosts::add_context(evidence, &mut explanation.steps);
@@ -481,8 +482,9 @@ impl ExplainedAnomalies {
         for explanation in &mut cases.explanations {
             explanation.hints.extend(no_communication_hint(evidence, &explanation.steps));
         }
-        let uncounted = cases.explanations.split_off(cases.decisive);
-        let [decisive, others] = requests::failures(evidence);
+        let mut uncounted = cases.explanations.split_off(cases.decisive);
+        let [decisive, mut others, mut inconclusive] = requests::failures(evidence);
+        inconclusive.extend(cases.explanations.extract_if(.., |it| it.topic == Topic::EMPTY_GRAPH));
         let (mut exceptions, stuck): (Vec<_>, Vec<_>) =
             stuck::explain(evidence).into_iter().partition(|it| it.topic == Topic::Exception);
         let of_nodes = crashes::explain(evidence)
@@ -490,6 +492,11 @@ impl ExplainedAnomalies {
             .chain(flood::explain(evidence))
             .chain(muted::explain(evidence));
         let mut explanations: Vec<_> = of_nodes.chain(stuck).chain(cases.explanations).chain(decisive).collect();
+        // A small test of a correct node can have these findings too, so they never come first if there is another.
+        if explanations.is_empty() && !inconclusive.is_empty() {
+            explanations.extend(uncounted.drain(..).chain(others.drain(..)));
+        }
+        explanations.extend(inconclusive);
         // An exception without a visible effect may be harmless, so it never precedes what decides the verdict. The
         // latest is the least likely to be part of a normal start.
         let mut counts = [explanations.len(), uncounted.len()];
@@ -514,10 +521,14 @@ impl ExplainedAnomalies {
         Self { decisive: if counts { cases.decisive } else { 0 }, ..cases }
     }
 
-    /// Explains the checker's anomalies using the messages. Returns `None` if the checker gave up.
+    /// Explains the checker's anomalies using the messages. Returns `None` if the checker gave up, or if the nodes of
+    /// the operations are unknown.
     fn of_values(evidence: &Evidence<'_>, report: &dyn Any) -> Option<Self> {
-        if let Some(CheckError::Impossible { problem, ops }) = report.downcast_ref() {
-            return Some(Self::first([problem], |problem| Some(unexplained::undecided(evidence, problem, ops))));
+        if let Some(error) = report.downcast_ref::<CheckError>() {
+            return Some(Self::first([error], |error| unexplained::undecided(evidence, error)));
+        }
+        if !clients::are_nodes_known(evidence) {
+            return None;
         }
         Some(match evidence.setting.workload.descriptor().data {
             Data::Nothing => Self::first(&report.downcast_ref::<EchoReport>()?.0, |wrong| {

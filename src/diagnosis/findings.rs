@@ -180,7 +180,7 @@ fn explain_with_added(
     AddedFindings { paragraphs, omitted }: AddedFindings,
 ) -> ExplainedAnomalies {
     let mut all = ExplainedAnomalies::of(evidence, report);
-    let position = all.explanations.iter().take(all.decisive).take_while(|it| it.topic != Topic::NoSuccess).count();
+    let position = all.explanations.iter().take(all.decisive).take_while(|it| !it.topic.is_unsuccessful()).count();
     all.decisive += paragraphs.len();
     all.omitted += omitted;
     all.has_workload_anomalies |= !paragraphs.is_empty();

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::explain::oracle::Oracle;
 use crate::explain::run::{Run, has_part, hints, is_possible};
 use crate::prose::mentions;
 
@@ -40,6 +41,91 @@ fn a_history_that_the_checker_rejects_is_explained_with_the_bodies() {
     for report in [&run.printed, &run.explained(&[])] {
         assert!(mentions(report, r#""offset": 0"#) || mentions(report, r#""offset":0"#), "{report}");
         assert!(report.replace(' ', "").contains("[[1,0]"), "{report}");
+    }
+}
+
+#[test]
+fn an_impossible_reply_comes_first_and_is_quoted_with_its_key_and_is_not_denied() {
+    for (bug, part) in [("swaps", "[[1,0],"), ("rewinds", "[[-1,1],")] {
+        let options = "-w kafka --node-count 1 --concurrency 2n --rate 100 --time-limit 3";
+        let Some((run, all)) = run(bug, options) else { return };
+        let steps = all[0]["steps"].as_array().expect("steps");
+        let mut sentences = steps.iter().filter_map(|step| step["sentence"].as_str());
+        let is_quoted = sentences.any(|it| it.contains(&format!("\"9\":{part}")) && it.contains("poll_ok"));
+        assert!(run.status == 2 && all[0]["anomaly"] == "undecided" && is_quoted, "{}", run.printed);
+        let last = run.printed.lines().last().expect("a closing line");
+        assert!(last.starts_with("Errors occurred during analysis") && !last.contains("no anomalies"), "{last}");
+        assert!(!mentions(&run.printed, "Maelstrom ignores"), "{}", run.printed);
+    }
+}
+
+#[test]
+fn a_lost_log_entry_is_shown_with_a_poll_that_asked_for_its_offset() {
+    let Some((run, all)) = run("hides", LOG) else { return };
+    let poll = json!({"type": "polled", "poll": {"log": all[0]["key"], "from": 0}});
+    assert!(has_part(&all[0], &poll) && mentions(&run.printed, r#""msgs": {}"#), "{}", run.printed);
+    Oracle::of(&run).check(&all[0]);
+}
+
+#[test]
+fn a_vanished_key_is_shown_with_the_kill() {
+    let options = "-w lin-kv --node-count 1 --rate 20 --time-limit 8 --nemesis kill --nemesis-interval 1 --strict";
+    let Some((run, all)) = run("forgets", options) else { return };
+    let vanished = all.iter().find(|it| it["anomaly"] == "vanished").unwrap_or_else(|| panic!("{}", run.printed));
+    assert!(has_part(vanished, &json!({"claim": "outage", "node": "n0"})), "{vanished}");
+    assert!(hints(vanished).is_empty(), "{vanished}");
+    Oracle::of(&run).check(vanished);
+}
+
+#[test]
+fn findings_that_a_correct_node_can_have_do_not_come_first() {
+    for (workload, last) in [("lin-kv", "precondition-failed"), ("txn-list-append", "no transaction depends")] {
+        let options = format!("-w {workload} --node-count 2 --concurrency 2n --rate 30 --time-limit 3");
+        let Some((run, all)) = run("ignores", &options) else { return };
+        let titles: Vec<_> = all.iter().filter_map(|it| it["title"].as_str()).collect();
+        assert!(titles.len() > 1 && titles[titles.len() - 1].contains(last), "{titles:#?}");
+        assert!(run.printed.contains("\nunsuccessful: "), "{}", run.printed);
+    }
+}
+
+#[test]
+fn a_flood_names_no_path_because_copies_cannot_be_told_apart() {
+    if is_possible() {
+        let run =
+            Run::of("broadcast_circles.py", "-w broadcast --node-count 3 --rate 10 --time-limit 2 --latency 50", 1);
+        let flood = &run.explanations(&[])[0];
+        let steps = flood["steps"].as_array().expect("steps");
+        let is_one_link = steps.iter().all(|it| (&it["node"], &it["to"]) == (&steps[0]["node"], &steps[0]["to"]));
+        assert!(flood["anomaly"] == "flood" && is_one_link && !flood.to_string().contains('→'), "{flood}");
+    }
+}
+
+#[test]
+fn the_operations_in_a_counterexample_are_not_linearizable_by_themselves() {
+    let options = "-w lin-kv --node-count 2 --concurrency 4n --rate 60 --time-limit 5 --latency 50";
+    for program in ["kv_cache.py", "kv_race.py"].into_iter().filter(|_| is_possible()) {
+        let run = Run::of(program, options, 1);
+        let history = std::fs::read_to_string(run.file("history.edn")).expect("a history");
+        let field = |line: &'_ str, name: &str| line.split(name).nth(1)?.split([',', '}']).next().map(str::to_owned);
+        let lines: Vec<_> = history.lines().collect();
+        let all = run.explanations(&[]);
+        assert_eq!(all[0]["anomaly"], "not linearizable");
+        for explanation in all.iter().filter(|it| it["anomaly"] == "not linearizable") {
+            let steps = explanation["steps"].as_array().expect("steps").iter();
+            let ends = steps.filter_map(|step| usize::try_from(step["op"].as_u64()?).ok());
+            let begin =
+                |end: usize| (0..end).rfind(|at| field(lines[*at], ":process ") == field(lines[end], ":process "));
+            let mut shown: Vec<_> = ends.flat_map(|end| [begin(end).expect("an invocation"), end]).collect();
+            shown.sort_unstable();
+            assert!(shown.len() <= 2 * 8, "{explanation}");
+            let path = run.file("shown.edn");
+            std::fs::write(&path, shown.iter().map(|at| lines[*at]).collect::<Vec<_>>().join("\n")).expect("writable");
+            let mut check = crate::binary::command();
+            let output = check.args(["check", "-w", "lin-kv", "--no-stats"]).arg(path).output().expect("gloomers runs");
+            let text = String::from_utf8_lossy(&output.stdout);
+            // The shown operations must fail for their order, and not because a write is missing.
+            assert!(mentions(&text, "no order of these operations"), "{explanation}\n{text}");
+        }
     }
 }
 

@@ -89,7 +89,7 @@ const BROKEN: [BuggyProgram; 49] = [
     broken("g-counter-race", "counter_race.py", COUNTER, &["lost-updates", "stale-reads"]),
     broken("g-counter-lock", "counter_lock.py", LOCK, &["stale-reads"]),
     broken("g-counter-ignores", "counter_ignores.py", COUNTER, &[]),
-    broken("g-counter-init", "counter_init.py", FREE_COUNTER, &["init-races", "falling-counter"]),
+    broken("g-counter-init", "counter_init.py", FREE_COUNTER, &["init-races"]),
     broken("g-counter-hasty", "counter_hasty.py", COUNTER, &["added-twice"]),
     broken("pn-counter-race", "counter_race.py", PN, &["lost-updates", "stale-reads"]),
     broken("pn-counter-local", "pn_local.py", PN, &[NO_COMMUNICATION]),

@@ -37,7 +37,10 @@ fn an_offset_assigned_by_two_nodes_is_explained_with_both_sends_and_polls() {
     assert_fits(&explanations[0], &json!({"key": "9", "steps": operations(&[10, 88, 1022, 6, 88, 1022])}));
     let lost = explanations.iter().find(|explanation| explanation["anomaly"] == "lost-write").expect("a lost write");
     let in_no_poll = json!({"type": "in-no-poll", "value": "12", "polls": 36});
-    assert_fits(&lost["steps"], &json!([{"op": 59}, {"op": 88}, {"op": 152}, {"fact": in_no_poll}]));
+    assert_fits(
+        &lost["steps"],
+        &json!([{"op": 59}, {"op": 88}, {"fact": {"type": "polled"}}, {}, {"fact": in_no_poll}]),
+    );
     let journey = run.explanations(&["--key", "9", "--value", "12"]);
     assert_fits(
         &journey[0]["steps"],

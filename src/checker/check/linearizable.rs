@@ -2,17 +2,18 @@
 //!
 //! Linearizability is a local property, so keys are checked independently. The `search` module contains the algorithm
 //! and its limits. If the search gives up, the key's verdict is `:unknown`. For each violation, the `:gloomers` entry
-//! shows a timeline of the shortest window of operations that cannot be linearized.
+//! shows a timeline of a few operations that prove the violation.
 
 mod calls;
+mod counterexample;
 mod export;
 mod failed_call;
 mod model;
 pub mod mutex;
 mod search;
+mod timeline;
 mod vanished;
 mod violation;
-mod window;
 
 use calls::RegisterCalls;
 pub use search::GaveUp;
@@ -82,10 +83,12 @@ pub struct RegisterViolation {
     pub inconsistencies: Vec<String>,
     /// The completion of an operation that failed with a definite error, but would explain `op` if it had taken effect.
     pub failed_write: Option<Op>,
-    /// A text timeline of the shortest window that shows the violation.
+    /// A caption, followed by a text timeline of the operations that prove the violation.
     pub window: Vec<String>,
-    /// The history positions of the invocations in that window.
+    /// The history positions of the invocations in that timeline.
     pub window_invocations: Vec<usize>,
+    /// Whether the timeline has every operation that the proof needs.
+    pub is_window_complete: bool,
 }
 
 /// Checks registers that start with the value `initial`. The verdict is invalid if any key is not linearizable, and
@@ -106,17 +109,20 @@ pub fn check(history: &History, initial: &Value, budget: &SearchBudget) -> Resul
                 let frontier = violation.frontier.sample.iter();
                 let mut states = violation.frontier.states.clone().unwrap_or_default();
                 states.sort_unstable();
-                let window = window::shortest(&calls, &violation, budget);
+                let example = counterexample::find(&calls.all, &violation, budget);
+                let rows = timeline::rows(&calls, &example, violation.call);
                 let failed_call = failed_call::cause(history, &calls, &violation, budget);
+                let caption = timeline::caption(history, &key, &calls, &violation, &example, failed_call.as_ref());
                 KeyOutcome::Violation(Box::new(RegisterViolation {
                     op: history.ops()[call.end()].clone(),
                     previous_ok: before.max().map(|at| history.ops()[at].clone()),
                     before: frontier.clone().map(configuration).collect(),
                     values: states.into_iter().map(|state| calls.value(state).clone()).collect(),
                     inconsistencies: frontier.map(|config| calls.inconsistency(call, config.state)).collect(),
-                    window: window::render(history, &key, &calls, &window, failed_call.as_ref()),
+                    window: [vec![caption], timeline::draw(history, &calls, &rows, violation.call)].concat(),
                     failed_write: failed_call.map(|failed_call| history.ops()[failed_call.end()].clone()),
-                    window_invocations: window.calls.iter().map(|call| calls.all[*call].invocation).collect(),
+                    window_invocations: rows.iter().map(|call| calls.all[*call].invocation).collect(),
+                    is_window_complete: example.is_proof && rows.len() == example.calls.len(),
                 }))
             }
         };

@@ -245,7 +245,7 @@ impl Elements {
         } else if !op.value.is_nil() {
             let (index, value) = (op.index, &op.value);
             let problem = format!("the read completed at index {index} returned {value} instead of a list of elements");
-            return Err(CheckError::Invalid(problem));
+            return Err(CheckError::Impossible { problem, ops: vec![index], key: None, value: None });
         }
         for element in &mut self.all {
             let is_present = element.seen_in == self.reads;

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::fmt;
 
-use super::{Caveat, MAX_LIST_CHARS, quoted};
+use super::{Caveat, brief_list, quoted};
 use crate::edn::Value;
 use crate::quote::truncate_chars;
 
@@ -193,11 +193,10 @@ impl Violation {
         values: impl IntoIterator<Item = &'a Value>,
     ) -> Option<Self> {
         let brief = |value: &Value| truncate_chars(&quoted(value), MAX_VALUE_CHARS);
-        let listed_values: Vec<_> = values.into_iter().take(MAX_VALUES).map(brief).collect();
-        let more = if count > listed_values.len() { ", …" } else { "" };
+        let mut listed_values: Vec<_> = values.into_iter().take(MAX_VALUES).map(brief).collect();
+        listed_values.extend((count > listed_values.len()).then(|| "…".to_owned()));
         let description = if count == 1 { singular } else { plural };
-        let sentence =
-            format!("{count} {description}: {}{more}", truncate_chars(&listed_values.join(", "), MAX_LIST_CHARS));
+        let sentence = format!("{count} {description}: {}", brief_list(&listed_values, ", "));
         (count > 0).then_some(Self { anomaly, count, sentence })
     }
 }
@@ -290,6 +289,9 @@ mod tests {
             .expect("the count is positive");
         assert_eq!(violation.sentence, "9 values were lost: 1, 2, 3, 4, 5, 6, 7, 8, …");
         assert_eq!(Violation::listed("lost", ["value was lost", "values were lost"], 0, &[]), None);
+        let ids = vec![Value::Int(i64::MAX); 9];
+        let violation = Violation::listed("lost", ["", ""], ids.len(), &ids).expect("the count is positive");
+        assert!(violation.sentence.ends_with(&format!(" {}, …", i64::MAX)), "{}", violation.sentence);
         let map = Value::Map(vec![("a".into(), Value::Nil)]);
         let violation = Violation::listed("lost", ["value was lost", "values were lost"], 1, [&map])
             .expect("the count is positive");

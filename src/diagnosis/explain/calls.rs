@@ -4,7 +4,6 @@
 use std::collections::{HashMap, HashSet};
 
 use gossip_gloomers_checker::history::OpKind;
-use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::services::Services;
 use gossip_gloomers_simulator::workload::Data;
@@ -12,6 +11,7 @@ use serde_json::Value as Json;
 
 use crate::explain::bodies::TracedItem;
 use crate::explain::evidence::{Evidence, OpPair, span};
+use crate::explain::excerpt::{Focus, excerpt};
 use crate::explain::{BadWrite, ExplanationStep, Hint, MessageAt, OutageKind, Remark, ServiceCall};
 
 /// The error code for a missing key (protocol §2.3).
@@ -158,8 +158,9 @@ pub(super) fn is_for(name: &Json, key: &str) -> bool {
     name.to_string().split(|letter: char| !letter.is_ascii_digit()).any(|number| number == key)
 }
 
-fn truncated(value: &Json) -> String {
-    truncate_chars(&value.to_string(), MAX_VALUE_CHARS)
+/// Quotes a value so that its difference from `other` is visible.
+fn contrasted(value: &Json, other: &Json) -> String {
+    excerpt(&value.to_string(), MAX_VALUE_CHARS, &[Focus::Difference(other.clone())])
 }
 
 fn read<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'a MessageRecord) -> Option<KvCall<'a>> {
@@ -286,12 +287,12 @@ pub(super) fn never_stored(
 fn stale_read(call: &KvCall<'_>, past: &KeyHistory<'_>) -> Option<Finding> {
     let KvCall { node, service, key, at_us, request, reply, value, .. } = call;
     let next = value.as_ref().map_or(Some(0), |value| Some(past.last_index.get(value)? + 1))?;
-    let (_, writer) = past.versions.get(next)?;
+    let (newer, writer) = past.versions.get(next)?;
     let fact = Remark::StaleRead {
         node: (*node).to_owned(),
         service: (*service).to_owned(),
         key: key.to_string(),
-        value: value.as_ref().map(truncated),
+        value: value.as_ref().map(|value| contrasted(value, newer)),
         reply: call.handled(reply),
         writer: writer.node.to_owned(),
         age_us: at_us - writer.at_us,
@@ -313,9 +314,9 @@ fn overwritten(
             node: (*node).to_owned(),
             service: (*service).to_owned(),
             key: key.to_string(),
-            value: truncated(value),
+            value: contrasted(value, old),
             write: call.handled(request),
-            old_value: truncated(old),
+            old_value: contrasted(old, value),
             old_writer: writer.node.to_owned(),
             old_write: writer.handled(writer.request),
             fault,
@@ -342,13 +343,15 @@ fn overwritten(
     };
     match (action, read.filter(is_known)) {
         (CallKind::Swap { from, .. }, _) if from != old => {
-            return finding(FindingKind::StaleSwap, BadWrite::StaleSwap { from: truncated(from) }, None);
+            return finding(FindingKind::StaleSwap, BadWrite::StaleSwap { from: contrasted(from, old) }, None);
         }
         (CallKind::Write(_), Some(read))
             if (writer.node != *node || is_undone(read)) && read.value.as_ref() != Some(old) =>
         {
-            let fault =
-                BadWrite::LostUpdate { value: read.value.as_ref().map(truncated), reply: read.handled(read.reply) };
+            let fault = BadWrite::LostUpdate {
+                value: read.value.as_ref().map(|value| contrasted(value, old)),
+                reply: read.handled(read.reply),
+            };
             let mut finding = finding(FindingKind::LostUpdate, fault, Some(read.reply))?;
             finding.calls[0].1[0] = read.at_us;
             return Some(finding);
@@ -374,11 +377,13 @@ pub(super) fn hints(findings: &[Finding]) -> Vec<Hint> {
         let count = findings.iter().filter(|finding| finding.kind == kind).count();
         (count > 0).then(|| hint(count))
     };
+    // The other kinds of faulty write may lower a number too, which would make the count of such writes too low.
+    let are_all_decreases = findings.iter().all(|it| it.is_stale() || it.kind == FindingKind::Decrease);
     let hints = [
         of(FindingKind::LostUpdate, |count| Hint::LostUpdates { count }),
         of(FindingKind::StaleSwap, |count| Hint::StaleSwaps { count }),
         of(FindingKind::InitRace, |count| Hint::InitRaces { count }),
-        of(FindingKind::Decrease, |count| Hint::FallingCounter { count }),
+        of(FindingKind::Decrease, |count| Hint::FallingCounter { count }).filter(|_| are_all_decreases),
         of(FindingKind::StaleRead { is_missing: false }, |count| Hint::StaleReads { count }),
         of(FindingKind::StaleRead { is_missing: true }, |count| Hint::StaleMissingKeys { count }),
     ];

@@ -4,10 +4,10 @@
 //! the messages and the socket data that the client sent during the operation.
 
 use gossip_gloomers_checker::history::{Op, OpKind, Process};
-use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_simulator::runner::ClientFailure;
 
 use crate::explain::evidence::{Evidence, OpPair};
+use crate::explain::excerpt::excerpt;
 use crate::explain::operations::error_of;
 use crate::explain::{Explanation, ExplanationStep, Topic, sort_by_time};
 
@@ -51,7 +51,7 @@ pub(super) fn operations(evidence: &Evidence<'_>, indices: impl IntoIterator<Ite
 fn describe(evidence: &Evidence<'_>, op: &Op, node: &str) -> String {
     let client = evidence.client_of(op).map_or_else(|| process_name(op), Clone::clone);
     let (f, kind) = (&op.f, op.kind.name());
-    let value = truncate_chars(&op.value.to_json(), MAX_VALUE);
+    let value = excerpt(&op.value.to_json(), MAX_VALUE, &[]);
     if op.kind == OpKind::Invoke {
         let argument = if op.value.is_nil() { String::new() } else { format!(" {value}") };
         return format!("{client} invoked {f}{argument}{}", on_node(evidence, node));

@@ -3,12 +3,12 @@
 
 use std::collections::HashSet;
 
-use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::cluster::crash_output::{cause, cause_signature};
 use gossip_gloomers_simulator::network::{CrashRecord, Journal, MessageRecord};
 
 use crate::explain::evidence::Evidence;
+use crate::explain::excerpt::body_excerpt;
 use crate::explain::requests::{message_step, reply_to};
 use crate::explain::words::{duration, of_nodes, seconds};
 use crate::explain::{Claim, Explanation, ExplanationStep, Remark, Topic};
@@ -18,7 +18,7 @@ const MAX_CAUSES: usize = 2;
 
 /// The maximum number of received messages that are listed for a crash.
 const MAX_RECEIVED: usize = 3;
-/// The maximum number of bytes quoted from a body.
+/// The maximum number of characters quoted from a body.
 const MAX_BODY: usize = 100;
 
 /// A crash is attributed to a message only if it happens within this time after delivery.
@@ -144,9 +144,8 @@ pub(super) fn last_received(evidence: &Evidence<'_>, node: &str, end: Time, word
             }
             _ => String::new(),
         };
-        let (at, (body, bytes)) = (evidence.us(at), record.body_prefix(MAX_BODY));
-        let body =
-            if bytes > MAX_BODY { format!("{} ({bytes} bytes)", truncate_chars(&body, MAX_BODY)) } else { body.into() };
+        let (at, body, bytes) = (evidence.us(at), body_excerpt(record, MAX_BODY, &[]), record.body_prefix(0).1);
+        let body = if bytes > MAX_BODY { format!("{body} ({bytes} bytes)") } else { body };
         let words = if place > first { "At the same instant, it received" } else { words };
         let sentence = format!("{words} {body} from {src} (message {id}){again}.");
         ExplanationStep::of(Claim::Had, sentence).at(at).on(node).with([*id])

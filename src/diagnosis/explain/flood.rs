@@ -1,19 +1,20 @@
-//! Explains a flood: which message the nodes sent again and again, and along which path.
+//! Explains a flood: which message the nodes sent again and again.
+//!
+//! The explanation names no path. Copies of a message are indistinguishable, so the journal does not show which copy
+//! caused which.
 
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
-use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_simulator::network::MessageRecord;
 
 use crate::explain::evidence::Evidence;
+use crate::explain::excerpt::excerpt;
 use crate::explain::requests::message_step;
 use crate::explain::{Explanation, Topic};
 
 /// The number of copies from which one message is named. Otherwise the flood is described by its message type.
 const MIN_COPIES: usize = 10;
-/// The maximum number of messages in the path that is shown.
-const MAX_HOPS: usize = 6;
 /// The maximum number of characters quoted from a body.
 const MAX_BODY: usize = 100;
 
@@ -32,7 +33,7 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
     // The content of a message omits its long list, so messages with such lists may differ.
     let (messages, what) = match content {
         (body, false) if copies.len() >= MIN_COPIES => {
-            let what = format!("{} {} times", truncate_chars(&body, MAX_BODY), copies.len());
+            let what = format!("{} {} times", excerpt(&body, MAX_BODY, &[]), copies.len());
             let others = if copies.len() < of_kind.len() {
                 format!(" (among {} messages {kind})", of_kind.len())
             } else {
@@ -46,17 +47,11 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
         }
     };
     let at_least = if evidence.truncated_at().is_some() { "in the recorded part of the test, " } else { "" };
-    let (hops, route) = if let Some(hops) = cycle(&messages) {
-        let nodes: Vec<&str> = hops.iter().chain(&hops[..1]).map(|hop| &*hop.src).collect();
-        (hops, format!(". They went around {}", nodes.join(" → ")))
-    } else {
-        // The first copies may be legitimate, so show two from the middle of the flood.
-        let later = &messages[messages.len() / 2..];
-        let on_one_link = later.iter().filter(|it| (&it.src, &it.dest) == (&later[0].src, &later[0].dest));
-        (on_one_link.copied().take(2).collect(), String::new())
-    };
-    let steps = hops.iter().map(|hop| message_step(evidence, hop, "")).collect();
-    Some(Explanation::new(Topic::Flood, format!("{at_least}the nodes sent {what}{route}"), steps))
+    // The first copies may be legitimate, so show two from the middle of the flood.
+    let later = &messages[messages.len() / 2..];
+    let on_one_link = later.iter().filter(|it| (&it.src, &it.dest) == (&later[0].src, &later[0].dest));
+    let steps = on_one_link.take(2).map(|copy| message_step(evidence, copy, "")).collect();
+    Some(Explanation::new(Topic::Flood, format!("{at_least}the nodes sent {what}"), steps))
 }
 
 /// Returns the most common key and the messages that have it. Ties go to the key that occurs first.
@@ -69,24 +64,4 @@ fn most_common<'a, K: Eq + std::hash::Hash>(
         groups.entry(key(message)).or_default().push(message);
     }
     groups.into_iter().max_by_key(|(_, group)| (group.len(), Reverse(group[0].id)))
-}
-
-/// Finds messages that lead from a node back to that node, each sent after the previous one had arrived. `messages` is
-/// in send order.
-fn cycle<'a>(messages: &[&'a MessageRecord]) -> Option<Vec<&'a MessageRecord>> {
-    let senders: HashSet<&str> = messages.iter().map(|message| &*message.src).collect();
-    let continues = |message: &&MessageRecord| message.has_arrived() && senders.contains(&*message.dest);
-    let mut path = vec![messages.iter().copied().find(continues)?];
-    loop {
-        let last = *path.last()?;
-        // The first message comes from the handler of the client's request, which is not part of the loop.
-        if let Some(start) = path[1..].iter().position(|hop| hop.src == last.dest) {
-            return Some(path.split_off(1 + start)).filter(|cycle| cycle.len() <= MAX_HOPS);
-        }
-        let arrived = last.arrivals().next()?;
-        let later = messages.iter().copied().filter(|it| it.id > last.id && it.src == last.dest && it.sent >= arrived);
-        let mut later = later.filter(continues);
-        let closing = later.clone().find(|next| path[1..].iter().any(|hop| hop.src == next.dest));
-        path.push(closing.or_else(|| later.next())?);
-    }
 }

@@ -2,37 +2,40 @@
 //! poll skipped.
 
 mod index;
+mod polls;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::slice::from_ref;
 
+use gossip_gloomers_checker::check::CheckReport as _;
 use gossip_gloomers_checker::check::kafka::{KafkaReport, LogCase, MessagePair};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
 use index::{LogIndex, PolledEntry};
-use serde_json::Value as Json;
+use polls::Poll;
 
 use crate::explain::bodies::TracedItem;
-use crate::explain::evidence::{Evidence, Exchange, OpPair};
+use crate::explain::evidence::{Evidence, OpPair};
 use crate::explain::journey::TracedValue;
 use crate::explain::operations::parts;
 use crate::explain::requests::local_reply;
 use crate::explain::words::list;
 use crate::explain::{
-    ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, PollExchange, Remark, Topic, calls,
+    ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, Remark, Topic, calls, sort_by_time,
 };
 
 /// The maximum number of operations listed for one log entry.
 const MAX_LISTED: usize = 2;
 
-/// Explains all anomalies, starting with those that are most likely to be the root cause.
+/// Explains all anomalies, starting with those that decide the verdict and are most likely to be the root cause.
 #[expect(clippy::wildcard_enum_match_arm, reason = "all other cases are about poll results")]
 pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedAnomalies {
     let mut all = Vec::new();
     for (anomaly, case) in
         report.anomalies().flat_map(|name| report.meaningful_cases(name).map(move |case| (name, case)))
     {
-        let mut add = |rank: u8, key, messages| all.push((rank, anomaly.name(), case, key, messages));
+        let mut add =
+            |rank: u8, key, messages| all.push(((anomaly.is_allowed(), rank), anomaly.name(), case, key, messages));
         match case {
             LogCase::InconsistentOffsets { key, values, .. } => add(0, key, &values[..]),
             LogCase::Duplicate { key, value, .. } => add(0, key, from_ref(value)),
@@ -53,18 +56,19 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedA
         return ExplainedAnomalies::default();
     }
     all.sort_by_key(|(rank, ..)| *rank);
-    let (calls, polls_by_log) = (calls::all(evidence), polls_by_log(evidence));
+    let decisive = all.iter().take(MAX_EXPLAINED).filter(|((is_allowed, _), ..)| !is_allowed).count();
+    let calls = calls::all(evidence);
     let findings = calls::findings(evidence, &calls);
-    let last_poll = evidence.history.pairs().filter(|(begin, _)| begin.f == "poll").last();
     let index = &LogIndex::of(evidence);
     let traced = all.iter().take(MAX_EXPLAINED).map(|(.., case, key, messages)| (*key, traced_message(case, messages)));
     let mut subjects = subjects(index, &traced.collect::<Vec<_>>()).into_iter();
-    ExplainedAnomalies::first(all, |(_, anomaly, case, key, messages)| {
+    let mut cases = ExplainedAnomalies::first(all, |(_, anomaly, case, key, messages)| {
         let subject = subjects.next().expect("every case has a narrative, so only the first cases are explained");
         let (title, value, mut steps) = narrate(index, case, key, messages, subject)?;
         let sends: Vec<_> = messages.iter().flat_map(|message| index.sends(key, message)).collect();
-        // An entry that no poll returned should have been in the last poll.
-        let last = last_poll.filter(|_| matches!(case, LogCase::Unseen(_)));
+        // An entry that no poll returned should have been in the poll that the steps show, unless it was displaced.
+        let last = steps.iter().rev().find_map(|step| evidence.pair(step.op?).filter(|(begin, _)| begin.f == "poll"));
+        let last = last.filter(|_| matches!(case, LogCase::Unseen(_)) && !is_displaced(index, key, &messages[0]));
         let mut findings = calls::about(evidence, &calls, &findings, &[&sends[..], last.as_slice()].concat());
         findings.retain(|it| !it.is_stale() || calls::is_for(&it.key, &text(key)));
         steps.extend(findings.first().map(|finding| finding.step.clone()));
@@ -72,7 +76,7 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedA
             let item = TracedItem::keyed(key, message);
             index.sends(key, message).into_iter().find_map(|op| calls::never_stored(evidence, &calls, op, &item))
         };
-        let polls = polls_by_log.get(&text(key)).map_or(&[][..], Vec::as_slice);
+        let polls = index.polls(key);
         let of_polls = || match case {
             LogCase::InconsistentOffsets { .. } => two_owners(evidence, &sends),
             LogCase::Duplicate { .. } => early_offset_hint(polls),
@@ -88,7 +92,18 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedA
             hints,
             ..Explanation::new(Topic::Anomaly(anomaly), title, steps)
         })
-    })
+    });
+    // Wrong commits fail a test with `--strict`, whereas the allowed anomalies never do.
+    let commits = report.extended_violations();
+    let paragraphs = report.paragraphs().into_iter().filter(|it| commits.iter().any(|of| of.anomaly == it.anomaly));
+    cases.explanations.splice(decisive..decisive, paragraphs.map(Explanation::from_paragraph));
+    ExplainedAnomalies { decisive, ..cases }
+}
+
+/// Returns whether a poll returned another value at the offset that an entry was assigned.
+fn is_displaced(index: &LogIndex<'_>, key: &Value, message: &Value) -> bool {
+    let own = index.sends(key, message).into_iter().find_map(|(_, end)| offset(end?, key, message));
+    index.polled(key).any(|entry| Some(entry.offset) == own && entry.message != *message)
 }
 
 /// Returns the key and argument of each micro-operation with this name.
@@ -223,12 +238,13 @@ fn narrate<'c>(
             (title, None, each.collect())
         }
         LogCase::Duplicate { key, value, offsets } => {
-            let title = format!("value {} appears in log {} at offsets {}", text(value), text(key), list(offsets));
+            let title = format!("value {} in log {} was reported at offsets {}", text(value), text(key), list(offsets));
             let polls = offsets.iter().flat_map(|offset| poll_steps(index, key, value, Some(*offset)));
             (title, Some(value), send_steps(index, key, value).into_iter().chain(polls).collect())
         }
         LogCase::LostWrite { key, value, max_read, .. } => {
-            let title = format!("value {} in log {} was lost: polls moved past it", text(value), text(key));
+            let how = if max_read.is_some() { "polls moved past it" } else { "no poll returned it" };
+            let title = format!("value {} in log {} was lost: {how}", text(value), text(key));
             (title, Some(value), never_polled(index, key, value, subject, max_read.as_deref()))
         }
         LogCase::AbortedRead { key, value, reader, .. } => {
@@ -301,6 +317,9 @@ fn narrate_skip<'c>(
             (true, true) => "polled nothing from this log".to_owned(),
         };
         let process = op.process.to_value();
+        let poll = index.polls(key).iter().find(|poll| poll.end.index == op.index).filter(|_| Some(op) == ops.last());
+        let at = polled(op).into_iter().find(|(other, _, message)| other == key && message == second);
+        steps.extend(poll.zip(at).map(|(poll, (_, offset, _))| poll.step(evidence, offset)));
         steps.push(ExplanationStep::from_op(evidence, op, |node| format!("Process {process} on {node} {what}")));
     }
     (title, skipped.first(), steps)
@@ -322,7 +341,7 @@ fn two_owners(evidence: &Evidence<'_>, sends: &[OpPair<'_>]) -> Option<Hint> {
 }
 
 /// Returns a hint if a poll reply skipped an entry's offset but included later offsets.
-fn skipped_offset_hint(index: &LogIndex<'_>, polls: &[Poll], key: &Value, message: &Value) -> Option<Hint> {
+fn skipped_offset_hint(index: &LogIndex<'_>, polls: &[Poll<'_>], key: &Value, message: &Value) -> Option<Hint> {
     let end = index.sends(key, message).into_iter().find_map(|(_, end)| end.filter(|it| it.kind == OpKind::Ok))?;
     let offset = offset(end, key, message)?;
     let mut passing = polls.iter().filter_map(|poll| {
@@ -341,7 +360,7 @@ fn skipped_offset_hint(index: &LogIndex<'_>, polls: &[Poll], key: &Value, messag
 }
 
 /// Returns a hint if a poll reply starts before the requested offset.
-fn early_offset_hint(polls: &[Poll]) -> Option<Hint> {
+fn early_offset_hint(polls: &[Poll<'_>]) -> Option<Hint> {
     polls.iter().find_map(|Poll { exchange, returned, .. }| {
         let first = *returned.first().filter(|first| **first < exchange.from)?;
         Some(Hint::OffsetsTooEarly { poll: exchange.clone(), first })
@@ -349,47 +368,12 @@ fn early_offset_hint(polls: &[Poll]) -> Option<Hint> {
 }
 
 /// Returns a hint if the offsets in a poll reply are not ascending.
-fn unsorted(polls: &[Poll]) -> Option<Hint> {
+fn unsorted(polls: &[Poll<'_>]) -> Option<Hint> {
     polls.iter().find_map(|Poll { exchange, returned, .. }| {
         let (high, low) = returned.iter().zip(returned.iter().skip(1)).find(|(one, next)| one > next)?;
         let is_sorted_as_text = returned.len() > 2 && returned.is_sorted_by_key(i64::to_string);
         Some(Hint::OffsetsOutOfOrder { poll: exchange.clone(), high: *high, low: *low, is_sorted_as_text })
     })
-}
-
-/// A poll of one log.
-struct Poll {
-    exchange: PollExchange,
-    /// The invocation time in nanoseconds.
-    begun: i64,
-    /// The offsets in the reply.
-    returned: Vec<i64>,
-}
-
-/// Returns the polls that got a reply, grouped by log.
-fn polls_by_log(evidence: &Evidence<'_>) -> HashMap<String, Vec<Poll>> {
-    let mut polls: HashMap<_, Vec<_>> = HashMap::new();
-    for (begin, end) in evidence.history.pairs().filter(|(it, _)| matches!(&*it.f, "poll" | "txn")) {
-        let Exchange { requests, replies } = evidence.exchange(begin, end);
-        let Some((request, reply)) = requests.iter().zip(replies).find(|(it, _)| it.kind().as_deref() == Some("poll"))
-        else {
-            continue;
-        };
-        let (Some(offsets), Some(Json::Object(logs))) = (request.member("offsets"), reply.member("msgs")) else {
-            continue;
-        };
-        if reply.member("in_reply_to") != request.member("msg_id") {
-            continue;
-        }
-        for (log, pairs) in logs {
-            let Some(from) = offsets[&log].as_i64() else { continue };
-            let returned = pairs.as_array().into_iter().flatten().filter_map(|pair| pair[0].as_i64()).collect();
-            let node = request.dest.to_string();
-            let exchange = PollExchange { node, log: log.clone(), from, request: request.id, reply: reply.id };
-            polls.entry(log).or_default().push(Poll { exchange, begun: begin.time, returned });
-        }
-    }
-    polls
 }
 
 /// Explains why no poll returned an acknowledged entry.
@@ -412,8 +396,12 @@ fn never_polled(
         let (node, at) = (evidence.node_of(end), end.time / 1_000);
         steps.extend(evidence.faults().kill_of(node, at, i64::MAX).map(|it| ExplanationStep::outage(evidence, it)));
     }
+    let poll = acknowledged.and_then(|end| {
+        let own = offset(end, key, message)?;
+        Some((polls::missing(index.polls(key), own, end.time)?, own))
+    });
     if let Some(subject) = subject.filter(|subject| subject.is_traceable) {
-        if let Some(op) = max_read {
+        if let Some(op) = max_read.map(|furthest| poll.map_or(furthest, |(poll, _)| poll.end)) {
             let node = evidence.node_of(op);
             if subject.journey.had(node).is_none() {
                 steps.extend(subject.journey.explain_missing(evidence, node, &phrase, op.time / 1_000));
@@ -424,17 +412,22 @@ fn never_polled(
     } else if evidence.server_messages().any(|it| evidence.is_node(&it.src) && evidence.is_node(&it.dest)) {
         steps.push(Remark::LogsNotVisible.step());
     }
-    if let Some(op) = max_read {
+    sort_by_time(&mut steps);
+    steps.extend(poll.map(|(poll, own)| poll.step(evidence, own)));
+    // The poll that got furthest is to blame only if it asked for the entry's offset.
+    if let Some(op) = max_read.filter(|_| poll.is_none()) {
         let beyond = polled(op).into_iter().filter(|(log, ..)| log == key).map(|(_, offset, _)| offset).max();
         let beyond = beyond.map_or("moved on".to_owned(), |offset| format!("reached offset {offset}"));
         steps.push(ExplanationStep::from_op(evidence, op, |node| {
             format!("A poll on {node} {beyond} without returning {phrase}")
         }));
     }
-    let last_poll = evidence.successes().rfind(|op| op.f == "poll").filter(|_| max_read.is_none());
-    steps.extend(last_poll.map(|op| {
-        ExplanationStep::from_op(evidence, op, |node| format!("The last poll, on {node}, did not return {phrase}"))
+    steps.extend(poll.map(|(poll, _)| {
+        ExplanationStep::from_op(evidence, poll.end, |node| format!("That poll on {node} did not return {phrase}"))
     }));
+    // Without such a poll, show what the clients asked for instead.
+    let last = index.polls(key).last().filter(|_| poll.is_none() && max_read.is_none());
+    steps.extend(last.map(|last| last.step(evidence, last.exchange.from)));
     steps.push(Remark::InNoPoll { value: name, polls: index.nonempty_polls }.step());
     steps
 }

@@ -1,4 +1,4 @@
-//! Explains non-linearizable registers. Shows the operations around the violation with their times and values, and
+//! Explains non-linearizable registers. Shows the operations that prove the violation with their times and values, and
 //! marks the operation that cannot be linearized.
 
 use gossip_gloomers_checker::check::linearizable::{KeyOutcome, LinearizableReport, RegisterViolation, Vanished};
@@ -12,7 +12,7 @@ use crate::explain::evidence::{Evidence, OpPair, span};
 use crate::explain::operations::error_of;
 use crate::explain::requests::{local_reply, message_step};
 use crate::explain::words::{counted, duration, seconds};
-use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, Remark, Topic};
+use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, Remark, Topic, sockets};
 
 /// This many cas operations are unlikely to all succeed by chance. Clients use five different values, so each
 /// cas succeeds about one time in five.
@@ -34,10 +34,13 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &LinearizableReport) -> Exp
     cases
 }
 
-/// Explains a vanished key by showing the last write before the key was first reported missing.
+/// Explains a vanished key by showing the last write before the key was first reported missing, and the
+/// faults in between.
 fn vanished(evidence: &Evidence<'_>, Vanished { key, written, missing }: &Vanished) -> Option<Explanation> {
     let (write, found) = (evidence.pair(*written)?, evidence.pair(*missing.first()?)?);
-    let steps = vec![op_step(evidence, write, ""), op_step(evidence, found, ". The key did not exist")];
+    let mut steps =
+        vec![op_step(evidence, write, ""), op_step(evidence, found, ". The reply said that the key had no value")];
+    sockets::add_faults(evidence, &mut steps);
     let title = format!("key {} was missing after a client {}", key.to_json(), describe_op(write));
     Some(Explanation::new(Topic::Vanished, title, steps))
 }
@@ -63,21 +66,6 @@ fn effect((begin, end): OpPair<'_>) -> [Option<Value>; 2] {
         "write" => [None, Some(value(begin))],
         _ => [of_pair(0), of_pair(1)],
     }
-}
-
-/// Returns the last write of each value that one of the `shown` operations observed but none of them stored.
-fn earlier<'a>(evidence: &Evidence<'a>, key: &Value, shown: &[OpPair<'a>]) -> Vec<OpPair<'a>> {
-    let last = shown.iter().map(|(begin, _)| begin.index).max().unwrap_or_default();
-    let all = evidence.history.pairs().take_while(|(begin, _)| begin.index < last);
-    let all: Vec<_> = all.filter(|(begin, end)| is_of_key(begin, key) && !has_failed(*end)).collect();
-    let mut earlier: Vec<OpPair<'_>> = Vec::new();
-    for found in shown.iter().filter_map(|pair| effect(*pair)[0].clone()) {
-        let sets = |pair: &&OpPair<'_>| effect(**pair)[1].as_ref() == Some(&found);
-        if shown.iter().chain(&earlier).all(|pair| !sets(&pair)) {
-            earlier.extend(all.iter().rfind(sets));
-        }
-    }
-    earlier
 }
 
 /// Describes an operation, such as `wrote 4`, `read 3` or `replaced 3 with 4`.
@@ -144,7 +132,6 @@ fn explain(
             || evidence.truncated_at().is_some()
             || sent.any(|it| during.contains(&evidence.us(it.sent)) && it.has_arrived())
     });
-    pairs.extend(earlier(evidence, key, &pairs));
     pairs.extend(denied);
     pairs.sort_by_key(|(begin, end)| (is(*end, culprit), begin.index));
     let mut what = String::new();
@@ -155,7 +142,8 @@ fn explain(
             Some((of, _)) if of.index == begin.index => {
                 ". It failed with a definite error, so it should have had no effect"
             }
-            _ if is_culprit => ". No order of these operations allows this result",
+            _ if is_culprit && violation.is_window_complete => ". No order of these operations allows this result",
+            _ if is_culprit => ". No order of the operations on this key allows this result; only some are shown",
             _ => "",
         };
         steps.push(op_step(evidence, (begin, end), suffix));

@@ -4,7 +4,9 @@ use gossip_gloomers_simulator::cluster::{DiskFault, disk_fault_effect};
 use gossip_gloomers_simulator::nemesis::Fault;
 use serde::Serialize;
 
-use crate::explain::facts::{MessageAt, MessageFrom, NodeAdds, OutcomeCount, QuotedOp, Transaction, TypeCount, facts};
+use crate::explain::facts::{
+    MessageAt, MessageFrom, NodeAdds, OutcomeCount, PollExchange, QuotedOp, Transaction, TypeCount, facts,
+};
 use crate::explain::words::{NodeList, counted, duration, list, seconds};
 use crate::explain::{Outage, PartitionSpan};
 
@@ -278,16 +280,18 @@ facts! {
         /// Adds that timed out or never completed.
         IndeterminateAdds { count: usize } =>
             format!("{} had an unknown outcome and may or may not count.", counted(*count, "more add")),
+        /// A poll of one log, and an excerpt of its reply.
+        Polled { poll: PollExchange, body: String } => format!("{poll} and replied {body} (message {}).", poll.reply),
         /// No poll returned this log entry, either at all or at this offset.
         NotPolled { value: String, offset: Option<i64> } => format!(
-            "No poll returned value {value}{}.",
+            "No poll returned value {value}{} in this log.",
             offset.map_or_else(String::new, |offset| format!(" at offset {offset}"))
         ),
         /// None of the non-empty polls returned this log entry. `polls` is their count.
         InNoPoll { value: String, polls: usize } => match polls {
             0 => "No poll returned anything.".to_owned(),
-            1 => format!("The only non-empty poll did not return value {value}."),
-            _ => format!("None of the {polls} non-empty polls returned value {value}."),
+            1 => format!("The only non-empty poll did not return value {value} in this log."),
+            _ => format!("None of the {polls} non-empty polls returned value {value} in this log."),
         },
         /// The values that a register could have held before the operation that cannot be linearized.
         PossibleValues { key: String, values: Vec<String> } => format!(

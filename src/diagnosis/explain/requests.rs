@@ -10,6 +10,7 @@ use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 
 use crate::explain::clients::on_node;
 use crate::explain::evidence::{Evidence, OpPair, span};
+use crate::explain::excerpt::excerpt;
 use crate::explain::faults::Outage;
 use crate::explain::operations::error_of;
 use crate::explain::words::{duration, seconds};
@@ -26,9 +27,9 @@ const MAX_BODY: usize = 100;
 /// Explains the first unsuccessful operation for each combination of operation name and error.
 ///
 /// The first list holds the operations that fail the test, either because every operation must succeed or because no
-/// operation with that name succeeded. The second list holds the rest. Errors that a correct node may return are
-/// included only if they fail the test by themselves.
-pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
+/// operation with that name succeeded. The third list holds those among the latter that only got errors which a
+/// correct node may return. The second list holds the rest, without such errors.
+pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 3] {
     let stats = stats::check(evidence.history);
     let hopeless: Vec<_> = stats.never_succeeded().map(|(f, _)| f).collect();
     let is_decisive = |op: &Op| evidence.setting.is_total || hopeless.iter().any(|f| *f == &*op.f);
@@ -47,8 +48,8 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
     }
     let unusual: HashSet<_> = kinds.iter().filter(|(_, error, _)| !is_ordinary(error)).map(|(op, ..)| &op.f).collect();
     kinds.retain(|(op, error, _)| evidence.setting.is_total || !is_ordinary(error) || !unusual.contains(&op.f));
-    kinds.sort_by_key(|(.., count)| std::cmp::Reverse(*count));
-    let [mut decisive, mut others] = [Vec::new(), Vec::new()];
+    kinds.sort_by_key(|(_, error, count)| (is_ordinary(error), std::cmp::Reverse(*count)));
+    let [mut decisive, mut others, mut refused] = [Vec::new(), Vec::new(), Vec::new()];
     for (first, error, count) in kinds.into_iter().take(MAX_EXPLAINED) {
         let Some(mut explanation) = operation(evidence, first.index) else { continue };
         explanation.symptom = format!("{} {error}", first.f);
@@ -56,13 +57,19 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 2] {
             let all = evidence.history.pairs().filter(|(begin, _)| begin.f == first.f).count();
             explanation.title = if count == all {
                 format!("none of the {all} {} operations succeeded ({error}). The first was:", first.f)
+            } else if count + stats.by_f[&*first.f].ok < all {
+                format!("{count} of {all} {} operations ended with the same error ({error}). The first was:", first.f)
             } else {
                 format!("{count} of {all} {} operations did not succeed ({error}). The first was:", first.f)
             };
         }
-        if is_decisive(first) { &mut decisive } else { &mut others }.push(explanation);
+        if is_ordinary(&error) && !evidence.setting.is_total {
+            refused.push(Explanation { topic: Topic::Refused, ..explanation });
+        } else {
+            if is_decisive(first) { &mut decisive } else { &mut others }.push(explanation);
+        }
     }
-    [decisive, others]
+    [decisive, others, refused]
 }
 
 /// Returns whether a correct node may return this error to reject a request.
@@ -78,7 +85,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
     let from = begin.time / 1_000;
     let until = end.map_or(evidence.end_us(), |end| end.time / 1_000);
     let exchange = evidence.exchange(begin, end);
-    let what = truncate_chars(&begin.value.to_json(), MAX_BODY);
+    let what = excerpt(&begin.value.to_json(), MAX_BODY, &[]);
     let what = if begin.value.is_nil() { begin.f.to_string() } else { format!("{} {what}", begin.f) };
     let (client, on_node) = (evidence.client_of(begin).map_or("A client", String::as_str), on_node(evidence, node));
     let sentence = format!("{client} invoked {what}{on_node} (operation {}).", begin.index);
@@ -118,7 +125,8 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
         if let Some(reply) = reply {
             let (sent, kind) = (evidence.us(reply.sent), reply.kind().unwrap_or_default());
             let took = duration(sent - at);
-            let sentence = format!("{node} replied with `{kind}` after {took} (message {}).", reply.id);
+            let error = if kind == "error" { format!(" It contained {}.", error_text(reply)) } else { String::new() };
+            let sentence = format!("{node} replied with `{kind}` after {took} (message {}).{error}", reply.id);
             steps.push(ExplanationStep::sent(evidence, reply, sentence).on(node));
         } else {
             steps.extend(unanswered(evidence, request, node, at, until));

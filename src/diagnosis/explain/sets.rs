@@ -3,11 +3,11 @@
 use gossip_gloomers_checker::check::set_full::{self, SetAnomaly, SetCase, SetReport};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
-use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_simulator::network::Fate;
 
 use crate::explain::bodies::TracedItem;
 use crate::explain::evidence::Evidence;
+use crate::explain::excerpt::{Focus, excerpt};
 use crate::explain::journey::TracedValue;
 use crate::explain::operations::{added_items, has};
 use crate::explain::words::{duration, list, seconds, times};
@@ -110,7 +110,9 @@ impl SetElement<'_, '_> {
         let name = self.name();
         let mut lacking: Vec<_> = evidence.last_reads().into_iter().filter(|(_, read)| self.lacks(read)).collect();
         let reads = if lacking.len() == 1 { "read" } else { "reads" };
-        let reads = format!("last {reads} on {}", list(lacking.iter().map(|(node, _)| *node)));
+        let nodes = list(lacking.iter().map(|(node, _)| *node));
+        let reads =
+            if lacking.is_empty() { "read that started last".to_owned() } else { format!("last {reads} on {nodes}") };
         let mut steps = Vec::new();
         let title = match (self.subject.acknowledgment(), self.subject.adds.first()) {
             (Some(end), _) => {
@@ -155,11 +157,11 @@ impl SetElement<'_, '_> {
             steps.extend(why);
             steps.extend(self.subject.journey.unknown_source(evidence));
         }
-        let which = if read.is_final() { "final read" } else { "last read" };
-        let sentence = format!("{node}'s {which} does not include the value (operation {}).", read.index);
+        let which = |read: &Op| if read.is_final() { "final read" } else { "last read" };
+        let sentence = format!("{node}'s {} does not include the value (operation {}).", which(read), read.index);
         steps.push(ExplanationStep::of(Claim::Lacks, sentence).at(until).on(node).by(read));
         for (node, read) in lacking.iter().skip(1).take(2) {
-            let sentence = format!("{node}'s {which} does not include it either (operation {}).", read.index);
+            let sentence = format!("{node}'s {} does not include it either (operation {}).", which(read), read.index);
             steps.push(ExplanationStep::of(Claim::Lacks, sentence).at(read.time / 1_000).on(node).by(read));
         }
         hints.extend(losses::early_reply(evidence, self.subject));
@@ -199,7 +201,7 @@ impl SetElement<'_, '_> {
         let read = evidence.history.ops().iter().find(|op| op.index == index);
         let node = read.map_or("?", |read| evidence.node_of(read));
         let title = match anomaly {
-            SetAnomaly::Duplicated => format!("a read on {node} returned {name} {}", times(case.times)),
+            SetAnomaly::Duplicated => format!("value {name} appears {} in a read on {node}", times(case.times)),
             SetAnomaly::Failed => format!("a read on {node} returned {name}, although adding it had failed"),
             SetAnomaly::Invented | SetAnomaly::Missing => {
                 format!("a read on {node} returned {name}, which no client had tried to add")
@@ -211,7 +213,8 @@ impl SetElement<'_, '_> {
             steps.push(outcome_step(evidence.node_of(op), op, &name));
         }
         let delivered = self.subject.journey.carriers.iter().filter(|record| &*record.dest == node);
-        let delivered: Vec<_> = delivered.filter(|record| record.has_arrived()).collect();
+        let until = read.map_or(i64::MAX, |read| read.time / 1_000);
+        let delivered: Vec<_> = delivered.filter(|it| it.arrivals().any(|at| evidence.us(at) <= until)).collect();
         if anomaly == SetAnomaly::Duplicated && !delivered.is_empty() {
             let from = delivered.iter().map(|it| MessageFrom { node: it.src.to_string(), message: it.id }).collect();
             let step = Remark::Received { node: node.to_owned(), from }.step();
@@ -220,7 +223,7 @@ impl SetElement<'_, '_> {
         if let Some(read) = read {
             let sentence = format!(
                 "{node}'s read returned {} (operation {index}).",
-                truncate_chars(&read.value.to_json(), MAX_READ)
+                excerpt(&read.value.to_json(), MAX_READ, &[Focus::item(None, Some(self.value))])
             );
             steps.push(ExplanationStep::of(Claim::Has, sentence).at(read.time / 1_000).on(node).by(read));
         }

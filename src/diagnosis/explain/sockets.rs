@@ -34,7 +34,12 @@ pub(super) fn add_faults(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationSte
     };
     let mut added: Vec<_> =
         partitions.chain(outages.map(|it| ExplanationStep::outage(evidence, it))).filter(is_new).collect();
-    added.sort_by_key(ExplanationStep::order);
+    // If there are too many faults, keep the kills, because only they erase a node's state.
+    let is_kill = |step: &ExplanationStep| {
+        let at = step.node.as_deref().zip(step.time_us).filter(|_| step.claim == Claim::Outage);
+        at.is_some_and(|(node, us)| faults.kill_of(node, us, us).is_some())
+    };
+    added.sort_by_key(|step| (!is_kill(step), step.order()));
     added.truncate(MAX_FAULTS);
     steps.extend(added);
     sort_by_time(steps);

@@ -232,7 +232,7 @@ fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
         return None;
     }
     let (since, count) = (seconds(evidence.us(last)), left.len());
-    let title = format!("{node} sent no messages after {since}, although it received {count} more requests");
+    let title = format!("{node} sent no messages after {since}, although it received {count} more client requests");
     let next =
         records.iter().filter(|it| &*it.dest == node).flat_map(MessageRecord::arrivals).filter(|at| *at > last).min();
     // A lock that one request never releases blocks the next request, so show both requests.

@@ -1,6 +1,6 @@
 //! Formats explanations for the terminal.
 
-use gossip_gloomers_checker::quote::{one_line, truncate_chars};
+use gossip_gloomers_checker::quote::one_line;
 
 use crate::explain::words::seconds;
 use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Remark, Site};
@@ -63,12 +63,10 @@ impl Explanation {
             let time_us = step.time_us.filter(|us| !is_interval || *us >= now);
             now = time_us.unwrap_or(now);
             let at = time_us.map_or_else(String::new, seconds);
-            truncate_chars(&format!("{at:>WIDTH$}  {}", step.sentence), MAX_CHARS)
+            shortened(format!("{at:>WIDTH$}  {}", step.sentence))
         };
-        let hint = |hint: &Hint| {
-            truncate_chars(&format!("{:>WIDTH$}  {}: {}", "hint:", hint.pattern(), hint.sentence()), MAX_CHARS)
-        };
-        let title = ReportLine::Title(truncate_chars(&format!("{}: {}", self.topic.label(), self.title), MAX_CHARS));
+        let hint = |hint: &Hint| shortened(format!("{:>WIDTH$}  {}: {}", "hint:", hint.pattern(), hint.sentence()));
+        let title = ReportLine::Title(shortened(format!("{}: {}", self.topic.label(), self.title)));
         let mut entries: Vec<(ReportLine, &[Site])> = vec![(title, &self.sites)];
         entries.extend(self.hints.iter().map(|it| (ReportLine::Step(hint(it)), &[][..])));
         entries.extend(self.steps.iter().map(|step| (ReportLine::Step(line(step)), &step.sites[..])));
@@ -107,6 +105,15 @@ impl Explanation {
     }
 }
 
+/// Omits the middle of a line that has more than [`MAX_CHARS`] characters. The end often holds the conclusion.
+fn shortened(mut line: String) -> String {
+    let starts: Vec<_> = line.char_indices().map(|(start, _)| start).collect();
+    if starts.len() > MAX_CHARS {
+        line.replace_range(starts[MAX_CHARS / 2]..starts[starts.len() - MAX_CHARS / 2], "…");
+    }
+    line
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -122,6 +129,13 @@ mod tests {
         ];
         let lines = ReportLine::texts(&Explanation::new(Topic::Journey, String::new(), steps).lines(12));
         assert_eq!(lines[1..], ["   2.00 s  late", "   1.00 s  early", "           never"]);
+    }
+
+    #[test]
+    fn a_long_line_keeps_both_ends() {
+        assert_eq!(shortened("é".repeat(MAX_CHARS)), "é".repeat(MAX_CHARS));
+        let line = shortened(format!("a read returned {}, which is wrong", "é".repeat(MAX_CHARS)));
+        assert!(line.starts_with("a read") && line.ends_with("is wrong") && line.chars().count() == MAX_CHARS + 1);
     }
 
     #[test]

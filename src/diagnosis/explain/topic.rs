@@ -40,6 +40,9 @@ pub enum Topic {
     Vanished,
     /// An operation failed or timed out.
     NoSuccess,
+    /// Every operation of one type was refused with an error that a correct node may return too, as a cas on a missing
+    /// key is. Reports name it like [`Self::NoSuccess`].
+    Refused,
     /// A check did not pass, and nothing more specific is known.
     FailedCheck,
     /// The trace of a successful operation.
@@ -62,10 +65,19 @@ pub enum Topic {
 }
 
 impl Topic {
+    /// No transaction depends on another, so the checker had nothing to check.
+    pub const EMPTY_GRAPH: Self = Self::Anomaly("empty-transaction-graph");
+
+    /// Returns whether the explanation is about an operation that did not succeed.
+    #[must_use]
+    pub const fn is_unsuccessful(self) -> bool {
+        matches!(self, Self::NoSuccess | Self::Refused)
+    }
+
     /// Returns the label that precedes the explanation's title in a printed report.
     #[must_use]
     pub const fn label(self) -> &'static str {
-        if matches!(self, Self::NoSuccess) { "unsuccessful" } else { self.name() }
+        if self.is_unsuccessful() { "unsuccessful" } else { self.name() }
     }
 
     /// Returns the name that identifies the topic in JSON.
@@ -88,7 +100,7 @@ impl Topic {
             Self::DuplicateId => "duplicate id",
             Self::NotLinearizable => "not linearizable",
             Self::Vanished => "vanished",
-            Self::NoSuccess => "no success",
+            Self::NoSuccess | Self::Refused => "no success",
             Self::FailedCheck => "failed check",
             Self::Operation => "operation",
             Self::Node => "node",

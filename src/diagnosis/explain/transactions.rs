@@ -4,14 +4,15 @@
 use std::collections::{HashMap, HashSet};
 
 use gossip_gloomers_checker::check::txn::{CycleEdge, REALTIME, RW, ReadAnomaly, TxnCase, TxnReport};
+use gossip_gloomers_checker::check::{CheckReport as _, Verdict};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
-use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::workload::Data;
 
 use crate::explain::bodies::TracedItem;
 use crate::explain::evidence::Evidence;
+use crate::explain::excerpt::{Focus, excerpt};
 use crate::explain::journey::TracedValue;
 use crate::explain::operations::{parts, steps, writes, written_items};
 use crate::explain::remarks::describe_cycle;
@@ -26,8 +27,8 @@ const MAX_CHARS: usize = 120;
 /// The maximum number of writers listed for a cyclic version order.
 const MAX_WRITERS: usize = 4;
 
-/// Explains the reported cases. Every anomaly's first case comes before any anomaly's second case, and cases with fewer
-/// transactions come first.
+/// Explains the reported cases, starting with those that decide Maelstrom's verdict. Every anomaly's first case comes
+/// before any anomaly's second case, and cases with fewer transactions come first.
 pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> ExplainedAnomalies {
     let mut cases: Vec<_> = report.reported_cases().collect();
     cases.retain(|(_, case, _)| {
@@ -39,11 +40,16 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> ExplainedAno
     let mut counts: HashMap<&str, usize> = HashMap::new();
     let mut place = |name| *counts.entry(name).and_modify(|count| *count += 1).or_default();
     let mut cases: Vec<_> = cases.into_iter().map(|case| (place(case.0.name()), case)).collect();
-    cases.sort_by_key(|(place, _)| *place);
+    cases.sort_by_key(|(place, (anomaly, ..))| (!report.is_decisive(*anomaly), *place));
+    let decisive = match cases.iter().filter(|(_, (anomaly, ..))| report.is_decisive(*anomaly)).count() {
+        // The extended checks may report Maelstrom's anomaly under another name.
+        0 if report.verdict() != Verdict::True => cases.len(),
+        count => count,
+    };
     let calls = calls::all(evidence);
     let findings = calls::findings(evidence, &calls);
     let traced = TracedWrites::of(evidence, cases.iter().flat_map(|(_, (_, case, _))| traced_writes(case)));
-    ExplainedAnomalies::first(cases, |(_, (anomaly, case, lines))| {
+    let all = ExplainedAnomalies::first(cases, |(_, (anomaly, case, lines))| {
         let mut explanation = explain(evidence, anomaly.name(), anomaly.description(), case, &lines);
         let received = |(reader, key, value): &(&Op, Value, Value)| given(evidence, &traced, reader, key, value);
         explanation.steps.extend(reads(case).iter().find_map(received));
@@ -56,7 +62,8 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> ExplainedAno
             explanation.hints = calls::hints(&overwritten);
         }
         Some(explanation)
-    })
+    });
+    ExplainedAnomalies { decisive: decisive.min(all.decisive), ..all }
 }
 
 /// Returns the number of transactions involved in a case.
@@ -74,9 +81,47 @@ const fn transactions(case: &TxnCase) -> usize {
     }
 }
 
-fn transaction(evidence: &Evidence<'_>, name: &str, op: &Op) -> ExplanationStep {
-    let (steps, verb) =
-        (truncate_chars(&op.value.to_json(), MAX_CHARS), if op.kind == OpKind::Fail { "aborted" } else { "completed" });
+/// Returns the keys and values that the quotations of a case's transactions must keep.
+fn focus(case: &TxnCase) -> Vec<Focus> {
+    match case {
+        TxnCase::Cycle(cycle) => {
+            let reasons = cycle.edges.iter().filter_map(|edge| edge.evidence.as_ref());
+            reasons
+                .flat_map(|it| [&it.value, &it.next].map(|value| Focus::item(Some(&it.key), value.as_ref())))
+                .collect()
+        }
+        TxnCase::Read { op, place, fault } => {
+            let value = match fault {
+                ReadAnomaly::Dirty { element, .. } => element.as_ref(),
+                ReadAnomaly::Duplicates(counts) => counts.first().map(|(element, _)| element),
+                ReadAnomaly::Future(value)
+                | ReadAnomaly::Invented { value, .. }
+                | ReadAnomaly::Missed { value, .. }
+                | ReadAnomaly::Premature { value, .. } => Some(value),
+                ReadAnomaly::Internal { .. } | ReadAnomaly::AfterNil => None,
+            };
+            parts(op).nth(*place).map(|[_, key, _]| Focus::item(Some(&key), value)).into_iter().collect()
+        }
+        TxnCase::IncompatibleOrder { key, values } => {
+            elements_at_fork(values).map(|element| Focus::item(Some(key), Some(&element))).collect()
+        }
+        TxnCase::DirtyUpdate { key, .. } | TxnCase::LostUpdate { key, .. } | TxnCase::CyclicVersions { key, .. } => {
+            vec![Focus::item(Some(key), None)]
+        }
+        TxnCase::MismatchedReply { requested, .. } => {
+            requested.to_json().parse().map(Focus::Difference).into_iter().collect()
+        }
+        TxnCase::EmptyGraph | TxnCase::SearchTimeout(_) | TxnCase::Component(_) => Vec::new(),
+    }
+}
+
+fn transaction(evidence: &Evidence<'_>, name: &str, op: &Op, focus: &[Focus]) -> ExplanationStep {
+    let steps = excerpt(&op.value.to_json(), MAX_CHARS, focus);
+    let verb = match op.kind {
+        OpKind::Ok => "completed",
+        OpKind::Fail => "aborted",
+        OpKind::Info | OpKind::Invoke => "got no definite reply",
+    };
     ExplanationStep::from_op(evidence, op, |node| format!("{name} {verb} on {node}: {steps}"))
 }
 
@@ -108,11 +153,11 @@ fn explain(
     case: &TxnCase,
     lines: &[String],
 ) -> Explanation {
-    let mut steps = Vec::new();
+    let (mut steps, focus) = (Vec::new(), &focus(case));
     let title = if let TxnCase::Cycle(cycle) = case {
         let count = cycle.transactions.len();
         let names: Vec<String> = (1..=count).map(|number| format!("T{number}")).collect();
-        steps.extend(names.iter().zip(&cycle.transactions).map(|(name, op)| transaction(evidence, name, op)));
+        steps.extend(names.iter().zip(&cycle.transactions).map(|(name, op)| transaction(evidence, name, op, focus)));
         for (index, shown) in cycle.edges.iter().enumerate() {
             let next = (index + 1) % count;
             steps.push(edge([index, next].map(|place| (place + 1, &cycle.transactions[place])), shown).step());
@@ -144,14 +189,14 @@ fn explain(
         };
         let mut seen = HashSet::new();
         let named: Vec<&Op> = transactions.into_iter().filter(|op: &&Op| seen.insert(op.index)).collect();
-        let quote = |op: &&Op| QuotedOp { op: op.index, value: truncate_chars(&op.value.to_json(), MAX_CHARS) };
+        let quote = |op: &&Op| QuotedOp { op: op.index, value: excerpt(&op.value.to_json(), MAX_CHARS, focus) };
         // Only the first line carries the quoted transactions.
         let mut quoted: Vec<_> = named.iter().map(quote).collect();
         let line =
             |line: &String| Remark::CheckerLine { transactions: std::mem::take(&mut quoted), words: line.clone() };
         steps.splice(..0, lines.iter().map(line).map(Remark::step));
         let named = named.into_iter().enumerate();
-        steps.extend(named.map(|(index, op)| transaction(evidence, &format!("T{}", index + 1), op)));
+        steps.extend(named.map(|(index, op)| transaction(evidence, &format!("T{}", index + 1), op, focus)));
         meaning
     };
     Explanation::new(Topic::Anomaly(anomaly), title, steps)
@@ -257,12 +302,8 @@ fn lost_append(evidence: &Evidence<'_>, name: &str, op: &Op, edge: &CycleEdge) -
     lists.peek()?;
     let (element, key) = (element.to_json(), key.to_json());
     let at = seconds(op.time / 1_000);
-    lists.all(|has| !has).then(|| {
-        format!(
-            "an acknowledged write was lost: {name} had appended {element} to key {key} by {at}, \
-             but no later read includes it"
-        )
-    })
+    let title = format!("{name} had appended {element} to key {key} by {at}, but no later read includes it");
+    lists.all(|has| !has).then_some(title)
 }
 
 /// The paths of some writes through the cluster, each with its key and value.

@@ -1,6 +1,6 @@
 //! Checks that a run exercised the nodes enough to reveal the bugs that its workload looks for.
 
-use gossip_gloomers_checker::check::{CheckError, CheckReport, txn};
+use gossip_gloomers_checker::check::{CheckReport, txn};
 
 use super::checks::violation;
 use super::failure::describe;
@@ -41,10 +41,7 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig, results: &Results, h
         );
         Some(violation("no-success-after-heal", sentence))
     } else {
-        // A history that is too large or ambiguous is not the nodes' fault, but a self-contradictory history is.
-        let is_contradiction =
-            |it: &&CheckError| !matches!(it, CheckError::TooManyEdges { .. } | CheckError::Ambiguous(_));
-        let error = results.check_error().filter(is_contradiction);
+        let error = results.check_error().filter(|error| error.is_contradiction());
         error.map(|error| violation("uncheckable-replies", format!("the replies cannot be checked: {error}")))
     };
     CheckOutcome::of(Check::Evidence, missing.as_slice(), &["history.txt", "report.html", "node-logs"])

@@ -86,7 +86,7 @@ impl Results {
     }
 
     /// Returns the error that kept the workload checker from reaching a verdict, if any.
-    pub(super) fn check_error(&self) -> Option<&CheckError> {
+    pub fn check_error(&self) -> Option<&CheckError> {
         self.workload_as()
     }
 

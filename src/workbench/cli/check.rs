@@ -347,7 +347,7 @@ impl<'a> CheckPlan<'a> {
     /// that the failure is not mistaken for a consistency violation.
     fn closing(&self, workload: WorkloadKind, judged: &StoredJudgement, screen: Screen) -> String {
         if !judged.fails_only_stats() {
-            return closing(&judged.assessment, None, screen);
+            return closing(&judged.assessment, None, false, screen);
         }
         let uses_registers = workload.descriptor().data == Data::Registers;
         let passes = match (self.rules.checker.is_some(), uses_registers) {

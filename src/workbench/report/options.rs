@@ -22,6 +22,8 @@ pub struct ReportOptions {
     pub run_path: RunPath,
     /// The folder that `--store` names, which the printed command repeats.
     pub store: Option<PathBuf>,
+    /// Whether the seed was drawn at random because the user gave none.
+    pub is_seed_random: bool,
 }
 
 /// The path by which a report refers to its run.
@@ -45,6 +47,7 @@ impl Default for ReportOptions {
             check_timeout: Duration::from_secs(60),
             run_path: RunPath::Latest,
             store: None,
+            is_seed_random: false,
         }
     }
 }

@@ -107,7 +107,7 @@ impl RunReport<'_> {
     fn print(&self, options: &ReportOptions, store: &RunFolder, out: &mut dyn Write, screen: Screen) -> io::Result<()> {
         let Self { outcome, config, has_command, .. } = *self;
         let facts = SummaryContext {
-            has_command,
+            needs_seed: options.is_seed_random && !has_command,
             faults: outcome.extended.effective_faults.clone(),
             is_measured: Challenge::measures(config),
             folder: Some(store.folder().to_owned()),
@@ -127,7 +127,8 @@ impl RunReport<'_> {
             explained.extend([ReportLine::Blank, ReportLine::Title(hint.to_owned())]);
         }
         let summary = summary(assessment, &SummaryContext { cut_short: self.broken.clone(), ..facts }, screen);
-        let closing = closing(assessment, outcome.aborted_by.as_ref(), screen);
+        let is_challenge = Challenge::measures(config) && !config.has_faults();
+        let closing = closing(assessment, outcome.aborted_by.as_ref(), is_challenge, screen);
         print_report(out, screen, options.verbose.then_some(&self.edn), &explained, &summary, &closing)
     }
 

@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
-use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::check::stats::OutcomeCounts;
+use gossip_gloomers_checker::check::{CheckError, Verdict};
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_simulator::cluster::Halt;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
-use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Results};
+use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome};
 use gossip_gloomers_simulator::network::Muted;
 use gossip_gloomers_simulator::runner::{Convergence, EffectiveFault, TestError, Throughput};
 
@@ -19,8 +19,8 @@ use crate::report::screen::{Color, Screen};
 pub struct SummaryContext {
     /// The warning to print if the test was cut short.
     pub cut_short: Option<String>,
-    /// Whether the report includes a command that reproduces the run.
-    pub has_command: bool,
+    /// Whether the user needs the printed seed to replay the run: it was drawn at random, and no printed command has it.
+    pub needs_seed: bool,
     /// Whether the limits of the efficiency challenges apply to the run.
     pub is_measured: bool,
     /// The run's folder, or `None` when checking a stored history.
@@ -62,7 +62,7 @@ pub fn summary(assessment: &Assessment, facts: &SummaryContext, screen: Screen) 
     verdict.verdict(assessment, facts);
 
     let mut details = SummaryText::new(screen);
-    details.figures(&assessment.results, facts);
+    details.figures(assessment, facts);
     details.notes_and_files(facts);
     let mut look_at: Vec<&str> = Vec::new();
     for file in assessment.not_passed().chain(assessment.caveat()).flat_map(|outcome| &outcome.look_at) {
@@ -89,9 +89,13 @@ pub fn crash_summary(nodes: &str, facts: &SummaryContext, screen: Screen) -> Sum
 /// Returns one sentence for each strict finding that does not affect the verdict, except for the caveat.
 pub fn warnings(assessment: &Assessment) -> Vec<String> {
     let others = assessment.warnings.iter().filter(|warning| Some(*warning) != assessment.caveat());
-    others
-        .map(|warning| format!("{}; Maelstrom ignores this, but --strict would fail the test", warning.brief()))
-        .collect()
+    let sentence = |warning: &CheckOutcome| {
+        // These findings are the reason why Maelstrom has no verdict, so it does not ignore them.
+        let is_reason = warning.check == Check::Evidence && assessment.verdict == Verdict::Unknown;
+        let maelstrom = if is_reason { "" } else { "Maelstrom ignores this, but " };
+        format!("{}; {maelstrom}--strict would fail the test", warning.brief())
+    };
+    others.map(sentence).collect()
 }
 
 /// Formats the [`warnings`] as labeled lines.
@@ -103,10 +107,21 @@ pub fn warning_lines(assessment: &Assessment, screen: Screen) -> String {
     lines.text
 }
 
-/// Formats the end of a report: the warnings, followed by the closing line.
-pub fn closing(assessment: &Assessment, cut_short: Option<&TestError>, screen: Screen) -> String {
+/// Formats the end of a report: the warnings, followed by the closing line. `is_challenge` is set if the test has the
+/// options of the efficiency challenges.
+pub fn closing(assessment: &Assessment, cut_short: Option<&TestError>, is_challenge: bool, screen: Screen) -> String {
     // The report of a run that was cut short already starts with a warning that its findings are unreliable.
-    let warnings = if cut_short.is_none() { warning_lines(assessment, screen) } else { String::new() };
+    let mut above = SummaryText::new(screen);
+    if cut_short.is_none() {
+        above.text = warning_lines(assessment, screen);
+        let metrics = Metrics::of(&assessment.results);
+        // The challenges share their options, so a solution to one of them may miss the other.
+        if is_challenge && !Challenge::efficiency().any(|challenge| metrics.meet(&challenge.limits)) {
+            let names: Vec<_> = Challenge::efficiency().map(|challenge| challenge.name).collect();
+            let missed = format!("not met: this run meets the limits of neither {}", names.join(" nor "));
+            above.painted("challenges", &screen.paint(Color::Red, &missed));
+        }
+    }
     let line = match (cut_short, assessment.caveat().map(|caveat| caveat.check)) {
         (Some(TestError::Halt(Halt::Interrupted)), _) => "Interrupted. All nodes have been stopped.",
         (Some(TestError::Halt(Halt::Stopped)), _) => "The test was stopped as requested.",
@@ -114,9 +129,19 @@ pub fn closing(assessment: &Assessment, cut_short: Option<&TestError>, screen: S
         (None, Some(Check::Progress)) => "Maelstrom's rules pass this run, but it stalled.",
         (None, Some(Check::Flood)) => "Maelstrom's rules pass this run, but the nodes flooded the network.",
         (None, Some(_)) => "Maelstrom's rules pass this run, but it is inconclusive.",
+        // Maelstrom's line goes on to say that no anomalies were found. Scripts can still look for its start and end.
+        (None, None) if assessment.verdict == Verdict::Unknown && has_anomaly(assessment) => {
+            "Errors occurred during analysis; see the findings above. ಠ~ಠ"
+        }
         (None, None) => closing_line(assessment.verdict),
     };
-    warnings + line
+    above.text + line
+}
+
+/// Returns whether the report shows that a node did something wrong, whatever the verdict is.
+fn has_anomaly(assessment: &Assessment) -> bool {
+    assessment.results.check_error().is_some_and(CheckError::is_contradiction)
+        || assessment.warnings.iter().any(|warning| warning.check != Check::Evidence)
 }
 
 /// Returns Maelstrom's closing line, which scripts rely on (protocol §14.4).
@@ -204,7 +229,8 @@ impl SummaryText {
     }
 
     /// Adds the measurements of a run and the remarks on it.
-    fn figures(&mut self, results: &Results, facts: &SummaryContext) {
+    fn figures(&mut self, assessment: &Assessment, facts: &SummaryContext) {
+        let results = &assessment.results;
         let extended = results.extended.as_ref();
         if let Some(extended) = extended {
             self.main_phase(&extended.throughput);
@@ -238,7 +264,7 @@ impl SummaryText {
         }
         if facts.is_measured {
             for challenge in Challenge::efficiency() {
-                self.challenge(challenge, &metrics);
+                self.challenge(challenge, &metrics, assessment);
             }
         }
         let Some(extended) = extended else { return };
@@ -247,7 +273,7 @@ impl SummaryText {
         if max > 0.0 {
             self.line("delivery error", &format!("{mean} ms mean, {p99} ms p99, {max} ms max"));
         }
-        if extended.is_reproducible && !facts.has_command {
+        if extended.is_reproducible && facts.needs_seed {
             self.line("note", "pass this run's seed to --seed to replay it");
         }
         for remark in extended.remarks.iter().filter(|remark| remark.is_shown()) {
@@ -296,14 +322,18 @@ impl SummaryText {
         self.painted("replicas", &text);
     }
 
-    fn challenge(&mut self, challenge: &Challenge, metrics: &Metrics) {
+    fn challenge(&mut self, challenge: &Challenge, metrics: &Metrics, assessment: &Assessment) {
         let parts = metrics.against(&challenge.limits).map(|(measured, limit, unit)| match measured {
             Some(measured) if measured < limit => format!("{measured} < {limit}{unit}"),
             Some(measured) => self.screen.paint(Color::Red, &format!("{measured} ≥ {limit}{unit}")),
             None => self.screen.paint(Color::Red, &format!("? < {limit}{unit}")),
         });
-        let parts: Vec<_> = parts.collect();
-        let met = metrics.meet(&challenge.limits);
+        let mut parts: Vec<_> = parts.collect();
+        let is_valid = assessment.verdict == Verdict::True && assessment.caveat().is_none();
+        let met = is_valid && metrics.meet(&challenge.limits);
+        if !is_valid && metrics.meet(&challenge.limits) {
+            parts.push(format!("but the verdict is {}", assessment.word()));
+        }
         let outcome =
             if met { self.screen.paint(Color::Green, "met") } else { self.screen.paint(Color::Red, "not met") };
         self.painted(&format!("challenge {}", challenge.name), &format!("{outcome}: {}", parts.join(", ")));
@@ -315,6 +345,7 @@ mod tests {
     use gossip_gloomers_checker::check::Quantiles;
     use gossip_gloomers_checker::quote::quote;
     use gossip_gloomers_runtime::time::Duration;
+    use gossip_gloomers_simulator::judge::Results;
     use gossip_gloomers_simulator::judge::testing::assess_results;
     use gossip_gloomers_simulator::network::BadLine;
 
@@ -369,6 +400,24 @@ results         store/here
         assert_eq!(lines[0], "challenge 3d    not met: 1.138 < 30 msgs/op, 232 < 400 ms median, 600 ≥ 600 ms max");
         assert!(lines[1].contains(" met:") && !lines[1].contains("not met"), "{}", lines[1]);
         assert!(!summarized(results(FixedReport::default()), &SummaryContext::default()).contains("challenge"));
+    }
+
+    #[test]
+    fn a_run_that_meets_neither_challenge_says_so_directly_above_the_closing_line() {
+        let above = |max_ms, is_challenge| {
+            let latencies = Some(Quantiles::from([0, 232, 429, 447, max_ms]));
+            let assessment = assess_results(results(FixedReport { latencies, ..FixedReport::default() }), false);
+            let text = closing(&assessment, None, is_challenge, Screen::Redirected);
+            text.strip_suffix(closing_line(Verdict::True)).expect("scripts look for this line").to_owned()
+        };
+        assert_eq!(above(2000, true), "challenges      not met: this run meets the limits of neither 3d nor 3e\n");
+        assert_eq!([above(1999, true), above(2000, false)], ["", ""]);
+    }
+
+    #[test]
+    fn an_invalid_run_meets_no_challenge() {
+        let text = summarized(results(FixedReport { verdict: Verdict::False, ..FixedReport::default() }), &facts());
+        assert_eq!(text.matches("    not met: ").count(), 2, "{text}");
     }
 
     #[test]

@@ -144,7 +144,7 @@ fn a_valid_test_warns_about_findings_that_strict_would_count() {
         let extended_violations = found.into_iter().collect();
         results(FixedReport { extended_verdict, extended_violations, ..FixedReport::default() })
     };
-    let shown = |results, strict| summary::closing(&assess_results(results, strict), None, Screen::Redirected);
+    let shown = |results, strict| summary::closing(&assess_results(results, strict), None, false, Screen::Redirected);
     let note = "nobody had added 9; Maelstrom ignores this, but --strict would fail the test";
     assert!(shown(with(Some(Verdict::False)), false).contains(note));
     assert!(!shown(with(Some(Verdict::False)), true).contains(note), "with --strict it is a failure");

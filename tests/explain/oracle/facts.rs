@@ -40,7 +40,9 @@ impl Fields for Value {
 /// Returns whether `text` is the value's JSON, or a prefix of that JSON followed by an ellipsis.
 pub(super) fn is_excerpt(text: &str, value: &Value) -> bool {
     let whole = value.to_string();
-    text == whole || text.split_once('…').is_some_and(|(start, _)| whole.starts_with(start))
+    // An excerpt keeps some characters of the whole, in their order.
+    let mut rest = whole.chars();
+    text == whole || text.contains('…') && text.chars().all(|kept| kept == '…' || rest.any(|other| other == kept))
 }
 
 /// Returns whether a value is an array that contains this element.

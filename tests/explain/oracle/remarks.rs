@@ -107,6 +107,15 @@ impl Oracle {
                 let count = |kind: &str| self.ops.iter().filter(|op| op.f == "add" && op.kind == kind).count();
                 fact["count"] == count("invoke") - count("ok") - count("fail")
             }
+            "polled" => {
+                let (poll, body) = (&fact["poll"], fact.text("body"));
+                let [request, reply] = ["request", "reply"].map(|it| self.message(&poll[it]));
+                let is_whole = body.parse::<Value>().is_ok_and(|body| body == reply["body"]);
+                is_reply_to(reply, request)
+                    && request["body"]["offsets"][poll.text("log")] == poll["from"]
+                    && context.key == poll["log"].as_str()
+                    && (is_whole || is_excerpt(body, &reply["body"]))
+            }
             "not-polled" | "in-no-poll" => self.was_not_polled(fact, context),
             "real-time-order" | "dependency" => self.precedes(fact, context)?,
             "checker-line" => {

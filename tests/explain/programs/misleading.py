@@ -63,6 +63,39 @@ def swaps(body, ok):
     serve_logs(body, ok, 1, lambda offset, message: [message, offset])
 
 
+def rewinds(body, ok):
+    """Returns negative offsets for log 9, in a reply that has many logs."""
+    if body["type"] == "poll" and "9" in body["offsets"] and len(body["offsets"]) > 5:
+        return ok(msgs={key: [[-1 if key == "9" else at, 1] for at in range(20)] for key in body["offsets"]})
+    serve_logs(body, ok, 1, lambda offset, message: [offset, message])
+
+
+def hides(body, ok):
+    """Leaves every log out of the reply to a poll."""
+    if body["type"] == "poll":
+        return ok(msgs={})
+    serve_logs(body, ok, 1, None)
+
+
+def forgets(body, ok):
+    """Is a correct register until it is killed."""
+    key = body["key"]
+    if body["type"] != "write" and key not in logs:
+        return node.send(node.client, {"type": "error", "code": 20, "in_reply_to": body["msg_id"]})
+    if body["type"] == "read":
+        return ok(value=logs[key])
+    if body["type"] == "cas" and logs[key] != body["from"]:
+        return node.send(node.client, {"type": "error", "code": 22, "in_reply_to": body["msg_id"]})
+    logs[key] = body.get("to", body.get("value"))
+    ok()
+
+
+def ignores(body, ok):
+    """Rejects every cas, and never replies to a transaction. Only n0 replies to reads and writes."""
+    if body["type"] == "cas" or (node.id == "n0" and body["type"] != "txn"):
+        refuses(body, ok)
+
+
 def noisy(body, ok):
     """Logs several harmless exceptions, and forgets every value."""
     if not values:

@@ -151,6 +151,42 @@ fn the_linearizability_checker_agrees_with_the_oracle() {
     run_differential(OPERATIONS, random_registers, judge, &["valid", "invalid"]);
 }
 
+/// Returns the history of the operations whose invocations are at these positions.
+fn restricted(history: &History, invocations: &[usize]) -> History {
+    let mut positions: Vec<_> = invocations.iter().flat_map(|at| [Some(*at), history.partner(*at)]).flatten().collect();
+    positions.sort_unstable();
+    positions.dedup();
+    positions.into_iter().map(|at| history.ops()[at].clone()).collect()
+}
+
+#[test]
+fn a_counterexample_is_short_and_stays_invalid_whichever_other_operations_are_added() {
+    let mut sizes = Vec::new();
+    for seed in 0..600 {
+        let history = generate(seed, if seed % 2 == 0 { OPERATIONS } else { 200 }, random_registers);
+        let check = |history: &History| linearizable::check(history, &Value::Nil, &SearchBudget::default());
+        let mut rng = <Rng as rand::SeedableRng>::seed_from_u64(seed);
+        for of_key in check(&history).expect("well formed").keys {
+            let KeyOutcome::Violation(found) = of_key.outcome else { continue };
+            assert!(found.is_window_complete, "seed {seed}: {:#?}", found.window);
+            sizes.push(found.window_invocations.len());
+            let is_of_key = |(_, op): &(usize, &Op)| op.is_invocation() && numbers(&op.value)[0] == of_key.key.as_int();
+            let others: Vec<_> = history.client_ops().filter(is_of_key).map(|(at, _)| at).collect();
+            // A single hidden write is the most likely to explain the shown operations.
+            let mut additions: Vec<_> = others.iter().map(|other| vec![*other]).collect();
+            let shares = [0.0, 0.1, 0.1, 0.3, 0.3, 0.6, 0.9];
+            additions.extend(shares.map(|share| others.iter().copied().filter(|_| rng.random_bool(share)).collect()));
+            for added in additions {
+                let part = restricted(&history, &[&found.window_invocations[..], &added].concat());
+                let verdict = check(&part).expect("well formed").verdict();
+                assert_eq!(verdict, Verdict::False, "seed {seed}, with {added:?}: {:#?}", found.window);
+            }
+        }
+    }
+    sizes.sort_unstable();
+    assert!(sizes.len() > 100 && sizes[sizes.len() / 2] <= 4 && sizes[sizes.len() * 9 / 10] <= 10, "{sizes:?}");
+}
+
 #[test]
 #[ignore = "takes about a minute"]
 fn the_linearizability_checker_agrees_with_the_oracle_on_100_000_histories_with_timeouts() {

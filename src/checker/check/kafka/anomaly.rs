@@ -51,7 +51,8 @@ anomalies! {
 impl LogAnomaly {
     /// Returns whether a valid history may have this anomaly. Jepsen also allows write cycles, which this checker does
     /// not search for.
-    pub(super) const fn is_allowed(self) -> bool {
+    #[must_use]
+    pub const fn is_allowed(self) -> bool {
         matches!(self, Self::IntSendSkip)
     }
 
@@ -219,7 +220,7 @@ impl LogCase {
             Self::EmptyGraph => "no poll returned a message, so there are no dependencies to check".to_owned(),
             Self::Duplicate { key, value, offsets } => {
                 let offsets: Vec<_> = offsets.iter().copied().map(Value::Int).collect();
-                format!("key {}: message {} appears at offsets {}", plain(key), plain(value), list(&offsets))
+                format!("key {}: message {} was reported at offsets {}", plain(key), plain(value), list(&offsets))
             }
             Self::InconsistentOffsets { key, offset, values, .. } => {
                 let both = if values.len() == 2 { "both " } else { "" };

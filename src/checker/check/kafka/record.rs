@@ -121,7 +121,7 @@ impl<'a> LogHistory<'a> {
                 let key = self.keys.intern(key);
                 let pair: Vec<_> = sent.items().into_iter().flatten().collect();
                 let (offset, message) = match &pair[..] {
-                    [offset, message] => (parse_offset(offset, step.op)?, &**message),
+                    [offset, message] => (parse_offset(offset, &self.keys[key], step.op)?, &**message),
                     _ => (None, &**sent),
                 };
                 step.sends.push((key, vec![(offset, self.messages.intern(message))]));
@@ -134,7 +134,7 @@ impl<'a> LogHistory<'a> {
                         let pair: Vec<_> = pair.items().into_iter().flatten().collect();
                         let [offset, message] = &pair[..] else { continue };
                         let message = self.messages.intern(message);
-                        read.push((parse_offset(offset, step.op)?, message));
+                        read.push((parse_offset(offset, &self.keys[key], step.op)?, message));
                     }
                     step.polls.push((key, read));
                 }
@@ -161,10 +161,13 @@ impl<'a> LogHistory<'a> {
                 let first_send = self.writers.range((*key, 0)..(*key + 1, 0)).map(|(_, step)| step).min();
                 let ops =
                     first_send.into_iter().chain(readers.first()).map(|step| self.steps[*step].op.index).collect();
-                let (key, message) = (quoted(&self.keys[*key]), quoted(&self.messages[*message]));
-                let problem =
-                    format!("a poll of key {key} returned message {message}, which was never sent to that key");
-                Err(CheckError::Impossible { problem, ops })
+                let (key, message) = (&self.keys[*key], &self.messages[*message]);
+                let problem = format!(
+                    "a poll of key {} returned message {}, which was never sent to that key",
+                    quoted(key),
+                    quoted(message)
+                );
+                Err(CheckError::Impossible { problem, ops, key: Some(key.to_json()), value: Some(message.to_json()) })
             }
         }
     }
@@ -264,15 +267,14 @@ fn group_by_key(entries: Pairs) -> Pairs {
     grouped
 }
 
-fn parse_offset(offset: &Value, op: &Op) -> Result<Option<i64>, CheckError> {
+fn parse_offset(offset: &Value, key: &Value, op: &Op) -> Result<Option<i64>, CheckError> {
     if offset.is_nil() {
         return Ok(None);
     }
-    let offset = offset.as_int().filter(|offset| *offset >= 0);
-    offset.map(Some).ok_or_else(|| {
+    offset.as_int().filter(|offset| *offset >= 0).map(Some).ok_or_else(|| {
         let index = op.index;
         let problem =
             format!("the operation completed at index {index} has an offset that is not a non-negative 64-bit integer");
-        CheckError::Invalid(problem)
+        CheckError::Impossible { problem, ops: vec![index], key: Some(key.to_json()), value: Some(offset.to_json()) }
     })
 }

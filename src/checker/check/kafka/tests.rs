@@ -133,7 +133,10 @@ fn every_anomaly_is_described_in_one_sentence() {
             sent(&["3 ok send [[:send 9 [2 8]]]", ALL, "8 ok poll [[:poll {9 [[2 8]]}]]"]),
             "inconsistent-offsets: key 9: offset 2 holds both messages 2 and 8",
         ),
-        (sent(&[ALL, "8 ok poll [[:poll {9 [[7 3]]}]]"]), "duplicate: key 9: message 3 appears at offsets 5 and 7"),
+        (
+            sent(&[ALL, "8 ok poll [[:poll {9 [[7 3]]}]]"]),
+            "duplicate: key 9: message 3 was reported at offsets 5 and 7",
+        ),
         (
             sent(&[third]),
             "lost-write: key 9: process 0 sent message 1, but no poll returned it, although later messages were polled",

@@ -73,14 +73,6 @@ impl Event {
             Self::Begin(call) | Self::End(call) => call,
         }
     }
-
-    /// Returns the event's position in the history.
-    pub(super) fn position(self, calls: &[RegisterCall]) -> usize {
-        match self {
-            Self::Begin(call) => calls[call].invocation,
-            Self::End(call) => calls[call].end(),
-        }
-    }
 }
 
 /// Returns the invocations and completions of `calls` in history order.

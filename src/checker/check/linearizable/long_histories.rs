@@ -98,10 +98,10 @@ fn correct_histories_with_many_clients_or_many_timeouts_are_linearizable() {
 #[test]
 fn one_stale_read_among_many_clients_or_many_timeouts_is_shown_in_a_short_window() {
     for (operations, clients, timeouts) in [(1_000, 20, 0.0), (5_000, 5, 0.05)] {
-        let RegisterViolation { op, window, .. } = violation(&generate(operations, clients, timeouts, true));
+        let RegisterViolation { op, window, is_window_complete, .. } =
+            violation(&generate(operations, clients, timeouts, true));
         assert_eq!((&*op.f, op.value), ("read", Value::ints(vec![0, STALE.into()])));
-        assert!(window[0].contains("regardless of the register's earlier value"), "{window:#?}");
-        assert!(window.len() <= 2 * clients, "{window:#?}");
+        assert!(is_window_complete && window.len() == 4, "{window:#?}");
     }
 }
 
@@ -117,13 +117,7 @@ fn timed_out_writes_do_not_count_as_open_operations() {
     assert!(matches!(outcome(&lines), KeyOutcome::Linearizable(_)));
     lines.extend(["0 ok write [0 1000]", "0 ok write [0 1001]", "0 ok read [0 1000]"].map(String::from));
     let RegisterViolation { window, values, .. } = violation(&lines);
-    let expected = [
-        "key 0: no order of these operations explains process 0's read → 1000, regardless of the register's earlier \
-         value; the search also tried 130 earlier indeterminate operations that are not shown",
-        "0 write 1001   ├─┤",
-        "0 read → 1000      ├─┤  ✗",
-    ];
-    assert_eq!(window, expected);
+    assert_eq!(window[1..], ["0 write 1000   ├─┤", "0 write 1001       ├─┤", "0 read → 1000          ├─┤  ✗"]);
     assert_eq!(values, [Value::Int(1001)]);
 }
 
@@ -134,4 +128,21 @@ fn a_timed_out_write_takes_effect_only_once() {
     let RegisterViolation { op, window, .. } = violation(&lines);
     assert_eq!(op.value, Value::ints(vec![0, 7]));
     assert!(window.iter().any(|row| row.starts_with("7 write 7 ?")), "{window:#?}");
+}
+
+#[test]
+fn a_counterexample_that_is_too_long_or_too_far_back_is_not_called_complete() {
+    // Each timed-out write explains one read, so the proof needs all of them.
+    let mut lines: Vec<_> = (1..=timeline::MAX_ROWS).map(|process| format!("{process} info write [0 1]")).collect();
+    lines.extend((0..=timeline::MAX_ROWS).flat_map(|_| ["0 ok write [0 2]", "0 ok read [0 1]"]).map(String::from));
+    let RegisterViolation { window, is_window_complete, .. } = violation(&lines);
+    assert!(!is_window_complete && window.len() == 1 + timeline::MAX_ROWS, "{window:#?}");
+
+    for (writes, is_found) in [(counterexample::MAX_WITNESSES - 2, true), (counterexample::MAX_WITNESSES - 1, false)] {
+        let between = vec!["0 ok write [0 2]"; writes];
+        let lines = [&["1 info write [0 1]", "0 ok read [0 1]"][..], &between, &["0 ok read [0 1]"]].concat();
+        let found = violation(&lines.into_iter().map(String::from).collect::<Vec<_>>());
+        assert_eq!(found.is_window_complete, is_found, "{:#?}", found.window);
+        assert_eq!(found.window[0].contains("these operations"), is_found, "{:#?}", found.window);
+    }
 }

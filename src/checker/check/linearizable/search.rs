@@ -239,22 +239,6 @@ fn refute<M: Model>(
     false
 }
 
-/// Returns whether `calls` have a linearization after some history that ends at position `since`, or `None` if the
-/// search gave up. The state at `since` is arbitrary, and each call invoked before `since` may already be linearized.
-pub(super) fn is_window_linearizable<M: Model>(
-    model: &M,
-    calls: &[Call<M::Op>],
-    since: usize,
-    mut budget: StepBudget<'_>,
-) -> Option<bool> {
-    let schedule = Schedule::new(model, calls);
-    match DepthFirst::window(&schedule, since, schedule.searchable)?.run(&mut budget, u64::MAX).ok()? {
-        Progress::Reached(_) => (schedule.searchable == schedule.acknowledged.len()).then_some(true),
-        Progress::Exhausted => Some(false),
-        Progress::Paused => None,
-    }
-}
-
 /// Returns the configurations that are possible just before `calls[call]` completes, with a sample of at most
 /// `max_sample`.
 pub(super) fn frontier<M: Model>(

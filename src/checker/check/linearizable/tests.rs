@@ -74,13 +74,27 @@ fn a_stale_read_is_a_violation_with_a_timeline() {
         .expect("a violation has a window");
     let lines: Vec<_> =
         windows.items().expect("lines").map(|line| line.as_str().unwrap_or_default().to_owned()).collect();
-    let expected = [
-        "key 0: no order of these operations explains process 3's read → 1, regardless of the register's earlier value",
-        "2 read → 2  ├───┤",
-        "3 read → 1      ├─┤  ✗",
+    assert!(lines[0].contains("process 3's read → 1") && lines[0].ends_with("at 2"), "{lines:#?}");
+    assert_eq!(lines[1..], ["0 write 1   ├─┤", "1 write 2       ├─┤", "3 read → 1          ├─┤  ✗"]);
+}
+
+#[test]
+fn a_counterexample_has_the_read_that_orders_two_concurrent_writes() {
+    let lines = [
+        "0 invoke write [0 1]",
+        "2 ok read [0 1]",
+        "4 invoke write [0 4]",
+        "0 ok write [0 1]",
+        "4 ok write [0 4]",
+        "5 ok read [0 4]",
+        "3 ok read [0 1]",
     ];
-    assert_eq!(lines.len(), expected.len(), "{lines:#?}");
-    assert!(lines[0] == expected[0] && lines[1].starts_with("2 read → 2") && lines[2].ends_with('✗'), "{lines:#?}");
+    let report = check(&run(&lines), &Value::Nil, &SearchBudget::default()).expect("well formed");
+    let rows = &report.paragraphs()[0].details;
+    assert!(rows.len() <= 4 && rows[0].starts_with("0 write 1"), "{rows:#?}");
+    let lines = [&lines[..5], &lines[6..]].concat();
+    let report = check(&run(&lines), &Value::Nil, &SearchBudget::default()).expect("well formed");
+    assert_eq!(report.paragraphs()[0].details.len(), 4);
 }
 
 #[test]

@@ -140,6 +140,12 @@ impl TxnReport {
         })
     }
 
+    /// Returns whether an anomaly makes the history invalid under Maelstrom's rules.
+    #[must_use]
+    pub fn is_decisive(&self, anomaly: Anomaly) -> bool {
+        self.maelstrom.verdict == Verdict::False && self.maelstrom.reported.contains(&anomaly)
+    }
+
     /// Explains the first few cases of an anomaly. The first paragraph also gives the total count and a description.
     fn paragraphs_of(&self, anomaly: Anomaly) -> Vec<Paragraph> {
         let cases = self.cases(anomaly);

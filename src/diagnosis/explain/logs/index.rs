@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use gossip_gloomers_checker::edn::{Identity, Value};
 use gossip_gloomers_checker::history::Op;
 
-use super::{polled, sent};
+use super::polls::{self, Poll};
+use super::{polled, sent, text};
 use crate::explain::evidence::{Evidence, OpPair};
 
 /// A log entry that a successful poll returned.
@@ -27,13 +28,21 @@ pub(super) struct LogIndex<'a> {
     sends: HashMap<[Identity; 2], Vec<OpPair<'a>>>,
     /// The polled entries of each log.
     polled: HashMap<Identity, Vec<PolledEntry<'a>>>,
+    /// The polls that asked for each log.
+    polls: HashMap<String, Vec<Poll<'a>>>,
     /// The number of successful polls that returned at least one entry.
     pub(super) nonempty_polls: usize,
 }
 
 impl<'a> LogIndex<'a> {
     pub(super) fn of(evidence: &'a Evidence<'a>) -> Self {
-        let mut index = Self { evidence, sends: HashMap::new(), polled: HashMap::new(), nonempty_polls: 0 };
+        let mut index = Self {
+            evidence,
+            sends: HashMap::new(),
+            polled: HashMap::new(),
+            polls: polls::by_log(evidence),
+            nonempty_polls: 0,
+        };
         for pair in evidence.history.pairs() {
             for (key, _, message) in sent(pair.0) {
                 let sends = index.sends.entry([key.identity(), message.identity()]).or_default();
@@ -56,6 +65,11 @@ impl<'a> LogIndex<'a> {
     pub(super) fn sends(&self, key: &Value, message: &Value) -> Vec<OpPair<'a>> {
         let candidates = self.sends.get(&[key.identity(), message.identity()]).into_iter().flatten().copied();
         candidates.filter(|(begin, _)| sent(begin).any(|(log, _, other)| log == *key && other == *message)).collect()
+    }
+
+    /// Returns the polls that asked for a log and got a reply.
+    pub(super) fn polls(&self, key: &Value) -> &[Poll<'a>] {
+        self.polls.get(&text(key)).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the entries of a log that successful polls returned.

@@ -24,7 +24,7 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     let is_named = table.has("workload");
     let config = with_defaults(&given, is_named);
     let report = reader.report(&arguments.check_timeout, &arguments.printing, &arguments.files);
-    let report = ReportOptions { store: arguments.common.store(), ..report };
+    let report = ReportOptions { store: arguments.common.store(), is_seed_random: !given.has("seed"), ..report };
     let test_count = reader.count("test-count", arguments.test_count.as_ref(), u64::MAX);
     let experiments = reader.value("experiments", time.experiments.as_ref(), |text| {
         text.parse().map_err(|_| "Must be a non-negative integer")

@@ -243,3 +243,13 @@ fn a_strict_finding_is_a_warning_directly_above_the_closing_line() {
     let expected = "9; Maelstrom ignores this, but --strict would fail the test Everything looks good!";
     assert!(unwrapped(warning).contains(expected), "{text}");
 }
+
+#[test]
+fn the_report_advises_passing_the_seed_only_if_the_seed_was_drawn_at_random() {
+    let has_note = |line| {
+        let mut outcome = outcome();
+        outcome.extended.is_reproducible = true;
+        finished(outcome, line).1.contains("pass this run's seed")
+    };
+    assert_eq!(["-w unique-ids --virtual-time", "-w unique-ids --virtual-time --seed 1"].map(has_note), [true, false]);
+}

@@ -196,6 +196,5 @@ fn a_search_without_enough_steps_proves_nothing() {
     let budget = || StepBudget::within(1_000, &deadline);
     let gave_up = GaveUp { bound: SearchLimit::Steps, done: 12, all: 13 };
     assert_eq!(linearize(&Register, &calls, budget()), SearchOutcome::GaveUp(gave_up));
-    assert_eq!(is_window_linearizable(&Register, &calls, 0, budget()), None);
     assert_eq!(frontier(&Register, &calls, 12, 1, budget()).states, None);
 }
