@@ -15,6 +15,7 @@ mod run;
 mod sets;
 mod slow_start;
 mod source_lines;
+mod trace;
 mod workloads;
 
 use oracle::Oracle;

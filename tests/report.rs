@@ -5,6 +5,7 @@ mod index;
 mod journey;
 mod large;
 mod page;
+mod runs;
 mod stderr;
 mod svg;
 

@@ -65,6 +65,22 @@ fn run_folders_from_earlier_releases_can_be_checked_and_explained() {
 }
 
 #[test]
+fn run_folders_from_earlier_releases_can_be_traced() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    for (path, row) in [
+        ("37cb4ea/run", "(DROPPED by the partition)"),
+        ("dc6be48/run", "1.5000 s  fault: n2 is killed"),
+        ("26c0c50/run", "0.3000 s  fault: the partition [n0 | n1] starts"),
+        ("26c0c50/run", "n1 stderr: started"),
+        ("26c0c50/python", "broadcast_once.py:12"),
+        ("26c0c50/clients", "c1 invoke: knock 1"),
+    ] {
+        let (status, text) = gloomers(folder.path(), &["trace", &format!("{EARLIER}/{path}")]);
+        assert!(status == Some(0) && text.contains(row), "{path}: {text}");
+    }
+}
+
+#[test]
 fn a_run_of_26c0c50_with_client_programs_keeps_its_assertions_and_its_checkers_findings() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (status, text) = gloomers(folder.path(), &["explain", &format!("{EARLIER}/26c0c50/clients")]);

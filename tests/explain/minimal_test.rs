@@ -1,7 +1,5 @@
 //! Tests that the cause and the explanation speak of the same test, and that machine faults count as faults.
 
-use std::fs;
-
 use serde_json::{Value, json};
 
 use crate::explain::run::{Run, assert_fits, has_part, is_possible};
@@ -22,7 +20,6 @@ fn the_explanation_of_the_minimal_test_names_the_message_that_the_cause_drops() 
     assert!(mentions(&run.printed, &title) && mentions(&run.explained(&[]), &title), "{}", run.printed);
     let stored = run.explanations(&[run.file("minimal").to_str().expect("UTF-8")]);
     assert_eq!(stored[0], *minimal);
-    assert!(fs::read_to_string(run.file("report.html")).expect("a page").contains("\"minimal/report.html\","));
 }
 
 /// Returns the cause of a counter that loses updates, with jitter and this latency.

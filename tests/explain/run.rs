@@ -48,15 +48,20 @@ impl Run {
 
     /// Returns the output of `gloomers explain` for this run.
     pub(crate) fn explained(&self, arguments: &[&str]) -> String {
+        let (status, text) = self.command("explain", arguments);
+        assert_eq!(status, Some(0), "{text}");
+        text
+    }
+
+    /// Runs a command in the run's temporary folder. Returns its exit status and its stdout.
+    pub(crate) fn command(&self, command: &str, arguments: &[&str]) -> (Option<i32>, String) {
         let output = crate::binary::command()
             .current_dir(self.folder.path())
-            .arg("explain")
+            .arg(command)
             .args(arguments)
             .output()
             .expect("gloomers runs");
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        assert_eq!(output.status.code(), Some(0), "{text}");
-        text
+        (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     /// Returns the explanations as JSON.

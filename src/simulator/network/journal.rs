@@ -180,8 +180,8 @@ pub struct Stderr {
     pub text: String,
     /// When each line in `text` was written.
     pub times: Vec<Time>,
-    /// For each line, the number of lines that the node had printed to stdout earlier in the same instant, before it
-    /// last waited. This orders the line among the messages of that instant. Earlier releases did not record it.
+    /// For each line, the number of lines that the node had printed to stdout in the same instant before it began
+    /// the work that logged the line. This orders lines among messages. Earlier releases did not record it.
     pub printed_before: Vec<u32>,
     /// The number of further lines that were omitted.
     pub left: usize,

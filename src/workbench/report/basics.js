@@ -1,5 +1,4 @@
 // The basis of the other scripts. Text from a run is only ever inserted as text, never as markup.
-const report = JSON.parse(document.getElementById("data").textContent);
 
 const find = (id) => document.getElementById(id);
 

@@ -333,7 +333,7 @@ function startDiagram() {
   diagram.filter();
   diagram.show(...firstView());
   // What went wrong is in the picture from the beginning, if it is one.
-  const first = report.explanations.find(({ anomaly }) => anomaly !== "cause");
+  const first = report.explanations.find(({ anomaly }, index) => anomaly !== "cause" && !report.routine.includes(index));
   if (first?.steps.some(({ time_us: time }) => time !== undefined)) showJourney(first);
   redraws.push(() => {
     if (recording) {

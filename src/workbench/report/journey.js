@@ -163,23 +163,26 @@ function showOperation(operation) {
 const explanationLink = (explanation) =>
   linkTo("journey", explanation.title, () => loaded.then(() => goToJourney(explanation)));
 
-const MINIMAL_REPORT = "minimal/report.html";
-
 /** What experiments have shown. Its steps are those of another run, so they lead to nothing in the diagram. */
 function causeItem({ title, steps, command }) {
   const line = ({ time_us: time, sentence }) => make("li", {}, time === undefined ? sentence : `${seconds(time)}: ${sentence}`);
   const item = make("li", { id: "cause" }, make("strong", {}, "cause"), ` ${title}`, make("ul", {}, ...steps.map(line)));
   if (command) item.append("To reproduce: ", make("code", {}, command));
-  if (report.files.includes(MINIMAL_REPORT)) {
-    item.append(make("p", {}, make("a", { href: MINIMAL_REPORT }, "Open the report of the minimal test")));
-  }
   return item;
+}
+
+/** Lists the exceptions that had no visible effect, apart from the findings and folded away. */
+function listRoutine(exceptions) {
+  find("routine").hidden = exceptions.length === 0;
+  find("routine").querySelector("summary").textContent = `Routine log output: ${plural(exceptions.length, "exception")} without a visible effect`;
+  find("routine").querySelector("ul").replaceChildren(...exceptions.map((exception) => make("li", {}, explanationLink(exception))));
 }
 
 /** Lists what went wrong: each cause once, and behind their number the others like it. */
 function listExplanations() {
   const causes = new Map();
   report.explanations.forEach((explanation, index) => {
+    if (report.routine.includes(index)) return;
     const cause = report.causes[index];
     causes.set(cause, [...(causes.get(cause) ?? []), explanation]);
   });
@@ -191,6 +194,8 @@ function listExplanations() {
     item.append(make("details", {}, make("summary", {}, `${grouped(others.length)} similar`), list));
     return item;
   });
-  find("explanations").replaceChildren(...items);
+  const causeOfFullRun = showsMinimalRun ? fullReport.explanations.filter(({ anomaly }) => anomaly === "cause") : [];
+  find("explanations").replaceChildren(...items, ...causeOfFullRun.map(causeItem));
+  listRoutine(report.routine.map((index) => report.explanations[index]));
   if (report.unexplained > 0) find("unexplained").textContent = `${plural(report.unexplained, "more finding")} not shown. Run gloomers explain to list all of them.`;
 }

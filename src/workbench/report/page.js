@@ -8,18 +8,19 @@ function header() {
   find("verdict").textContent = word;
   find("verdict").className = report.verdict;
   find("setting").replaceChildren(...define(report.setting));
-  find("remarks").hidden = report.remarks.length + report.explanations.length === 0;
+  offerRuns();
+  listExplanations();
+  find("remarks").hidden = report.remarks.length + find("explanations").childElementCount === 0;
   if (report.verdict === "valid") {
     find("remarks").className = "notes";
     find("remarks-title").textContent = "Notes";
   }
   find("remarks").querySelector("pre").textContent = report.remarks.join("\n");
   if (!find("remarks").hidden) find("verdict").href = "#remarks";
-  const link = (name) => make("a", { href: name.split("/").map(encodeURIComponent).join("/") }, name.replace(/^node-logs\/(.*)\.log$/, "$1"));
+  const link = (name) => make("a", { href: runFolder + name.split("/").map(encodeURIComponent).join("/") }, name.replace(/^node-logs\/(.*)\.log$/, "$1"));
   const logs = report.files.findIndex((name) => name.startsWith("node-logs/"));
   find("files").replaceChildren(...report.files.map(link));
   if (logs >= 0) find("files").children[logs].before("node logs (stderr):");
-  listExplanations();
   // Whoever passed wants to know how well.
   if (report.verdict === "valid") find("diagram-section").before(find("figures"), find("limits"));
   find("results").hidden = report.results === null;

@@ -1,7 +1,8 @@
 //! Writes `report.html`, a self-contained page that needs no server or network.
 //!
 //! The data is embedded as columnar JSON, and text from nodes is never interpreted as markup. The messages and the
-//! nodes' stderr are compressed, because they can be large.
+//! nodes' stderr are compressed, because they can be large. The page of a run with a minimal test also holds the
+//! data of that test, so that it can open on the minimal test wherever it is copied.
 
 mod chunks;
 mod compress;
@@ -10,10 +11,10 @@ mod messages;
 use std::collections::HashMap;
 use std::io::{self, Write};
 
-use gossip_gloomers_checker::check::set_full;
+use gossip_gloomers_checker::check::{Verdict, set_full};
 use gossip_gloomers_checker::edn::{Value, abridged};
 use gossip_gloomers_checker::quote::truncate_chars;
-use gossip_gloomers_diagnosis::explain::{Explanation, Faults, Outage, OutageKind, PartitionSpan};
+use gossip_gloomers_diagnosis::explain::{Explanation, Faults, Outage, OutageKind, PartitionSpan, Topic};
 use gossip_gloomers_simulator::judge::Assessment;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
 use gossip_gloomers_simulator::nemesis::Fault;
@@ -38,7 +39,8 @@ const MAX_LATENCIES: usize = 20_000;
 
 const TEMPLATE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
-const SCRIPTS: [&str; 23] = [
+const SCRIPTS: [&str; 24] = [
+    include_str!("runs.js"),
     include_str!("basics.js"),
     include_str!("unpack.js"),
     include_str!("plot.js"),
@@ -75,6 +77,8 @@ struct Page<'a> {
     explanations: &'a [Explanation],
     /// The group of each explanation. Similar explanations share a group.
     causes: Vec<usize>,
+    /// The indices of the explanations that are about routine exceptions.
+    routine: Vec<usize>,
     unexplained: usize,
     /// The other files in the run's folder.
     files: &'a [String],
@@ -189,11 +193,13 @@ impl CompressedParts {
     }
 }
 
-/// Writes the page, with links to `files` in the same folder.
+/// Writes the page, with links to `files` in the same folder. `minimal` is the page of the minimal test, if there is
+/// one.
 pub(super) fn write(
     run: &Run<'_>,
     compressed: &CompressedParts,
     files: &[String],
+    minimal: Option<&str>,
     mut file: impl Write,
 ) -> io::Result<()> {
     let Run { outcome, assessment, config, remarks, findings } = *run;
@@ -207,6 +213,7 @@ pub(super) fn write(
         remarks,
         explanations: &findings.explanations,
         causes: findings.groups(),
+        routine: routine_exceptions(run),
         unexplained: findings.omitted,
         files,
         setting: setting(run),
@@ -236,6 +243,7 @@ pub(super) fn write(
     let (before_bodies, rest) = rest.split_once("/*bodies*/").expect("the template has a placeholder for the bodies");
     let (before_lists, rest) = rest.split_once("/*lists*/").expect("the template has a placeholder for the lists");
     let (before_stderr, rest) = rest.split_once("/*stderr*/").expect("the template has a placeholder for stderr");
+    let (before_minimal, rest) = rest.split_once("/*minimal*/").expect("the template has a placeholder for a run");
     let (end, tail) = rest.split_once("/*script*/").expect("the template has a placeholder for the script");
     for part in [head, STYLE, body] {
         file.write_all(part.as_bytes())?;
@@ -248,8 +256,8 @@ pub(super) fn write(
         file.write_all(part.as_bytes())?;
     }
     let CompressedParts { messages, bodies, lists, stderr } = compressed;
-    for (before, part) in [(between, messages), (before_bodies, bodies), (before_lists, lists), (before_stderr, stderr)]
-    {
+    let parts = [messages, bodies, lists, stderr, minimal.and_then(data_elements).unwrap_or_default()];
+    for (before, part) in [between, before_bodies, before_lists, before_stderr, before_minimal].into_iter().zip(parts) {
         file.write_all(before.as_bytes())?;
         file.write_all(part.as_bytes())?;
     }
@@ -258,6 +266,24 @@ pub(super) fn write(
         file.write_all(script.as_bytes())?;
     }
     file.write_all(tail.as_bytes())
+}
+
+/// Returns the elements of a page that hold the data of its own run.
+fn data_elements(page: &str) -> Option<&str> {
+    page.get(page.find(r#"<script type="application/json" id="data">"#)?..page.find(r#"<template id="minimal-run">"#)?)
+}
+
+/// Returns the indices of the exceptions that had no visible effect, if the run is valid or has another finding.
+///
+/// Servers log exceptions whenever a peer is unreachable. In a Maelstrom node that failed its test, an exception stays
+/// a finding, because it may have ended the thread that gossips.
+fn routine_exceptions(run: &Run<'_>) -> Vec<usize> {
+    let all = &run.findings.explanations;
+    let is_valid = run.assessment.is_some_and(|it| it.verdict == Verdict::True && it.caveat().is_none());
+    let has_servers = !run.config.guarantees().speaks_maelstrom || !run.outcome.journal.transfers().is_empty();
+    let has_other_finding = all.iter().any(|it| it.topic != Topic::Exception && !it.topic.is_cause());
+    let are_routine = is_valid || has_servers && has_other_finding;
+    (0..all.len()).filter(|index| are_routine && all[*index].topic == Topic::Exception).collect()
 }
 
 /// Returns an outage for each crashed node, so that the page draws it like a killed node.

@@ -243,12 +243,7 @@ impl RunFolder {
         let histories = histories.flat_map(|name| [name.to_owned(), format!("{name}{COMPRESSED}")]);
         let others = ["results.edn", "results.json", explain::file::FILE_NAME].into_iter().map(str::to_owned);
         let logs = hosts.iter().map(|host| format!("node-logs/{}.log", file_name(host)));
-        histories
-            .chain(others)
-            .chain([format!("{MINIMAL_TEST}/report.html")])
-            .chain(logs)
-            .filter(|name| self.path(name).is_file())
-            .collect()
+        histories.chain(others).chain(logs).filter(|name| self.path(name).is_file()).collect()
     }
 
     /// Writes the HTML report and adds the run to the index of all runs.
@@ -259,7 +254,8 @@ impl RunFolder {
             self.attempt(|_| writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         }
         let files = self.files(&run.config.hosts());
-        self.write("report.html", |file| page::write(run, &compressed?, &files, file));
+        let minimal = fs::read_to_string(self.path(MINIMAL_TEST).join("report.html")).ok();
+        self.write("report.html", |file| page::write(run, &compressed?, &files, minimal.as_deref(), file));
         if self.is_nested {
             return;
         }

@@ -2,8 +2,8 @@
 
 /** The text that is packed in an element. */
 async function unpack(id) {
-  const packed = atob(find(id).textContent);
-  find(id).remove();
+  const packed = atob(dataElement(id).textContent);
+  dataElement(id).remove();
   const bytes = new Uint8Array(packed.length);
   for (let i = 0; i < bytes.length; i += 1) bytes[i] = packed.charCodeAt(i);
   return new Response(new Blob([bytes]).stream().pipeThrough(new DecompressionStream("deflate-raw"))).text();

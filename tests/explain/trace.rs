@@ -1,0 +1,59 @@
+//! Tests `gloomers trace` on real programs.
+
+use crate::explain::run::{Run, is_possible};
+
+/// Returns the rows that the command prints, each as its time in seconds and its text.
+fn rows(run: &Run, arguments: &[&str]) -> Vec<(f64, String)> {
+    let (status, text) = run.command("trace", arguments);
+    assert_eq!(status, Some(0), "{text}");
+    let row = |line: &str| {
+        let (time, text) = line.split_once(" s  ").expect("a row starts with its time");
+        (time.trim().parse().expect("seconds"), text.to_owned())
+    };
+    text.lines().map(row).collect()
+}
+
+#[test]
+fn within_one_instant_a_log_line_follows_its_cause_and_precedes_its_effect() {
+    if !is_possible() {
+        return;
+    }
+    let run = Run::of("counter_logs.py", "-w g-counter --node-count 1 --rate 5 --time-limit 1", 1);
+    let rows = rows(&run, &[]);
+    let starts = ["c", "n0 stderr: handling", "n0 -> lin-kv", "lin-kv -> n0", "n0 stderr: the sum is", "n0 -> "];
+    assert!(rows.len() >= starts.len(), "{rows:#?}");
+    assert!(rows.iter().zip(starts).all(|(row, start)| row.0 <= rows[0].0 && row.1.starts_with(start)), "{rows:#?}");
+    assert!(rows.iter().all(|(_, text)| !text.contains("init") && !text.contains("received")), "{rows:#?}");
+}
+
+#[test]
+fn a_small_failed_run_has_the_place_of_each_send_and_can_be_filtered() {
+    if !is_possible() {
+        return;
+    }
+    let run = Run::of("broadcast_local.py", "-w broadcast --node-count 2 --rate 8 --time-limit 1", 1);
+    let all = rows(&run, &[]);
+    let mut replies = all.iter().filter(|(_, text)| text.contains("broadcast_ok")).peekable();
+    assert!(replies.peek().is_some() && replies.all(|(_, text)| text.contains(".py:")), "{all:#?}");
+
+    let only = |is_wanted: &dyn Fn(&(f64, String)) -> bool| {
+        all.iter().filter(|row| is_wanted(row)).cloned().collect::<Vec<_>>()
+    };
+    assert_eq!(rows(&run, &["--node", "n1"]), only(&|(_, text)| text.contains("n1")));
+    assert_eq!(rows(&run, &["--node", "n1", "--node", "n0"]), all);
+    let (time, _) = all[all.len() / 2];
+    assert_eq!(
+        rows(&run, &["--from", &format!("{time}s"), "--to", &time.to_string()]),
+        only(&|row| row.0.total_cmp(&time).is_eq())
+    );
+
+    for (arguments, error) in [
+        (&["--node", "n2"][..], "no node, client or service named n2"),
+        (&["--from", "2s", "--to", "1s"], "earlier than --from"),
+        (&["--from", "soon"], "--from soon"),
+        (&["elsewhere"], "no such run"),
+    ] {
+        let (status, text) = run.command("trace", arguments);
+        assert!(status == Some(254) && text.contains(error), "{text}");
+    }
+}

@@ -1,0 +1,51 @@
+//! Tests the page of a run that has a minimal test, and the page of servers that log exceptions.
+
+use crate::binary::can_trace_python;
+use crate::report::Store;
+use crate::report::page::{assert_no_errors, center_of, open_report};
+
+const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs");
+
+#[test]
+fn a_copy_of_the_page_opens_on_the_minimal_test_and_leads_to_the_full_run_and_back() {
+    if !can_trace_python("the report of a minimal test") {
+        return;
+    }
+    let store = Store { folder: tempfile::tempdir().expect("a temporary folder") };
+    let options = "test --virtual-time --quiet -w broadcast --node-count 2 --rate 20 --time-limit 2 --seed 1 --bin";
+    let mut command = crate::binary::command();
+    command.args(options.split(' ')).arg(format!("{PROGRAMS}/broadcast_local.py"));
+    command.current_dir(store.folder.path()).output().expect("gloomers runs");
+    let Some(mut browser) = open_report(&store) else { return };
+    assert_eq!(browser.evaluate("find('files').firstChild.getAttribute('href')"), "minimal/history.txt");
+
+    let copy = store.folder.path().join("copy.html");
+    std::fs::copy(store.latest().join("report.html"), &copy).expect("the page can be copied");
+    browser.open(&format!("file://{}", copy.display()));
+    let mut messages = Vec::new();
+    for name in ["Minimal test", "Full run", "Minimal test"] {
+        messages.push(browser.evaluate("loaded.then(() => messages.count)").as_u64().expect("a number"));
+        assert!(browser.text("#runs [aria-current=page]").starts_with(name));
+        assert!(browser.text("#explanations").contains("lost") && !browser.text("#cause").is_empty());
+        browser.await_load(|browser| browser.click(&center_of("#runs [aria-current=false]")));
+    }
+    assert!(messages[0] < messages[1] && messages[0] == messages[2], "{messages:?}");
+    assert_no_errors(&mut browser);
+}
+
+#[test]
+fn an_exception_without_an_effect_is_routine_in_a_server_but_a_finding_in_a_node() {
+    if !can_trace_python("the report of programs that log exceptions") {
+        return;
+    }
+    for (mode, is_routine) in [("server", true), ("node", false)] {
+        let options = "-w broadcast --node-count 2 --rate 10 --time-limit 1 --seed 1";
+        let store = Store::with_run(&format!("{options} --bin {PROGRAMS}/broadcast_complains.py -- {mode}"));
+        let Some(mut browser) = open_report(&store) else { return };
+        let (findings, routine) = (browser.text("#explanations"), browser.text("#routine"));
+        assert!(findings.contains("lost"), "{findings}");
+        assert_eq!([routine.contains("TimeoutError"), findings.contains("TimeoutError")], [is_routine, !is_routine]);
+        assert_eq!(browser.evaluate("find('routine').hidden"), !is_routine);
+        assert_no_errors(&mut browser);
+    }
+}
