@@ -65,7 +65,7 @@ pub use hints::Hint;
 pub use remarks::{BadWrite, Remark};
 pub use run_info::{ClientPrograms, LocatedViolation, RunInfo};
 pub use sites::SOURCE_SEPARATOR;
-pub use sites::{Place, Site, SiteEvent};
+pub use sites::{NoOrigin, Place, Site, SiteEvent};
 pub use stuck::silent_nodes;
 pub use suspicions::Suspicion;
 pub use text::ReportLine;

@@ -7,6 +7,8 @@
 
 pub mod assertions;
 pub mod cores;
+mod handovers;
+mod origins;
 mod recorder;
 mod replay;
 mod sends;
@@ -145,8 +147,7 @@ impl Locations {
 
     /// Returns the place at which a message was sent, if it is known.
     pub fn origin_of(&self, id: u64) -> Option<&Place> {
-        let is_send = |site: &&Site| matches!(site.event, SiteEvent::Sent { message, .. } if message == id);
-        self.sites.iter().find(is_send)?.places.first()
+        self.sites.iter().find(|site| site.message() == Some(id))?.origin()
     }
 
     /// Returns whether there is nothing to store.
@@ -181,10 +182,9 @@ impl Locations {
                 hinted.retain(|message| !messages.contains(message));
                 let printer = step.node.as_ref().filter(|_| step.quotes_invalid_line());
                 step.sites = self.matching(|site| match &site.event {
-                    SiteEvent::Sent { message, .. } => messages.contains(message),
                     SiteEvent::Switched { op, .. } => step.op == Some(*op),
                     SiteEvent::Printed { node } => printer == Some(node),
-                    _ => false,
+                    _ => site.message().is_some_and(|id| messages.contains(&id)),
                 });
             }
             let suspicions = if index < MAX_INSPECTED { explanation.suspicions(evidence) } else { Vec::new() };
@@ -192,7 +192,6 @@ impl Locations {
             let crashed = explanation.steps.first().filter(|_| explanation.topic == Topic::Crashed);
             let crashed = crashed.and_then(|step| step.node.as_ref());
             let sites = self.matching(|site| match &site.event {
-                SiteEvent::Sent { message, .. } => hinted.contains(message),
                 SiteEvent::Waiting { node, .. } if evidence.node_index(node).is_none() => {
                     explanation.topic == Topic::Client
                 }
@@ -203,7 +202,7 @@ impl Locations {
                     failed == node && site.places.iter().any(|it| file.ends_with(&it.file) && it.line == *line)
                 }),
                 SiteEvent::Exited { node } => crashed == Some(node),
-                _ => false,
+                _ => site.message().is_some_and(|id| hinted.contains(&id)),
             });
             explanation.sites.extend(sites);
         }

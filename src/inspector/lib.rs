@@ -9,6 +9,7 @@
 
 mod core_file;
 mod go;
+mod handover;
 mod image;
 mod native;
 mod process;
@@ -22,6 +23,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use go::Go;
+pub use handover::Handover;
 use image::Images;
 use process::Process;
 use python::Python;
@@ -123,6 +125,25 @@ impl Inspector {
             Runtime::Go(go) => go.stack(&process, &mut self.images, &registers),
             Runtime::Python(python) => python.stack(&process, registers.stack_pointer())?,
             Runtime::Native => native::stack(&process, &mut self.images, &registers),
+        })
+    }
+
+    /// Returns how a stopped thread passes work to the thread that it is waking, and its stack. Returns `None` if it
+    /// wakes the thread for another reason. Go's threads wake each other only to run goroutines.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the stacks of the process cannot be read.
+    pub fn handover(&mut self, pid: i32, registers: &[u64]) -> Result<Option<(Handover, Stack)>, Missing> {
+        let (process, registers) = (Process::open(pid)?, Registers::from_ptrace(registers));
+        Ok(match self.runtime(&process)? {
+            Runtime::Go(_) => None,
+            Runtime::Python(python) => {
+                handover::recognize(python.frames(&process, registers.stack_pointer())?, python::is_own)
+            }
+            Runtime::Native => {
+                handover::recognize(unwind::frames(&process, &mut self.images, registers), native::is_own_frame)
+            }
         })
     }
 

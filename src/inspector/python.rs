@@ -37,10 +37,14 @@ pub(crate) fn version(mapping: &Mapping) -> Option<&str> {
     version.split(".so").next().filter(|version| version.contains('.'))
 }
 
-/// Returns whether a source file is the program's own. `maelstrom.py` is the usual copy of Maelstrom's library.
-fn is_own(file: &str) -> bool {
+/// Returns whether a frame is in the program's own code. `maelstrom.py` is the usual copy of Maelstrom's library.
+pub(crate) fn is_own(Frame { file, .. }: &Frame) -> bool {
     let libraries = ["/lib/python3", "/lib64/python3", "/site-packages/", "/dist-packages/", "/maelstrom.py"];
     !file.starts_with('<') && !libraries.iter().any(|library| file.contains(library))
+}
+
+fn own(frames: Vec<Frame>) -> Stack {
+    frames.into_iter().filter(is_own).collect()
 }
 
 impl Python {
@@ -60,6 +64,11 @@ impl Python {
 
     /// Returns the stack of the thread with this stack pointer.
     pub(crate) fn stack(&self, process: &Process, stack_pointer: u64) -> io::Result<Stack> {
+        self.frames(process, stack_pointer).map(own)
+    }
+
+    /// Returns all frames of the thread with this stack pointer, including those of libraries.
+    pub(crate) fn frames(&self, process: &Process, stack_pointer: u64) -> io::Result<Vec<Frame>> {
         let Some(memory) = process.mapping_at(stack_pointer) else { return Ok(Stack::new()) };
         let states = self.thread_states(process)?;
         let state = if memory.path == "[stack]" {
@@ -71,12 +80,12 @@ impl Python {
             let id = |state: &u64| process.word(*state, self.layout.thread_id).ok().filter(|id| above.contains(id));
             states.iter().filter(|state| id(state).is_some()).min_by_key(|state| id(state))
         };
-        state.map_or(Ok(Stack::new()), |state| self.stack_of(process, *state))
+        state.map_or(Ok(Stack::new()), |state| self.frames_of(process, *state))
     }
 
     /// Returns the stack of every thread.
     pub(crate) fn threads(&self, process: &Process) -> io::Result<Vec<Stack>> {
-        self.thread_states(process)?.into_iter().map(|state| self.stack_of(process, state)).collect()
+        self.thread_states(process)?.into_iter().map(|state| self.frames_of(process, state).map(own)).collect()
     }
 
     /// Returns the frame of every suspended coroutine.
@@ -98,7 +107,7 @@ impl Python {
                 for at in memchr::memmem::find_iter(&buffer[..length], &self.coroutine_type.to_ne_bytes()) {
                     let object = start + at as u64 - layout::TYPE;
                     if stacks.len() < MAX_TASKS && is_live(object) {
-                        stacks.extend(self.suspended_frame(process, object)?.map(|frame| vec![frame]));
+                        stacks.extend(self.suspended_frame(process, object)?.filter(is_own).map(|frame| vec![frame]));
                     }
                 }
             }
@@ -136,7 +145,7 @@ impl Python {
         Ok(states)
     }
 
-    fn stack_of(&self, process: &Process, state: u64) -> io::Result<Stack> {
+    fn frames_of(&self, process: &Process, state: u64) -> io::Result<Vec<Frame>> {
         let mut frame =
             self.layout.innermost_frame.iter().try_fold(state, |base, offset| process.word(base, *offset))?;
         let mut stack = Stack::new();
@@ -150,7 +159,7 @@ impl Python {
         Ok(stack)
     }
 
-    /// Reads a frame. Returns `None` if it has not started, belongs to a library, or is internal to the interpreter.
+    /// Reads a frame. Returns `None` if it has not started or is internal to the interpreter.
     fn frame(&self, process: &Process, frame: u64) -> io::Result<Option<Frame>> {
         let code = process.word(frame, self.layout.code)? & !TAGS;
         if code == 0 || process.word(code, layout::TYPE)? != self.code_type {
@@ -164,7 +173,7 @@ impl Python {
             Position::Index { field, unit } => u64::try_from(process.int(frame, field)?).ok().map(|index| index * unit),
             Position::Pointer { field, instructions } => process.word(frame, field)?.checked_sub(code + instructions),
         };
-        let Some(offset) = offset.filter(|_| is_own(&file)) else { return Ok(None) };
+        let Some(offset) = offset else { return Ok(None) };
         let (table, format) = self.layout.line_table;
         let table = contents(process, process.word(code, table)?, layout::BYTES, 1)?;
         let line = format.line(&table, process.int(code, self.layout.first_line)?, offset);

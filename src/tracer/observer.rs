@@ -34,6 +34,9 @@ pub trait Observer {
     /// Called when a thread is about to write to its node's stdout, whose pipe holds `unread` bytes.
     fn on_write(&mut self, _stop: &Stop<'_>, _unread: usize) {}
 
+    /// Called when a thread starts another thread, or wakes it from a futex. `woken` is that thread's ID.
+    fn on_wake(&mut self, _stop: &Stop<'_>, _woken: i32) {}
+
     /// Called when a thread is suspended between two system calls, so that other threads can run.
     fn on_switch(&mut self, _stop: &Stop<'_>) {}
 

@@ -68,6 +68,14 @@ impl Program {
         ))
     }
 
+    /// Tests the program with a bug, and returns the site of the wrong reply.
+    fn reply_site(&self, bug: &str) -> Value {
+        let printed = self.test(bug);
+        let explanations: Value = serde_json::from_str(&self.gloomers("explain --json")).expect("JSON");
+        let mut steps = explanations[0]["steps"].as_array().expect("steps").iter();
+        steps.find_map(|step| step["sites"].get(0)).expect(&printed).clone()
+    }
+
     /// Asserts that the report's first site, in every format, is the faulty line, and that no other place is blamed.
     fn assert_finds(&self, bug: &str) {
         let (printed, place, (line, source)) = (self.test(bug), self.place(bug), self.line(bug));
@@ -221,6 +229,38 @@ fn hangs_and_wrong_replies_in_c_cpp_and_rust_lead_to_their_line() {
     for program in [Program::c(), cpp, rust].iter().flatten() {
         for bug in ["hangs", "lies"] {
             program.assert_finds(bug);
+        }
+    }
+}
+
+#[test]
+fn a_message_from_a_writer_thread_leads_to_the_line_that_queued_it() {
+    let rust = Program::build("writer.rs", "rustc", r#"rustc -g --edition 2021 -o node "$1""#);
+    let pythons = tools("PYTHONS", "python3").into_iter().map(|python| Program::python("writers.py", &python));
+    for program in pythons.chain([rust]).flatten() {
+        let site = program.reply_site("queue");
+        assert!(site["event"] == "woken" && site["places"][0]["line"] == program.line("enqueues").0, "{site:#}");
+    }
+}
+
+#[test]
+fn the_line_of_a_writer_thread_is_no_origin_even_if_the_test_has_one_type_of_reply() {
+    let Some(program) = Program::build("writer.rs", "rustc", r#"rustc -g --edition 2021 -o node "$1""#) else { return };
+    for (mode, reason) in [("one-line", "shared"), ("own-init", "either-thread")] {
+        let site = program.reply_site(mode);
+        assert!(site["event"] == "written" && site["reason"] == reason, "{site:#}");
+        assert_eq!(site["woken_at"]["line"], program.line("one-line").0, "{site:#}");
+    }
+}
+
+#[test]
+fn a_message_without_a_place_gets_the_reason_in_every_format() {
+    let Some(program) = Program::python("writers.py", "python3") else { return };
+    for (mode, reason) in [("executor", "only library code"), ("buffer", "together with other lines")] {
+        let printed = program.test(mode);
+        let junit = fs::read_to_string(program.folder.path().join("junit.xml")).expect("a report");
+        for report in [&printed, &program.gloomers("explain"), &junit] {
+            assert!(mentions(report, reason) && !report.contains(&program.source), "{report}");
         }
     }
 }

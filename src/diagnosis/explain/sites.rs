@@ -34,6 +34,38 @@ impl Display for Place {
     }
 }
 
+/// The reason why no line is shown as the origin of a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "reason", rename_all = "kebab-case")]
+pub enum NoOrigin {
+    /// All the types of message that were sampled, apart from perhaps `init_ok`, pass through the same lines.
+    Shared {
+        /// The number of types that pass through the lines.
+        types: usize,
+    },
+    /// The message may have come from the writing thread or from the thread that woke it.
+    EitherThread,
+    /// The writing thread had no frame in the program's own code.
+    Library,
+    /// One system call wrote several lines.
+    Buffered,
+    /// The write was not found, or its stack was not read.
+    Uninspected,
+}
+
+impl Display for NoOrigin {
+    /// Continues a sentence that starts with the message. The places follow, if the reason has any.
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Shared { types } => write!(f, "has no line of its own: {types} types of message pass through"),
+            Self::EitherThread => f.write_str("was written to stdout at"),
+            Self::Library => f.write_str("has no source line: the thread that wrote it was running only library code."),
+            Self::Buffered => f.write_str("has no source line: one write flushed it together with other lines."),
+            Self::Uninspected => f.write_str("has no source line: the write that sent it could not be inspected."),
+        }
+    }
+}
+
 /// The event that happened at a [`Site`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
@@ -41,6 +73,17 @@ impl Display for Place {
 pub enum SiteEvent {
     /// A node wrote the message with this ID and type.
     Sent { message: u64, message_type: Option<String> },
+    /// A thread woke the thread that writes a node's messages, which then wrote this one.
+    Woken { message: u64, message_type: Option<String> },
+    /// A node wrote a message whose origin is not known. The places, if any, are those of the writing thread.
+    Written {
+        message: u64,
+        message_type: Option<String>,
+        #[serde(flatten)]
+        reason: NoOrigin,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        woken_at: Option<Place>,
+    },
     /// At `time_us`, during the operation `op`, a thread of a node was suspended so that other threads could run.
     Switched { node: String, time_us: i64, op: u64 },
     /// At `time_us`, `count` tasks of a node were waiting. `task` is `thread`, `goroutine` or `coroutine`.
@@ -70,24 +113,55 @@ pub struct Site {
 }
 
 impl Site {
-    /// Returns whether both sites are about messages of the same type from the same place, or about threads that were
-    /// suspended at the same place. A printed explanation shows only the first of them.
+    /// Returns the ID of the message that the site is about, if it is about one.
+    #[must_use]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other events are not about a message")]
+    pub const fn message(&self) -> Option<u64> {
+        match self.event {
+            SiteEvent::Sent { message, .. } | SiteEvent::Woken { message, .. } | SiteEvent::Written { message, .. } => {
+                Some(message)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the place that the site's message came from, if it is known. This is never a place that all messages
+    /// pass through.
+    #[must_use]
+    pub fn origin(&self) -> Option<&Place> {
+        self.places.first().filter(|_| matches!(self.event, SiteEvent::Sent { .. } | SiteEvent::Woken { .. }))
+    }
+
+    /// Returns whether both sites are about messages of the same type from the same place, about messages that lack an
+    /// origin for the same reason, or about threads that were suspended at the same place. A printed explanation shows
+    /// only the first of them.
     pub(super) fn repeats(&self, earlier: &Self) -> bool {
         let is_alike = match (&self.event, &earlier.event) {
-            (SiteEvent::Sent { message_type: own, .. }, SiteEvent::Sent { message_type: other, .. }) => own == other,
+            (SiteEvent::Sent { message_type: own, .. }, SiteEvent::Sent { message_type: other, .. })
+            | (SiteEvent::Woken { message_type: own, .. }, SiteEvent::Woken { message_type: other, .. }) => {
+                own == other
+            }
+            (SiteEvent::Written { reason, woken_at, .. }, SiteEvent::Written { reason: other, woken_at: at, .. }) => {
+                reason == other && (woken_at.is_none() || woken_at == at)
+            }
             (SiteEvent::Switched { .. }, SiteEvent::Switched { .. }) => true,
             _ => false,
         };
         is_alike && self.places == earlier.places
     }
 
-    /// Returns one line of text for each place.
+    /// Returns one line of text for each place, or the reason why there is no place.
     pub fn lines(&self) -> impl Iterator<Item = String> {
         let first = match &self.event {
-            SiteEvent::Sent { message, message_type: Some(kind) } => {
-                format!("`{kind}` (message {message}) was sent at")
+            SiteEvent::Sent { message, message_type } => {
+                format!("{} was sent at", subject(*message, message_type.as_deref()))
             }
-            SiteEvent::Sent { message, message_type: None } => format!("Message {message} was sent at"),
+            SiteEvent::Woken { message, message_type } => {
+                format!("{} was written by a thread that was woken at", subject(*message, message_type.as_deref()))
+            }
+            SiteEvent::Written { message, message_type, reason, .. } => {
+                format!("{} {reason}", subject(*message, message_type.as_deref()))
+            }
             SiteEvent::Switched { node, .. } => format!("During the operation, a thread of {node} was suspended at"),
             SiteEvent::Unreached { lines } => format!("{} never ran, starting at", counted(*lines, "line")),
             SiteEvent::Waiting { node, time_us, count, task } => {
@@ -101,9 +175,18 @@ impl Site {
             SiteEvent::Failed { node } => format!("The error on {node} occurred at"),
         };
         let outer = if matches!(self.event, SiteEvent::Unreached { .. }) { "  within" } else { "  called from" };
-        let labels = std::iter::once(first).chain(std::iter::repeat(outer.to_owned()));
-        labels.zip(&self.places).map(|(label, place)| format!("{label} {place}"))
+        let first = self.places.first().map_or_else(|| first.clone(), |place| format!("{first} {place}"));
+        let callers = self.places.iter().skip(1).map(move |place| format!("{outer} {place}"));
+        let waker = if let SiteEvent::Written { woken_at, .. } = &self.event { woken_at.as_ref() } else { None };
+        let waker = waker.map(|place| format!("  in a thread that was woken at {place}"));
+        let has_text = !self.places.is_empty() || matches!(self.event, SiteEvent::Written { .. });
+        has_text.then_some(first).into_iter().chain(callers).chain(waker)
     }
+}
+
+/// Names a message at the start of a sentence.
+fn subject(message: u64, message_type: Option<&str>) -> String {
+    message_type.map_or_else(|| format!("Message {message}"), |kind| format!("`{kind}` (message {message})"))
 }
 
 /// Serializes each site with its lines of text.

@@ -2,15 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gossip_gloomers_inspector::{Inspector, Missing, Stack, TaskKind};
-use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers_inspector::{Handover, Inspector, Missing, Stack, TaskKind};
+use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::cluster::probe::{Observer, Probe, Stop, StoppedThread, Threads};
+
+use super::handovers::Handovers;
+use crate::explain::NoOrigin;
 
 /// An instant and the index of a node.
 pub(super) type Moment = (Time, usize);
 
 /// The maximum number of writes that are inspected at one moment. Without jitter, a whole flood happens at one instant.
 const MAX_WRITES: usize = 2_000;
+/// The time before a selected write in which wake-ups are inspected. It covers the jitter of several system calls.
+const WAKE_WINDOW: Duration = Duration::from_millis(10);
+/// The maximum number of wake-ups that are inspected.
+const MAX_WAKES: usize = 20_000;
 /// The maximum number of thread switches that are inspected.
 const MAX_SWITCHES: usize = 20_000;
 
@@ -19,8 +26,10 @@ const MAX_SWITCHES: usize = 20_000;
 pub(super) struct Write {
     /// The number of writes that the node had made at the same instant.
     pub(super) ordinal: usize,
-    /// The stack of the writing thread. It is empty if it is not known.
-    pub(super) stack: Stack,
+    /// The stack that made the write, or the reason why no stack belongs to the line.
+    pub(super) stack: Result<Stack, NoOrigin>,
+    /// The stack of the thread that woke the writing thread through a queue. It is empty if it is not known.
+    pub(super) waker: Stack,
 }
 
 /// The waiting tasks of a node.
@@ -34,6 +43,11 @@ pub(super) struct Recorder {
     lines: BTreeMap<Moment, (usize, Vec<Option<Write>>)>,
     /// For each node, the writes since its output was last read, each with its offset in that output.
     writes: BTreeMap<usize, Vec<(usize, Write)>>,
+    handovers: BTreeMap<usize, Handovers>,
+    /// For each node, the waker of a thread that has written only a part of its line.
+    unfinished: BTreeMap<usize, Stack>,
+    /// The number of wake-ups that were inspected.
+    wakes: usize,
     /// The moments of the snapshots that have not been taken yet.
     due: BTreeSet<Moment>,
     /// The waiting tasks just before each moment.
@@ -60,6 +74,11 @@ impl Recorder {
     /// Creates a recorder of the tasks of one node that wait at the end of a test that could not start.
     pub(super) fn of_last_waits(node: Option<usize>) -> Self {
         Self { last_node: node, ..Self::default() }
+    }
+
+    /// Returns whether the lines of this moment were asked for.
+    pub(super) fn is_selected(&self, moment: Moment) -> bool {
+        self.lines.contains_key(&moment)
     }
 
     pub(super) fn lines_at(&self, moment: Moment) -> &[Option<Write>] {
@@ -113,11 +132,31 @@ impl Recorder {
 }
 
 impl Observer for Recorder {
-    fn on_write(&mut self, stop: &Stop<'_>, unread: usize) {
-        let Some((count, _)) = self.lines.get_mut(&(stop.now, stop.node)) else { return };
-        let ordinal = std::mem::replace(count, *count + 1);
-        let stack = if ordinal < MAX_WRITES { self.stack(&stop.thread) } else { Stack::new() };
-        self.writes.entry(stop.node).or_default().push((unread, Write { ordinal, stack }));
+    fn on_write(&mut self, Stop { node, now, thread, .. }: &Stop<'_>, unread: usize) {
+        let ordinal = self.lines.get_mut(&(*now, *node)).map(|(count, _)| std::mem::replace(count, *count + 1));
+        let is_wanted = ordinal.is_some_and(|ordinal| ordinal < MAX_WRITES);
+        let read = |inspector: &mut Inspector| inspector.stack(thread.pid, &thread.registers).map(Some);
+        let stack = is_wanted.then(|| self.read(read)).flatten().ok_or(NoOrigin::Uninspected);
+        let (stack, waker) = match self.handovers.entry(*node).or_default().take(thread.id) {
+            Some((Handover::Stdout, caller)) if stack.as_ref().is_ok_and(Vec::is_empty) => (Ok(caller), Stack::new()),
+            Some((Handover::Queue, waker)) => (stack, waker),
+            Some((Handover::Stdout, _)) | None => (stack, Stack::new()),
+        };
+        let write = Write { ordinal: ordinal.unwrap_or_default(), stack, waker };
+        self.writes.entry(*node).or_default().push((unread, write));
+    }
+
+    fn on_wake(&mut self, Stop { node, now, thread, .. }: &Stop<'_>, woken: i32) {
+        let mut soon = self.lines.range((*now, 0)..=(*now + WAKE_WINDOW, usize::MAX));
+        if self.wakes == MAX_WAKES || !soon.any(|((_, writer), _)| writer == node) {
+            // This wake-up may supersede an earlier one.
+            self.handovers.remove(node);
+            return;
+        }
+        self.wakes += 1;
+        if let Ok(Some((handover, stack))) = self.inspector.handover(thread.pid, &thread.registers) {
+            self.handovers.entry(*node).or_default().add(woken, handover, stack);
+        }
     }
 
     fn on_exit(&mut self, Stop { node, now, thread, .. }: &Stop<'_>) {
@@ -134,7 +173,8 @@ impl Observer for Recorder {
 
 impl Probe for Recorder {
     fn on_output(&mut self, node: usize, now: Time, bytes: &[u8]) {
-        let writes = self.writes.remove(&node).unwrap_or_default();
+        let mut writes = self.writes.remove(&node).unwrap_or_default();
+        carry_wakers(&mut writes, bytes, self.unfinished.entry(node).or_default());
         if let Some((_, lines)) = self.lines.get_mut(&(now, node)) {
             lines.extend(writers(&writes, bytes));
         }
@@ -160,14 +200,27 @@ impl Probe for Recorder {
     }
 }
 
+/// Moves the waker of each write that ends no line in `bytes` to the write that ends its line. `unfinished` holds the
+/// waker in between.
+fn carry_wakers(writes: &mut [(usize, Write)], bytes: &[u8], unfinished: &mut Stack) {
+    let ends: Vec<_> = writes.iter().skip(1).map(|(offset, _)| *offset).chain([bytes.len()]).collect();
+    for ((start, write), end) in writes.iter_mut().zip(ends) {
+        if write.waker.is_empty() {
+            write.waker = std::mem::take(unfinished);
+        }
+        let ends_line = bytes.get(*start..end).is_none_or(|written| written.contains(&b'\n'));
+        *unfinished = if ends_line { Stack::new() } else { std::mem::take(&mut write.waker) };
+    }
+}
+
 /// Returns the write that ended each line in `bytes`. A write that ends several lines flushes a buffer that other code
-/// has filled, so those lines get an empty stack.
+/// has filled, so those lines get no stack.
 fn writers(writes: &[(usize, Write)], bytes: &[u8]) -> Vec<Option<Write>> {
     let write_of = |newline: usize| writes.partition_point(|(offset, _)| *offset <= newline).checked_sub(1);
     let ended_by: Vec<_> = memchr::memchr_iter(b'\n', bytes).map(write_of).collect();
     let of_lines = |lines: &[Option<usize>]| {
-        let Write { ordinal, stack } = &writes[lines[0]?].1;
-        Some(Write { ordinal: *ordinal, stack: if lines.len() == 1 { stack.clone() } else { Stack::new() } })
+        let write = writes[lines[0]?].1.clone();
+        Some(if lines.len() == 1 { write } else { Write { stack: Err(NoOrigin::Buffered), ..write } })
     };
     ended_by.chunk_by(PartialEq::eq).flat_map(|lines| vec![of_lines(lines); lines.len()]).collect()
 }
@@ -181,9 +234,21 @@ mod tests {
     #[test]
     fn a_line_belongs_to_the_write_that_ends_it_unless_that_write_ends_other_lines_too() {
         let stack = |line| vec![Frame { file: "node.py".into(), line, function: "send".into() }];
-        let write = |(offset, line)| (offset, Write { ordinal: 0, stack: stack(line) });
+        let write = |(offset, line)| (offset, Write { ordinal: 0, stack: Ok(stack(line)), waker: Stack::new() });
         let writes = [(2, 10), (3, 20), (4, 30), (8, 40)].map(write);
-        let lines = writers(&writes, b"a\nb\nc\nd\ne\n").into_iter().map(|write| Some(write?.stack.first()?.line));
+        let lines =
+            writers(&writes, b"a\nb\nc\nd\ne\n").into_iter().map(|write| Some(write?.stack.ok()?.first()?.line));
         assert_eq!(lines.collect::<Vec<_>>(), [None, Some(20), None, None, Some(40)]);
+    }
+
+    #[test]
+    fn a_line_that_takes_several_writes_keeps_its_waker_and_does_not_pass_it_on() {
+        let waker = vec![Frame { file: "node.rs".into(), line: 7, function: "handle".into() }];
+        let write = |offset, waker| (offset, Write { ordinal: 0, stack: Ok(Stack::new()), waker });
+        let mut unfinished = Stack::new();
+        carry_wakers(&mut [write(0, waker.clone())], b"a", &mut unfinished);
+        let mut writes = [0, 1, 2].map(|offset| write(offset, Stack::new()));
+        carry_wakers(&mut writes, b"a\nb\n", &mut unfinished);
+        assert_eq!(writes.map(|(_, write)| write.waker), [Stack::new(), waker, Stack::new()]);
     }
 }

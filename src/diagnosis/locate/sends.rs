@@ -1,17 +1,15 @@
-//! Finds the places at which messages were sent.
-//!
-//! A node usually writes all messages in one helper function, which tells the reader nothing. The helper is recognized
-//! by its use: a line through which messages of several types pass is left out in favor of its callers.
+//! Finds the writes with which messages were sent, and turns them into sites.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 
 use gossip_gloomers_inspector::{Frame, Stack};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::{MessageRecord, MuteRecord};
 
+use super::origins::{Origin, Origins};
 use super::recorder::{Moment, Recorder, Write};
 use super::sources::Sources;
-use crate::explain::{Claim, Evidence, Explanation, ExplanationStep, Hint, Site, SiteEvent};
+use crate::explain::{Claim, Evidence, Explanation, ExplanationStep, Hint, NoOrigin, Site, SiteEvent};
 
 /// The maximum number of messages whose senders are looked up.
 const MAX_MESSAGES: usize = 1_000;
@@ -19,10 +17,6 @@ const MAX_MESSAGES: usize = 1_000;
 const MAX_PER_STEP: usize = 3;
 /// The number of messages at the start of the journal from which one of each type is sampled to recognize helpers.
 const SAMPLED_PREFIX: usize = 1_000;
-/// The maximum number of places that are shown for a message.
-const MAX_PLACES: usize = 2;
-/// The maximum number of places that are shown if messages of several types pass through all of them.
-const MAX_SHARED_PLACES: usize = 3;
 
 /// Returns the IDs of the first messages that a step names. A step about an operation's result names the reply.
 pub(super) fn of_step(evidence: &Evidence<'_>, step: &ExplanationStep) -> Vec<u64> {
@@ -52,35 +46,47 @@ pub(super) fn moments(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> B
     sent.chain(mutes.filter_map(|mute| Some((mute.at, evidence.node_index(&mute.node)?)))).collect()
 }
 
-/// Returns a site for each message and each invalid line whose writer is known.
+/// Returns a site for each message, and for each invalid line whose writer is known. If no stack at all could be read,
+/// the recorder has the reason, and there are no sites.
 pub(super) fn sites(
     evidence: &Evidence<'_>,
     messages: &[&MessageRecord],
     recorder: &Recorder,
     sources: &mut Sources,
 ) -> Vec<Site> {
-    let mut types: HashMap<&Frame, HashSet<Option<String>>> = HashMap::new();
+    if recorder.missing().is_some() {
+        return Vec::new();
+    }
+    let mut origins = Origins::default();
     for record in messages.iter().copied().chain(samples(evidence)) {
-        for frame in stack_of(evidence, recorder, record).into_iter().flatten() {
-            types.entry(frame).or_default().insert(record.kind());
+        if let Some(write) = write_of(evidence, recorder, record) {
+            origins.add(&record.kind(), write);
         }
     }
-    let sent = messages.iter().filter_map(|record| {
-        let event = SiteEvent::Sent { message: record.id, message_type: record.kind() };
-        Some((event, stack_of(evidence, recorder, record)?))
-    });
-    let printed = evidence.journal.mutes().iter().filter_map(|mute| {
-        Some((SiteEvent::Printed { node: mute.node.to_string() }, printer(evidence, recorder, mute)?))
-    });
-    let site = |(event, stack): (SiteEvent, &Stack)| {
-        let is_specific = |frame: &&Frame| types.get(frame).is_none_or(|types| types.len() == 1);
-        let mut frames: Vec<_> = stack.iter().filter(is_specific).take(MAX_PLACES).collect();
-        if frames.is_empty() {
-            frames.extend(stack.iter().take(MAX_SHARED_PLACES));
-        }
-        Site { event, places: frames.into_iter().map(|frame| sources.place(frame)).collect() }
-    };
-    sent.chain(printed).map(site).collect()
+    let mut sites = Vec::new();
+    for record in messages.iter().filter(|record| moment(evidence, record).is_some_and(|it| recorder.is_selected(it))) {
+        let uninspected = Origin::Unknown { reason: NoOrigin::Uninspected, frames: Vec::new(), waker: None };
+        let (message, message_type) = (record.id, record.kind());
+        let (event, frames) = match write_of(evidence, recorder, record).map_or(uninspected, |write| origins.of(write))
+        {
+            Origin::Sent(frames) => (SiteEvent::Sent { message, message_type }, frames),
+            Origin::Woken(frames) => (SiteEvent::Woken { message, message_type }, frames),
+            Origin::Unknown { reason, frames, waker } => {
+                let woken_at = waker.map(|frame| sources.place(frame));
+                (SiteEvent::Written { message, message_type, reason, woken_at }, frames)
+            }
+        };
+        sites.push(site(event, &frames, sources));
+    }
+    for mute in evidence.journal.mutes() {
+        let frames = printer(evidence, recorder, mute).map(|stack| origins.places(stack));
+        sites.extend(frames.map(|frames| site(SiteEvent::Printed { node: mute.node.to_string() }, &frames, sources)));
+    }
+    sites
+}
+
+fn site(event: SiteEvent, frames: &[&Frame], sources: &mut Sources) -> Site {
+    Site { event, places: frames.iter().map(|frame| sources.place(frame)).collect() }
 }
 
 /// Returns the stack that printed an invalid line. That line follows the messages that the node sent at the same
@@ -88,7 +94,7 @@ pub(super) fn sites(
 fn printer<'a>(evidence: &Evidence<'_>, recorder: &'a Recorder, mute: &MuteRecord) -> Option<&'a Stack> {
     let lines = recorder.lines_at((mute.at, evidence.node_index(&mute.node)?));
     let write = lines.get(sent_at_once(evidence, mute.at, &mute.node)?.len())?.as_ref()?;
-    Some(&write.stack).filter(|stack| !stack.is_empty())
+    write.stack.as_ref().ok().filter(|stack| !stack.is_empty())
 }
 
 /// Returns the IDs of the messages that a node sent at one instant, or `None` if the journal may lack some.
@@ -109,10 +115,6 @@ fn samples<'a>(evidence: &Evidence<'a>) -> Vec<&'a MessageRecord> {
 /// Returns when and by which node a message was written, or `None` if a client or a service sent it.
 pub(super) fn moment(evidence: &Evidence<'_>, record: &MessageRecord) -> Option<Moment> {
     Some((record.sent, evidence.node_index(&record.src)?))
-}
-
-fn stack_of<'a>(evidence: &Evidence<'_>, recorder: &'a Recorder, record: &MessageRecord) -> Option<&'a Stack> {
-    Some(&write_of(evidence, recorder, record)?.stack).filter(|stack| !stack.is_empty())
 }
 
 /// Returns the write that sent a message. The lines of one moment correspond to its messages in order. If their

@@ -188,6 +188,7 @@ impl Tracer {
             let child = self.threads[spawned].process;
             self.processes[child].memory.write(for_child, &number.to_ne_bytes())?;
         }
+        self.show_wake(thread, spawned);
         self.make_ready(spawned, Resume::Continue);
         self.threads[thread].at_exit = Some((AtExit::Started(number), None));
         if event == libc::PTRACE_EVENT_VFORK {

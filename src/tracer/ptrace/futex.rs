@@ -53,6 +53,9 @@ impl Tracer {
         let memory = ProcessMemory(process, &self.processes[process]);
         let (waiter, timeout) = match self.futexes.call(caller, call.arguments, &memory)? {
             FutexOutcome::Return(result, woken) => {
+                for waiter in &woken {
+                    self.show_wake(thread, *waiter);
+                }
                 self.wake_waiters(woken);
                 return Ok(Decision::Return(result));
             }

@@ -43,6 +43,11 @@ impl Tracer {
         notify(&mut *observer.borrow_mut(), &stop);
     }
 
+    /// Tells the observer that a stopped thread has started or woken another thread.
+    pub(super) fn show_wake(&self, thread: ThreadId, woken: ThreadId) {
+        self.show(thread, |observer, stop| observer.on_wake(stop, self.threads[woken].virtual_tid));
+    }
+
     /// Sets a breakpoint on each instruction that the observer wants to watch in a newly executed program.
     pub(super) fn watch_instructions(&mut self, process: ProcessId) {
         let Some(observer) = &self.observer else { return };

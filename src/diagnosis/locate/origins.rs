@@ -1,0 +1,182 @@
+//! Decides which frames of a write show where its message came from.
+//!
+//! A node usually writes all messages in one helper function or in one thread, which tells the reader nothing. Such a
+//! line is recognized by its use: messages of several types pass through it.
+
+use std::collections::{HashMap, HashSet};
+
+use gossip_gloomers_inspector::{Frame, Stack};
+
+use super::recorder::Write;
+use crate::explain::NoOrigin;
+
+/// The maximum number of places that are shown for a message.
+const MAX_PLACES: usize = 2;
+/// The maximum number of places that are shown if all types of message pass through them.
+const MAX_SHARED_PLACES: usize = 3;
+
+/// The type of a message, if it has one.
+type MessageType = Option<String>;
+
+/// What is known about the line that a message came from. Frames are innermost first.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Origin<'a> {
+    /// The message was sent at these frames.
+    Sent(Vec<&'a Frame>),
+    /// The thread that writes all messages was woken at these frames, and only for messages of this type.
+    Woken(Vec<&'a Frame>),
+    /// The origin is not known. The message passed through `frames`, in a thread that `waker` woke.
+    Unknown { reason: NoOrigin, frames: Vec<&'a Frame>, waker: Option<&'a Frame> },
+}
+
+/// The types of message that pass through each frame of some stacks.
+#[derive(Debug, Default)]
+struct Usage<'a> {
+    by_frame: HashMap<&'a Frame, HashSet<MessageType>>,
+    /// All types apart from `init_ok`, which many programs write before they start their main loop.
+    types: HashSet<MessageType>,
+}
+
+impl<'a> Usage<'a> {
+    fn add(&mut self, kind: &MessageType, stack: &'a Stack) {
+        for frame in stack {
+            self.by_frame.entry(frame).or_default().insert(kind.clone());
+        }
+        self.types.extend((!stack.is_empty() && !is_init(kind)).then(|| kind.clone()));
+    }
+
+    fn count(&self, frame: &Frame) -> usize {
+        self.by_frame.get(frame).map_or(0, HashSet::len)
+    }
+
+    /// Returns the first `limit` of the frames through which the fewest types pass.
+    fn rarest(&self, stack: &'a Stack, limit: usize) -> Vec<&'a Frame> {
+        let fewest = stack.iter().map(|frame| self.count(frame)).min();
+        stack.iter().filter(|frame| Some(self.count(frame)) == fewest).take(limit).collect()
+    }
+
+    /// Returns whether there are at least two types, counting `init_ok`.
+    fn has_several_types(&self) -> bool {
+        self.by_frame.values().flatten().collect::<HashSet<_>>().len() > 1
+    }
+
+    fn is_used_by_all(&self, frame: &Frame) -> bool {
+        self.by_frame.get(frame).is_some_and(|types| types.len() > 1 && types.is_superset(&self.types))
+    }
+}
+
+fn is_init(kind: &MessageType) -> bool {
+    kind.as_deref() == Some("init_ok")
+}
+
+/// The use that a program makes of its lines, according to a sample of its writes.
+#[derive(Debug, Default)]
+pub(super) struct Origins<'a> {
+    writers: Usage<'a>,
+    wakers: Usage<'a>,
+    /// The outermost function of the thread that wrote `init_ok`.
+    initializer: Option<&'a str>,
+}
+
+impl<'a> Origins<'a> {
+    /// Adds the write of a message to the sample.
+    pub(super) fn add(&mut self, kind: &MessageType, write: &'a Write) {
+        let Ok(stack) = &write.stack else { return };
+        self.writers.add(kind, stack);
+        self.wakers.add(kind, &write.waker);
+        if is_init(kind) {
+            self.initializer = stack.last().map(|frame| &*frame.function);
+        }
+    }
+
+    /// Returns the innermost frames of a stack that no messages of other types share, or else the least shared ones.
+    pub(super) fn places(&self, stack: &'a Stack) -> Vec<&'a Frame> {
+        self.writers.rarest(stack, MAX_PLACES)
+    }
+
+    /// Returns the origin of a message whose write is in the sample.
+    pub(super) fn of(&self, write: &'a Write) -> Origin<'a> {
+        let stack = match &write.stack {
+            Ok(stack) => stack,
+            Err(reason) => return Origin::Unknown { reason: *reason, frames: Vec::new(), waker: None },
+        };
+        let (frames, wakers) = (self.places(stack), self.wakers.rarest(&write.waker, MAX_PLACES));
+        let waker = wakers.first().copied();
+        let reason = match frames.first() {
+            None => NoOrigin::Library,
+            Some(frame) if self.writers.is_used_by_all(frame) => NoOrigin::Shared { types: self.writers.count(frame) },
+            // With one type of message, a thread that only writes looks like a thread that handles requests.
+            Some(_) if waker.is_some() && self.writers.types.len() == 1 && !self.is_initializer(stack) => {
+                return Origin::Unknown { reason: NoOrigin::EitherThread, frames, waker };
+            }
+            Some(_) => return Origin::Sent(frames),
+        };
+        // Unless another type has another waker, the waker may be a thread that passes on all input.
+        if waker.is_some_and(|frame| self.wakers.count(frame) == 1) && self.wakers.has_several_types() {
+            return Origin::Woken(wakers);
+        }
+        let frames = self.writers.rarest(stack, MAX_SHARED_PLACES);
+        Origin::Unknown { reason, waker: waker.filter(|_| !frames.is_empty()), frames }
+    }
+
+    fn is_initializer(&self, stack: &Stack) -> bool {
+        stack.last().map(|frame| &*frame.function) == self.initializer
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The type of a message, the lines of its writer, and the lines of its writer's waker.
+    type Sample<'a> = (&'a str, &'a [u32], &'a [u32]);
+
+    /// Describes the origin of the last message. Each hundred lines are one function.
+    fn origin(samples: &[Sample<'_>]) -> String {
+        let frame = |line: &u32| Frame { file: "n.rs".into(), line: *line, function: (line / 100).to_string().into() };
+        let stack = |lines: &[u32]| lines.iter().map(frame).collect();
+        let write =
+            |(_, writer, waker): &Sample<'_>| Write { ordinal: 0, stack: Ok(stack(writer)), waker: stack(waker) };
+        let writes: Vec<_> = samples.iter().map(write).collect();
+        let mut origins = Origins::default();
+        for ((kind, ..), write) in samples.iter().zip(&writes) {
+            origins.add(&Some((*kind).to_owned()), write);
+        }
+        let lines = |frames: Vec<&Frame>| frames.iter().map(|frame| frame.line).collect::<Vec<_>>();
+        match origins.of(writes.last().expect("a sample")) {
+            Origin::Sent(frames) => format!("sent {:?}", lines(frames)),
+            Origin::Woken(frames) => format!("woken {:?}", lines(frames)),
+            Origin::Unknown { reason, frames, waker } => {
+                format!("{reason:?} {:?} {:?}", lines(frames), waker.map(|frame| frame.line))
+            }
+        }
+    }
+
+    #[test]
+    fn the_only_message_besides_init_ok_keeps_its_place() {
+        assert_eq!(origin(&[("init_ok", &[], &[]), ("echo_ok", &[10], &[])]), "sent [10]");
+        assert_eq!(origin(&[("init_ok", &[1, 10], &[]), ("echo_ok", &[1, 20], &[])]), "sent [20]");
+        assert_eq!(origin(&[("init_ok", &[10], &[]), ("echo_ok", &[110, 20], &[200])]), "sent [110, 20]");
+    }
+
+    #[test]
+    fn a_line_that_all_types_share_is_no_origin_even_if_init_ok_avoids_it() {
+        assert_eq!(origin(&[("init_ok", &[1], &[]), ("echo_ok", &[1], &[])]), "Shared { types: 2 } [1] None");
+        let avoided = origin(&[("init_ok", &[10], &[]), ("a", &[100], &[]), ("b", &[100], &[])]);
+        assert_eq!(avoided, "Shared { types: 2 } [100] None");
+        assert_eq!(origin(&[("init_ok", &[10], &[]), ("a", &[100], &[20])]), "EitherThread [100] Some(20)");
+    }
+
+    #[test]
+    fn a_line_that_some_types_share_is_preferred_to_the_helper_and_to_the_waker() {
+        assert_eq!(origin(&[("a", &[1, 10], &[30]), ("error", &[1, 20], &[]), ("b", &[1, 20], &[40])]), "sent [20]");
+    }
+
+    #[test]
+    fn a_waker_is_the_origin_only_if_other_types_have_other_wakers() {
+        assert_eq!(origin(&[("init_ok", &[100], &[1, 10]), ("b", &[100], &[1, 20])]), "woken [20]");
+        for other in [&[][..], &[20]] {
+            assert_eq!(origin(&[("a", &[100], other), ("b", &[100], &[20])]), "Shared { types: 2 } [100] Some(20)");
+        }
+    }
+}
