@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"math/rand"
 	"os"
 	"syscall"
 	"time"
@@ -41,6 +42,9 @@ type Client struct {
 	Node    string        // the node that this client should use
 	Rate    float64       // turns per second, over all clients
 	Timeout time.Duration `json:"-"` // how long to wait for a reply
+	// Random is seeded anew for each turn. A turn that uses it for all of its choices stays the same when other turns
+	// are removed from a plan.
+	Random *rand.Rand `json:"-"`
 
 	input          chan line
 	values, lastID int
@@ -136,7 +140,7 @@ func (c *Client) RPC(node string, request Object, reply any) error {
 
 // Run takes turns until gloomers closes stdin.
 func Run(workload Workload) {
-	c := &Client{input: make(chan line)}
+	c := &Client{Random: rand.New(rand.NewSource(0)), input: make(chan line)}
 	go read(c.input)
 	for {
 		switch turn := c.nextInstruction(); turn.Type {
@@ -154,6 +158,9 @@ func Run(workload Workload) {
 				time.Sleep(setupRetryDelay)
 			}
 		case "main":
+			var settings struct{ Seed int64 }
+			must(json.Unmarshal(turn.text, &settings))
+			c.Random.Seed(settings.Seed)
 			workload.Main(c)
 		case "final":
 			if workload.Final != nil {

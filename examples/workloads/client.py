@@ -7,6 +7,7 @@ import contextlib
 import itertools
 import json
 import os
+import random
 import select
 import sys
 import time
@@ -148,6 +149,8 @@ class Client:
                 self._values = itertools.count(self.index, self.clients)
                 self._set_up()
             elif turn["type"] == "main":
+                # The turn then chooses the same operations when other turns are removed from a plan.
+                random.seed(turn.get("seed"))
                 self.main()
             elif turn["type"] == "final":
                 # A fault may have broken the connection since its last use.

@@ -136,7 +136,7 @@ pub enum CheckError {
 }
 
 impl CheckError {
-    /// Returns whether the history contradicts itself. A history that is too large or ambiguous is not the nodes' fault.
+    /// Returns whether the history contradicts itself. The nodes are not to blame for a large or ambiguous one.
     #[must_use]
     pub const fn is_contradiction(&self) -> bool {
         !matches!(self, Self::TooManyEdges { .. } | Self::Ambiguous(_))

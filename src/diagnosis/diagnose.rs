@@ -62,14 +62,7 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
     let activity = Activity::begin("explaining the result");
     let (evidence, assessment) = (test.evidence(), judgement.assessment());
     let has_passed = assessment.is_some_and(|it| it.verdict == Verdict::True && it.caveat().is_none());
-    let mut findings = if has_passed {
-        Findings::default()
-    } else {
-        Findings::of(&evidence, assessment.map(|it| &it.results), config.rules.is_strict)
-    };
-    if let Some(assessment) = assessment.filter(|_| outcome.aborted_by.is_none()) {
-        findings.add_failed_checks(&evidence, assessment.not_passed().map(|check| check.why.clone()));
-    }
+    let mut findings = if has_passed { Findings::default() } else { explain(test, &evidence, judgement) };
     if has_passed || test.was_stopped() {
         return Diagnosis { has_failed: judgement.verdict() == Verdict::False, findings, ..Diagnosis::default() };
     }
@@ -79,6 +72,16 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
     let locations = Locations::find(config, &evidence, &findings.explanations, &trace.messages(), is_cut_short);
     findings.add_locations(&evidence, &locations);
     Diagnosis { has_failed: true, trace: trace.lines(&evidence, &locations), findings, locations }
+}
+
+/// Explains a test that did not pass, without replaying it.
+pub fn explain(test: &FinishedTest<'_>, evidence: &Evidence<'_>, judgement: &Judgement) -> Findings {
+    let assessment = judgement.assessment();
+    let mut findings = Findings::of(evidence, assessment.map(|it| &it.results), test.config.rules.is_strict);
+    if let Some(assessment) = assessment.filter(|_| test.outcome.aborted_by.is_none()) {
+        findings.add_failed_checks(evidence, assessment.not_passed().map(|check| check.why.clone()));
+    }
+    findings
 }
 
 /// Extracts the part of the configuration that explanations need.

@@ -4,12 +4,12 @@
 use std::path::Path;
 
 use gossip_gloomers_checker::check::CheckReport;
-use gossip_gloomers_checker::quote::shell_word;
+use gossip_gloomers_checker::quote::{one_line, shell_word};
 use gossip_gloomers_simulator::judge::{AddedFindings, Results};
 
 use crate::explain::words::counted;
 use crate::explain::{
-    Evidence, ExplainedAnomalies, Explanation, Hint, ReportLine, Topic, cost, failed_check, violated_assertions,
+    Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost, failed_check, violated_assertions,
 };
 use crate::locate::Locations;
 
@@ -22,9 +22,11 @@ const MAX_LINES: usize = 12;
 /// The maximum number of lines for the cause in a short report.
 const MAX_CAUSE_LINES: usize = 16;
 
-/// The starts of the titles in a report that explains two runs.
+/// The folder within a run's folder that holds the run of its minimal test.
+pub const MINIMAL_TEST: &str = "minimal";
+
+/// The start of the title of the minimal test's explanation.
 const IN_MINIMAL_TEST: &str = "in the minimal test, ";
-const IN_FULL_TEST: &str = "in the full test, ";
 
 /// The explanations of a run.
 #[derive(Debug, Default)]
@@ -33,9 +35,9 @@ pub struct Findings {
     pub explanations: Vec<Explanation>,
     /// The number of further findings for which no explanation was generated.
     pub omitted: usize,
-    /// The most important explanations of the minimal test, if that is another run. Their operations and messages are
-    /// those that the cause describes.
-    pub of_minimal_test: Vec<Explanation>,
+    /// The first explanation of the minimal test, if that is another run. Its operations and messages are those that
+    /// the cause describes.
+    pub of_minimal_test: Option<Explanation>,
     /// The number of leading explanations that a short report may show. If any explanations decide the verdict, only
     /// those are counted.
     important: usize,
@@ -73,10 +75,9 @@ impl Findings {
         Self { omitted, ..paragraphs.map(Explanation::from_paragraph).collect::<Vec<_>>().into() }
     }
 
-    /// Returns the IDs of the messages that are most likely involved in the failure.
-    pub fn suspects(&self) -> Vec<u64> {
-        let first = self.explanations.iter().find(|it| it.value.is_some()).or_else(|| self.explanations.first());
-        first.iter().flat_map(|first| &first.steps).flat_map(|step| step.messages.iter().copied()).collect()
+    /// Returns the explanation that a report shows first.
+    pub fn first(&self) -> Option<&Explanation> {
+        self.distinct().min_by_key(|it| !it.topic.is_node_failure())
     }
 
     /// Returns, for each explanation, the index of the first explanation with the [same
@@ -105,10 +106,10 @@ impl Findings {
         }
     }
 
-    /// Inserts the cause that the experiments found. `minimal` are the findings of the minimal test, if it was run.
+    /// Inserts the cause that the shrinker found. `minimal` are the findings of the minimal test, if it is another run.
     pub fn add_cause(&mut self, cause: Explanation, minimal: Option<&Self>) {
-        self.of_minimal_test = minimal.into_iter().flat_map(Self::distinct).take(MAX_SHOWN - 1).cloned().collect();
-        self.explanations.insert(position_of(&cause, &self.explanations[..self.important]), cause);
+        self.of_minimal_test = minimal.and_then(Self::first).cloned();
+        self.explanations.insert(0, cause);
         self.important += 1;
     }
 
@@ -120,32 +121,46 @@ impl Findings {
         important.iter().enumerate().filter(move |it| is_first(it)).map(|(_, it)| it).filter(|it| !it.topic.is_cause())
     }
 
-    /// Formats the cause and up to three explanations of different kinds, each after a blank line, followed by the
-    /// command that shows the rest. The caller prints the command that reproduces the cause.
+    /// Formats the most important explanations, each after a blank line, followed by the command that shows the rest.
+    /// The caller prints the command that reproduces the failure.
     ///
-    /// The explanations of the minimal test take the place of those of the full test, unless the latter show more.
-    pub fn short_report(&self, run: &Path) -> Vec<ReportLine> {
-        let own = self.distinct().filter(|it| !self.of_minimal_test.iter().any(|minimal| covers(minimal, it)));
-        let own_prefix = if self.of_minimal_test.is_empty() { "" } else { IN_FULL_TEST };
-        let minimal = self.of_minimal_test.iter().map(|it| (IN_MINIMAL_TEST, it));
-        let mut shown: Vec<_> = minimal.chain(own.take(MAX_SHOWN).map(|it| (own_prefix, it))).collect();
-        shown.sort_by_key(|(_, it)| !it.topic.is_node_failure());
-        shown.truncate(MAX_SHOWN);
+    /// With a cause, these are the first finding of the minimal test, its plan and its `trace`. Otherwise they are up
+    /// to three explanations of different kinds, and the `trace`, if there is one.
+    pub fn short_report(&self, trace: &[ReportLine], run: &Path) -> Vec<ReportLine> {
+        let mut shown: Vec<_> = self.distinct().take(MAX_SHOWN).collect();
+        shown.sort_by_key(|it| !it.topic.is_node_failure());
+        let paragraph = |it: &Explanation, max_lines| std::iter::once(ReportLine::Blank).chain(it.lines(max_lines));
+        let folder = if self.of_minimal_test.is_some() { run.join(MINIMAL_TEST) } else { run.to_owned() };
+        let command = format!("gloomers trace {}", shell_word(&folder.display().to_string()));
+        let heading = [ReportLine::Blank, ReportLine::Title(format!("trace (`{command}` prints all of it):"))];
+        let trace: Vec<_> = heading.into_iter().filter(|_| !trace.is_empty()).chain(trace.iter().cloned()).collect();
         let cause = self.explanations.iter().find(|it| it.topic.is_cause());
-        let own_shown = shown.iter().filter(|(prefix, _)| *prefix == own_prefix).count() + usize::from(cause.is_some());
-        let mut shown: Vec<_> = shown.into_iter().map(|(prefix, it)| prefixed(prefix, it)).collect();
-        if let Some(cause) = cause {
-            shown.insert(position_of(cause, &shown), Explanation { command: None, ..cause.clone() });
+        let minimal = self.of_minimal_test.as_ref().map(|it| prefixed(IN_MINIMAL_TEST, it));
+        let mut lines = Vec::new();
+        if let Some((cause, first)) = cause.zip(minimal.as_ref().or(self.first())) {
+            let first = if trace.is_empty() { first.clone() } else { first.beside_trace() };
+            lines.extend(paragraph(&first, MAX_LINES));
+            lines.extend(paragraph(&Explanation { command: None, ..cause.clone() }, MAX_CAUSE_LINES).chain(trace));
+            shown.retain(|other| {
+                other.topic != first.topic && !matches!(other.topic, Topic::NoSuccess | Topic::Refused)
+            });
+            shown.dedup_by_key(|other| other.topic);
+            let others = shown.iter().map(|it| format!("{}: in the full test, {}", it.topic.label(), it.title));
+            lines
+                .extend(others.flat_map(|title| [ReportLine::Blank, ReportLine::Title(one_line(&title).into_owned())]));
+            shown.clear();
+            shown.extend(self.first().filter(|_| minimal.is_none()));
+        } else {
+            lines.extend(shown.iter().flat_map(|it| paragraph(it, MAX_LINES)).chain(trace));
         }
-
-        let paragraph = |it: &Explanation| {
-            let max_lines = if it.topic.is_cause() { MAX_CAUSE_LINES } else { MAX_LINES };
-            std::iter::once(ReportLine::Blank).chain(it.lines(max_lines))
-        };
-        let mut lines: Vec<_> = shown.iter().flat_map(paragraph).collect();
-        let left = self.explanations.len() + self.omitted - own_shown;
+        let left = self.explanations.len() + self.omitted - shown.len() - usize::from(cause.is_some());
         if left > 0 {
-            let (more, run) = (counted(left, "more finding"), run.display().to_string());
+            let run = run.display().to_string();
+            let more = if minimal.is_some() {
+                counted(left, "finding") + " of the full test"
+            } else {
+                counted(left, "more finding")
+            };
             let hint = format!("Run `gloomers explain {}` to see {more}.", shell_word(&run));
             lines.extend([ReportLine::Blank, ReportLine::Title(hint)]);
         }
@@ -198,26 +213,6 @@ fn count_crashes(explanations: &[Explanation]) -> usize {
     explanations.iter().take_while(|it| matches!(it.topic, Topic::Crashed | Topic::Client | Topic::Flood)).count()
 }
 
-/// Returns the position of the cause among other explanations.
-///
-/// The cause normally goes first. However, it goes after any explanations of nodes that stopped working, and after the
-/// first explanation if that explanation is more specific than the cause.
-fn position_of(cause: &Explanation, others: &[Explanation]) -> usize {
-    let has_hint = others.first().is_some_and(|first| !first.hints.is_empty());
-    let needs_no_fault = matches!(cause.topic, Topic::Cause { needs_no_fault: true });
-    let is_vague = cause.steps.iter().all(|step| step.time_us.is_none()) || has_hint && needs_no_fault;
-    let node_failures = others.iter().take_while(|it| it.topic.is_node_failure()).count();
-    node_failures.max(usize::from(is_vague)).min(others.len())
-}
-
-/// Returns whether an explanation of the full test would add no kind of fact to one of the minimal test.
-fn covers(minimal: &Explanation, full: &Explanation) -> bool {
-    let has_hint = |hint: &Hint| minimal.hints.iter().any(|other| other.pattern() == hint.pattern());
-    minimal.topic == full.topic
-        && full.hints.iter().all(has_hint)
-        && (full.sites.is_empty() || !minimal.sites.is_empty())
-}
-
 fn prefixed(prefix: &str, explanation: &Explanation) -> Explanation {
     Explanation { title: format!("{prefix}{}", explanation.title), ..explanation.clone() }
 }
@@ -231,26 +226,28 @@ impl From<Vec<Explanation>> for Findings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explain::ExplanationStep;
+    use crate::explain::{ExplanationStep, Hint};
 
     fn explanation(topic: Topic, title: &str) -> Explanation {
         Explanation::new(topic, title.to_owned(), vec![ExplanationStep::remark(title).at(0)])
     }
 
     #[test]
-    fn the_position_of_the_cause_depends_on_topics_and_not_on_titles() {
-        let hinted = Explanation { hints: vec![Hint::NoCommunication], ..explanation(Topic::WrongSum, "") };
-        for (first, needs_no_fault, position) in [
-            (hinted.clone(), true, 1),
-            (hinted, false, 0),
-            (explanation(Topic::WrongSum, ""), true, 0),
-            (explanation(Topic::Waiting, ""), false, 1),
-            (explanation(Topic::Anomaly(Topic::Waiting.name()), ""), false, 0),
-        ] {
-            let mut findings = Findings::from(vec![first]);
-            findings.add_cause(explanation(Topic::Cause { needs_no_fault }, ""), None);
-            assert!(findings.explanations[position].topic.is_cause(), "{findings:?}");
-        }
+    fn a_short_report_has_the_finding_then_the_plan_then_the_trace_then_other_findings() {
+        let mut findings =
+            Findings::from(vec![explanation(Topic::WrongSum, "large"), explanation(Topic::Vanished, "key")]);
+        let minimal = Findings::from(vec![explanation(Topic::WrongSum, "small"), explanation(Topic::NoSuccess, "cas")]);
+        findings.add_cause(explanation(Topic::Cause { needs_no_fault: true }, "plan"), Some(&minimal));
+        let lines = findings.short_report(&[ReportLine::Step("row".to_owned())], Path::new("run"));
+        let titles: Vec<_> =
+            lines.iter().filter(|line| matches!(line, ReportLine::Title(_))).map(ReportLine::text).collect();
+        let expected = [
+            "wrong sum: in the minimal test, small",
+            "cause: plan",
+            "trace (`gloomers trace run/minimal` prints all of it):",
+            "vanished: in the full test, key",
+        ];
+        assert_eq!(titles[..titles.len() - 1], expected);
     }
 
     #[test]

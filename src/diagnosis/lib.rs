@@ -35,5 +35,3 @@ pub mod limits;
 pub mod trials;
 
 pub mod shrink;
-
-pub mod experiments;

@@ -7,11 +7,18 @@
 //! paths, none of which matter to the failure, so it must not take runs away from the search. Only a search that is
 //! both long and slow to start is ended for that reason.
 
+use std::ops::RangeInclusive;
+
 /// The default limit on the number of runs in the search for a cause.
 pub const MAX_RUNS: usize = 200;
 
-/// The work that the search for a cause may spend after the programs have started: about ten seconds.
-const MAX_WORK: u64 = 12_000_000;
+/// The work that the search for a cause may spend after the programs have started: from about ten seconds to a minute
+/// and a half.
+const WORK: RangeInclusive<u64> = 12_000_000..=90_000_000;
+
+/// Within that range, the search may spend this many times the work of the failed test, so that a server that is
+/// expensive to run can lose its needless faults too.
+const WHOLE_RUNS: u64 = 20;
 
 /// The work that the search for a cause may spend on starting programs, once it has had [`MIN_RUNS`]: about a minute.
 const MAX_STARTUP_WORK: u64 = 60_000_000;
@@ -45,8 +52,8 @@ pub struct Budget {
 pub struct Limits {
     /// The maximum number of runs.
     pub runs: usize,
-    /// The budget, or `None` if only the number of runs is limited.
-    pub budget: Option<Budget>,
+    /// The work that those runs may spend.
+    pub budget: Budget,
     /// The number of variants that run at the same time.
     pub threads: usize,
 }
@@ -66,12 +73,13 @@ pub enum EarlyStop {
 
 impl Limits {
     /// Returns the limits of a search for a cause with at most `runs` runs. Above [`MAX_RUNS`], the budget grows in
-    /// proportion, so that a single option lifts every limit.
-    pub fn for_cause(runs: usize, threads: usize) -> Self {
+    /// proportion, so that a single option lifts every limit. `test_work` is the work of the failed test.
+    pub fn for_cause(runs: usize, threads: usize, test_work: u64) -> Self {
         let scaled = |work: u64| (work / MAX_RUNS as u64).saturating_mul(runs.max(MAX_RUNS) as u64);
         let min_runs = runs.max(MAX_RUNS).saturating_mul(MIN_RUNS) / MAX_RUNS;
-        let budget = Budget { work: scaled(MAX_WORK), startup_work: scaled(MAX_STARTUP_WORK), min_runs };
-        Self { runs, budget: Some(budget), threads }
+        let work = test_work.saturating_mul(WHOLE_RUNS).clamp(*WORK.start(), *WORK.end());
+        let budget = Budget { work: scaled(work), startup_work: scaled(MAX_STARTUP_WORK), min_runs };
+        Self { runs, budget, threads }
     }
 
     /// Returns a number of runs for which [`Self::for_cause`] at least doubles every limit.
@@ -82,9 +90,9 @@ impl Limits {
     /// Returns the largest share of any limit that one run of this cost uses, in parts of `whole`.
     pub fn share(&self, cost: Cost, whole: u64) -> u64 {
         let share = |used: u64, limit: u64| used.saturating_mul(whole) / limit.max(1);
-        let of_budget = self.budget.map_or(0, |Budget { work, startup_work, min_runs }| {
-            share(cost.work, work).max(share(cost.startup_work, startup_work).min(share(1, min_runs as u64)))
-        });
+        let Budget { work, startup_work, min_runs } = self.budget;
+        let of_startup = share(cost.startup_work, startup_work).min(share(1, min_runs as u64));
+        let of_budget = share(cost.work, work).max(of_startup);
         of_budget.max(share(1, self.runs as u64))
     }
 }
@@ -95,15 +103,17 @@ mod tests {
     use crate::trials::{SearchAborted, Trial, Trials, Unfinished};
     use gossip_gloomers_simulator::runner::TestConfig;
 
+    const MAX_WORK: u64 = *WORK.start();
+
     /// Returns the number of runs after which an endless search ends, and why, if each run has this cost.
     fn end_of_search(limits: Limits, work: u64, startup_work: u64) -> (usize, EarlyStop) {
         let try_variant = |_: &TestConfig, max_work| {
             let result = (Trial::<()>::Valid, Cost { work, startup_work });
-            if Some(work) > max_work { Err(Unfinished::OverBudget) } else { Ok(result) }
+            if work > max_work { Err(Unfinished::OverBudget) } else { Ok(result) }
         };
         let variant = |seed| TestConfig { seed, ..TestConfig::default() };
         let mut trials = Trials::new(&try_variant, limits);
-        assert_eq!(trials.first_failing(&(0..500).map(variant).collect::<Vec<_>>()), Err(SearchAborted));
+        assert_eq!(trials.first_failing((0..500).map(variant)), Err(SearchAborted));
         (trials.runs, trials.early_stop.expect("the search was aborted"))
     }
 
@@ -111,7 +121,7 @@ mod tests {
     fn a_slow_start_takes_nothing_from_the_work_budget() {
         for startup_work in [0, MAX_WORK, u64::MAX] {
             assert_eq!(
-                end_of_search(Limits::for_cause(MAX_RUNS, 1), MAX_WORK / 30, startup_work),
+                end_of_search(Limits::for_cause(MAX_RUNS, 1, 0), MAX_WORK / 30, startup_work),
                 (30, EarlyStop::Work)
             );
         }
@@ -119,7 +129,7 @@ mod tests {
 
     #[test]
     fn each_limit_ends_a_search_and_doubles_with_the_number_of_runs() {
-        let limits = Limits::for_cause(MAX_RUNS, 1);
+        let limits = Limits::for_cause(MAX_RUNS, 1, 0);
         for (work, startup_work, runs, reason) in [
             (1, 1, MAX_RUNS, EarlyStop::Runs),
             (MAX_WORK / 10, 1, 10, EarlyStop::Work),
@@ -127,14 +137,20 @@ mod tests {
             (1, u64::MAX, MIN_RUNS, EarlyStop::StartupWork),
         ] {
             assert_eq!(end_of_search(limits, work, startup_work), (runs, reason));
-            let doubled = Limits::for_cause(limits.doubled_runs(), 1);
+            let doubled = Limits::for_cause(limits.doubled_runs(), 1, 0);
             assert_eq!(end_of_search(doubled, work, startup_work), (2 * runs, reason));
             assert_eq!(limits.share(Cost { work, startup_work }, 1_000), 1_000 / runs as u64);
         }
     }
 
     #[test]
+    fn an_expensive_test_gets_the_work_of_twenty_runs_up_to_a_limit() {
+        let runs = |work| end_of_search(Limits::for_cause(MAX_RUNS, 1, work), work, 0).0;
+        assert_eq!([MAX_WORK / 4, WORK.end() / 5].map(runs), [20, 5]);
+    }
+
+    #[test]
     fn fewer_runs_do_not_lower_the_budget() {
-        assert_eq!(end_of_search(Limits::for_cause(5, 1), MAX_WORK / 5, u64::MAX), (5, EarlyStop::Runs));
+        assert_eq!(end_of_search(Limits::for_cause(5, 1, 0), MAX_WORK / 5, u64::MAX), (5, EarlyStop::Runs));
     }
 }

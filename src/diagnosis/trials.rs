@@ -4,11 +4,14 @@
 //! have needed is discarded. The outcome therefore depends on neither the number of threads nor the machine's load.
 
 use std::cell::Cell;
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::path::Path;
 use std::rc::Rc;
 
-use gossip_gloomers_checker::check::{SearchBudget, Verdict};
+use gossip_gloomers_checker::check::SearchBudget;
 use gossip_gloomers_simulator::cluster::Halt;
-use gossip_gloomers_simulator::judge::{Check, Failure, Judgement, Signature, judge};
+use gossip_gloomers_simulator::judge::{Judgement, judge};
 use gossip_gloomers_simulator::runner::{HostResources, Outcome, TestConfig, TestError, Watch, execute};
 
 use crate::limits::{Cost, EarlyStop, Limits};
@@ -106,171 +109,120 @@ pub enum Trial<T> {
     Other,
 }
 
-/// A failed test, against which its variants are compared.
-#[derive(Debug, Clone, Copy)]
-pub struct OriginalFailure<'a> {
-    /// The configuration of the failed test.
-    pub config: &'a TestConfig,
-    /// The signature of the failure.
-    pub signature: &'a Signature,
-}
-
-impl OriginalFailure<'_> {
-    /// Runs a variant and returns its result and its cost. `keep` extracts the caller's data from a failure.
-    pub fn try_variant<T>(
-        self,
-        variant: &TestConfig,
-        max_work: Option<u64>,
-        is_canceled: &IsCanceled<'_>,
-        keep: impl FnOnce(&Outcome, Failure) -> T,
-    ) -> Result<(Trial<T>, Cost), Unfinished> {
-        let JudgedRun { outcome, judgement } = run_and_judge(variant, max_work, is_canceled)?;
-        // In a short test, even a correct node may reject every `cas`.
-        let is_coincidence = self.signature.is_of(Check::Stats)
-            && variant.time_limit < self.config.time_limit
-            && outcome.extended.errors.iter().all(|error| error.is_expected);
-        let trial = match judgement.failure() {
-            Some(failure) if failure.signature.matches(self.signature) && !is_coincidence => {
-                Trial::Fails(keep(&outcome, failure))
-            }
-            None if judgement.verdict() == Verdict::True && outcome.aborted_by.is_none() => Trial::Valid,
-            Some(_) | None => Trial::Other,
-        };
-        Ok((trial, Cost { work: outcome.work, startup_work: outcome.startup_work }))
-    }
-}
-
-/// A function that runs a variant within a work budget, like [`OriginalFailure::try_variant`].
-pub type TryVariant<'a, T> = dyn Fn(&TestConfig, Option<u64>) -> Result<(Trial<T>, Cost), Unfinished> + Sync + 'a;
+/// A function that runs a variant within a work budget, and returns its result and its cost.
+pub type TryVariant<'a, T> = dyn Fn(&TestConfig, u64) -> Result<(Trial<T>, Cost), Unfinished> + Sync + 'a;
 
 /// The search reached its limits or was canceled before it had a result.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SearchAborted;
 
-/// Runs variants of a test for one search, and caches their results.
+/// Runs variants of a test for one search. No variant is run twice.
 pub struct Trials<'a, T> {
     try_variant: &'a TryVariant<'a, T>,
-    /// The limits, which the caller may raise between calls to [`Self::first_failing`].
-    pub limits: Limits,
-    tried: Vec<(TestConfig, Trial<T>)>,
+    limits: Limits,
+    /// The work at which a single run is abandoned. It then counts as a different failure, and the search goes on.
+    pub max_run_work: u64,
+    /// For the fingerprint of each variant that has been run, whether that variant passed.
+    tried: HashMap<u64, bool>,
     /// The number of runs so far, not counting speculative runs that were discarded.
     pub runs: usize,
-    /// The cost of the runs since the budget was last renewed.
     spent: Cost,
-    /// The number by which the work budget was divided when it was last renewed.
-    work_divisor: u64,
-    /// Whether every variant that did not reproduce the failure was valid, since the caller last reset this flag.
-    pub others_are_valid: bool,
     /// The reason why [`Self::first_failing`] last returned [`SearchAborted`], if it ever has.
     pub early_stop: Option<EarlyStop>,
+}
+
+/// Identifies a variant without keeping its plan, which may be long.
+fn fingerprint(variant: &TestConfig) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    let TestConfig { scenario, .. } = variant;
+    (variant.to_arguments((!scenario.is_empty()).then_some(Path::new(""))), scenario.to_toml()).hash(&mut hasher);
+    hasher.finish()
 }
 
 impl<'a, T: Send> Trials<'a, T> {
     /// Creates a search that has not run any variants yet.
     pub fn new(try_variant: &'a TryVariant<'a, T>, limits: Limits) -> Self {
         assert!(limits.threads > 0);
-        Self {
-            try_variant,
-            limits,
-            tried: Vec::new(),
-            runs: 0,
-            spent: Cost::default(),
-            work_divisor: 1,
-            others_are_valid: true,
-            early_stop: None,
-        }
+        let (tried, spent) = (HashMap::new(), Cost::default());
+        Self { try_variant, limits, max_run_work: u64::MAX, tried, runs: 0, spent, early_stop: None }
     }
 
-    /// Replaces what is left of the budget with a new one, whose work is that of the limits divided by `work_divisor`.
-    pub fn renew_budget(&mut self, work_divisor: u64) {
-        (self.spent, self.work_divisor) = (Cost::default(), work_divisor);
+    /// Returns whether a variant has been run and has passed.
+    pub fn has_passed(&self, variant: &TestConfig) -> bool {
+        self.tried.get(&fingerprint(variant)) == Some(&true)
     }
 
-    /// Records that a variant fails, without running it.
-    pub fn assume_failure(&mut self, variant: TestConfig, kept: T) {
-        self.tried.push((variant, Trial::Fails(kept)));
-    }
-
-    /// Returns the data extracted from a variant, if the variant was run and reproduced the failure.
-    pub fn failure_of(&self, variant: &TestConfig) -> Option<&T> {
-        if let Some(Trial::Fails(kept)) = self.result_of(variant) { Some(kept) } else { None }
-    }
-
-    fn result_of(&self, variant: &TestConfig) -> Option<&Trial<T>> {
-        self.tried.iter().rfind(|(tried, _)| tried == variant).map(|(_, trial)| trial)
-    }
-
-    /// Returns the index of the first variant that reproduces the failure. No variant is run twice.
-    pub fn first_failing(&mut self, variants: &[TestConfig]) -> Result<Option<usize>, SearchAborted> {
-        for (position, variant) in variants.iter().enumerate() {
-            if self.result_of(variant).is_none() {
-                self.run_next(&variants[position..]);
+    /// Runs the variants that are new, until one reproduces the failure. Returns the data extracted from that one.
+    pub fn first_failing(
+        &mut self,
+        variants: impl IntoIterator<Item = TestConfig>,
+    ) -> Result<Option<T>, SearchAborted> {
+        let mut variants = variants.into_iter().map(|variant| (fingerprint(&variant), variant));
+        loop {
+            let mut batch: Vec<(u64, TestConfig)> = Vec::new();
+            while batch.len() < self.limits.threads
+                && let Some(next) =
+                    variants.find(|(id, _)| !self.tried.contains_key(id) && batch.iter().all(|it| it.0 != *id))
+            {
+                batch.push(next);
             }
-            match self.result_of(variant) {
-                Some(Trial::Fails(_)) => return Ok(Some(position)),
-                Some(Trial::Other) => self.others_are_valid = false,
-                Some(Trial::Valid) => {}
-                None => {
-                    self.early_stop = Some(self.reached_limit().unwrap_or(EarlyStop::Canceled));
-                    return Err(SearchAborted);
-                }
+            if batch.is_empty() {
+                return Ok(None);
+            }
+            if let Some(kept) = self.run(&batch)? {
+                return Ok(Some(kept));
             }
         }
-        Ok(None)
     }
 
-    /// Returns the work that is left, if there is a budget.
-    fn work_left(&self) -> Option<u64> {
-        self.limits.budget.map(|budget| (budget.work / self.work_divisor).saturating_sub(self.spent.work))
+    fn work_left(&self) -> u64 {
+        self.limits.budget.work.saturating_sub(self.spent.work)
     }
 
-    /// Returns the limit that forbids another run, if any.
-    fn reached_limit(&self) -> Option<EarlyStop> {
-        let is_startup_spent = self.limits.budget.is_some_and(|budget| {
-            self.spent.startup_work >= budget.startup_work / self.work_divisor && self.runs >= budget.min_runs
-        });
-        if self.runs >= self.limits.runs {
-            Some(EarlyStop::Runs)
-        } else if self.work_left() == Some(0) {
-            Some(EarlyStop::Work)
+    /// Fails if a limit forbids another run.
+    fn check_limits(&mut self) -> Result<(), SearchAborted> {
+        let Limits { runs, budget, .. } = self.limits;
+        if self.runs >= runs {
+            Err(self.stop(EarlyStop::Runs))
+        } else if self.work_left() == 0 {
+            Err(self.stop(EarlyStop::Work))
+        } else if self.spent.startup_work >= budget.startup_work && self.runs >= budget.min_runs {
+            Err(self.stop(EarlyStop::StartupWork))
         } else {
-            is_startup_spent.then_some(EarlyStop::StartupWork)
+            Ok(())
         }
+    }
+
+    const fn stop(&mut self, reason: EarlyStop) -> SearchAborted {
+        self.early_stop = Some(reason);
+        SearchAborted
     }
 
     /// Runs the first variant, and speculatively runs the following ones on the other threads.
-    fn run_next(&mut self, variants: &[TestConfig]) {
-        if self.reached_limit().is_some() {
-            return;
-        }
-        let is_new = |(at, variant): &(usize, &TestConfig)| {
-            self.result_of(variant).is_none() && !variants[..*at].contains(variant)
-        };
-        let batch = variants.iter().enumerate().take_while(is_new).map(|(_, variant)| variant);
-        let batch: Vec<_> = batch.take(self.limits.threads.min(self.limits.runs - self.runs)).collect();
-        let (try_variant, max_work) = (self.try_variant, self.work_left());
-        let results =
-            parallel_map(batch.len(), batch.iter(), &|| false, |variant| Some(try_variant(variant, max_work)));
-        for (variant, result) in batch.into_iter().zip(results) {
-            if self.reached_limit().is_some() {
-                return;
-            }
+    fn run(&mut self, batch: &[(u64, TestConfig)]) -> Result<Option<T>, SearchAborted> {
+        self.check_limits()?;
+        let (try_variant, max_work) = (self.try_variant, self.work_left().min(self.max_run_work));
+        let results = parallel_map(batch.len(), batch.iter(), &|| false, |(_, it)| Some(try_variant(it, max_work)));
+        for ((id, _), result) in batch.iter().zip(results) {
+            self.check_limits()?;
+            let max_work = self.work_left().min(self.max_run_work);
             let (trial, cost) = match result {
                 // A sequential search would have stopped a run that exceeds the remaining budget.
-                Ok((trial, cost)) if self.work_left().is_none_or(|left| cost.work <= left) => (Some(trial), cost),
-                Ok(_) | Err(Unfinished::OverBudget) => (None, Cost { work: u64::MAX, startup_work: 0 }),
-                Err(Unfinished::Canceled) => return,
+                Ok((trial, cost)) if cost.work <= max_work => (Some(trial), cost),
+                Ok(_) | Err(Unfinished::OverBudget) => (None, Cost { work: max_work, startup_work: 0 }),
+                Err(Unfinished::Canceled) => return Err(self.stop(EarlyStop::Canceled)),
             };
             self.runs += 1;
-            self.spent.work = self.spent.work.saturating_add(cost.work);
+            self.spent.work += cost.work;
             self.spent.startup_work = self.spent.startup_work.saturating_add(cost.startup_work);
-            let Some(trial) = trial else { return };
-            let has_failed = matches!(trial, Trial::Fails(_));
-            self.tried.push((variant.clone(), trial));
-            if has_failed {
-                return;
+            self.tried.insert(*id, matches!(trial, Some(Trial::Valid)));
+            match trial {
+                Some(Trial::Fails(kept)) => return Ok(Some(kept)),
+                None if self.work_left() == 0 => return Err(self.stop(EarlyStop::Work)),
+                Some(Trial::Valid | Trial::Other) | None => {}
             }
         }
+        Ok(None)
     }
 }
 
@@ -291,19 +243,21 @@ mod tests {
             runs in 0_usize..14,
             (work, startup_work, min_runs) in (0_u64..200, 0_u64..200, 0_usize..6),
         ) {
-            let try_variant = |variant: &TestConfig, max_work: Option<u64>| {
+            let try_variant = |variant: &TestConfig, max_work: u64| {
                 let (end, work, startup_work) = ends[usize::try_from(variant.seed).expect("a small seed")];
-                let trial = [Trial::Fails(()), Trial::Other].get(usize::from(end)).cloned().unwrap_or(Trial::Valid);
+                let ends = [Trial::Fails(variant.seed), Trial::Other];
+                let trial = ends.get(usize::from(end)).cloned().unwrap_or(Trial::Valid);
                 let cost = Cost { work, startup_work };
-                if Some(work) > max_work { Err(Unfinished::OverBudget) } else { Ok((trial, cost)) }
+                if work > max_work { Err(Unfinished::OverBudget) } else { Ok((trial, cost)) }
             };
             let query_results = |threads| {
-                let budget = Some(Budget { work, startup_work, min_runs });
+                let budget = Budget { work, startup_work, min_runs };
                 let mut trials = Trials::new(&try_variant, Limits { runs, budget, threads });
+                trials.max_run_work = 25;
                 let variant = |seed: &u64| TestConfig { seed: *seed, ..TestConfig::default() };
                 let mut ask = |seeds: &Vec<u64>| {
-                    let result = trials.first_failing(&seeds.iter().map(variant).collect::<Vec<_>>());
-                    (result, trials.runs, trials.others_are_valid, trials.early_stop)
+                    let result = trials.first_failing(seeds.iter().map(variant));
+                    (result, trials.runs, trials.early_stop)
                 };
                 queries.iter().map(&mut ask).collect::<Vec<_>>()
             };

@@ -34,7 +34,7 @@ use std::io;
 
 use assertions::Assertions;
 use gossip_gloomers_runtime::time::{Duration, Time};
-pub use gossip_gloomers_tracer::Threads;
+pub use gossip_gloomers_tracer::{Switch, Threads};
 
 use crate::network::jitter::Delays;
 use crate::network::{SocketLinks, Stderr, Transfer};
@@ -197,6 +197,20 @@ pub trait Cluster {
 
     /// Sets the number of CPUs that programs see and are scheduled on. Ignored in real time.
     fn set_processors(&mut self, _processors: u32) {}
+
+    /// Makes the random bytes that a host's programs get from now on depend only on `seed`. Ignored in real time.
+    fn reseed(&mut self, _host: usize, _seed: u64) {}
+
+    /// Suspends the next thread of a node that reaches the switch's place. Ignored in real time.
+    fn plan_switch(&mut self, _node: usize, _switch: Switch) {}
+
+    /// Stops suspending threads at random places. Ignored in real time.
+    fn fix_switches(&mut self) {}
+
+    /// Returns the suspensions of threads so far, each with its time and its node. Empty in real time.
+    fn switches(&self) -> &[(Time, usize, Switch)] {
+        &[]
+    }
 
     /// Makes every kill of a program simulate a power failure. Ignored in real time.
     fn lose_power_at_kills(&mut self) {}

@@ -23,6 +23,11 @@ pub trait Generator {
     /// it. The caller must invoke the operation immediately.
     fn next(&mut self, threads: &Threads, now: Time) -> Option<(usize, Invocation)>;
 
+    /// Called before a plan invokes an operation in place of the generator. Returns the operation to invoke.
+    fn on_planned(&mut self, _threads: &Threads, _now: Time, invocation: Invocation) -> Invocation {
+        invocation
+    }
+
     /// Called when a thread's operation completes. `op` is the completion in the history.
     fn on_completion(&mut self, thread: usize, op: &Op);
 
@@ -40,6 +45,9 @@ pub trait Generator {
 pub trait OperationMix {
     /// Draws an operation and the free thread that performs it. Returns `None` if no free thread can perform one.
     fn next(&mut self, threads: &Threads, now: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)>;
+
+    /// Keeps later operations from writing the values of this one again, if that would confuse the checker.
+    fn avoid_values_of(&mut self, _invocation: &Invocation) {}
 
     /// See [`Generator::on_completion`].
     fn on_completion(&mut self, _thread: usize, _op: &Op) {}
@@ -79,6 +87,15 @@ impl Generator for RandomGenerator {
         let next = self.mix.next(threads, now, &mut self.rng)?;
         self.gaps.as_mut().expect("an operation is due").dispatched(now, &mut self.rng);
         Some(next)
+    }
+
+    /// Draws an operation too, and discards it. At the end of a recorded plan, the generator is then in the same state
+    /// as in the recorded run, and continues with the same final operations.
+    fn on_planned(&mut self, threads: &Threads, now: Time, invocation: Invocation) -> Invocation {
+        let drawn = self.due().and_then(|_| self.next(threads, now)).map(|(_, drawn)| drawn);
+        self.mix.avoid_values_of(&invocation);
+        // A plan does not list the marks that only describe the state of the generator.
+        drawn.filter(|drawn| drawn.f == invocation.f && drawn.value == invocation.value).unwrap_or(invocation)
     }
 
     fn on_completion(&mut self, thread: usize, op: &Op) {

@@ -17,6 +17,7 @@ mod final_reads;
 pub mod metrics;
 mod muting;
 mod outcomes;
+mod plans;
 mod progress;
 mod results;
 mod stored;
@@ -111,6 +112,9 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     }
     if config.rules.excuses_faults {
         excuses::apply(&mut checks, outcome, config, &results);
+    }
+    if config.scenario.plan().is_some() {
+        plans::apply(&mut checks, outcome, config, &results);
     }
     let mut assessment = Assessment::new(results, checks, config.rules.is_strict);
     if config.rules.is_strict && outcome.aborted_by.as_ref().is_some_and(is_requested) {

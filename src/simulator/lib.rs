@@ -27,3 +27,4 @@ pub mod workload;
 pub mod runner;
 
 pub mod judge;
+pub mod plan;

@@ -8,6 +8,8 @@ mod partition;
 mod target;
 mod timing_faults;
 
+use std::collections::BTreeSet;
+
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::time::Duration;
@@ -314,7 +316,9 @@ impl Fault {
 /// Returns the history value for a partition, which maps each node to the senders whose messages it drops.
 pub fn isolated(grudges: &[Vec<usize>], nodes: &[String]) -> Value {
     let name = |index: usize| Value::Str(nodes[index].as_str().into());
-    let refused = |senders: &Vec<usize>| Value::Set(senders.iter().map(|&sender| name(sender)).collect());
+    // The sets are sorted, so that the value does not depend on how the partition was written or drawn.
+    let refused =
+        |senders: &Vec<usize>| Value::Set(BTreeSet::from_iter(senders).into_iter().map(|&it| name(it)).collect());
     let refusals = grudges.iter().enumerate().map(|(node, senders)| (name(node), refused(senders)));
     Value::Vector(vec![Value::keyword("isolated"), Value::Map(refusals.collect())])
 }

@@ -6,6 +6,7 @@
 
 mod client_programs;
 mod counts;
+mod fault;
 mod inbox;
 pub mod jitter;
 mod journal;
@@ -13,6 +14,7 @@ mod latency;
 mod line;
 mod message_faults;
 mod output;
+mod selection;
 mod socket_links;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -26,18 +28,21 @@ use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::Time;
 use inbox::Inbox;
 use journal::Slot;
+use latency::Latencies;
 use message_faults::MessageFaults;
 use output::Written;
 use smallvec::SmallVec;
 
 use crate::network::jitter::{Delays, OutputReader, stream};
+pub use fault::MessageFault;
 pub use gossip_gloomers_checker::check::net::{Counts, Traffic};
 pub use inbox::Delivery;
 pub use journal::{CrashRecord, Endpoint, Fate, Journal, MessageRecord, MuteRecord, Stderr, Transfer};
-pub use latency::{Latencies, Latency, Shape};
+pub use latency::{Latency, Shape};
 pub use line::MAX_LINE_BYTES;
 pub use line::{BadLine, EmbeddedList, LineSplitter};
-pub use message_faults::{FaultCounts, MessageFault, MessagePosition};
+pub use message_faults::{FaultCounts, MessagePosition};
+pub use selection::Selection;
 pub use socket_links::SocketLinks;
 
 /// A message in flight.
@@ -58,6 +63,8 @@ pub struct Message {
     pub client: Option<usize>,
     /// The index of the receiver, if the message is addressed to a node or a service.
     pub receiver: Option<usize>,
+    /// The staleness that a scenario chose for the reply of seq-kv. See [`MessageFault::Stale`].
+    pub staleness: Option<u64>,
     /// When the message was sent.
     sent: Time,
     /// When the message's latency has elapsed.
@@ -393,23 +400,20 @@ impl Network {
             is_duplicated: false,
         };
         let slot = self.journal.as_mut().and_then(|journal| journal.sent(ends, client, record));
-        let mut message =
-            Message { id, src, dest, body, array, client: addressee, receiver, sent: now, deadline, from, slot };
+        let (sent, staleness) = (now, None);
+        let message =
+            Message { id, src, dest, body, array, client: addressee, receiver, staleness, sent, deadline, from, slot };
         let sent = message.clone();
         self.next_id += 1;
         count_sent(&mut self.counts, client);
         if self.log_send {
             self.log.push(log_line(":send", &message));
         }
-        let fault = if client { None } else { self.pick_fault(ends) };
-        if fault == Some(MessageFault::Dropped) {
-            self.settle(slot, now, Fate::Lost);
-            return Ok(sent);
+        if client {
+            self.submit(message, false, writer, now);
+        } else {
+            self.submit_with_faults(message, ends, writer, now);
         }
-        if let Some(MessageFault::Delayed(latency)) = fault {
-            message.deadline = now + latency;
-        }
-        self.submit(message, fault == Some(MessageFault::Duplicated), writer, now);
         Ok(sent)
     }
 

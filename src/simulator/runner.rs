@@ -34,10 +34,13 @@ mod lateness;
 mod node_source;
 mod observer;
 mod operation_errors;
+mod operation_queue;
 pub mod options;
 mod outcome;
+mod plan_problems;
 mod programs;
 mod recorder;
+mod recording;
 mod remark;
 mod request_log;
 mod router;
@@ -64,6 +67,7 @@ use crate::cluster::Cluster;
 use crate::generator::{FinalStep, Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, Threads};
 use crate::nemesis::{Fault, Nemesis};
 use crate::network::jitter::{Delays, stream};
+use crate::scenario::ScenarioAction;
 
 pub use config::{ConfigProblem, MAX_NODES, Rules, TestConfig};
 pub use convergence::{Convergence, Divergence};
@@ -76,6 +80,7 @@ pub use observer::{Phase, Resume, TestSnapshot, Unwatched, Watch, phase_name};
 pub use operation_errors::OperationErrors;
 pub use outcome::{Crash, ExtendedResults, Outcome};
 pub use programs::{ClientProgram, Server};
+pub use recording::{PerformedStep, Recording};
 pub use remark::{OverlapRemedy, Remark};
 pub use request_log::{RequestLog, RequestRecord, RequestResult};
 pub use slow_flood::SlowFlood;
@@ -138,17 +143,15 @@ fn run_with_generator(
         nemesis: Nemesis::new(&config.nemesis),
         nemesis_rng: stream(config.seed, 2),
         injector: Injector::new(config.nodes.len()),
-        scenario: ScenarioPlayer::new(config.scenario.clone()),
+        scenario: ScenarioPlayer::new(config),
         is_shortened: false,
-        throughput: Throughput {
-            counts_turns: !config.guarantees().obeys_generator,
-            ..Throughput::requested(config.rate, config.time_limit, config.concurrency)
-        },
+        throughput: Throughput::of(config),
     };
-    test.plan_messages();
+    test.prepare_scenario();
     test.testbed.start()?;
     test.testbed.set_up()?;
     test.client.set_up(&mut test.testbed)?;
+    test.select_messages();
     let outcome = test.run_operations()?;
     for host in 0..config.hosts().len() {
         test.testbed.router.cluster.kill(host);
@@ -191,7 +194,8 @@ impl Test<'_> {
         // A client that chooses its own operations also chooses final ones.
         let has_final_state =
             !config.guarantees().obeys_generator || config.workload.descriptor().data.has_final_state();
-        let mut ended = self.run_main_phase().and_then(|()| self.run_final_phase());
+        let main_phase = if config.scenario.plan().is_some() { self.run_plan() } else { self.run_main_phase() };
+        let mut ended = main_phase.and_then(|()| self.run_final_phase());
         if ended.is_ok() && config.rules.checks_progress && !has_final_state {
             self.testbed.router.watch.on_phase(Phase::Final);
             ended = self.run_fault_free_period();
@@ -231,7 +235,7 @@ impl Test<'_> {
                     if let Some((thread, invocation)) = self.generator.next(&self.threads, now) {
                         self.throughput.on_invoke(phase.client_due(), phase.began(), now);
                         phase.on_client_operation(now, self.generator.due());
-                        self.invoke(thread, invocation);
+                        self.invoke_in_main_phase(thread, invocation);
                     } else {
                         self.turn(Some(now + GENERATOR_POLL_INTERVAL))?;
                         self.throughput.on_busy(now, self.testbed.router.cluster.now());
@@ -240,8 +244,8 @@ impl Test<'_> {
                 PhaseStep::Nemesis(stream) => {
                     phase.on_nemesis_operation(stream, now, &mut self.nemesis_rng);
                     let action = self.nemesis.next_action(stream, self.config.nodes.len(), &mut self.nemesis_rng);
-                    self.testbed.recorder.faults.push((now.since(self.testbed.recorder.zero), action.clone()));
-                    self.ledger.on_nemesis_action(&action, &mut self.testbed);
+                    let recorded = self.testbed.record_step(ScenarioAction::Fault(action.clone()));
+                    self.ledger.on_nemesis_action(recorded, &action, &mut self.testbed);
                     self.injector.inject(&mut self.testbed, action)?;
                 }
                 PhaseStep::Wait(until) => {
@@ -262,6 +266,8 @@ impl Test<'_> {
     /// Heals all faults, lets the nodes recover, and performs the final operations.
     fn run_final_phase(&mut self) -> Result<(), TestError> {
         self.testbed.log.main_phase = self.testbed.log.requests.len();
+        let end = (self.testbed.elapsed(), self.testbed.recorder.history.ops().len());
+        self.testbed.recorder.recording.main_phase_end = Some(end);
         if !self.generator.has_final_phase() {
             return Ok(());
         }
@@ -304,6 +310,15 @@ impl Test<'_> {
         self.idle_for(RECOVERY)?;
         // A node may exit long after its disk error, and is then restarted during the recovery period.
         self.await_restart()
+    }
+
+    /// Like [`Self::invoke`]. A turn is also recorded, because the history does not show it.
+    fn invoke_in_main_phase(&mut self, thread: usize, invocation: Invocation) {
+        if !self.config.guarantees().obeys_generator {
+            let seed = invocation.value.as_int().and_then(|seed| seed.try_into().ok()).expect("a main turn has a seed");
+            self.testbed.record_step(ScenarioAction::Turn { client: thread, seed });
+        }
+        self.invoke(thread, invocation);
     }
 
     /// Has the client start an invocation on a free thread.
@@ -369,6 +384,7 @@ impl Test<'_> {
             let break_at = self.next_break();
             self.client.route(&mut self.testbed, until.into_iter().chain(break_at).min())?;
             self.injector.record_fail_stops(&mut self.testbed);
+            self.note_selected_faults();
             if self.testbed.router.have_all_crashed() {
                 return Err(TestError::Deserted);
             }
@@ -383,9 +399,8 @@ impl Test<'_> {
 
     /// Returns the time of the next breakpoint, scenario step or check for a hanging client.
     fn next_break(&self) -> Option<Time> {
-        // The nemesis is busy while nodes are restarting, so the scenario has to wait.
-        let step = self.scenario.next_step().filter(|_| self.injector.is_idle());
-        let breaks = self.breakpoint.time().into_iter().chain(step).map(|at| self.testbed.recorder.zero + at);
+        let breaks =
+            self.breakpoint.time().into_iter().chain(self.next_step()).map(|at| self.testbed.recorder.zero + at);
         breaks.chain(self.client.next_deadline()).min()
     }
 

@@ -39,6 +39,11 @@ impl Services {
     /// The node IDs of the services.
     pub const NAMES: [&'static str; 4] = ["lin-kv", "seq-kv", "lww-kv", "lin-tso"];
 
+    /// The name of the service whose replies may be stale.
+    pub const SEQUENTIAL: &'static str = Self::NAMES[1];
+    /// The name of the service whose replicas merge at random.
+    pub const LAST_WRITE: &'static str = Self::NAMES[2];
+
     /// Creates empty services that use `rng` for their random choices.
     #[must_use]
     pub fn new(rng: ChaCha8Rng) -> Self {
@@ -54,6 +59,19 @@ impl Services {
     /// Handles a request from `caller` to the service at index `service` in [`Services::NAMES`]. Returns the body of
     /// the reply, or `None` if the request's type is unknown.
     pub fn handle(&mut self, service: usize, caller: &str, body: &str, now: Time) -> Option<String> {
+        self.handle_with(service, caller, body, now, &mut None)
+    }
+
+    /// Like [`Services::handle`]. `staleness` is the number of writes by which the state of seq-kv lags. If it is
+    /// `None`, seq-kv draws it. Afterwards it holds the lag that applied.
+    pub(crate) fn handle_with(
+        &mut self,
+        service: usize,
+        caller: &str,
+        body: &str,
+        now: Time,
+        staleness: &mut Option<u64>,
+    ) -> Option<String> {
         let request = request::parse(body)?;
         let reply = match (service, &request.operation) {
             (3, Operation::Timestamp) => {
@@ -62,7 +80,7 @@ impl Services {
             }
             (3, _) | (_, Operation::Timestamp) => return None,
             (0, _) => self.handle_linearizable(&request),
-            (1, _) => self.sequential.handle(caller, &request, now, &mut self.rng),
+            (1, _) => self.sequential.handle(caller, &request, now, staleness, &mut self.rng),
             _ => self.last_write.handle(&request, &mut self.rng),
         };
         Some(reply.body(&request.msg_id))

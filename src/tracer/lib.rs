@@ -39,6 +39,18 @@ pub enum DiskFault {
     Stall,
 }
 
+/// The suspension of a thread at one instruction of its executable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Switch {
+    /// The address of the instruction in the executable file.
+    pub address: u64,
+    /// The first bytes of the code at that address. A program that has other code there has changed, and the address
+    /// may be in the middle of one of its instructions.
+    pub code: u64,
+    /// The time for which the thread is suspended.
+    pub length: gossip_gloomers_runtime::time::Duration,
+}
+
 /// Whether the races between a node's threads had a chance to occur.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Threads {

@@ -285,6 +285,11 @@ fn clocks(nodes: usize, seed: u64) -> Clocks {
 }
 
 impl Tracer {
+    /// Makes the random bytes that a node's programs get from now on depend only on `seed`.
+    pub fn reseed(&mut self, node: usize, seed: u64) {
+        self.nodes[node].rng = stream(seed, Purpose::Bytes, 0);
+    }
+
     /// Creates a tracer for the named nodes, without starting any of them. Each thread of a process may have its own
     /// tracer, but a tracer must stay on the thread that created it.
     ///

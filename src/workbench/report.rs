@@ -20,7 +20,7 @@ mod page;
 pub mod print;
 #[cfg(test)]
 mod recorded_runs;
-mod render;
+pub mod render;
 pub mod run_report;
 pub mod screen;
 pub mod store;

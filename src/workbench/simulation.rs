@@ -35,6 +35,7 @@ use gossip_gloomers_runtime::wire::Requests;
 use gossip_gloomers_runtime::{Handle, Handler, Served};
 use gossip_gloomers_simulator::cluster::builtin::factory;
 use gossip_gloomers_simulator::runner::{ConfigProblem, HostResources, NodeSource, Outcome, TestConfig, execute, run};
+use gossip_gloomers_simulator::scenario::Scenario;
 use gossip_gloomers_simulator::{nemesis, network};
 
 pub use faults::{Fault, HostFault};
@@ -65,6 +66,8 @@ pub struct Simulation {
     config: TestConfig,
     threads: Option<usize>,
     latency: Duration,
+    /// The text of a scenario file, which can be parsed only once the nodes are known.
+    scenario: Option<String>,
     /// The builder calls so far, as Rust source text.
     calls: String,
 }
@@ -175,7 +178,7 @@ impl Simulation {
     pub(crate) fn configured(config: TestConfig, calls: String) -> Self {
         let threads = Some(config.concurrency).filter(|threads| *threads != config.nodes.len());
         let latency = Duration::from_millis(config.latency.mean_ms);
-        Self { config, threads, latency, calls }
+        Self { config, threads, latency, scenario: None, calls }
     }
 
     /// Returns the workload of a simulation that was created from a command line.
@@ -355,6 +358,28 @@ impl Simulation {
         self.with_call(format_args!("max_txn_length({operations})"))
     }
 
+    /// Runs a scenario or a plan, given as the text of its file. A plan replaces the random operations and faults, and
+    /// the report is not valid if one of its faults had no effect. `docs/scenarios.md` describes the format.
+    ///
+    /// ```
+    /// use gossip_gloomers::nodes::Broadcast;
+    /// use gossip_gloomers::simulation::{Simulation, Workload};
+    ///
+    /// // A test would use `include_str!("lost_value.toml")`.
+    /// let plan = r#"step = [
+    ///     { at = "1s", do = "lose n0 > n1" },
+    ///     { at = "1s", do = 'invoke n0 {"type": "broadcast", "message": 7}' },
+    /// ]"#;
+    /// let report = Simulation::of::<Broadcast>().nodes(2).scenario(plan).run(Workload::Broadcast)?;
+    /// assert!(report.is_valid(), "{report:?}");
+    /// # Ok::<(), gossip_gloomers::simulation::TestError>(())
+    /// ```
+    #[must_use]
+    pub fn scenario(mut self, text: &str) -> Self {
+        self.scenario = Some(text.to_owned());
+        self.with_call(format_args!("scenario({text:?})"))
+    }
+
     /// Sets the seed that determines all random choices.
     #[must_use]
     pub fn seed(mut self, seed: u64) -> Self {
@@ -408,6 +433,10 @@ impl Simulation {
         let mut config = TestConfig { workload: workload.kind(), ..self.config.clone() };
         config.concurrency = self.threads.unwrap_or(config.nodes.len());
         config.latency.mean_ms = u64::try_from(self.latency.as_millis()).unwrap_or(u64::MAX);
+        if let Some(text) = &self.scenario {
+            let parsed = Scenario::parse(text, &config.nodes);
+            (config.scenario, _) = parsed.map_err(|error| TestError::InvalidConfig(format!("scenario: {error}")))?;
+        }
         let whole = self.latency.subsec_nanos().is_multiple_of(1_000_000);
         let mut refused: Vec<_> = config.problems().into_iter().map(describe).collect();
         refused.extend((!whole).then(|| "latency: it must be a whole number of milliseconds".to_owned()));

@@ -1,7 +1,7 @@
 //! Runs many tests in virtual time, each generated from a seed. Every test injects faults, heals them, and then
 //! requires the cluster to make progress.
 //!
-//! The report lists the failures, reduces the first few to smaller tests that still fail, and names the valid tests
+//! The report lists the failures, reduces the first few to minimal plans, and names the valid tests
 //! with the worst performance. Each test is shown as the `gloomers test` command that reproduces it. The report depends
 //! only on the seeds, not on the number of threads. For external programs, each worker thread runs its own tracer.
 
@@ -12,6 +12,7 @@ mod replay;
 mod report;
 mod rows;
 mod seeds;
+mod shrunk;
 mod undecided;
 
 use std::ops::RangeInclusive;
@@ -148,10 +149,10 @@ impl Swarm {
         });
         let is_complete = !is_canceled();
         let is_over = || should_stop(SwarmPhase::Shrinking) || is_canceled();
-        let failing = outcomes.iter().filter_map(|(seed, outcome)| Some((*seed, outcome.failure.as_ref()?)));
+        let failing = outcomes.iter().filter_map(|(seed, outcome)| outcome.failure.as_ref().map(|_| *seed));
         let min_nodes = self.nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start());
-        let shrunk = parallel_map(self.jobs, failing.take(MAX_SHRUNK), &is_over, |(seed, failure)| {
-            Some(shrink_case(&self.config(seed), &self.replay, failure, min_nodes, &is_over))
+        let shrunk = parallel_map(self.jobs, failing.take(MAX_SHRUNK), &is_over, |seed| {
+            Some(shrink_case(&self.config(seed), &self.replay, min_nodes, &is_over))
         });
         let assertions = self.overrides.test.assertions.then(|| coverage.into_inner().expect("merging does not panic"));
         SwarmReport { assertions, ..SwarmReport::of(self, &outcomes, shrunk, is_complete) }

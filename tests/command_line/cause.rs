@@ -7,12 +7,12 @@ use serde_json::Value;
 
 use super::{gloomers, mentions};
 
-/// A failing test: with `--durable=false`, built-in nodes lose acknowledged writes when a majority is killed.
-const FAILURE: &str = "test -w lin-kv --node-count 3 --concurrency 2n --rate 30 --time-limit 10 --nemesis kill,pause \
-                       --nemesis-interval 1 --durable=false --virtual-time --quiet --seed 7";
+/// A failing test: with `--durable=false`, a built-in node loses acknowledged values when it is killed.
+const FAILURE: &str = "test -w broadcast --node-count 3 --rate 30 --time-limit 10 --nemesis kill,pause \
+                       --nemesis-interval 1 --durable=false --virtual-time --quiet --seed 4";
 
-/// The heading of a minimal cause that consists of a single fault.
-const ONE_FAULT: &str = "cause: this fault reproduces the failure. Without it, the test passes.";
+/// The heading of the cause of [`FAILURE`].
+const ONE_FAULT: &str = "cause: this plan reproduces the failure, with 1 operation and 1 fault on ";
 
 fn run(folder: &Path, line: &str) -> (Option<i32>, String) {
     gloomers(folder, &line.split_whitespace().collect::<Vec<_>>())
@@ -27,10 +27,12 @@ fn results(folder: &Path) -> Value {
 fn a_failed_test_reports_its_minimal_cause_and_a_command_that_reproduces_it() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (status, output) = run(folder.path(), FAILURE);
-    let cause = format!("\n{ONE_FAULT}\n   0.60 s  kill n0 n2 (until 3.03 s)\n");
-    assert!(status == Some(1) && output.contains(&cause), "{output}");
+    assert!(status == Some(1) && output.contains(ONE_FAULT), "{output}");
     let cause = &results(folder.path())["gloomers"]["cause"];
-    assert_eq!((&cause["needs"][0]["what"], &cause["smallest"]), (&"kill n0 n2 (until 3.03 s)".into(), &true.into()));
+    let plan = cause["plan"].as_array().expect("a plan");
+    let verbs: Vec<_> = plan.iter().filter_map(|step| step["do"].as_str()?.split(' ').next()).collect();
+    assert_eq!((&verbs[..], &cause["smallest"]), (&["invoke", "kill"][..], &true.into()));
+    assert_eq!(cause["needs"][0]["what"], plan[1]["do"]);
     let (_, explained) = run(folder.path(), "explain");
     assert!(mentions(&explained, ONE_FAULT), "{explained}");
     let (_, command) = explained.split_once("\ngloomers ").expect("a command");
@@ -97,23 +99,28 @@ fn verify_cause(line: &str) -> Option<&'static str> {
     let Some(command) = cause["command"].as_str() else { return Some(NO_CAUSE) };
     let command = command.strip_prefix("gloomers ").expect("a command");
     let scenario = std::fs::read_to_string(folder.path().join("store/latest/cause.toml")).expect("a scenario");
-    let outcome = |command: &str| run(folder.path(), &format!("{command} --quiet --experiments 0")).0;
-    assert_eq!(outcome(command), status, "{line}: {cause}");
-    let Some((command, _)) = command.split_once(" --scenario") else { return Some("no fault") };
-    if !mentions(&scenario.replace("\n#", " "), ", the test passes.") {
-        return Some(if cause["smallest"] == true {
-            "sufficient; subsets may fail differently"
-        } else {
-            "sufficient; search stopped early"
-        });
+    let signature = |command: &str| {
+        let (_, json) = run(folder.path(), &format!("{command} --quiet --json"));
+        serde_json::from_str::<Value>(&json).expect(&json)["gloomers"]["signature"].take()
+    };
+    let command = command.replace("--experiments 400", "") + " --experiments 0";
+    assert_eq!(run(folder.path(), &format!("{command} --quiet")).0, status, "{line}: {cause}");
+    if cause["smallest"] != true {
+        return Some("sufficient; search stopped early");
     }
-    let needs = cause["needs"].as_array().expect("a list");
-    for omitted in 0..needs.len() {
-        let needs = needs.iter().enumerate().filter(|(index, _)| *index != omitted);
-        let steps = needs.flat_map(|(_, need)| need["steps"].as_array().expect("steps"));
-        let steps: Vec<_> = steps.map(|step| format!("[[step]]\nat = {}\ndo = {}\n", step["at"], step["do"])).collect();
-        std::fs::write(folder.path().join("some.toml"), steps.concat()).expect("the file is writable");
-        assert_eq!(outcome(&format!("{command} --scenario some.toml")), Some(0), "{line}: without {omitted}: {cause}");
+    let (minimal, path) = (signature(&command), command.split(' ').skip_while(|word| *word != "--scenario").nth(1));
+    let without = |need: &Value| {
+        let steps = need["steps"].as_array().expect("steps");
+        let is_omitted = |table: &str| {
+            let has = |step: &Value, key| table.contains(step[key].as_str().expect("a string"));
+            steps.iter().any(|step| has(step, "at") && has(step, "do"))
+        };
+        scenario.split("[[step]]").filter(|table| !is_omitted(table)).collect::<Vec<_>>().join("[[step]]")
+    };
+    for need in cause["needs"].as_array().expect("a list") {
+        std::fs::write(folder.path().join("some.toml"), without(need)).expect("the file is writable");
+        let command = command.replace(path.expect("the command has a plan"), "some.toml");
+        assert_ne!(signature(&command), minimal, "{line}: without {need}: {cause}");
     }
     Some("minimal")
 }
@@ -133,7 +140,7 @@ pub(crate) fn verify_causes(count: usize, tests: impl Iterator<Item = String>) {
     assert!(2 * kinds[NO_CAUSE] <= count, "{kinds:?}");
 }
 
-/// [`verify_cause`] recognizes a minimal cause by its wording, so a rewording could silently disable that check.
+/// [`verify_cause`] checks the faults only of a finished search, so that check must be known to run.
 #[test]
 fn the_oracle_recognizes_a_minimal_cause() {
     assert_eq!(verify_cause(FAILURE), Some("minimal"));
@@ -145,12 +152,13 @@ fn every_cause_reproduces_its_failure_and_needs_all_its_faults() {
 }
 
 #[test]
-fn a_search_that_runs_out_of_experiments_reports_that_it_found_no_cause() {
+fn a_search_that_runs_out_of_experiments_prints_a_command_that_continues_it() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let (_, output) = run(folder.path(), &format!("{FAILURE} --experiments 1"));
-    assert!(output.contains("cause: not found") && mentions(&output, "stopped early, after 1 run."), "{output}");
-    assert!(mentions(&output, "To search for longer, use --experiments 400."), "{output}");
-    assert_eq!(results(folder.path())["gloomers"]["cause"], Value::Null);
+    let (_, output) = run(folder.path(), &format!("{FAILURE} --experiments 2"));
+    assert!(mentions(&output, "The search stopped early, after 2 runs"), "{output}");
+    let (_, command) = output.split_once("continue the search:\ngloomers ").expect(&output);
+    let (_, output) = run(folder.path(), &format!("{} --quiet", command.lines().next().expect("a line")));
+    assert!(output.contains(ONE_FAULT) && !output.contains("stopped early"), "{output}");
 }
 
 #[test]
@@ -160,4 +168,19 @@ fn no_cause_is_reported_without_experiments() {
     assert!(status == Some(1) && !output.contains("cause:"), "{output}");
     assert_eq!(results(folder.path())["gloomers"]["cause"], Value::Null);
     assert_eq!(run(folder.path(), &format!("{FAILURE} --experiments some")).0, Some(254));
+}
+
+#[test]
+fn a_saved_plan_replays_the_history_of_its_run() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let read = |name: &str| std::fs::read_to_string(folder.path().join(name)).expect("a file");
+    let (status, _) = run(folder.path(), &format!("{FAILURE} --loss 0.1 --experiments 0 --save-plan plan.toml"));
+    let (history, plan) = (read("store/latest/history.edn"), read("plan.toml"));
+    let command = plan.lines().next().and_then(|line| line.strip_prefix("# gloomers ")).expect(&plan);
+    assert!(!command.contains("--nemesis") && plan.contains("invoke n0 "), "{plan}");
+    assert_eq!(run(folder.path(), &format!("{command} --experiments 0")).0, status);
+    let operations = |history: &str| -> Vec<_> {
+        history.lines().filter(|line| !line.contains(":nemesis")).map(str::to_owned).collect()
+    };
+    assert_eq!(operations(&read("store/latest/history.edn")), operations(&history));
 }

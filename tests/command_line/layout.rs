@@ -17,9 +17,14 @@ const INVALID: &str = "test -w lin-kv --node-count 3 --concurrency 2n --rate 30 
 fn run(folder: &Path, line: &str, status: i32) -> String {
     let (actual, output) = gloomers(folder, &line.split_whitespace().collect::<Vec<_>>());
     assert_eq!(actual, Some(status), "gloomers {line}:\n{output}");
-    let is_too_long = |line: &&str| !is_command(line) && line.chars().count() > MAX_COLUMNS;
+    let is_too_long = |line: &&str| !is_command(line) && !is_trace_row(line) && line.chars().count() > MAX_COLUMNS;
     assert_eq!(output.lines().find(is_too_long), None, "gloomers {line}:\n{output}");
     output
+}
+
+/// A trace is verbatim, so its rows are not wrapped. Each starts with a time that has four decimals.
+fn is_trace_row(line: &str) -> bool {
+    line.split_once(" s  ").and_then(|(time, _)| time.split_once('.')).is_some_and(|(_, decimals)| decimals.len() == 4)
 }
 
 fn is_command(line: &str) -> bool {

@@ -119,7 +119,7 @@ fn a_race_leads_to_thread_switches_and_to_the_line_at_which_a_thread_was_suspend
         "test -w unique-ids --node-count 1 --concurrency 4 --rate 2000 --time-limit 1 --processors 4 --jitter none \
          --virtual-time --seed 1 --bin ./node",
     );
-    assert!(mentions(&printed, "threads are switched in the middle of their code (--processors 4)"), "{printed}");
+    assert!(mentions(&printed, "(a thread is suspended at that instruction)"), "{printed}");
     assert!(mentions(&printed, &format!("was suspended at {}:", program.source)), "{printed}");
 }
 
@@ -137,8 +137,9 @@ fn the_branches_that_never_ran_are_listed_for_python_go_and_c() {
 #[test]
 fn a_replay_finds_the_source_lines_of_a_passing_test_unless_the_program_has_changed() {
     let Some(program) = Program::python("node.py", "python3") else { return };
-    program
-        .gloomers("test -w echo --node-count 1 --rate 1 --time-limit 1 --virtual-time --seed 1 --bin ./node -- lies");
+    let test = "test -w echo --node-count 1 --rate 1 --time-limit 1 --virtual-time --seed 1 --bin ./node -- correct";
+    let printed = program.gloomers(test);
+    assert!(mentions(&printed, "Everything looks good"), "{printed}");
     let has_place = |line: &str| program.gloomers(line).contains(&program.source);
     assert_eq!(["explain --op 0", "explain --op 0 --replay"].map(has_place), [false, true]);
 

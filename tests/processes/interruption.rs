@@ -68,7 +68,7 @@ fn assert_cut_short(arguments: &str) {
     signal_after(100, &mut gloomers, Signal::INT);
     let run = Run::of_child(gloomers, folder);
     assert_eq!(run.status, Some(130), "{}", run.stdout);
-    assert!(run.reports("!!! CUT SHORT: The test ended early, after "), "{}", run.stdout);
+    assert!(run.reports("!!! CUT SHORT: The test ended early ("), "{}", run.stdout);
     assert_eq!(run.stdout.lines().last(), Some("Interrupted. All nodes have been stopped."));
     assert_eq!(run.result("/gloomers/cut-short"), "interrupted");
     assert!(run.count("/stats/ok-count") > 0);

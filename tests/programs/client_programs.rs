@@ -81,7 +81,7 @@ fn a_fault_that_blocks_a_client_until_the_heal_is_no_hang() {
 fn a_lost_value_is_explained_reduced_to_one_kill_and_reproduced() {
     let Some(folder) = Folder::new() else { return };
     let run = folder.test("tcp", VOLATILE, "--nemesis kill --nemesis-interval 1 --warm-up 1 --time-limit 4 --strict");
-    assert_reports(&run, 1, &["n0 acknowledged value", "n0 was killed", "in a minimal test"]);
+    assert_reports(&run, 1, &["was acknowledged but is missing", "n0 was killed", "with 1 turn and 1 fault"]);
     let command = run.stdout.lines().find(|line| line.starts_with("gloomers test")).expect("a command");
     assert_reports(&folder.run(&format!("{command} --experiments 0")), 1, &["n0 was killed"]);
     assert_reports(&folder.run("cd store && gloomers debug latest --at 1s --node c1"), 0, &["To inspect c1"]);

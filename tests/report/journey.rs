@@ -89,7 +89,7 @@ fn a_report_opens_on_the_first_anomaly_and_lists_each_cause_once() {
     let first = browser.evaluate("report.explanations[0].title");
     assert_eq!((json!(browser.text("#explanations a")), json!(browser.text("#journey h3"))), (first.clone(), first));
     assert!(count_pixels(&mut browser, "bad") > 50, "the diagram should highlight the cause");
-    let next = "find('remarks').nextElementSibling.id";
+    let next = "find('routine').nextElementSibling.id";
     assert_eq!(browser.evaluate(next), "diagram-section");
     let causes = browser.evaluate("document.querySelectorAll('#explanations > li').length").as_u64().expect("a count");
     let all = browser.evaluate("document.querySelectorAll('#explanations a').length").as_u64().expect("a count");

@@ -206,7 +206,7 @@ impl<'a> Journey<'a> {
                 let holders: Vec<_> = self.holders.keys().filter(|name| evidence.is_node(name)).collect();
                 let reached = if holders.is_empty() { "no node".to_owned() } else { list(holders) };
                 let sentence = format!("The value reached {reached} but was never sent to {node}.");
-                self.not_sent(evidence, node, since, sentence).at(0)
+                self.not_sent(evidence, node, since, sentence).at(since)
             })
         });
         steps

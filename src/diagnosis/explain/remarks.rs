@@ -147,7 +147,7 @@ facts! {
             sent.message
         ),
         /// A node lost the value without being killed.
-        NotKilled { node: String } => format!("{node} was not killed after that."),
+        NotKilled { node: String } => format!("{node} was not killed while it had the value."),
         /// All other nodes that had the value were killed too.
         HoldersKilled { nodes: Vec<String> } => format!(
             "The value had also reached {}, which {} killed too.",

@@ -102,7 +102,7 @@ impl<'a> LoggedException<'a> {
         all
     }
 
-    /// Returns a summary such as `n0 stopped replying after an error at 1.19 s: KeyError: 75 (/src/node.py:25)`.
+    /// Returns a summary such as `n0 logged an error at 1.19 s: KeyError: 75 (/src/node.py:25)`.
     fn describe(&self, evidence: &Evidence<'_>) -> String {
         let nodes = of_nodes(&self.nodes, &evidence.setting.hosts());
         let (since, words) = (seconds(evidence.us(self.since)), cause(self.wrote).unwrap_or_default());
@@ -111,7 +111,7 @@ impl<'a> LoggedException<'a> {
             _ => format!("at {since}"),
         };
         match self.impact {
-            ClientImpact::Silence => format!("{nodes} stopped replying after an error {when}: {words}"),
+            ClientImpact::Silence => format!("{nodes} sent no reply in this history after an error {when}: {words}"),
             ClientImpact::Unanswered => {
                 format!("{nodes} failed to reply to some requests and logged an error {when}: {words}")
             }

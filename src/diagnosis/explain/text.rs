@@ -47,6 +47,21 @@ impl ReportLine {
 }
 
 impl Explanation {
+    /// Returns the explanation without the steps that only retell where a value went, which a trace shows.
+    #[must_use]
+    pub fn beside_trace(&self) -> Self {
+        let has_switch = |step: &ExplanationStep| {
+            step.sites.iter().any(|site| matches!(site.event, super::SiteEvent::Switched { .. }))
+        };
+        let is_in_trace = |step: &ExplanationStep| match step.claim {
+            _ if has_switch(step) => false,
+            Claim::Sent { .. } | Claim::Had => true,
+            Claim::Operation { .. } | Claim::Has | Claim::Lacks => self.value.is_some(),
+            Claim::NotSent | Claim::Outage | Claim::Remark { .. } => false,
+        };
+        Self { steps: self.steps.iter().filter(|step| !is_in_trace(step)).cloned().collect(), ..self.clone() }
+    }
+
     /// Returns the title, the hints (first, because they are the most useful), the steps, the listing and the command.
     ///
     /// The title, hints and steps take at most `max_lines` lines, which must be at least three. The places in

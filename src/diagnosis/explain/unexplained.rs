@@ -37,7 +37,8 @@ pub fn failed_check(evidence: &Evidence<'_>, why: String) -> Explanation {
 /// Returns the first operations that did not succeed, or the last operations if all succeeded.
 fn samples<'a>(evidence: &Evidence<'a>) -> Vec<OpPair<'a>> {
     let unsuccessful = evidence.history.pairs().filter(|(_, end)| end.is_none_or(|end| end.kind != OpKind::Ok));
-    let mut pairs: Vec<_> = unsuccessful.take(MAX_OPERATIONS).collect();
+    // The kafka workload's `crash` only replaces a client, and always completes as info.
+    let mut pairs: Vec<_> = unsuccessful.filter(|(begin, _)| begin.f != "crash").take(MAX_OPERATIONS).collect();
     if pairs.is_empty() {
         pairs.extend(evidence.successes().rev().take(MAX_OPERATIONS).filter_map(|end| evidence.pair(end.index)));
     }

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
+use gossip_gloomers_simulator::services::Services;
 
 use super::event::{Event, EventKind};
 use super::folding::Role;
@@ -18,6 +19,9 @@ const AFTERMATH: Duration = Duration::from_secs(1);
 
 /// The maximum number of messages that follow a request in each direction.
 const MAX_FOLLOWERS: usize = 6;
+
+/// The number of messages to and from services that take precedence over the operations that are not cited.
+const MAX_CALLS: usize = 16;
 
 /// The number of messages that show how a flood starts.
 const FLOOD_START: usize = 8;
@@ -33,6 +37,8 @@ pub(super) enum Reason {
     NearCited,
     /// A request, a reply or a timeout.
     Operation,
+    /// A message to or from a service while a request other than a final read is being handled.
+    Call,
     /// A message that reaches or leaves a node right after a request.
     Aftermath,
     /// A log line, or a message that was dropped or duplicated.
@@ -65,7 +71,7 @@ impl Ranking {
                 EventKind::Message(record) => operations.get(&record.id).copied(),
                 EventKind::Transfer(_) | EventKind::Log { .. } | EventKind::Incident { .. } => None,
             };
-            let is_final = op.is_some_and(Op::is_final);
+            let is_final = op.is_some_and(is_final);
             let mut reason = own_reason(evidence, event);
             if reason <= Reason::Operation && !is_final {
                 last_step = Some(event.at);
@@ -89,6 +95,7 @@ impl Ranking {
             ranking.ranks.push(Rank { reason, distance });
         }
         ranking.raise_aftermaths(evidence, events);
+        ranking.raise_calls(evidence, events, &citations);
         if let Some(flood) = first.filter(|first| first.topic == Topic::Flood) {
             ranking.raise_flood(evidence, events, flood);
         }
@@ -134,6 +141,23 @@ impl Ranking {
         }
     }
 
+    /// Raises the calls to services that nodes make for operations. Those of the earliest cited operations come before
+    /// the other operations, because they show how two requests interleave.
+    fn raise_calls(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], citations: &Citations) {
+        let spans: Vec<_> = (evidence.history.pairs().filter(|(begin, _)| !is_final(begin)))
+            .map(|(begin, end)| (begin, begin.time / 1_000..=end.map_or(i64::MAX, |end| end.time / 1_000)))
+            .collect();
+        let calls = events.iter().enumerate().filter_map(|(index, event)| Some((index, event.message()?)));
+        let is_service = |name: &str| Services::NAMES.contains(&name);
+        for (order, (index, call)) in calls.filter(|(_, it)| is_service(&it.src) || is_service(&it.dest)).enumerate() {
+            let during = spans.iter().filter(|(_, span)| span.contains(&evidence.us(call.sent)));
+            if let Some(is_cited) = during.map(|(begin, _)| citations.ops.contains(&begin.index)).max() {
+                let reason = if is_cited && order < MAX_CALLS { Reason::NearCited } else { Reason::Call };
+                self.ranks[index] = self.ranks[index].min(Rank { reason, distance: order as u64 });
+            }
+        }
+    }
+
     /// Raises the first messages between servers, starting with the first one of the flood's type.
     fn raise_flood(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], flood: &Explanation) {
         let messages = events.iter().enumerate().filter_map(|(index, event)| Some((index, event.message()?)));
@@ -145,6 +169,11 @@ impl Ranking {
             self.raise(index, Reason::NearCited, 0);
         }
     }
+}
+
+/// Returns whether an operation belongs to the final phase. Kafka's final polls have another mark than final reads.
+pub(super) fn is_final(op: &Op) -> bool {
+    op.is_final() || op.extra("poll-ms").is_some()
 }
 
 /// Returns the first [`MAX_FOLLOWERS`] messages that differ in their link or type, as their order and their index.

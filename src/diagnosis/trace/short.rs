@@ -4,21 +4,24 @@ use super::event::{Event, EventKind};
 use super::events;
 use super::excerpt::Focus;
 use super::folding::{Folding, Row, fold};
-use super::ranks::Ranking;
+use super::ranks::{Ranking, is_final};
 use super::rows::RowWriter;
 use crate::explain::text::INDENT;
 use crate::explain::words::{counted, list};
 use crate::explain::{Evidence, Explanation, ReportLine};
 use crate::locate::Locations;
 
-/// The maximum number of lines. With the finding and the plan, they fill the first screen of a report.
+/// The number of lines to which a long trace is cut. With the finding and the plan, they fill one screen.
 pub(super) const MAX_LINES: usize = 25;
+
+/// A trace that has up to this many lines after folding is not cut, because any of its messages may matter.
+pub(super) const MAX_WHOLE_LINES: usize = 45;
 
 /// The maximum number of operations, apart from the final ones, in a run that gets a short trace. The trace of a larger
 /// run would leave out nearly everything.
 pub(super) const MAX_OPERATIONS: usize = 50;
 
-/// The trace of a small run in at most [`MAX_LINES`] lines.
+/// The trace of a small run in at most [`MAX_WHOLE_LINES`] lines.
 #[derive(Debug, Default)]
 pub struct ShortTrace<'a> {
     events: Vec<Event<'a>>,
@@ -31,7 +34,7 @@ impl<'a> ShortTrace<'a> {
     /// Folds as little as is needed, and then leaves out the rows that matter least to the `first` explanation. The
     /// lines that programs log while they start are left out together with `init`.
     pub fn of(evidence: &Evidence<'a>, first: Option<&Explanation>) -> Self {
-        if evidence.history.pairs().filter(|(begin, _)| !begin.is_final()).count() > MAX_OPERATIONS {
+        if evidence.history.pairs().filter(|(begin, _)| !is_final(begin)).count() > MAX_OPERATIONS {
             return Self::default();
         }
         let mut events = events::of(evidence);
@@ -45,7 +48,7 @@ impl<'a> ShortTrace<'a> {
             }
         }
         let mut omitted = Vec::new();
-        if rows.len() > MAX_LINES {
+        if rows.len() > MAX_WHOLE_LINES {
             rows.sort_by_cached_key(|row| row.folded.iter().chain([&row.shown]).map(|index| ranks[*index]).min());
             omitted = rows.split_off(MAX_LINES - 1);
             rows.sort_by_key(|row| row.shown);

@@ -248,7 +248,9 @@ fn a_short_delay_is_shown_only_if_the_receiver_acts_in_the_meantime() {
 fn socket_transfers_are_folded_and_precede_the_reply_of_their_instant() {
     let mut run = Run::default();
     run.operation(1, 0, "read", "", "");
-    ["n0 n1", "n1 n0", "n0 n1"].into_iter().for_each(|link| run.transfer(1, link));
+    for link in ["n0 n1", "n1 n0", "n0 n1"] {
+        run.transfer(1, link);
+    }
     run.transfer(2, "n0 n1");
     let rows = run.whole();
     assert_eq!(rows[1], "n0 -> n1 socket data on port 80, 10 B  (1 more with 10 B until 0.0010 s)");
@@ -258,11 +260,12 @@ fn socket_transfers_are_folded_and_precede_the_reply_of_their_instant() {
 #[test]
 fn a_log_line_is_left_out_only_if_it_says_nothing_but_a_message() {
     let body = r#"{"type":"read_ok","messages":[4,7],"msg_id":3}"#;
+    let debug_body = "Body { id: Some(3), in_reply_to: None, payload: ReadOk { messages: [4, 7] } }";
     for (line, is_shown) in [
         (format!("2023/11/14 22:13:20 Received {{n1 n0 {body}}}"), false),
-        (format!(r#"[2023-11-14T22:13:20Z INFO my_lib::io] <- {{"id":8,"src":"n1","dest":"n0","body":{body}}}"#), false),
+        (format!(r#"[2023-11-14T22:13:20Z INFO lib::io] <- {{"id":8,"src":"n1","dest":"n0","body":{body}}}"#), false),
         ("got {'src': 'n1', 'body': {'messages': [4, 7], 'type': 'read_ok', 'msg_id': 3}}".to_owned(), false),
-        ("Message { src: \"n1\", body: Body { id: Some(3), in_reply_to: None, payload: ReadOk { messages: [4, 7] } } }".to_owned(), false),
+        (format!("Message {{ src: \"n1\", body: {debug_body} }}"), false),
         (format!("dropping {body}"), true),
         (format!("Received {body}: unknown type"), true),
         (format!("Received {}", body.replace('7', "8")), true),

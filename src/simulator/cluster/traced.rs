@@ -4,6 +4,8 @@
 //! no virtual time. When every thread is blocked, time jumps to the next event. Deliveries precede timeouts that are
 //! due at the same instant. See `docs/programs-in-virtual-time.md` for the limits of determinism.
 
+mod sockets;
+
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
@@ -24,9 +26,9 @@ use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::kept_files::RunFiles;
 use crate::cluster::program::log::{Log, incomplete_logs};
 use crate::cluster::program::output::{MAX_STDERR_LINE, Output, flush};
-use crate::cluster::{Cluster, DiskFault, Flooded, Halt, OutputTail, OwnCluster, Skew, Status};
+use crate::cluster::{Cluster, DiskFault, Flooded, Halt, OutputTail, OwnCluster, Skew, Status, Switch};
 use crate::network::jitter::{Delays, ProgramDelays};
-use crate::network::{Fate, LineSplitter, MAX_LINE_BYTES, SocketLinks, Stderr, Transfer};
+use crate::network::{LineSplitter, MAX_LINE_BYTES, SocketLinks, Stderr, Transfer};
 
 #[cfg(feature = "command")]
 pub use gossip_gloomers_tracer::{block_sigchld, unblock_sigchld_on_spawn};
@@ -107,16 +109,6 @@ struct Drained {
     has_ended: bool,
     /// A node whose unfinished line has exceeded [`MAX_UNENDED_BYTES`].
     endless: Option<usize>,
-}
-
-impl tracer::Links for SocketLinks {
-    fn latency(&mut self, from: usize, to: usize) -> Option<Duration> {
-        Self::latency(self, from, to)
-    }
-
-    fn is_partitioned(&self, from: usize, to: usize) -> bool {
-        Self::is_cut(self, from, to)
-    }
 }
 
 impl std::fmt::Debug for TracedCluster {
@@ -450,6 +442,22 @@ impl Cluster for TracedCluster {
         self.tracer.set_cpus(processors);
     }
 
+    fn reseed(&mut self, host: usize, seed: u64) {
+        self.tracer.reseed(host, seed);
+    }
+
+    fn plan_switch(&mut self, node: usize, switch: Switch) {
+        self.tracer.plan_switch(node, switch);
+    }
+
+    fn fix_switches(&mut self) {
+        self.tracer.fix_switches();
+    }
+
+    fn switches(&self) -> &[(Time, usize, Switch)] {
+        self.tracer.switches()
+    }
+
     fn lose_power_at_kills(&mut self) {
         self.tracer.simulate_power_failures();
     }
@@ -501,17 +509,7 @@ impl Cluster for TracedCluster {
 
     fn transfers(&mut self) -> Vec<Transfer> {
         let now = self.tracer.now();
-        let transfer = |transfer: tracer::Transfer| {
-            let end = match transfer.fate {
-                tracer::TransferOutcome::Arrives(at) if at > now => None,
-                tracer::TransferOutcome::Arrives(at) => Some((at, Fate::Delivered)),
-                tracer::TransferOutcome::Partitioned => Some((transfer.sent, Fate::Partitioned)),
-                tracer::TransferOutcome::Dropped => Some((transfer.sent, Fate::Lost)),
-            };
-            let tracer::Transfer { from, to, port, bytes, sent, .. } = transfer;
-            Transfer { from, to, port, bytes, sent, end }
-        };
-        self.tracer.take_transfers().into_iter().map(transfer).collect()
+        self.tracer.take_transfers().into_iter().map(|transfer| sockets::transfer(&transfer, now)).collect()
     }
 
     fn status(&mut self, node: usize) -> Status {

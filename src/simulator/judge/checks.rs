@@ -31,6 +31,8 @@ pub enum Check {
     Assertions,
     /// Whether the threads of a node kept their messages on separate lines, in a test with several processors.
     Threads,
+    /// Whether every fault of a plan took effect.
+    Plan,
     /// Whether a stored history is free of `CheckReport::requested_violations`.
     Reads,
     /// Whether a stored history, or that of client programs, gave the checker anything to check.
@@ -76,6 +78,7 @@ impl Check {
             Self::Checker => "checker",
             Self::Assertions => "assertions",
             Self::Threads => "threads",
+            Self::Plan => "plan",
             Self::Reads => "reads",
             Self::Coverage => "coverage",
             Self::Run => "run",
@@ -132,7 +135,7 @@ impl Check {
             Self::FinalReads => 8,
             Self::Stats => 9,
             Self::Availability => 10,
-            Self::Unread => 11,
+            Self::Unread | Self::Plan => 11,
             Self::Perf | Self::Timeline | Self::Exceptions | Self::Net => 12,
         }
     }
@@ -182,6 +185,7 @@ impl CheckOutcome {
             | Check::Checker
             | Check::Assertions
             | Check::Threads
+            | Check::Plan
             | Check::Reads
             | Check::Coverage
             | Check::Run

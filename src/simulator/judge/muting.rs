@@ -70,6 +70,7 @@ impl<'a> Muting<'a> {
             | Check::Exceptions
             | Check::Net
             | Check::Assertions
+            | Check::Plan
             | Check::Reads
             | Check::Unread
             | Check::Races

@@ -21,6 +21,10 @@ const MIN_TIMEOUTS: usize = 2;
 /// requests on a slow network.
 const MIN_FAILURES: usize = 6;
 
+/// A node's stall must have more than this many times the requests of any series of failures that the nodes recovered
+/// from. On a network that is too slow for a protocol's timeouts, such series come and go without any fault.
+const RECOVERED_FACTOR: usize = 2;
+
 /// The minimum duration of a stall, equal to the longest default client timeout.
 const MIN_DURATION: Duration = Duration::from_secs(5);
 
@@ -71,12 +75,14 @@ fn node_stalls(log: &RequestLog, config: &TestConfig) -> Vec<Violation> {
         by_node[node].push(request);
     }
     let mut by_symptom: BTreeMap<Symptom, Vec<Stall>> = BTreeMap::new();
-    for (symptom, stall) in by_node.iter().filter_map(|requests| node_stall(requests, log, config)) {
+    let recovered = by_node.iter().map(|requests| longest_recovered_series(requests, log, config)).max().unwrap_or(0);
+    let stalls = by_node.iter().filter_map(|requests| node_stall(requests, log, config));
+    for (symptom, stall) in stalls.filter(|(_, stall)| stall.requests > RECOVERED_FACTOR * recovered) {
         by_symptom.entry(symptom).or_default().push(stall);
     }
     let finding = |(symptom, stalls): (Symptom, Vec<Stall>)| {
         let (anomaly, what, how) = match symptom {
-            Symptom::Silent => ("silent-node", "stopped replying".to_owned(), "timed out"),
+            Symptom::Silent => ("silent-node", "stopped answering requests".to_owned(), "timed out"),
             Symptom::Failing => ("failing-node", "stopped working".to_owned(), "failed"),
             Symptom::FailingOperation(f) => ("failing-operation", format!("stopped serving {f}"), "failed"),
         };
@@ -86,12 +92,24 @@ fn node_stalls(log: &RequestLog, config: &TestConfig) -> Vec<Violation> {
         let (nodes, first) = (list(&nodes), if stalls.len() > 1 { ", starting" } else { "" });
         let requests: usize = stalls.iter().map(|stall| stall.requests).sum();
         let sentence = format!(
-            "{nodes} permanently {what}{first} at {since:.2} s: {requests} requests {how}{}",
+            "{nodes} permanently {what}{first} at {since:.2} s: {requests} requests {how}, counting those of the final \
+             checks{}",
             healed_clause(log)
         );
         Violation { anomaly, count: stalls.len(), sentence }
     };
     by_symptom.into_iter().map(finding).collect()
+}
+
+/// Given one node's requests, returns the length of the longest series of failed requests that had a fair chance and
+/// after which the node worked again.
+fn longest_recovered_series(requests: &[&RequestRecord], log: &RequestLog, config: &TestConfig) -> usize {
+    let works = |request: &&RequestRecord| request.result.is_healthy(config.workload.descriptor().data);
+    let is_fair = |request: &&&RequestRecord| log.fault_free.covers(request.sent..request.ended, RECOVERY);
+    // A node that fails only one type of operation never recovers from that, although it serves the other types.
+    let last_success: BTreeMap<_, _> = requests.iter().filter(|it| works(it)).map(|it| (it.f, it.sent)).collect();
+    let has_recovered = |request: &&&RequestRecord| last_success.get(&request.f).is_some_and(|at| *at > request.sent);
+    requests.split(works).map(|series| series.iter().filter(is_fair).filter(has_recovered).count()).max().unwrap_or(0)
 }
 
 /// Given one node's requests, returns when and how that node stalled, or `None` if it did not.

@@ -12,7 +12,7 @@ use gossip_gloomers_checker::json;
 use gossip_gloomers_runtime::time::Time;
 use smallvec::SmallVec;
 
-use super::{BadLine, EmbeddedList, Muted};
+use super::{BadLine, EmbeddedList, MessageFault, Muted};
 
 /// The maximum number of messages recorded, applied separately to client and server messages. This is twice what is
 /// needed for a one-minute test in which 25 nodes exchange 100,000 messages.
@@ -85,9 +85,7 @@ pub struct MessageRecord {
 impl MessageRecord {
     /// Returns the `type` field of the body, if there is one.
     pub fn kind(&self) -> Option<String> {
-        let members = json::members(&self.body).ok()?;
-        let (_, kind) = members.iter().find(|(key, _)| key == "type")?;
-        serde_json::from_str(kind.get()).ok()
+        kind_of(&self.body)
     }
 
     /// Returns a field of the body.
@@ -224,6 +222,9 @@ pub struct Journal {
     /// The start of the history.
     pub(super) zero: Time,
     records: Vec<MessageRecord>,
+    /// The IDs of the recorded messages that had another latency than the mean or got a stale reply, each with that
+    /// choice. A run's folder does not store them.
+    pub(crate) choices: Vec<(u64, MessageFault)>,
     ignored: Vec<MessageRecord>,
     transfers: Vec<MessageRecord>,
     mutes: Vec<MuteRecord>,
@@ -450,6 +451,11 @@ impl Journal {
         self.links.iter().enumerate().flat_map(row).filter(|(_, _, count)| *count > 0)
     }
 
+    /// Returns the start of the history.
+    pub const fn zero(&self) -> Time {
+        self.zero
+    }
+
     /// Returns the start of the history, in nanoseconds on the cluster's clock.
     #[must_use]
     pub const fn zero_ns(&self) -> u64 {
@@ -461,6 +467,13 @@ impl Journal {
         let us = |time: Time| i64::try_from(time.as_nanos() / 1000).expect("u64::MAX / 1000 fits in an i64");
         us(time) - us(self.zero)
     }
+}
+
+/// Returns the `type` field of a body, if there is one.
+pub(super) fn kind_of(body: &str) -> Option<String> {
+    let members = json::members(body).ok()?;
+    let (_, kind) = members.iter().find(|(key, _)| key == "type")?;
+    serde_json::from_str(kind.get()).ok()
 }
 
 /// Returns the body of an `init` without its list of nodes, if the body exceeds [`MAX_INIT_BYTES`].

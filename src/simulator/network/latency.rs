@@ -49,17 +49,16 @@ impl Latency {
 
 /// Generates the latencies of the messages between servers, in the order in which the messages are sent.
 #[derive(Debug)]
-pub struct Latencies(Latency, ChaCha8Rng);
+pub(super) struct Latencies(Latency, ChaCha8Rng);
 
 impl Latencies {
     /// Creates the generator that a test with this seed uses.
-    #[must_use]
-    pub fn new(latency: Latency, seed: u64) -> Self {
+    pub(super) fn new(latency: Latency, seed: u64) -> Self {
         Self(latency, stream(seed, 0))
     }
 
     /// Returns the latency of the next message.
-    pub fn next_latency(&mut self) -> Duration {
+    pub(super) fn next_latency(&mut self) -> Duration {
         self.0.draw(&mut self.1)
     }
 }

@@ -5,7 +5,11 @@
 use super::client::{BuiltInClients, Client, ClientPrograms};
 use super::config::TestConfig;
 use super::guarantees::Guarantees;
+use crate::network::jitter::stream;
 use crate::workload::{BuiltIn, CreatedMix, SizeError, SwarmRules, Turns, WorkloadOptions};
+
+/// The ID of the random stream for the seeds of turns.
+const TURN_STREAM: u64 = 7;
 
 /// One kind of client.
 pub(super) struct ClientKind {
@@ -36,7 +40,7 @@ const PROGRAMS: ClientKind = ClientKind {
     // One client for a single server would find no bug that needs concurrent operations.
     min_default_threads: 5,
     swarm_rules: |rules| SwarmRules { model: rules.model, ..SwarmRules::FOR_CLIENT_PROGRAMS },
-    operations: |_, _| Ok(Box::new(Turns::default())),
+    operations: |config, _| Ok(Box::new(Turns::new(stream(config.seed, TURN_STREAM)))),
     client: |_| Box::new(ClientPrograms::default()),
 };
 

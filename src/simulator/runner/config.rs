@@ -13,7 +13,7 @@ use super::{ClientProgram, NodeSource};
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
 use crate::network::{Conditions, Delivery, Latency, Shape};
-use crate::scenario::{Scenario, ScenarioAction, format_duration};
+use crate::scenario::Scenario;
 use crate::services::Services;
 use crate::workload::client::INIT_TIMEOUT;
 use crate::workload::topology::Topology;
@@ -183,9 +183,15 @@ impl TestConfig {
         }
     }
 
+    /// Returns the client threads that are bound to a node, or only the one with this index among them.
+    pub fn threads_of(&self, node: usize, index: Option<usize>) -> impl Iterator<Item = usize> {
+        let threads = (node..self.concurrency).step_by(self.nodes.len()).enumerate();
+        threads.filter(move |(position, _)| index.is_none_or(|index| index == *position)).map(|(_, thread)| thread)
+    }
+
     /// Returns whether the test injects any fault.
     pub fn has_faults(&self) -> bool {
-        let has_steps = self.scenario.steps().iter().any(|step| !matches!(step.action, ScenarioAction::Send { .. }));
+        let has_steps = self.scenario.steps().iter().any(|step| step.action.is_fault());
         !self.nemesis.is_empty() || self.loss > 0.0 || self.duplication > 0.0 || has_steps
     }
 
@@ -199,7 +205,8 @@ impl TestConfig {
     /// Returns the kinds of fault that the nemesis or the scenario may inject. A kind may appear more than once.
     pub fn planned_faults(&self) -> impl Iterator<Item = Fault> {
         let scripted = self.scenario.steps().iter().filter_map(|step| step.action.fault());
-        self.nemesis.iter().copied().chain(scripted)
+        let healed = self.scenario.plan().into_iter().flat_map(|plan| plan.heals.iter().copied());
+        self.nemesis.iter().copied().chain(scripted).chain(healed)
     }
 
     /// Returns whether the nemesis or the scenario has a disk fault.
@@ -255,19 +262,7 @@ impl TestConfig {
                 conflicts.push(format!("--processors {} needs --virtual-time: {why}", self.processors));
             }
         }
-        for step in self.scenario.steps() {
-            let virtual_only = step.action.fault().is_some_and(Fault::is_virtual) && !self.virtual_time;
-            // A step that selects a message by its sequence number applies regardless of its time.
-            let is_timed = !matches!(step.action, ScenarioAction::Message { number: Some(_), .. });
-            let why = if step.at >= self.time_limit && is_timed {
-                format!("must come before the end of the main phase (--time-limit {})", self.time_limit.as_secs_f64())
-            } else if virtual_only {
-                "needs --virtual-time".to_owned()
-            } else {
-                continue;
-            };
-            conflicts.push(format!("--scenario: \"{}\" at {} {why}", step.text, format_duration(step.at)));
-        }
+        conflicts.extend(self.scenario_conflicts());
         if let Some(fault) = self.planned_faults().find(|fault| fault.is_of_disks())
             && self.subject == NodeSource::Builtin
         {

@@ -87,9 +87,11 @@ impl Display for Divergence {
         let brief = |value: &Value| truncate_chars(&value.to_json(), MAX_CHARS);
         match self {
             Self::Values { key, unique_values, .. } => {
+                // Two single values may be the sums of a counter, which "only" would misdescribe.
+                let only = if unique_values.iter().all(|(_, values)| values.len() == 1) { "" } else { "only " };
                 let lists = unique_values.iter().filter(|(_, values)| !values.is_empty()).map(|(node, values)| {
                     let values = values.iter().map(brief).collect::<Vec<_>>().join(", ");
-                    format!("only {node} has {}", truncate_chars(&values, MAX_LIST_CHARS))
+                    format!("{only}{node} has {}", truncate_chars(&values, MAX_LIST_CHARS))
                 });
                 let lists: Vec<_> = lists.collect();
                 let detail = if lists.is_empty() {

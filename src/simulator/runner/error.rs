@@ -78,3 +78,8 @@ pub fn is_flood(error: &TestError) -> bool {
     let TestError::Halt(Halt::Io(error)) = error else { return false };
     error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<crate::cluster::Flooded>)
 }
+
+/// Returns whether the programs caused the error, so that it ends every run of the same test at the same point.
+pub(super) fn is_reproducible(error: &TestError) -> bool {
+    is_flood(error) || matches!(error, TestError::Client(..) | TestError::Unready { .. })
+}

@@ -4,14 +4,17 @@
 //! Some faults, such as a kill, take effect at once. Others, such as a partition, take effect only when a message or a
 //! disk access meets them. For those, the ledger reads a [`Counter`] when the fault starts and when it is replaced.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashSet};
+
+use gossip_gloomers_runtime::time::Time;
 
 use super::fault_summary::{EffectiveFault, IneffectiveFault};
+use super::recording::Recording;
 use super::testbed::Testbed;
-use crate::cluster::Skew;
+use crate::cluster::{Skew, Switch};
 use crate::nemesis::{Fault, FaultEffect, FaultTransition, NemesisAction};
 use crate::network::{MessageFault, MessagePosition};
-use crate::scenario::{ScenarioAction, ScenarioStep, format_duration};
+use crate::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
 
 /// A kind of fault that a user can ask for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,6 +23,10 @@ enum Kind {
     /// A step that ends a fault, or any step that was never executed.
     Ending,
     Message(MessagePosition, MessageFault),
+    /// A fault for the message that the network's selection with this number chooses.
+    Selection(usize, MessageFault),
+    /// A suspension of a thread, with the time from which it can occur, and its node.
+    Switch((Time, usize, Switch)),
     Loss,
     Duplication,
     PowerLoss,
@@ -37,11 +44,29 @@ enum Counter {
 #[derive(Debug)]
 struct Entry {
     kind: Kind,
-    /// The option or the step, in the user's words.
-    request: String,
+    source: Source,
+    /// The index of the step in the run's recording, if it has been performed.
+    recorded: Option<usize>,
     was_injected: bool,
     /// The number of effects, in the [unit](Kind::unit) of the kind.
     effects: u64,
+}
+
+/// The origin of a request for a fault.
+#[derive(Debug)]
+enum Source {
+    /// An option, in the user's words.
+    Option(String),
+    /// One action of the nemesis. Its effects also count for the option that named the fault.
+    Nemesis,
+    /// A step, as [`ScenarioStep::describe`] words it.
+    Step { text: String, is_optional: bool },
+}
+
+impl Source {
+    fn of(step: &ScenarioStep) -> Self {
+        Self::Step { text: step.describe(), is_optional: step.is_optional }
+    }
 }
 
 /// The faults of one test.
@@ -55,10 +80,10 @@ pub(super) struct FaultLedger {
 }
 
 /// The facts about a finished test that the ledger cannot observe itself.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(super) struct Ending<'a> {
     /// The steps of the scenario that were not executed.
-    pub(super) remaining_steps: &'a [ScenarioStep],
+    pub(super) remaining_steps: Vec<&'a ScenarioStep>,
     /// The number of power failures that had an effect that a plain kill does not have.
     pub(super) power_failures: u64,
     /// Whether any program sent data over a socket.
@@ -70,9 +95,8 @@ impl Kind {
         Some(match self {
             Self::Nemesis(fault) => fault.name(),
             Self::Ending => return None,
-            Self::Message(_, MessageFault::Dropped) => "lose",
-            Self::Message(_, MessageFault::Duplicated) => "repeat",
-            Self::Message(_, MessageFault::Delayed(_)) => "delay",
+            Self::Message(_, fault) | Self::Selection(_, fault) => fault.name(),
+            Self::Switch(_) => "preempt",
             Self::Loss => "loss",
             Self::Duplication => "duplication",
             Self::PowerLoss => "power-loss",
@@ -81,11 +105,13 @@ impl Kind {
 
     const fn unit(self) -> &'static str {
         match self {
-            Self::Nemesis(Fault::Partition | Fault::OneWay) | Self::Message(..) | Self::Loss | Self::Duplication => {
-                "message"
-            }
+            Self::Nemesis(Fault::Partition | Fault::OneWay)
+            | Self::Message(..)
+            | Self::Selection(..)
+            | Self::Loss
+            | Self::Duplication => "message",
             Self::Nemesis(Fault::Disk(_)) => "disk operation",
-            Self::Nemesis(_) | Self::Ending | Self::PowerLoss => "time",
+            Self::Nemesis(_) | Self::Switch(_) | Self::Ending | Self::PowerLoss => "time",
         }
     }
 }
@@ -106,10 +132,10 @@ impl FaultLedger {
     pub(super) fn new(testbed: &Testbed<'_>) -> Self {
         let (config, mut ledger) = (testbed.config, Self::default());
         for fault in &config.nemesis {
-            ledger.add(Kind::Nemesis(*fault), format!("--nemesis {}", fault.name()));
+            ledger.add(Kind::Nemesis(*fault), Source::Option(format!("--nemesis {}", fault.name())), None);
         }
         if config.loss > 0.0 {
-            let entry = ledger.add_injected(Kind::Loss, "--loss".to_owned());
+            let entry = ledger.add_injected(Kind::Loss, Source::Option("--loss".to_owned()), None);
             ledger.hand_over(Counter::Lost, entry, testbed);
             ledger.is_losing = true;
         }
@@ -117,43 +143,64 @@ impl FaultLedger {
     }
 
     /// Records an action of the nemesis. Call this before the action is injected.
-    pub(super) fn on_nemesis_action(&mut self, action: &NemesisAction, testbed: &mut Testbed<'_>) {
+    pub(super) fn on_nemesis_action(&mut self, recorded: usize, action: &NemesisAction, testbed: &mut Testbed<'_>) {
         if let FaultTransition::Begins(fault) = action.transition {
-            // The entries of the options come first.
-            let entry = self.entries.iter().position(|entry| entry.kind == Kind::Nemesis(fault));
-            self.inject(entry.expect("the nemesis injects only requested faults"), action, testbed);
+            let entry = self.add(Kind::Nemesis(fault), Source::Nemesis, Some(recorded));
+            self.inject(entry, action, testbed);
         }
     }
 
     /// Records a step that starts or ends a fault. Call this before the action is injected.
-    pub(super) fn on_fault_step(&mut self, step: &ScenarioStep, action: &NemesisAction, testbed: &mut Testbed<'_>) {
-        let entry = self.add(kind_of(action), describe(step));
+    pub(super) fn on_fault_step(
+        &mut self,
+        step: &ScenarioStep,
+        recorded: usize,
+        action: &NemesisAction,
+        testbed: &mut Testbed<'_>,
+    ) {
+        let entry = self.add(kind_of(action), Source::of(step), Some(recorded));
         self.inject(entry, action, testbed);
     }
 
     /// Records a step that has planned a fault for the message at `position`.
-    pub(super) fn on_message_step(&mut self, step: &ScenarioStep, position: MessagePosition, fault: MessageFault) {
-        self.add_injected(Kind::Message(position, fault), describe(step));
+    pub(super) fn on_message_step(
+        &mut self,
+        step: &ScenarioStep,
+        recorded: Option<usize>,
+        position: MessagePosition,
+        fault: MessageFault,
+    ) {
+        self.add_injected(Kind::Message(position, fault), Source::of(step), recorded);
+    }
+
+    /// Records a step that has become the network's selection with this number.
+    pub(super) fn on_selection_step(&mut self, step: &ScenarioStep, number: usize, fault: MessageFault) {
+        self.add_injected(Kind::Selection(number, fault), Source::of(step), None);
+    }
+
+    /// Records a step that asks for the suspension of a thread.
+    pub(super) fn on_switch_step(&mut self, step: &ScenarioStep, recorded: usize, switch: (Time, usize, Switch)) {
+        self.add_injected(Kind::Switch(switch), Source::of(step), Some(recorded));
     }
 
     /// Records a step that sets the share of lost messages.
-    pub(super) fn on_loss_step(&mut self, step: &ScenarioStep, share: f64, testbed: &Testbed<'_>) {
+    pub(super) fn on_loss_step(&mut self, step: &ScenarioStep, recorded: usize, share: f64, testbed: &Testbed<'_>) {
         if share > 0.0 {
-            let entry = self.add_injected(Kind::Loss, describe(step));
+            let entry = self.add_injected(Kind::Loss, Source::of(step), Some(recorded));
             self.hand_over(Counter::Lost, entry, testbed);
         } else if !self.is_losing {
-            self.add_injected(Kind::Ending, describe(step));
+            self.add_injected(Kind::Ending, Source::of(step), Some(recorded));
         }
         self.is_losing = share > 0.0;
     }
 
-    fn add(&mut self, kind: Kind, request: String) -> usize {
-        self.entries.push(Entry { kind, request, was_injected: false, effects: 0 });
+    fn add(&mut self, kind: Kind, source: Source, recorded: Option<usize>) -> usize {
+        self.entries.push(Entry { kind, source, recorded, was_injected: false, effects: 0 });
         self.entries.len() - 1
     }
 
-    fn add_injected(&mut self, kind: Kind, request: String) -> usize {
-        let entry = self.add(kind, request);
+    fn add_injected(&mut self, kind: Kind, source: Source, recorded: Option<usize>) -> usize {
+        let entry = self.add(kind, source, recorded);
         self.entries[entry].was_injected = true;
         entry
     }
@@ -195,13 +242,25 @@ impl FaultLedger {
         }
     }
 
-    /// Returns the kinds of fault that took effect, and the options and steps that did not.
+    /// Returns the kinds of fault that took effect, and the options and steps that did not. Marks the
+    /// steps without an effect in the `recording`.
     pub(super) fn close(
         mut self,
         testbed: &Testbed<'_>,
-        ending: Ending<'_>,
+        ending: &Ending<'_>,
+        recording: &mut Recording,
     ) -> (Vec<EffectiveFault>, Vec<IneffectiveFault>) {
         self.complete(testbed, ending);
+        for step in self.entries.iter().filter(|entry| entry.effects == 0).filter_map(|entry| entry.recorded) {
+            recording.steps[step].is_idle = true;
+        }
+        let actions: Vec<_> = self.entries.extract_if(.., |entry| matches!(entry.source, Source::Nemesis)).collect();
+        for action in actions {
+            // The entries of the options come first.
+            let option = self.entries.iter_mut().find(|entry| entry.kind == action.kind);
+            let option = option.expect("the nemesis injects only requested faults");
+            (option.was_injected, option.effects) = (true, option.effects + action.effects);
+        }
         let mut effective: Vec<EffectiveFault> = Vec::new();
         for Entry { kind, effects, .. } in self.entries.iter().filter(|entry| entry.effects > 0) {
             let Some(name) = kind.name() else { continue };
@@ -211,45 +270,64 @@ impl FaultLedger {
             }
         }
         let has_kills = effective.iter().any(|fault| fault.name == Fault::Kill.name());
-        let explain = |entry: Entry| IneffectiveFault {
+        let is_plan = testbed.config.scenario.plan().is_some();
+        let explain = |entry: &Entry| {
+            let (request, is_required) = match &entry.source {
+                // The end of a fault cannot hide a bug by having no effect.
+                Source::Step { .. } if is_plan && entry.kind == Kind::Ending => return None,
+                Source::Step { text, is_optional } => (text.clone(), is_plan && !is_optional),
+                Source::Option(text) => (text.clone(), false),
+                Source::Nemesis => unreachable!("the actions of the nemesis were merged"),
+            };
             // A power failure also leaves connections open and clears shared memory.
-            is_only_of_files: entry.kind == Kind::PowerLoss && has_kills && testbed.config.has_programs(),
-            reason: reason(&entry, testbed, ending, has_kills),
-            request: entry.request,
+            let is_only_of_files = entry.kind == Kind::PowerLoss && has_kills && testbed.config.has_programs();
+            let reason = reason(entry, testbed, ending, has_kills);
+            Some(IneffectiveFault { request, is_required, is_only_of_files, reason })
         };
-        (effective, self.entries.into_iter().filter(|entry| entry.effects == 0).map(explain).collect())
+        (effective, self.entries.iter().filter(|entry| entry.effects == 0).filter_map(explain).collect())
     }
 
     /// Adds the entries and the effects that are known only at the end.
-    fn complete(&mut self, testbed: &Testbed<'_>, ending: Ending<'_>) {
+    fn complete(&mut self, testbed: &Testbed<'_>, ending: &Ending<'_>) {
         let (config, network) = (testbed.config, &testbed.router.network);
         for (counter, (entry, start)) in &self.owners {
             self.entries[*entry].effects += counter.read(testbed).map_or(0, |total| total - start);
         }
-        for step in ending.remaining_steps {
-            match step.action {
-                // Such a step applies regardless of its time.
-                ScenarioAction::Message { ends: [from, to], number: Some(number), message_fault } => {
-                    self.on_message_step(step, (from, to, number), message_fault);
-                }
-                ScenarioAction::Fault(_)
-                | ScenarioAction::Message { .. }
-                | ScenarioAction::Loss(_)
-                | ScenarioAction::Send { .. } => drop(self.add(Kind::Ending, describe(step))),
+        for step in &ending.remaining_steps {
+            // A step with a position applies regardless of its time.
+            if let ScenarioAction::Message {
+                ends: [from, to],
+                choice: MessageChoice::Position(number),
+                message_fault,
+            } = step.action
+            {
+                self.on_message_step(step, None, (from, to, number), message_fault);
+            } else {
+                self.add(Kind::Ending, Source::of(step), None);
             }
         }
-        // Several steps may select the same message.
-        let mut positions = BTreeSet::new();
+        // Several steps may ask for the same fault of one message.
+        let mut applied = HashSet::new();
+        let mut switches = testbed.router.cluster.switches().to_vec();
         for entry in &mut self.entries {
-            if let Kind::Message(position, fault) = entry.kind {
-                entry.effects = (network.has_applied(position, fault) && positions.insert(position)).into();
-            }
+            entry.effects += u64::from(match entry.kind {
+                Kind::Message(position, fault) => {
+                    network.has_applied(position, fault) && applied.insert((position, fault))
+                }
+                Kind::Selection(number, _) => network.has_matched(number),
+                Kind::Switch((from, node, switch)) => {
+                    let found = switches.iter().position(|it| it.0 >= from && (it.1, it.2) == (node, switch));
+                    found.map(|index| switches.remove(index)).is_some()
+                }
+                Kind::Nemesis(_) | Kind::Ending | Kind::Loss | Kind::Duplication | Kind::PowerLoss => false,
+            });
         }
         for (is_requested, kind, option, effects) in [
             (config.duplication > 0.0, Kind::Duplication, "--duplication", network.fault_counts().duplicated),
             (config.power_loss, Kind::PowerLoss, "--power-loss", ending.power_failures),
         ] {
-            let entry = Entry { kind, request: option.to_owned(), was_injected: true, effects };
+            let entry =
+                Entry { kind, source: Source::Option(option.to_owned()), recorded: None, was_injected: true, effects };
             self.entries.extend(is_requested.then_some(entry));
         }
     }
@@ -262,12 +340,8 @@ const fn kind_of(action: &NemesisAction) -> Kind {
     }
 }
 
-fn describe(step: &ScenarioStep) -> String {
-    format!("the step `{}` at {}", step.text.trim(), format_duration(step.at))
-}
-
 /// Explains why an entry had no effect.
-fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: Ending<'_>, has_kills: bool) -> String {
+fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_kills: bool) -> String {
     let config = testbed.config;
     let sockets = if ending.has_sockets { ", and it does not apply to traffic on sockets" } else { "" };
     let (reason, detail) = match entry.kind {
@@ -284,7 +358,10 @@ fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: Ending<'_>, has_kills: b
         Kind::Nemesis(Fault::Kill) => ("its nodes were down", ""),
         Kind::Nemesis(_) => ("it left the speed and the clocks of the nodes as they were", ""),
         Kind::Ending => ("no such fault was active", ""),
-        Kind::Message(..) => ("it was applied to no message", sockets),
+        Kind::Message(..) | Kind::Selection(..) => ("it was applied to no message", sockets),
+        Kind::Switch(_) => {
+            ("no thread was suspended at that instruction", "; the step applies only to the same executable")
+        }
         Kind::Loss => ("it dropped no message", ""),
         Kind::Duplication => ("it duplicated no message", sockets),
         Kind::PowerLoss if !config.has_programs() => ("it applies only to programs, given with --bin or --server", ""),

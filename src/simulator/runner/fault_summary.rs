@@ -23,7 +23,9 @@ impl fmt::Display for EffectiveFault {
 /// An option or a step that had no effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IneffectiveFault {
-    pub(super) request: String,
+    pub(crate) request: String,
+    /// Whether the fault is a step of a plan, which must not pass without it.
+    pub(crate) is_required: bool,
     /// Whether the fault may have had effects, but none on files.
     pub(super) is_only_of_files: bool,
     pub(super) reason: String,

@@ -5,13 +5,12 @@ use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::{
-    Convergence, EffectiveFault, Guarantees, Lateness, OperationErrors, Remark, RequestLog, SlowFlood, StaleReader,
-    TestError, Throughput,
+    Convergence, EffectiveFault, Guarantees, Lateness, OperationErrors, Recording, Remark, RequestLog, SlowFlood,
+    StaleReader, TestError, Throughput,
 };
 use crate::cluster::assertions::Assertions;
 use crate::cluster::crash_output::DataRace;
 use crate::cluster::{OutputTail, Threads};
-use crate::nemesis::NemesisAction;
 use crate::network::{Counts, Delivery, Journal, Muted, TrailingText};
 
 /// A node that exited or crashed before the end of the test.
@@ -41,6 +40,8 @@ pub struct Outcome {
     pub crashes: Vec<Crash>,
     /// The recorded messages, up to the journal's size limits.
     pub journal: Journal,
+    /// The further facts from which a plan of the run is made.
+    pub recording: Recording,
     /// The clients' requests and their results.
     pub requests: RequestLog,
     /// The estimated cost of the test, in approximate microseconds on an idle machine, without `startup_work`.
@@ -101,6 +102,4 @@ pub struct ExtendedResults {
     pub sent: Vec<String>,
     /// The cause of a failure, if the experiments found one.
     pub cause: Option<Value>,
-    /// The nemesis operations, with their times.
-    pub faults: Vec<(Duration, NemesisAction)>,
 }

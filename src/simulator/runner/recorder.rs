@@ -2,10 +2,10 @@
 
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, Op, OpKind, Process};
-use gossip_gloomers_runtime::time::{Duration, Time};
+use gossip_gloomers_runtime::time::Time;
 
 use super::OperationErrors;
-use crate::nemesis::NemesisAction;
+use super::recording::Recording;
 
 /// Records the history, with times relative to `zero`.
 #[derive(Debug, Default)]
@@ -13,8 +13,7 @@ pub(super) struct Recorder {
     pub(super) zero: Time,
     pub(super) history: History,
     pub(super) errors: OperationErrors,
-    /// The nemesis operations, with their times.
-    pub(super) faults: Vec<(Duration, NemesisAction)>,
+    pub(super) recording: Recording,
     /// Whether the history is complete, after which nothing more is recorded.
     pub(super) closed: bool,
 }

@@ -14,6 +14,8 @@ pub enum Remark {
     Exact,
     /// A requested fault or a step of the scenario did nothing.
     NoEffect(IneffectiveFault),
+    /// This many further faults or steps did nothing.
+    MoreWithoutEffect(usize),
     /// The main phase was ended early, because endless loops of messages made the test expensive.
     Shortened,
     /// The workload looks for races, but no two operations were concurrent.
@@ -61,7 +63,18 @@ pub enum OverlapRemedy {
     Rate,
 }
 
+/// The maximum number of faults without an effect that are named. A recorded plan may have thousands of steps.
+const MAX_WITHOUT_EFFECT: usize = 20;
+
 impl Remark {
+    /// Returns the remarks on the faults that had no effect. Those that a plan requires come first.
+    pub(super) fn of_ineffective(mut faults: Vec<IneffectiveFault>) -> impl Iterator<Item = Self> {
+        faults.sort_by_key(|fault| !fault.is_required);
+        let more = faults.len().saturating_sub(MAX_WITHOUT_EFFECT);
+        let named = faults.into_iter().take(MAX_WITHOUT_EFFECT).map(Self::NoEffect);
+        named.chain((more > 0).then_some(Self::MoreWithoutEffect(more)))
+    }
+
     /// Returns whether human-readable reports show this remark. Those reports show a replay command in place of
     /// [`Remark::Exact`].
     pub fn is_shown(&self) -> bool {
@@ -74,6 +87,7 @@ impl fmt::Display for Remark {
         match self {
             Self::Exact => f.write_str("the run never depended on the real clock, so the same seed reproduces it"),
             Self::NoEffect(fault) => fault.fmt(f),
+            Self::MoreWithoutEffect(count) => write!(f, "{count} more of the scenario's steps had no effect"),
             Self::Shortened => {
                 f.write_str("the main phase was ended early, because the nodes repeated messages without pause")
             }

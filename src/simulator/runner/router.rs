@@ -10,7 +10,7 @@ use super::echoes::Echoes;
 use super::flood::{Flood, FloodDetector};
 use super::{Lateness, Watch};
 use crate::cluster::{Cluster, Halt, Status};
-use crate::network::{BadLine, MAX_LINE_BYTES, Message, Network, client_id, client_name};
+use crate::network::{BadLine, MAX_LINE_BYTES, Message, MessageFault, Network, client_id, client_name};
 use crate::services::Services;
 use crate::workload::client::{Client, ClientReply, PartialLine, Request, StrayMessage};
 
@@ -67,6 +67,8 @@ pub(super) struct Router<'a> {
     pub(super) flood: Option<FloodDetector>,
     /// Whether messages stay queued instead of being delivered to the nodes.
     pub(super) is_holding_messages: bool,
+    /// The staleness of seq-kv for the requests that no step selects, or `None` if it is random.
+    pub(super) default_staleness: Option<u64>,
 }
 
 impl<'a> Router<'a> {
@@ -100,6 +102,7 @@ impl<'a> Router<'a> {
             work_ns: 0,
             flood: None,
             is_holding_messages: false,
+            default_staleness: None,
         }
     }
 
@@ -334,7 +337,11 @@ impl<'a> Router<'a> {
         loop {
             let now = self.cluster.now();
             let Some((_, message)) = self.network.take(receiver, now) else { return };
-            if let Some(body) = self.services.handle(service, &message.src, &message.body, now) {
+            let mut staleness = message.staleness.or(self.default_staleness);
+            if let Some(body) = self.services.handle_with(service, &message.src, &message.body, now, &mut staleness) {
+                if let Some(writes @ 1..) = staleness.filter(|_| Services::NAMES[service] == Services::SEQUENTIAL) {
+                    self.network.record_choice(&message, MessageFault::Stale(writes));
+                }
                 // Sending fails if a node used a client's ID as `src` and that client has since been closed.
                 let reply = self.network.send(&message.dest, &message.src, &body, now).ok();
                 if let Some(flood) = &mut self.flood {

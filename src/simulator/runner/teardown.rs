@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use super::error::is_reproducible;
 use super::fault_ledger::Ending;
 use super::router::Router;
 use super::{Crash, ExtendedResults, Outcome, Phase, Remark, StaleReader, Test, TestError};
@@ -48,18 +49,21 @@ impl Test<'_> {
         let messages = self.testbed.router.network.counts().all.msg + journal.ignored_messages().len();
         let journal = journal.with_transfers(&hosts, messages, &transfers);
         let ending = Ending {
-            remaining_steps: self.scenario.remaining_steps(),
+            remaining_steps: self.scenario.remaining_steps().collect(),
             power_failures: self.injector.power_failures(),
             has_sockets: !transfers.is_empty(),
         };
-        let (effective_faults, ineffective_faults) = std::mem::take(&mut self.ledger).close(&self.testbed, ending);
-        remarks.extend(ineffective_faults.into_iter().map(Remark::NoEffect));
+        let mut recording = std::mem::take(&mut self.testbed.recorder.recording);
+        recording.switches = self.testbed.router.cluster.switches().to_vec();
+        let (effective_faults, ineffective_faults) =
+            std::mem::take(&mut self.ledger).close(&self.testbed, &ending, &mut recording);
+        remarks.extend(Remark::of_ineffective(ineffective_faults));
         remarks.extend(self.is_shortened.then_some(Remark::Shortened));
         let extended = ExtendedResults {
             seed: self.config.seed,
             virtual_time: self.config.virtual_time,
             is_exact,
-            is_reproducible: is_exact && cut_short.is_none() && self.scenario.is_unchanged(&self.config.scenario),
+            is_reproducible: is_exact && cut_short.as_ref().is_none_or(is_reproducible) && self.scenario.is_unchanged(),
             delivery: self.config.delivery,
             clients: self.config.guarantees(),
             throughput: self.throughput.clone(),
@@ -77,7 +81,6 @@ impl Test<'_> {
             sent: self.scenario.sent_bodies().map(str::to_owned).collect(),
             cause: None,
             assertions: None,
-            faults: std::mem::take(&mut self.testbed.recorder.faults),
         };
         Outcome {
             aborted_by: cut_short,
@@ -85,6 +88,7 @@ impl Test<'_> {
             counts: self.testbed.router.network.counts(),
             crashes,
             journal,
+            recording,
             extended,
             ..Outcome::default()
         }

@@ -10,11 +10,13 @@ use super::flood::FloodDetector;
 use super::observer::Watch;
 use super::outcome::Crash;
 use super::recorder::{Recorder, op};
+use super::recording::PerformedStep;
 use super::request_log::RequestLog;
 use super::router::Router;
 use crate::cluster::{Cluster, Status};
 use crate::network::Network;
 use crate::network::jitter::{Delays, Jitter, stream};
+use crate::scenario::ScenarioAction;
 use crate::services::Services;
 use crate::workload::client::TIMEOUT;
 
@@ -103,6 +105,14 @@ impl<'a> Testbed<'a> {
             }
         }
         crashes
+    }
+
+    /// Records a step that is about to be performed. Returns its index in the recording.
+    pub(super) fn record_step(&mut self, action: ScenarioAction) -> usize {
+        let (at, history_length) = (self.elapsed(), self.recorder.history.ops().len());
+        let steps = &mut self.recorder.recording.steps;
+        steps.push(PerformedStep { at, history_length, action, is_idle: false });
+        steps.len() - 1
     }
 
     /// Records a nemesis operation.

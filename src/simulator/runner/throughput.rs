@@ -2,6 +2,8 @@
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
+use super::config::TestConfig;
+
 /// The fraction of the requested operations that must be invoked for the test to count as having reached its rate.
 const MIN_FRACTION: f64 = 0.8;
 /// The number of standard deviations by which the count may fall short, since the gaps between operations are random.
@@ -32,6 +34,8 @@ pub struct Throughput {
     pub overdue: Duration,
     /// Whether the counts are turns of client programs, each of which may have several operations.
     pub counts_turns: bool,
+    /// Whether a plan lists the operations, so that `requested` is exact.
+    pub is_planned: bool,
 }
 
 impl Throughput {
@@ -40,12 +44,22 @@ impl Throughput {
         let Self { requested: asked, invoked: begun, duration: lasted, .. } = self;
         let decimals = usize::from(*asked < 10.0 && asked.fract() > 0.0);
         let unit = self.unit();
-        format!("{begun} of about {asked:.decimals$} {unit} in {:.1} s", lasted.as_secs_f64())
+        let (about, planned) = if self.is_planned { ("", "planned ") } else { ("about ", "") };
+        format!("{begun} of {about}{asked:.decimals$} {planned}{unit} in {:.1} s", lasted.as_secs_f64())
     }
 
     /// Returns what the rate and the counts refer to, in the plural.
     pub const fn unit(&self) -> &'static str {
         if self.counts_turns { "turns" } else { "operations" }
+    }
+
+    /// Returns the initial statistics for a test.
+    #[expect(clippy::cast_precision_loss, reason = "a count of operations")]
+    pub(super) fn of(config: &TestConfig) -> Self {
+        let generated = Self::requested(config.rate, config.time_limit, config.concurrency);
+        let is_planned = config.scenario.plan().is_some();
+        let requested = if is_planned { config.scenario.operations() as f64 } else { generated.requested };
+        Self { requested, is_planned, counts_turns: !config.guarantees().obeys_generator, ..generated }
     }
 
     /// Returns the initial statistics for a test with the given rate, time limit and thread count.
@@ -80,9 +94,10 @@ impl Throughput {
     #[expect(clippy::cast_precision_loss, reason = "counts of operations")]
     pub fn shortfall(&self) -> Option<String> {
         let begun = self.invoked as f64;
-        if begun
-            >= (self.requested * MIN_FRACTION)
-                .min(self.requested - TOLERATED_DEVIATIONS * GAP_DEVIATION * self.requested.sqrt())
+        if self.is_planned
+            || begun
+                >= (self.requested * MIN_FRACTION)
+                    .min(self.requested - TOLERATED_DEVIATIONS * GAP_DEVIATION * self.requested.sqrt())
         {
             return None;
         }
@@ -100,9 +115,9 @@ impl Throughput {
                 threads => format!("all {threads} client threads were"),
             };
             let saturated = self.saturated.as_secs_f64();
-            format!(
-                "{threads} busy for {saturated:.1} s while operations were due, because replies were late or missing"
-            )
+            let reason =
+                if self.has_prompt_replies() { "this rate needs more clients" } else { "replies were late or missing" };
+            format!("{threads} busy for {saturated:.1} s while operations were due, because {reason}")
         } else if self.late_start >= half_of_missing {
             format!("the first operation started {:.1} s late", self.late_start.as_secs_f64())
         } else {

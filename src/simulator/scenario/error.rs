@@ -3,7 +3,7 @@
 use gossip_gloomers_checker::format::NewerVersion;
 use thiserror::Error;
 
-use super::ACTIONS;
+use super::syntax::{ACTIONS, PLAN_ACTIONS};
 
 /// The reason why a scenario file is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -14,8 +14,10 @@ pub enum ScenarioError {
     #[error(transparent)]
     Version(#[from] NewerVersion),
     /// A step is invalid. Steps are numbered from 1, in file order.
-    #[error("step {number}: {error}")]
-    Step { number: usize, error: ActionError },
+    #[error("line {line}, step {number}: {error}")]
+    Step { line: usize, number: usize, error: ActionError },
+    #[error("line {0}: `heals` must list faults by the names that --nemesis accepts")]
+    Heals(usize),
 }
 
 impl From<toml::de::Error> for ScenarioError {
@@ -27,7 +29,7 @@ impl From<toml::de::Error> for ScenarioError {
 /// The reason why an action or its time is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ActionError {
-    #[error("unknown command {0:?}; the commands are:\n{ACTIONS}")]
+    #[error("unknown command {0:?}; the commands are:\n{ACTIONS}\n{PLAN_ACTIONS}")]
     UnknownCommand(String),
     /// Arguments are missing or malformed.
     #[error("expected {expected}, such as `{example}`")]
@@ -58,6 +60,10 @@ pub enum ActionError {
     MissingType(String),
     #[error("omit \"msg_id\", because the client adds its own")]
     ExplicitMessageId,
+    #[error("`until` must be later than `at`, and applies only to a step that selects a message by its type")]
+    Until,
+    #[error("`as` must name the operation of the step's fault in the history, such as \"start-partition majority\"")]
+    Label,
 }
 
 impl ActionError {

@@ -1,18 +1,25 @@
 //! Tests for scenario parsing and its error messages.
 
+use chacha20::ChaCha8Rng;
+use gossip_gloomers_runtime::time::Duration;
+use rand::SeedableRng as _;
+
+use super::parse::MAX_BACK;
 use super::*;
+use crate::cluster::Skew;
+use crate::nemesis::{Fault, FaultEffect, FaultTransition, Nemesis, NemesisAction, isolated};
+use crate::network::MessageFault;
 
 fn nodes() -> Vec<String> {
     ["n0", "n1", "n2", "n3"].map(str::to_owned).to_vec()
 }
 
 fn effect(line: &str) -> (FaultTransition, FaultEffect) {
-    match ScenarioAction::parse(line, &nodes()).unwrap_or_else(|why| panic!("{line}: {why}")) {
-        ScenarioAction::Fault(NemesisAction { transition: turn, effect, .. }) => (turn, effect),
-        ScenarioAction::Message { .. } | ScenarioAction::Loss(_) | ScenarioAction::Send { .. } => {
-            panic!("{line} is not a fault")
-        }
-    }
+    let action = ScenarioAction::parse(line, &nodes());
+    let Ok(ScenarioAction::Fault(NemesisAction { transition, effect, .. })) = action else {
+        panic!("{line}: {action:?}")
+    };
+    (transition, effect)
 }
 
 #[test]
@@ -69,18 +76,20 @@ fn every_fault_can_be_started_and_ended() {
 
 #[test]
 fn a_single_message_can_be_dropped_duplicated_or_delayed() {
-    for (line, ends, number, message_fault) in [
-        ("lose n0 > n1 59", [0, 1], Some(59), MessageFault::Dropped),
-        ("repeat n3>n2", [3, 2], None, MessageFault::Duplicated),
-        ("lose lin-kv > n2 1", [4, 2], Some(1), MessageFault::Dropped),
-        ("delay n0 > n1 7 by 200ms", [0, 1], Some(7), MessageFault::Delayed(Duration::from_millis(200))),
-        ("delay n0 > n1 by 0s", [0, 1], None, MessageFault::Delayed(Duration::ZERO)),
+    use MessageChoice::{Next, OfType, Position};
+    for (line, ends, choice, message_fault) in [
+        ("lose n0 > n1 59", [0, 1], Position(59), MessageFault::Dropped),
+        ("repeat n3>n2", [3, 2], Next, MessageFault::Duplicated),
+        ("lose lin-kv > n2 1", [4, 2], Position(1), MessageFault::Dropped),
+        ("delay n0 > n1 7 by 200ms", [0, 1], Position(7), MessageFault::Delayed(Duration::from_millis(200))),
+        ("delay n0 > n1 by 0s", [0, 1], Next, MessageFault::Delayed(Duration::ZERO)),
+        ("lose n0 > n1 gossip_ok", [0, 1], OfType("gossip_ok".into(), 1), MessageFault::Dropped),
+        ("delay n0 > n1 \"7 by x\" 2 by 0s", [0, 1], OfType("7 by x".into(), 2), MessageFault::Delayed(Duration::ZERO)),
+        ("stale n0 > seq-kv read by 2", [0, 5], OfType("read".into(), 1), MessageFault::Stale(2)),
     ] {
-        assert_eq!(
-            ScenarioAction::parse(line, &nodes()),
-            Ok(ScenarioAction::Message { ends, number, message_fault }),
-            "{line}"
-        );
+        let action = ScenarioAction::Message { ends, choice, message_fault };
+        assert_eq!(ScenarioAction::parse(line, &nodes()).as_ref(), Ok(&action), "{line}");
+        assert_eq!(ScenarioAction::parse(&action.to_text(&nodes()), &nodes()), Ok(action), "{line}");
     }
     assert_eq!(ScenarioAction::parse("loss 0.25", &nodes()), Ok(ScenarioAction::Loss(0.25)));
     for (line, told) in
@@ -133,11 +142,11 @@ fn steps_are_sorted_by_time_and_round_trip_through_toml() {
     assert_eq!(times(&scenario), [r#"send n1 {"type":"read"}"#, "heal"]);
     let at = Duration::from_nanos(1_234_567_891);
     let text = "cut n0 | n1".to_owned();
-    scenario.add(ScenarioStep { at, action: ScenarioAction::parse(&text, &nodes()).expect("valid"), text });
+    scenario.add(ScenarioStep::new(at, text.clone(), ScenarioAction::parse(&text, &nodes()).expect("valid")));
     assert_eq!(times(&scenario)[1], "cut n0 | n1");
     for body in ["{\"type\":\"it's\"}", r#"{"type":"a\\b"}"#, "{\"type\":\t\"read\"}"] {
         let text = format!("send n1 {body}");
-        scenario.add(ScenarioStep { at, action: ScenarioAction::parse(&text, &nodes()).expect("valid"), text });
+        scenario.add(ScenarioStep::new(at, text.clone(), ScenarioAction::parse(&text, &nodes()).expect("valid")));
     }
     assert!(scenario.to_toml().contains(r#"do = 'send n1 {"type":"read"}'"#), "{}", scenario.to_toml());
     assert_eq!(Scenario::parse(&scenario.to_toml(), &nodes()), Ok((scenario, None)));
@@ -149,7 +158,10 @@ fn an_error_in_a_file_names_its_location() {
         ("[[step]]\nat = \"1s\"\n", "do"),
         ("[[step]]\nat = \"1s\"\ndo = \"kill n9\"\n", "step 1: there is no node \"n9\""),
         ("[[step]]\nat = \"soon\"\ndo = \"heal\"\n", "step 1: \"soon\" is not a time"),
-        ("version = 2\n[[step]]\nat = 1\n", "written by a later version of gloomers (format 2;"),
+        ("version = 3\n[[step]]\nat = 1\n", "written by a later version of gloomers (format 3;"),
+        ("\n[[step]]\nat = \"1s\"\ndo = \"heal\"\nuntil = \"2s\"\n", "line 5, step 1: `until` must"),
+        ("[[step]]\nat = \"1s\"\ndo = \"heal\"\nas = \"kill\"\n", "line 4, step 1: `as` must"),
+        ("[plan]\nheals = [\"fire\"]\n", "line 2: `heals` must"),
         ("hello", "line 1"),
     ] {
         let error = Scenario::parse(text, &nodes()).expect_err(text).to_string();
@@ -180,5 +192,29 @@ fn a_duration_is_formatted_to_the_nanosecond_without_trailing_zeros() {
     for (ns, text) in [(0, "0s"), (1_582_196_000, "1.582196s"), (1, "0.000000001s"), (60_000_000_000, "60s")] {
         assert_eq!(format_duration(Duration::from_nanos(ns)), text);
         assert_eq!(parse_duration(text), Ok(Duration::from_nanos(ns)), "{text}");
+    }
+}
+
+#[test]
+fn every_action_of_a_nemesis_survives_a_file() {
+    let mut rng = ChaCha8Rng::seed_from_u64(7);
+    let comparable = |scenario: &Scenario, nodes: &[String]| {
+        let ScenarioAction::Fault(action) = &scenario.steps()[0].action else { panic!("{scenario:?}") };
+        let effect = if let FaultEffect::Partition(cut) = &action.effect {
+            Err(isolated(cut, nodes))
+        } else {
+            Ok(action.effect.clone())
+        };
+        (action.transition, action.invocation_value.clone(), effect)
+    };
+    for (fault, count) in Fault::ALL.into_iter().flat_map(|fault| [1, 2, 5, 7].map(|count| (fault, count))) {
+        let (mut nemesis, nodes) =
+            (Nemesis::new(&[fault]), (0..count).map(|node| format!("n{node}")).collect::<Vec<_>>());
+        for _ in 0..40 {
+            let action = ScenarioAction::Fault(nemesis.next_action(0, count, &mut rng));
+            let scenario = Scenario::of([ScenarioStep::of(Duration::ZERO, action, &nodes)]);
+            let (again, _) = Scenario::parse(&scenario.to_toml(), &nodes).expect("the file can be read");
+            assert_eq!(comparable(&again, &nodes), comparable(&scenario, &nodes));
+        }
     }
 }

@@ -34,9 +34,18 @@ pub(super) struct Sequential {
 }
 
 impl Sequential {
-    pub(super) fn handle(&mut self, caller: &str, request: &ServiceRequest, now: Time, rng: &mut ChaCha8Rng) -> Reply {
+    pub(super) fn handle(
+        &mut self,
+        caller: &str,
+        request: &ServiceRequest,
+        now: Time,
+        staleness: &mut Option<u64>,
+        rng: &mut ChaCha8Rng,
+    ) -> Reply {
         let first = self.seen.get(caller).copied().unwrap_or(0);
-        let picked = rng.random_range(first..=self.last);
+        let planned = staleness.map(|writes| self.last.saturating_sub(writes).max(first));
+        let picked = planned.unwrap_or_else(|| rng.random_range(first..=self.last));
+        *staleness = Some(self.last - picked);
         let state = self.last - (self.last - picked) % RING_SIZE;
         let current = self.at(&request.key, state);
         let (written, reply) = request.operation.apply(current, true);

@@ -4,6 +4,8 @@ use gossip_gloomers_checker::check::keyed_sets;
 use gossip_gloomers_runtime::nodes::program;
 
 use super::add_and_read::{AddRequests, AddsAndReads};
+use super::forms::FieldType;
+use super::forms::Template::{Field, Nil};
 use super::predicates::{is_list_or_nil, is_read};
 use super::roles::Role;
 use super::topology::Topology;
@@ -15,6 +17,7 @@ pub(super) const BROADCAST: Descriptor = Descriptor {
     about: "challenge 3: spread each value to all nodes",
     built_in: Some(BuiltIn {
         operations: |_| Ok(Box::new(AddsAndReads::new(MESSAGES))),
+        forms: &[("broadcast", Field("message", FieldType::Integer)), ("read", Nil)],
         protocol: |_| Box::new(MESSAGES),
         set_up: |options, nodes| Some(topology_request(options.topology, nodes)),
     }),

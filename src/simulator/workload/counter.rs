@@ -7,6 +7,8 @@ use rand::RngExt as _;
 
 use super::add_and_read::{AddRequests, AddsAndReads};
 use super::descriptor::Checked;
+use super::forms::FieldType;
+use super::forms::Template::{Field, Nil};
 use super::predicates::is_read;
 use super::roles::{Body, Role};
 use super::{Agreement, BuiltIn, Data, Descriptor, LossOnKill, SwarmRules};
@@ -17,6 +19,7 @@ pub(super) const G_COUNTER: Descriptor = Descriptor {
     about: "challenge 4: a counter that only grows",
     built_in: Some(BuiltIn {
         operations: |_| Ok(Box::new(AddsAndReads::new(INCREMENTS))),
+        forms: &[("add", Field("delta", FieldType::Natural)), ("read", Nil)],
         protocol: |_| Box::new(INCREMENTS),
         set_up: |_, _| None,
     }),
@@ -37,6 +40,7 @@ pub(super) const PN_COUNTER: Descriptor = Descriptor {
     about: "a counter that can increase and decrease",
     built_in: Some(BuiltIn {
         operations: |_| Ok(Box::new(AddsAndReads::new(DELTAS))),
+        forms: &[("add", Field("delta", FieldType::Integer)), ("read", Nil)],
         protocol: |_| Box::new(DELTAS),
         set_up: |_, _| None,
     }),

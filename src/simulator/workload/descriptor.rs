@@ -7,6 +7,7 @@ use gossip_gloomers_checker::history::{History, Op};
 use gossip_gloomers_runtime::nodes::program::Program;
 
 use super::client::Request;
+use super::forms::Form;
 use super::roles::Body;
 use super::{Protocol, SizeError, WorkloadOptions};
 use crate::generator::OperationMix;
@@ -20,6 +21,8 @@ pub type Checked = Result<Box<dyn CheckReport>, CheckError>;
 pub struct BuiltIn {
     /// Creates the mix of operations, unless the workload cannot run with these numbers of nodes and threads.
     pub operations: fn(&WorkloadOptions) -> CreatedMix,
+    /// The ways in which a plan writes the operations.
+    pub forms: &'static [Form],
     /// Creates the protocol that performs the operations.
     pub protocol: fn(&WorkloadOptions) -> Box<dyn Protocol>,
     /// Returns the request, if any, that each of the named nodes must reply to before the first operation.
@@ -87,6 +90,11 @@ impl Data {
     /// request.
     pub const fn may_have_leader(self) -> bool {
         matches!(self, Self::Logs | Self::Registers | Self::Lists | Self::Versions)
+    }
+
+    /// Returns whether the checker relies on no value being written twice to one key.
+    pub const fn has_unique_values(self) -> bool {
+        matches!(self, Self::Set | Self::Logs | Self::Lists | Self::Versions)
     }
 
     /// Returns whether a test ends with final reads or a comparison of the replicas. The other workloads either keep no

@@ -7,6 +7,7 @@ use gossip_gloomers_runtime::nodes::program;
 use gossip_gloomers_runtime::time::Time;
 use rand::RngExt as _;
 
+use super::forms::{FieldType, Template};
 use super::roles::Role;
 use super::{BuiltIn, ClientAction, Data, Descriptor, Protocol, SwarmRules};
 use crate::generator::{Invocation, OperationMix, Threads};
@@ -16,7 +17,12 @@ use crate::workload::client::{ErrorPolicy, Request, is_anything};
 pub(super) const ECHO: Descriptor = Descriptor {
     name: "echo",
     about: "challenge 1: reply with the request's payload",
-    built_in: Some(BuiltIn { operations: |_| Ok(Box::new(Echo)), protocol: |_| Box::new(Echo), set_up: |_, _| None }),
+    built_in: Some(BuiltIn {
+        operations: |_| Ok(Box::new(Echo)),
+        forms: &[("echo", Template::Field("echo", FieldType::Text))],
+        protocol: |_| Box::new(Echo),
+        set_up: |_, _| None,
+    }),
     operations: ":echo",
     owns: |op| op.f == "echo",
     check: |history, _| Ok(Box::new(echo::check(history))),
@@ -41,8 +47,7 @@ impl OperationMix for Echo {
 
 impl Protocol for Echo {
     fn begin(&mut self, _: usize, invocation: &Invocation) -> ClientAction {
-        let payload = invocation.value.as_str().expect("`next` generates only string payloads");
-        let body = format!("{{\"type\":\"echo\",\"echo\":\"{payload}\"}}");
+        let body = format!("{{\"type\":\"echo\",\"echo\":{}}}", invocation.value.to_json());
         ClientAction::Send(Request::new(body, "echo_ok", &[("echo", is_anything)]))
     }
 

@@ -4,6 +4,8 @@ use gossip_gloomers_checker::check::keyed_sets;
 use gossip_gloomers_runtime::nodes::program;
 
 use super::add_and_read::{AddRequests, AddsAndReads};
+use super::forms::FieldType;
+use super::forms::Template::{Field, Nil};
 use super::predicates::{is_list_or_nil, is_read};
 use super::roles::Role;
 use super::{Agreement, BuiltIn, Data, Descriptor, LossOnKill, SwarmRules};
@@ -14,6 +16,7 @@ pub(super) const G_SET: Descriptor = Descriptor {
     about: "a set that only grows",
     built_in: Some(BuiltIn {
         operations: |_| Ok(Box::new(AddsAndReads::new(ELEMENTS))),
+        forms: &[("add", Field("element", FieldType::Integer)), ("read", Nil)],
         protocol: |_| Box::new(ELEMENTS),
         set_up: |_, _| None,
     }),

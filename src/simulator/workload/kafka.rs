@@ -20,6 +20,8 @@ use probes::{CommittedProbe, LogProbe};
 use rand::RngExt as _;
 
 use super::convergence_probe::written;
+use super::forms::FieldType::{Integer, LogKey, LogKeys};
+use super::forms::Template::{Field, Keyword, List, Nil};
 use super::micro_ops::{MicroOp, MicroOps};
 use super::predicates::{count, each, item, verb};
 use super::roles::Role;
@@ -34,6 +36,12 @@ pub(super) const KAFKA: Descriptor = Descriptor {
     about: "challenge 5: append to logs and poll them",
     built_in: Some(BuiltIn {
         operations: |options| Ok(Box::new(LogOperations::new(options))),
+        forms: &[
+            ("send", List(&[List(&[Keyword("send"), Field("key", LogKey), Field("msg", Integer)])])),
+            ("poll", List(&[List(&[Keyword("poll")])])),
+            ("assign", Field("keys", LogKeys)),
+            ("crash", Nil),
+        ],
         protocol: |options| Box::new(Consumers::new(options)),
         set_up: |_, _| None,
     }),
@@ -304,7 +312,7 @@ fn sent(value: &Value) -> (&str, i64) {
     {
         return (key, *message);
     }
-    unreachable!("`next` generates sends only as [[:send key message]], not {value}")
+    unreachable!("a send has the form [[:send key message]], not {value}")
 }
 
 /// Returns the highest offset, if any, for each key in the result of a poll.

@@ -13,6 +13,8 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
+use super::forms::FieldType::Integer;
+use super::forms::Template::{Field, List, Nil};
 use super::predicates::{count, item};
 use super::roles::Role;
 use super::{
@@ -35,6 +37,11 @@ pub(super) const LIN_KV: Descriptor = Descriptor {
     about: "registers with compare-and-set; needs --concurrency 2n or 4n",
     built_in: Some(BuiltIn {
         operations: |options| Ok(Box::new(RegisterOperations::new(options)?)),
+        forms: &[
+            ("read", List(&[Field("key", Integer), Nil])),
+            ("write", List(&[Field("key", Integer), Field("value", Integer)])),
+            ("cas", List(&[Field("key", Integer), List(&[Field("from", Integer), Field("to", Integer)])])),
+        ],
         protocol: |options| Box::new(RegisterProtocol::new(options)),
         set_up: |_, _| None,
     }),

@@ -51,6 +51,12 @@ impl MicroOps {
         }
     }
 
+    /// Makes sure that later writes to `key` have values above `value`.
+    pub(super) fn avoid(&mut self, key: i64, value: i64) {
+        let next = self.next.entry(key).or_insert(1);
+        *next = value.saturating_add(1).max(*next);
+    }
+
     /// Picks the position of an active key: the last with probability 1/2, the one before with 1/4, and so on.
     fn place(&self, rng: &mut ChaCha8Rng) -> usize {
         loop {

@@ -3,12 +3,15 @@
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::time::{Duration, Time};
+use rand::RngExt as _;
 
 use crate::generator::{FinalStep, Invocation, OperationMix, Threads};
 
-/// The mix of operations for client programs. Each invocation is a turn, and its `f` is the turn's phase.
-#[derive(Debug, Default)]
+/// The mix of operations for client programs. Each invocation is a turn, and its `f` is the turn's phase. The value of
+/// a main turn is its seed.
+#[derive(Debug)]
 pub struct Turns {
+    seeds: ChaCha8Rng,
     /// The number of clients that have been given their final turn.
     finished: usize,
 }
@@ -20,11 +23,21 @@ impl Turns {
     pub const MAIN: &str = "main";
     /// The phase after the faults have healed.
     pub const FINAL: &str = "final";
+
+    /// Creates the turns of a test. Their seeds come from `seeds`.
+    pub const fn new(seeds: ChaCha8Rng) -> Self {
+        Self { seeds, finished: 0 }
+    }
+
+    /// Returns the main turn that has this seed.
+    pub fn main(seed: u32) -> Invocation {
+        Invocation::new(Self::MAIN, Value::Int(seed.into()))
+    }
 }
 
 impl OperationMix for Turns {
     fn next(&mut self, threads: &Threads, _: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
-        Some((threads.uniform(rng)?, Invocation::new(Self::MAIN, Value::Nil)))
+        Some((threads.uniform(rng)?, Self::main(self.seeds.random())))
     }
 
     fn has_final_phase(&self) -> bool {

@@ -9,6 +9,7 @@ use gossip_gloomers_runtime::time::Time;
 use rand::RngExt as _;
 
 use super::convergence_probe::{items, written};
+use super::forms::{FieldType, Template};
 use super::micro_ops::MicroOps;
 use super::predicates::{self, is_list_or_nil};
 use super::roles::{Body, Role};
@@ -23,6 +24,7 @@ pub(super) const TXN_LIST_APPEND: Descriptor = Descriptor {
     about: "transactions that append to lists and read them",
     built_in: Some(BuiltIn {
         operations: |options| Ok(Box::new(Transactions::new(WriteKind::Append, options))),
+        forms: &[("txn", Template::Field("txn", FieldType::Transaction("append")))],
         protocol: |_| Box::new(WriteKind::Append),
         set_up: |_, _| None,
     }),
@@ -40,6 +42,7 @@ pub(super) const TXN_RW_REGISTER: Descriptor = Descriptor {
     about: "challenge 6: transactions that read and write registers",
     built_in: Some(BuiltIn {
         operations: |options| Ok(Box::new(Transactions::new(WriteKind::Register, options))),
+        forms: &[("txn", Template::Field("txn", FieldType::Transaction("w")))],
         protocol: |_| Box::new(WriteKind::Register),
         set_up: |_, _| None,
     }),
@@ -104,6 +107,14 @@ impl OperationMix for Transactions {
             Value::Vector(vec![Value::keyword(f), Value::Int(micro_op.key), value])
         });
         Some((thread, Invocation::new("txn", Value::Vector(txn.collect()))))
+    }
+
+    fn avoid_values_of(&mut self, invocation: &Invocation) {
+        for step in items(&invocation.value) {
+            if let [_, Value::Int(key), Value::Int(value)] = items(&step)[..] {
+                self.micro_ops.avoid(key, value);
+            }
+        }
     }
 }
 

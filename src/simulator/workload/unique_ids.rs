@@ -6,6 +6,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::nodes::program;
 use gossip_gloomers_runtime::time::Time;
 
+use super::forms::Template;
 use super::roles::Role;
 use super::{BuiltIn, ClientAction, Data, Descriptor, Protocol, SwarmRules, field};
 use crate::generator::{Invocation, OperationMix, Threads};
@@ -16,6 +17,7 @@ pub(super) const UNIQUE_IDS: Descriptor = Descriptor {
     about: "challenge 2: generate globally unique IDs",
     built_in: Some(BuiltIn {
         operations: |_| Ok(Box::new(UniqueIds)),
+        forms: &[("generate", Template::Nil)],
         protocol: |_| Box::new(UniqueIds),
         set_up: |_, _| None,
     }),

@@ -95,6 +95,16 @@ impl Points {
         Self { offset: entry.wrapping_sub(file.entry), file }
     }
 
+    /// Converts an address of the file into one of the process.
+    pub(super) const fn in_process(&self, address: u64) -> u64 {
+        address.wrapping_add(self.offset)
+    }
+
+    /// Converts an address of the process into one of the file.
+    pub(super) const fn in_file(&self, address: u64) -> u64 {
+        address.wrapping_sub(self.offset)
+    }
+
     /// Returns the kind of code at an address, or `None` if it is outside the executable's functions. Without symbols
     /// for all functions, the code between two functions counts as [`Kind::Other`].
     pub(super) fn kind_at(&self, address: u64) -> Option<Kind> {

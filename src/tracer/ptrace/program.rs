@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::rc::Rc;
 
+use gossip_gloomers_runtime::time::Duration;
+
 use super::elf::Code;
 use super::registers::{BREAKPOINT, RandomInstruction};
 use super::system::HARDWARE_BREAKPOINTS;
@@ -43,4 +45,6 @@ pub(super) struct Breakpoint {
     pub(super) former: [u8; BREAKPOINT.len()],
     /// The number of instructions that the thread executes from here before it is switched out.
     pub(super) steps: u32,
+    /// The length of the suspension, if a plan has asked for one at this very instruction.
+    pub(super) planned: Option<Duration>,
 }

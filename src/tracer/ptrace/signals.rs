@@ -33,8 +33,8 @@ impl Tracer {
             }
             libc::SIGTRAP if self.emulate_random_instruction(thread)? => return Ok(Some(Resume::Continue)),
             libc::SIGTRAP => {
-                if let Some(steps) = self.on_trap(thread)? {
-                    return self.step(thread, steps);
+                if let Some(breakpoint) = self.on_trap(thread)? {
+                    return self.step(thread, breakpoint);
                 }
             }
             libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU => return Ok(Some(Resume::Continue)),

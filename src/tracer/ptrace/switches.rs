@@ -20,7 +20,7 @@ use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call, on_step};
 use super::system::{self, Until};
 use super::work::Work;
 use super::{Purpose, Tracer, stream};
-use crate::Threads;
+use crate::{Switch, Threads};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// A breakpoint is set on one in this many turns of a thread.
@@ -69,6 +69,10 @@ pub(super) struct Switches {
     steps_left: i64,
     /// See [`MAX_SPINS`].
     spins: u32,
+    /// Whether threads are suspended only where a plan asks for it.
+    is_fixed: bool,
+    /// The suspensions so far, each with its time and its node.
+    log: Vec<(Time, usize, Switch)>,
     busy: BusyPeriod,
     nodes: Vec<NodeSwitches>,
     rng: ChaCha8Rng,
@@ -110,6 +114,8 @@ impl Switches {
             cpus: 1,
             steps_left: INITIAL_STEPS,
             spins: 0,
+            is_fixed: false,
+            log: Vec::new(),
             busy: BusyPeriod::default(),
             nodes,
             rng,
@@ -166,6 +172,38 @@ impl Tracer {
         self.switches.nodes[node].threads
     }
 
+    /// Stops suspending threads at random points.
+    pub const fn fix_switches(&mut self) {
+        self.switches.is_fixed = true;
+    }
+
+    /// Suspends the next thread that reaches the switch's instruction, in each process of a node that has it.
+    pub fn plan_switch(&mut self, node: usize, Switch { address, code, length }: Switch) {
+        for process in self.nodes[node].processes.clone() {
+            let address = self.processes[process].points.in_process(address);
+            if self.code_at(process, address) == Some(code) {
+                self.set_breakpoint(process, address, 0, Some(length));
+            }
+        }
+    }
+
+    /// Returns the suspensions so far, each with its time and its node.
+    #[must_use]
+    pub fn switches(&self) -> &[(Time, usize, Switch)] {
+        &self.switches.log
+    }
+
+    /// Returns the bytes at an address within a process's executable, as they are without breakpoints.
+    fn code_at(&self, process: ProcessId, address: u64) -> Option<u64> {
+        let Process { memory, breakpoints, points, .. } = &self.processes[process];
+        let mut code: [u8; 8] = points.kind_at(address).and_then(|_| memory.read(address).ok())?;
+        for breakpoint in breakpoints {
+            let offset = usize::try_from(breakpoint.address.wrapping_sub(address)).unwrap_or(usize::MAX);
+            code.iter_mut().skip(offset).zip(breakpoint.former).for_each(|(byte, former)| *byte = former);
+        }
+        Some(u64::from_be_bytes(code))
+    }
+
     /// Loads the points of a newly executed program whose entry point is loaded at `entry`.
     pub(super) fn find_points(&mut self, process: ProcessId, entry: u64) {
         let Process { pid, breakpoints, points, .. } = &mut self.processes[process];
@@ -217,6 +255,7 @@ impl Tracer {
             *seen = Threads::NotPreempted.max(*seen);
         }
         if *seen == Threads::Single
+            || self.switches.is_fixed
             || !self.switches.may_suspend(node, self.now)
             || !self.switches.rng.random_ratio(1, BREAKPOINT_ONE_IN)
         {
@@ -231,13 +270,13 @@ impl Tracer {
             let unused = breakpoints[rng.random_range(0..breakpoints.len())].address;
             self.take_breakpoint(process, unused);
         }
-        self.set_breakpoint(process, address, steps);
+        self.set_breakpoint(process, address, steps, None);
     }
 
     /// Sets a breakpoint unless one already exists or the write fails, which happens if the process has been killed.
     /// Addresses outside the executable are skipped, because their contents may change. Memory shared with a `vfork`
     /// child is skipped too.
-    fn set_breakpoint(&mut self, process: ProcessId, address: u64, steps: u32) {
+    fn set_breakpoint(&mut self, process: ProcessId, address: u64, steps: u32, planned: Option<Duration>) {
         let shares = |other: &Process| other.vfork_caller.is_some_and(|caller| self.threads[caller].process == process);
         let Process { points, node, .. } = &self.processes[process];
         let mut others = self.nodes[*node].processes.iter().map(|other| &self.processes[*other]);
@@ -249,7 +288,7 @@ impl Tracer {
             && former != BREAKPOINT
             && memory.write(address, &BREAKPOINT).is_ok()
         {
-            breakpoints.push(Breakpoint { address, former, steps });
+            breakpoints.push(Breakpoint { address, former, steps, planned });
         }
     }
 
@@ -271,21 +310,26 @@ impl Tracer {
         }
     }
 
-    /// Handles a `SIGTRAP`. If the thread hit a breakpoint, removes it and returns the number of steps to take.
-    pub(super) fn on_trap(&mut self, thread: ThreadId) -> io::Result<Option<u32>> {
+    /// Handles a `SIGTRAP`. If the thread hit a breakpoint, removes it and returns it.
+    pub(super) fn on_trap(&mut self, thread: ThreadId) -> io::Result<Option<Breakpoint>> {
         let Thread { tid, process, .. } = self.threads[thread];
         let call = Call::none(tid)?;
         let address = call.position().wrapping_sub(AFTER_BREAKPOINT);
-        let Some(Breakpoint { steps, .. }) = self.take_breakpoint(process, address) else { return Ok(None) };
+        let Some(breakpoint) = self.take_breakpoint(process, address) else { return Ok(None) };
         call.jump(tid, address)?;
-        Ok(Some(steps))
+        Ok(Some(breakpoint))
     }
 
-    /// Single-steps a thread and then suspends it. The thread takes up to `steps` steps through known points.
-    pub(super) fn step(&mut self, thread: ThreadId, mut steps: u32) -> io::Result<Option<Resume>> {
+    /// Single-steps a thread that has hit a breakpoint, and then suspends it. The thread takes up to the breakpoint's
+    /// number of steps through known points.
+    pub(super) fn step(&mut self, thread: ThreadId, breakpoint: Breakpoint) -> io::Result<Option<Resume>> {
+        let Breakpoint { mut steps, planned, .. } = breakpoint;
         let Thread { tid, process, node, .. } = self.threads[thread];
         self.threads[thread].state = ThreadState::Running;
         let mut before = Call::none(tid)?;
+        if planned.is_some() {
+            return Ok(self.suspend(thread, &before, planned));
+        }
         loop {
             self.take_breakpoint(process, before.position());
             let Process { points, memory, .. } = &self.processes[process];
@@ -317,24 +361,29 @@ impl Tracer {
                 && (points.kind_at(after.position()) == Some(Kind::Runtime)
                     || !self.switches.rng.random_ratio(1, STEP_INTO_ONE_IN))
             {
-                self.set_breakpoint(process, address, steps);
+                self.set_breakpoint(process, address, steps, None);
                 return Ok(Some(Resume::Continue));
             }
             before = after;
         }
-        Ok(self.suspend(thread, &before))
+        Ok(self.suspend(thread, &before, None))
     }
 
     /// Suspends a thread that is stopped with the registers `at`, unless its node has been held up enough.
-    fn suspend(&mut self, thread: ThreadId, at: &Call) -> Option<Resume> {
-        let node = self.threads[thread].node;
+    fn suspend(&mut self, thread: ThreadId, at: &Call, planned: Option<Duration>) -> Option<Resume> {
+        let Thread { process, node, .. } = self.threads[thread];
         if !self.switches.may_suspend(node, self.now) {
             return Some(Resume::Continue);
         }
         self.show(thread, |observer, stop| observer.on_switch(stop));
         let rng = &mut self.switches.rng;
-        let end = MAX_SUSPENSION_NS >> rng.random_range(0..=MAX_HALVINGS);
-        let wait = Duration::from_nanos(rng.random_range(0..end));
+        let wait = planned.unwrap_or_else(|| {
+            let end = MAX_SUSPENSION_NS >> rng.random_range(0..=MAX_HALVINGS);
+            Duration::from_nanos(rng.random_range(0..end))
+        });
+        let address = self.processes[process].points.in_file(at.position());
+        let switch = self.code_at(process, at.position()).map(|code| Switch { address, code, length: wait });
+        self.switches.log.extend(switch.map(|switch| (self.now, node, switch)));
         let due = self.due(node, self.node_time(node) + wait);
         let state = &mut self.switches.nodes[node];
         state.threads = Threads::Preempted;

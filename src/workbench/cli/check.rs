@@ -234,7 +234,7 @@ impl<'a> CheckPlan<'a> {
                 let counts_extended = rules.is_strict || !results.workload.requested_violations().is_empty();
                 let mut findings = Findings::of(&evidence, Some(results), counts_extended);
                 findings.add_locations(&evidence, &Locations::stored(folder));
-                findings.short_report(folder)
+                findings.short_report(&[], folder)
             }
             None => Findings::of_history(results).full_report(),
         };

@@ -158,7 +158,7 @@ fn to_json(findings: &Findings) -> serde_json::Result<String> {
         #[serde(skip_serializing_if = "<[_]>::is_empty")]
         minimal_test: &'a [Explanation],
     }
-    let minimal = |it: &Explanation| if it.topic.is_cause() { &findings.of_minimal_test[..] } else { &[] };
+    let minimal = |it: &Explanation| if it.topic.is_cause() { findings.of_minimal_test.as_slice() } else { &[] };
     let mut entries: Vec<_> =
         findings.explanations.iter().map(|it| Entry { explanation: it, minimal_test: minimal(it) }).collect();
     // Put causes last: scripts that predate the cause search expect the first entry to be an anomaly.

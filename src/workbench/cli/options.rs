@@ -58,7 +58,9 @@ pub struct TestOptions {
     pub seed: Option<u64>,
     /// Whether to run each test twice and compare the runs.
     pub check_determinism: bool,
-    /// The maximum number of times that a failed test is rerun to find the faults that cause the failure.
+    /// The file that receives the plan of the run.
+    pub save_plan: Option<std::path::PathBuf>,
+    /// The maximum number of times that a failed test is rerun to shrink it.
     pub experiments: usize,
     /// The virtual time at which the test first stops for inspection (`--until`).
     pub until: Option<Duration>,

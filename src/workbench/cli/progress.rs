@@ -133,7 +133,7 @@ impl<'a> TestProgress<'a> {
     /// Returns the test's scenario plus the actions entered at the prompt, or `None` if there is no prompt or the
     /// scenario is empty.
     pub fn scenario(&self) -> Option<&Scenario> {
-        self.stop.as_ref().map(|(_, prompt)| prompt.scenario()).filter(|scenario| !scenario.steps().is_empty())
+        self.stop.as_ref().map(|(_, prompt)| prompt.scenario()).filter(|scenario| !scenario.is_empty())
     }
 
     /// Prints a note if starting the nodes took most of the test's time. Only the first such test gets one.

@@ -136,8 +136,12 @@ impl Prompt {
             ("continue", "") => Some(Resume::Until(None)),
             ("quit", "") => Some(Resume::End),
             _ => match ScenarioAction::parse(line, &self.nodes) {
+                Ok(action) if action.is_operation() => {
+                    print_error(out, "only a plan can have operations; use `send` to send a request now");
+                    None
+                }
                 Ok(action) => {
-                    let step = ScenarioStep { at: moment.at, text: line.to_owned(), action };
+                    let step = ScenarioStep::new(moment.at, line.to_owned(), action);
                     self.scenario.add(step.clone());
                     Some(Resume::Do(step))
                 }

@@ -27,6 +27,7 @@ use super::options::{
 use super::output::warn;
 use super::{Output, reject};
 use crate::exit_status::{BROKEN, INTERRUPTED, status_of};
+use crate::report::{cause, store};
 use crate::report::{junit, markdown};
 use crate::swarm::{
     DEFAULT_SEEDS, FailedCase, MIN_NODES, Replay, Seeds, Shard, ShardError, Swarm, SwarmPhase, SwarmReport,
@@ -173,7 +174,7 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
     let needs_disks = given.has_disk_faults() || given.client.is_some() && given.workload.has_durable_node();
     // The swarm uses these values to generate its tests, so they must not replace the result.
     let [_, _, has_faults, has_durable] = ["workload", "seed", "nemesis", "durable"].map(|it| overrides.remove(it));
-    let scenario = overrides.text("scenario").filter(|_| !given.scenario.steps().is_empty()).map(PathBuf::from);
+    let scenario = overrides.text("scenario").filter(|_| !given.scenario.is_empty()).map(PathBuf::from);
     let swarm = Swarm {
         subject: given.subject,
         arguments: given.arguments,
@@ -302,6 +303,9 @@ fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
 
 /// Prints a report, writes it to the requested files, and returns the exit status.
 fn finish(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) -> io::Result<u8> {
+    for error in report.plans().filter_map(|plan| store::share(output.store, cause::PLAN, plan).err()) {
+        warn(error);
+    }
     write!(output.writer, "{report}")?;
     let mut is_written = true;
     if let Some(path) = &files.json.json_file

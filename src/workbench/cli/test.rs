@@ -3,6 +3,7 @@
 mod determinism;
 mod experiments;
 mod not_run;
+mod saved_plan;
 
 use std::io::{self, Write};
 
@@ -18,7 +19,7 @@ use crate::exit_status::{BROKEN, INTERRUPTED, NONDETERMINISTIC, VALID};
 use crate::report::run_report::RunReport;
 use crate::report::screen::{Color, Screen};
 use crate::report::store::RunFolder;
-use crate::report::{computing, json_lines};
+use crate::report::{computing, json_lines, render};
 
 /// Configures the tests that the arguments ask for, and runs them until one is not valid. Returns the exit status.
 pub(super) fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Result<u8> {
@@ -63,10 +64,19 @@ fn run_test(options: &TestOptions, interrupts: &SignalHandlers, output: &mut Out
     };
     let test = phases::record(&options.config, outcome, &mut store);
     let judgement = phases::judge(&test, &options.report);
+    if !options.report.json {
+        write!(output.writer, "{}", render::verdict(test.config, &test.outcome, &judgement, output.screen))?;
+        output.writer.flush()?;
+    }
     computing::warning(test.config, &test.outcome, &judgement, "omit --virtual-time").into_iter().for_each(warn);
+    if let Some(path) = &options.save_plan {
+        saved_plan::save(&test, path);
+    }
     let diagnosis = phases::diagnose(&test, &judgement, &mut store);
-    let cause = experiments::find_cause(options, interrupts, &test, &judgement, &diagnosis, &mut store);
-    let report = RunReport::new(&test, judgement, diagnosis, cause, &options.report, &mut store);
+    let cause =
+        diagnosis.has_failed.then(|| experiments::find_cause(options, interrupts, &test, &judgement, &mut store));
+    let report = RunReport::new(&test, judgement, diagnosis, cause.flatten(), &options.report, &mut store);
+    let report = RunReport { is_verdict_printed: true, ..report };
     report.render(&options.report, &mut store, output.writer, output.screen)?;
     // Ctrl-C may have skipped experiments without changing the verdict. No further run may follow.
     let status = if interrupts::is_raised() { INTERRUPTED } else { report.status() };

@@ -1,150 +1,181 @@
-//! Renders the cause of a failure as an explanation, as a results entry and as a scenario that reproduces it.
+//! Renders the minimal plan of a failure as an explanation, as a results entry and as a file that reproduces it.
 
 use std::fs;
 use std::io::Write as _;
 use std::path::Path;
 
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_diagnosis::experiments::{Cause, Deviation, InjectedFault, NeededLatency, OperationSummary};
 use gossip_gloomers_diagnosis::explain::words::counted;
 use gossip_gloomers_diagnosis::explain::{Explanation, ExplanationStep, ReportLine, Topic};
 use gossip_gloomers_diagnosis::limits::EarlyStop;
+use gossip_gloomers_diagnosis::shrink::Shrunk;
 use gossip_gloomers_runtime::time::Duration;
-use gossip_gloomers_simulator::scenario::{Scenario, ScenarioStep, format_duration};
+use gossip_gloomers_simulator::nemesis::{Fault, FaultTransition};
+use gossip_gloomers_simulator::network::jitter::Jitter;
+use gossip_gloomers_simulator::network::{MessageFault, Shape};
+use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::scenario::{Scenario, ScenarioAction, ScenarioStep, format_duration};
 use serde_json::Value as Json;
 
 use super::store::RunFolder;
 
-/// The start of the title if the test fails without any fault.
-const NO_FAULT: &str = "the failure occurs without injected faults";
-
-/// The start of the title if the search ended before it had left out every machine fault.
-const NO_NETWORK_FAULT: &str = "the failure occurs without network faults, kills or pauses";
-
-/// The file in a run's folder that holds the scenario.
-const SCENARIO: &str = "cause.toml";
+/// The file in a run's folder that holds the plan.
+pub const PLAN: &str = "cause.toml";
 
 /// The file in a run's folder that holds the explanation.
 pub const EXPLANATION: &str = "cause.json";
 
-/// Writes the scenario and its explanation to the run's folder. Returns the explanation, which includes the command
-/// that runs the scenario.
-pub fn explain(cause: &Cause, store: &mut RunFolder) -> Explanation {
-    let toml = cause.config.scenario.to_toml();
+/// The maximum number of steps that an explanation lists. The file has them all.
+const MAX_STEPS: usize = 100;
+
+/// Writes the plan and its explanation to the run's folder. Returns the explanation, which includes the command that
+/// runs the plan.
+pub fn explain(shrunk: &Shrunk, store: &mut RunFolder) -> Explanation {
+    let config = &shrunk.minimal.config;
+    let toml = config.scenario.to_toml();
     // The same seed must produce the same command, so the command cannot refer to the run's timestamped folder.
-    let file = (!cause.config.scenario.steps().is_empty()).then(|| store.share(SCENARIO, &toml));
-    let command = cause.config.command(file.as_deref());
-    // A scenario file cannot refer to a node whose name contains a space or a separator.
-    let can_be_run = cause.is_known() && Scenario::parse(&toml, &cause.config.nodes).is_ok();
-    let explanation = Explanation { command: can_be_run.then_some(command), ..explanation(cause) };
-    store.write(SCENARIO, |file| {
-        let text = ReportLine::texts(&explanation.lines(usize::MAX)).join("\n");
-        text.lines().try_for_each(|line| writeln!(file, "# {line}"))?;
+    let command = config.command(Some(&store.share(PLAN, &toml)));
+    // A plan cannot refer to a node whose name contains a space or a separator.
+    let can_be_run = Scenario::parse(&toml, &config.nodes).is_ok();
+    let explanation = Explanation { command: can_be_run.then_some(command), ..explanation(shrunk) };
+    store.write(PLAN, |file| {
+        let summary = Explanation { steps: Vec::new(), ..explanation.clone() };
+        let text = ReportLine::texts(&summary.lines(usize::MAX)).join("\n");
+        text.lines().try_for_each(|line| writeln!(file, "# {}", line.trim_start()))?;
         write!(file, "\n{toml}")
     });
     store.write(EXPLANATION, |file| Ok(serde_json::to_writer(file, &explanation)?));
     explanation
 }
 
-fn explanation(cause: &Cause) -> Explanation {
-    let Cause { needs, machine_faults, is_minimal, config, trace, latency, deviation, .. } = cause;
-    let passes = if cause.others_are_valid { "passes" } else { "does not fail in this way" };
-    let operations =
-        if trace.summaries.is_empty() || !needs.is_empty() { trace.operations } else { trace.summaries.len() };
-    let test = format!("a test with {} on {}", counted(operations, "operation"), counted(config.nodes.len(), "node"));
-    let no_fault = if cause.are_machine_faults_known { NO_FAULT } else { NO_NETWORK_FAULT };
-    let title = match (needs.len() + machine_faults.len(), is_minimal) {
-        (0, false) => "not found".to_owned(),
-        (0, true) if *deviation == Deviation::Operations => format!("{no_fault}. Even {test} fails this way."),
-        (0, true) => format!("{no_fault}. No smaller test was found that fails this way."),
-        (1, true) if needs.iter().any(|need| need.count() > 1) => {
-            format!(
-                "one or more of these message faults cause the failure, but they were not tested individually. \
-                 Without them, the test {passes}."
-            )
-        }
-        (1, true) => format!("this fault reproduces the failure. Without it, the test {passes}."),
-        (count, true) => {
-            format!("these {count} faults together reproduce the failure. If one is removed, the test {passes}.")
-        }
-        (1, false) => "this fault reproduces the failure, but it may not be minimal.".to_owned(),
-        (count, false) => format!("these {count} faults reproduce the failure, but fewer may be enough."),
+/// A fault of a plan, with the step that starts it and the step that ends it, if there is one.
+struct PlannedFault<'a>(&'a ScenarioStep, Option<&'a ScenarioStep>);
+
+/// Returns the faults and the choices of a plan, in order.
+fn faults(scenario: &Scenario) -> Vec<PlannedFault<'_>> {
+    let transition = |step: &ScenarioStep| {
+        if let ScenarioAction::Fault(action) = &step.action { Some(action.transition) } else { None }
     };
-    let step = |at: Duration, description: &str| {
-        ExplanationStep::remark(description).at(i64::try_from(at.as_micros()).unwrap_or(i64::MAX))
-    };
-    let mut steps: Vec<_> = needs.iter().map(|need| step(need.at, &need.description)).collect();
-    steps.extend(machine_faults.iter().map(|fault| ExplanationStep::remark(fault.describe(config))));
-    if needs.is_empty() {
-        if !machine_faults.is_empty() && *deviation == Deviation::Operations {
-            steps.push(ExplanationStep::remark(format!("Even {test} fails this way.")));
-        }
-        steps.extend(trace.summaries.iter().map(|OperationSummary { at, description }| step(*at, description)));
-        let idle = trace.operations - trace.summaries.len();
-        if idle > 0 && !trace.summaries.is_empty() {
-            steps.push(ExplanationStep::remark(format!(
-                "Not shown: {} that returned no data.",
-                counted(idle, "more operation")
-            )));
-        }
-    }
-    let mean = config.latency.mean_ms;
-    steps.extend(latency.map(|latency| {
-        ExplanationStep::remark(match latency {
-            NeededLatency::Between([passes, fails]) => format!(
-                "This test passes with a latency of {passes} ms and fails with {fails} ms (a round trip of {} ms).",
-                2 * fails
-            ),
-            NeededLatency::Varying if needs.is_empty() => {
-                format!("With a constant latency of {mean} ms, the test does not fail in this way.")
+    let (steps, mut faults) = (scenario.steps(), Vec::new());
+    for (index, step) in steps.iter().enumerate().filter(|(_, step)| step.action.is_fault()) {
+        let ends = |fault: Fault, later: &ScenarioStep| {
+            let Some(FaultTransition::Ends(ended)) = transition(later) else { return false };
+            ended == fault || ended.cuts() && fault.cuts()
+        };
+        match transition(step) {
+            Some(FaultTransition::Begins(fault)) => {
+                faults.push(PlannedFault(step, steps[index..].iter().find(|it| ends(fault, it))));
             }
-            NeededLatency::Varying => format!("This happens in {test}, where all other messages take {mean} ms."),
-        })
-    }));
-    if *deviation == Deviation::Messages {
-        steps.push(ExplanationStep::remark(
-            "Times and message numbers refer to the minimal test, which has no other faults.",
-        ));
+            Some(FaultTransition::Ends(_)) => {}
+            None => faults.push(PlannedFault(step, None)),
+        }
     }
-    steps.extend(describe_early_stop(cause).map(ExplanationStep::remark));
-    Explanation::new(Topic::Cause { needs_no_fault: cause.needs_no_fault() }, title, steps)
+    faults
 }
 
-/// Says why the search ended before it had finished, and how to let it go on.
-fn describe_early_stop(cause: &Cause) -> Option<String> {
-    let stopped = format!("The search stopped early, after {}.", counted(cause.runs, "run"));
-    let reason = match cause.early_stop? {
-        EarlyStop::Canceled => return Some(stopped),
-        EarlyStop::Runs => "It reached its limit on runs.",
-        EarlyStop::Work => "The runs used up its budget of CPU time.",
-        EarlyStop::StartupWork => "Starting the programs took too much CPU time.",
+/// Describes the options with which a test has random faults in addition to the steps of its plan.
+fn random_faults(config: &TestConfig) -> Vec<String> {
+    let TestConfig { jitter, processors, loss, duplication, latency, power_loss, .. } = *config;
+    let has_switches = config.scenario.steps().iter().any(|it| matches!(it.action, ScenarioAction::Preempt { .. }));
+    let all = [
+        (jitter != Jitter::None, format!("messages and system calls take a random time (--jitter {})", jitter.name())),
+        (
+            processors > 1 && !has_switches,
+            format!("threads are switched in the middle of their code (--processors {processors})"),
+        ),
+        (power_loss, "each kill is a power failure, which can undo unsynced writes (--power-loss)".to_owned()),
+        (loss > 0.0, format!("traffic between servers is dropped at random (--loss {loss})")),
+        (duplication > 0.0, format!("messages between servers are duplicated at random (--duplication {duplication})")),
+        (latency.shape != Shape::Constant, "the latency varies at random (--latency-dist)".to_owned()),
+    ];
+    all.into_iter().filter_map(|(applies, description)| applies.then_some(description)).collect()
+}
+
+/// Returns the text of a step, with an explanation if its action is not obvious.
+fn describe(step: &ScenarioStep) -> String {
+    let remark = match &step.action {
+        ScenarioAction::Message { message_fault: MessageFault::Stale(writes), .. } => {
+            let writes = counted(usize::try_from(*writes).unwrap_or(usize::MAX), "write");
+            format!("  (seq-kv may ignore the last {writes})")
+        }
+        ScenarioAction::Preempt { .. } => "  (a thread is suspended at that instruction)".to_owned(),
+        ScenarioAction::Fault(_)
+        | ScenarioAction::Message { .. }
+        | ScenarioAction::Loss(_)
+        | ScenarioAction::Send { .. }
+        | ScenarioAction::Invoke { .. }
+        | ScenarioAction::Turn { .. }
+        | ScenarioAction::Wait => String::new(),
     };
-    Some(format!("{stopped} {reason} To search for longer, use --experiments {}.", cause.doubled_runs))
+    format!("{}{remark}", step.text)
+}
+
+fn explanation(shrunk: &Shrunk) -> Explanation {
+    let config = &shrunk.minimal.config;
+    let (faults, random) = (faults(&config.scenario).len(), random_faults(config));
+    let unit = if config.guarantees().obeys_generator { "operation" } else { "turn" };
+    let (operations, nodes) = (counted(config.scenario.operations(), unit), counted(config.nodes.len(), "node"));
+    let faults_clause = match faults {
+        0 if config.has_faults() => String::new(),
+        0 => " and no injected fault".to_owned(),
+        count => format!(" and {}", counted(count, "fault")),
+    };
+    let title = format!("this plan reproduces the failure, with {operations}{faults_clause} on {nodes}.");
+    let step = |step: &ScenarioStep| {
+        ExplanationStep::remark(describe(step)).at(i64::try_from(step.at.as_micros()).unwrap_or(i64::MAX))
+    };
+    let mut steps: Vec<_> = config.scenario.steps().iter().take(MAX_STEPS).map(step).collect();
+    let omitted = config.scenario.steps().len() - steps.len();
+    let rest = || format!("After step {MAX_STEPS}, {PLAN} has {}.", counted(omitted, "more step"));
+    let mut remarks = Vec::from_iter((omitted > 0).then(rest));
+    remarks.extend(random.iter().map(|description| format!("In addition, {description}.")));
+    remarks.extend(shrunk.latency_threshold.map(|[passes, fails]| {
+        let round_trip = format!("a round trip of {} ms", 2 * fails);
+        format!("This test passes with a latency of {passes} ms and fails with {fails} ms ({round_trip}).")
+    }));
+    remarks.extend(describe_early_stop(shrunk));
+    steps.extend(remarks.into_iter().map(ExplanationStep::remark));
+    Explanation::new(Topic::Cause { needs_no_fault: faults == 0 && random.is_empty() }, title, steps)
+}
+
+/// Says why the search ended before it had finished.
+fn describe_early_stop(shrunk: &Shrunk) -> Option<String> {
+    let reason = match shrunk.early_stop? {
+        EarlyStop::Canceled => "",
+        EarlyStop::Runs => " It reached its limit on runs.",
+        EarlyStop::Work => " The runs used up its budget of CPU time.",
+        EarlyStop::StartupWork => " Starting the programs took too much CPU time.",
+    };
+    Some(format!(
+        "The search stopped early, after {}, so a smaller plan may exist.{reason}",
+        counted(shrunk.runs, "run")
+    ))
 }
 
 /// Returns the machine-readable form of a cause, for the results map.
-pub fn to_edn(cause: &Cause, command: &str) -> Value {
-    let Cause { needs, machine_faults, is_minimal, config, trace, early_stop, runs, .. } = cause;
+pub fn to_edn(Shrunk { minimal, early_stop, runs, .. }: &Shrunk, command: &str) -> Value {
+    let scenario = &minimal.config.scenario;
     let step = |step: &ScenarioStep| {
         Value::record([("at", Value::str(format_duration(step.at))), ("do", Value::str(step.text.as_str()))])
     };
-    let need = |InjectedFault { description, steps, .. }: &InjectedFault| {
-        let steps = Value::Vector(steps.iter().map(step).collect());
-        Value::record([("what", Value::str(description.as_str())), ("steps", steps)])
+    let need = |PlannedFault(start, end): PlannedFault<'_>| {
+        let until = end.map(|end| format!(" (until {:.2} s)", end.at.as_secs_f64())).unwrap_or_default();
+        let steps = Value::Vector(std::iter::once(start).chain(end).map(step).collect());
+        Value::record([("what", Value::str(describe(start) + &until)), ("steps", steps)])
     };
-    let summaries = trace.summaries.iter().filter(|_| needs.is_empty()).map(|summary| summary.description.clone());
-    let operations = Some(summaries.collect::<Vec<_>>()).filter(|summaries| !summaries.is_empty());
+    let length = Duration::from_secs(scenario.steps().last().map_or(0, |step| step.at.as_secs()) + 1);
     let entries = [
-        ("needs", Value::Vector(needs.iter().map(need).collect())),
-        ("smallest", (*is_minimal).into()),
-        ("time-limit", Value::str(format_duration(config.time_limit))),
+        ("needs", Value::Vector(faults(scenario).into_iter().map(need).collect())),
+        ("smallest", early_stop.is_none().into()),
+        ("time-limit", Value::str(format_duration(length))),
         ("runs", Value::count(*runs)),
         ("finished", early_stop.is_none().into()),
         ("command", Value::str(command)),
+        ("plan", Value::Vector(scenario.steps().iter().map(step).collect())),
     ];
-    let machine = Some(machine_faults.iter().map(|fault| fault.describe(config)).collect::<Vec<_>>());
-    let lists = [("machine-faults", machine.filter(|faults| !faults.is_empty())), ("operations", operations)];
-    Value::record(entries.into_iter().chain(lists.into_iter().filter_map(|(key, all)| Some((key, Value::lines(all?))))))
+    let lists = [("machine-faults", random_faults(&minimal.config)), ("operations", minimal.summaries.clone())];
+    let lists = lists.into_iter().filter(|(_, all)| !all.is_empty()).map(|(key, all)| (key, Value::lines(all)));
+    Value::record(entries.into_iter().chain(lists))
 }
 
 /// Reads the explanation of the cause from a run's folder. Returns `None` if no experiments were run.

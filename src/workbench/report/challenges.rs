@@ -182,7 +182,11 @@ impl Challenge {
     pub fn measures(options: &TestConfig) -> bool {
         let at_rate = (options.rate - 100.0).abs() < f64::EPSILON;
         let latency_ms = options.latency.mean_ms;
-        options.workload == WorkloadKind::Broadcast && options.nodes.len() == 25 && latency_ms == 100 && at_rate
+        options.workload == WorkloadKind::Broadcast
+            && options.nodes.len() == 25
+            && latency_ms == 100
+            && at_rate
+            && options.scenario.plan().is_none()
     }
 
     /// Returns the broadcast challenges that limit both messages per operation and latency.

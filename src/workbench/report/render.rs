@@ -8,10 +8,10 @@ use gossip_gloomers_checker::terminal;
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::explain::words::counted;
 use gossip_gloomers_simulator::cluster::can_trace;
-use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome};
+use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Judgement};
 use gossip_gloomers_simulator::network::{Muted, TrailingText};
-use gossip_gloomers_simulator::runner::Remark;
 use gossip_gloomers_simulator::runner::activity::Activity;
+use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig};
 
 use super::Run;
 use super::challenges::Challenge;
@@ -20,10 +20,10 @@ use super::junit::{self, Suite};
 use super::markdown::RunSummary;
 use super::options::ReportOptions;
 use super::print::print_report;
-use super::run_report::{RunReport, seconds};
+use super::run_report::{RunReport, cut_short, seconds};
 use super::screen::Screen;
 use super::store::RunFolder;
-use super::summary::{SummaryContext, closing, crash_summary, summary, warnings};
+use super::summary::{Summary, SummaryContext, closing, crash_summary, summary, warnings};
 
 impl RunReport<'_> {
     /// Writes the run's files and prints its report to `out`. A file that cannot be written is listed in the report and
@@ -115,9 +115,11 @@ impl RunReport<'_> {
             write_errors: store.write_errors().to_vec(),
             ..SummaryContext::default()
         };
+        let remaining =
+            |all: Summary| if self.is_verdict_printed { Summary { verdict: String::new(), ..all } } else { all };
         let Some(assessment) = self.judgement.assessment() else {
             let facts = SummaryContext { notes: self.remarks_without_verdict().collect(), ..facts };
-            let summary = crash_summary(&self.crashed_nodes(), &facts, screen);
+            let summary = remaining(crash_summary(&crashed_nodes(config, outcome), &facts, screen));
             let closing = "There is no verdict: the history is not checked after a crash.";
             return print_report(out, screen, None, &self.explained, &summary, closing);
         };
@@ -126,23 +128,29 @@ impl RunReport<'_> {
             let hint = "Run the test with --virtual-time to find out which fault or message causes the failure.";
             explained.extend([ReportLine::Blank, ReportLine::Title(hint.to_owned())]);
         }
-        let summary = summary(assessment, &SummaryContext { cut_short: self.broken.clone(), ..facts }, screen);
+        let summary =
+            remaining(summary(assessment, &SummaryContext { cut_short: self.broken.clone(), ..facts }, screen));
         let is_challenge = Challenge::measures(config) && !config.has_faults();
         let closing = closing(assessment, outcome.aborted_by.as_ref(), is_challenge, screen);
         print_report(out, screen, options.verbose.then_some(&self.edn), &explained, &summary, &closing)
     }
+}
 
-    /// Describes the crashed nodes in a few words: "n2", "3 nodes" or "every node".
-    fn crashed_nodes(&self) -> String {
-        let nodes: BTreeSet<&str> = self.outcome.crashes.iter().map(|crash| &*crash.node).collect();
-        match nodes.len() {
-            1 => nodes.into_iter().collect(),
-            count if nodes.iter().any(|name| !self.config.nodes.iter().any(|node| node == name)) => {
-                counted(count, "host")
-            }
-            count if count == self.config.nodes.len() => "every node".to_owned(),
-            count => counted(count, "node"),
-        }
+/// Returns the first part of a test's report, which has the verdict and needs no diagnosis.
+pub fn verdict(config: &TestConfig, outcome: &Outcome, judgement: &Judgement, screen: Screen) -> String {
+    let facts = SummaryContext { cut_short: cut_short(outcome), ..SummaryContext::default() };
+    let crashed = || crash_summary(&crashed_nodes(config, outcome), &facts, screen);
+    judgement.assessment().map_or_else(crashed, |assessment| summary(assessment, &facts, screen)).verdict
+}
+
+/// Describes the crashed nodes in a few words: "n2", "3 nodes" or "every node".
+fn crashed_nodes(config: &TestConfig, outcome: &Outcome) -> String {
+    let nodes: BTreeSet<&str> = outcome.crashes.iter().map(|crash| &*crash.node).collect();
+    match nodes.len() {
+        1 => nodes.into_iter().collect(),
+        count if nodes.iter().any(|name| !config.nodes.iter().any(|node| node == name)) => counted(count, "host"),
+        count if count == config.nodes.len() => "every node".to_owned(),
+        count => counted(count, "node"),
     }
 }
 

@@ -4,13 +4,13 @@ use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_diagnosis::diagnose::{Diagnosis, FinishedTest};
-use gossip_gloomers_diagnosis::experiments::Cause;
 use gossip_gloomers_diagnosis::explain::{ReportLine, summarize_crashes};
 use gossip_gloomers_diagnosis::findings::Findings;
+use gossip_gloomers_diagnosis::shrink::Shrunk;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::judge::{AssertionsReport, Failure, Judgement};
 use gossip_gloomers_simulator::runner::options::with_store;
-use gossip_gloomers_simulator::runner::{ClientFailure, Outcome, TestConfig, TestError, client_failure};
+use gossip_gloomers_simulator::runner::{ClientFailure, Outcome, TestConfig, client_failure};
 
 use super::cause;
 use super::no_verdict::error_to_edn;
@@ -21,13 +21,21 @@ use crate::exit_status::{BROKEN, status_of, status_of_error};
 /// The line that introduces a command that reproduces a failure exactly.
 pub const REPRODUCE: &str = "To reproduce the failure:";
 
+/// The line that introduces the command of a minimal plan.
+const MINIMAL: &str = "To reproduce the failure in a minimal test:";
+
+/// The line that introduces the command of a plan whose search stopped early.
+const CONTINUE: &str = "To reproduce the failure and continue the search:";
+
 /// The result of the search for a failure's cause.
 #[derive(Debug)]
 pub struct FoundCause {
-    /// The faults that the failure needs, and the minimal test.
-    pub cause: Cause,
-    /// The explanations of the minimal test, if that is another test and it failed in the same way.
-    pub minimal: Option<Findings>,
+    /// The minimal plan.
+    pub shrunk: Shrunk,
+    /// A value of `--experiments` with which a search goes on for at least twice as long.
+    pub doubled_runs: usize,
+    /// The explanations and the trace of the minimal test, if that is another test.
+    pub minimal: Option<(Findings, Vec<ReportLine>)>,
 }
 
 /// The content of a run's reports.
@@ -49,6 +57,8 @@ pub struct RunReport<'a> {
     pub has_command: bool,
     /// The results map, or an error map if a node crashed.
     pub edn: Value,
+    /// Whether the verdict has been printed already, before the diagnosis.
+    pub is_verdict_printed: bool,
 }
 
 impl<'a> RunReport<'a> {
@@ -57,22 +67,27 @@ impl<'a> RunReport<'a> {
     pub fn new(
         test: &'a FinishedTest<'a>,
         mut judgement: Judgement,
-        Diagnosis { has_failed, mut findings, .. }: Diagnosis,
+        Diagnosis { has_failed, mut findings, mut trace, .. }: Diagnosis,
         found: Option<FoundCause>,
         options: &ReportOptions,
         store: &mut RunFolder,
     ) -> Self {
         let FinishedTest { config, outcome, .. } = test;
         let (mut cause, mut reproduction) = (None, None);
-        if let Some(FoundCause { cause: found, minimal }) = found {
-            let explanation = cause::explain(&found, store);
+        if found.is_none() && config.scenario.plan().is_none() {
+            trace.clear();
+        }
+        if let Some(FoundCause { shrunk, doubled_runs, minimal }) = found {
+            let explanation = cause::explain(&shrunk, store);
             if let Some(command) = &explanation.command {
-                cause = Some(cause::to_edn(&found, command));
-                let is_reduced = found.is_minimal && found.config != **config;
-                let title = if is_reduced { "To reproduce the failure in a minimal test:" } else { REPRODUCE };
-                reproduction = Some((title, command.clone()));
+                cause = Some(cause::to_edn(&shrunk, command));
+                // Running a plan shrinks it further.
+                let longer = || command.replacen(" test ", &format!(" test --experiments {doubled_runs} "), 1);
+                reproduction =
+                    Some(if shrunk.early_stop.is_some() { (CONTINUE, longer()) } else { (MINIMAL, command.clone()) });
             }
-            findings.add_cause(explanation, minimal.as_ref());
+            findings.add_cause(explanation, minimal.as_ref().map(|(findings, _)| findings));
+            trace = minimal.map_or(trace, |(_, trace)| trace);
         }
         if reproduction.is_none() && has_failed {
             reproduction = Some(original_test(outcome, judgement.verdict(), config, store));
@@ -80,7 +95,7 @@ impl<'a> RunReport<'a> {
         let (edn, broken) = match &mut judgement {
             Judgement::Checked(assessment) => {
                 assessment.results.extended.as_mut().expect("a run has extended results").cause = cause;
-                (assessment.to_edn(), outcome.aborted_by.as_ref().map(|error| cut_short(error, seconds(outcome))))
+                (assessment.to_edn(), cut_short(outcome))
             }
             Judgement::Broken(failure) => {
                 let crashes = summarize_crashes(&test.evidence());
@@ -89,7 +104,7 @@ impl<'a> RunReport<'a> {
             }
         };
         let run = if options.run_path == RunPath::Folder { store.folder().to_owned() } else { store.latest() };
-        let (mut explained, has_command) = (findings.short_report(&run), reproduction.is_some());
+        let (mut explained, has_command) = (findings.short_report(&trace, &run), reproduction.is_some());
         if let Some((title, command)) = reproduction {
             explained.extend([
                 ReportLine::Blank,
@@ -97,7 +112,7 @@ impl<'a> RunReport<'a> {
                 ReportLine::Command(one_line(&with_store(command, options.store.as_deref())).into_owned()),
             ]);
         }
-        Self { config, outcome, judgement, broken, findings, explained, has_command, edn }
+        Self { config, outcome, judgement, broken, findings, explained, has_command, edn, is_verdict_printed: false }
     }
 
     /// Returns the exit status for this test alone.
@@ -115,7 +130,7 @@ fn original_test(
     store: &mut RunFolder,
 ) -> (&'static str, String) {
     let scenario = &config.scenario;
-    let file = (!scenario.steps().is_empty()).then(|| store.share("scenario.toml", &scenario.to_toml()));
+    let file = (!scenario.is_empty()).then(|| store.share("scenario.toml", &scenario.to_toml()));
     let title = match (outcome.extended.is_reproducible, verdict) {
         (false, _) => "To run the test again with the same seed and options:",
         // A stalled or inconclusive run exits with 0, so there is no failure to reproduce.
@@ -130,17 +145,18 @@ pub(super) fn seconds(outcome: &Outcome) -> f64 {
     outcome.history.ops().last().map_or(0.0, |op| Duration::from_nanos(op.time.unsigned_abs()).as_secs_f64())
 }
 
-/// Returns the warning for a test that `error` cut short after `seconds`.
-fn cut_short(error: &TestError, seconds: f64) -> String {
+/// Returns the warning for a test that was cut short.
+pub(super) fn cut_short(outcome: &Outcome) -> Option<String> {
+    let (error, seconds) = (outcome.aborted_by.as_ref()?, seconds(outcome));
     if let Some(ClientFailure { name, .. }) = client_failure(error) {
-        return format!(
+        return Some(format!(
             "The test ended early, because the client {name} failed. The history so far was checked. If it lacks the \
              final operations, a value that appears lost may only be delayed."
-        );
+        ));
     }
-    format!(
-        "The test ended early, after {seconds:.1} s ({}). The partial history was checked, but faults were not healed \
+    Some(format!(
+        "The test ended early ({}). The partial history of {seconds:.1} s was checked, but faults were not healed \
          and the final operations are missing, so a value that appears lost may only be delayed.",
         Failure::of_error(error)
-    )
+    ))
 }

@@ -16,6 +16,7 @@ use std::thread::{self, JoinHandle};
 use gossip_gloomers_checker::edn::{self, Value};
 use gossip_gloomers_checker::history::{self, Format, History};
 use gossip_gloomers_diagnosis::explain;
+pub use gossip_gloomers_diagnosis::findings::MINIMAL_TEST;
 use gossip_gloomers_simulator::cluster::program::file_name;
 use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
 use index::Row;
@@ -29,9 +30,6 @@ pub const ROOT: &str = "store";
 
 /// The file that records why a run could not start.
 pub const ERROR: &str = "error.txt";
-
-/// The folder, within a run's folder, that holds the run of the minimal test.
-pub const MINIMAL_TEST: &str = "minimal";
 
 /// The maximum total number of list elements in an uncompressed history. A larger history would take more than about
 /// 100 MB in each of its two formats.
@@ -210,16 +208,8 @@ impl RunFolder {
     /// Writes a file that several runs can share, at a path that depends only on its name and its text, and returns
     /// that path.
     pub fn share(&mut self, name: &str, text: &str) -> PathBuf {
-        let digest = text.bytes().fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
-        let folder = self.root.join(SHARED).join(format!("{digest:016x}"));
-        let (path, temporary) = (folder.join(name), self.path(".shared"));
-        self.attempt(|_| {
-            fs::create_dir_all(&folder).map_err(error_for("create", &folder))?;
-            // Another run may be reading the file, so it is replaced atomically.
-            write_or_remove(&temporary, |file| file.write_all(text.as_bytes()))?;
-            fs::rename(&temporary, &path).map_err(error_for("replace", &path))
-        });
-        path
+        self.attempt(|store| share(&store.root, name, text));
+        shared_path(&self.root, name, text)
     }
 
     /// Compresses and writes the journal on a background thread, because that takes as long as writing everything else.
@@ -349,6 +339,23 @@ fn folder_name(start: &DateTime) -> String {
     let offset = offset_min / 60 * 100 + offset_min % 60;
     let (hour, minute, second) = (start.hour(), start.minute(), start.second());
     format!("{date:08}T{hour:02}{minute:02}{second:02}.{ms:03}{offset:+05}")
+}
+
+/// Returns the path in the store at `root` that [`share`] writes to.
+pub fn shared_path(root: &Path, name: &str, text: &str) -> PathBuf {
+    let digest = text.bytes().fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
+    root.join(SHARED).join(format!("{digest:016x}")).join(name)
+}
+
+/// Writes a file to the store at `root`, at a path that depends only on its name and its text.
+pub fn share(root: &Path, name: &str, text: &str) -> Result<(), RunFolderError> {
+    let path = shared_path(root, name, text);
+    let folder = path.parent().expect("the path is in a folder");
+    fs::create_dir_all(folder).map_err(error_for("create", folder))?;
+    // Another run may be reading the file, so it is replaced atomically.
+    let temporary = folder.join(format!(".{:016x}", rand::random::<u64>()));
+    write_or_remove(&temporary, |file| file.write_all(text.as_bytes()))?;
+    fs::rename(&temporary, &path).map_err(error_for("replace", &path))
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ pub fn write(config: &TestConfig, store: &mut RunFolder) {
     let resolved = config.resolved().unwrap_or_else(|_| config.clone());
     let arguments = TestConfig { scenario: Scenario::default(), ..resolved }.to_arguments(None);
     store.write(FILE_NAME, |file| Ok(serde_json::to_writer(file, &StoredTest { version: Version, arguments })?));
-    if !config.scenario.steps().is_empty() && !store.path(SCENARIO).exists() {
+    if !config.scenario.is_empty() && !store.path(SCENARIO).exists() {
         store.write(SCENARIO, |file| file.write_all(config.scenario.to_toml().as_bytes()));
     }
 }

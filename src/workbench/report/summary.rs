@@ -19,7 +19,7 @@ use crate::report::screen::{Color, Screen};
 pub struct SummaryContext {
     /// The warning to print if the test was cut short.
     pub cut_short: Option<String>,
-    /// Whether the user needs the printed seed to replay the run: it was drawn at random, and no printed command has it.
+    /// Whether the user needs the printed seed to replay the run: it is random, and no printed command has it.
     pub needs_seed: bool,
     /// Whether the limits of the efficiency challenges apply to the run.
     pub is_measured: bool,

@@ -7,9 +7,10 @@ use gossip_gloomers_checker::check::{SearchBudget, Verdict};
 use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::terminal;
-use gossip_gloomers_diagnosis::limits::Limits;
-use gossip_gloomers_diagnosis::shrink::{FaultKind, Scope, shrink};
-use gossip_gloomers_diagnosis::trials::{JudgedRun, OriginalFailure, Trials, run_and_judge_within};
+use gossip_gloomers_diagnosis::diagnose::FinishedTest;
+use gossip_gloomers_diagnosis::limits::{Limits, MAX_RUNS};
+use gossip_gloomers_diagnosis::shrink::{Settings, Shrunk, shrink};
+use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge, run_and_judge_within};
 use gossip_gloomers_diagnosis::workers::IsCanceled;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::assertions::Assertions;
@@ -19,17 +20,6 @@ use gossip_gloomers_simulator::runner::TestConfig;
 use super::replay::Replay;
 use super::undecided::UndecidedCase;
 use crate::time_limit::time_limit;
-
-/// The maximum number of runs used to shrink one failure of the built-in nodes.
-pub const MAX_TRIES: usize = 300;
-
-/// The maximum number of runs used to shrink one failure of an external program. It is lower because just starting a
-/// program takes as long as a whole test of the built-in nodes.
-pub const MAX_TRIES_FOR_PROGRAMS: usize = 100;
-
-/// The number of runs reserved for confirming that the shrunk test needs each of its faults: three seeds for each of
-/// the eight kinds of fault (six standard faults, loss and duplication).
-const TRIES_FOR_FAULTS: usize = 24;
 
 /// The outcome of one test.
 #[derive(Debug, Clone, PartialEq)]
@@ -52,20 +42,6 @@ pub struct CaseOutcome {
     pub messages: Option<f64>,
     /// The programs' assertions, if the test collected them.
     pub assertions: Option<Assertions>,
-}
-
-/// A smaller test that fails in the same way as the original.
-#[derive(Debug, Clone, PartialEq)]
-pub struct ShrunkFailure {
-    /// The smallest failing test that was found.
-    pub config: TestConfig,
-    /// The failure of that test.
-    pub failure: Failure,
-    /// The faults without which the test no longer fails. Empty if the shrinker stopped before it had tried removing
-    /// each fault.
-    pub needs: Vec<FaultKind>,
-    /// The number of runs used for shrinking.
-    pub tries: usize,
 }
 
 thread_local! {
@@ -111,37 +87,27 @@ pub fn run_case(
     })
 }
 
-/// Shrinks a failing test, keeping at least `min_nodes` nodes. If canceled, returns the smallest test found so far.
+/// Shrinks a failing test, keeping at least `min_nodes` nodes. If canceled, returns the smallest plan found so far.
+/// Returns `None` if the test does not fail again.
 pub(super) fn shrink_case(
     config: &TestConfig,
     replay: &Replay,
-    failure: &Failure,
     min_nodes: usize,
     is_canceled: &IsCanceled<'_>,
-) -> ShrunkFailure {
-    let original = OriginalFailure { config, signature: &failure.signature };
-    let try_variant = |variant: &TestConfig, max_work| {
-        COMMAND.replace(replay.command(variant));
-        original.try_variant(variant, max_work, is_canceled, |_, failure| failure)
+) -> Option<Shrunk> {
+    let command = replay.command(config);
+    COMMAND.replace(command.clone());
+    let JudgedRun { outcome, judgement } = run_and_judge(config, None, is_canceled).ok()?;
+    let settings = Settings {
+        // Use one thread, because the swarm already shrinks several failures in parallel.
+        limits: Limits::for_cause(MAX_RUNS, 1, outcome.work),
+        min_nodes,
+        // The report says which kinds of fault the plan has, and a lost message would hide that a partition is enough.
+        narrows_partitions: false,
+        is_canceled,
+        // `gloomers test` tries the same variants.
+        before_run: &|_| drop(COMMAND.replace(command.clone())),
+        after_run: &|_| {},
     };
-    // A scenario refers to nodes and services by their positions, which removing a node would change.
-    let min_nodes = if config.scenario.steps().is_empty() { min_nodes } else { config.nodes.len() };
-    let max_tries = if config.has_programs() { MAX_TRIES_FOR_PROGRAMS } else { MAX_TRIES };
-    // Use one thread, because the swarm already shrinks several failures in parallel.
-    let mut trials = Trials::new(&try_variant, Limits { runs: max_tries - TRIES_FOR_FAULTS, budget: None, threads: 1 });
-    // Shrink the set of faults first, so that the report can name the relevant ones even if time runs out later.
-    let fewest_faults = shrink(config.clone(), Scope::Faults, &mut trials);
-    let smaller = shrink(fewest_faults.config, Scope::All { min_nodes }, &mut trials);
-    trials.limits.runs = max_tries;
-    let smallest = shrink(smaller.config, Scope::Faults, &mut trials);
-    ShrunkFailure {
-        failure: trials.failure_of(&smallest.config).unwrap_or(failure).clone(),
-        needs: if fewest_faults.is_minimal || smallest.is_minimal {
-            FaultKind::all_of(&smallest.config)
-        } else {
-            Vec::new()
-        },
-        config: smallest.config,
-        tries: trials.runs,
-    }
+    shrink(&FinishedTest::new(config, outcome), &judgement, settings)
 }

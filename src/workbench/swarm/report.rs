@@ -5,16 +5,17 @@ use std::fmt::{self, Write as _};
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::format::Version;
-use gossip_gloomers_diagnosis::shrink::FaultKind;
+use gossip_gloomers_diagnosis::shrink::Shrunk;
 use gossip_gloomers_simulator::judge::{Failure, Signature};
 use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 
-use super::case::{CaseOutcome, ShrunkFailure};
+use super::case::CaseOutcome;
 use super::coverage::Coverage;
 use super::replay::Replay;
 use super::rows::{write_command, write_row};
 use super::seeds::{SwarmCase, UNLIMITED};
+use super::shrunk::ShrunkCase;
 use super::undecided::UndecidedCase;
 use super::{Seeds, Swarm};
 use crate::report::junit::{self, CaseResult, FailureDetails, Suite};
@@ -75,64 +76,6 @@ impl fmt::Display for FailedCase {
 /// Formats a count followed by a noun with a regular plural.
 fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
-/// The result of shrinking a failed test.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ShrunkCase {
-    #[serde(flatten)]
-    pub case: SwarmCase,
-    /// A description of the shrunk test's failure.
-    pub failure: String,
-    /// The signature of the failure that the command reproduces. Absent in reports from earlier releases.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub signature: Option<Signature>,
-    /// The number of runs used for shrinking.
-    pub tries: usize,
-    /// The faults that this failure requires and that the challenges never inject.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub extra_faults: Vec<ExtraFault>,
-}
-
-/// A fault that a failure requires, but that a solution to the challenges does not have to tolerate.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ExtraFault {
-    /// The name of the fault.
-    pub fault: String,
-    /// The `gloomers swarm` option that disables the fault.
-    pub left_out_by: String,
-}
-
-impl ShrunkCase {
-    fn of(ShrunkFailure { config, failure, needs, tries }: ShrunkFailure, replay: &Replay) -> Self {
-        let is_extra =
-            |fault: &FaultKind| *fault != FaultKind::USED_BY_CHALLENGES && config.guarantees().speaks_maelstrom;
-        let extra = needs.into_iter().filter(is_extra).map(|fault| {
-            let left_out_by = match fault {
-                FaultKind::Nemesis(_) => format!("--nemesis {}", FaultKind::USED_BY_CHALLENGES),
-                FaultKind::Loss | FaultKind::Duplication => format!("--{fault} 0"),
-            };
-            ExtraFault { fault: fault.to_string(), left_out_by }
-        });
-        let Failure { signature, description: failure } = failure;
-        Self {
-            case: SwarmCase::of(&config, replay),
-            failure,
-            signature: Some(signature),
-            tries,
-            extra_faults: extra.collect(),
-        }
-    }
-
-    /// Returns a note for each extra fault.
-    fn notes(&self) -> impl Iterator<Item = String> {
-        self.extra_faults.iter().map(|ExtraFault { fault, left_out_by }| {
-            format!(
-                "This failure requires the {fault} fault, which the challenges do not use. Disable it with \
-                 {left_out_by}."
-            )
-        })
-    }
 }
 
 /// A measurement and the test that produced it.
@@ -208,7 +151,7 @@ impl SwarmReport {
     pub(super) fn of(
         swarm: &Swarm,
         outcomes: &[(u64, CaseOutcome)],
-        shrunk: Vec<ShrunkFailure>,
+        shrunk: Vec<Option<Shrunk>>,
         is_complete: bool,
     ) -> Self {
         let Seeds { first, count, shard, .. } = swarm.seeds;
@@ -237,13 +180,14 @@ impl SwarmReport {
             costliest: Vec::new(),
             assertions: None,
         };
-        let mut shrunk = shrunk.into_iter().map(|shrunk| ShrunkCase::of(shrunk, &swarm.replay));
+        let mut shrunk = shrunk.into_iter().map(|shrunk| ShrunkCase::of(&shrunk?, &swarm.replay));
         for (seed, outcome) in outcomes {
             let config = swarm.config(*seed);
             if let Some(failure) = &outcome.failure {
-                report
-                    .failures
-                    .push(FailedCase { shrunk: shrunk.next(), ..FailedCase::of(&config, &swarm.replay, failure) });
+                report.failures.push(FailedCase {
+                    shrunk: shrunk.next().flatten(),
+                    ..FailedCase::of(&config, &swarm.replay, failure)
+                });
                 continue;
             }
             let case = SwarmCase::of(&config, &swarm.replay);
@@ -253,6 +197,11 @@ impl SwarmReport {
         }
         report.order();
         report
+    }
+
+    /// Returns the text of each plan that a command of this report refers to.
+    pub fn plans(&self) -> impl Iterator<Item = &str> {
+        self.failures.iter().filter_map(|failed| failed.shrunk.as_ref()?.plan.as_deref())
     }
 
     /// Sorts all lists and keeps only the worst of the valid tests.

@@ -30,7 +30,8 @@ fn report(swarm: &Swarm) -> SwarmReport {
 }
 
 fn failure(config: &TestConfig) -> Option<Failure> {
-    run_case(config, &Replay::default(), None, &|| false).expect("the test is never canceled").failure
+    let replay = Replay { scenario: (!config.scenario.steps().is_empty()).then(|| "plan.toml".into()), store: None };
+    run_case(config, &replay, None, &|| false).expect("the test is never canceled").failure
 }
 
 /// Generates the test for a seed with the given cluster size and no latency, loss or duplication.

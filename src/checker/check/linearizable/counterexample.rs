@@ -66,18 +66,18 @@ struct Origins {
 impl Origins {
     fn of(calls: &[RegisterCall], witness: usize) -> Self {
         let observer = &calls[witness];
-        let (RegisterOp::Read(observed) | RegisterOp::Cas(observed, _)) = observer.effect else {
+        let (RegisterOp::Read(seen) | RegisterOp::Cas(seen, _)) = observer.effect else {
             return Self::default();
         };
-        let overwriter = calls.iter().rposition(|call| !call.effect.is_read() && precedes(call, observer));
-        let (mut values, mut next) = (vec![observed], 0);
+        let last_write = calls.iter().rposition(|call| !call.effect.is_read() && precedes(call, observer));
+        let (mut values, mut next) = (vec![seen], 0);
         let (mut sources, mut overwritten) = (Vec::new(), None::<usize>);
         while let Some(&value) = values.get(next) {
             next += 1;
             let earlier = calls.iter().enumerate().take_while(|(_, call)| call.invocation < observer.end());
             for (index, call) in earlier.filter(|(index, call)| *index != witness && call.effect.sets() == Some(value))
             {
-                if overwriter.is_some_and(|overwriter| precedes(call, &calls[overwriter])) {
+                if last_write.is_some_and(|last_write| precedes(call, &calls[last_write])) {
                     overwritten = overwritten.into_iter().chain([index]).max_by_key(|write| calls[*write].end());
                     continue;
                 }
@@ -89,7 +89,7 @@ impl Origins {
                 }
             }
         }
-        Self { sources, overwritten: overwritten.zip(overwriter).map(<[usize; 2]>::from) }
+        Self { sources, overwritten: overwritten.zip(last_write).map(<[usize; 2]>::from) }
     }
 }
 
@@ -117,11 +117,11 @@ impl Finder<'_> {
             needed.extend(&self.origins.entry(witness).or_insert_with(|| Origins::of(calls, witness)).sources);
         }
         for &witness in witnesses {
-            let Origins { sources, overwritten: Some([write, overwriter]) } = &self.origins[&witness] else { continue };
+            let Origins { sources, overwritten: Some([write, last_write]) } = &self.origins[&witness] else { continue };
             let mut between = needed.range(*write..witness).map(|call| &calls[*call]);
             if !between.any(|it| !it.effect.is_read() && precedes(&calls[*write], it) && precedes(it, &calls[witness]))
             {
-                needed.insert(*overwriter);
+                needed.insert(*last_write);
             }
             // Without this write, a stale value would seem to come from nowhere.
             if sources.iter().all(|source| calls[*source].completion.is_none()) {

@@ -256,7 +256,7 @@ impl TraceParser {
             self.begin(Trace::new(at, layout), line);
         } else if let Some(open) = open {
             open.read(line, above);
-        } else if let Some(frame) = StackFrame::of(line).filter(|_| line.trim_start().starts_with("at ")) {
+        } else if let Some(frame) = StackFrame::of(line).filter(|_| self.is_first_frame(line)) {
             let mut trace = Trace::new(at, TraceLayout::CauseFirst);
             trace.lines.extend(self.cause_above());
             trace.take_frame(line, &frame);
@@ -283,14 +283,23 @@ impl TraceParser {
         self.found.push(trace);
     }
 
-    /// Returns the line that gives the cause, from among the lines before the first frame: the last line that names an
-    /// error, or else the last line.
-    fn cause_above(&self) -> Option<String> {
-        let is_error = |line: &&String| {
+    /// Returns whether a frame outside a trace starts one. Rust prints a backtrace piece by piece, so the log line of
+    /// another thread can split it, and the rest is no new error.
+    fn is_first_frame(&self, line: &str) -> bool {
+        line.trim_start().starts_with("at ") && (!line.contains(".rs:") || self.error_above().is_some())
+    }
+
+    /// Returns the last line before the first frame that names an error.
+    fn error_above(&self) -> Option<&String> {
+        self.above.iter().rev().find(|line| {
             let name = line.split([':', ' ']).next().unwrap_or_default();
             name.contains("Error") || name.contains("Exception")
-        };
-        self.above.iter().rev().find(is_error).or_else(|| self.above.back()).cloned()
+        })
+    }
+
+    /// Returns the line that gives the cause: the last line that names an error, or else the last line.
+    fn cause_above(&self) -> Option<String> {
+        self.error_above().or_else(|| self.above.back()).cloned()
     }
 }
 
@@ -304,5 +313,20 @@ fn prune(found: &mut Vec<Trace>) {
     let excess = (found.len() > MAX_TRACES).then(|| found.iter().position(|trace| !is_race(trace)).unwrap_or(0));
     if let Some(index) = same.or(excess) {
         found.remove(index);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rest_of_a_backtrace_that_another_thread_split_is_no_new_error() {
+        let mut parser = TraceParser::default();
+        let lines = ["thread 'a' panicked at src/a.rs:4:3:", "boom", "a log", "::poll", "   at /lib/task.rs:42:21"];
+        for line in lines {
+            parser.read(Time::ZERO, line);
+        }
+        assert_eq!(parser.found().len(), 1, "{:?}", parser.found());
     }
 }

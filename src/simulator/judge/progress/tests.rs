@@ -111,3 +111,14 @@ fn many_nodes_are_counted_instead_of_named() {
     let lists = [1, 2, MAX_NAMED + 1, MAX_NAMED + 2].map(|count| list(&names[..count]));
     assert_eq!(lists, ["a", "a and b", "a, b, c, d, e and f", "a, b, c, d, e and 2 more nodes"]);
 }
+
+#[test]
+fn a_last_series_of_timeouts_is_no_stall_if_a_node_recovered_from_one_half_as_long() {
+    let with_last_timeouts = |count: u64| {
+        let earlier =
+            [(1, "echo", 0, Timeout), (1, "echo", 5, Timeout), (1, "echo", 99, Success), (0, "echo", 0, Success)];
+        let last = (0..count).map(|index| (0, "echo", 20 + 5 * index, Timeout));
+        anomalies(WorkloadKind::Echo, None, &earlier.into_iter().chain(last).collect::<Vec<_>>())
+    };
+    assert_eq!([4, 5].map(with_last_timeouts), [vec![], vec!["silent-node"]]);
+}

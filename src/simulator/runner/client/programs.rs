@@ -99,12 +99,17 @@ impl Client for ClientPrograms {
         &mut self,
         testbed: &mut Testbed<'_>,
         index: usize,
-        Invocation { f: phase, .. }: Invocation,
+        Invocation { f: phase, value, .. }: Invocation,
     ) -> Option<Completion> {
         let check_at = testbed.router.cluster.now() + hang_limit(testbed);
         let previous = self.clients[index].turn.replace(Turn { phase, check_at });
         assert!(previous.is_none(), "client {index} already has a turn");
-        testbed.router.tell_client(index, &json!({ "type": phase }).to_string());
+        let seed = value.as_int().map(i64::unsigned_abs);
+        if let Some(seed) = seed {
+            testbed.router.cluster.reseed(testbed.router.nodes() + index, seed);
+        }
+        let seed = seed.map(|seed| format!(r#","seed":{seed}"#)).unwrap_or_default();
+        testbed.router.tell_client(index, &format!(r#"{{"type":"{phase}"{seed}}}"#));
         None
     }
 

@@ -202,7 +202,9 @@ pub(super) const OPTIONS: &[TestOption] = &[
         is_in_range: |test| test.rate.is_finite() && test.rate >= 0.0,
         must: || "be a non-negative number".to_owned(),
         show: |test| one(test.rate),
-        printed: Printed::Always,
+        printed: Printed::If(|test| {
+            test.scenario.plan().is_none() || test.rate.to_bits() != TestConfig::default().rate.to_bits()
+        }),
         ..OPTION
     },
     TestOption {
@@ -221,7 +223,9 @@ pub(super) const OPTIONS: &[TestOption] = &[
             limit if limit.subsec_nanos() == 0 => one(limit.as_secs()),
             limit => one(format_duration(limit)),
         },
-        printed: Printed::Always,
+        printed: Printed::If(|test| {
+            test.scenario.plan().is_none() || test.time_limit != TestConfig::default().time_limit
+        }),
         ..OPTION
     },
     TestOption {

@@ -132,7 +132,7 @@ pub(super) const SCENARIO: TestOption = TestOption {
     value: Some("FILE"),
     reads_file: true,
     group: Group::Faults,
-    help: "File of faults and requests to inject at given times",
+    help: "File of faults and requests to inject at given times, or a plan, which also lists the operations",
     example: "[[step]]\nat = \"0.01m\"\ndo = \"kill n1\"\n",
     read: |test, text| {
         let (scenario, _) = Scenario::parse(text, &test.nodes).map_err(Refusal::because)?;

@@ -42,7 +42,7 @@ impl TestConfig {
     pub fn to_arguments(&self, scenario: Option<&Path>) -> Vec<String> {
         assert_eq!(
             scenario.is_some(),
-            !self.scenario.steps().is_empty(),
+            !self.scenario.is_empty(),
             "a path is required if and only if there is a scenario"
         );
         let (default, mut words) = (Self::default(), Vec::new());

@@ -9,10 +9,9 @@ use crate::workload::WorkloadKind;
 
 fn config(workload: WorkloadKind, nodes: usize, steps: &[&str]) -> TestConfig {
     let nodes = TestConfig::numbered_nodes(nodes);
-    let step = |(second, text): (u64, &&str)| ScenarioStep {
-        at: Duration::from_secs(second),
-        text: (*text).to_owned(),
-        action: ScenarioAction::parse(text, &nodes).expect("a valid step"),
+    let step = |(second, text): (u64, &&str)| {
+        let action = ScenarioAction::parse(text, &nodes).expect("a valid step");
+        ScenarioStep::new(Duration::from_secs(second), (*text).to_owned(), action)
     };
     TestConfig {
         workload,

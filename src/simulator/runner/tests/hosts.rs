@@ -112,7 +112,7 @@ fn scripted(steps: &[(u64, &str)]) -> TestConfig {
     let config = TestConfig { workload: WorkloadKind::Echo, virtual_time: true, ..config(2) };
     let step = |(at, text): &(u64, &str)| {
         let action = ScenarioAction::parse(text, &config.nodes).expect("a valid action");
-        ScenarioStep { at: Duration::from_millis(*at), text: (*text).to_owned(), action }
+        ScenarioStep::new(Duration::from_millis(*at), (*text).to_owned(), action)
     };
     TestConfig { scenario: Scenario::of(steps.iter().map(step)), ..config }
 }

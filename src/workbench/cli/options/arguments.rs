@@ -1,6 +1,8 @@
 //! The arguments of `gloomers test` as clap parses them. Values stay strings and are validated later, so that all
 //! errors can be reported at once and in Maelstrom's wording.
 
+use std::path::PathBuf;
+
 use clap::{Args, Parser};
 use gossip_gloomers_simulator::runner::options::{Command, Group};
 
@@ -56,8 +58,11 @@ pub(super) struct TimeArguments {
     /// Stop at the start of the test, or at --until, and prompt for commands
     #[arg(long)]
     pub(super) interactive: bool,
-    /// Maximum number of reruns to find the faults that cause a failure; the search also stops when it has used up a
-    /// fixed amount of simulated work, which values above 200 raise in proportion [default: 200]
+    /// Write the plan that replays the whole run to this file, for --scenario
+    #[arg(long, value_name = "FILE")]
+    pub(super) save_plan: Option<PathBuf>,
+    /// Maximum number of reruns to shrink a failure to a minimal plan; the search also stops when it has used up a
+    /// budget of simulated work, which values above 200 raise in proportion [default: 200]
     #[arg(long, value_name = "N")]
     pub(super) experiments: Option<String>,
     /// Run each test twice and compare the messages, history, results, cause and logs byte for byte

@@ -42,6 +42,9 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     if time.check_determinism && !config.virtual_time {
         reader.errors.push("--check-determinism requires --virtual-time: real-time runs always differ".to_owned());
     }
+    if time.save_plan.is_some() && !config.virtual_time {
+        reader.errors.push("--save-plan requires --virtual-time: a real-time run cannot be replayed".to_owned());
+    }
     if time.log_syscalls && !config.virtual_time {
         reader.errors.push("--log-syscalls requires --virtual-time: in real time, use strace".to_owned());
     } else if time.log_syscalls && !config.has_programs() {
@@ -76,6 +79,7 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
         log_syscalls: time.log_syscalls,
         test_count: test_count.unwrap_or(1),
         check_determinism: time.check_determinism,
+        save_plan: time.save_plan.clone(),
         experiments: experiments.unwrap_or(MAX_RUNS),
         until,
         interactive: time.interactive,

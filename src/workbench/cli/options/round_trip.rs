@@ -24,7 +24,7 @@ const AWKWARD: [&str; 9] = ["a", "n7", "a,b", " padded ", "-x", "--seed", "it's"
 /// Formats a test as a command, splits the command with a real shell, and parses the arguments as `gloomers` does.
 fn read_back(config: &TestConfig) -> TestConfig {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let file = (!config.scenario.steps().is_empty()).then(|| folder.path().join("a scenario.toml"));
+    let file = (!config.scenario.is_empty()).then(|| folder.path().join("a scenario.toml"));
     if let Some(file) = &file {
         std::fs::write(file, config.scenario.to_toml()).expect("the write succeeds");
     }

@@ -5,19 +5,18 @@ use std::path::Path;
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::edn::{self, Value};
-use gossip_gloomers_diagnosis::experiments::{Cause, Deviation, Trace};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::cluster::crash_output::excerpt;
 use gossip_gloomers_simulator::cluster::{Halt, OutputTail};
 use gossip_gloomers_simulator::network::{BadLine, CrashRecord, Journal, Muted};
-use gossip_gloomers_simulator::runner::{Crash, ExtendedResults, Outcome, Remark, TestConfig, TestError};
+use gossip_gloomers_simulator::runner::{Crash, ExtendedResults, Outcome, Remark, TestError};
 
 use super::*;
 use crate::exit_status::{INVALID, UNKNOWN};
-use crate::report::run_report::{FoundCause, REPRODUCE};
+use crate::report::run_report::REPRODUCE;
 
 fn options(line: &str) -> TestOptions {
-    let line = format!("{line} --seed 7");
+    let line = if line.contains("--virtual-time") { line.to_owned() } else { format!("{line} --seed 7") };
     TestOptions::parse(line.split_whitespace().map(OsString::from)).expect("a valid command line")
 }
 
@@ -28,13 +27,12 @@ fn outcome() -> Outcome {
 }
 
 /// Takes an outcome through the phases that follow a run. Returns the exit status, the printed text and the results.
-fn reported(outcome: Outcome, line: &str, cause: Option<Cause>, store: &mut RunFolder) -> (u8, String, Value) {
+fn reported(outcome: Outcome, line: &str, store: &mut RunFolder) -> (u8, String, Value) {
     let TestOptions { config, report: options, .. } = options(line);
     let test = phases::record(&config, outcome, store);
     let judgement = phases::judge(&test, &options);
     let diagnosis = phases::diagnose(&test, &judgement, store);
-    let cause = cause.map(|cause| FoundCause { cause, minimal: None });
-    let report = RunReport::new(&test, judgement, diagnosis, cause, &options, store);
+    let report = RunReport::new(&test, judgement, diagnosis, None, &options, store);
     let mut printed = Vec::new();
     report.render(&options, store, &mut printed, Screen::Redirected).expect("written");
     (report.status(), String::from_utf8(printed).expect("text"), report.edn)
@@ -42,7 +40,7 @@ fn reported(outcome: Outcome, line: &str, cause: Option<Cause>, store: &mut RunF
 
 fn finished(outcome: Outcome, line: &str) -> (u8, String, tempfile::TempDir) {
     let root = tempfile::tempdir().expect("a folder");
-    let (status, text, _) = reported(outcome, line, None, &mut RunFolder::create(root.path(), "unique-ids"));
+    let (status, text, _) = reported(outcome, line, &mut RunFolder::create(root.path(), "unique-ids"));
     (status, text, root)
 }
 
@@ -100,31 +98,6 @@ fn a_failure_is_reported_as_verdict_then_command_then_figures_then_closing_line(
 }
 
 #[test]
-fn a_minimal_test_replaces_the_original_in_the_command() {
-    let line = "-w unique-ids --virtual-time";
-    let minimal = TestConfig { rate: 2.0, ..options(line).config };
-    let cause = Cause {
-        machine_faults: Vec::new(),
-        are_machine_faults_known: true,
-        needs: Vec::new(),
-        is_minimal: true,
-        others_are_valid: true,
-        config: minimal.clone(),
-        trace: Trace::default(),
-        latency: None,
-        deviation: Deviation::Operations,
-        early_stop: None,
-        doubled_runs: 2,
-        runs: 1,
-    };
-    let root = tempfile::tempdir().expect("a folder");
-    let (_, text, _) = reported(duplicate_ids(), line, Some(cause), &mut RunFolder::create(root.path(), "unique-ids"));
-    let title = "To reproduce the failure in a minimal test:";
-    assert_order(&text, &["verdict", "cause: ", title, &minimal.command(None), "operations", "Analysis invalid!"]);
-    assert_eq!(text.matches("gloomers test").count(), 1, "{text}");
-}
-
-#[test]
 fn only_a_failed_test_prints_a_command() {
     let has_command = |outcome, line| finished(outcome, line).1.contains("\ngloomers test ");
     assert!(has_command(crashed(&[("n2", "oh no")]), "-w unique-ids --virtual-time"));
@@ -166,7 +139,7 @@ fn a_test_that_was_cut_short_is_judged_and_marked_everywhere() {
         let cut = Outcome { aborted_by: Some(failure), extended, ..outcome() };
         let (status, text, root) = finished(cut, "-w unique-ids");
         assert_eq!(status, expected, "{text}");
-        let warning = format!("!!! CUT SHORT: The test ended early, after 0.0 s ({why})");
+        let warning = format!("!!! CUT SHORT: The test ended early ({why})");
         assert!(unwrapped(&text).starts_with(&warning), "{text}");
         assert!(text.contains("\nverdict         inconclusive (valid under"), "{text}");
         assert_eq!(text.lines().last(), Some(closing));
@@ -186,7 +159,7 @@ fn the_summary_lists_remarks_and_files_that_could_not_be_written() {
     let mut noted = outcome();
     noted.extended.remarks.push(Remark::Reported("the log of n1 holds the first 64 MiB".into()));
     let line = "-w unique-ids --junit /nonexistent/junit.xml";
-    let (status, text, results) = reported(noted, line, None, &mut store);
+    let (status, text, results) = reported(noted, line, &mut store);
     assert_eq!(status, VALID, "{text}");
     assert!(text.contains("note            the log of n1 holds the first 64 MiB\n"), "{text}");
     assert!(text.contains("missing         cannot write history.edn: no room\n"), "{text}");

@@ -1,5 +1,6 @@
 //! Nodes with deliberate bugs. The swarm must find each bug using seeds that the correct nodes pass.
 
+use gossip_gloomers_diagnosis::shrink::Shrunk;
 use gossip_gloomers_runtime::engine::{EngineConfig, StateMachine};
 use gossip_gloomers_runtime::nodes::program::{self, Program};
 use gossip_gloomers_runtime::raft::checked::SharedInvariants;
@@ -16,7 +17,7 @@ use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde_json::{Value as Json, json};
 
 use super::{Swarm, failure, report, swarm};
-use crate::swarm::case::{MAX_TRIES, shrink_case};
+use crate::swarm::case::shrink_case;
 use crate::swarm::report::FailedCase;
 use crate::swarm::{MIN_NODES, SwarmPhase, SwarmReport};
 
@@ -38,15 +39,15 @@ pub(super) fn assert_found(workload: WorkloadKind, mutant: NodeSource, seeds: u6
     let first = found.failures.first().unwrap_or_else(|| panic!("the swarm did not find the bug\n{found}"));
     let config = swarm.config(first.case.seed);
     let original = failure(&config).expect("the failure reproduces");
-    let shrunk = shrink_case(&config, &swarm.replay, &original, MIN_NODES, &|| false);
+    let Shrunk { minimal, runs, .. } = shrink_case(&config, &swarm.replay, MIN_NODES, &|| false).expect("it is shrunk");
     let printed = first.shrunk.as_ref().expect("the first failures are shrunk");
-    assert_eq!((&printed.case.command, printed.tries), (&shrunk.config.command(None), shrunk.tries));
-    assert!(shrunk.tries > 0 && shrunk.tries <= MAX_TRIES);
-    let size = |config: &TestConfig| (config.time_limit.mul_f64(config.rate), config.nemesis.len(), config.nodes.len());
-    let (small, large) = (size(&shrunk.config), size(&config));
-    assert!(small != large && small.0 <= large.0 && small.1 <= large.1 && small.2 <= large.2, "{found}");
-    assert_eq!(failure(&shrunk.config).as_ref(), Some(&shrunk.failure), "{found}");
-    assert!(shrunk.failure.signature.matches(&original.signature), "{found}");
+    assert_eq!((printed.plan.clone(), printed.tries), (Some(minimal.config.scenario.to_toml()), runs));
+    assert!(
+        minimal.config.scenario.operations() <= 10 && minimal.config.nodes.len() <= config.nodes.len(),
+        "{printed:?}"
+    );
+    assert_eq!(failure(&minimal.config), minimal.failure, "{found}");
+    assert!(minimal.failure.is_some_and(|failure| failure.signature.matches(&original.signature)), "{found}");
     let passed = report(&correct);
     assert!(passed.failures.is_empty(), "{passed}");
     found

@@ -1,0 +1,113 @@
+//! Edits that remove steps from a plan. Every function returns a new test, and leaves it to the caller to run it.
+
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_simulator::nemesis::{Fault, FaultTransition};
+use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::scenario::{PlanSettings, Scenario, ScenarioAction, ScenarioStep};
+
+/// A class of steps that are removed in one pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Class {
+    /// The operations and the turns.
+    Operation,
+    /// The starts of faults. Removing one also removes its end.
+    Fault,
+    /// The steps for single messages and threads.
+    Choice,
+    /// The ends of faults, which the end of the main phase may replace, and all other steps.
+    Other,
+}
+
+impl Class {
+    pub(super) const fn of(step: &ScenarioStep) -> Self {
+        match &step.action {
+            ScenarioAction::Invoke { .. } | ScenarioAction::Turn { .. } => Self::Operation,
+            ScenarioAction::Fault(action) if matches!(action.transition, FaultTransition::Begins(_)) => Self::Fault,
+            ScenarioAction::Loss(share) if *share > 0.0 => Self::Fault,
+            ScenarioAction::Message { .. } | ScenarioAction::Preempt { .. } => Self::Choice,
+            ScenarioAction::Fault(_) | ScenarioAction::Loss(_) | ScenarioAction::Send { .. } | ScenarioAction::Wait => {
+                Self::Other
+            }
+        }
+    }
+
+    /// Returns the number of a plan's steps that are in this class.
+    pub(super) fn count(self, test: &TestConfig) -> usize {
+        test.scenario.steps().iter().filter(|step| Self::of(step) == self).count()
+    }
+}
+
+/// Returns the operations or the turns of a plan.
+pub(super) fn operations(test: &TestConfig) -> impl Iterator<Item = &ScenarioStep> {
+    test.scenario.steps().iter().filter(|step| step.action.is_operation())
+}
+
+/// Returns the test with these steps, apart from those that end a fault that is not active.
+pub(super) fn with_steps(test: &TestConfig, steps: impl IntoIterator<Item = ScenarioStep>) -> TestConfig {
+    let sorted = Scenario::of(steps);
+    let has_disk_faults = sorted.steps().iter().any(|step| step.action.fault().is_some_and(Fault::is_of_disks));
+    let mut active: Vec<Fault> = Vec::new();
+    let matters = |step: &&ScenarioStep| {
+        let ScenarioAction::Fault(action) = &step.action else { return true };
+        let fault = action.transition.fault();
+        if action.transition == FaultTransition::Begins(fault) {
+            active.push(fault);
+            return true;
+        }
+        // A restart also starts the nodes that exited after a disk error.
+        let ended = active.extract_if(.., |other| *other == fault || other.cuts() && fault.cuts()).count();
+        ended > 0 || fault == Fault::Kill && has_disk_faults
+    };
+    let has_fresh_reads = test.scenario.plan().is_some_and(|plan| plan.has_fresh_reads);
+    let settings = PlanSettings { has_fresh_reads, heals: Vec::new() };
+    let scenario = Scenario::plan_of(sorted.steps().iter().filter(matters).cloned(), settings);
+    TestConfig { scenario, ..test.clone() }
+}
+
+/// Returns the test without the details that a recorded plan needs only to repeat the nemesis's entries in the history.
+pub(super) fn normalized(test: &TestConfig) -> TestConfig {
+    let plain = |step: &ScenarioStep| {
+        let mut step = ScenarioStep { is_optional: false, ..step.clone() };
+        if let ScenarioAction::Fault(action) = &mut step.action {
+            action.invocation_value = Value::Nil;
+            step.action = ScenarioAction::parse(&step.text, &test.nodes).unwrap_or(step.action);
+        }
+        step
+    };
+    with_steps(test, test.scenario.steps().iter().map(plain))
+}
+
+/// Returns the test with only those steps of a class for which `keep` is true. `keep` receives the index of a step
+/// within its class.
+pub(super) fn retain(test: &TestConfig, class: Class, keep: impl Fn(usize) -> bool) -> TestConfig {
+    let mut indices = 0..;
+    let steps = test.scenario.steps().iter();
+    with_steps(test, steps.filter(|step| Class::of(step) != class || indices.next().is_some_and(&keep)).cloned())
+}
+
+/// Returns the test with its first `count` operations, and without the faults that start after the next one.
+pub(super) fn prefix(test: &TestConfig, count: usize) -> TestConfig {
+    let end = operations(test).nth(count).map(|step| step.at);
+    let is_early = |step: &&ScenarioStep| Class::of(step) != Class::Fault || end.is_none_or(|end| step.at < end);
+    let shorter = with_steps(test, test.scenario.steps().iter().filter(is_early).cloned());
+    retain(&shorter, Class::Operation, |index| index < count)
+}
+
+/// Returns the test with each action replaced by what `change` returns for it. `nodes` are the new test's nodes.
+pub(super) fn map_actions(
+    test: &TestConfig,
+    nodes: &[String],
+    mut change: impl FnMut(&ScenarioAction) -> Option<ScenarioAction>,
+) -> TestConfig {
+    let step = |step: &ScenarioStep| {
+        Some(ScenarioStep { until: step.until, ..ScenarioStep::of(step.at, change(&step.action)?, nodes) })
+    };
+    TestConfig { nodes: nodes.to_vec(), ..with_steps(test, test.scenario.steps().iter().filter_map(step)) }
+}
+
+/// Returns a copy of the test after `change`.
+pub(super) fn changed(test: &TestConfig, change: impl FnOnce(&mut TestConfig)) -> TestConfig {
+    let mut test = test.clone();
+    change(&mut test);
+    test
+}

@@ -1,0 +1,83 @@
+//! The finding that the shrinker preserves: the one that a report shows first.
+
+use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_simulator::judge::{Assessment, Check, Judgement, Signature};
+
+use crate::explain::{Explanation, Topic};
+
+/// Identifies a finding independently of the nodes, values and times involved.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Finding {
+    topic: Topic,
+    /// The letters of the error that the finding is about, if different errors have the same topic.
+    symptom: String,
+    consequence: Consequence,
+}
+
+/// The effect of a finding on the verdict.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Consequence {
+    /// The verdict is invalid. Holds the signature of the failure, followed by those of the other failed checks.
+    Invalid(Vec<Signature>),
+    /// The verdict is unknown, or it is valid with a caveat, because this check did not pass.
+    Doubt(Check),
+}
+
+fn symptom(explanation: &Explanation) -> String {
+    let is_about_an_error = matches!(explanation.topic, Topic::NoSuccess | Topic::Silent);
+    explanation.symptom.chars().filter(|letter| is_about_an_error && letter.is_alphabetic()).collect()
+}
+
+impl Finding {
+    /// Returns the finding of a test whose report starts with `first`, unless the test shows no misbehavior.
+    pub(super) fn of(first: &Explanation, judgement: &Judgement) -> Option<Self> {
+        let consequence = if let Some(failure) = judgement.failure() {
+            let checks = judgement.assessment().into_iter().flat_map(Assessment::not_passed);
+            let others = checks.filter(|it| it.verdict == Verdict::False && it.check != Check::Stats);
+            let others = others.map(|it| Signature::new(it.check.name(), it.anomalies.iter().copied()));
+            Consequence::Invalid(std::iter::once(failure.signature).chain(others).collect())
+        } else {
+            let assessment = judgement.assessment()?;
+            let check =
+                assessment.caveat().or_else(|| assessment.not_passed().find(|it| it.check != Check::Plan))?.check;
+            // A test can also be undecided because it is too short, too large, or too disturbed by its faults.
+            let is_vague = matches!(
+                first.topic,
+                Topic::FailedCheck | Topic::NoSuccess | Topic::Refused | Topic::Cost | Topic::Exception
+            ) || first.topic == Topic::EMPTY_GRAPH;
+            (!is_vague || matches!(check, Check::Progress | Check::Completed)).then_some(Consequence::Doubt(check))?
+        };
+        Some(Self { topic: first.topic, symptom: symptom(first), consequence })
+    }
+
+    /// Returns whether the verdict of another test allows it to have this finding. This is cheaper than explaining it.
+    pub(super) fn fits(&self, judgement: &Judgement) -> bool {
+        let mut checks = judgement.assessment().into_iter().flat_map(|it| it.checks.iter().chain(&it.warnings));
+        let mut has_failed =
+            |wanted: &[Check]| checks.any(|it| wanted.contains(&it.check) && it.verdict != Verdict::True);
+        match &self.consequence {
+            // A flood that cuts a long test short may let a small one run to its end.
+            _ if self.is_flood() => has_failed(&[Check::Completed, Check::Flood]),
+            Consequence::Invalid(all) => {
+                judgement.failure().is_some_and(|it| all.iter().any(|one| it.signature.matches(one)))
+            }
+            Consequence::Doubt(check) => has_failed(&[*check]),
+        }
+    }
+
+    /// Returns whether another test's first explanation is about this finding.
+    pub(super) fn is_shown_by(&self, first: &Explanation) -> bool {
+        first.topic == self.topic && symptom(first) == self.symptom
+    }
+
+    pub(super) fn is_flood(&self) -> bool {
+        self.topic == Topic::Flood
+    }
+
+    /// Returns whether the finding is that too few operations succeeded. A correct node has that finding too if a test
+    /// consists only of its worst moments.
+    pub(super) fn is_statistical(&self) -> bool {
+        let Consequence::Invalid(checks) = &self.consequence else { return false };
+        checks[0].is_of(Check::Stats) || checks[0].is_of(Check::Evidence) && self.topic == Topic::NoSuccess
+    }
+}

@@ -1,0 +1,164 @@
+//! Edits that leave a plan with fewer nodes, fewer clients, or fewer victims of a fault.
+
+use std::collections::BTreeSet;
+
+use gossip_gloomers_simulator::nemesis::{FaultEffect, NemesisAction};
+use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::scenario::ScenarioAction;
+
+use super::edits::{Class, changed, map_actions, operations};
+
+/// The cluster sizes up to which every size is tried, and from which every single node is tried for removal.
+const SMALL_CLUSTER: usize = 5;
+
+/// Returns variants with fewer nodes, but at least `min`, smallest first. `cited` are nodes that may matter although
+/// no step names them.
+pub(super) fn with_fewer_nodes(test: &TestConfig, cited: &[usize], min: usize) -> Vec<TestConfig> {
+    let count = test.nodes.len();
+    let named = test.scenario.steps().iter().flat_map(|step| match &step.action {
+        ScenarioAction::Invoke { node, .. }
+        | ScenarioAction::Send { node, .. }
+        | ScenarioAction::Preempt { node, .. } => vec![*node],
+        ScenarioAction::Message { ends, .. } => ends.to_vec(),
+        ScenarioAction::Fault(_) | ScenarioAction::Loss(_) | ScenarioAction::Turn { .. } | ScenarioAction::Wait => {
+            Vec::new()
+        }
+    });
+    let mut seen = BTreeSet::new();
+    let all = named.chain(cited.iter().copied()).chain(0..count);
+    let by_importance: Vec<_> = all.filter(|node| *node < count && seen.insert(*node)).collect();
+    let sizes: BTreeSet<_> =
+        (1..=SMALL_CLUSTER).chain([count / 2]).filter(|size| (min..count).contains(size)).collect();
+    let mut sets: Vec<BTreeSet<_>> = Vec::new();
+    for size in sizes {
+        sets.extend([by_importance[..size].iter().copied().collect(), (0..size).collect()]);
+    }
+    if (min + 1..=SMALL_CLUSTER).contains(&count) {
+        sets.extend(by_importance.iter().rev().map(|out| (0..count).filter(|node| node != out).collect()));
+    }
+    sets.into_iter().map(|kept| with_nodes(test, &Vec::from_iter(kept))).collect()
+}
+
+/// Returns the test with only the `kept` nodes, which take the first names. They inherit the other nodes' operations.
+fn with_nodes(test: &TestConfig, kept: &[usize]) -> TestConfig {
+    let (old, new) = (test.nodes.len(), kept.len());
+    let index = |end: usize| if end < old { kept.iter().position(|it| *it == end) } else { Some(end - old + new) };
+    let heir = |node: usize| index(node).unwrap_or(node % new);
+    let mut smaller = map_actions(test, &test.nodes[..new], |action| {
+        let mut action = action.clone();
+        match &mut action {
+            ScenarioAction::Fault(action) => action.effect = renumbered(&action.effect, new, &index)?,
+            ScenarioAction::Message { ends, .. } => *ends = [index(ends[0])?, index(ends[1])?],
+            ScenarioAction::Invoke { node, .. }
+            | ScenarioAction::Send { node, .. }
+            | ScenarioAction::Preempt { node, .. } => *node = heir(*node),
+            ScenarioAction::Loss(_) | ScenarioAction::Turn { .. } | ScenarioAction::Wait => {}
+        }
+        Some(action)
+    });
+    if test.guarantees().is_bound_to_node {
+        smaller.concurrency = test.concurrency.div_ceil(old) * new;
+    }
+    smaller
+}
+
+/// Returns the effect on a cluster of `count` nodes whose indices `index` gives, or `None` if no victim is left.
+fn renumbered(effect: &FaultEffect, count: usize, index: &dyn Fn(usize) -> Option<usize>) -> Option<FaultEffect> {
+    fn pairs<T: Copy>(pairs: &[(usize, T)], index: &dyn Fn(usize) -> Option<usize>) -> Option<Vec<(usize, T)>> {
+        let left: Vec<_> = pairs.iter().filter_map(|(node, value)| Some((index(*node)?, *value))).collect();
+        (!left.is_empty()).then_some(left)
+    }
+    let all = |nodes: &[usize]| nodes.iter().filter_map(|node| index(*node)).collect::<Vec<_>>();
+    let some = |nodes: &[usize]| Some(all(nodes)).filter(|left| !left.is_empty());
+    Some(match effect {
+        FaultEffect::Partition(grudges) => {
+            let mut left = vec![Vec::new(); count];
+            for (node, refused) in grudges.iter().enumerate().filter_map(|(node, it)| Some((index(node)?, it))) {
+                left[node] = all(refused);
+            }
+            left.iter().any(|refused| !refused.is_empty()).then_some(FaultEffect::Partition(left))?
+        }
+        FaultEffect::Pause(victims) => FaultEffect::Pause(some(victims)?),
+        FaultEffect::Kill(victims) => FaultEffect::Kill(some(victims)?),
+        FaultEffect::Disk(fault, victims) => FaultEffect::Disk(*fault, some(victims)?),
+        FaultEffect::Slow(lags) => FaultEffect::Slow(pairs(lags, index)?),
+        FaultEffect::Skew(skews) => FaultEffect::Skew(pairs(skews, index)?),
+        FaultEffect::ClockBack(jumps) => FaultEffect::ClockBack(pairs(jumps, index)?),
+        &FaultEffect::SkewBack { node, faster_ppm, back } => {
+            FaultEffect::SkewBack { node: index(node)?, faster_ppm, back }
+        }
+        FaultEffect::Heal
+        | FaultEffect::Resume
+        | FaultEffect::Restart
+        | FaultEffect::EndSlow
+        | FaultEffect::EndSkew
+        | FaultEffect::EndClockBack
+        | FaultEffect::EndDisk(_) => effect.clone(),
+    })
+}
+
+/// Returns the variants in which one fault other than a partition spares one of its several victims.
+pub(super) fn with_fewer_victims(test: &TestConfig) -> impl Iterator<Item = TestConfig> {
+    let count = test.nodes.len();
+    let steps = test.scenario.steps().iter().filter(|step| Class::of(step) == Class::Fault);
+    let choices = steps.flat_map(move |step| (0..count).rev().map(move |spared| (&step.action, spared)));
+    choices.filter_map(move |(old, spared)| {
+        let ScenarioAction::Fault(action) = old else { return None };
+        let effect = renumbered(&action.effect, count, &|node| (node != spared).then_some(node))?;
+        let new = ScenarioAction::Fault(NemesisAction { effect, ..action.clone() });
+        let replace = |it: &ScenarioAction| Some(if std::ptr::eq(it, old) { &new } else { it }.clone());
+        (new != *old && !action.transition.fault().cuts()).then(|| map_actions(test, &test.nodes, replace))
+    })
+}
+
+/// Returns the test in which `choose` assigns the operations to clients, and which has no more clients than it needs.
+/// `choose` receives an operation's node and client, and returns a number that identifies the new client. Client
+/// programs count as clients of the first node.
+fn reassigned(test: &TestConfig, mut choose: impl FnMut(usize, usize) -> usize) -> TestConfig {
+    let mut used = vec![Vec::new(); test.nodes.len()];
+    let mut assign = |node: usize, client: usize| {
+        let (chosen, used): (_, &mut Vec<_>) = (choose(node, client), &mut used[node]);
+        used.iter().position(|it| *it == chosen).unwrap_or_else(|| {
+            used.push(chosen);
+            used.len() - 1
+        })
+    };
+    let assigned = map_actions(test, &test.nodes, |action| {
+        let mut action = action.clone();
+        if let ScenarioAction::Invoke { node, client, .. } = &mut action {
+            *client = Some(assign(*node, client.unwrap_or_default()));
+        } else if let ScenarioAction::Turn { client, .. } = &mut action {
+            *client = assign(0, *client);
+        }
+        Some(action)
+    });
+    let needed = used.iter().map(Vec::len).max().unwrap_or_default().max(1);
+    let unit = if test.guarantees().is_bound_to_node { test.nodes.len() } else { 1 };
+    // lin-kv needs an even number of clients for each node.
+    let fits = test.check_size(needed * unit).is_ok();
+    let assigned = changed(&assigned, |test| test.concurrency = (needed + usize::from(!fits)) * unit);
+    if assigned.concurrency == test.nodes.len() { with_any_client(&assigned) } else { assigned }
+}
+
+/// Returns variants with fewer clients, fewest first.
+pub(super) fn with_fewer_clients(test: &TestConfig) -> impl Iterator<Item = TestConfig> {
+    let variants = [reassigned(test, |_, _| 0), reassigned(test, |_, it| it % 2), reassigned(test, |_, it| it)];
+    variants.into_iter().filter(|variant| variant.concurrency < test.concurrency)
+}
+
+/// Returns the test in which no operation has to wait for another one, because each has a client of its own.
+pub(super) fn with_own_clients(test: &TestConfig) -> TestConfig {
+    let mut numbers = 0..operations(test).count();
+    reassigned(test, |_, _| numbers.next().expect("each operation has a number"))
+}
+
+/// Returns the test in which each operation takes any free client of its node.
+pub(super) fn with_any_client(test: &TestConfig) -> TestConfig {
+    map_actions(test, &test.nodes, |action| {
+        let mut action = action.clone();
+        if let ScenarioAction::Invoke { client, .. } = &mut action {
+            *client = None;
+        }
+        Some(action)
+    })
+}

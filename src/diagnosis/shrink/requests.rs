@@ -1,0 +1,93 @@
+//! Edits of the requests in a plan.
+
+use std::collections::BTreeSet;
+
+use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::scenario::{ScenarioAction, ScenarioStep};
+use gossip_gloomers_simulator::workload::roles::Role;
+use serde_json::Value as Json;
+
+use super::edits::{map_actions, operations};
+
+/// Returns the request of an operation, or null for a turn.
+fn request(step: &ScenarioStep) -> Json {
+    let ScenarioAction::Invoke { request, .. } = &step.action else { return Json::Null };
+    serde_json::from_str(request).expect("the plan is valid")
+}
+
+/// Returns the test after `edit` has changed its requests. `edit` also receives the index of the operation.
+fn edited(test: &TestConfig, mut edit: impl FnMut(usize, &mut Json)) -> TestConfig {
+    let (descriptor, mut indices) = (test.workload.descriptor(), 0..);
+    map_actions(test, &test.nodes, |action| {
+        let mut action = action.clone();
+        if let ScenarioAction::Invoke { request, .. } = &mut action {
+            let mut json = serde_json::from_str(request).expect("the plan is valid");
+            edit(indices.next()?, &mut json);
+            let invocation = descriptor.invocation(&json).ok()?;
+            *request = descriptor.request(invocation.f, &invocation.value);
+        }
+        Some(action)
+    })
+}
+
+/// Returns the keys of each operation.
+pub(super) fn keys(test: &TestConfig) -> Vec<BTreeSet<String>> {
+    let keys_of = |step| {
+        let mut keys = BTreeSet::new();
+        let mut collect = |role, json: &mut Json| keys.extend((role == Role::Key).then(|| json.to_string()));
+        test.workload.descriptor().visit_request(&mut request(step), &mut collect);
+        keys
+    };
+    operations(test).map(keys_of).collect()
+}
+
+/// Returns the lists in a request, such as the steps of a transaction.
+fn lists(request: &mut Json) -> impl Iterator<Item = &mut Vec<Json>> {
+    request.as_object_mut().into_iter().flat_map(|fields| fields.values_mut()).filter_map(Json::as_array_mut)
+}
+
+/// Returns the number of parts that can be removed from requests: the elements of the lists that have several.
+pub(super) fn count_parts(test: &TestConfig) -> usize {
+    let count = |step| lists(&mut request(step)).map(|list| list.len()).filter(|length| *length > 1).sum::<usize>();
+    operations(test).map(count).sum()
+}
+
+/// Returns the test with only those of its [parts](count_parts) for whose index `keep` is true. An operation that loses
+/// all of its parts is removed.
+pub(super) fn retain_parts(test: &TestConfig, keep: impl Fn(usize) -> bool) -> TestConfig {
+    let mut indices = 0..;
+    edited(test, |_, request| {
+        lists(request).filter(|list| list.len() > 1).for_each(|it| it.retain(|_| indices.next().is_some_and(&keep)));
+    })
+}
+
+/// Returns the values of each operation, each with its key.
+fn values(test: &TestConfig) -> Vec<Vec<(Json, Json)>> {
+    operations(test).map(|step| test.workload.descriptor().values_of(&request(step))).collect()
+}
+
+/// Returns the test in which each value for which `is_replaced` is true has become one that no request has.
+fn with_unused_value(test: &TestConfig, is_replaced: impl Fn(usize, i64) -> bool) -> TestConfig {
+    let all = values(test).into_iter().flatten().filter_map(|(_, value)| value.as_i64());
+    let unused = all.map(i64::saturating_abs).max().unwrap_or_default().saturating_add(1);
+    edited(test, |index, request| {
+        test.workload.descriptor().visit_request(request, &mut |role, json| {
+            if let Some(value) = json.as_i64().filter(|value| role == Role::Values && is_replaced(index, *value)) {
+                *json = if value < 0 { -unused } else { unused }.into();
+            }
+        });
+    })
+}
+
+/// Returns the test without the value 0, which a reader cannot tell from a default value that a program invented.
+pub(super) fn without_zero(test: &TestConfig) -> TestConfig {
+    with_unused_value(test, |_, value| value == 0)
+}
+
+/// Returns the variants in which a write no longer has the same value as an earlier one.
+pub(super) fn with_distinct_values(test: &TestConfig) -> impl Iterator<Item = TestConfig> {
+    let all = values(test);
+    let is_repeated = |index: &usize| all[*index].len() == 1 && all[..*index].contains(&all[*index]);
+    let repeated: Vec<_> = (0..all.len()).filter(is_repeated).collect();
+    repeated.into_iter().map(|repeated| with_unused_value(test, |index, _| index == repeated))
+}

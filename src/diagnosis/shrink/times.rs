@@ -1,0 +1,72 @@
+//! Edits that move the steps of a plan in time.
+
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::scenario::ScenarioStep;
+
+use super::edits::{operations, with_steps};
+use super::reproduction::OperationFacts;
+
+/// The lengths to which idle time is cut. The longer one leaves time for a round of gossip.
+const GAPS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
+
+/// The units to which times are rounded.
+const UNITS: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(10), Duration::from_millis(1)];
+
+/// Returns the test with each timed step moved to the time that `new_time` returns for it, in order. A step for a
+/// single message moves with the latest timed step.
+fn moved(test: &TestConfig, mut new_time: impl FnMut(&ScenarioStep) -> Duration) -> TestConfig {
+    let mut latest = [Duration::ZERO; 2];
+    let step = |step: &ScenarioStep| {
+        if step.action.is_timed() {
+            latest = [step.at, new_time(step)];
+        }
+        let shift = |at: Duration| (at + latest[1]).saturating_sub(latest[0]);
+        ScenarioStep { at: shift(step.at), until: step.until.map(shift), ..step.clone() }
+    };
+    with_steps(test, test.scenario.steps().iter().map(step))
+}
+
+/// Returns the test with the time before its first step cut to `lead`, and each later gap cut to `gap`.
+fn compressed(test: &TestConfig, lead: Duration, gap: Duration) -> TestConfig {
+    let mut previous: Option<[Duration; 2]> = None;
+    moved(test, |step| {
+        let at = previous.map_or(step.at.min(lead), |[old, new]| new + step.at.saturating_sub(old).min(gap));
+        previous = Some([step.at, at]);
+        at
+    })
+}
+
+/// Returns variants with less idle time, shortest first. The nodes may need the time before the first step to elect a
+/// leader, so some variants keep it.
+pub(super) fn with_less_idle_time(test: &TestConfig) -> [TestConfig; 5] {
+    let ([short, long], all) = (GAPS, Duration::MAX);
+    [(short, short), (all, short), (short, long), (all, long), (short, all)]
+        .map(|(lead, gap)| compressed(test, lead, gap))
+}
+
+/// Returns variants with rounded times, roundest first.
+pub(super) fn with_round_times(test: &TestConfig) -> [TestConfig; 3] {
+    let rounded = |at: Duration, unit: Duration| {
+        let rest = u64::try_from((at + unit / 2).as_nanos() % unit.as_nanos()).expect("the unit is below a second");
+        (at + unit / 2).saturating_sub(Duration::from_nanos(rest))
+    };
+    UNITS.map(|unit| moved(test, |step| rounded(step.at, unit)))
+}
+
+/// Returns the test in which each operation starts at the same instant as an earlier one that it overlapped. Without
+/// jitter, operations take no time and overlap only in this way.
+pub(super) fn with_overlaps_aligned(test: &TestConfig, facts: &[OperationFacts]) -> TestConfig {
+    let (mut facts, mut first) = (facts.iter(), None);
+    moved(test, |step| {
+        let Some(facts) = step.action.is_operation().then(|| facts.next()).flatten() else { return step.at };
+        first.take_if(|(_, end)| *end <= step.at);
+        first.get_or_insert((step.at, facts.end)).0
+    })
+}
+
+/// Returns the test in which all operations from the one at index `from` start at the same instant.
+pub(super) fn at_one_instant(test: &TestConfig, from: usize) -> TestConfig {
+    let instant = operations(test).nth(from).map_or(Duration::MAX, |step| step.at);
+    moved(test, |step| if step.action.is_operation() { step.at.min(instant) } else { step.at })
+}

@@ -1,0 +1,32 @@
+//! The kinds of fault that affect a single message.
+
+use gossip_gloomers_runtime::time::Duration;
+use smallvec::SmallVec;
+
+/// A fault that affects one message between servers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum MessageFault {
+    /// The message is dropped.
+    Dropped,
+    /// The message is delivered twice.
+    Duplicated,
+    /// The message has this latency instead of the usual one.
+    Delayed(Duration),
+    /// seq-kv answers the message from the state that is this many writes old, as far as its consistency allows.
+    Stale(u64),
+}
+
+impl MessageFault {
+    /// Returns the name of the scenario's action that injects the fault.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Dropped => "lose",
+            Self::Duplicated => "repeat",
+            Self::Delayed(_) => "delay",
+            Self::Stale(_) => "stale",
+        }
+    }
+}
+
+/// The faults of one message.
+pub(super) type Faults = SmallVec<[MessageFault; 2]>;

@@ -1,0 +1,112 @@
+//! Selects single messages by their link, their type and the time at which they are sent.
+//!
+//! A message's position on its link shifts whenever an earlier message is added or removed. Its time and its type do
+//! not, so a fault that is selected in this way stays with its message when the rest of a test changes.
+
+use std::collections::{HashMap, VecDeque};
+
+use gossip_gloomers_runtime::time::Time;
+
+use super::fault::{Faults, MessageFault};
+
+/// A fault for the `nth` message of one type that is sent over a link within a period.
+#[derive(Debug, Clone)]
+pub struct Selection {
+    /// The indices of the sender and the receiver.
+    pub ends: [usize; 2],
+    /// The start of the period.
+    pub from: Time,
+    /// The end of the period, which is not part of it.
+    pub until: Option<Time>,
+    /// The message's `type`, which is empty for a message that has none.
+    pub kind: String,
+    /// Counts from 1.
+    pub nth: u32,
+    pub fault: MessageFault,
+}
+
+/// The selections of one link, each with its number.
+#[derive(Debug, Default)]
+struct Link {
+    /// The selections whose periods have not begun, earliest first.
+    pending: VecDeque<(usize, Selection)>,
+    /// The selections that are counting messages. Their `nth` is the number of messages that are still to come.
+    active: Vec<(usize, Selection)>,
+}
+
+/// The selections of a network.
+#[derive(Debug, Default)]
+pub(super) struct Selections {
+    links: HashMap<[usize; 2], Link>,
+    /// For each selection, whether it has met its message.
+    matched: Vec<bool>,
+    /// Whether a message has been dropped or duplicated since the flag was last cleared. Varying latencies and stale
+    /// reads also occur in a test without faults.
+    pub(super) has_new_fault: bool,
+}
+
+impl Selections {
+    /// Adds a selection and returns its number.
+    pub(super) fn add(&mut self, selection: Selection) -> usize {
+        assert!(selection.nth > 0, "messages are counted from 1");
+        let (number, pending) = (self.matched.len(), &mut self.links.entry(selection.ends).or_default().pending);
+        pending.insert(pending.partition_point(|(_, other)| other.from <= selection.from), (number, selection));
+        self.matched.push(false);
+        number
+    }
+
+    pub(super) fn has_matched(&self, number: usize) -> bool {
+        self.matched[number]
+    }
+
+    /// Adds the faults for a message that is sent `now` to `faults`. `kind` returns the message's type.
+    pub(super) fn apply(&mut self, ends: [usize; 2], now: Time, kind: impl FnOnce() -> String, faults: &mut Faults) {
+        if self.matched.is_empty() {
+            return;
+        }
+        let Some(Link { pending, active }) = self.links.get_mut(&ends) else { return };
+        active.extend(pending.drain(..pending.partition_point(|(_, selection)| selection.from <= now)));
+        active.retain(|(_, selection)| selection.until.is_none_or(|until| now < until));
+        if active.is_empty() {
+            return;
+        }
+        let kind = kind();
+        active.retain_mut(|(number, selection)| {
+            selection.nth -= u32::from(selection.kind == kind);
+            if selection.nth == 0 {
+                self.matched[*number] = true;
+                self.has_new_fault |= matches!(selection.fault, MessageFault::Dropped | MessageFault::Duplicated);
+                faults.push(selection.fault);
+            }
+            selection.nth > 0
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_selection_meets_only_the_nth_message_of_its_type_on_its_link_within_its_period() {
+        let mut selections = Selections::default();
+        let select = |from, until: Option<u64>, nth| Selection {
+            ends: [0, 1],
+            from: Time::from_millis(from),
+            until: until.map(Time::from_millis),
+            kind: "news".to_owned(),
+            nth,
+            fault: MessageFault::Dropped,
+        };
+        let numbers = [select(30, Some(40), 1), select(10, None, 2)].map(|selection| selections.add(selection));
+        let messages =
+            [(9, 1, "news"), (10, 1, "news"), (11, 2, "news"), (12, 1, "ack"), (13, 1, "news"), (40, 1, "news")];
+        let dropped = messages.map(|(at, to, kind)| {
+            let mut faults = Faults::new();
+            selections.apply([0, to], Time::from_millis(at), || kind.to_owned(), &mut faults);
+            faults.len()
+        });
+        assert_eq!(dropped, [0, 0, 0, 0, 1, 0]);
+        assert_eq!(numbers.map(|number| selections.has_matched(number)), [false, true]);
+    }
+}

@@ -1,0 +1,65 @@
+//! The operations of a plan that have not been invoked yet.
+//!
+//! An operation is invoked at its time, or as soon afterwards as its client is free. It does not hold up the
+//! operations of other clients, so a changed program that is slow to reply still gets them on time.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use gossip_gloomers_runtime::time::Duration;
+
+use super::config::TestConfig;
+use crate::generator::{Invocation, Threads};
+use crate::scenario::ScenarioAction;
+use crate::workload::Turns;
+
+/// An operation of a plan.
+#[derive(Debug)]
+pub(super) struct PlannedOperation {
+    pub(super) at: Duration,
+    /// The position of the operation's step in the plan.
+    pub(super) position: usize,
+    pub(super) invocation: Invocation,
+}
+
+/// The remaining operations, in one queue for each set of threads that may perform them.
+#[derive(Debug, Default)]
+pub(super) struct OperationQueue(BTreeMap<Vec<usize>, VecDeque<PlannedOperation>>);
+
+impl OperationQueue {
+    /// Queues the operations of a valid test's plan.
+    pub(super) fn new(config: &TestConfig) -> Self {
+        let mut queues = Self::default();
+        for (position, step) in config.scenario.steps().iter().enumerate() {
+            let (threads, invocation) = if let ScenarioAction::Invoke { node, client, request } = &step.action {
+                let request = serde_json::from_str(request).expect("the plan is valid");
+                let invocation = config.workload.descriptor().invocation(&request).expect("the plan is valid");
+                (config.threads_of(*node, *client).collect(), invocation)
+            } else if let ScenarioAction::Turn { client, seed } = step.action {
+                (vec![client], Turns::main(seed))
+            } else {
+                continue;
+            };
+            queues.0.entry(threads).or_default().push_back(PlannedOperation { at: step.at, position, invocation });
+        }
+        queues
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the first operation that has a free thread, and that thread.
+    pub(super) fn first(&self, threads: &Threads) -> Option<(usize, &PlannedOperation)> {
+        let heads = self.0.iter().filter_map(|(allowed, queue)| {
+            Some((*allowed.iter().find(|thread| threads.is_free(**thread))?, queue.front()?))
+        });
+        heads.min_by_key(|(_, operation)| operation.position)
+    }
+
+    /// Removes the operation that [`Self::first`] returned.
+    pub(super) fn remove(&mut self, position: usize) -> Invocation {
+        let taken = self.0.values_mut().find_map(|queue| (queue[0].position == position).then(|| queue.pop_front())?);
+        self.0.retain(|_, queue| !queue.is_empty());
+        taken.expect("the operation is the first of its queue").invocation
+    }
+}

@@ -1,0 +1,30 @@
+//! The facts about a run that its history and its journal lack, and that are needed to turn the run into a plan.
+
+use gossip_gloomers_runtime::time::{Duration, Time};
+
+use crate::cluster::Switch;
+use crate::scenario::ScenarioAction;
+
+/// A fault, a turn or another step that a run performed. The history already has the operations of built-in clients.
+#[derive(Debug, Clone)]
+pub struct PerformedStep {
+    pub at: Duration,
+    /// The number of entries that the history had before the step.
+    pub history_length: usize,
+    pub action: ScenarioAction,
+    /// Whether the step is a fault that had no effect.
+    pub is_idle: bool,
+}
+
+/// The record of one run.
+#[derive(Debug, Clone, Default)]
+pub struct Recording {
+    /// The steps, in the order in which they were performed.
+    pub steps: Vec<PerformedStep>,
+    /// The ID of the first message after the setup. Only the messages from this one on can be selected by their time.
+    pub first_timed_message: u64,
+    /// The time and the length of the history at the end of the main phase, if that phase was completed.
+    pub main_phase_end: Option<(Duration, usize)>,
+    /// The suspensions of threads, each with its time and its node.
+    pub switches: Vec<(Time, usize, Switch)>,
+}

@@ -1,0 +1,93 @@
+//! The actions that the steps of a scenario perform.
+
+use crate::cluster::Switch;
+use crate::nemesis::{Fault, FaultTransition, NemesisAction};
+use crate::network::MessageFault;
+
+/// An action that a scenario performs during a test.
+#[derive(Debug, Clone, PartialEq)]
+pub enum ScenarioAction {
+    /// Starts or ends a fault.
+    Fault(NemesisAction),
+    /// Applies a fault to a single message.
+    Message {
+        /// The indices of the sender and the receiver. The indices of services follow those of the nodes.
+        ends: [usize; 2],
+        /// The message on that link.
+        choice: MessageChoice,
+        /// The fault to apply to the message.
+        message_fault: MessageFault,
+    },
+    /// Sets the drop probability for all later messages between servers.
+    Loss(f64),
+    /// Sends a request from an extra client. The request is not recorded in the history.
+    Send {
+        /// The index of the receiving node.
+        node: usize,
+        /// The request body, a JSON object.
+        body: String,
+    },
+    /// Has a built-in client perform an operation, as soon as that client is free.
+    Invoke {
+        /// The index of the node that the client is bound to.
+        node: usize,
+        /// The index of the client among those of the node. `None` means any client that is free.
+        client: Option<usize>,
+        /// The operation, as a JSON object in one of the workload's [forms](crate::workload::forms).
+        request: String,
+    },
+    /// Gives a client program a turn, as soon as it is idle.
+    Turn {
+        /// The index of the client.
+        client: usize,
+        /// The seed from which the client chooses its operations.
+        seed: u32,
+    },
+    /// Suspends the next thread of a node that reaches an instruction.
+    Preempt {
+        /// The index of the node.
+        node: usize,
+        switch: Switch,
+    },
+    /// Does nothing. The main phase lasts at least until this step.
+    Wait,
+}
+
+/// One message on a link.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MessageChoice {
+    /// The first message after the step.
+    Next,
+    /// The message at this position among all messages on the link, counted from 1, regardless of the step's time.
+    Position(u32),
+    /// The message at this position, counted from 1, among those that have this type and are sent from the step's time.
+    OfType(String, u32),
+}
+
+impl ScenarioAction {
+    /// Returns the fault that this action starts or ends.
+    pub const fn fault(&self) -> Option<Fault> {
+        if let Self::Fault(action) = self { Some(action.transition.fault()) } else { None }
+    }
+
+    /// Returns whether the action takes the place of one of the generator's operations.
+    pub const fn is_operation(&self) -> bool {
+        matches!(self, Self::Invoke { .. } | Self::Turn { .. })
+    }
+
+    /// Returns whether the action starts a fault of this kind.
+    pub fn begins(&self, fault: Fault) -> bool {
+        matches!(self, Self::Fault(action) if action.transition == FaultTransition::Begins(fault))
+    }
+
+    /// Returns whether the action starts or ends a fault of any kind.
+    pub const fn is_fault(&self) -> bool {
+        matches!(self, Self::Fault(_) | Self::Message { .. } | Self::Loss(_) | Self::Preempt { .. })
+    }
+
+    /// Returns whether the action happens at its step's time, so that the main phase must last until then. The other
+    /// actions wait for their message in any phase.
+    pub const fn is_timed(&self) -> bool {
+        !matches!(self, Self::Message { choice: MessageChoice::Position(_) | MessageChoice::OfType(..), .. })
+    }
+}

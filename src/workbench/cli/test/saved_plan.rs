@@ -1,0 +1,23 @@
+//! `gloomers test --save-plan`: writes the plan that replays a whole run.
+
+use std::fs;
+use std::path::Path;
+
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_diagnosis::diagnose::FinishedTest;
+use gossip_gloomers_simulator::plan::{Messages, Run};
+
+use crate::cli::output::warn;
+
+/// Writes the plan of a test to `path`, and tells the user how to replay it.
+pub(super) fn save(FinishedTest { config, outcome, .. }: &FinishedTest<'_>, path: &Path) {
+    let plan = Run { config, outcome }.to_plan(Messages::InPeriods);
+    let command = plan.command(Some(path));
+    let command = one_line(&command);
+    match fs::write(path, format!("# {command}\n\n{}", plan.scenario.to_toml())) {
+        Ok(()) => {
+            warn(format_args!("Saved the plan to {}. Its first line is the command that replays it.", path.display()));
+        }
+        Err(error) => warn(format_args!("Cannot save the plan to {}: {error}", path.display())),
+    }
+}

@@ -1,0 +1,96 @@
+//! The minimal plan of a failing seed, as a swarm's report has it.
+
+use std::path::Path;
+
+use gossip_gloomers_diagnosis::shrink::Shrunk;
+use gossip_gloomers_simulator::judge::{Failure, Signature};
+use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::network::MessageFault;
+use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::scenario::ScenarioAction;
+use serde::{Deserialize, Serialize};
+
+use super::replay::Replay;
+use super::seeds::SwarmCase;
+use crate::report::cause::PLAN;
+use crate::report::store::{ROOT, shared_path};
+
+/// The only fault that the Gossip Glomers challenges use.
+const USED_BY_CHALLENGES: Fault = Fault::Partition;
+
+/// The result of shrinking a failed test.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShrunkCase {
+    #[serde(flatten)]
+    pub case: SwarmCase,
+    /// A description of the shrunk test's failure.
+    pub failure: String,
+    /// The signature of the failure that the command reproduces. Absent in reports from earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signature: Option<Signature>,
+    /// The number of runs used for shrinking.
+    pub tries: usize,
+    /// The faults that the shrunk test needs and that the challenges never inject.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extra_faults: Vec<ExtraFault>,
+    /// The text of the plan that the command runs. Absent in reports from earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
+}
+
+/// A fault that a shrunk test needs, but that a solution to the challenges does not have to tolerate.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExtraFault {
+    /// The name of the fault.
+    pub fault: String,
+    /// The `gloomers swarm` option that disables the fault.
+    pub left_out_by: String,
+}
+
+impl ShrunkCase {
+    pub(super) fn of(Shrunk { minimal, early_stop, runs, .. }: &Shrunk, replay: &Replay) -> Option<Self> {
+        let (Failure { signature, description: failure }, config) = (minimal.failure.clone()?, &minimal.config);
+        let plan = config.scenario.to_toml();
+        let file = shared_path(replay.store.as_deref().unwrap_or(Path::new(ROOT)), PLAN, &plan);
+        // After an early stop, the plan may have faults that it does not need.
+        let has_needs = early_stop.is_none() && config.guarantees().speaks_maelstrom;
+        Some(Self {
+            case: SwarmCase::of(config, &Replay { scenario: Some(file), ..replay.clone() }),
+            failure,
+            signature: Some(signature),
+            tries: *runs,
+            extra_faults: if has_needs { extra_faults(config) } else { Vec::new() },
+            plan: Some(plan),
+        })
+    }
+
+    /// Returns a note for each extra fault.
+    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+        self.extra_faults.iter().map(|ExtraFault { fault, left_out_by }| {
+            let remedy = format!("Disable it with {left_out_by}");
+            format!("The shrunk test needs the {fault} fault, which the challenges do not use. {remedy}.")
+        })
+    }
+}
+
+/// Returns the faults of a test that no partition could replace. A partition can drop a message too.
+fn extra_faults(config: &TestConfig) -> Vec<ExtraFault> {
+    let steps = || config.scenario.steps().iter().map(|step| &step.action);
+    let injects = |fault: &Fault| steps().any(|action| action.begins(*fault));
+    let extra = |fault: &str, left_out_by| ExtraFault { fault: fault.to_owned(), left_out_by };
+    let of_nemesis = Fault::ALL.into_iter().filter(|fault| !fault.cuts()).filter(injects);
+    let of_nemesis = of_nemesis.map(|fault| extra(fault.name(), format!("--nemesis {}", USED_BY_CHALLENGES.name())));
+    let has = |wanted| {
+        steps().any(|it| matches!(it, ScenarioAction::Message { message_fault, .. } if *message_fault == wanted))
+    };
+    // No partition separates a node from a service.
+    let is_service_lost = steps().any(|it| {
+        let ScenarioAction::Message { ends, message_fault: MessageFault::Dropped, .. } = it else { return false };
+        ends.iter().any(|end| *end >= config.nodes.len())
+    });
+    let random =
+        [("loss", is_service_lost), ("duplication", has(MessageFault::Duplicated) || config.duplication > 0.0)];
+    of_nemesis
+        .chain(random.into_iter().filter(|(_, has)| *has).map(|(name, _)| extra(name, format!("--{name} 0"))))
+        .collect()
+}
