@@ -137,7 +137,7 @@ fn the_branches_that_never_ran_are_listed_for_python_go_and_c() {
 #[test]
 fn a_replay_finds_the_source_lines_of_a_passing_test_unless_the_program_has_changed() {
     let Some(program) = Program::python("node.py", "python3") else { return };
-    let test = "test -w echo --node-count 1 --rate 1 --time-limit 1 --virtual-time --seed 1 --bin ./node -- correct";
+    let test = "test -w echo --node-count 1 --rate 0.01 --time-limit 1 --virtual-time --seed 1 --bin ./node -- lies";
     let printed = program.gloomers(test);
     assert!(mentions(&printed, "Everything looks good"), "{printed}");
     let has_place = |line: &str| program.gloomers(line).contains(&program.source);

@@ -84,7 +84,7 @@ fn a_lost_value_is_explained_reduced_to_one_kill_and_reproduced() {
     assert_reports(&run, 1, &["was acknowledged but is missing", "n0 was killed", "with 1 turn and 1 fault"]);
     let command = run.stdout.lines().find(|line| line.starts_with("gloomers test")).expect("a command");
     assert_reports(&folder.run(&format!("{command} --experiments 0")), 1, &["n0 was killed"]);
-    assert_reports(&folder.run("cd store && gloomers debug latest --at 1s --node c1"), 0, &["To inspect c1"]);
+    assert_reports(&folder.run("cd store && gloomers debug latest --at 1s --node c0"), 0, &["To inspect c0"]);
 }
 
 #[test]

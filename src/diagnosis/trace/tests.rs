@@ -263,7 +263,7 @@ fn a_log_line_is_left_out_only_if_it_says_nothing_but_a_message() {
     let debug_body = "Body { id: Some(3), in_reply_to: None, payload: ReadOk { messages: [4, 7] } }";
     for (line, is_shown) in [
         (format!("2023/11/14 22:13:20 Received {{n1 n0 {body}}}"), false),
-        (format!(r#"[2023-11-14T22:13:20Z INFO lib::io] <- {{"id":8,"src":"n1","dest":"n0","body":{body}}}"#), false),
+        (format!(r#"[2023-11-14T22:13:20Z INFO my_lib::io] <- {{"src":"n1","dest":"n0","body":{body}}}"#), false),
         ("got {'src': 'n1', 'body': {'messages': [4, 7], 'type': 'read_ok', 'msg_id': 3}}".to_owned(), false),
         (format!("Message {{ src: \"n1\", body: {debug_body} }}"), false),
         (format!("dropping {body}"), true),
