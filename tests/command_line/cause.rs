@@ -9,7 +9,7 @@ use super::{gloomers, mentions};
 
 /// A failing test: with `--durable=false`, a built-in node loses acknowledged values when it is killed.
 const FAILURE: &str = "test -w broadcast --node-count 3 --rate 30 --time-limit 10 --nemesis kill,pause \
-                       --nemesis-interval 1 --durable=false --virtual-time --quiet --seed 4";
+                       --nemesis-interval 1 --durable=false --virtual-time --quiet --seed 3";
 
 /// The heading of the cause of [`FAILURE`].
 const ONE_FAULT: &str = "cause: this plan reproduces the failure, with 1 operation and 1 fault on ";

@@ -407,10 +407,19 @@ pub(super) fn file(path: PathBuf) -> PathBuf {
 
 /// Reads a history and checks that its operations belong to the workload.
 pub(super) fn history(file: &Path, workload: WorkloadKind) -> Result<History, HistoryError> {
-    parsed(open(file), workload)
+    let history = unprepared(open(file))?;
+    // A minimal test may need no operation at all.
+    if history.client_ops().next().is_none() { Ok(history) } else { prepared(history, workload) }
 }
 
 fn parsed(text: io::Result<Box<dyn BufRead>>, workload: WorkloadKind) -> Result<History, HistoryError> {
-    let history = history::read(text?).map_err(|error| HistoryError::Malformed(error.to_string()))?;
+    prepared(unprepared(text)?, workload)
+}
+
+fn unprepared(text: io::Result<Box<dyn BufRead>>) -> Result<History, HistoryError> {
+    history::read(text?).map_err(|error| HistoryError::Malformed(error.to_string()))
+}
+
+fn prepared(history: History, workload: WorkloadKind) -> Result<History, HistoryError> {
     shape::prepared(workload, history).map_err(|error| HistoryError::Mismatch(error.to_string()))
 }
