@@ -2,6 +2,7 @@
 
 mod invocation;
 mod main_phase;
+mod read_back;
 mod stagger;
 mod threads;
 
@@ -11,6 +12,7 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 
 pub use invocation::{FinalStep, Invocation};
 pub use main_phase::{MainPhase, PhaseStep};
+pub use read_back::ReadBack;
 pub use stagger::Stagger;
 pub use threads::Threads;
 
@@ -23,6 +25,14 @@ pub trait Generator {
     /// it. The caller must invoke the operation immediately.
     fn next(&mut self, threads: &Threads, now: Time) -> Option<(usize, Invocation)>;
 
+    /// Returns an operation of the main phase that is to be invoked at once, in addition to the scheduled ones.
+    fn next_unscheduled(&mut self, _threads: &Threads) -> Option<(usize, Invocation)> {
+        None
+    }
+
+    /// Called when a fault of the main phase starts or ends.
+    fn on_fault(&mut self) {}
+
     /// Called before a plan invokes an operation in place of the generator. Returns the operation to invoke.
     fn on_planned(&mut self, _threads: &Threads, _now: Time, invocation: Invocation) -> Invocation {
         invocation
@@ -31,7 +41,7 @@ pub trait Generator {
     /// Called when a thread's operation completes. `op` is the completion in the history.
     fn on_completion(&mut self, thread: usize, op: &Op);
 
-    /// Returns whether there is a final phase, which starts 10 s after all faults are healed.
+    /// Returns whether there is a final phase, which starts once the nodes have recovered from the faults.
     fn has_final_phase(&self) -> bool;
 
     /// Returns the next step of the final phase, which started `elapsed` ago.
@@ -48,6 +58,11 @@ pub trait OperationMix {
 
     /// Keeps later operations from writing the values of this one again, if that would confuse the checker.
     fn avoid_values_of(&mut self, _invocation: &Invocation) {}
+
+    /// Returns one read for each key that a completed operation tried to change. See [`ReadBack`].
+    fn reads_after(&self, _op: &Op) -> Vec<Invocation> {
+        Vec::new()
+    }
 
     /// See [`Generator::on_completion`].
     fn on_completion(&mut self, _thread: usize, _op: &Op) {}

@@ -4,6 +4,7 @@
 //! which picks one of the two at random each time, and so do the two kinds of partition and the disk faults. The
 //! nemesis only makes decisions: the runner applies each [`FaultEffect`] and records the result.
 
+mod aimed;
 mod partition;
 mod target;
 mod timing_faults;
@@ -17,6 +18,7 @@ use rand::RngExt as _;
 
 use crate::cluster::{DiskFault, Skew};
 
+pub use aimed::{AimedNemesis, Recipient, Scale, Sent};
 pub use partition::{Grudges, Partition};
 pub use target::Target;
 pub(super) use timing_faults::{back_value, lag_value, skew_back_value, skew_value};
@@ -214,6 +216,8 @@ impl FaultTransition {
 #[derive(Debug)]
 pub struct Nemesis {
     streams: Vec<Vec<FaultState>>,
+    /// The largest error of a clock's rate, in parts per million.
+    max_drift_ppm: i32,
 }
 
 /// A fault, and whether it is active.
@@ -225,7 +229,7 @@ struct FaultState {
 
 impl Nemesis {
     /// Creates a nemesis that injects the given kinds of fault. With an empty list, it does nothing.
-    pub fn new(faults: &[Fault]) -> Self {
+    pub fn new(faults: &[Fault], max_drift_ppm: i32) -> Self {
         let stream = |shared: &[Fault]| -> Vec<FaultState> {
             let wanted = shared.iter().filter(|fault| faults.contains(fault));
             wanted.map(|fault| FaultState { fault: *fault, active: false }).collect()
@@ -240,7 +244,7 @@ impl Nemesis {
         ];
         let mut streams = shared.map(stream).to_vec();
         streams.retain(|states| !states.is_empty());
-        Self { streams }
+        Self { streams, max_drift_ppm }
     }
 
     /// Returns the number of operation streams, each of which is scheduled independently.
@@ -257,7 +261,7 @@ impl Nemesis {
         let chosen = states.iter().position(must_end).unwrap_or(chosen);
         let FaultState { fault, active } = &mut states[chosen];
         *active = !*active;
-        if *active { fault.begin(count, rng) } else { fault.end() }
+        if *active { fault.begin(count, self.max_drift_ppm, rng) } else { fault.end() }
     }
 
     /// Returns whether the nemesis injects this kind of fault.
@@ -267,7 +271,7 @@ impl Nemesis {
 }
 
 impl Fault {
-    fn begin(self, count: usize, rng: &mut ChaCha8Rng) -> NemesisAction {
+    fn begin(self, count: usize, max_drift_ppm: i32, rng: &mut ChaCha8Rng) -> NemesisAction {
         let turn = FaultTransition::Begins(self);
         if self.cuts() {
             let partition = if self == Self::OneWay { Partition::random_one_way(rng) } else { Partition::random(rng) };
@@ -282,7 +286,7 @@ impl Fault {
         let victims = target.victims(count, rng);
         let effect = match self {
             Self::Slow => FaultEffect::Slow(timing_faults::lags(victims, rng)),
-            Self::Skew => FaultEffect::Skew(timing_faults::skews(victims, rng)),
+            Self::Skew => FaultEffect::Skew(timing_faults::skews(victims, max_drift_ppm, rng)),
             Self::ClockBack => FaultEffect::ClockBack(timing_faults::jumps_back(victims, rng)),
             Self::Disk(fault) => FaultEffect::Disk(fault, victims),
             Self::Kill => FaultEffect::Kill(victims),
@@ -330,7 +334,7 @@ mod tests {
     use super::*;
 
     fn actions(faults: &[Fault], stream: usize) -> Vec<NemesisAction> {
-        let mut nemesis = Nemesis::new(faults);
+        let mut nemesis = Nemesis::new(faults, 50_000);
         let mut rng = ChaCha8Rng::seed_from_u64(5);
         (0..40).map(|_| nemesis.next_action(stream, 5, &mut rng)).collect()
     }
@@ -344,7 +348,7 @@ mod tests {
         let mut rng = ChaCha8Rng::seed_from_u64(5);
         for fault in Fault::ALL {
             assert_eq!(
-                FaultTransition::of(fault.begin(5, &mut rng).transition.name()),
+                FaultTransition::of(fault.begin(5, 0, &mut rng).transition.name()),
                 Some(FaultTransition::Begins(fault))
             );
             assert_eq!(FaultTransition::of(fault.end().transition.name()), Some(FaultTransition::Ends(fault)));
@@ -425,10 +429,10 @@ mod tests {
 
     #[test]
     fn faults_that_exclude_each_other_share_a_stream() {
-        let streams = |faults: &[Fault]| Nemesis::new(faults).streams();
+        let streams = |faults: &[Fault]| Nemesis::new(faults, 50_000).streams();
         assert_eq!((streams(&[]), streams(&[Fault::Partition]), streams(&Fault::ALL)), (0, 1, 6));
         assert_eq!(streams(&[Fault::Kill, Fault::Partition, Fault::Pause]), 2);
-        let nemesis = Nemesis::new(&[Fault::Kill]);
+        let nemesis = Nemesis::new(&[Fault::Kill], 0);
         assert!(nemesis.has(Fault::Kill) && !nemesis.has(Fault::Pause));
     }
 }

@@ -37,6 +37,7 @@ use crate::network::jitter::{Delays, OutputReader, stream};
 pub use fault::MessageFault;
 pub use gossip_gloomers_checker::check::net::{Counts, Traffic};
 pub use inbox::Delivery;
+pub(crate) use journal::kind_of;
 pub use journal::{CrashRecord, Endpoint, Fate, Journal, MessageRecord, MuteRecord, Stderr, Transfer};
 pub use latency::{Latency, Shape};
 pub use line::MAX_LINE_BYTES;

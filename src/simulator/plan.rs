@@ -59,7 +59,7 @@ impl Run<'_> {
             && config.guarantees().obeys_generator
             && !config.workload.descriptor().data.has_final_state();
         let mut test = has_period.then(|| self.plan_up_to(usize::MAX, messages))?;
-        test.rules.checks_progress = false;
+        (test.rules.checks_progress, test.has_short_recovery, test.reads_back) = (false, false, false);
         let ends = outcome.history.ops()[length..].iter().filter_map(|op| FaultTransition::of(&op.f));
         let mut faults: Vec<_> = ends.map(FaultTransition::fault).collect();
         faults.dedup();
@@ -74,6 +74,7 @@ impl Run<'_> {
         let config = self.config;
         let messages = if self.can_list_messages() { messages } else { Messages::Seeded };
         let mut test = TestConfig { nemesis: Vec::new(), warm_up: Duration::ZERO, ..config.clone() };
+        (test.aims_faults, test.max_clock_drift) = (false, TestConfig::default().max_clock_drift);
         let mut steps = self.timed_steps(length);
         let is_injected = |fault: &Fault| steps.iter().any(|step| step.action.begins(*fault));
         let mut settings = config.scenario.plan().cloned().unwrap_or_default();

@@ -13,6 +13,7 @@
 //! The fifth role, the checker, runs afterwards in [`judge`](crate::judge).
 
 pub mod activity;
+mod aimed_faults;
 mod assertions;
 mod breakpoint;
 mod client;
@@ -64,8 +65,8 @@ use scenario_player::ScenarioPlayer;
 use testbed::Testbed;
 
 use crate::cluster::Cluster;
-use crate::generator::{FinalStep, Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, Threads};
-use crate::nemesis::{Fault, Nemesis};
+use crate::generator::{FinalStep, Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, ReadBack, Threads};
+use crate::nemesis::{AimedNemesis, Fault, Nemesis, NemesisAction};
 use crate::network::jitter::{Delays, stream};
 use crate::scenario::ScenarioAction;
 
@@ -90,6 +91,8 @@ pub use throughput::Throughput;
 
 /// The time that nodes get to recover between the healing of the last fault and the final operations.
 pub const RECOVERY: Duration = Duration::from_secs(10);
+/// The ID of the random stream for the reads of `--read-back`.
+const READ_BACK_STREAM: u64 = 31;
 /// How long to wait before polling the generator again when it has no operation for any free thread.
 const GENERATOR_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -121,7 +124,12 @@ fn run_until_aborted(
 ) -> Result<Outcome, TestError> {
     let mix = (config.client_kind().operations)(config, &config.workload_options());
     let mix = mix.map_err(|error| TestError::InvalidConfig(error.to_string()))?;
-    run_with_generator(config, &mut RandomGenerator::new(mix, config.rate, stream(config.seed, 1)), cluster, watch)
+    let mut random = RandomGenerator::new(mix, config.rate, stream(config.seed, 1));
+    if config.reads_back {
+        let mut generator = ReadBack::new(random, config.nodes.len(), stream(config.seed, READ_BACK_STREAM));
+        return run_with_generator(config, &mut generator, cluster, watch);
+    }
+    run_with_generator(config, &mut random, cluster, watch)
 }
 
 /// Runs a test whose operations come from `generator`.
@@ -140,7 +148,9 @@ fn run_with_generator(
         generator,
         threads: Threads::new(config.concurrency),
         client: (config.client_kind().client)(config),
-        nemesis: Nemesis::new(&config.nemesis),
+        nemesis: Nemesis::new(&config.nemesis, config.max_drift_ppm()),
+        aimed: aimed_faults::nemesis(config),
+        healed_at: None,
         nemesis_rng: stream(config.seed, 2),
         injector: Injector::new(config.nodes.len()),
         scenario: ScenarioPlayer::new(config),
@@ -173,6 +183,10 @@ struct Test<'a> {
     /// Chooses random faults.
     nemesis: Nemesis,
     nemesis_rng: ChaCha8Rng,
+    /// Takes the place of `nemesis` under `--aim-faults`.
+    aimed: Option<AimedNemesis>,
+    /// When the faults were first healed after the main phase.
+    healed_at: Option<Duration>,
     /// Injects the faults of the nemesis and the scenario.
     injector: Injector,
     /// Records what those faults did.
@@ -191,9 +205,7 @@ impl Test<'_> {
         self.testbed.set_message_loss(config.loss);
         let pause = self.testbed.delays.beginning();
         self.idle_for(pause)?;
-        // A client that chooses its own operations also chooses final ones.
-        let has_final_state =
-            !config.guarantees().obeys_generator || config.workload.descriptor().data.has_final_state();
+        let has_final_state = self.has_final_state();
         let main_phase = if config.scenario.plan().is_some() { self.run_plan() } else { self.run_main_phase() };
         let mut ended = main_phase.and_then(|()| self.run_final_phase());
         if ended.is_ok() && config.rules.checks_progress && !has_final_state {
@@ -211,10 +223,16 @@ impl Test<'_> {
         Ok(Outcome { requests: std::mem::take(&mut self.testbed.log), work: self.testbed.router.work(), ..outcome })
     }
 
+    /// Returns whether the replicas must agree in the end. A client that chooses its own operations also chooses final
+    /// ones.
+    fn has_final_state(&self) -> bool {
+        !self.config.guarantees().obeys_generator || self.config.workload.descriptor().data.has_final_state()
+    }
+
     /// Invokes client and nemesis operations until the time limit, then waits for them to complete.
     fn run_main_phase(&mut self) -> Result<(), TestError> {
         self.testbed.router.watch.on_phase(Phase::Main);
-        let nemesis = (self.nemesis.streams(), self.config.nemesis_interval);
+        let nemesis = (if self.aimed.is_some() { 0 } else { self.nemesis.streams() }, self.config.nemesis_interval);
         let start = self.testbed.router.cluster.now();
         let mut phase = MainPhase::new(self.generator.due(), nemesis, self.config.time_limit, start);
         phase.postpone_nemesis(start + self.config.warm_up);
@@ -229,6 +247,13 @@ impl Test<'_> {
             if self.testbed.router.has_expensive_flood() {
                 self.is_shortened |= phase.end_early(now);
             }
+            let mut aimed_due = None;
+            if phase.is_in_time(now) {
+                aimed_due = self.inject_aimed_faults(start)?;
+                while let Some((thread, invocation)) = self.generator.next_unscheduled(&self.threads) {
+                    self.invoke_in_main_phase(thread, invocation);
+                }
+            }
             let step = phase.next(now, &self.threads, self.injector.is_idle(), &mut self.nemesis_rng);
             match step {
                 PhaseStep::Client => {
@@ -237,24 +262,23 @@ impl Test<'_> {
                         phase.on_client_operation(now, self.generator.due());
                         self.invoke_in_main_phase(thread, invocation);
                     } else {
-                        self.turn(Some(now + GENERATOR_POLL_INTERVAL))?;
+                        self.turn(aimed_due.into_iter().chain([now + GENERATOR_POLL_INTERVAL]).min())?;
                         self.throughput.on_busy(now, self.testbed.router.cluster.now());
                     }
                 }
                 PhaseStep::Nemesis(stream) => {
                     phase.on_nemesis_operation(stream, now, &mut self.nemesis_rng);
                     let action = self.nemesis.next_action(stream, self.config.nodes.len(), &mut self.nemesis_rng);
-                    let recorded = self.testbed.record_step(ScenarioAction::Fault(action.clone()));
-                    self.ledger.on_nemesis_action(recorded, &action, &mut self.testbed);
-                    self.injector.inject(&mut self.testbed, action)?;
+                    self.inject_for_nemesis(action)?;
                 }
                 PhaseStep::Wait(until) => {
                     let due = phase.client_due().filter(|_| !self.threads.any_free());
-                    self.turn(until)?;
+                    self.turn(until.into_iter().chain(aimed_due).min())?;
                     if let Some(due) = due {
                         self.throughput.on_busy(due.max(now), self.testbed.router.cluster.now());
                     }
                 }
+                PhaseStep::Over if aimed_due.is_some_and(|due| phase.is_in_time(due)) => self.turn(aimed_due)?,
                 PhaseStep::Over => match self.scenario.next_timed_step() {
                     Some(due) => self.turn(Some(self.testbed.recorder.zero + due))?,
                     None => return Ok(()),
@@ -263,8 +287,16 @@ impl Test<'_> {
         }
     }
 
+    fn inject_for_nemesis(&mut self, action: NemesisAction) -> Result<(), TestError> {
+        let recorded = self.testbed.record_step(ScenarioAction::Fault(action.clone()));
+        self.ledger.on_nemesis_action(recorded, &action, &mut self.testbed);
+        self.generator.on_fault();
+        self.injector.inject(&mut self.testbed, action)
+    }
+
     /// Heals all faults, lets the nodes recover, and performs the final operations.
     fn run_final_phase(&mut self) -> Result<(), TestError> {
+        self.testbed.router.sent = None;
         self.testbed.log.main_phase = self.testbed.log.requests.len();
         let end = (self.testbed.elapsed(), self.testbed.recorder.history.ops().len());
         self.testbed.recorder.recording.main_phase_end = Some(end);
@@ -272,7 +304,10 @@ impl Test<'_> {
             return Ok(());
         }
         self.testbed.router.watch.on_phase(Phase::Recovering);
-        self.recover()?;
+        // Replicas that agree only eventually get their whole time to do so.
+        if self.has_final_state() || !self.recovers_quickly()? {
+            self.recover()?;
+        }
         // Without jitter, a message that circulates on a network without latency would stop the clock.
         if self.config.has_programs() && !self.testbed.router.echoes().is_some_and(Echoes::has_endless_chain) {
             // Turn jitter off. It serves no purpose here, because final reads have no writes to race with, and it can
@@ -299,6 +334,13 @@ impl Test<'_> {
 
     /// Heals all faults and waits for the recovery period.
     fn recover(&mut self) -> Result<(), TestError> {
+        self.heal()?;
+        self.idle_for(RECOVERY)?;
+        // A node may exit long after its disk error, and is then restarted during the recovery period.
+        self.await_restart()
+    }
+
+    fn heal(&mut self) -> Result<(), TestError> {
         let happened = |fault: &Fault| self.nemesis.has(*fault) || self.scenario.has_injected(*fault);
         let faults: Vec<_> = Fault::ALL.into_iter().filter(happened).collect();
         for fault in faults {
@@ -307,9 +349,8 @@ impl Test<'_> {
         }
         self.testbed.router.network.end_random_faults();
         self.testbed.log.fault_free.on_network(false, self.testbed.elapsed());
-        self.idle_for(RECOVERY)?;
-        // A node may exit long after its disk error, and is then restarted during the recovery period.
-        self.await_restart()
+        self.healed_at.get_or_insert(self.testbed.elapsed());
+        Ok(())
     }
 
     /// Like [`Self::invoke`]. A turn is also recorded, because the history does not show it.

@@ -26,6 +26,7 @@ pub mod topology;
 mod turns;
 mod txn;
 mod unique_ids;
+mod unique_registers;
 
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::Op;
@@ -109,6 +110,8 @@ pub struct WorkloadOptions {
     pub max_txn_length: u64,
     /// The number of writes after which a key is retired.
     pub max_writes_per_key: u64,
+    /// Whether every value must be written only once, even if Maelstrom repeats values.
+    pub has_unique_values: bool,
 }
 
 /// Extracts a field from a validated reply. JSON's `null` becomes nil.

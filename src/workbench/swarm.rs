@@ -13,6 +13,7 @@ mod report;
 mod rows;
 mod seeds;
 mod shrunk;
+mod stored;
 mod undecided;
 
 use std::ops::RangeInclusive;
@@ -28,9 +29,11 @@ use gossip_gloomers_simulator::workload::WorkloadKind;
 pub(crate) use case::print_command_on_panic;
 use case::{run_case, shrink_case};
 use coverage::Coverage;
+pub use generate::SwarmGenerator;
 pub use replay::Replay;
 pub use report::{FailedCase, MergeError, SwarmReport};
 pub use seeds::{Seeds, Shard, ShardError};
+pub use stored::StoredTest;
 
 /// The default number of seeds in a swarm.
 pub const DEFAULT_SEEDS: u64 = 1000;
@@ -56,6 +59,15 @@ pub enum SwarmPhase {
     Shrinking,
 }
 
+/// One test of a swarm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Case {
+    /// The test that the swarm's generator derives from this seed.
+    Seed(u64),
+    /// The test with this index in [`Swarm::stored`].
+    Stored(usize),
+}
+
 /// The parameters of a swarm. A parameter that is `None` is picked at random for each seed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Swarm {
@@ -65,6 +77,13 @@ pub struct Swarm {
     /// Arguments for the nodes.
     pub arguments: Vec<String>,
     pub seeds: Seeds,
+    pub generator: SwarmGenerator,
+    /// The tests of a corpus, which run before the seeds.
+    pub stored: Vec<TestConfig>,
+    /// Whether the report says how to store each failure in a corpus.
+    pub keeps_plans: bool,
+    /// The maximum number of failures to shrink.
+    pub max_shrunk: usize,
     /// The number of worker threads.
     pub jobs: usize,
     /// The allowed cluster sizes.
@@ -88,6 +107,10 @@ impl Swarm {
             subject: NodeSource::Builtin,
             arguments: Vec::new(),
             seeds: Seeds { first: 1, count: DEFAULT_SEEDS, corpus: Vec::new(), shard: Shard::WHOLE },
+            generator: SwarmGenerator::default(),
+            stored: Vec::new(),
+            keeps_plans: false,
+            max_shrunk: MAX_SHRUNK,
             jobs: 1,
             nodes: None,
             faults: None,
@@ -115,13 +138,43 @@ impl Swarm {
         let later = options::all().map(|option| option.name).filter(|name| !first.contains(name));
         let names = first.iter().copied().chain(later).chain([""]);
         let options = names.filter_map(|name| Some(format!(" --{name} {}", value(name)?).trim_end().to_owned()));
-        self.workload.name().to_owned() + &options.collect::<String>()
+        // The reports of earlier releases name no generator, and theirs is the classic one.
+        let generator = if self.generator == SwarmGenerator::Classic { "" } else { " --generator aimed" };
+        [self.workload.name(), generator, &options.collect::<String>()].concat()
+    }
+
+    /// Returns the test of a case, and the way to print its command.
+    fn test(&self, case: Case) -> (TestConfig, Replay) {
+        match case {
+            Case::Seed(seed) => (self.config(seed), self.replay.clone()),
+            Case::Stored(index) => {
+                let config = self.stored[index].clone();
+                let is_plan = config.scenario.plan().is_some();
+                let replay =
+                    if is_plan { self.replay.with_plan(&config.scenario.to_toml()) } else { self.replay.clone() };
+                (config, replay)
+            }
+        }
     }
 
     /// Returns the notes about options that have no effect on any test.
     pub fn notes(&self) -> Vec<String> {
         let nemesis = self.faults.clone().unwrap_or_else(|| Fault::STANDARD.to_vec());
         self.overrides.notes(&TestConfig { nemesis, ..self.overrides.test.clone() })
+    }
+
+    /// Returns the number of tests in the shard, or `None` if its range of seeds is unlimited.
+    pub fn test_count(&self) -> Option<u64> {
+        Some(self.seeds.len()? + self.stored.iter().filter(|test| self.seeds.is_in_shard(test.seed)).count() as u64)
+    }
+
+    /// Adds a seed of an earlier release's corpus, which stands for a test of the classic generator.
+    pub fn add_classic_seed(&mut self, seed: u64) {
+        if self.generator == SwarmGenerator::Classic {
+            self.seeds.corpus.push(seed);
+        } else {
+            self.stored.push(self.config_by(SwarmGenerator::Classic, seed));
+        }
     }
 
     /// Runs the test for every seed, then shrinks the first failures.
@@ -138,21 +191,25 @@ impl Swarm {
         let is_over = || should_stop(SwarmPhase::Tests) || is_canceled();
         // Coverage is summed up at once, because each test may have thousands of assertions.
         let coverage = Mutex::new(Coverage::default());
-        let outcomes = parallel_map(self.jobs, self.seeds.iter(), &is_over, |seed| {
-            let config = self.config(seed);
-            let mut outcome = run_case(&config, &self.replay, self.check_timeout, is_canceled)?;
+        let stored = (0..self.stored.len()).filter(|index| self.seeds.is_in_shard(self.stored[*index].seed));
+        let cases = stored.map(Case::Stored).chain(self.seeds.iter().map(Case::Seed));
+        let outcomes = parallel_map(self.jobs, cases, &is_over, |case| {
+            let (config, replay) = self.test(case);
+            let mut outcome = run_case(&config, &replay, self.check_timeout, is_canceled)?;
             if let Some(assertions) = outcome.assertions.take() {
                 coverage.lock().expect("merging does not panic").merge(Coverage::of(assertions));
             }
-            on_outcome(outcome.failure.as_ref().map(|failure| FailedCase::of(&config, &self.replay, failure)).as_ref());
-            Some((seed, outcome))
+            outcome.plan.take_if(|_| !self.keeps_plans);
+            on_outcome(outcome.failure.as_ref().map(|failure| FailedCase::of(&config, &replay, failure)).as_ref());
+            Some((case, outcome))
         });
         let is_complete = !is_canceled();
         let is_over = || should_stop(SwarmPhase::Shrinking) || is_canceled();
-        let failing = outcomes.iter().filter_map(|(seed, outcome)| outcome.failure.as_ref().map(|_| *seed));
+        let failing = outcomes.iter().filter_map(|(case, outcome)| outcome.failure.as_ref().map(|_| *case));
         let min_nodes = self.nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start());
-        let shrunk = parallel_map(self.jobs, failing.take(MAX_SHRUNK), &is_over, |seed| {
-            Some(shrink_case(&self.config(seed), &self.replay, min_nodes, &is_over))
+        let shrunk = parallel_map(self.jobs, failing.take(self.max_shrunk), &is_over, |case| {
+            let (config, replay) = self.test(case);
+            Some(shrink_case(&config, &replay, min_nodes, &is_over))
         });
         let assertions = self.overrides.test.assertions.then(|| coverage.into_inner().expect("merging does not panic"));
         SwarmReport { assertions, ..SwarmReport::of(self, &outcomes, shrunk, is_complete) }

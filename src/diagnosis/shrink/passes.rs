@@ -136,7 +136,8 @@ impl Search<'_> {
 
     /// Removes the fault-free period, or makes its operations a part of the plan so that they can be removed.
     fn drop_fault_free_period(&mut self) -> Searched<bool> {
-        let without = changed(&self.best.plan, |test| test.rules.checks_progress = false);
+        let without =
+            changed(&self.best.plan, |test| (test.rules.checks_progress, test.has_short_recovery) = (false, false));
         self.attempt(std::iter::once(without).chain(self.best.with_fault_free_period.clone()))
     }
 
@@ -243,7 +244,8 @@ impl Search<'_> {
 
     /// Resets the options of the network and the machines to their defaults.
     fn simplify_options(&mut self) -> Searched {
-        let edits: [fn(&mut TestConfig); 7] = [
+        let edits: [fn(&mut TestConfig); 8] = [
+            |test| test.reads_back = false,
             |test| test.latency.shape = Shape::Constant,
             |test| test.loss = 0.0,
             |test| test.duplication = 0.0,

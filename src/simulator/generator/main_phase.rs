@@ -78,7 +78,7 @@ impl MainPhase {
             (None, None) => None,
         };
         let deadline = self.began.map(|began| began + self.limit);
-        let in_time = |at: &Time| deadline.is_none_or(|deadline| *at < deadline);
+        let in_time = |at: &Time| self.is_in_time(*at);
         match offer.filter(|(at, _)| in_time(at)) {
             Some((at, _)) if at > now => PhaseStep::Wait(Some(at)),
             Some((_, step)) => step,
@@ -88,6 +88,11 @@ impl MainPhase {
             None if !self.awaits_clients && nemesis_free => PhaseStep::Over,
             None => PhaseStep::Wait(None),
         }
+    }
+
+    /// Returns whether `at` is before the time limit.
+    pub fn is_in_time(&self, at: Time) -> bool {
+        self.began.is_none_or(|began| at < began + self.limit)
     }
 
     /// Returns the time of the first operation.

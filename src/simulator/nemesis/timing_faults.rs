@@ -11,9 +11,6 @@ use crate::cluster::Skew;
 /// arrives before the default client timeout of 5 s.
 const LAG_MS: std::ops::RangeInclusive<u64> = 10..=500;
 
-/// The maximum error of a clock's rate in either direction, in parts per million: far worse than any quartz clock.
-const MAX_PPM: i32 = 50_000;
-
 /// The maximum forward jump of a wall clock, in seconds.
 const MAX_JUMP_SECS: u64 = 4 * 3600;
 
@@ -28,9 +25,9 @@ pub(super) fn lags(victims: Vec<usize>, rng: &mut ChaCha8Rng) -> Vec<(usize, Dur
 }
 
 /// Picks a random skew for each affected node, which changes the clock's rate, its time of day, or both.
-pub(super) fn skews(victims: Vec<usize>, rng: &mut ChaCha8Rng) -> Vec<(usize, Skew)> {
+pub(super) fn skews(victims: Vec<usize>, max_ppm: i32, rng: &mut ChaCha8Rng) -> Vec<(usize, Skew)> {
     let mut skew = || {
-        let faster_ppm = rng.random_range(-MAX_PPM..=MAX_PPM);
+        let faster_ppm = rng.random_range(-max_ppm..=max_ppm);
         let ahead = Duration::from_secs(rng.random_range(1..=MAX_JUMP_SECS));
         match rng.random_range(0..3) {
             0 => Skew { faster_ppm, ahead: Duration::ZERO },
@@ -39,6 +36,15 @@ pub(super) fn skews(victims: Vec<usize>, rng: &mut ChaCha8Rng) -> Vec<(usize, Sk
         }
     };
     victims.into_iter().map(|victim| (victim, skew())).collect()
+}
+
+/// Lets one node's clock drift as far from the others as the limit allows. Its wall clock may also jump.
+pub(super) fn opposed_skews(victim: usize, nodes: usize, max_ppm: i32, rng: &mut ChaCha8Rng) -> Vec<(usize, Skew)> {
+    // A slow clock is the more dangerous one, because it lengthens a lease.
+    let faster_ppm = if rng.random_ratio(1, 4) { max_ppm } else { -max_ppm };
+    let ahead = Duration::from_secs(if rng.random_ratio(1, 3) { rng.random_range(1..=MAX_JUMP_SECS) } else { 0 });
+    let others = Skew { faster_ppm: -faster_ppm, ahead: Duration::ZERO };
+    (0..nodes).map(|node| (node, if node == victim { Skew { faster_ppm, ahead } } else { others })).collect()
 }
 
 /// Picks a random backward jump for each affected node.
@@ -90,7 +96,7 @@ mod tests {
             assert!(lags.iter().all(|(_, lag)| (10..=500).contains(&lag.as_millis())), "{lags:?}");
             let jumps = jumps_back(vec![2], &mut rng);
             assert!(matches!(jumps[..], [(2, back)] if (10..=3_600_000).contains(&back.as_millis())), "{jumps:?}");
-            let skews = skews(vec![0, 2], &mut rng);
+            let skews = skews(vec![0, 2], 50_000, &mut rng);
             assert!(skews.iter().all(|(_, skew)| *skew != Skew::default()), "{skews:?}");
             assert!(skews.iter().all(|(_, skew)| skew.faster_ppm.abs() <= 50_000), "{skews:?}");
             assert!(skews.iter().all(|(_, skew)| skew.ahead <= Duration::from_secs(4 * 3600)), "{skews:?}");

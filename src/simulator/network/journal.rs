@@ -470,7 +470,7 @@ impl Journal {
 }
 
 /// Returns the `type` field of a body, if there is one.
-pub(super) fn kind_of(body: &str) -> Option<String> {
+pub(crate) fn kind_of(body: &str) -> Option<String> {
     let members = json::members(body).ok()?;
     let (_, kind) = members.iter().find(|(key, _)| key == "type")?;
     serde_json::from_str(kind.get()).ok()

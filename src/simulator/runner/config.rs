@@ -70,6 +70,14 @@ pub struct TestConfig {
     pub nemesis_interval: Duration,
     /// The part of the main phase that passes before the first nemesis operation.
     pub warm_up: Duration,
+    /// Whether the nemesis chooses its moments and victims from the nodes' messages.
+    pub aims_faults: bool,
+    /// The largest error of a clock's rate that the nemesis draws, as a fraction.
+    pub max_clock_drift: f64,
+    /// Whether the clients write unique values, and read them back after faults and at the end.
+    pub reads_back: bool,
+    /// Whether the fault-free period ends as soon as every node has served a request.
+    pub has_short_recovery: bool,
     /// Scripted faults and requests, in addition to those of the nemesis and the workload.
     pub scenario: Scenario,
     /// The fraction of operations that must succeed; `None` if availability is not checked.
@@ -134,6 +142,11 @@ impl Default for TestConfig {
             nemesis: Vec::new(),
             nemesis_interval: Duration::from_secs(10),
             warm_up: Duration::ZERO,
+            aims_faults: false,
+            // Far worse than any quartz clock.
+            max_clock_drift: 0.05,
+            reads_back: false,
+            has_short_recovery: false,
             scenario: Scenario::default(),
             availability: None,
             consistency_models: vec![txn::DEFAULT_MODEL.to_owned()],
@@ -180,7 +193,13 @@ impl TestConfig {
             key_count: self.key_count,
             max_txn_length: self.max_txn_length,
             max_writes_per_key: self.max_writes_per_key,
+            has_unique_values: self.reads_back,
         }
+    }
+
+    #[expect(clippy::cast_possible_truncation, reason = "the drift is at most one half")]
+    pub(super) fn max_drift_ppm(&self) -> i32 {
+        (self.max_clock_drift * 1e6).round() as i32
     }
 
     /// Returns the client threads that are bound to a node, or only the one with this index among them.

@@ -131,9 +131,26 @@ impl Test<'_> {
         if probes.is_empty() {
             return None;
         }
-        let difference = self.probe_replicas(&probes, history.len());
+        let difference = self.await_agreement(&probes, history.len());
         let difference = difference.unwrap_or_else(|failure| Some(Divergence::Aborted(failure.to_string())));
         Some(difference.map_or(Convergence::Equal, Convergence::Different))
+    }
+
+    /// Lets the nodes recover and compares them. Under `--short-recovery`, replicas that agree at once need no time.
+    fn await_agreement(
+        &mut self,
+        probes: &[Box<dyn ConvergenceProbe>],
+        max_values: usize,
+    ) -> Result<Option<Divergence>, TestError> {
+        let has_final_phase = self.generator.has_final_phase();
+        if self.config.has_short_recovery && has_final_phase && self.probe_replicas(probes, max_values)?.is_none() {
+            return Ok(None);
+        }
+        // A flood makes a second recovery period expensive.
+        if !(has_final_phase && self.testbed.router.has_expensive_flood()) {
+            self.recover()?;
+        }
+        self.probe_replicas(probes, max_values)
     }
 
     /// Sends every probe to every running node, reading at most about `max_values` values per probe.
@@ -142,10 +159,6 @@ impl Test<'_> {
         probes: &[Box<dyn ConvergenceProbe>],
         max_values: usize,
     ) -> Result<Option<Divergence>, TestError> {
-        // A flood makes a second recovery period expensive.
-        if !(self.generator.has_final_phase() && self.testbed.router.has_expensive_flood()) {
-            self.recover()?;
-        }
         let running =
             (0..self.config.nodes.len()).filter(|node| self.testbed.router.cluster.status(*node) == Status::Alive);
         let running: Vec<usize> = running.collect();

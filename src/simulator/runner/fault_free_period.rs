@@ -30,18 +30,25 @@ const MIN_OPERATIONS_PER_ROUND: u32 = 10;
 const LATENCIES_PER_ROUND: u64 = 20;
 const MAX_ROUND: Duration = Duration::from_secs(5);
 
+/// A short recovery invokes operations this many times as often as a batch does, and lasts until at least this many
+/// have been served.
+const SHORT_RECOVERY_PACE: u32 = 2;
+const MIN_SERVED: usize = 6;
+
 impl Test<'_> {
     /// Heals all faults, lets the nodes recover, and then runs batches of operations.
     pub(super) fn run_fault_free_period(&mut self) -> Result<(), TestError> {
+        if self.recovers_quickly()? {
+            return Ok(());
+        }
         if !self.testbed.log.fault_free.covers(self.testbed.elapsed()..self.testbed.elapsed(), RECOVERY) {
             self.recover()?;
         }
-        let round = Duration::from_millis(1_000 + LATENCIES_PER_ROUND * self.config.latency.mean_ms).min(MAX_ROUND);
-        let threads = u32::try_from(self.config.concurrency).expect("the number of threads is bounded");
-        self.generator.begin_fault_free_period(round / threads.max(MIN_OPERATIONS_PER_ROUND));
+        let round = self.round();
+        self.generator.begin_fault_free_period(self.operation_interval());
         let data = self.config.workload.descriptor().data;
         for _ in 0..MAX_BATCHES {
-            self.run_operations_until(self.testbed.router.cluster.now() + ROUNDS_PER_BATCH * round)?;
+            self.run_operations_until(self.testbed.router.cluster.now() + ROUNDS_PER_BATCH * round, |_| false)?;
             if self.testbed.log.last_results().all(|result| result.is_healthy(data)) {
                 break;
             }
@@ -49,12 +56,51 @@ impl Test<'_> {
         Ok(())
     }
 
-    /// Invokes operations until `end`, then waits for them to complete.
-    fn run_operations_until(&mut self, end: Time) -> Result<(), TestError> {
+    fn round(&self) -> Duration {
+        Duration::from_millis(1_000 + LATENCIES_PER_ROUND * self.config.latency.mean_ms).min(MAX_ROUND)
+    }
+
+    fn operation_interval(&self) -> Duration {
+        let threads = u32::try_from(self.config.concurrency).expect("the number of threads is bounded");
+        self.round() / threads.max(MIN_OPERATIONS_PER_ROUND)
+    }
+
+    /// Under `--short-recovery`, heals all faults and invokes operations until the cluster shows progress, but at most
+    /// for the usual time of recovery. Returns whether it has shown progress. If not, the caller must allow it the whole
+    /// period, so that a short recovery never leads to a finding of its own.
+    pub(super) fn recovers_quickly(&mut self) -> Result<bool, TestError> {
+        if !(self.config.has_short_recovery && self.config.rules.checks_progress) {
+            return Ok(false);
+        }
+        if self.healed_at.is_none() {
+            self.heal()?;
+        }
+        self.generator.begin_fault_free_period(self.operation_interval() / SHORT_RECOVERY_PACE);
+        self.run_operations_until(self.testbed.router.cluster.now() + RECOVERY, Self::shows_progress)?;
+        Ok(self.shows_progress())
+    }
+
+    /// Returns whether every node has answered since the heal, and no type of request still fails on any node.
+    fn shows_progress(&self) -> bool {
+        let (log, data) = (&self.testbed.log, self.config.workload.descriptor().data);
+        let healed_at = self.healed_at.expect("the faults have been healed");
+        let since = log.requests[log.main_phase..].iter().filter(|it| it.f.is_some() && it.sent >= healed_at);
+        // The final reads do not show that the cluster still accepts writes.
+        let final_reads = &log.requests[log.final_phase.clone()];
+        let since: Vec<_> = since.filter(|it| !self.has_final_state() || !final_reads.contains(it)).collect();
+        let has_answered = |node| since.iter().any(|it| it.node.is_none_or(|other| other == node));
+        since.iter().filter(|it| it.result.is_served()).count() >= MIN_SERVED.max(self.config.nodes.len())
+            && (0..self.config.nodes.len().min(self.config.concurrency)).all(has_answered)
+            && log.last_results().all(|result| result.is_healthy(data))
+    }
+
+    /// Invokes operations until `end` or until the test `is_done`, then waits for them to complete.
+    fn run_operations_until(&mut self, end: Time, is_done: fn(&Self) -> bool) -> Result<(), TestError> {
+        let mut checked = None;
         loop {
             self.handle_replies()?;
-            let now = self.testbed.router.cluster.now();
-            if now >= end {
+            let (now, completed) = (self.testbed.router.cluster.now(), self.testbed.log.requests.len());
+            if now >= end || checked.replace(completed) != Some(completed) && is_done(self) {
                 return self.drain();
             }
             let due = self.generator.due().map_or(end, |due| due.min(end));
@@ -86,8 +132,8 @@ impl Test<'_> {
         let mut result = if needs_operations && can_continue { self.run_fault_free_period() } else { Ok(()) };
         let crash = self.testbed.crashes().first().map(|crash| format!("{} crashed ({})", crash.node, crash.status));
         if self.config.virtual_time && can_continue && result.is_ok() && crash.is_none() {
-            let has_recovered =
-                (self.generator.has_final_phase() || outcome.extended.convergence.is_some()) && !needs_operations;
+            let has_final_reads = self.has_final_state() && self.generator.has_final_phase();
+            let has_recovered = (has_final_reads || outcome.extended.convergence.is_some()) && !needs_operations;
             result = self.find_slow_flood(has_recovered).map(|flood| outcome.extended.slow_flood = flood);
         }
         match result {

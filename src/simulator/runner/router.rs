@@ -10,7 +10,8 @@ use super::echoes::Echoes;
 use super::flood::{Flood, FloodDetector};
 use super::{Lateness, Watch};
 use crate::cluster::{Cluster, Halt, Status};
-use crate::network::{BadLine, MAX_LINE_BYTES, Message, MessageFault, Network, client_id, client_name};
+use crate::nemesis::{Recipient, Sent};
+use crate::network::{BadLine, MAX_LINE_BYTES, Message, MessageFault, Network, client_id, client_name, kind_of};
 use crate::services::Services;
 use crate::workload::client::{Client, ClientReply, PartialLine, Request, StrayMessage};
 
@@ -69,6 +70,8 @@ pub(super) struct Router<'a> {
     pub(super) is_holding_messages: bool,
     /// The staleness of seq-kv for the requests that no step selects, or `None` if it is random.
     pub(super) default_staleness: Option<u64>,
+    /// The nodes' messages that the aimed nemesis has not seen yet. `None` while no such nemesis is watching.
+    pub(super) sent: Option<Vec<Sent>>,
 }
 
 impl<'a> Router<'a> {
@@ -103,11 +106,17 @@ impl<'a> Router<'a> {
             flood: None,
             is_holding_messages: false,
             default_staleness: None,
+            sent: None,
         }
     }
 
     pub(super) fn nodes(&self) -> usize {
         self.down.len()
+    }
+
+    /// Removes and returns the messages that the aimed nemesis has not seen yet.
+    pub(super) fn take_sent(&mut self) -> Vec<Sent> {
+        self.sent.replace(Vec::new()).unwrap_or_default()
     }
 
     /// Returns the chains of echoes, if they are followed in this test.
@@ -227,7 +236,7 @@ impl<'a> Router<'a> {
         if !self.has_replies() {
             let Self { network, cluster, watch, clients, waiting, replies, last_line, work_ns, client_events, .. } =
                 self;
-            let (flood, down, paused) = (&mut self.flood, &self.down, &self.paused);
+            let (flood, down, paused, watched) = (&mut self.flood, &self.down, &self.paused, &mut self.sent);
             cluster.wait(due, &mut |node, now, line| {
                 *work_ns += WORK_PER_LINE + WORK_PER_BYTE * line.len() as u64;
                 if let Some(client) = node.checked_sub(down.len()) {
@@ -249,6 +258,9 @@ impl<'a> Router<'a> {
                             } else {
                                 flood.on_message([node, to], &sent.body, now);
                             }
+                        }
+                        if let Some(watched) = watched {
+                            watched.push(describe_sent(node, &sent, network, down.len(), now));
                         }
                         note_misdirected(node, &sent, clients, waiting);
                         if let Some(client) = sent.client {
@@ -372,6 +384,17 @@ impl<'a> Router<'a> {
             waits
         });
     }
+}
+
+/// Describes a message for the aimed nemesis. The cluster has `nodes` nodes.
+fn describe_sent(from: usize, message: &Message, network: &Network, nodes: usize, at: Time) -> Sent {
+    let Some(to) = message.receiver.filter(|to| *to < nodes) else {
+        let to = if message.receiver.is_some() { Recipient::Service } else { Recipient::Client };
+        return Sent { at, from, to, kind: String::new(), is_cut: false };
+    };
+    let short = message.array.as_ref().map(|array| array.elide(&message.body));
+    let kind = kind_of(short.as_deref().unwrap_or(&message.body)).unwrap_or_default();
+    Sent { at, from, to: Recipient::Node(to), kind, is_cut: network.socket_links().is_cut(from, to) }
 }
 
 /// Describes a node's output after its last newline, if there is any.

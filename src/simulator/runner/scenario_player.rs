@@ -199,6 +199,7 @@ impl Test<'_> {
                     self.scenario.injected.push(fault);
                 }
                 self.ledger.on_fault_step(step, recorded, &action, &mut self.testbed);
+                self.generator.on_fault();
                 self.injector.inject(&mut self.testbed, action)?;
             }
             ScenarioAction::Message { choice: MessageChoice::OfType(..), .. } => self.select_message(step),

@@ -209,7 +209,7 @@ fn every_action_of_a_nemesis_survives_a_file() {
     };
     for (fault, count) in Fault::ALL.into_iter().flat_map(|fault| [1, 2, 5, 7].map(|count| (fault, count))) {
         let (mut nemesis, nodes) =
-            (Nemesis::new(&[fault]), (0..count).map(|node| format!("n{node}")).collect::<Vec<_>>());
+            (Nemesis::new(&[fault], 50_000), (0..count).map(|node| format!("n{node}")).collect::<Vec<_>>());
         for _ in 0..40 {
             let action = ScenarioAction::Fault(nemesis.next_action(0, count, &mut rng));
             let scenario = Scenario::of([ScenarioStep::of(Duration::ZERO, action, &nodes)]);

@@ -62,6 +62,10 @@ impl OperationMix for AddsAndReads {
         Some((thread, Invocation::new("read", Value::Nil)))
     }
 
+    fn reads_after(&self, op: &Op) -> Vec<Invocation> {
+        Vec::from_iter((op.f == self.additions.add).then(|| Invocation::new("read", Value::Nil)))
+    }
+
     fn has_final_phase(&self) -> bool {
         true
     }

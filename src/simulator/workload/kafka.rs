@@ -147,6 +147,10 @@ impl OperationMix for LogOperations {
         self.unseen.update(&sent, &polled);
     }
 
+    fn reads_after(&self, op: &Op) -> Vec<Invocation> {
+        Vec::from_iter((op.f == "send").then(poll))
+    }
+
     fn has_final_phase(&self) -> bool {
         true
     }

@@ -17,6 +17,7 @@ use super::forms::FieldType::Integer;
 use super::forms::Template::{Field, List, Nil};
 use super::predicates::{count, item};
 use super::roles::Role;
+use super::unique_registers::UniqueRegisters;
 use super::{
     BuiltIn, ClientAction, Data, Descriptor, LossOnKill, Protocol, SizeError, SwarmRules, WorkloadOptions, field,
 };
@@ -36,7 +37,10 @@ pub(super) const LIN_KV: Descriptor = Descriptor {
     name: "lin-kv",
     about: "registers with compare-and-set; needs --concurrency 2n or 4n",
     built_in: Some(BuiltIn {
-        operations: |options| Ok(Box::new(RegisterOperations::new(options)?)),
+        operations: |options| {
+            let random = RegisterOperations::new(options)?;
+            Ok(if options.has_unique_values { Box::new(UniqueRegisters::new(options.nodes)) } else { Box::new(random) })
+        },
         forms: &[
             ("read", List(&[Field("key", Integer), Nil])),
             ("write", List(&[Field("key", Integer), Field("value", Integer)])),

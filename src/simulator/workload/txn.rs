@@ -109,6 +109,15 @@ impl OperationMix for Transactions {
         Some((thread, Invocation::new("txn", Value::Vector(txn.collect()))))
     }
 
+    fn reads_after(&self, op: &Op) -> Vec<Invocation> {
+        let read = |step: &Value| {
+            let [f, key @ Value::Int(_), _] = &items(step)[..] else { return None };
+            let read = Value::Vector(vec![Value::keyword("r"), key.clone(), Value::Nil]);
+            (f.as_keyword() == Some(self.write.name())).then(|| Invocation::new("txn", Value::Vector(vec![read])))
+        };
+        items(&op.value).iter().filter_map(read).collect()
+    }
+
     fn avoid_values_of(&mut self, invocation: &Invocation) {
         for step in items(&invocation.value) {
             if let [_, Value::Int(key), Value::Int(value)] = items(&step)[..] {

@@ -30,16 +30,16 @@ use crate::exit_status::{BROKEN, INTERRUPTED, status_of};
 use crate::report::{cause, store};
 use crate::report::{junit, markdown};
 use crate::swarm::{
-    DEFAULT_SEEDS, FailedCase, MIN_NODES, Replay, Seeds, Shard, ShardError, Swarm, SwarmPhase, SwarmReport,
-    print_command_on_panic,
+    DEFAULT_SEEDS, FailedCase, MAX_SHRUNK, MIN_NODES, Replay, Seeds, Shard, ShardError, Swarm, SwarmGenerator,
+    SwarmPhase, SwarmReport, print_command_on_panic,
 };
 
 const AFTER_HELP: &str = "Each seed determines the cluster size, the request rate, the network, the faults and the \
     jitter. Each test runs as `gloomers test --strict --excuse-faults --check-progress`: the history must be valid, \
     all nodes must converge once the faults are healed, and the cluster must then make progress. Replies from a \
     node that is later killed are treated as indeterminate, because the node may have lost what it acknowledged. \
-    The first three failures are shrunk to smaller tests that fail in the same way, using at most 300 runs each \
-    (100 with --bin). If a program replies to a client that has stopped waiting, for example after a pause, its \
+    The first three failures are shrunk to minimal plans that fail in the same way. \
+    If a program replies to a client that has stopped waiting, for example after a pause, its \
     later output is ignored, as in Maelstrom, and the test is undecided. A swarm saves no runs, and adds \
     --store to the commands that it prints.\n\n\
     A swarm can be split across machines. Each machine runs one shard, as in --shard 3/16 --json 3.json, and \
@@ -99,7 +99,7 @@ struct SeedArguments {
     /// Number of seeds to run [default: 1000, or unlimited with --time-budget]
     #[arg(long, visible_alias = "test-count", value_name = "N")]
     seeds: Option<String>,
-    /// Run the seeds in this file first, and append newly failing seeds to it
+    /// Run the tests in this file first, and append the plans of new failures to it
     #[arg(long, value_name = "FILE")]
     corpus: Option<PathBuf>,
     /// Stop after this time, such as 10m
@@ -110,6 +110,12 @@ struct SeedArguments {
     /// Stop starting tests after the first failure
     #[arg(long)]
     until_failure: bool,
+    /// Report failures without shrinking them
+    #[arg(long)]
+    no_shrink: bool,
+    /// How seeds become tests
+    #[arg(long, value_name = "NAME", value_enum, default_value_t)]
+    generator: SwarmGenerator,
     /// Run only one shard of the seeds, such as 3/16
     #[arg(long, value_name = "K/N")]
     shard: Option<String>,
@@ -168,17 +174,19 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
     reader.errors.extend((is_built_in && given.power_loss).then(|| "--power-loss needs --bin or --server".to_owned()));
     reader.check()?;
 
-    let corpus = selection.corpus.as_deref().map_or(Ok(Vec::new()), |path| corpus::read(path, given.workload));
     let count = count.unwrap_or(if budget.is_some() { u64::MAX } else { DEFAULT_SEEDS });
     // With a client program, the judge cannot tell which operations a killed node was allowed to lose.
     let needs_disks = given.has_disk_faults() || given.client.is_some() && given.workload.has_durable_node();
     // The swarm uses these values to generate its tests, so they must not replace the result.
     let [_, _, has_faults, has_durable] = ["workload", "seed", "nemesis", "durable"].map(|it| overrides.remove(it));
     let scenario = overrides.text("scenario").filter(|_| !given.scenario.is_empty()).map(PathBuf::from);
-    let swarm = Swarm {
+    let mut swarm = Swarm {
         subject: given.subject,
         arguments: given.arguments,
-        seeds: Seeds { first: given.seed, count, corpus: corpus.map_err(Rejection::error)?, shard },
+        seeds: Seeds { first: given.seed, count, corpus: Vec::new(), shard },
+        generator: selection.generator,
+        keeps_plans: selection.corpus.is_some(),
+        max_shrunk: if selection.no_shrink { 0 } else { MAX_SHRUNK },
         jobs: jobs.map_or_else(|| thread::available_parallelism().map_or(1, usize::from), usize::from),
         nodes,
         faults: has_faults.then_some(given.nemesis),
@@ -190,6 +198,7 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
     };
     reader.problems(&swarm.overrides, swarm.problems());
     reader.check()?;
+    selection.corpus.iter().try_for_each(|path| corpus::read(path, &mut swarm)).map_err(Rejection::error)?;
     let ends = StopConditions { budget, at_failure: selection.until_failure };
     Ok(SwarmPlan {
         swarm,
@@ -276,7 +285,7 @@ fn try_program(swarm: &Swarm) -> Result<(), StartError> {
 
 fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
     let SwarmPlan { swarm, ends, .. } = plan;
-    let seeds = swarm.seeds.len();
+    let seeds = swarm.test_count();
     let progress = SwarmProgress::new(seeds, plan.quiet);
     let is_late = |budget: Option<Duration>| budget.is_some_and(|budget| progress.elapsed() >= budget);
     let ends = |phase| match phase {
@@ -286,7 +295,7 @@ fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
     let on_outcome = |failed: Option<&FailedCase>| progress.on_outcome(failed);
     let report = progress.during(|| swarm.run(&on_outcome, &ends, &interrupts::is_raised));
     if let Some(path) = &plan.corpus
-        && let Err(error) = corpus::add(path, &swarm.seeds.corpus, &report)
+        && let Err(error) = corpus::add(path, swarm, &report)
     {
         warn(format_args!("Cannot write {}: {error}", path.display()));
     }

@@ -15,9 +15,11 @@ use gossip_gloomers_diagnosis::workers::IsCanceled;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::assertions::Assertions;
 use gossip_gloomers_simulator::judge::Failure;
+use gossip_gloomers_simulator::plan::{Messages, Run};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::replay::Replay;
+use super::stored::StoredTest;
 use super::undecided::UndecidedCase;
 use crate::time_limit::time_limit;
 
@@ -26,6 +28,8 @@ use crate::time_limit::time_limit;
 pub struct CaseOutcome {
     /// The failure, if any.
     pub failure: Option<Failure>,
+    /// The plan that replays the test, if it failed.
+    pub plan: Option<StoredTest>,
     /// Whether the verdict is unknown.
     pub is_undecided: bool,
     /// The reason for an unknown verdict, if it is due to the checker program or the assertions.
@@ -76,6 +80,7 @@ pub fn run_case(
     let measured = results.filter(|_| judgement.verdict() == Verdict::True);
     Some(CaseOutcome {
         failure: judgement.failure(),
+        plan: judgement.failure().map(|_| StoredTest::of(&Run { config, outcome: &outcome }.to_plan(Messages::Seeded))),
         is_undecided: judgement.verdict() == Verdict::Unknown,
         undecided_case: judgement.assessment().and_then(|it| UndecidedCase::of(config, replay, it)),
         is_inexact: outcome.extended.virtual_time && !outcome.extended.is_exact,

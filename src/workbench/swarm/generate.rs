@@ -1,6 +1,9 @@
-//! Generates the test for a seed. Most tests run a small cluster for a few seconds, with about half of the fault types.
+//! Generates the test for a seed. The classic generator runs a small cluster for a few seconds, with about half of the
+//! fault types, and the aimed generator changes most of those tests.
 //!
-//! Corpora store only seeds, so the order of calls to the random number generator must not change.
+//! Older corpora store only seeds, so the classic generator's calls to the random number generator must not change.
+
+mod aimed;
 
 use std::ops::RangeInclusive;
 
@@ -39,11 +42,25 @@ const DELIVERIES: [Delivery; 3] = [Delivery::Held, Delivery::Held, Delivery::Fre
 /// The rules by which a swarm judges every test.
 const RULES: Rules = Rules { is_strict: true, excuses_faults: true, checks_progress: true };
 
+/// A way to derive tests from seeds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
+pub enum SwarmGenerator {
+    /// Short tests with many aimed faults, whose clients read back what they wrote
+    #[default]
+    Aimed,
+    /// Maelstrom's operations and a few random faults; the tests of earlier releases
+    Classic,
+}
+
 impl Swarm {
-    /// Generates the test for a seed. A random value is consumed even for a parameter that the swarm fixes, so that the
-    /// other parameters do not change.
+    /// Generates the test for a seed.
     #[must_use]
     pub fn config(&self, seed: u64) -> TestConfig {
+        self.config_by(self.generator, seed)
+    }
+
+    /// A random value is consumed even for a parameter that the swarm fixes, so that the other parameters do not change.
+    pub(super) fn config_by(&self, generator: SwarmGenerator, seed: u64) -> TestConfig {
         let rng = &mut stream(seed, STREAM);
         let SwarmRules { max_nodes, large_clusters, threads, faults, duplication, model, .. } = self.rules();
         let is_large = rng.random_ratio(1, LARGE_ONE_IN) && large_clusters;
@@ -80,6 +97,9 @@ impl Swarm {
         let is_named = |fault: &Fault| self.faults.as_ref().is_some_and(|named| named.contains(fault));
         let others = Fault::ALL.into_iter().filter(|fault| !Fault::STANDARD.contains(fault));
         config.nemesis.extend(others.filter(|_| rng.random()).filter(is_named));
+        if generator == SwarmGenerator::Aimed {
+            self.aim(&mut config);
+        }
         self.apply_overrides(&mut config);
         config
     }
@@ -115,7 +135,10 @@ impl Swarm {
             }
         }
         if config.nemesis.is_empty() {
-            config.warm_up = Duration::ZERO;
+            (config.warm_up, config.aims_faults) = (Duration::ZERO, false);
+        }
+        if !config.nemesis.contains(&Fault::Skew) {
+            config.max_clock_drift = TestConfig::default().max_clock_drift;
         }
     }
 

@@ -17,7 +17,7 @@ use super::rows::{write_command, write_row};
 use super::seeds::{SwarmCase, UNLIMITED};
 use super::shrunk::ShrunkCase;
 use super::undecided::UndecidedCase;
-use super::{Seeds, Swarm};
+use super::{Case, Seeds, StoredTest, Swarm};
 use crate::report::junit::{self, CaseResult, FailureDetails, Suite};
 use crate::report::markdown;
 
@@ -44,12 +44,19 @@ pub struct FailedCase {
     /// A smaller test that fails in the same way, if this failure was shrunk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shrunk: Option<ShrunkCase>,
+    /// The text of the plan that the command runs, if the test came from a corpus.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
+    /// The entry to add to the corpus, unless the test came from there.
+    #[serde(skip)]
+    pub entry: Option<StoredTest>,
 }
 
 impl FailedCase {
     pub(super) fn of(config: &TestConfig, replay: &Replay, failure: &Failure) -> Self {
         let signature = Some(failure.signature.clone());
-        Self { case: SwarmCase::of(config, replay), failure: failure.to_string(), signature, shrunk: None }
+        let (case, plan) = (SwarmCase::of(config, replay), config.scenario.plan().map(|_| config.scenario.to_toml()));
+        Self { case, failure: failure.to_string(), signature, shrunk: None, plan, entry: None }
     }
 
     fn notes(&self) -> impl Iterator<Item = String> {
@@ -150,14 +157,15 @@ impl SwarmReport {
     /// Builds the report for `outcomes`. `shrunk` holds the shrunk tests for the first failures, in the same order.
     pub(super) fn of(
         swarm: &Swarm,
-        outcomes: &[(u64, CaseOutcome)],
+        outcomes: &[(Case, CaseOutcome)],
         shrunk: Vec<Option<Shrunk>>,
         is_complete: bool,
     ) -> Self {
         let Seeds { first, count, shard, .. } = swarm.seeds;
         let (done_shards, interrupted_shards) =
             if is_complete { (vec![shard.number], vec![]) } else { (vec![], vec![shard.number]) };
-        let run = outcomes.iter().filter(|(seed, _)| swarm.seeds.is_in_range(*seed)).count() as u64;
+        let is_in_range = |case: Case| matches!(case, Case::Seed(seed) if swarm.seeds.is_in_range(seed));
+        let run = outcomes.iter().filter(|(case, _)| is_in_range(*case)).count() as u64;
         let mut report = Self {
             version: Version,
             workload: swarm.workload.name().to_owned(),
@@ -180,17 +188,24 @@ impl SwarmReport {
             costliest: Vec::new(),
             assertions: None,
         };
-        let mut shrunk = shrunk.into_iter().map(|shrunk| ShrunkCase::of(&shrunk?, &swarm.replay));
-        for (seed, outcome) in outcomes {
-            let config = swarm.config(*seed);
+        let mut shrunk = shrunk.into_iter();
+        for (case, outcome) in outcomes {
+            let (config, replay) = swarm.test(*case);
             if let Some(failure) = &outcome.failure {
+                let shrunk = shrunk.next().flatten().filter(|shrunk| shrunk.minimal.failure.is_some());
+                let is_new = matches!(case, Case::Seed(seed) if !swarm.seeds.corpus.contains(seed));
+                let smallest = |whole| shrunk.as_ref().map_or(whole, |it| StoredTest::of(&it.minimal.config));
                 report.failures.push(FailedCase {
-                    shrunk: shrunk.next().flatten(),
-                    ..FailedCase::of(&config, &swarm.replay, failure)
+                    entry: outcome.plan.clone().filter(|_| is_new).map(smallest),
+                    shrunk: shrunk.and_then(|shrunk| ShrunkCase::of(&shrunk, &replay)),
+                    ..FailedCase::of(&config, &replay, failure)
                 });
                 continue;
             }
-            let case = SwarmCase::of(&config, &swarm.replay);
+            if config.scenario.plan().is_some() {
+                continue;
+            }
+            let case = SwarmCase::of(&config, &replay);
             report.stalest.extend(outcome.staleness_ms.map(|value| Measured { case: case.clone(), value }));
             let messages = outcome.messages.filter(|messages| *messages > 0.0);
             report.costliest.extend(messages.map(|value| Measured { case, value }));
@@ -201,7 +216,8 @@ impl SwarmReport {
 
     /// Returns the text of each plan that a command of this report refers to.
     pub fn plans(&self) -> impl Iterator<Item = &str> {
-        self.failures.iter().filter_map(|failed| failed.shrunk.as_ref()?.plan.as_deref())
+        let shrunk = self.failures.iter().filter_map(|failed| failed.shrunk.as_ref()?.plan.as_deref());
+        shrunk.chain(self.failures.iter().filter_map(|failed| failed.plan.as_deref()))
     }
 
     /// Sorts all lists and keeps only the worst of the valid tests.

@@ -103,7 +103,7 @@ impl Seeds {
 
     /// Each shard takes every n-th seed, so that all shards take about the same time. The corpus has no say in this,
     /// because it may grow between the starts of two shards.
-    const fn is_in_shard(&self, seed: u64) -> bool {
+    pub(super) const fn is_in_shard(&self, seed: u64) -> bool {
         seed.wrapping_sub(self.first) % self.shard.total == self.shard.number - 1
     }
 

@@ -1,7 +1,5 @@
 //! The minimal plan of a failing seed, as a swarm's report has it.
 
-use std::path::Path;
-
 use gossip_gloomers_diagnosis::shrink::Shrunk;
 use gossip_gloomers_simulator::judge::{Failure, Signature};
 use gossip_gloomers_simulator::nemesis::Fault;
@@ -12,8 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use super::replay::Replay;
 use super::seeds::SwarmCase;
-use crate::report::cause::PLAN;
-use crate::report::store::{ROOT, shared_path};
 
 /// The only fault that the Gossip Glomers challenges use.
 const USED_BY_CHALLENGES: Fault = Fault::Partition;
@@ -51,11 +47,10 @@ impl ShrunkCase {
     pub(super) fn of(Shrunk { minimal, early_stop, runs, .. }: &Shrunk, replay: &Replay) -> Option<Self> {
         let (Failure { signature, description: failure }, config) = (minimal.failure.clone()?, &minimal.config);
         let plan = config.scenario.to_toml();
-        let file = shared_path(replay.store.as_deref().unwrap_or(Path::new(ROOT)), PLAN, &plan);
         // After an early stop, the plan may have faults that it does not need.
         let has_needs = early_stop.is_none() && config.guarantees().speaks_maelstrom;
         Some(Self {
-            case: SwarmCase::of(config, &Replay { scenario: Some(file), ..replay.clone() }),
+            case: SwarmCase::of(config, &replay.with_plan(&plan)),
             failure,
             signature: Some(signature),
             tries: *runs,

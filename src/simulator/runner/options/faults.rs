@@ -12,6 +12,9 @@ use crate::network::jitter::Jitter;
 /// The maximum number of CPUs that a program can see: the number of bits in one word of an affinity mask.
 const MAX_PROCESSORS: u32 = 64;
 
+/// The largest drift of a clock, which is also the limit in a scenario.
+const MAX_DRIFT: f64 = 0.5;
+
 pub(super) const OPTIONS: &[TestOption] = &[
     TestOption {
         name: "loss",
@@ -92,6 +95,36 @@ pub(super) const OPTIONS: &[TestOption] = &[
             is_unused.then(|| "--warm-up has no effect without --nemesis".to_owned())
         },
         show: |test| one(test.warm_up.as_secs_f64()),
+        ..OPTION
+    },
+    TestOption {
+        name: "aim-faults",
+        group: Group::Faults,
+        help: "Start faults once the cluster works, vary their lengths, and aim them by the nodes' messages",
+        other_defaults: &[(Test, "off"), (Swarm, "on in most tests")],
+        read: |test, text| set(&mut test.aims_faults, parsed(text)),
+        note: |test, _| {
+            let is_unused = test.nemesis.is_empty() && test.aims_faults;
+            is_unused.then(|| "--aim-faults has no effect without --nemesis".to_owned())
+        },
+        show: |test| one(test.aims_faults),
+        ..OPTION
+    },
+    TestOption {
+        name: "max-clock-drift",
+        value: Some("FRACTION"),
+        group: Group::Faults,
+        help: "The largest error of a clock's rate under the skew fault",
+        default: Some("0.05"),
+        example: "0.25",
+        read: |test, text| set(&mut test.max_clock_drift, number(text)),
+        is_in_range: |test| (0.0..=MAX_DRIFT).contains(&test.max_clock_drift),
+        must: || format!("be a number from 0 to {MAX_DRIFT}"),
+        note: |test, _| {
+            let note = "--max-clock-drift has no effect without --nemesis skew";
+            (!test.nemesis.contains(&Fault::Skew)).then(|| note.to_owned())
+        },
+        show: |test| one(test.max_clock_drift),
         ..OPTION
     },
     TestOption {

@@ -98,6 +98,28 @@ pub(super) const OPTIONS: &[TestOption] = &[
         ..OPTION
     },
     TestOption {
+        name: "short-recovery",
+        group: Group::Verdict,
+        help: "With --check-progress, end the fault-free period as soon as every node has served a request",
+        other_defaults: &[(Test, "off"), (Swarm, "on in most tests")],
+        read: |test, text| set(&mut test.has_short_recovery, parsed(text)),
+        show: |test| one(test.has_short_recovery),
+        ..OPTION
+    },
+    TestOption {
+        name: "read-back",
+        group: Group::Load,
+        help: "Write unique values, read from every node after each fault, and read every key at the end",
+        other_defaults: &[(Test, "off"), (Swarm, "on in most tests")],
+        read: |test, text| set(&mut test.reads_back, parsed(text)),
+        note: |test, _| {
+            let note = "--read-back has no effect on client programs, which choose their own operations";
+            (test.reads_back && !test.guarantees().obeys_generator).then(|| note.to_owned())
+        },
+        show: |test| one(test.reads_back),
+        ..OPTION
+    },
+    TestOption {
         name: "seed",
         alias: Some("first-seed"),
         value: Some("N"),

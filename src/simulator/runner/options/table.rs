@@ -38,6 +38,16 @@ impl TestConfig {
         format!("gloomers test {}", words.join(" "))
     }
 
+    /// Returns the options that the test's command has, each with its values.
+    pub fn printed_options(&self) -> impl Iterator<Item = (&'static TestOption, Vec<String>)> {
+        let default = Self::default();
+        all().map(|option| (option, (option.show)(self))).filter(move |(option, values)| match option.printed {
+            Printed::Always => true,
+            Printed::UnlessDefault => *values != (option.show)(&default),
+            Printed::If(condition) => condition(self),
+        })
+    }
+
     /// Returns the arguments of [`TestConfig::command`]. Most options are omitted if they have their default value.
     pub fn to_arguments(&self, scenario: Option<&Path>) -> Vec<String> {
         assert_eq!(
@@ -45,16 +55,9 @@ impl TestConfig {
             !self.scenario.is_empty(),
             "a path is required if and only if there is a scenario"
         );
-        let (default, mut words) = (Self::default(), Vec::new());
-        for option in all() {
-            let values = (option.show)(self);
-            let is_printed = match option.printed {
-                Printed::Always => true,
-                Printed::UnlessDefault => values != (option.show)(&default),
-                Printed::If(condition) => condition(self),
-            };
-            words.extend(values.into_iter().filter(|_| is_printed).flat_map(|value| option.words(value)));
-        }
+        let occurrences =
+            |(option, values): (&'static TestOption, Vec<_>)| values.into_iter().map(|it| option.words(it));
+        let mut words: Vec<_> = self.printed_options().flat_map(occurrences).flatten().collect();
         words.extend(scenario.into_iter().flat_map(|path| programs::SCENARIO.words(path.display().to_string())));
         if !self.arguments.is_empty() {
             words.push("--".to_owned());

@@ -1,0 +1,123 @@
+//! The generator of `--read-back`, which adds the reads that reveal damage before later writes hide it.
+//!
+//! After a fault, every node is asked for a recent write and for a random one. The next few acknowledged writes are
+//! read from the other nodes at once, because a deposed leader is stale only briefly. In the end, every key is read.
+
+use std::collections::{HashSet, VecDeque};
+
+use chacha20::ChaCha8Rng;
+use gossip_gloomers_checker::history::{Op, OpKind};
+use gossip_gloomers_runtime::time::{Duration, Time};
+use rand::seq::IndexedRandom as _;
+
+use super::{FinalStep, Generator, Invocation, RandomGenerator, Threads};
+
+/// The number of acknowledged writes after each fault that are read from the other nodes.
+const FOLLOWED_WRITES: usize = 2;
+
+/// The maximum number of reads that wait for a free client of one node. A newer read replaces the oldest.
+pub(super) const MAX_PENDING: usize = 2;
+
+pub struct ReadBack {
+    random: RandomGenerator,
+    rng: ChaCha8Rng,
+    /// One read for each key that may have been written, and the texts of their values.
+    reads: Vec<Invocation>,
+    known: HashSet<String>,
+    /// The read for the latest acknowledged write.
+    latest: Option<Invocation>,
+    /// For each node, the reads that wait for one of its clients.
+    pending: Vec<VecDeque<Invocation>>,
+    /// The number of writes that are still to be followed by reads.
+    to_follow: usize,
+    /// The number of final reads that have begun, once the final phase has.
+    final_reads: Option<usize>,
+}
+
+impl ReadBack {
+    /// Adds reads to the operations of `random`, whose threads are bound to `nodes` nodes in turn.
+    pub fn new(random: RandomGenerator, nodes: usize, rng: ChaCha8Rng) -> Self {
+        let (reads, known, pending) = (Vec::new(), HashSet::new(), vec![VecDeque::new(); nodes]);
+        Self { random, rng, reads, known, latest: None, pending, to_follow: 0, final_reads: None }
+    }
+
+    fn queue(&mut self, node: usize, read: &Invocation) {
+        let pending = &mut self.pending[node];
+        if !pending.contains(read) {
+            pending.push_front(read.clone());
+            pending.truncate(MAX_PENDING);
+        }
+    }
+
+    /// Returns a free thread whose node has a pending read, and that node.
+    fn ready(&self, threads: &Threads) -> Option<(usize, usize)> {
+        let nodes = (0..threads.count()).map(|thread| (thread, thread % self.pending.len()));
+        nodes.into_iter().find(|(thread, node)| threads.is_free(*thread) && !self.pending[*node].is_empty())
+    }
+}
+
+impl Generator for ReadBack {
+    fn due(&self) -> Option<Time> {
+        self.random.due()
+    }
+
+    fn next(&mut self, threads: &Threads, now: Time) -> Option<(usize, Invocation)> {
+        self.random.next(threads, now)
+    }
+
+    fn next_unscheduled(&mut self, threads: &Threads) -> Option<(usize, Invocation)> {
+        let (thread, node) = self.ready(threads)?;
+        Some((thread, self.pending[node].pop_front()?))
+    }
+
+    /// A recorded plan lists the added reads too, and those took no draw from the random generator.
+    fn on_planned(&mut self, threads: &Threads, now: Time, invocation: Invocation) -> Invocation {
+        let added = self.ready(threads).and_then(|(_, node)| self.pending[node].pop_front_if(|it| *it == invocation));
+        added.unwrap_or_else(|| self.random.on_planned(threads, now, invocation))
+    }
+
+    fn on_fault(&mut self) {
+        self.to_follow = FOLLOWED_WRITES;
+        for node in 0..self.pending.len() {
+            for read in self.reads.choose(&mut self.rng).cloned().into_iter().chain(self.latest.clone()) {
+                self.queue(node, &read);
+            }
+        }
+    }
+
+    fn on_completion(&mut self, thread: usize, op: &Op) {
+        self.random.on_completion(thread, op);
+        // A write that is said to have failed may have taken effect nevertheless.
+        let reads = self.random.mix.reads_after(op);
+        if self.final_reads.is_none() {
+            self.reads.extend(reads.iter().filter(|read| self.known.insert(read.value.to_string())).cloned());
+        }
+        let Some(read) = reads.into_iter().next().filter(|_| op.kind == OpKind::Ok) else { return };
+        if let Some(left) = self.to_follow.checked_sub(1) {
+            self.to_follow = left;
+            let (nodes, writer) = (self.pending.len(), thread % self.pending.len());
+            (0..nodes).filter(|node| *node != writer).for_each(|node| self.queue(node, &read));
+        }
+        self.latest = Some(read);
+    }
+
+    fn has_final_phase(&self) -> bool {
+        self.random.has_final_phase() || !self.reads.is_empty()
+    }
+
+    /// The workload's own final reads, if it has any, already cover everything.
+    fn next_final(&mut self, threads: &Threads, elapsed: Duration) -> FinalStep {
+        let begun = self.final_reads.get_or_insert(0);
+        if self.random.has_final_phase() {
+            return self.random.next_final(threads, elapsed);
+        }
+        let Some(read) = self.reads.get(*begun) else { return FinalStep::Over };
+        let Some(thread) = threads.round_robin() else { return FinalStep::Wait(None) };
+        *begun += 1;
+        FinalStep::Begin(thread, read.clone())
+    }
+
+    fn begin_fault_free_period(&mut self, interval: Duration) {
+        self.random.begin_fault_free_period(interval);
+    }
+}

@@ -1,0 +1,189 @@
+//! The nemesis of `--aim-faults`, which strikes at the moments and the nodes that the network shows to matter.
+//!
+//! It repeats two steps. It waits for a moment, such as a node that starts to send a new type of message, and then
+//! injects a few faults around that node. It knows nothing about the meaning of any message. Each test prefers its own
+//! moments and faults, so that a rare sequence, such as cutting off every new leader, gets a whole test.
+
+mod strike;
+mod traffic;
+
+use chacha20::ChaCha8Rng;
+use gossip_gloomers_runtime::time::{Duration, Time};
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
+
+use super::{Fault, FaultTransition, NemesisAction};
+use strike::{Focus, Strike};
+use traffic::Traffic;
+
+pub use traffic::{Recipient, Sent};
+
+/// The shortest delay between an event and a fault. A plan injects a fault at a time, and that time must order it after
+/// the event.
+const INSTANT: Duration = Duration::from_micros(1);
+
+/// The facts about a test that the nemesis scales its faults to.
+#[derive(Debug, Clone, Copy)]
+pub struct Scale {
+    pub nodes: usize,
+    /// The mean time between two strikes.
+    pub interval: Duration,
+    /// The mean latency between servers.
+    pub latency: Duration,
+    /// The largest error of a clock's rate, in parts per million.
+    pub max_drift_ppm: i32,
+    /// Whether a killed node keeps its data, so that killing a majority can test something.
+    pub is_durable: bool,
+}
+
+impl Scale {
+    /// Draws a time within which a few messages travel back and forth.
+    fn round_trips(&self, rng: &mut ChaCha8Rng) -> Duration {
+        INSTANT + (self.latency + Duration::from_millis(1)).mul_f64(rng.random_range(0.0..4.0))
+    }
+
+    /// Draws a time from a millisecond to the interval, with the same chance for each order of magnitude.
+    fn short(&self, rng: &mut ChaCha8Rng) -> Duration {
+        let least = Duration::from_millis(1);
+        least.mul_f64(self.interval.max(least).div_duration_f64(least).powf(rng.random()))
+    }
+}
+
+/// A kind of moment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Trigger {
+    /// A random time.
+    Timer,
+    /// A node sends a type of message that it has not sent for a while.
+    Change,
+    /// A node sends a message to another node.
+    Send,
+    /// A node replies to a client.
+    Reply,
+}
+
+/// The moment that the nemesis waits for.
+#[derive(Debug)]
+struct Ambush {
+    trigger: Trigger,
+    /// The index of the type of message to wait for, if it matters.
+    kind: Option<usize>,
+    /// Earlier messages do not count.
+    from: Time,
+    /// When the nemesis strikes. A message that it waits for moves this time forward.
+    at: Time,
+    /// The sender and the receiver of that message.
+    found: Option<(usize, Option<usize>)>,
+}
+
+/// The aimed nemesis of one test.
+#[derive(Debug)]
+pub struct AimedNemesis {
+    scale: Scale,
+    rng: ChaCha8Rng,
+    /// The faults and the triggers to draw from. Those that this test prefers are listed several times.
+    faults: Vec<Fault>,
+    triggers: Vec<Trigger>,
+    /// The type of message that this test keeps returning to.
+    favorite: Option<usize>,
+    traffic: Traffic,
+    /// `None` before the nemesis has started.
+    ambush: Option<Ambush>,
+    /// The actions of earlier strikes that are still to come, in order.
+    scheduled: Vec<(Time, NemesisAction)>,
+}
+
+impl AimedNemesis {
+    /// Creates a nemesis that injects these faults, of which there must be at least one.
+    pub fn new(faults: &[Fault], scale: Scale, mut rng: ChaCha8Rng) -> Self {
+        assert!(!faults.is_empty(), "a nemesis has a fault to inject");
+        let mut listed = Vec::new();
+        for fault in Fault::ALL.into_iter().filter(|fault| faults.contains(fault)) {
+            listed.extend(std::iter::repeat_n(fault, strike::weight(fault) * rng.random_range(1..=3)));
+        }
+        let mut triggers = vec![Trigger::Timer];
+        for (trigger, most) in [(Trigger::Timer, 3), (Trigger::Change, 8), (Trigger::Send, 2), (Trigger::Reply, 2)] {
+            triggers.extend(std::iter::repeat_n(trigger, rng.random_range(0..=most)));
+        }
+        let traffic = Traffic::new(scale.nodes, scale.interval.mul_f64(rng.random_range(0.2..0.6)));
+        Self { scale, rng, faults: listed, triggers, favorite: None, traffic, ambush: None, scheduled: Vec::new() }
+    }
+
+    pub const fn has_started(&self) -> bool {
+        self.ambush.is_some()
+    }
+
+    /// Starts to wait for the first moment.
+    pub fn start(&mut self, now: Time) {
+        self.ambush = Some(self.draw_ambush(now, true));
+    }
+
+    /// Takes note of a message. If it is the awaited one, the strike becomes due shortly after `now`.
+    pub fn observe(&mut self, sent: &Sent, now: Time) {
+        let (kind, is_change) = self.traffic.record(sent);
+        let Some(ambush) = self.ambush.as_mut().filter(|it| it.found.is_none() && it.from <= sent.at) else { return };
+        let is_awaited = match (ambush.trigger, sent.to) {
+            (Trigger::Reply, Recipient::Client) | (Trigger::Send, Recipient::Node(_)) => true,
+            (Trigger::Change, Recipient::Node(_)) => is_change && ambush.kind.is_none_or(|wanted| Some(wanted) == kind),
+            _ => false,
+        };
+        if is_awaited {
+            let peer = if let Recipient::Node(node) = sent.to { Some(node) } else { None };
+            ambush.found = Some((sent.from, peer));
+            ambush.at = now + if self.rng.random() { INSTANT } else { self.scale.round_trips(&mut self.rng) };
+        }
+    }
+
+    /// Returns when the next action is due.
+    pub fn due(&self) -> Option<Time> {
+        self.scheduled.first().map(|(at, _)| *at).into_iter().chain(self.ambush.as_ref().map(|it| it.at)).min()
+    }
+
+    /// Returns the next action that is due by `now`. `has_role` lists the nodes of each role that they have reported.
+    pub fn next_action(&mut self, now: Time, roles: &dyn Fn() -> Vec<Vec<usize>>) -> Option<NemesisAction> {
+        if let Some(ambush) = self.ambush.take_if(|ambush| ambush.at <= now) {
+            self.strike(now, ambush.found, &roles());
+            self.ambush = Some(self.draw_ambush(now, false));
+        }
+        self.scheduled.first().is_some_and(|(at, _)| *at <= now).then(|| self.scheduled.remove(0).1)
+    }
+
+    fn draw_ambush(&mut self, now: Time, is_first: bool) -> Ambush {
+        let Self { scale, rng, .. } = self;
+        let trigger = *self.triggers.choose(rng).expect("the timer is always listed");
+        let rest = match trigger {
+            // The changes that a strike causes are the interesting ones.
+            Trigger::Change if rng.random_ratio(3, 4) => INSTANT,
+            _ if is_first || rng.random_ratio(1, 4) => scale.short(rng),
+            _ => INSTANT + scale.interval.mul_f64(rng.random_range(0.2..1.8)),
+        };
+        let any = (self.traffic.kinds() > 0).then(|| rng.random_range(0..self.traffic.kinds()));
+        let kind = if rng.random() { any } else { self.favorite.or(any) };
+        self.favorite = self.favorite.or(kind);
+        let patience = if trigger == Trigger::Timer { Duration::ZERO } else { scale.interval.mul_f64(1.5) };
+        Ambush { trigger, kind, from: now + rest, at: now + rest + patience, found: None }
+    }
+
+    fn strike(&mut self, now: Time, found: Option<(usize, Option<usize>)>, roles: &[Vec<usize>]) {
+        let Self { scale, rng, .. } = self;
+        let holder = roles.choose(rng).and_then(|nodes| nodes.choose(rng)).filter(|_| rng.random());
+        let central = holder.copied().or_else(|| self.traffic.busiest(now));
+        let central = central.unwrap_or_else(|| rng.random_range(0..scale.nodes));
+        let (subject, peer) = found.unwrap_or((central, None));
+        let strike = Strike::draw(&self.faults, Focus { subject, peer, central }, scale, rng);
+        for (after, action) in strike {
+            // A fault that replaces the previous one of its kind lasts as long as it was drawn to.
+            if let FaultTransition::Begins(fault) = action.transition {
+                let is_replaced = |ended: Fault| ended.cuts() && fault.cuts() || ended == fault && fault == Fault::Skew;
+                self.scheduled.retain(|(at, other)| {
+                    *at < now + after || !matches!(other.transition, FaultTransition::Ends(it) if is_replaced(it))
+                });
+            }
+            let position = self.scheduled.partition_point(|(at, _)| *at <= now + after);
+            self.scheduled.insert(position, (now + after, action));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

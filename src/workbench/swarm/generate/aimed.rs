@@ -1,0 +1,73 @@
+//! The aimed generator, which spends most seeds on short tests that are dense with faults.
+//!
+//! The numbers in this file were chosen by their score on `benches/raft-mistakes`.
+
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::cluster::DiskFault;
+use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::network::jitter::stream;
+use gossip_gloomers_simulator::network::{Delivery, Latency, Shape};
+use gossip_gloomers_simulator::runner::TestConfig;
+use rand::RngExt as _;
+
+use super::{LARGE_CLUSTER, SHAPES, one_of};
+use crate::swarm::Swarm;
+
+/// The random stream of this generator's choices.
+const STREAM: u64 = 17;
+
+/// One in this many tests stays as the classic generator drew it. Those have Maelstrom's operations, long faults, slow
+/// networks, all sizes of cluster, and the long quiet period that reveals stalls and floods.
+const CLASSIC_ONE_IN: u32 = 12;
+
+/// Three is the smallest cluster with a choice of quorums. With five, two quorums can share a single node while two
+/// candidates each have a supporter, and four can split in half.
+const NODES: [usize; 8] = [3, 3, 3, 3, 3, 4, 5, 5];
+const SECONDS: [u64; 3] = [10, 15, 25];
+const RATES: [f64; 4] = [5.0, 10.0, 10.0, 20.0];
+const LATENCIES_MS: [u64; 6] = [0, 1, 5, 10, 20, 50];
+const INTERVALS_MS: [u64; 4] = [400, 600, 900, 1500];
+
+impl Swarm {
+    /// Changes a test of the classic generator, before the user's options are applied to it.
+    pub(super) fn aim(&self, config: &mut TestConfig) {
+        let rng = &mut stream(config.seed, STREAM);
+        if rng.random_ratio(1, CLASSIC_ONE_IN) || config.nodes.len() == LARGE_CLUSTER && self.nodes.is_none() {
+            return;
+        }
+        let rules = self.rules();
+        let drawn = one_of(&NODES, rng);
+        let is_allowed = self.nodes.as_ref().is_none_or(|range| range.contains(&drawn));
+        let nodes = if is_allowed { drawn } else { config.nodes.len() };
+        config.nodes = TestConfig::numbered_nodes(nodes);
+        // Faults block many clients, and others must be free to read.
+        config.concurrency = nodes * if config.client.is_some() { 1 } else { 2 * rules.threads };
+        config.time_limit = self.main_phase(one_of(&SECONDS, rng));
+        config.rate = one_of(&RATES, rng);
+        config.latency = Latency { mean_ms: one_of(&LATENCIES_MS, rng), shape: one_of(&SHAPES, rng) };
+        if config.latency.mean_ms == 0 {
+            config.latency.shape = Shape::Constant;
+        }
+        config.delivery = if rng.random_ratio(1, 4) { Delivery::Held } else { Delivery::Free };
+        config.nemesis_interval = Duration::from_millis(one_of(&INTERVALS_MS, rng));
+        let candidates = self.faults.clone().unwrap_or_else(|| self.default_faults(config));
+        let mut is_drawn = |fault: Fault| {
+            let fifths = if matches!(fault, Fault::Partition | Fault::Kill) { 4 } else { 2 };
+            rng.random_ratio(fifths, 5) && candidates.contains(&fault)
+        };
+        config.nemesis = Fault::ALL.into_iter().filter(|fault| is_drawn(*fault)).collect();
+        if config.nemesis.is_empty() {
+            config.nemesis.extend(candidates.first());
+        }
+        config.aims_faults = true;
+        config.reads_back = config.guarantees().obeys_generator;
+        config.has_short_recovery = true;
+    }
+
+    /// Returns the faults that every correct program must survive, as far as they apply to this test.
+    fn default_faults(&self, config: &TestConfig) -> Vec<Fault> {
+        // Only a power failure tells whether a sync had finished.
+        let stall = self.overrides.test.power_loss && config.has_programs();
+        self.rules().faults.iter().copied().chain(stall.then_some(Fault::Disk(DiskFault::Stall))).collect()
+    }
+}
