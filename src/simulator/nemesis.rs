@@ -4,6 +4,7 @@
 //! which picks one of the two at random each time, and so do the two kinds of partition and the disk faults. The
 //! nemesis only makes decisions: the runner applies each [`FaultEffect`] and records the result.
 
+mod links;
 mod partition;
 mod target;
 mod timing_faults;
@@ -61,6 +62,14 @@ pub enum FaultEffect {
     Disk(DiskFault, Vec<usize>),
     /// The disks that fail in this way work again.
     EndDisk(DiskFault),
+    /// Messages to each node from the senders listed at its index are kept. All other links are released.
+    Hold(Grudges),
+    /// All held messages enter the network.
+    Release,
+    /// Messages to each node from the senders listed at its index take this much longer, in place of any earlier lag.
+    Lag(Grudges, Duration),
+    /// All links return to their normal latency.
+    EndLag,
 }
 
 /// One nemesis operation.
@@ -93,6 +102,10 @@ pub enum Fault {
     ClockBack,
     /// Disks fail.
     Disk(DiskFault),
+    /// Messages on some links are kept, and delivered when the fault ends.
+    Hold,
+    /// Messages on some links take longer.
+    Lag,
 }
 
 impl Fault {
@@ -102,10 +115,24 @@ impl Fault {
     }
 
     /// All kinds of fault, in the order in which they are healed at the end of a test.
-    pub const ALL: [Self; 11] = {
+    pub const ALL: [Self; 13] = {
         let [partition, one_way, pause, kill, slow, skew] = Self::STANDARD;
         let [error, full, sync_error, stall] = Self::OF_DISKS;
-        [partition, one_way, pause, kill, slow, skew, Self::ClockBack, error, full, sync_error, stall]
+        [
+            partition,
+            one_way,
+            pause,
+            kill,
+            slow,
+            skew,
+            Self::ClockBack,
+            error,
+            full,
+            sync_error,
+            stall,
+            Self::Hold,
+            Self::Lag,
+        ]
     };
 
     /// The faults that a swarm draws even if `--nemesis` does not name them. Stored seeds depend on this list.
@@ -139,6 +166,8 @@ impl Fault {
             Self::Disk(DiskFault::Full) => "disk-full",
             Self::Disk(DiskFault::SyncError) => "fsync-error",
             Self::Disk(DiskFault::Stall) => "disk-stall",
+            Self::Hold => "hold",
+            Self::Lag => "lag",
         }
     }
 
@@ -157,6 +186,8 @@ impl Fault {
             Self::Disk(DiskFault::Full) => ("start-disk-full", "stop-disk-full"),
             Self::Disk(DiskFault::SyncError) => ("start-fsync-error", "stop-fsync-error"),
             Self::Disk(DiskFault::Stall) => ("start-disk-stall", "stop-disk-stall"),
+            Self::Hold => ("start-hold", "stop-hold"),
+            Self::Lag => ("start-lag", "stop-lag"),
         }
     }
 
@@ -176,6 +207,11 @@ impl Fault {
     #[must_use]
     pub const fn cuts(self) -> bool {
         matches!(self, Self::Partition | Self::OneWay)
+    }
+
+    /// Returns whether this fault makes the messages on some links late.
+    pub const fn delays_links(self) -> bool {
+        matches!(self, Self::Hold | Self::Lag)
     }
 }
 
@@ -230,13 +266,15 @@ impl Nemesis {
             let wanted = shared.iter().filter(|fault| faults.contains(fault));
             wanted.map(|fault| FaultState { fault: *fault, active: false }).collect()
         };
-        let shared: [&[Fault]; 6] = [
+        let shared: [&[Fault]; 8] = [
             &[Fault::Partition, Fault::OneWay],
             &[Fault::Pause, Fault::Kill],
             &[Fault::Slow],
             &[Fault::Skew],
             &[Fault::ClockBack],
             &Fault::OF_DISKS,
+            &[Fault::Hold],
+            &[Fault::Lag],
         ];
         let mut streams = shared.map(stream).to_vec();
         streams.retain(|states| !states.is_empty());
@@ -278,6 +316,15 @@ impl Fault {
                 effect: FaultEffect::Partition(partition.grudges(count, rng)),
             };
         }
+        if self.delays_links() {
+            let (shape, links) = links::random_links(count, rng);
+            let effect = if self == Self::Hold {
+                FaultEffect::Hold(links)
+            } else {
+                FaultEffect::Lag(links, links::random_lag(rng))
+            };
+            return NemesisAction { transition: turn, invocation_value: shape, effect };
+        }
         let target = Target::random(rng);
         let victims = target.victims(count, rng);
         let effect = match self {
@@ -287,7 +334,7 @@ impl Fault {
             Self::Disk(fault) => FaultEffect::Disk(fault, victims),
             Self::Kill => FaultEffect::Kill(victims),
             Self::Pause => FaultEffect::Pause(victims),
-            Self::Partition | Self::OneWay => unreachable!("partitions are handled above"),
+            Self::Partition | Self::OneWay | Self::Hold | Self::Lag => unreachable!("links are handled above"),
         };
         NemesisAction { transition: turn, invocation_value: target.to_value(), effect }
     }
@@ -304,10 +351,12 @@ impl Fault {
             Self::Skew => FaultEffect::EndSkew,
             Self::ClockBack => FaultEffect::EndClockBack,
             Self::Disk(fault) => FaultEffect::EndDisk(fault),
+            Self::Hold => FaultEffect::Release,
+            Self::Lag => FaultEffect::EndLag,
         };
         NemesisAction {
             transition: turn,
-            invocation_value: if self.cuts() { Value::Nil } else { Value::keyword("all") },
+            invocation_value: if self.cuts() || self.delays_links() { Value::Nil } else { Value::keyword("all") },
             effect,
         }
     }
@@ -315,12 +364,17 @@ impl Fault {
 
 /// Returns the history value for a partition, which maps each node to the senders whose messages it drops.
 pub fn isolated(grudges: &[Vec<usize>], nodes: &[String]) -> Value {
+    Value::Vector(vec![Value::keyword("isolated"), senders_by_node(grudges, nodes)])
+}
+
+/// Returns a history value that maps each node to the senders listed at its index.
+pub fn senders_by_node(grudges: &[Vec<usize>], nodes: &[String]) -> Value {
     let name = |index: usize| Value::Str(nodes[index].as_str().into());
     // The sets are sorted, so that the value does not depend on how the partition was written or drawn.
     let refused =
         |senders: &Vec<usize>| Value::Set(BTreeSet::from_iter(senders).into_iter().map(|&it| name(it)).collect());
     let refusals = grudges.iter().enumerate().map(|(node, senders)| (name(node), refused(senders)));
-    Value::Vector(vec![Value::keyword("isolated"), Value::Map(refusals.collect())])
+    Value::Map(refusals.collect())
 }
 
 #[cfg(test)]
@@ -426,7 +480,7 @@ mod tests {
     #[test]
     fn faults_that_exclude_each_other_share_a_stream() {
         let streams = |faults: &[Fault]| Nemesis::new(faults).streams();
-        assert_eq!((streams(&[]), streams(&[Fault::Partition]), streams(&Fault::ALL)), (0, 1, 6));
+        assert_eq!((streams(&[]), streams(&[Fault::Partition]), streams(&Fault::ALL)), (0, 1, 8));
         assert_eq!(streams(&[Fault::Kill, Fault::Partition, Fault::Pause]), 2);
         let nemesis = Nemesis::new(&[Fault::Kill]);
         assert!(nemesis.has(Fault::Kill) && !nemesis.has(Fault::Pause));

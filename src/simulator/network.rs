@@ -10,6 +10,7 @@ mod fault;
 mod inbox;
 pub mod jitter;
 mod journal;
+mod late;
 mod latency;
 mod line;
 mod message_faults;
@@ -28,9 +29,10 @@ use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::Time;
 use inbox::Inbox;
 use journal::Slot;
+use late::LateMessages;
 use latency::Latencies;
 use message_faults::MessageFaults;
-use output::Written;
+use output::{Copies, Written};
 use smallvec::SmallVec;
 
 use crate::network::jitter::{Delays, OutputReader, stream};
@@ -38,6 +40,7 @@ pub use fault::MessageFault;
 pub use gossip_gloomers_checker::check::net::{Counts, Traffic};
 pub use inbox::Delivery;
 pub use journal::{CrashRecord, Endpoint, Fate, Journal, MessageRecord, MuteRecord, Stderr, Transfer};
+pub use late::log_uniform_ms;
 pub use latency::{Latency, Shape};
 pub use line::MAX_LINE_BYTES;
 pub use line::{BadLine, EmbeddedList, LineSplitter};
@@ -209,6 +212,7 @@ pub struct Network {
     /// The random number generator for message faults. It is separate so that faults do not change the latencies.
     fault_rng: ChaCha8Rng,
     faults: MessageFaults,
+    late: LateMessages,
     delays: Delays,
     participants: HashMap<Rc<str>, Participant>,
     receivers: Vec<Receiver>,
@@ -244,6 +248,7 @@ impl Network {
             latencies: Latencies::new(conditions.latency, seed),
             fault_rng: stream(seed, FAULT_STREAM),
             faults: MessageFaults::default(),
+            late: LateMessages::new(seed),
             delays: Delays::default(),
             participants: HashMap::new(),
             receivers: Vec::new(),
@@ -410,7 +415,7 @@ impl Network {
             self.log.push(log_line(":send", &message));
         }
         if client {
-            self.submit(message, false, writer, now);
+            self.submit(message, Copies::default(), writer, now);
         } else {
             self.submit_with_faults(message, ends, writer, now);
         }

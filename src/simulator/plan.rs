@@ -81,7 +81,7 @@ impl Run<'_> {
         if messages == Messages::Seeded {
             steps.extend(config.scenario.steps().iter().filter(|step| !step.action.is_timed()).cloned());
         } else {
-            (test.loss, test.duplication, test.latency.shape) = (0.0, 0.0, Shape::Constant);
+            (test.loss, test.duplication, test.late, test.latency.shape) = (0.0, 0.0, 0.0, Shape::Constant);
             steps.retain(|step| {
                 let is_replaced_cut =
                     messages == Messages::WithoutPartitions && step.action.fault().is_some_and(Fault::cuts);

@@ -199,7 +199,7 @@ impl Faults {
                     Fault::Kill | Fault::Pause => faults.stop_or_start(op, us),
                     Fault::Disk(fault) => faults.change_disks(&op.value, fault, us),
                     Fault::Skew | Fault::ClockBack => faults.jump(&op.value, us),
-                    Fault::Partition | Fault::OneWay | Fault::Slow => {}
+                    Fault::Partition | Fault::OneWay | Fault::Slow | Fault::Hold | Fault::Lag => {}
                 },
                 None if op.f == FAIL_STOP || op.f == RESTART => faults.stop_or_start(op, us),
                 None => {}

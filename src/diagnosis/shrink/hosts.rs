@@ -70,14 +70,17 @@ fn renumbered(effect: &FaultEffect, count: usize, index: &dyn Fn(usize) -> Optio
     }
     let all = |nodes: &[usize]| nodes.iter().filter_map(|node| index(*node)).collect::<Vec<_>>();
     let some = |nodes: &[usize]| Some(all(nodes)).filter(|left| !left.is_empty());
-    Some(match effect {
-        FaultEffect::Partition(grudges) => {
-            let mut left = vec![Vec::new(); count];
-            for (node, refused) in grudges.iter().enumerate().filter_map(|(node, it)| Some((index(node)?, it))) {
-                left[node] = all(refused);
-            }
-            left.iter().any(|refused| !refused.is_empty()).then_some(FaultEffect::Partition(left))?
+    let links = |grudges: &[Vec<usize>]| {
+        let mut left = vec![Vec::new(); count];
+        for (node, senders) in grudges.iter().enumerate().filter_map(|(node, it)| Some((index(node)?, it))) {
+            left[node] = all(senders);
         }
+        left.iter().any(|senders| !senders.is_empty()).then_some(left)
+    };
+    Some(match effect {
+        FaultEffect::Partition(grudges) => FaultEffect::Partition(links(grudges)?),
+        FaultEffect::Hold(grudges) => FaultEffect::Hold(links(grudges)?),
+        FaultEffect::Lag(grudges, lag) => FaultEffect::Lag(links(grudges)?, *lag),
         FaultEffect::Pause(victims) => FaultEffect::Pause(some(victims)?),
         FaultEffect::Kill(victims) => FaultEffect::Kill(some(victims)?),
         FaultEffect::Disk(fault, victims) => FaultEffect::Disk(*fault, some(victims)?),
@@ -88,6 +91,8 @@ fn renumbered(effect: &FaultEffect, count: usize, index: &dyn Fn(usize) -> Optio
             FaultEffect::SkewBack { node: index(node)?, faster_ppm, back }
         }
         FaultEffect::Heal
+        | FaultEffect::Release
+        | FaultEffect::EndLag
         | FaultEffect::Resume
         | FaultEffect::Restart
         | FaultEffect::EndSlow

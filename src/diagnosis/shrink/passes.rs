@@ -243,10 +243,11 @@ impl Search<'_> {
 
     /// Resets the options of the network and the machines to their defaults.
     fn simplify_options(&mut self) -> Searched {
-        let edits: [fn(&mut TestConfig); 7] = [
+        let edits: [fn(&mut TestConfig); 8] = [
             |test| test.latency.shape = Shape::Constant,
             |test| test.loss = 0.0,
             |test| test.duplication = 0.0,
+            |test| test.late = 0.0,
             |test| test.delivery = Delivery::Held,
             |test| test.power_loss = false,
             |test| test.processors = 1,
@@ -288,5 +289,6 @@ fn without_faults(test: &TestConfig) -> TestConfig {
     let steps = test.scenario.steps().iter().filter(|step| !step.action.is_fault());
     changed(&with_steps(test, steps.cloned()), |test| {
         (test.loss, test.duplication, test.latency.shape, test.power_loss) = (0.0, 0.0, Shape::Constant, false);
+        test.late = 0.0;
     })
 }

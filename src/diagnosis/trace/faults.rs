@@ -50,6 +50,9 @@ impl<'a, 'b> FaultReader<'a, 'b> {
             let name = name.as_deref().unwrap_or("a partition that separates no nodes");
             return vec![incident(&[], format_args!("{name} starts"))];
         }
+        if fault.delays_links() {
+            return vec![incident(&[], format_args!("`{}` starts on {}", fault.name(), links(&done.value)))];
+        }
         let affected = outcomes(done).filter(|(_, outcome)| outcome.as_keyword() != Some("not-running"));
         let describe = |(node, outcome): (&str, &Value)| {
             let details = if outcome.as_keyword().is_some() { String::new() } else { format!(" {outcome}") };
@@ -84,6 +87,18 @@ impl<'a, 'b> FaultReader<'a, 'b> {
 
 fn incident<'a>(hosts: &[&str], text: impl std::fmt::Display) -> EventKind<'a> {
     EventKind::Incident { hosts: hosts.iter().map(ToString::to_string).collect(), text: format!("fault: {text}") }
+}
+
+/// Describes the outcome of an operation that holds links or makes them lag, as in `n0 > n1, n2 > n1 {:late-ms 200}`.
+fn links(outcome: &Value) -> String {
+    let mut parts = outcome.items().into_iter().flatten().skip(1);
+    let (links, lag) = (parts.next(), parts.next().map(|lag| format!(" {lag}")).unwrap_or_default());
+    let into_node = |(node, senders): &(Value, Value)| {
+        let senders: Vec<_> = senders.items()?.filter_map(|sender| sender.as_str().map(str::to_owned)).collect();
+        (!senders.is_empty()).then_some(format!("{} > {}", senders.join(" "), node.as_str()?))
+    };
+    let each: Vec<_> = links.iter().filter_map(|links| links.entries()).flatten().filter_map(into_node).collect();
+    if each.is_empty() { "no link".to_owned() } else { format!("{}{lag}", each.join(", ")) }
 }
 
 /// Returns what an operation did to each node.

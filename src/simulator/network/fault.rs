@@ -12,6 +12,10 @@ pub enum MessageFault {
     Duplicated,
     /// The message has this latency instead of the usual one.
     Delayed(Duration),
+    /// The message enters the network this much later, so that other messages overtake it.
+    Postponed(Duration),
+    /// A copy of the message enters the network this long after the original.
+    RepeatedAfter(Duration),
     /// seq-kv answers the message from the state that is this many writes old, as far as its consistency allows.
     Stale(u64),
 }
@@ -21,7 +25,8 @@ impl MessageFault {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Dropped => "lose",
-            Self::Duplicated => "repeat",
+            Self::Duplicated | Self::RepeatedAfter(_) => "repeat",
+            Self::Postponed(_) => "postpone",
             Self::Delayed(_) => "delay",
             Self::Stale(_) => "stale",
         }

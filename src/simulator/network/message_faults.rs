@@ -7,6 +7,7 @@ use rand::RngExt as _;
 
 use super::fault::{Faults, MessageFault};
 use super::journal::kind_of;
+use super::output::Copies;
 use super::selection::{Selection, Selections};
 use super::{Conditions, Endpoint, Fate, Message, Network};
 
@@ -19,6 +20,12 @@ pub struct FaultCounts {
     pub lost: u64,
     /// The messages that were duplicated at random.
     pub duplicated: u64,
+    /// The messages that were postponed at random, or whose random copy was.
+    pub postponed: u64,
+    /// The messages that a held link kept.
+    pub held: u64,
+    /// The messages that a lagging link delayed.
+    pub lagged: u64,
 }
 
 /// A message between servers: its sender, its receiver, and its sequence number on that link, starting at 1.
@@ -68,7 +75,7 @@ impl Network {
         self.faults.selections.has_matched(number)
     }
 
-    /// Returns whether a selection has dropped or duplicated a message since the last call.
+    /// Returns whether a selection has dropped, duplicated or postponed a message since the last call.
     pub fn take_selected_fault(&mut self) -> bool {
         std::mem::take(&mut self.faults.selections.has_new_fault)
     }
@@ -82,7 +89,8 @@ impl Network {
     pub fn fault_counts(&self) -> FaultCounts {
         let (messages, packets) = (self.faults.counts, self.links.counts());
         let partitioned: u64 = self.receivers.iter().map(|receiver| receiver.inbox.partitioned).sum();
-        FaultCounts { partitioned: partitioned + packets.partitioned, lost: messages.lost + packets.lost, ..messages }
+        let (partitioned, lost) = (partitioned + packets.partitioned, messages.lost + packets.lost);
+        FaultCounts { partitioned, lost, duplicated: messages.duplicated, postponed: self.late.drawn, ..packets }
     }
 
     /// Applies faults to a message between servers that was just sent, and submits it unless it is dropped.
@@ -93,11 +101,13 @@ impl Network {
         writer: Option<usize>,
         now: Time,
     ) {
-        let mut is_duplicated = false;
+        let mut copies = Copies::default();
         for fault in self.pick_faults(ends, &message.body, now) {
             match fault {
                 MessageFault::Dropped => return self.settle(message.slot, now, Fate::Lost),
-                MessageFault::Duplicated => is_duplicated = true,
+                MessageFault::Duplicated => copies.repeated_after = Some(Duration::ZERO),
+                MessageFault::RepeatedAfter(after) => copies.repeated_after = Some(after),
+                MessageFault::Postponed(wait) => copies.postponed_by = wait,
                 MessageFault::Delayed(latency) => message.deadline = now + latency,
                 MessageFault::Stale(age) => message.staleness = Some(age),
             }
@@ -106,10 +116,16 @@ impl Network {
         if latency != Duration::from_millis(self.conditions.latency.mean_ms) {
             self.record_choice(&message, MessageFault::Delayed(latency));
         }
-        self.submit(message, is_duplicated, writer, now);
+        if !copies.postponed_by.is_zero() {
+            self.record_choice(&message, MessageFault::Postponed(copies.postponed_by));
+        }
+        if let Some(after) = copies.repeated_after.filter(|after| !after.is_zero()) {
+            self.record_choice(&message, MessageFault::RepeatedAfter(after));
+        }
+        self.submit(message, copies, writer, now);
     }
 
-    /// Records in the journal that a message had an unusual latency or got a stale reply.
+    /// Records in the journal that a message had an unusual latency, was kept for a while, or got a stale reply.
     pub fn record_choice(&mut self, message: &Message, choice: MessageFault) {
         if let (Some(journal), Some(_)) = (&mut self.journal, message.slot) {
             journal.choices.push((message.id, choice));
@@ -130,8 +146,10 @@ impl Network {
             selections.apply([from, to], now, || kind_of(body).unwrap_or_default(), &mut faults);
         }
         let Conditions { loss, duplication, .. } = self.conditions;
-        let mut happens =
-            |probability: f64| faults.is_empty() && probability > 0.0 && self.fault_rng.random_bool(probability);
+        if !faults.is_empty() {
+            return faults;
+        }
+        let mut happens = |probability: f64| probability > 0.0 && self.fault_rng.random_bool(probability);
         if happens(loss) {
             counts.lost += 1;
             faults.push(MessageFault::Dropped);
@@ -139,6 +157,7 @@ impl Network {
             counts.duplicated += 1;
             faults.push(MessageFault::Duplicated);
         }
+        self.late.draw(&mut faults);
         faults
     }
 
@@ -148,9 +167,10 @@ impl Network {
         self.links.lose(share);
     }
 
-    /// Ends random loss and duplication.
+    /// Ends random loss, duplication and lateness. The messages that are still postponed become due.
     pub fn end_random_faults(&mut self) {
         self.lose(0.0);
         self.conditions.duplication = 0.0;
+        self.late.end();
     }
 }

@@ -3,33 +3,45 @@
 //! Jitter can delay the reading of a node's output. A message counts as sent when the node writes it, but its latency
 //! starts only when the network reads it, and until then it holds up no other node's messages.
 
-use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::{Fate, Message, Network};
+use super::{Message, Network};
+
+/// When the copies of a message enter the network. By default there is one, which enters at once.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Copies {
+    pub(super) postponed_by: Duration,
+    /// The time from the original to the second copy, if there is one.
+    pub(super) repeated_after: Option<Duration>,
+}
 
 /// A message that has been sent and is not in its receiver's queue yet.
 #[derive(Debug)]
 pub(super) struct Written {
     message: Message,
-    is_duplicated: bool,
+    copies: Copies,
 }
 
 impl Network {
     /// Queues a message for its receiver, either now or when the network reads the output of the node `writer`.
-    pub(super) fn submit(&mut self, mut message: Message, is_duplicated: bool, writer: Option<usize>, now: Time) {
+    pub(super) fn submit(&mut self, mut message: Message, copies: Copies, writer: Option<usize>, now: Time) {
         let read = writer.map_or(now, |node| self.delays.reading(&mut self.receivers[node].reader, now));
         message.deadline = message.deadline + read.since(now);
-        let written = Written { message, is_duplicated };
+        let written = Written { message, copies };
         // Earlier output that is read at this very instant goes first.
-        if read > now || writer.is_some() && self.next_output().is_some_and(|next| next <= now) {
+        if read > now || writer.is_some() && self.next_read().is_some_and(|next| next <= now) {
             self.written.insert((read, written.message.id), written);
         } else {
             self.enqueue(written, now);
         }
     }
 
-    /// Returns when the network next reads delayed output.
+    /// Returns when the network next reads delayed output or admits a postponed message.
     pub fn next_output(&self) -> Option<Time> {
+        self.next_read().into_iter().chain(self.late.next()).min()
+    }
+
+    fn next_read(&self) -> Option<Time> {
         self.written.first_key_value().map(|((read, _), _)| *read)
     }
 
@@ -38,8 +50,10 @@ impl Network {
         self.written.values().any(|written| written.message.from == Some(node))
     }
 
-    /// Reads the delayed output that is due by `now`, and returns the IDs of the clients that got mail.
+    /// Takes in the postponed messages and the delayed output that are due by `now`. Returns the IDs of the clients
+    /// that got mail.
     pub fn read_output(&mut self, now: Time) -> Vec<usize> {
+        self.admit_due(now);
         let mut clients = Vec::new();
         while let Some(entry) = self.written.first_entry().filter(|entry| entry.key().0 <= now) {
             let written = entry.remove();
@@ -55,26 +69,22 @@ impl Network {
         messages.filter(move |(_, message)| message.receiver == Some(receiver))
     }
 
-    fn enqueue(&mut self, Written { message, is_duplicated }: Written, now: Time) {
+    fn enqueue(&mut self, Written { message, copies }: Written, now: Time) {
         if let Some(client) = message.client {
             return self.mail[client].push_back(message);
         }
-        let receiver = message.receiver.expect("a message is addressed to a client or to a receiver");
-        if is_duplicated {
-            self.receivers[receiver].inbox.push(message.clone(), now, &mut self.delays);
+        if let Some(after) = copies.repeated_after {
             if let (Some(journal), Some(slot)) = (&mut self.journal, message.slot) {
                 journal.duplicate(slot);
             }
+            self.admit(message.clone(), copies.postponed_by.saturating_add(after), now);
         }
-        self.receivers[receiver].inbox.push(message, now, &mut self.delays);
-        self.on_inbox_changed(receiver, now, Fate::Partitioned);
+        self.admit(message, copies.postponed_by, now);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use gossip_gloomers_runtime::time::Duration;
-
     use super::*;
     use crate::network::jitter::{Delays, Jitter};
     use crate::network::{Conditions, Delivery, Latency, Shape};

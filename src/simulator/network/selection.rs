@@ -40,8 +40,8 @@ pub(super) struct Selections {
     links: HashMap<[usize; 2], Link>,
     /// For each selection, whether it has met its message.
     matched: Vec<bool>,
-    /// Whether a message has been dropped or duplicated since the flag was last cleared. Varying latencies and stale
-    /// reads also occur in a test without faults.
+    /// Whether a message has been dropped, duplicated or postponed since the flag was last cleared. Varying latencies
+    /// and stale reads also occur in a test without faults.
     pub(super) has_new_fault: bool,
 }
 
@@ -75,7 +75,7 @@ impl Selections {
             selection.nth -= u32::from(selection.kind == kind);
             if selection.nth == 0 {
                 self.matched[*number] = true;
-                self.has_new_fault |= matches!(selection.fault, MessageFault::Dropped | MessageFault::Duplicated);
+                self.has_new_fault |= !matches!(selection.fault, MessageFault::Delayed(_) | MessageFault::Stale(_));
                 faults.push(selection.fault);
             }
             selection.nth > 0

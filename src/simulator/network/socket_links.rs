@@ -1,4 +1,4 @@
-//! Simulated links for programs that open their own sockets, with the same latency, loss and partitions as messages.
+//! Simulated links for programs that open their own sockets, with the same latency and faults as messages.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -19,18 +19,24 @@ struct LinkState {
     loss: f64,
     /// For each node, the senders whose traffic it drops.
     blocked: Vec<Vec<usize>>,
+    /// For each node, the senders whose traffic to it is held.
+    held: Vec<Vec<usize>>,
+    /// For each node, the senders whose traffic to it takes `lag` longer.
+    lagging: Vec<Vec<usize>>,
+    lag: Duration,
     rng: ChaCha8Rng,
-    /// The packets that faults have dropped.
+    /// The packets that faults have dropped, and the packets and messages that were held or lagged.
     counts: FaultCounts,
 }
 
 impl SocketLinks {
     pub(super) fn new(latency: Latency, rng: ChaCha8Rng) -> Self {
         let counts = FaultCounts::default();
-        Self(Rc::new(RefCell::new(LinkState { latency, loss: 0.0, blocked: Vec::new(), rng, counts })))
+        let (blocked, held, lagging, lag) = Default::default();
+        Self(Rc::new(RefCell::new(LinkState { latency, loss: 0.0, blocked, held, lagging, lag, rng, counts })))
     }
 
-    /// Returns the numbers of packets that faults have dropped.
+    /// Returns what the faults of the links have done so far.
     pub(super) fn counts(&self) -> FaultCounts {
         self.0.borrow().counts
     }
@@ -61,6 +67,55 @@ impl SocketLinks {
     /// Returns whether a partition blocks traffic from one node to another.
     #[must_use]
     pub fn is_cut(&self, from: usize, to: usize) -> bool {
-        self.0.borrow().blocked.get(to).is_some_and(|blocked| blocked.contains(&from))
+        covers(&self.0.borrow().blocked, from, to)
     }
+
+    /// Holds the traffic to each node from the senders listed at its index.
+    pub(super) fn hold(&self, grudges: &[Vec<usize>]) {
+        self.0.borrow_mut().held = grudges.to_vec();
+    }
+
+    /// Returns whether the traffic from one node to another is held.
+    #[must_use]
+    pub fn is_held(&self, from: usize, to: usize) -> bool {
+        covers(&self.0.borrow().held, from, to)
+    }
+
+    /// Counts a message or a packet that a held link has kept.
+    pub fn count_held(&self) {
+        self.0.borrow_mut().counts.held += 1;
+    }
+
+    /// Makes the traffic to each node from the senders listed at its index take `lag` longer.
+    pub(super) fn set_lag(&self, grudges: &[Vec<usize>], lag: Duration) {
+        let state = &mut *self.0.borrow_mut();
+        (state.lagging, state.lag) = (if lag.is_zero() { Vec::new() } else { grudges.to_vec() }, lag);
+    }
+
+    /// Returns the lag of a message or a packet that is sent now from one node to another, and counts it if it has one.
+    #[must_use]
+    pub fn take_lag(&self, from: usize, to: usize) -> Duration {
+        let LinkState { lagging, lag, counts, .. } = &mut *self.0.borrow_mut();
+        let is_lagging = covers(lagging, from, to);
+        counts.lagged += u64::from(is_lagging);
+        if is_lagging { *lag } else { Duration::ZERO }
+    }
+
+    /// Returns whether a link has ever held or lagged a message or a packet.
+    #[must_use]
+    pub fn has_been_late(&self) -> bool {
+        let FaultCounts { held, lagged, .. } = self.counts();
+        held + lagged > 0
+    }
+
+    /// Returns whether a fault keeps two nodes from exchanging a request and its reply in the usual time.
+    #[must_use]
+    pub fn is_disturbed(&self, one: usize, other: usize) -> bool {
+        let LinkState { blocked, held, lagging, .. } = &*self.0.borrow();
+        [blocked, held, lagging].into_iter().any(|links| covers(links, one, other) || covers(links, other, one))
+    }
+}
+
+fn covers(grudges: &[Vec<usize>], from: usize, to: usize) -> bool {
+    grudges.get(to).is_some_and(|senders| senders.contains(&from))
 }

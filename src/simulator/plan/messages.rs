@@ -72,7 +72,8 @@ fn faults_of(record: &MessageRecord, mut choices: Vec<MessageFault>, style: Mess
     if !record.fates.is_empty() && record.fates.iter().all(|(_, fate)| is_dropped(*fate)) {
         return vec![MessageFault::Dropped];
     }
-    choices.extend(record.is_duplicated.then_some(MessageFault::Duplicated));
+    let has_late_copy = choices.iter().any(|choice| matches!(choice, MessageFault::RepeatedAfter(_)));
+    choices.extend((record.is_duplicated && !has_late_copy).then_some(MessageFault::Duplicated));
     choices
 }
 

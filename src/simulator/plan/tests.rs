@@ -48,6 +48,7 @@ fn random_test(seed: u64) -> TestConfig {
         duplication: if rng.random() { 0.1 } else { 0.0 },
         jitter: *Jitter::ALL.choose(rng).expect("a choice"),
         rules: Rules { checks_progress: rng.random_ratio(1, 4), ..Rules::default() },
+        late: if rng.random() { 0.1 } else { 0.0 },
         durable,
         virtual_time: true,
         seed,

@@ -62,6 +62,8 @@ pub struct TestConfig {
     pub loss: f64,
     /// The probability that a message between servers is duplicated.
     pub duplication: f64,
+    /// The probability that a message between servers is postponed.
+    pub late: f64,
     /// The topology that the broadcast workload sends to the nodes.
     pub topology: Topology,
     /// The kinds of fault that the nemesis injects.
@@ -130,6 +132,7 @@ impl Default for TestConfig {
             delivery: Delivery::Held,
             loss: 0.0,
             duplication: 0.0,
+            late: 0.0,
             topology: Topology::Grid,
             nemesis: Vec::new(),
             nemesis_interval: Duration::from_secs(10),
@@ -192,7 +195,7 @@ impl TestConfig {
     /// Returns whether the test injects any fault.
     pub fn has_faults(&self) -> bool {
         let has_steps = self.scenario.steps().iter().any(|step| step.action.is_fault());
-        !self.nemesis.is_empty() || self.loss > 0.0 || self.duplication > 0.0 || has_steps
+        !self.nemesis.is_empty() || self.loss > 0.0 || self.duplication > 0.0 || self.late > 0.0 || has_steps
     }
 
     /// Returns whether the nodes get disks unless `--durable=false` is given. The nemesis may kill all nodes at once,

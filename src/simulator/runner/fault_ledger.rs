@@ -29,6 +29,7 @@ enum Kind {
     Switch((Time, usize, Switch)),
     Loss,
     Duplication,
+    Late,
     PowerLoss,
 }
 
@@ -37,6 +38,8 @@ enum Kind {
 enum Counter {
     Partitioned,
     Lost,
+    Held,
+    Lagged,
     Disk(usize),
 }
 
@@ -99,13 +102,15 @@ impl Kind {
             Self::Switch(_) => "preempt",
             Self::Loss => "loss",
             Self::Duplication => "duplication",
+            Self::Late => "late",
             Self::PowerLoss => "power-loss",
         })
     }
 
     const fn unit(self) -> &'static str {
         match self {
-            Self::Nemesis(Fault::Partition | Fault::OneWay)
+            Self::Nemesis(Fault::Partition | Fault::OneWay | Fault::Hold | Fault::Lag)
+            | Self::Late
             | Self::Message(..)
             | Self::Selection(..)
             | Self::Loss
@@ -122,6 +127,8 @@ impl Counter {
         match self {
             Self::Partitioned => Some(testbed.router.network.fault_counts().partitioned),
             Self::Lost => Some(testbed.router.network.fault_counts().lost),
+            Self::Held => Some(testbed.router.network.fault_counts().held),
+            Self::Lagged => Some(testbed.router.network.fault_counts().lagged),
             Self::Disk(node) => testbed.router.cluster.disk_fault_count(node),
         }
     }
@@ -210,6 +217,12 @@ impl FaultLedger {
         let is_active = testbed.log.fault_free.is_active(action.transition.fault());
         let takes_effect_now = match &action.effect {
             FaultEffect::Partition(_) => return self.hand_over(Counter::Partitioned, entry, testbed),
+            FaultEffect::Hold(_) | FaultEffect::Lag(..) => {
+                let is_hold = action.transition.fault() == Fault::Hold;
+                self.hand_over(if is_hold { Counter::Held } else { Counter::Lagged }, entry, testbed);
+                // The fault may end an earlier one.
+                is_active
+            }
             FaultEffect::Disk(_, nodes) => {
                 return nodes.iter().for_each(|node| self.hand_over(Counter::Disk(*node), entry, testbed));
             }
@@ -224,6 +237,8 @@ impl FaultLedger {
             FaultEffect::ClockBack(jumps) => jumps.iter().any(|(_, back)| !back.is_zero()),
             FaultEffect::Restart => testbed.router.down.contains(&true),
             FaultEffect::Heal
+            | FaultEffect::Release
+            | FaultEffect::EndLag
             | FaultEffect::Resume
             | FaultEffect::EndSlow
             | FaultEffect::EndSkew
@@ -319,11 +334,14 @@ impl FaultLedger {
                     let found = switches.iter().position(|it| it.0 >= from && (it.1, it.2) == (node, switch));
                     found.map(|index| switches.remove(index)).is_some()
                 }
-                Kind::Nemesis(_) | Kind::Ending | Kind::Loss | Kind::Duplication | Kind::PowerLoss => false,
+                Kind::Nemesis(_) | Kind::Ending | Kind::Loss | Kind::Duplication | Kind::Late | Kind::PowerLoss => {
+                    false
+                }
             });
         }
         for (is_requested, kind, option, effects) in [
             (config.duplication > 0.0, Kind::Duplication, "--duplication", network.fault_counts().duplicated),
+            (config.late > 0.0, Kind::Late, "--late", network.fault_counts().postponed),
             (config.power_loss, Kind::PowerLoss, "--power-loss", ending.power_failures),
         ] {
             let entry =
@@ -353,6 +371,8 @@ fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_kills: 
             "it dropped no message",
             if config.nodes.len() == 1 { ", because there is only one node and clients are never cut off" } else { "" },
         ),
+        Kind::Nemesis(Fault::Hold) => ("it held no message", ""),
+        Kind::Nemesis(Fault::Lag) => ("it delayed no message", ""),
         Kind::Nemesis(Fault::Disk(_)) => ("it failed or blocked no disk operation", ""),
         Kind::Nemesis(Fault::Pause) => ("its nodes were down or already paused", ""),
         Kind::Nemesis(Fault::Kill) => ("its nodes were down", ""),
@@ -364,6 +384,7 @@ fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_kills: 
         }
         Kind::Loss => ("it dropped no message", ""),
         Kind::Duplication => ("it duplicated no message", sockets),
+        Kind::Late => ("it postponed no message", sockets),
         Kind::PowerLoss if !config.has_programs() => ("it applies only to programs, given with --bin or --server", ""),
         Kind::PowerLoss if has_kills => ("no power failure undid a change", ""),
         Kind::PowerLoss => ("no node was killed", "; it turns each kill into a power failure"),

@@ -10,8 +10,10 @@ use crate::nemesis::{Fault, FaultTransition};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FaultSource {
     Nemesis(Fault),
-    /// Random loss or duplication.
+    /// Random loss, duplication or lateness.
     Network,
+    /// Messages that have been sent and have yet to enter the network.
+    Kept,
     /// A fault without a duration.
     Instant,
 }
@@ -44,9 +46,14 @@ impl FaultTimeline {
         self.active.contains(&FaultSource::of(fault))
     }
 
-    /// Records whether the network drops or duplicates messages at random from now on.
+    /// Records whether the network drops, duplicates or postpones messages at random from now on.
     pub fn on_network(&mut self, is_faulty: bool, now: Duration) {
         self.set(FaultSource::Network, is_faulty, now);
+    }
+
+    /// Records whether the network keeps any message from now on.
+    pub fn on_kept_messages(&mut self, are_kept: bool, now: Duration) {
+        self.set(FaultSource::Kept, are_kept, now);
     }
 
     /// Records a fault without a duration: one that affects a single message, or the restart after a fail-stop.

@@ -9,7 +9,7 @@ use super::remark::Remark;
 use super::testbed::Testbed;
 use crate::cluster::Skew;
 use crate::nemesis::{
-    FaultEffect, NemesisAction, RESTART, back_value, isolated, lag_value, skew_back_value, skew_value,
+    FaultEffect, NemesisAction, RESTART, back_value, isolated, lag_value, senders_by_node, skew_back_value, skew_value,
 };
 use crate::workload::client::ClientReply;
 
@@ -120,6 +120,23 @@ impl Injector {
             }
             FaultEffect::EndDisk(fault) => {
                 per_node(testbed, everyone, |testbed, node| Ok(self.disks.repair_disk(testbed, node, fault)))?
+            }
+            FaultEffect::Hold(links) => {
+                testbed.router.network.hold(&links, testbed.router.cluster.now());
+                Value::Vector(vec![Value::keyword("held"), senders_by_node(&links, &testbed.config.nodes)])
+            }
+            FaultEffect::Release => {
+                testbed.router.network.hold(&[], testbed.router.cluster.now());
+                Value::keyword("released")
+            }
+            FaultEffect::Lag(links, lag) => {
+                testbed.router.network.lag(&links, lag);
+                let links = senders_by_node(&links, &testbed.config.nodes);
+                Value::Vector(vec![Value::keyword("lagging"), links, lag_value(lag)])
+            }
+            FaultEffect::EndLag => {
+                testbed.router.network.lag(&[], Duration::ZERO);
+                Value::keyword("lag-ended")
             }
         };
         if self.is_idle() {

@@ -244,7 +244,7 @@ impl<'a> Router<'a> {
                             let links = network.socket_links();
                             if to >= down.len() {
                                 // A request to a service counts once the service has refused it.
-                            } else if down[to] || paused[to] || links.is_cut(node, to) || links.is_cut(to, node) {
+                            } else if down[to] || paused[to] || links.is_disturbed(node, to) {
                                 flood.on_unanswerable_message([node, to], &sent.body, now);
                             } else {
                                 flood.on_message([node, to], &sent.body, now);

@@ -231,8 +231,9 @@ impl Test<'_> {
         Ok(())
     }
 
-    /// Records a fault if a step has just dropped or duplicated a message that it selected by its type.
+    /// Records a fault if a step has just met a message that it selected by its type, or if messages are being kept.
     pub(super) fn note_selected_faults(&mut self) {
+        self.testbed.note_kept_messages();
         if self.testbed.router.network.take_selected_fault() {
             self.testbed.log.fault_free.on_instant(self.testbed.elapsed());
         }

@@ -32,7 +32,8 @@ pub(super) struct Testbed<'a> {
     pub(super) delays: Delays,
     /// Whether a client stays open after it is replaced, so that a late reply to it does not mute the node. Nodes are
     /// written for Maelstrom's timeouts, and cannot know that `--client-timeout` has changed them. Nor can a node that
-    /// waits for a stalled disk withdraw the replies that it has already prepared.
+    /// waits for a stalled disk withdraw the replies that it has already prepared, and a node that answers
+    /// an old message cannot know its age.
     pub(super) tolerates_late_replies: bool,
 }
 
@@ -42,6 +43,7 @@ impl<'a> Testbed<'a> {
         let mut network = Network::new(config.conditions(), config.seed);
         let delays = |stream_id| Delays::new(config.jitter, config.seed, stream_id);
         network.delay(delays(4));
+        network.postpone_at_random(config.late);
         cluster.delay(delays(5));
         cluster.wire(network.socket_links());
         cluster.set_processors(config.processors);
@@ -82,7 +84,15 @@ impl<'a> Testbed<'a> {
     /// Sets the fraction of messages between servers that the network drops from now on.
     pub(super) fn set_message_loss(&mut self, share: f64) {
         self.router.network.lose(share);
-        self.log.fault_free.on_network(share > 0.0 || self.config.duplication > 0.0, self.elapsed());
+        let is_faulty = share > 0.0 || self.config.duplication > 0.0 || self.config.late > 0.0;
+        self.log.fault_free.on_network(is_faulty, self.elapsed());
+    }
+
+    /// Counts the time in which the network keeps messages as a fault.
+    pub(super) fn note_kept_messages(&mut self) {
+        let (network, now) = (&self.router.network, self.elapsed());
+        self.log.fault_free.on_kept_messages(network.keeps_messages(), now);
+        self.tolerates_late_replies |= network.keeps_messages() || network.socket_links().has_been_late();
     }
 
     /// Returns whether the nemesis can act on a node. A crashed node is left alone, to be reported at the end.

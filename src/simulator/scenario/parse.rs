@@ -27,7 +27,14 @@ impl ScenarioAction {
         let amount = |expected, example| rest.rsplit_once(" by ").ok_or_else(|| ActionError::usage(expected, example));
         match word {
             "lose" => message(rest, nodes, MessageFault::Dropped),
-            "repeat" => message(rest, nodes, MessageFault::Duplicated),
+            "repeat" => match rest.rsplit_once(" after ").filter(|(_, time)| is_time(time)) {
+                Some((which, time)) => message(which, nodes, MessageFault::RepeatedAfter(parse_duration(time)?)),
+                None => message(rest, nodes, MessageFault::Duplicated),
+            },
+            "postpone" => {
+                let (which, time) = amount("a message and a time", "postpone n0 > n1 59 by 1s")?;
+                message(which, nodes, MessageFault::Postponed(parse_duration(time)?))
+            }
             "delay" => {
                 let (which, time) = amount("a message and a latency", "delay n0 > n1 59 by 200ms")?;
                 message(which, nodes, MessageFault::Delayed(parse_duration(time)?))
@@ -61,6 +68,12 @@ impl ScenarioAction {
     }
 }
 
+/// Returns whether the text after the word `after` is meant as a time. Otherwise the word belongs to a message's type,
+/// as in `n0 > n1 after 2`.
+fn is_time(text: &str) -> bool {
+    !text.contains('"') && text.trim().parse::<u32>().is_err()
+}
+
 /// Parses an action that starts or ends a fault.
 fn fault(word: &str, rest: &str, nodes: &[String]) -> Result<NemesisAction, ActionError> {
     // A nemesis may choose no victim, and a recorded plan repeats that.
@@ -77,7 +90,25 @@ fn fault(word: &str, rest: &str, nodes: &[String]) -> Result<NemesisAction, Acti
     let ends = |fault: Fault| {
         if rest.is_empty() { Ok(fault.end()) } else { Err(ActionError::UnexpectedArguments(word.to_owned())) }
     };
+    let links = |text: &str| match text.trim() {
+        "none" => Ok(vec![Vec::new(); nodes.len()]),
+        text => cut(text, nodes).map(|(_, links)| links).map_err(|error| match error {
+            ActionError::Usage { expected, example } => {
+                let time = if word == "lag" { " by 200ms" } else { "" };
+                ActionError::usage(expected, format!("{}{time}", example.replacen("cut", word, 1)))
+            }
+            error => error,
+        }),
+    };
     let (fault, effect) = match word {
+        "hold" => (Fault::Hold, FaultEffect::Hold(links(rest)?)),
+        "lag" => {
+            let usage = || ActionError::usage("links and a time", "lag n0 > n1 n2 by 200ms");
+            let (which, time) = rest.rsplit_once(" by ").ok_or_else(usage)?;
+            (Fault::Lag, FaultEffect::Lag(links(which)?, parse_duration(time)?))
+        }
+        "release" => return ends(Fault::Hold),
+        "end-lag" => return ends(Fault::Lag),
         "cut" if !has_victims => (Fault::Partition, FaultEffect::Partition(vec![Vec::new(); nodes.len()])),
         "cut" => cut(rest, nodes).map(|(fault, grudges)| (fault, FaultEffect::Partition(grudges)))?,
         "kill" => (Fault::Kill, FaultEffect::Kill(some()?)),

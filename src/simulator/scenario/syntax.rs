@@ -5,6 +5,10 @@ pub const ACTIONS: &str = "\
 cut A B | C            partition the network; nodes that are not listed can still reach all nodes
 cut A > B C            drop messages from A to B and C, but not the reverse; separate multiple one-way cuts with commas
 heal                   end the partition
+hold A > B C           keep the messages on these links, which are written as for cut; release all other links
+release                let all held messages enter the network, in order
+lag A > B C by 200ms   add this time to the latency of these links, which are written as for cut
+end-lag                end the lag
 kill A B               kill these nodes
 start                  restart all killed nodes
 pause A B              pause these nodes
@@ -23,6 +27,8 @@ end-disk-error         end that fault; likewise end-disk-full, end-fsync-error a
 lose A > B 59          drop the 59th message from A to B, or the next one if the number is omitted
 lose A > B gossip 2    drop the 2nd message of this type from now on, or the next one if the number is omitted
 repeat A > B 59        deliver that message twice
+repeat A > B after 1s  deliver a copy of that message this much later
+postpone A > B by 1s   let that message enter the network this much later, so that others overtake it
 delay A > B 59 by 1s   deliver that message with this latency
 stale A > seq-kv by 2  answer that message from the state that is this many writes old
 loss 0.1               drop this fraction of the messages between servers at random; loss 0 turns it off

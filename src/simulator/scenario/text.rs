@@ -19,7 +19,10 @@ impl ScenarioAction {
                     ends.map(|end| nodes.get(end).map_or_else(|| Services::NAMES[end - nodes.len()], String::as_str));
                 let amount = match message_fault {
                     MessageFault::Dropped | MessageFault::Duplicated => String::new(),
-                    MessageFault::Delayed(time) => format!(" by {}", format_duration(*time)),
+                    MessageFault::Delayed(time) | MessageFault::Postponed(time) => {
+                        format!(" by {}", format_duration(*time))
+                    }
+                    MessageFault::RepeatedAfter(time) => format!(" after {}", format_duration(*time)),
                     MessageFault::Stale(writes) => format!(" by {writes}"),
                 };
                 format!("{} {from} > {to}{}{amount}", message_fault.name(), message(choice))
@@ -61,6 +64,13 @@ fn fault(effect: &FaultEffect, nodes: &[String]) -> String {
     };
     let (word, victims) = match effect {
         FaultEffect::Partition(grudges) => ("cut", cut(grudges, names)),
+        FaultEffect::Hold(links) => ("hold", cut(links, names)),
+        FaultEffect::Lag(links, lag) => {
+            let links = Some(cut(links, names)).filter(|links| !links.is_empty());
+            ("lag", format!("{} by {}", links.as_deref().unwrap_or("none"), format_duration(*lag)))
+        }
+        FaultEffect::Release => return "release".to_owned(),
+        FaultEffect::EndLag => return "end-lag".to_owned(),
         FaultEffect::Kill(victims) => ("kill", names(victims)),
         FaultEffect::Pause(victims) => ("pause", names(victims)),
         FaultEffect::Slow(lags) => ("slow", times(lags).join(", ")),

@@ -75,7 +75,7 @@ fn faults(scenario: &Scenario) -> Vec<PlannedFault<'_>> {
 
 /// Describes the options with which a test has random faults in addition to the steps of its plan.
 fn random_faults(config: &TestConfig) -> Vec<String> {
-    let TestConfig { jitter, processors, loss, duplication, latency, power_loss, .. } = *config;
+    let TestConfig { jitter, processors, loss, duplication, late, latency, power_loss, .. } = *config;
     let has_switches = config.scenario.steps().iter().any(|it| matches!(it.action, ScenarioAction::Preempt { .. }));
     let all = [
         (jitter != Jitter::None, format!("messages and system calls take a random time (--jitter {})", jitter.name())),
@@ -86,6 +86,7 @@ fn random_faults(config: &TestConfig) -> Vec<String> {
         (power_loss, "each kill is a power failure, which can undo unsynced writes (--power-loss)".to_owned()),
         (loss > 0.0, format!("traffic between servers is dropped at random (--loss {loss})")),
         (duplication > 0.0, format!("messages between servers are duplicated at random (--duplication {duplication})")),
+        (late > 0.0, format!("messages between servers are postponed at random (--late {late})")),
         (latency.shape != Shape::Constant, "the latency varies at random (--latency-dist)".to_owned()),
     ];
     all.into_iter().filter_map(|(applies, description)| applies.then_some(description)).collect()

@@ -383,7 +383,7 @@ fn setting(run: &Run<'_>) -> Vec<(&'static str, String)> {
         let every = config.nemesis_interval.as_secs_f64();
         setting.push(("faults", format!("{}, every {every} s", faults.join(", "))));
     }
-    for (name, probability) in [("loss", config.loss), ("duplication", config.duplication)] {
+    for (name, probability) in [("loss", config.loss), ("duplication", config.duplication), ("late", config.late)] {
         if probability > 0.0 {
             setting.push((name, probability.to_string()));
         }

@@ -80,16 +80,19 @@ fn extra_faults(config: &TestConfig) -> Vec<ExtraFault> {
     let extra = |fault: &str, left_out_by| ExtraFault { fault: fault.to_owned(), left_out_by };
     let of_nemesis = Fault::ALL.into_iter().filter(|fault| !fault.cuts()).filter(injects);
     let of_nemesis = of_nemesis.map(|fault| extra(fault.name(), format!("--nemesis {}", USED_BY_CHALLENGES.name())));
-    let has = |wanted| {
-        steps().any(|it| matches!(it, ScenarioAction::Message { message_fault, .. } if *message_fault == wanted))
+    let has = |action| {
+        steps().any(|it| matches!(it, ScenarioAction::Message { message_fault, .. } if message_fault.name() == action))
     };
     // No partition separates a node from a service.
     let is_service_lost = steps().any(|it| {
         let ScenarioAction::Message { ends, message_fault: MessageFault::Dropped, .. } = it else { return false };
         ends.iter().any(|end| *end >= config.nodes.len())
     });
-    let random =
-        [("loss", is_service_lost), ("duplication", has(MessageFault::Duplicated) || config.duplication > 0.0)];
+    let random = [
+        ("loss", is_service_lost),
+        ("duplication", has("repeat") || config.duplication > 0.0),
+        ("late", has("postpone") || config.late > 0.0),
+    ];
     of_nemesis
         .chain(random.into_iter().filter(|(_, has)| *has).map(|(name, _)| extra(name, format!("--{name} 0"))))
         .collect()

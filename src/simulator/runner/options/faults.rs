@@ -44,11 +44,26 @@ pub(super) const OPTIONS: &[TestOption] = &[
         ..OPTION
     },
     TestOption {
+        name: "late",
+        value: Some("P"),
+        group: Group::Faults,
+        help: "Probability that a message between servers is postponed by 20 ms to 4 s, until the final heal; if it is \
+               above 0, half of the duplicates are that late too",
+        default: Some("0"),
+        example: "0.05",
+        read: |test, text| set(&mut test.late, number(text)),
+        is_in_range: |test| is_probability(test.late),
+        must: || "be a number from 0 to 1".to_owned(),
+        show: |test| one(test.late),
+        printed: Printed::If(|test| test.late != 0.0),
+        ..OPTION
+    },
+    TestOption {
         name: "nemesis",
         value: Some("F,..."),
         group: Group::Faults,
-        help: "Faults to inject, or none: partition, one-way, kill, pause; in virtual time also slow (nodes), skew and \
-               clock-back (clocks), disk-error, disk-full, fsync-error and disk-stall",
+        help: "Faults to inject, or none: partition, one-way, hold and lag (links), kill, pause; in virtual time also \
+               slow (nodes), skew and clock-back (clocks), disk-error, disk-full, fsync-error and disk-stall",
         brief: Some("Faults such as partition"),
         default: Some("none"),
         other_defaults: &[(

@@ -88,7 +88,7 @@ prop_compose! {
         cluster in cluster(),
         (mean_ms, shape) in (0_u64..4, select(&[Shape::Constant, Shape::Uniform, Shape::Exponential][..])),
         (is_free, topology) in (any::<bool>(), select(&Topology::ALL[..])),
-        (loss, duplication) in (probability(), probability()),
+        (loss, duplication, late) in (probability(), probability(), probability()),
         (nemesis, gap) in (subsequence(&Fault::ALL[..], 0..4).prop_shuffle(), 1_000_000_u64..20_000_000_000),
         availability in prop_oneof![
             Just(None),
@@ -110,6 +110,7 @@ prop_compose! {
             topology: topology.1,
             loss,
             duplication,
+            late,
             nemesis_interval,
             scenario: Scenario::parse(scenario, &cluster.nodes).expect("a scenario").0,
             availability,

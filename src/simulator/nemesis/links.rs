@@ -1,0 +1,35 @@
+//! Held and lagging links, which deliver their messages late instead of dropping them.
+
+use chacha20::ChaCha8Rng;
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_runtime::time::Duration;
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
+
+use super::partition::{Grudges, Partition};
+use crate::network::log_uniform_ms;
+
+/// The range of a link's lag, in milliseconds: from less than a heartbeat to more than an election timeout.
+const LAG_MS: [u32; 2] = [20, 2_000];
+
+/// The shapes of the affected links. `None` stands for one direction of a single link.
+const SHAPES: [Option<Partition>; 5] =
+    [None, Some(Partition::One), Some(Partition::Majority), Some(Partition::Deaf), Some(Partition::Mute)];
+
+/// Picks some links among `count` nodes. Returns the name of their shape in the history, and the links.
+pub(super) fn random_links(count: usize, rng: &mut ChaCha8Rng) -> (Value, Grudges) {
+    if let Some(shape) = SHAPES.choose(rng).copied().flatten() {
+        return (Value::keyword(shape.name()), shape.grudges(count, rng));
+    }
+    let mut grudges = vec![Vec::new(); count];
+    if count > 1 {
+        let to = rng.random_range(0..count);
+        grudges[to].push((to + rng.random_range(1..count)) % count);
+    }
+    (Value::keyword("one-link"), grudges)
+}
+
+/// Picks the time that a lag adds to the latency.
+pub(super) fn random_lag(rng: &mut ChaCha8Rng) -> Duration {
+    log_uniform_ms(LAG_MS, rng)
+}

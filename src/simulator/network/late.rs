@@ -1,0 +1,184 @@
+//! Keeps messages out of the network for a while: those on a held or lagging link, and those that are postponed.
+//!
+//! A kept message is in no receiver's queue. It therefore holds up no other message, and survives a restart of its
+//! receiver. Its latency starts when it enters the network, and partitions apply to it from then on.
+
+use std::collections::BTreeMap;
+
+use chacha20::ChaCha8Rng;
+use gossip_gloomers_runtime::time::{Duration, Time};
+use rand::RngExt as _;
+
+use super::fault::{Faults, MessageFault};
+use super::jitter::stream;
+use super::{Fate, Message, Network};
+
+/// The ID of the random stream reserved for `--late`.
+const LATE_STREAM: u64 = 102;
+
+/// The range of the time by which `--late` postpones a message, in milliseconds: from less than a heartbeat to several
+/// election timeouts.
+const LATE_MS: [u32; 2] = [20, 4_000];
+
+/// Draws a whole number of milliseconds between two bounds, so that each order of magnitude is equally likely.
+pub fn log_uniform_ms([min, max]: [u32; 2], rng: &mut ChaCha8Rng) -> Duration {
+    // Accepting a candidate with a probability of `min / ms` needs no floating-point function that varies by platform.
+    loop {
+        let ms = rng.random_range(min..=max);
+        if rng.random_ratio(min, ms) {
+            return Duration::from_millis(ms.into());
+        }
+    }
+}
+
+/// One copy of a message that has yet to enter the network.
+#[derive(Debug)]
+struct Kept {
+    message: Message,
+    latency: Duration,
+}
+
+/// The messages that a network keeps.
+#[derive(Debug)]
+pub(super) struct LateMessages {
+    /// The probability that a message is postponed.
+    share: f64,
+    rng: ChaCha8Rng,
+    /// The messages that wait for a time, ordered by that time and then by the order in which they were kept.
+    postponed: BTreeMap<(Time, u64), Kept>,
+    /// The number of keys that `postponed` has had.
+    keys: u64,
+    /// The messages that wait for a release, in order.
+    held: Vec<Kept>,
+    /// The number of messages that were postponed at random.
+    pub(super) drawn: u64,
+    /// The number of kept messages that have entered the network since [`Network::take_released`].
+    released: u64,
+}
+
+impl LateMessages {
+    pub(super) fn new(seed: u64) -> Self {
+        let rng = stream(seed, LATE_STREAM);
+        Self { share: 0.0, rng, postponed: BTreeMap::new(), keys: 0, held: Vec::new(), drawn: 0, released: 0 }
+    }
+
+    /// Adds random lateness to the random `faults` of a message.
+    pub(super) fn draw(&mut self, faults: &mut Faults) {
+        if self.share == 0.0 || faults.contains(&MessageFault::Dropped) {
+            return;
+        }
+        let before = faults.clone();
+        if let [copy @ MessageFault::Duplicated] = &mut faults[..]
+            && self.rng.random()
+        {
+            *copy = MessageFault::RepeatedAfter(log_uniform_ms(LATE_MS, &mut self.rng));
+        }
+        if self.rng.random_bool(self.share) {
+            faults.push(MessageFault::Postponed(log_uniform_ms(LATE_MS, &mut self.rng)));
+        }
+        self.drawn += u64::from(*faults != before);
+    }
+
+    /// Returns when the next postponed message is due to enter the network.
+    pub(super) fn next(&self) -> Option<Time> {
+        self.postponed.first_key_value().map(|((at, _), _)| *at)
+    }
+
+    /// Stops postponing at random, and makes all postponed messages due, in their order.
+    pub(super) fn end(&mut self) {
+        self.share = 0.0;
+        for kept in std::mem::take(&mut self.postponed).into_values() {
+            self.postpone(kept, Time::ZERO);
+        }
+    }
+
+    fn postpone(&mut self, kept: Kept, until: Time) {
+        self.postponed.insert((until, self.keys), kept);
+        self.keys += 1;
+    }
+}
+
+/// Returns the indices of the sender and the receiver of a message between servers.
+fn link_of(message: &Message) -> Option<[usize; 2]> {
+    Some([message.from?, message.receiver?])
+}
+
+impl Network {
+    /// Sets the fraction of server messages that are postponed by a random time.
+    pub const fn postpone_at_random(&mut self, share: f64) {
+        self.late.share = share;
+    }
+
+    /// Holds the links to each node from the senders listed at its index, and releases all other links.
+    pub fn hold(&mut self, grudges: &[Vec<usize>], now: Time) {
+        self.links.hold(grudges);
+        let is_free = |kept: &mut Kept| link_of(&kept.message).is_none_or(|[from, to]| !self.links.is_held(from, to));
+        for kept in self.late.held.extract_if(.., is_free).collect::<Vec<_>>() {
+            self.release(kept, now);
+        }
+    }
+
+    /// Adds `lag` to the latency of the links to each node from the senders listed at its index, and of no others.
+    pub fn lag(&mut self, grudges: &[Vec<usize>], lag: Duration) {
+        self.links.set_lag(grudges, lag);
+    }
+
+    /// Returns whether any message is being kept.
+    pub fn keeps_messages(&self) -> bool {
+        !self.late.postponed.is_empty() || !self.late.held.is_empty()
+    }
+
+    /// Returns the number of kept messages that have entered the network since the last call.
+    pub fn take_released(&mut self) -> u64 {
+        std::mem::take(&mut self.late.released)
+    }
+
+    /// Returns the messages that are kept for `receiver`, each with the end of its latency, unless it is held.
+    pub fn kept_for(&self, receiver: usize) -> impl Iterator<Item = (Option<Time>, &Message)> {
+        let postponed = self.late.postponed.iter().map(|((at, _), kept)| (Some(*at + kept.latency), &kept.message));
+        let all = postponed.chain(self.late.held.iter().map(|kept| (None, &kept.message)));
+        all.filter(move |(_, message)| message.receiver == Some(receiver))
+    }
+
+    /// Puts one copy of a message into its receiver's queue, after `wait` and after the faults of its link.
+    pub(super) fn admit(&mut self, message: Message, wait: Duration, now: Time) {
+        let link = link_of(&message);
+        let wait = wait.saturating_add(link.map_or(Duration::ZERO, |[from, to]| self.links.take_lag(from, to)));
+        if wait.is_zero() && link.is_none_or(|[from, to]| !self.links.is_held(from, to)) {
+            return self.push(message, now);
+        }
+        let kept = Kept { latency: message.deadline.since(now), message };
+        if wait.is_zero() { self.hold_or_release(kept, now) } else { self.late.postpone(kept, now + wait) }
+    }
+
+    /// Ends the wait of the postponed messages that are due by `now`.
+    pub(super) fn admit_due(&mut self, now: Time) {
+        while let Some(entry) = self.late.postponed.first_entry().filter(|entry| entry.key().0 <= now) {
+            let kept = entry.remove();
+            self.hold_or_release(kept, now);
+        }
+    }
+
+    fn hold_or_release(&mut self, kept: Kept, now: Time) {
+        if link_of(&kept.message).is_some_and(|[from, to]| self.links.is_held(from, to)) {
+            self.links.count_held();
+            self.late.held.push(kept);
+        } else {
+            self.release(kept, now);
+        }
+    }
+
+    fn release(&mut self, Kept { message, latency }: Kept, now: Time) {
+        self.late.released += 1;
+        self.push(Message { deadline: now + latency, ..message }, now);
+    }
+
+    fn push(&mut self, message: Message, now: Time) {
+        let receiver = message.receiver.expect("a message is addressed to a client or to a receiver");
+        self.receivers[receiver].inbox.push(message, now, &mut self.delays);
+        self.on_inbox_changed(receiver, now, Fate::Partitioned);
+    }
+}
+
+#[cfg(test)]
+mod tests;
