@@ -15,6 +15,7 @@ mod durability;
 mod floods;
 mod host_files;
 mod kernel;
+mod late_packets;
 mod overlap;
 mod pages;
 mod races;

@@ -15,6 +15,7 @@ mod latency;
 mod line;
 mod message_faults;
 mod output;
+mod packet_faults;
 mod selection;
 mod socket_links;
 

@@ -22,7 +22,7 @@ mod ptrace;
 mod skip;
 
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
-pub use network::{DelaySampler, Links, Transfer, TransferOutcome};
+pub use network::{DelaySampler, Links, PacketFault, Transfer, TransferOutcome};
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 pub use ptrace::{CapturedWrite, LoggedCall, Pace, Status, Tracer, block_sigchld, unblock_sigchld_on_spawn};
 

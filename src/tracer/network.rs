@@ -9,6 +9,7 @@ mod address;
 mod connection;
 mod datagrams;
 mod handshake;
+mod holds;
 mod mailbox;
 mod options;
 mod paths;
@@ -31,6 +32,7 @@ use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, bind, 
 
 use connection::{Connection, End, SERVER, WINDOW};
 use gossip_gloomers_runtime::time::{Duration, Time};
+use holds::HeldPackets;
 use paths::Paths;
 use ports::Ports;
 use socket::SocketState;
@@ -51,6 +53,37 @@ pub trait Links {
 
     /// Returns whether a partition currently blocks traffic from `from` to `to`.
     fn is_partitioned(&self, from: usize, to: usize) -> bool;
+
+    /// Returns the time to add to the latency of a packet sent now from one node to another.
+    fn lag(&mut self, _from: usize, _to: usize) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Returns whether the packets from one node to another are currently held.
+    fn is_held(&self, _from: usize, _to: usize) -> bool {
+        false
+    }
+
+    /// Reports that a packet is being held.
+    fn on_held(&mut self) {}
+
+    /// Reports that a packet with new data is sent from one node to another, and returns its fault.
+    fn on_data(&mut self, _from: usize, _to: usize, _is_datagram: bool) -> PacketFault {
+        PacketFault::default()
+    }
+}
+
+/// What happens to a single packet. The default is nothing unusual.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct PacketFault {
+    /// Whether the packet is dropped.
+    pub is_dropped: bool,
+    /// The latency that replaces the link's own.
+    pub latency: Option<Duration>,
+    /// The time that is added to the latency.
+    pub postponed_by: Duration,
+    /// The time after which a second copy of a datagram arrives.
+    pub repeated_after: Option<Duration>,
 }
 
 /// Data that one node has sent to another.
@@ -88,6 +121,9 @@ const MAX_TRANSFERS: usize = 200_000;
 /// The maximum number of events fetched by one `epoll_wait`.
 const MAX_EPOLL_EVENTS: usize = 256;
 
+/// The time and the sequence number of an event.
+type EventKey = (Time, u64);
+
 /// A scheduled network event.
 #[derive(Debug)]
 enum Event {
@@ -103,8 +139,8 @@ enum Event {
     Retry(ConnectionId, usize),
     /// A datagram from the first node arrives at the second.
     Datagram([usize; 2], Datagram),
-    /// This node learns that no socket accepted its datagram.
-    Refusal(usize, Datagram),
+    /// The second node learns from the first that no socket accepted its datagram.
+    Refusal([usize; 2], Datagram),
     /// The given side's connection fails, because its peer reset it or retransmission timed out.
     Reset(ConnectionId, usize, Errno),
     /// The given side's keepalive timer expires, unless it has been restarted.
@@ -144,7 +180,8 @@ pub(crate) struct Network {
     /// Closed sockets are next pruned from `mailboxes` when it reaches this size.
     prune_at: usize,
     connections: BTreeMap<ConnectionId, Connection>,
-    events: BTreeMap<(Time, u64), Event>,
+    events: BTreeMap<EventKey, Event>,
+    held: HeldPackets,
     /// The most recently assigned connection ID.
     last_connection: ConnectionId,
     /// The sequence number of the last event, which orders events scheduled for the same time.
@@ -184,6 +221,7 @@ impl Network {
             prune_at: datagrams::PRUNE_THRESHOLD,
             connections: BTreeMap::new(),
             events: BTreeMap::new(),
+            held: HeldPackets::new(),
             last_connection: 0,
             last_event: 0,
             stuck: BTreeSet::new(),
@@ -214,7 +252,7 @@ impl Network {
 
     /// Returns the time of the next event.
     pub(crate) fn next(&self) -> Option<Time> {
-        self.events.first_key_value().map(|((at, _), _)| *at)
+        self.events.first_key_value().map(|((at, _), _)| *at).into_iter().chain(self.first_released()).min()
     }
 
     fn schedule(&mut self, at: Time, event: Event) {
@@ -289,12 +327,14 @@ impl Network {
     pub(crate) fn is_idle(&self) -> bool {
         self.connections.is_empty()
             && self.events.is_empty()
+            && self.held.is_empty()
             && self.mailboxes.is_empty()
             && self.effects.completed_connects.is_empty()
     }
 
     /// Sends the data that programs have written, and delivers the data that has arrived by `now`.
     pub(crate) fn exchange(&mut self, now: Time, find: FindSocket<'_>) -> io::Result<ExchangeEffects> {
+        self.release(now);
         for (connection, side) in self.stuck.clone() {
             self.deliver(connection, side, now, find);
         }
@@ -312,7 +352,9 @@ impl Network {
         let mut any = false;
         while let Some(entry) = self.events.first_entry().filter(|entry| entry.key().0 <= now) {
             any = true;
-            match entry.remove() {
+            let (key, event) = entry.remove_entry();
+            let Some(event) = self.unless_held(key, event) else { continue };
+            match event {
                 Event::SendSyn(connection, retries) => self.send_syn(connection, retries, now),
                 Event::SynArrives(connection, retries) => self.on_syn(connection, retries, now),
                 Event::SynReply(connection, reply) => self.on_syn_reply(connection, reply, now, find),
@@ -326,7 +368,7 @@ impl Network {
                     }
                 }
                 Event::Datagram(nodes, datagram) => self.on_datagram(nodes, Datagram { at: now, ..datagram }, find),
-                Event::Refusal(node, datagram) => self.on_refusal(node, datagram, find),
+                Event::Refusal([_, node], datagram) => self.on_refusal(node, datagram, find),
                 Event::Retry(connection, side) => self.transmit(connection, side, None, now),
                 Event::Reset(connection, side, error) => self.reset(connection, side, error, find),
                 Event::Probe(connection, side) => self.probe(connection, side, now),
@@ -386,7 +428,10 @@ impl Network {
         let Some(found) = self.connections.get_mut(&connection) else { return };
         let (here, there) = (found.sides[from].node, found.sides[1 - from].node);
         let (has_peer, mut refused_at) = (found.sides[1 - from].end != Some(End::Vanished), None);
-        let mut cross = || match self.paths.cross(here, there, now) {
+        // Data that waits for a retransmission is no packet of its own.
+        let is_new_data = matches!(segment, Some(Segment::Bytes(_))) && !found.sides[from].stream.is_retransmitting();
+        let fault = if is_new_data { self.paths.on_data(here, there, false) } else { PacketFault::default() };
+        let mut cross = || match self.paths.cross_with(fault, here, there, now) {
             Delivery::Arrives { after, .. } if !has_peer => {
                 refused_at = Some(now + after);
                 Delivery::Arrives { after, is_acknowledged: false }

@@ -19,7 +19,9 @@ const SHAPES: [Option<Partition>; 5] =
 /// Picks some links among `count` nodes. Returns the name of their shape in the history, and the links.
 pub(super) fn random_links(count: usize, rng: &mut ChaCha8Rng) -> (Value, Grudges) {
     if let Some(shape) = SHAPES.choose(rng).copied().flatten() {
-        return (Value::keyword(shape.name()), shape.grudges(count, rng));
+        let mut grudges = shape.grudges(count, rng);
+        grudges.iter_mut().for_each(|senders| senders.sort_unstable());
+        return (Value::keyword(shape.name()), grudges);
     }
     let mut grudges = vec![Vec::new(); count];
     if count > 1 {

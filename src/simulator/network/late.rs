@@ -52,14 +52,12 @@ pub(super) struct LateMessages {
     held: Vec<Kept>,
     /// The number of messages that were postponed at random.
     pub(super) drawn: u64,
-    /// The number of kept messages that have entered the network since [`Network::take_released`].
-    released: u64,
 }
 
 impl LateMessages {
     pub(super) fn new(seed: u64) -> Self {
         let rng = stream(seed, LATE_STREAM);
-        Self { share: 0.0, rng, postponed: BTreeMap::new(), keys: 0, held: Vec::new(), drawn: 0, released: 0 }
+        Self { share: 0.0, rng, postponed: BTreeMap::new(), keys: 0, held: Vec::new(), drawn: 0 }
     }
 
     /// Adds random lateness to the random `faults` of a message.
@@ -109,13 +107,17 @@ impl Network {
         self.late.share = share;
     }
 
-    /// Holds the links to each node from the senders listed at its index, and releases all other links.
-    pub fn hold(&mut self, grudges: &[Vec<usize>], now: Time) {
+    /// Holds the links to each node from the senders listed at its index, and releases all other links. Returns the
+    /// number of messages that were released.
+    pub fn hold(&mut self, grudges: &[Vec<usize>], now: Time) -> usize {
         self.links.hold(grudges);
         let is_free = |kept: &mut Kept| link_of(&kept.message).is_none_or(|[from, to]| !self.links.is_held(from, to));
-        for kept in self.late.held.extract_if(.., is_free).collect::<Vec<_>>() {
+        let released: Vec<_> = self.late.held.extract_if(.., is_free).collect();
+        let count = released.len();
+        for kept in released {
             self.release(kept, now);
         }
+        count
     }
 
     /// Adds `lag` to the latency of the links to each node from the senders listed at its index, and of no others.
@@ -126,11 +128,6 @@ impl Network {
     /// Returns whether any message is being kept.
     pub fn keeps_messages(&self) -> bool {
         !self.late.postponed.is_empty() || !self.late.held.is_empty()
-    }
-
-    /// Returns the number of kept messages that have entered the network since the last call.
-    pub fn take_released(&mut self) -> u64 {
-        std::mem::take(&mut self.late.released)
     }
 
     /// Returns the messages that are kept for `receiver`, each with the end of its latency, unless it is held.
@@ -169,7 +166,6 @@ impl Network {
     }
 
     fn release(&mut self, Kept { message, latency }: Kept, now: Time) {
-        self.late.released += 1;
         self.push(Message { deadline: now + latency, ..message }, now);
     }
 

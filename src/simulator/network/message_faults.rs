@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use rand::RngExt as _;
 
-use super::fault::{Faults, MessageFault};
+use super::fault::{Faults, MessageFault, add};
 use super::journal::kind_of;
 use super::output::Copies;
 use super::selection::{Selection, Selections};
@@ -50,19 +50,31 @@ impl Network {
     }
 
     /// Schedules a fault for one message on the link from `from` to `to`. `number` is the message's sequence number on
-    /// that link, starting at 1; `None` selects the next message.
+    /// that link, starting at 1; `None` selects the next message. On a link without messages, the packets of the
+    /// programs' sockets take their place.
     pub fn plan(&mut self, [from, to]: [usize; 2], number: Option<u32>, fault: MessageFault) -> MessagePosition {
         let sent = self.journal.as_ref().map_or(0, |journal| journal.count([from, to].map(Endpoint::Receiver)));
-        let position = (from, to, number.unwrap_or(sent + 1));
-        let faults = self.faults.planned.entry(position).or_default();
-        faults.retain(|other| self.faults.combines && *other != fault);
-        faults.push(fault);
+        let mut packets = self.links.packets();
+        let before = if sent == 0 { packets.sent([from, to]) } else { sent };
+        let position = (from, to, number.unwrap_or(before.saturating_add(1)));
+        if number.is_some() || before == sent {
+            add(self.faults.planned.entry(position).or_default(), fault, self.faults.combines);
+        }
+        if sent == 0 {
+            packets.plan(position, fault, self.faults.combines);
+        }
         position
     }
 
     /// Returns whether this planned fault has been applied to its message.
     pub fn has_applied(&self, position: MessagePosition, fault: MessageFault) -> bool {
         self.faults.applied.contains(&(position, fault))
+            || self.links.packets().was_applied(position, fault) == Some(true)
+    }
+
+    /// Returns whether this planned fault has met a TCP segment, to which it cannot apply.
+    pub fn was_refused_by_tcp(&self, position: MessagePosition, fault: MessageFault) -> bool {
+        self.links.packets().was_applied(position, fault) == Some(false)
     }
 
     /// Schedules a fault for a message that is selected by its time and type. Returns the number of the selection.
@@ -136,6 +148,7 @@ impl Network {
         let MessageFaults { planned, applied, selections, counts, .. } = &mut self.faults;
         let mut faults = Faults::new();
         if let [Endpoint::Receiver(from), Endpoint::Receiver(to)] = ends {
+            self.links.packets().on_message([from, to]);
             if !planned.is_empty()
                 && let Some(journal) = &self.journal
                 && let Some((position, found)) = planned.get_key_value(&(from, to, journal.count(ends)))

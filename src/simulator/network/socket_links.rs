@@ -1,13 +1,14 @@
 //! Simulated links for programs that open their own sockets, with the same latency and faults as messages.
 
-use std::cell::RefCell;
+use std::cell::{RefCell, RefMut};
 use std::rc::Rc;
 
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_runtime::time::Duration;
 use rand::RngExt as _;
 
-use super::{FaultCounts, Latency};
+use super::packet_faults::PacketFaults;
+use super::{FaultCounts, Latency, MessageFault};
 
 /// A shared handle to the links between nodes.
 #[derive(Debug, Clone)]
@@ -24,6 +25,7 @@ struct LinkState {
     /// For each node, the senders whose traffic to it takes `lag` longer.
     lagging: Vec<Vec<usize>>,
     lag: Duration,
+    packets: PacketFaults,
     rng: ChaCha8Rng,
     /// The packets that faults have dropped, and the packets and messages that were held or lagged.
     counts: FaultCounts,
@@ -32,13 +34,22 @@ struct LinkState {
 impl SocketLinks {
     pub(super) fn new(latency: Latency, rng: ChaCha8Rng) -> Self {
         let counts = FaultCounts::default();
-        let (blocked, held, lagging, lag) = Default::default();
-        Self(Rc::new(RefCell::new(LinkState { latency, loss: 0.0, blocked, held, lagging, lag, rng, counts })))
+        let (blocked, held, lagging, lag, packets) = Default::default();
+        Self(Rc::new(RefCell::new(LinkState { latency, loss: 0.0, blocked, held, lagging, lag, packets, rng, counts })))
     }
 
     /// Returns what the faults of the links have done so far.
     pub(super) fn counts(&self) -> FaultCounts {
         self.0.borrow().counts
+    }
+
+    pub(super) fn packets(&self) -> RefMut<'_, PacketFaults> {
+        RefMut::map(self.0.borrow_mut(), |state| &mut state.packets)
+    }
+
+    /// Counts a packet with data that is sent now over a link, and returns the faults that steps have planned for it.
+    pub fn on_packet(&self, link: [usize; 2], is_datagram: bool) -> impl Iterator<Item = MessageFault> + use<> {
+        self.packets().on_packet(link, is_datagram).into_iter()
     }
 
     /// Partitions the links: each node drops traffic from the senders listed at its index.

@@ -73,9 +73,11 @@ impl Test<'_> {
         };
         let states: Vec<_> = (0..count).map(state).collect();
         let receivers = 0..count + Services::NAMES.len();
-        let waiting = receivers.flat_map(|receiver| router.network.in_flight(receiver));
+        let network = &router.network;
+        let queued = |receiver| network.in_flight(receiver).map(|(due, message)| (Some(due), message));
+        let waiting = receivers.flat_map(|receiver| queued(receiver).chain(network.kept_for(receiver)));
         let mut under_way: Vec<_> =
-            waiting.map(|(due, message)| (due.since(recorder.zero), message.describe())).collect();
+            waiting.map(|(due, message)| (due.map(|due| due.since(recorder.zero)), message.describe())).collect();
         under_way.sort();
         TestSnapshot { at: router.cluster.now().since(recorder.zero), states, in_flight: under_way }
     }

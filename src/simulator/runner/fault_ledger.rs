@@ -378,7 +378,16 @@ fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_kills: 
         Kind::Nemesis(Fault::Kill) => ("its nodes were down", ""),
         Kind::Nemesis(_) => ("it left the speed and the clocks of the nodes as they were", ""),
         Kind::Ending => ("no such fault was active", ""),
-        Kind::Message(..) | Kind::Selection(..) => ("it was applied to no message", sockets),
+        Kind::Message(position, fault) if testbed.router.network.was_refused_by_tcp(position, fault) => {
+            ("it met a TCP segment, and TCP discards a second copy", "")
+        }
+        Kind::Message(..) => {
+            ("it was applied to no message", if ending.has_sockets { " and to no packet" } else { "" })
+        }
+        Kind::Selection(..) => (
+            "it was applied to no message",
+            if ending.has_sockets { ", and packets on sockets have no type" } else { "" },
+        ),
         Kind::Switch(_) => {
             ("no thread was suspended at that instruction", "; the step applies only to the same executable")
         }

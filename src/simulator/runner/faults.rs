@@ -122,11 +122,11 @@ impl Injector {
                 per_node(testbed, everyone, |testbed, node| Ok(self.disks.repair_disk(testbed, node, fault)))?
             }
             FaultEffect::Hold(links) => {
-                testbed.router.network.hold(&links, testbed.router.cluster.now());
+                testbed.router.hold(&links);
                 Value::Vector(vec![Value::keyword("held"), senders_by_node(&links, &testbed.config.nodes)])
             }
             FaultEffect::Release => {
-                testbed.router.network.hold(&[], testbed.router.cluster.now());
+                testbed.router.hold(&[]);
                 Value::keyword("released")
             }
             FaultEffect::Lag(links, lag) => {

@@ -106,6 +106,8 @@ pub(super) struct FloodDetector {
     last_unanswerable: HashMap<[usize; 2], Time>,
     /// The time at which each such message in a burst was last sent, keyed by its [`fingerprint`].
     attempts: HashMap<u64, Time>,
+    /// The number of messages that may exceed the allowance of their link, as answers to a released backlog.
+    excused: usize,
     excess: Option<Excess>,
     /// Present only while the traffic is being measured.
     tally: Option<Tally>,
@@ -125,6 +127,7 @@ impl FloodDetector {
             links,
             last_unanswerable,
             attempts,
+            excused: 0,
             excess,
             tally,
             last_refusal,
@@ -179,6 +182,11 @@ impl FloodDetector {
         self.requests += 1;
     }
 
+    /// Allows one answer to each of the messages that a held link has just released.
+    pub(super) const fn on_release(&mut self, messages: usize) {
+        self.excused += messages;
+    }
+
     /// Counts a message that a fault keeps from being answered, but only if it is a retry without a pause.
     pub(super) fn on_unanswerable_message(&mut self, link: [usize; 2], body: &str, now: Time) {
         let is_recent = |last: Option<Time>| last.is_some_and(|last| now.since(last) <= MIN_RETRY_INTERVAL);
@@ -204,6 +212,10 @@ impl FloodDetector {
         let allowed_from = self.links.entry(link).or_insert(now);
         if now >= *allowed_from {
             *allowed_from = now + LINK_INTERVAL;
+            return;
+        }
+        if self.excused > 0 {
+            self.excused -= 1;
             return;
         }
         let new =
@@ -331,6 +343,17 @@ mod tests {
             let flood = flood_in(traffic);
             assert!(matches!(flood, Some((Flood { are_repeats: true, .. }, MIN_EXCESS..35_000))), "{flood:?}");
         }
+    }
+
+    #[test]
+    fn one_answer_to_each_released_message_is_no_flood() {
+        let is_flood = |released| {
+            let mut detector = FloodDetector::new(2);
+            detector.on_release(released);
+            (0..2 * MIN_EXCESS).for_each(|_| detector.on_message([1, 0], &value(1), Time::ZERO));
+            detector.check(Time::ZERO, 0).is_err()
+        };
+        assert!(is_flood(100) && !is_flood(usize::try_from(2 * MIN_EXCESS).expect("a small number")));
     }
 
     #[test]

@@ -44,8 +44,8 @@ pub struct TestSnapshot {
     pub at: Duration,
     /// A description of each node's state.
     pub states: Vec<String>,
-    /// The messages in flight to nodes and services, each with its due time, earliest first.
-    pub in_flight: Vec<(Duration, String)>,
+    /// The messages in flight to nodes and services, each with its due time, earliest first. A held message has none.
+    pub in_flight: Vec<(Option<Duration>, String)>,
 }
 
 /// How to continue from a breakpoint.

@@ -195,6 +195,12 @@ impl<'a> Router<'a> {
         Some((self.clients[id].owner, id, reply))
     }
 
+    /// Holds the links to each node from the senders listed at its index, and releases all other links.
+    pub(super) fn hold(&mut self, links: &[Vec<usize>]) {
+        let released = self.network.hold(links, self.cluster.now());
+        self.flood.iter_mut().for_each(|flood| flood.on_release(released));
+    }
+
     /// Fails if the user has interrupted the test.
     pub(super) fn check_interrupt(&self) -> Result<(), Halt> {
         if self.watch.is_interrupted() { Err(Halt::Interrupted) } else { Ok(()) }

@@ -152,11 +152,16 @@ impl Network {
         // On Linux, each datagram that leaves is a new `EPOLLOUT` event. So is setting the size of the buffer.
         socket.map(|socket| set_socket_send_buffer_size(socket, MAX_BUFFER_BYTES as usize));
         let (nodes, from) = ([state.node, route.node], SocketAddr::new(route.source, state.local.port()));
-        let arrival = match self.paths.cross(nodes[0], nodes[1], now) {
+        let fault = self.paths.on_data(nodes[0], nodes[1], true);
+        let arrival = match self.paths.cross_with(fault, nodes[0], nodes[1], now) {
             Delivery::Arrives { after, .. } => Some(now + after),
             Delivery::Lost => None,
         };
         self.record_transfer(nodes, to.port(), bytes.len(), now, arrival);
+        if let Some(at) = arrival.zip(fault.repeated_after).map(|(at, after)| at + after) {
+            self.record_transfer(nodes, to.port(), bytes.len(), now, Some(at));
+            self.schedule(at, Event::Datagram(nodes, Datagram { from, to: route.to, bytes: bytes.clone(), at }));
+        }
         if let Some(at) = arrival {
             self.schedule(at, Event::Datagram(nodes, Datagram { from, to: route.to, bytes, at }));
         }
@@ -177,7 +182,7 @@ impl Network {
     pub(super) fn on_datagram(&mut self, [from, to]: [usize; 2], datagram: Datagram, find: FindSocket<'_>) {
         let Some(id) = self.receiver(true, to, [datagram.from, datagram.to]) else {
             if let Delivery::Arrives { after, .. } = self.paths.cross(to, from, datagram.at) {
-                self.schedule(datagram.at + after, Event::Refusal(from, datagram));
+                self.schedule(datagram.at + after, Event::Refusal([to, from], datagram));
             }
             return;
         };

@@ -1,7 +1,7 @@
 //! Computes a packet's delay: the time in the network stacks, plus the link's latency if it goes to another node.
 
 use super::stream::Delivery;
-use super::{DelaySampler, Links};
+use super::{DelaySampler, Links, PacketFault};
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 /// Links with no latency and no loss.
@@ -39,8 +39,18 @@ impl Paths {
         }
     }
 
+    /// Reports a packet with new data to its link, and returns the packet's fault.
+    pub(super) fn on_data(&mut self, from: usize, to: usize, is_datagram: bool) -> PacketFault {
+        if from == to { PacketFault::default() } else { self.links.on_data(from, to, is_datagram) }
+    }
+
     /// Decides whether and when a packet sent at `now` arrives. If `from` equals `to`, it uses the loopback.
     pub(super) fn cross(&mut self, from: usize, to: usize, now: Time) -> Delivery {
+        self.cross_with(PacketFault::default(), from, to, now)
+    }
+
+    /// Like [`Paths::cross`], for a packet with a fault.
+    pub(super) fn cross_with(&mut self, fault: PacketFault, from: usize, to: usize, now: Time) -> Delivery {
         if !self.has_power[from] || !self.has_power[to] {
             return Delivery::Lost;
         }
@@ -50,9 +60,11 @@ impl Paths {
         if from == to {
             return Delivery::Arrives { after: in_stack, is_acknowledged: true };
         }
-        match self.links.latency(from, to) {
+        match self.links.latency(from, to).filter(|_| !fault.is_dropped) {
             Some(latency) => {
-                Delivery::Arrives { after: in_stack + latency, is_acknowledged: !self.links.is_partitioned(to, from) }
+                let parts = [fault.latency.unwrap_or(latency), fault.postponed_by, self.links.lag(from, to)];
+                let after = parts.into_iter().fold(in_stack, Duration::saturating_add);
+                Delivery::Arrives { after, is_acknowledged: !self.links.is_partitioned(to, from) }
             }
             None => Delivery::Lost,
         }

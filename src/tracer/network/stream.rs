@@ -95,6 +95,11 @@ impl Stream {
         })
     }
 
+    /// Returns whether a retransmission is pending.
+    pub(super) const fn is_retransmitting(&self) -> bool {
+        self.retries.is_some()
+    }
+
     /// Stops retransmitting, because the connection has been reset.
     pub(super) fn abandon(&mut self) {
         self.unacknowledged.clear();

@@ -168,8 +168,9 @@ fn print_error(out: &mut dyn Write, error: impl std::fmt::Display) {
 
 fn show_messages(moment: &TestSnapshot, out: &mut dyn Write) {
     for (due, message) in moment.in_flight.iter().take(MAX_MESSAGES) {
-        let left = due.saturating_sub(moment.at);
-        writeln!(out, "arrives in {:>9}  {}", format!("{:.1} ms", left.as_secs_f64() * 1e3), truncated(message)).ok();
+        let left = due.map(|due| format!("{:.1} ms", due.saturating_sub(moment.at).as_secs_f64() * 1e3));
+        let when = left.map_or_else(|| "is held".to_owned(), |left| format!("arrives in {left:>9}"));
+        writeln!(out, "{when:<20}  {}", truncated(message)).ok();
     }
     match moment.in_flight.len() {
         0 => writeln!(out, "no messages in flight").ok(),

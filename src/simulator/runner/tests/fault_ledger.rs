@@ -45,6 +45,28 @@ fn every_kind_of_fault_is_listed_if_it_takes_effect() {
 }
 
 #[test]
+fn late_messages_are_listed_if_there_are_any_and_named_otherwise() {
+    let steps = ["postpone n0 > n1 by 1s", "hold n0 > n1", "release", "lag n1 > n0 by 1s", "end-lag"];
+    let busy = TestConfig { late: 0.5, ..config(WorkloadKind::GSet, 2, &steps) };
+    assert_eq!(ledger(&busy), (vec!["postpone", "hold", "lag", "late"], Vec::new()));
+    let (effective, notes) = ledger(&TestConfig { workload: WorkloadKind::Echo, ..busy });
+    let reasons: Vec<_> = notes.iter().filter_map(|note| Some(note.split_once(" had no effect: it ")?.1)).collect();
+    assert_eq!(reasons, ["was applied to no message", "held no message", "delayed no message", "postponed no message"]);
+    assert!(effective.is_empty(), "{effective:?}");
+}
+
+#[test]
+fn the_final_heal_delivers_every_message_that_is_still_kept() {
+    let steps = ["postpone n1 > n0 by 1h", "repeat n1 > n0 after 1h", "hold n0 > n1", "lag n1 > n0 by 1h"];
+    let config = config(WorkloadKind::GSet, 2, &steps);
+    let outcome = execute(&config, &HostResources::default(), &mut Unwatched).expect("the test runs");
+    let end = outcome.journal.zero() + outcome.recording.main_phase_end.expect("the main phase ends").0;
+    let sent: Vec<_> = outcome.journal.records().iter().filter(|record| record.sent < end).collect();
+    assert!(sent.iter().all(|record| record.arrivals().count() == 1 + usize::from(record.is_duplicated)));
+    assert!(sent.iter().any(|record| record.is_duplicated && record.arrivals().any(|at| at >= end)));
+}
+
+#[test]
 fn options_that_meet_no_message_and_no_disk_are_named() {
     let nemesis = vec![Fault::Partition, Fault::OF_DISKS[0]];
     let config = TestConfig { nemesis, loss: 0.5, duplication: 0.5, ..config(WorkloadKind::Echo, 1, &[]) };

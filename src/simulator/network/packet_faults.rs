@@ -1,0 +1,58 @@
+//! Applies a scenario's steps for single messages to the packets of the programs' own sockets.
+//!
+//! The packets with data on a link are numbered like its messages. Once a link has carried a message, its steps apply
+//! only to messages.
+
+use std::collections::{HashMap, HashSet};
+
+use super::MessagePosition;
+use super::fault::{Faults, MessageFault, add};
+
+/// The scripted faults of packets, and what became of them.
+#[derive(Debug, Default)]
+pub(super) struct PacketFaults {
+    /// For each link, the number of packets with data so far.
+    sent: HashMap<[usize; 2], u32>,
+    planned: HashMap<MessagePosition, Faults>,
+    /// For each planned fault that has met its packet, whether it could be applied.
+    met: HashMap<(MessagePosition, MessageFault), bool>,
+    /// The links with planned faults that have carried a message.
+    with_messages: HashSet<[usize; 2]>,
+}
+
+impl PacketFaults {
+    pub(super) fn sent(&self, link: [usize; 2]) -> u32 {
+        self.sent.get(&link).copied().unwrap_or(0)
+    }
+
+    /// Schedules a fault for the packet at a position. It replaces earlier ones unless `combines` is set.
+    pub(super) fn plan(&mut self, position: MessagePosition, fault: MessageFault, combines: bool) {
+        add(self.planned.entry(position).or_default(), fault, combines);
+    }
+
+    /// Records that a link has carried a message.
+    pub(super) fn on_message(&mut self, link: [usize; 2]) {
+        if !self.planned.is_empty() {
+            self.with_messages.insert(link);
+        }
+    }
+
+    /// Counts a packet with data, and returns the faults that apply to it.
+    pub(super) fn on_packet(&mut self, link @ [from, to]: [usize; 2], is_datagram: bool) -> Faults {
+        let position =
+            (from, to, *self.sent.entry(link).and_modify(|sent| *sent = sent.saturating_add(1)).or_insert(1));
+        let mut faults =
+            self.planned.remove(&position).filter(|_| !self.with_messages.contains(&link)).unwrap_or_default();
+        faults.retain(|fault| {
+            let applies = is_datagram || !matches!(fault, MessageFault::Duplicated | MessageFault::RepeatedAfter(_));
+            self.met.insert((position, *fault), applies);
+            applies
+        });
+        faults
+    }
+
+    /// Returns whether a planned fault was applied to its packet, or `None` if it has met no packet.
+    pub(super) fn was_applied(&self, position: MessagePosition, fault: MessageFault) -> Option<bool> {
+        self.met.get(&(position, fault)).copied()
+    }
+}
