@@ -226,6 +226,8 @@ pub struct Tracer {
     sandbox: Sandbox,
     /// The wall-clock time in nanoseconds of the last write to each private file whose status has not been read since.
     write_times: HashMap<PathBuf, u64>,
+    /// The thread whose file descriptors were polled last, unless something may have changed them since.
+    last_polled: Option<ThreadId>,
     /// Whether time was advanced while a thread was still ready.
     preempted: bool,
     switches: Switches,
@@ -322,6 +324,7 @@ impl Tracer {
             sandbox: Sandbox::create(folder, &names, program)?,
             write_times: HashMap::new(),
             names,
+            last_polled: None,
             preempted: false,
             switches,
             pace: None,
@@ -359,7 +362,7 @@ impl Tracer {
     ///
     /// Fails if the run makes no progress, or if one of the tracer's own system calls fails.
     pub fn run(&mut self) -> io::Result<()> {
-        self.preempted = false;
+        (self.preempted, self.last_polled) = (false, None);
         loop {
             while let Some(thread) = self.next_ready() {
                 self.run_thread(thread)?;
@@ -437,6 +440,7 @@ impl Tracer {
     /// Resumes a stopped thread. If the thread has been killed, a later wait reports its exit.
     fn resume(&mut self, thread: ThreadId, resume: Resume) -> io::Result<()> {
         let Thread { tid, entered, .. } = self.threads[thread];
+        self.last_polled = None;
         let stops_at_exit = self.log_resumption(thread, resume) || self.threads[thread].has_work_at_exit();
         let until = if stops_at_exit { Until::CallEnd } else { Until::NextEvent };
         let resumed = match resume {
@@ -451,6 +455,7 @@ impl Tracer {
 
     /// Makes a thread ready. Returns the call in which it was parked, if any.
     fn make_ready(&mut self, thread: ThreadId, resume: Resume) -> Option<Parked> {
+        self.last_polled = None;
         self.stop_waiting(thread);
         self.schedule.add([thread]);
         match std::mem::replace(&mut self.threads[thread].state, ThreadState::Ready(resume)) {

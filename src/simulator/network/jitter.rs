@@ -5,6 +5,10 @@
 
 mod profile;
 
+use std::cell::RefCell;
+use std::ops::Range;
+use std::rc::Rc;
+
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use profile::{ALL, BUSY, CALL, COLD_LINES, OVERLOADED, PACKET, Profile, QUIET, Quantiles, Stalls};
@@ -49,16 +53,38 @@ impl Jitter {
     }
 }
 
+/// The number of stalls that [`RecentStalls`] keeps for each owner: enough for the present and for a few timeouts.
+const RECENT_STALLS: u64 = 8;
+
+/// The stalls of one seed that were drawn last, each with its number. Drawing a stall creates a random stream, which is
+/// too slow to do for every event.
+#[derive(Debug, Default)]
+struct RecentStalls(RefCell<Vec<Option<(u64, Range<Time>)>>>);
+
+impl RecentStalls {
+    fn get(&self, owner: u64, number: u64, draw: impl FnOnce() -> Range<Time>) -> Range<Time> {
+        let index = usize::try_from(owner * RECENT_STALLS + number % RECENT_STALLS).expect("a test has few nodes");
+        let mut stalls = self.0.borrow_mut();
+        if stalls.len() <= index {
+            stalls.resize(index + 1, None);
+        }
+        stalls[index].take_if(|(other, _)| *other != number);
+        stalls[index].get_or_insert_with(|| (number, draw())).1.clone()
+    }
+}
+
 impl Stalls {
     /// Postpones an event that is due at `at` to the end of any stall in progress. `owner` selects the machine or a
     /// node.
-    fn end(&self, seed: u64, owner: u64, at: Time) -> Time {
+    fn end(&self, seed: u64, owner: u64, at: Time, recent: &RecentStalls) -> Time {
         let interval = u64::try_from(self.interval.as_nanos()).expect("an interval is at most a second");
         let present = at.as_nanos() / interval;
         (present.saturating_sub(1)..=present).fold(at, |at, number| {
-            let mut rng = stream(seed, STALL_STREAMS | owner << 40 | number);
-            let start = Time::from_nanos(number * interval) + Duration::from_nanos(rng.random_range(0..interval));
-            let end = start + sample(self.length, &mut rng);
+            let Range { start, end } = recent.get(owner, number, || {
+                let mut rng = stream(seed, STALL_STREAMS | owner << 40 | number);
+                let start = Time::from_nanos(number * interval) + Duration::from_nanos(rng.random_range(0..interval));
+                start..start + sample(self.length, &mut rng)
+            });
             if start <= at { at.max(end) } else { at }
         })
     }
@@ -116,19 +142,25 @@ struct DelayGenerator {
     profile: &'static Profile,
     seed: u64,
     rng: ChaCha8Rng,
+    recent: Rc<RecentStalls>,
 }
 
 impl DelayGenerator {
     /// Postpones an event by a random delay, and then until any stall of the machine has ended.
     fn postpone(&mut self, at: Time, delays: &Quantiles) -> Time {
-        self.profile.machine.end(self.seed, MACHINE, at + sample(delays, &mut self.rng))
+        self.profile.machine.end(self.seed, MACHINE, at + sample(delays, &mut self.rng), &self.recent)
     }
 }
 
 impl Delays {
     /// Creates a generator that uses one random stream of the seed. Each caller must pass a distinct `stream_id`.
     pub fn new(jitter: Jitter, seed: u64, stream_id: u64) -> Self {
-        Self(jitter.profile().map(|profile| DelayGenerator { profile, seed, rng: stream(seed, stream_id) }))
+        Self(jitter.profile().map(|profile| DelayGenerator {
+            profile,
+            seed,
+            rng: stream(seed, stream_id),
+            recent: Rc::default(),
+        }))
     }
 
     /// Returns a random delay for the start of a node.
@@ -204,10 +236,10 @@ impl Delays {
 
     /// Returns [`Delays::node`] as a closure. Its results do not depend on which other delays have been generated.
     pub fn stalls(&self) -> impl Fn(usize, Time) -> Time + use<> {
-        let source = self.0.as_ref().map(|source| (source.profile, source.seed));
+        let source = self.0.as_ref().map(|source| (source.profile, source.seed, Rc::clone(&source.recent)));
         move |node, at| {
-            let Some((profile, seed)) = source else { return at };
-            profile.machine.end(seed, MACHINE, profile.node.end(seed, node as u64 + 1, at))
+            let Some((profile, seed, recent)) = &source else { return at };
+            profile.machine.end(*seed, MACHINE, profile.node.end(*seed, node as u64 + 1, at, recent), recent)
         }
     }
 }
@@ -307,7 +339,12 @@ mod tests {
     #[test]
     fn stalls_are_independent_of_query_order_and_longer_on_a_busy_machine() {
         let longest = |profile: &Profile| {
-            let end = |ms| profile.machine.end(7, MACHINE, Time::from_millis(ms)).since(Time::from_millis(ms));
+            let end = |ms| {
+                profile
+                    .machine
+                    .end(7, MACHINE, Time::from_millis(ms), &RecentStalls::default())
+                    .since(Time::from_millis(ms))
+            };
             let forward: Vec<_> = (0..60_000).map(end).collect();
             let backward: Vec<_> = (0..60_000).rev().map(end).collect();
             assert!(forward.iter().eq(backward.iter().rev()));
@@ -340,7 +377,7 @@ mod tests {
         ) {
             for profile in [&QUIET, &BUSY, &OVERLOADED] {
                 for (owner, stalls) in [(MACHINE, &profile.machine), (3, &profile.node)] {
-                    let end = |at| stalls.end(seed, owner, Time::from_nanos(at));
+                    let end = |at| stalls.end(seed, owner, Time::from_nanos(at), &RecentStalls::default());
                     prop_assert!(Time::from_nanos(at) <= end(at) && end(at) <= end(at + later));
                 }
             }

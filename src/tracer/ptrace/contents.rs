@@ -276,7 +276,8 @@ impl Contents {
         self.update(id, |dirty| {
             dirty.look(&range, earlier)?;
             dirty.begun = serial;
-            Ok(Before { id, serial, pages: read_pages(&dirty.file, &range)?, range })
+            let pages = if range.start < dirty.length { read_pages(&dirty.file, &range)? } else { Pages::new() };
+            Ok(Before { id, serial, pages, range })
         })
     }
 

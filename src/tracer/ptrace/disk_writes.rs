@@ -55,14 +55,18 @@ pub(super) fn total_length(buffers: &[(u64, u64)]) -> u64 {
 }
 
 impl OpenFile {
+    fn flags(&self) -> Result<OFlags, Errno> {
+        *self.flags.get_or_init(|| fcntl_getfl(&self.file))
+    }
+
     /// Returns whether this is a regular file that is open for writing. The kernel rejects changes to any other.
     pub(super) fn is_writable(&self) -> bool {
-        self.status.is_file() && fcntl_getfl(&self.file).is_ok_and(|flags| flags & OFlags::ACCMODE != OFlags::RDONLY)
+        self.status.is_file() && self.flags().is_ok_and(|flags| flags & OFlags::ACCMODE != OFlags::RDONLY)
     }
 
     /// Returns whether a write with these `RWF_` options includes a sync.
     fn syncs(&self, options: i32) -> bool {
-        let flags = fcntl_getfl(&self.file).map_or(0, |flags| flags.bits().cast_signed());
+        let flags = self.flags().map_or(0, |flags| flags.bits().cast_signed());
         flags & libc::O_DSYNC != 0 || options & (libc::RWF_DSYNC | libc::RWF_SYNC) != 0
     }
 }
@@ -76,7 +80,7 @@ impl Tracer {
         open: &OpenFile,
         WriteRequest { offset, count, options }: WriteRequest,
     ) -> Result<AdmittedWrite, Errno> {
-        let (flags, length, syncs) = (fcntl_getfl(&open.file)?, open.status.len(), open.syncs(options));
+        let (flags, length, syncs) = (open.flags()?, open.status.len(), open.syncs(options));
         let appends = flags.contains(OFlags::APPEND) && options & RWF_NOAPPEND == 0 || options & libc::RWF_APPEND != 0;
         let start = if appends { length } else { offset.map_or_else(|| rustix::fs::tell(&open.file), Ok)? };
         let end = start.checked_add(count).filter(|end| i64::try_from(*end).is_ok()).ok_or(Errno::INVAL)?;
@@ -114,9 +118,13 @@ impl Tracer {
 
     /// Handles `write` and related calls.
     pub(super) fn write_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        self.open_file(thread, call.arguments[0])?.map_or(Ok(Decision::Pass), |open| self.write_to(thread, call, open))
+    }
+
+    /// Handles a call that writes to the file `open`.
+    pub(super) fn write_to(&mut self, thread: ThreadId, call: &Call, open: OpenFile) -> io::Result<Decision> {
         let node = self.threads[thread].node;
-        let [fd, _, _, offset, _, options] = call.arguments;
-        let Some(open) = self.open_file(thread, fd)? else { return Ok(Decision::Pass) };
+        let [_, _, _, offset, _, options] = call.arguments;
         if open.private.as_ref().is_some_and(|private| self.is_captured(private)) {
             return self.capture_write(thread, call);
         }

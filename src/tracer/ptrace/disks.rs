@@ -1,12 +1,14 @@
 //! Injects disk faults and power failures, and provides the code that all system calls on a node's disk share. Such
 //! calls may fail or stall because of a fault, and their changes are recorded until they are synced.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 use super::Tracer;
@@ -27,6 +29,8 @@ pub(super) struct OpenFile {
     pub(super) private: Option<PathBuf>,
     /// The path within the node's folder, if the file is there.
     pub(super) name: Option<PathBuf>,
+    /// The status flags, once they have been read.
+    pub(super) flags: OnceCell<Result<OFlags, Errno>>,
 }
 
 /// Lists the regular files below a folder, each with the first of its relative paths.
@@ -145,15 +149,20 @@ impl Tracer {
 
     /// Looks up a thread's file descriptor. Returns `None` unless it is a regular file or a folder.
     pub(super) fn open_file(&self, thread: ThreadId, fd: u64) -> io::Result<Option<OpenFile>> {
+        let descriptor = self.processes[self.threads[thread].process].descriptor(fd as i32)?;
+        descriptor.map_or(Ok(None), |descriptor| self.examine_file(thread, fd, descriptor.into()))
+    }
+
+    /// Like [`Tracer::open_file`], for a caller that already has a duplicate of the file descriptor.
+    pub(super) fn examine_file(&self, thread: ThreadId, fd: u64, file: File) -> io::Result<Option<OpenFile>> {
         let Thread { process, node, .. } = self.threads[thread];
-        let Some(file) = self.processes[process].descriptor(fd as i32)?.map(File::from) else { return Ok(None) };
         let status = file.metadata()?;
         if !status.is_file() && !status.is_dir() {
             return Ok(None);
         }
         let private = self.processes[process].path_of(fd as i32).and_then(|path| self.sandbox.private(node, &path));
         let name = private.as_ref().and_then(|private| self.name_on_disk(node, private, &status));
-        Ok(Some(OpenFile { file, status, private, name }))
+        Ok(Some(OpenFile { file, status, private, name, flags: OnceCell::new() }))
     }
 
     /// Returns the decision for a read that fails because of a disk fault, or `None` if the read can proceed.

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 
 use libc::{c_int, pid_t};
 
+use super::file_calls::{FileCall, FollowUp};
 use super::memory::Memory;
 use super::points::Points;
 use super::process::{
@@ -54,6 +55,22 @@ impl Tracer {
         Ok(self.finish_file_call(thread, resume)?.and_then(|resume| self.hold_for_delay(thread, resume)))
     }
 
+    /// Does the work for the exit of a call that the kernel is going to skip, if possible. That saves the thread a stop.
+    fn finish_skipped_call(&mut self, thread: ThreadId, result: i64) -> io::Result<Option<Resume>> {
+        let state = &self.threads[thread];
+        let needs_registers = state.at_exit.is_some()
+            || self.log.is_some()
+            || !matches!(state.file_call, None | Some(FileCall { original: None, follow_up: Some(FollowUp::Disk(_)) }));
+        if needs_registers || !state.has_work_at_exit() || !self.count_saved_stop(thread) {
+            return Ok(Some(Resume::Continue));
+        }
+        let resume = match self.threads[thread].file_call.take().and_then(|call| call.follow_up) {
+            Some(FollowUp::Disk(call)) => self.finish_disk_call(thread, call, result, Resume::Continue)?,
+            _ => Some(Resume::Continue),
+        };
+        Ok(resume.and_then(|resume| self.hold_for_delay(thread, resume)))
+    }
+
     fn on_call(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
         let tid = self.threads[thread].tid;
         let call = Call::of(tid)?;
@@ -84,7 +101,7 @@ impl Tracer {
             }
             Ok(Decision::Return(value)) => {
                 call.skip(tid, value)?;
-                return Ok(Some(Resume::Continue));
+                return self.finish_skipped_call(thread, value);
             }
             Ok(Decision::PassUntilExit(at_exit, change)) => {
                 self.pass_until_exit(thread, &call, at_exit, change)?;
@@ -103,6 +120,9 @@ impl Tracer {
         }
         let due = due.map(|due| self.extend_polling_sleep(thread, &call, due));
         let due = due.map(|node_time| self.clocks.due_from(self.threads[thread].node, self.now, node_time));
+        if matches!(waiting, Waiting::Descriptors(..)) {
+            self.on_polled(thread);
+        }
         self.park(thread, Parked { call, waiting, due, on_timeout, mask });
         Ok(None)
     }

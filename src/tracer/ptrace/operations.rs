@@ -44,7 +44,8 @@ impl Tracer {
             // The caller drains a node's output before time advances.
             (!self.nodes[node].outputs.contains(&(found.st_dev, found.st_ino))).then_some(Channel::Pipe)
         } else if is_write {
-            return self.write_call(thread, call);
+            let open = self.examine_file(thread, call.arguments[0], file.into())?;
+            return open.map_or(Ok(Decision::Pass), |open| self.write_to(thread, call, open));
         } else {
             None
         };

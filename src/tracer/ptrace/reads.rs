@@ -161,6 +161,7 @@ impl Tracer {
             return self.run_again(thread);
         }
         self.threads[thread].woken = self.make_ready(thread, Resume::Continue);
+        self.on_polled(thread);
         Ok(())
     }
 
@@ -169,6 +170,7 @@ impl Tracer {
     pub(super) fn confirm_wake(&mut self, thread: ThreadId) -> io::Result<bool> {
         let Some(parked) = self.threads[thread].woken.take() else { return Ok(true) };
         if let Waiting::Descriptors(wanted, _) = &parked.waiting
+            && self.last_polled != Some(thread)
             && !self.is_ready(thread, wanted)?
         {
             // A signal may have been sent while the thread was not parked.

@@ -115,8 +115,8 @@ impl Tracer {
     /// Handles the exit of a system call.
     pub(super) fn on_call_end(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
         let Thread { tid, process, .. } = self.threads[thread];
-        let call = Call::of(tid)?;
         let Some((at_exit, former)) = self.threads[thread].at_exit.take() else { return Ok(Some(Resume::Continue)) };
+        let call = Call::of(tid)?;
         let mut result = call.result();
         match at_exit {
             AtExit::Started(number) if result > 0 => result = number.into(),

@@ -291,6 +291,15 @@ impl Tracer {
         Ok(true)
     }
 
+    /// Counts a stop that a thread does not have to make, so that a busy thread is preempted at the same point either
+    /// way. Returns false, and counts nothing, if this stop would preempt the thread.
+    pub(super) fn count_saved_stop(&mut self, thread: ThreadId) -> bool {
+        let stops = &mut self.nodes[self.threads[thread].node].stops;
+        let can_save = *stops + 1 < BUSY_STOPS;
+        *stops += u32::from(can_save);
+        can_save
+    }
+
     /// Advances time although a thread is still runnable. `steps` counts toward [`MAX_BUSY_STEPS`].
     fn pass_time(&mut self, thread: ThreadId, steps: u32) -> io::Result<()> {
         let state = &mut self.nodes[self.threads[thread].node];

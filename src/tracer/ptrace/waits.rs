@@ -152,6 +152,15 @@ impl Tracer {
         Some(self.node_time(self.threads[thread].node) + Duration::from_millis(milliseconds))
     }
 
+    /// Records that a thread's file descriptors have just been polled, so that no further poll is needed until a thread
+    /// runs. That does not hold if the tracer may move data in the meantime for other threads, signals or sockets.
+    pub(super) fn on_polled(&mut self, thread: ThreadId) {
+        let Thread { process, node, .. } = self.threads[thread];
+        let is_alone = self.nodes[node].processes.len() == 1 && self.processes[process].threads.len() == 1;
+        let is_quiet = !self.nodes[node].reads_signals && self.network.is_idle() && self.untracked.is_empty();
+        self.last_polled = (is_alone && is_quiet).then_some(thread);
+    }
+
     /// Continues a node's parked calls whose file descriptors are ready, and returns whether there were any.
     pub(super) fn recheck_descriptors(&mut self, node: usize, wake_reason: WakeReason) -> io::Result<bool> {
         let (mut ready, mut any) = (Vec::new(), false);
@@ -165,6 +174,7 @@ impl Tracer {
             if let ThreadState::Parked(Parked { waiting: Waiting::Descriptors(wanted, kind), .. }) =
                 &self.threads[thread].state
                 && wake_reason.affects(*kind)
+                && self.last_polled != Some(thread)
                 && self.is_ready(thread, wanted)?
             {
                 ready.push(thread);
