@@ -10,10 +10,12 @@ mod fault;
 mod inbox;
 pub mod jitter;
 mod journal;
+mod late;
 mod latency;
 mod line;
 mod message_faults;
 mod output;
+mod packet_faults;
 mod selection;
 mod socket_links;
 
@@ -28,9 +30,10 @@ use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::Time;
 use inbox::Inbox;
 use journal::Slot;
+use late::LateMessages;
 use latency::Latencies;
 use message_faults::MessageFaults;
-use output::Written;
+use output::{Copies, Written};
 use smallvec::SmallVec;
 
 use crate::network::jitter::{Delays, OutputReader, stream};
@@ -39,6 +42,7 @@ pub use gossip_gloomers_checker::check::net::{Counts, Traffic};
 pub use inbox::Delivery;
 pub(crate) use journal::kind_of;
 pub use journal::{CrashRecord, Endpoint, Fate, Journal, MessageRecord, MuteRecord, Stderr, Transfer};
+pub use late::log_uniform_ms;
 pub use latency::{Latency, Shape};
 pub use line::MAX_LINE_BYTES;
 pub use line::{BadLine, EmbeddedList, LineSplitter};
@@ -210,6 +214,7 @@ pub struct Network {
     /// The random number generator for message faults. It is separate so that faults do not change the latencies.
     fault_rng: ChaCha8Rng,
     faults: MessageFaults,
+    late: LateMessages,
     delays: Delays,
     participants: HashMap<Rc<str>, Participant>,
     receivers: Vec<Receiver>,
@@ -245,6 +250,7 @@ impl Network {
             latencies: Latencies::new(conditions.latency, seed),
             fault_rng: stream(seed, FAULT_STREAM),
             faults: MessageFaults::default(),
+            late: LateMessages::new(seed),
             delays: Delays::default(),
             participants: HashMap::new(),
             receivers: Vec::new(),
@@ -411,7 +417,7 @@ impl Network {
             self.log.push(log_line(":send", &message));
         }
         if client {
-            self.submit(message, false, writer, now);
+            self.submit(message, Copies::default(), writer, now);
         } else {
             self.submit_with_faults(message, ends, writer, now);
         }

@@ -12,6 +12,10 @@ pub enum MessageFault {
     Duplicated,
     /// The message has this latency instead of the usual one.
     Delayed(Duration),
+    /// The message enters the network this much later, so that other messages overtake it.
+    Postponed(Duration),
+    /// A copy of the message enters the network this long after the original.
+    RepeatedAfter(Duration),
     /// seq-kv answers the message from the state that is this many writes old, as far as its consistency allows.
     Stale(u64),
 }
@@ -21,7 +25,8 @@ impl MessageFault {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Dropped => "lose",
-            Self::Duplicated => "repeat",
+            Self::Duplicated | Self::RepeatedAfter(_) => "repeat",
+            Self::Postponed(_) => "postpone",
             Self::Delayed(_) => "delay",
             Self::Stale(_) => "stale",
         }
@@ -30,3 +35,9 @@ impl MessageFault {
 
 /// The faults of one message.
 pub(super) type Faults = SmallVec<[MessageFault; 2]>;
+
+/// Adds a fault to those of one message. It replaces the others unless `combines` is set.
+pub(super) fn add(faults: &mut Faults, fault: MessageFault, combines: bool) {
+    faults.retain(|other| combines && *other != fault);
+    faults.push(fault);
+}
