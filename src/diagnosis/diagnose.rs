@@ -102,5 +102,6 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
             failure: outcome.aborted_by.as_ref().and_then(client_failure).cloned(),
         }),
         violations: locate::assertions::violations(config, outcome),
+        fact_violations: outcome.extended.facts.as_ref().map(|facts| facts.violations.clone()).unwrap_or_default(),
     }
 }

@@ -34,6 +34,7 @@ mod muted;
 mod operations;
 mod registers;
 mod remarks;
+mod reported;
 mod requests;
 mod run_info;
 mod sets;
@@ -63,6 +64,7 @@ pub use facts::{
 pub use faults::{Faults, Outage, OutageKind, PartitionSpan};
 pub use hints::Hint;
 pub use remarks::{BadWrite, Remark};
+pub use reported::violated_facts;
 pub use run_info::{ClientPrograms, LocatedViolation, RunInfo};
 pub use sites::SOURCE_SEPARATOR;
 pub use sites::{NoOrigin, Place, Site, SiteEvent};

@@ -10,6 +10,7 @@ use gossip_gloomers_simulator::judge::{AddedFindings, Results};
 use crate::explain::words::counted;
 use crate::explain::{
     Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost, failed_check, violated_assertions,
+    violated_facts,
 };
 use crate::locate::Locations;
 
@@ -50,10 +51,11 @@ impl Findings {
         let ExplainedAnomalies { explanations, omitted: left, decisive, strict, .. } =
             explain_with_added(evidence, results.map(|results| &*results.workload), added);
         let decisive = explanations.len().min(if is_strict { decisive + strict } else { decisive });
-        // After a crash or a flood that cut the test short, every other finding may be a consequence, but an assertion
-        // may be the cause.
+        // After a crash or a flood that cut the test short, every other finding may be a consequence, but a violated
+        // assertion or fact may be the cause.
         let crashed = if evidence.setting.has_slow_flood { 0 } else { count_crashes(&explanations) };
-        let crashed = if crashed > 0 { crashed + evidence.setting.violations.len() } else { 0 };
+        let violations = evidence.setting.violations.len() + evidence.setting.fact_violations.len();
+        let crashed = if crashed > 0 { crashed + violations } else { 0 };
         let important = [crashed, decisive].into_iter().find(|count| *count > 0).unwrap_or(explanations.len());
         Self { explanations, omitted: left, important, ..Self::default() }
     }
@@ -187,8 +189,8 @@ impl Findings {
 }
 
 /// Explains a run. The findings of the added checks decide the verdict, so they follow the workload's decisive
-/// anomalies and precede the operations that merely did not succeed. Violated assertions show a bug closest to its
-/// source, so only crashes and floods precede them.
+/// anomalies and precede the operations that merely did not succeed. Violated assertions and facts show a bug closest
+/// to its source, so only crashes and floods precede them.
 fn explain_with_added(
     evidence: &Evidence<'_>,
     report: Option<&dyn CheckReport>,
@@ -201,10 +203,11 @@ fn explain_with_added(
     all.has_workload_anomalies |= !paragraphs.is_empty();
     all.explanations
         .splice(position..position, paragraphs.into_iter().map(|it| Explanation::with_operations(evidence, it)));
-    let (assertions, position) = (violated_assertions(evidence), count_crashes(&all.explanations));
-    all.decisive += assertions.len();
-    all.has_workload_anomalies |= !assertions.is_empty();
-    all.explanations.splice(position..position, assertions);
+    let violations = [violated_assertions(evidence), violated_facts(evidence)].concat();
+    let position = count_crashes(&all.explanations);
+    all.decisive += violations.len();
+    all.has_workload_anomalies |= !violations.is_empty();
+    all.explanations.splice(position..position, violations);
     all
 }
 

@@ -7,6 +7,7 @@
 
 pub mod assertions;
 pub mod cores;
+mod facts;
 mod handovers;
 mod origins;
 mod recorder;
@@ -22,6 +23,7 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
+use facts::ReportSearch;
 use gossip_gloomers_checker::format::Version;
 use gossip_gloomers_checker::text_file;
 use gossip_gloomers_inspector::Stack;
@@ -74,7 +76,8 @@ impl Locations {
         let inspected = &explanations[..explanations.len().min(MAX_INSPECTED)];
         let suspicions: Vec<_> = inspected.iter().flat_map(|it| it.suspicions(evidence)).collect();
         let (crashes, mutes) = (evidence.journal.crashes(), evidence.journal.mutes());
-        let has_questions = messages.len() + suspicions.len() + crashes.len() + mutes.len() > 0 || is_cut_short;
+        let facts = evidence.setting.fact_violations.len();
+        let has_questions = messages.len() + suspicions.len() + crashes.len() + mutes.len() + facts > 0 || is_cut_short;
         if !config.virtual_time || !has_questions {
             return Self { sites, ..Self::default() };
         }
@@ -84,6 +87,7 @@ impl Locations {
         let mut waits = waits::moments(evidence, &suspicions);
         waits.extend(waits::of_hung_client(evidence));
         let recorder = Rc::new(RefCell::new(Recorder::new(sends, waits)));
+        recorder.borrow_mut().reports = ReportSearch::of(evidence, MAX_INSPECTED);
         if let Err(diverged) = replay::repeat(config, evidence.journal, recorder.clone()) {
             return Self { sites, missing: Some(diverged.to_string()), ..Self::default() };
         }
@@ -92,6 +96,7 @@ impl Locations {
         sites.extend(waits::sites(evidence, &suspicions, &recorder, &mut sources));
         sites.extend(switches::sites(evidence, inspected, &recorder, &mut sources));
         sites.extend(computation(config, &recorder, &mut sources));
+        sites.extend(recorder.reports.sites(&mut sources));
         sites.extend(waits::client_sites(evidence, &recorder, &mut sources));
         for crash in crashes.iter().filter(|crash| own_location(&crash.stderr_excerpt).is_none()) {
             let exit = evidence.host_index(&crash.node).and_then(|node| recorder.last_exit(node));
@@ -202,6 +207,7 @@ impl Locations {
                     failed == node && site.places.iter().any(|it| file.ends_with(&it.file) && it.line == *line)
                 }),
                 SiteEvent::Exited { node } => crashed == Some(node),
+                SiteEvent::Reported { fact, .. } => explanation.topic == Topic::Fact && explanation.symptom == *fact,
                 _ => site.message().is_some_and(|id| hinted.contains(&id)),
             });
             explanation.sites.extend(sites);

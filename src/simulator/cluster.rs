@@ -9,6 +9,7 @@ pub mod assertions;
 mod backlog;
 pub mod builtin;
 pub mod crash_output;
+pub mod facts;
 mod folders;
 #[cfg_attr(
     not(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64"))),
@@ -31,8 +32,10 @@ pub mod traced;
 pub mod traced;
 
 use std::io;
+use std::rc::Rc;
 
 use assertions::Assertions;
+use facts::Facts;
 use gossip_gloomers_runtime::time::{Duration, Time};
 pub use gossip_gloomers_tracer::{Switch, Threads};
 
@@ -252,6 +255,11 @@ pub trait Cluster {
         Stderr::default()
     }
 
+    /// Returns the role that was last reported for a node since its process started, if there is one.
+    fn role(&self, _node: usize) -> Option<Rc<str>> {
+        None
+    }
+
     /// Returns the next node that has exited without being killed. Each exit is reported once.
     fn take_dead(&mut self) -> Option<usize> {
         None
@@ -281,6 +289,12 @@ pub trait OwnCluster: Cluster {
     /// Returns the programs' assertions, or `None` if they are not collected. Call this once the test has ended.
     /// `zero` is the start of the history.
     fn take_assertions(&mut self, _zero: Time) -> Option<Assertions> {
+        None
+    }
+
+    /// Returns the results of checking the programs' facts, or `None` if they reported none. Call this once the test
+    /// has ended. `zero` is the start of the history.
+    fn take_facts(&mut self, _zero: Time) -> Option<Facts> {
         None
     }
 

@@ -12,6 +12,7 @@ mod checks;
 mod discount;
 mod evidence;
 mod excuses;
+mod facts;
 mod failure;
 mod final_reads;
 pub mod metrics;
@@ -34,6 +35,7 @@ pub use assertions::AssertionsReport;
 pub use checks::{Check, CheckOutcome};
 pub use discount::Layout;
 pub use excuses::check_after_kills;
+pub use facts::FactsReport;
 pub use failure::{Failure, Signature};
 pub use results::Results;
 pub use stored::{Note, RunFinding, StoredJudgement, StoredRules, judge_stored};
@@ -64,7 +66,11 @@ pub struct Assessment {
 /// Judges a test by the rules in its configuration. `budget` limits the checkers' searches.
 pub fn judge(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> Judgement {
     match Failure::of_crashes(&outcome.crashes) {
-        Some(crash) => Judgement::Broken(crash.with_assertions(AssertionsReport::of(outcome, config))),
+        Some(crash) => Judgement::Broken(
+            crash
+                .with_violations(Check::Facts, FactsReport::of(outcome))
+                .with_violations(Check::Assertions, AssertionsReport::of(outcome, config)),
+        ),
         None => Judgement::Checked(Box::new(assess(outcome, config, budget))),
     }
 }
@@ -91,6 +97,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     let results = Results {
         added,
         assertions: AssertionsReport::of(outcome, config),
+        facts: FactsReport::of(outcome),
         extended: Some(extended),
         strict_workload: excused.strict_report,
         ..Results::with_report(excused.report, history, &options, Some(&outcome.counts))

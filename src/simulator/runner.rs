@@ -22,6 +22,7 @@ mod convergence;
 mod disks;
 mod echoes;
 mod error;
+mod facts;
 mod fault_free_period;
 mod fault_ledger;
 mod fault_summary;
@@ -108,6 +109,7 @@ pub fn execute(config: &TestConfig, host: &HostResources<'_>, watch: &mut dyn Wa
     let zero = result.as_ref().map_or(0, |outcome| outcome.journal.zero_ns());
     let incomplete = cluster.finish_call_logs(Time::from_nanos(zero));
     let mut outcome = result?;
+    facts::add(&mut outcome, cluster);
     outcome.extended.remarks.extend(incomplete.into_iter().map(Remark::Reported));
     let threads = (0..config.nodes.len()).map(|node| cluster.threads(node)).max().unwrap_or_default();
     Ok(Outcome { startup_work: cluster.startup_work(), threads, longest_backlog: cluster.longest_backlog(), ..outcome })

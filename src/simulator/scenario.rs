@@ -11,6 +11,7 @@
 //! A *plan* is a scenario that also lists the test's operations, and so replaces the generator and the nemesis.
 
 mod action;
+mod aim;
 mod duration;
 mod error;
 mod file;
@@ -20,6 +21,7 @@ mod syntax;
 mod text;
 
 pub use action::{MessageChoice, ScenarioAction};
+pub use aim::AimedFault;
 pub use duration::{format_duration, parse_duration};
 pub use error::{ActionError, ScenarioError};
 pub use step::{PlanSettings, Scenario, ScenarioStep};

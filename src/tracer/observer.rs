@@ -34,6 +34,15 @@ pub trait Observer {
     /// Called when a thread is about to write to its node's stdout, whose pipe holds `unread` bytes.
     fn on_write(&mut self, _stop: &Stop<'_>, _unread: usize) {}
 
+    /// Returns whether to call [`Observer::on_log`] for a node at this time.
+    fn wants_logs(&self, _node: usize, _now: Time) -> bool {
+        false
+    }
+
+    /// Called when a thread is about to write these bytes to its node's stderr or captured file. A very long write is
+    /// not shown.
+    fn on_log(&mut self, _stop: &Stop<'_>, _bytes: &[u8]) {}
+
     /// Called when a thread starts another thread, or wakes it from a futex. `woken` is that thread's ID.
     fn on_wake(&mut self, _stop: &Stop<'_>, _woken: i32) {}
 

@@ -33,7 +33,7 @@ fn explain(evidence: &Evidence<'_>, LocatedViolation { violation, place }: &Loca
 
 /// Returns the steps that precede a violation: the latest partition, the latest kill or pause, the fault of the host's
 /// disk, and the host's last input.
-fn context(evidence: &Evidence<'_>, host: &str, time_us: i64) -> Vec<ExplanationStep> {
+pub(super) fn context(evidence: &Evidence<'_>, host: &str, time_us: i64) -> Vec<ExplanationStep> {
     let faults = evidence.faults();
     let partition = faults.partitions.iter().rfind(|cut| cut.from_us <= time_us && !cut.is_empty());
     let partition = partition.map(|cut| Remark::Partition { cut: cut.clone() }.step().at(cut.from_us));

@@ -385,6 +385,7 @@ mod tests {
             tested: "./node".into(),
             client_programs: None,
             violations: Vec::new(),
+            fact_violations: Vec::new(),
         };
         let file = compress(&serialize(&setting, &journal).expect("all bodies are JSON"));
         let stored = read(&*file).expect("the file is a valid journal");

@@ -1,5 +1,6 @@
 //! Steps that summarize more than one operation or message, each with its data and its sentence.
 
+use gossip_gloomers_simulator::cluster::facts::FactReport;
 use gossip_gloomers_simulator::cluster::{DiskFault, disk_fault_effect};
 use gossip_gloomers_simulator::nemesis::Fault;
 use serde::Serialize;
@@ -35,6 +36,8 @@ facts! {
             let others = if others.is_empty() { String::new() } else { format!(" Later, so did {}.", list(others)) };
             format!("{node} violated the assertion.{others}")
         },
+        /// One of two reports of a fact that break its rule.
+        FactReported { key: String, report: FactReport } => format!("{}.", report.describe(key)),
         /// A node did not reply to some requests. If `is_silent` is set, it sent no reply at all after its exception.
         UnansweredRequests { node: String, count: usize, is_silent: bool } =>
             format!("{node} left {} without a reply.", counted(*count, "client request")),

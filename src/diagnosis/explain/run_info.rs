@@ -3,6 +3,7 @@
 use std::borrow::Borrow;
 
 use gossip_gloomers_simulator::cluster::assertions::Violation;
+use gossip_gloomers_simulator::cluster::facts::FactViolation;
 use gossip_gloomers_simulator::runner::{ClientFailure, Guarantees};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -43,6 +44,9 @@ pub struct RunInfo {
     /// The assertions that the programs violated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub violations: Vec<LocatedViolation>,
+    /// The reported facts that break their rule.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fact_violations: Vec<FactViolation>,
     /// The client programs, if the test had them in place of the built-in clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_programs: Option<ClientPrograms>,

@@ -98,6 +98,8 @@ pub enum SiteEvent {
     Printed { node: String },
     /// A node or a client program violated an assertion.
     Asserted { node: String },
+    /// A host wrote the first or the second report of a violation. `fact` is the rule and the name, as in `agree leader`.
+    Reported { node: String, fact: String, is_first: bool },
     /// No node ran any of the `lines` lines of code that start at the place.
     Unreached { lines: usize },
 }
@@ -172,6 +174,9 @@ impl Site {
             SiteEvent::Exited { node } => format!("{node} ended at"),
             SiteEvent::Printed { .. } => "The line was printed at".to_owned(),
             SiteEvent::Asserted { .. } => "The assertion is at".to_owned(),
+            SiteEvent::Reported { node, is_first, .. } => {
+                format!("{node} wrote the {} report at", if *is_first { "first" } else { "second" })
+            }
             SiteEvent::Failed { node } => format!("The error on {node} occurred at"),
         };
         let outer = if matches!(self.event, SiteEvent::Unreached { .. }) { "  within" } else { "  called from" };

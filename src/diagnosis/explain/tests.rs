@@ -101,6 +101,7 @@ impl Run {
             tested: String::new(),
             client_programs: None,
             violations: Vec::new(),
+            fact_violations: Vec::new(),
         };
         let evidence = Evidence::new(&setting, &history, &journal);
         let report = gossip_gloomers_checker::check::set_full::check(&history).expect("a report");

@@ -26,6 +26,8 @@ pub enum Topic {
     DataRace,
     /// A program violated one of its own assertions.
     Assertion,
+    /// Two facts that programs reported break their rule.
+    Fact,
     /// An anomaly found by a checker, identified by its name in the results.
     Anomaly(&'static str),
     /// An echo reply differs from its request.
@@ -94,6 +96,7 @@ impl Topic {
             Self::Stopped => "stopped",
             Self::DataRace => "data-race",
             Self::Assertion => "assertion",
+            Self::Fact => "fact",
             Self::Anomaly(name) => name,
             Self::WrongEcho => "wrong echo",
             Self::WrongSum => "wrong sum",

@@ -6,6 +6,7 @@ use gossip_gloomers_inspector::{Handover, Inspector, Missing, Stack, TaskKind};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::cluster::probe::{Observer, Probe, Stop, StoppedThread, Threads};
 
+use super::facts::ReportSearch;
 use super::handovers::Handovers;
 use crate::explain::NoOrigin;
 
@@ -59,6 +60,8 @@ pub(super) struct Recorder {
     /// For each node, the thread that last ended a process from within the program's own code.
     exits: BTreeMap<usize, (Time, Stack)>,
     busy: Option<(usize, Stack)>,
+    /// The writes of the facts that break their rule.
+    pub(super) reports: ReportSearch,
     /// The last reason why stacks could not be read.
     missing: Option<Missing>,
     has_read_any: bool,
@@ -144,6 +147,16 @@ impl Observer for Recorder {
         };
         let write = Write { ordinal: ordinal.unwrap_or_default(), stack, waker };
         self.writes.entry(*node).or_default().push((unread, write));
+    }
+
+    fn wants_logs(&self, node: usize, now: Time) -> bool {
+        self.reports.wants(node, now)
+    }
+
+    fn on_log(&mut self, stop: &Stop<'_>, bytes: &[u8]) {
+        let mut reports = std::mem::take(&mut self.reports);
+        reports.on_write(stop, bytes, || self.stack(&stop.thread));
+        self.reports = reports;
     }
 
     fn on_wake(&mut self, Stop { node, now, thread, .. }: &Stop<'_>, woken: i32) {

@@ -23,6 +23,7 @@ impl Class {
         match &step.action {
             ScenarioAction::Invoke { .. } | ScenarioAction::Turn { .. } => Self::Operation,
             ScenarioAction::Fault(action) if matches!(action.transition, FaultTransition::Begins(_)) => Self::Fault,
+            ScenarioAction::Aimed(_) => Self::Fault,
             ScenarioAction::Loss(share) if *share > 0.0 => Self::Fault,
             ScenarioAction::Message { .. } | ScenarioAction::Preempt { .. } => Self::Choice,
             ScenarioAction::Fault(_) | ScenarioAction::Loss(_) | ScenarioAction::Send { .. } | ScenarioAction::Wait => {

@@ -20,9 +20,11 @@ pub(super) fn with_fewer_nodes(test: &TestConfig, cited: &[usize], min: usize) -
         | ScenarioAction::Send { node, .. }
         | ScenarioAction::Preempt { node, .. } => vec![*node],
         ScenarioAction::Message { ends, .. } => ends.to_vec(),
-        ScenarioAction::Fault(_) | ScenarioAction::Loss(_) | ScenarioAction::Turn { .. } | ScenarioAction::Wait => {
-            Vec::new()
-        }
+        ScenarioAction::Fault(_)
+        | ScenarioAction::Aimed(_)
+        | ScenarioAction::Loss(_)
+        | ScenarioAction::Turn { .. }
+        | ScenarioAction::Wait => Vec::new(),
     });
     let mut seen = BTreeSet::new();
     let all = named.chain(cited.iter().copied()).chain(0..count);
@@ -52,6 +54,7 @@ fn with_nodes(test: &TestConfig, kept: &[usize]) -> TestConfig {
             ScenarioAction::Invoke { node, .. }
             | ScenarioAction::Send { node, .. }
             | ScenarioAction::Preempt { node, .. } => *node = heir(*node),
+            ScenarioAction::Aimed(_) => unreachable!("a recorded plan names the victims of its faults"),
             ScenarioAction::Loss(_) | ScenarioAction::Turn { .. } | ScenarioAction::Wait => {}
         }
         Some(action)

@@ -18,6 +18,8 @@ use gossip_gloomers_runtime::time::Time;
 use line::Report;
 use serde::{Deserialize, Serialize};
 
+use super::facts::FactChecker;
+
 /// The environment variable that tells an SDK where to write.
 pub const OUTPUT_VARIABLE: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
 
@@ -135,6 +137,7 @@ impl Violation {
 
 /// The assertions of one test.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent flag")]
 pub struct Assertions {
     /// The assertions that were evaluated or declared in a catalog.
     pub known: BTreeMap<Assertion, Usage>,
@@ -142,6 +145,8 @@ pub struct Assertions {
     pub violations: Vec<Violation>,
     /// Whether any assertion was evaluated.
     pub has_evaluations: bool,
+    /// Whether an SDK reported a fact, which is a use of `--assertions` too.
+    has_facts: bool,
     /// Whether there were more than [`MAX_ASSERTIONS`], so that `known` is incomplete.
     pub is_truncated: bool,
     /// The number of lines that could not be read, and a description of the first.
@@ -157,7 +162,7 @@ impl Assertions {
             1 => format!("a line in ${OUTPUT_VARIABLE} was ignored: {first}"),
             _ => format!("{count} lines in ${OUTPUT_VARIABLE} were ignored; first, {first}"),
         });
-        let none = (!self.has_evaluations && !self.has_unreadable_assertion).then(|| {
+        let none = (!self.has_evaluations && !self.has_facts && !self.has_unreadable_assertion).then(|| {
             if self.known.is_empty() {
                 format!(
                     "--assertions is set, but no assertion was read; check that the program uses an Antithesis SDK, \
@@ -185,11 +190,18 @@ pub(super) struct Collector {
     unfinished: BTreeMap<(usize, usize), (Time, Vec<u8>)>,
     /// The times of the violations are measured from the origin of the cluster's clock.
     assertions: Assertions,
+    /// The receiver of the events that are facts.
+    facts: Option<FactChecker>,
 }
 
 impl Collector {
     pub(super) fn new(hosts: Vec<String>) -> Self {
-        Self { hosts, unfinished: BTreeMap::new(), assertions: Assertions::default() }
+        Self { hosts, unfinished: BTreeMap::new(), assertions: Assertions::default(), facts: None }
+    }
+
+    /// Passes the events that are facts to their checker.
+    pub(super) fn with_facts(self, facts: &FactChecker) -> Self {
+        Self { facts: Some(facts.clone()), ..self }
     }
 
     /// Consumes the next bytes from one of a host's writers.
@@ -235,7 +247,9 @@ impl Collector {
         };
         match report {
             Ok(Some(report)) => self.record(host, now, report),
-            Ok(None) => {}
+            Ok(None) => {
+                self.assertions.has_facts |= self.facts.as_ref().is_some_and(|it| it.read_event(host, now, line));
+            }
             Err(problem) => {
                 let first = || (0, format!("{} wrote {problem}: {}", self.hosts[host], quote(&text)));
                 self.assertions.unreadable.get_or_insert_with(first).0 += 1;

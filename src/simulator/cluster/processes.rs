@@ -13,6 +13,7 @@ mod reaper;
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _};
+use std::rc::Rc;
 use std::time::Instant;
 
 use child::Child;
@@ -25,6 +26,7 @@ use rustix::process::Signal;
 
 use crate::cluster::assertions::Assertions;
 use crate::cluster::assertions::files::OutputFiles;
+use crate::cluster::facts::{FactChecker, Facts};
 use crate::cluster::program::{Launch, log};
 use crate::cluster::{Cluster, Halt, OutputTail, OwnCluster, Status};
 use crate::network::Stderr;
@@ -73,6 +75,7 @@ pub struct Processes<'a> {
     unwritten: Option<Time>,
     chunk: Vec<u8>,
     assertions: Option<OutputFiles>,
+    facts: FactChecker,
     interrupts: &'a SignalHandlers,
     _caught: SignalGuard<'a>,
 }
@@ -86,7 +89,8 @@ impl<'a> Processes<'a> {
             poll.registry().register(&mut SourceFd(&pipe.as_raw_fd()), token, Interest::READABLE)?;
         }
         let children = names.iter().map(|_| None).collect();
-        let assertions = launch.assertions.then(|| OutputFiles::create(&names)).transpose()?;
+        let facts = launch.fact_checker(&names);
+        let assertions = launch.assertions.then(|| OutputFiles::create(&names, &facts)).transpose()?;
         Ok(Self {
             launch,
             names,
@@ -99,6 +103,7 @@ impl<'a> Processes<'a> {
             unwritten: None,
             chunk: vec![0; READ_SIZE],
             assertions,
+            facts,
             interrupts,
             _caught: interrupts.catch(),
         })
@@ -163,8 +168,10 @@ impl Cluster for Processes<'_> {
 
     fn start(&mut self, node: usize) -> io::Result<()> {
         self.kill(node);
+        self.facts.start(node);
         let name = &self.names[node];
-        let log = self.children[node].take().map_or_else(|| self.launch.log(name), |child| child.log);
+        let log =
+            self.children[node].take().map_or_else(|| self.launch.log(name, node, &self.facts), |child| child.log);
         let assertions = self.assertions.as_ref().map(|files| files.path(node));
         let child = self.children[node].insert(Child::spawn(&self.launch, name, assertions.as_deref(), log)?);
         if let Some(reaper) = &mut self.reaper {
@@ -224,6 +231,7 @@ impl Cluster for Processes<'_> {
         if let Some(files) = &mut self.assertions {
             files.end(node, now);
         }
+        self.facts.end(node);
     }
 
     fn pause(&mut self, node: usize) {
@@ -258,6 +266,10 @@ impl Cluster for Processes<'_> {
         self.children[node].as_ref().map(|child| child.log.capture.kept()).unwrap_or_default()
     }
 
+    fn role(&self, node: usize) -> Option<Rc<str>> {
+        self.facts.role(node)
+    }
+
     fn take_dead(&mut self) -> Option<usize> {
         self.dead.pop_front()
     }
@@ -273,6 +285,10 @@ impl OwnCluster for Processes<'_> {
         let files = self.assertions.as_mut()?;
         (0..self.names.len()).for_each(|node| files.end(node, since(self.started)));
         Some(files.take(zero))
+    }
+
+    fn take_facts(&mut self, zero: Time) -> Option<Facts> {
+        self.facts.take(zero)
     }
 }
 

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{self, Command, Stdio};
 
 use super::assertions::OUTPUT_VARIABLE;
+use super::facts::FactChecker;
 use executable::{ExecMode, spawn, spawn_prepared};
 use log::{Log, LogFile};
 use stderr_capture::StderrCapture;
@@ -134,10 +135,15 @@ impl Launch {
             .process_group(0);
     }
 
-    /// Opens the log of a node.
-    pub(in crate::cluster) fn log(&self, name: &str) -> Log {
+    /// Creates the checker for the facts of these hosts, among which the nodes come first.
+    pub(in crate::cluster) fn fact_checker(&self, hosts: &[String]) -> FactChecker {
+        FactChecker::new(hosts, hosts.iter().filter(|name| self.client_on(name).is_none()).count())
+    }
+
+    /// Opens the log of the host with this name and index.
+    pub(in crate::cluster) fn log(&self, name: &str, host: usize, facts: &FactChecker) -> Log {
         let open = |logs: &PathBuf| LogFile::open(&logs.join(format!("{}.log", file_name(name))));
         let file = self.logs.as_ref().map_or_else(LogFile::discard, open);
-        Log { file, capture: StderrCapture::new(name, self.log_stderr) }
+        Log { file, capture: StderrCapture::new(name, self.log_stderr), host, facts: facts.clone() }
     }
 }

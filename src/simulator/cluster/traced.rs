@@ -4,6 +4,7 @@
 //! no virtual time. When every thread is blocked, time jumps to the next event. Deliveries precede timeouts that are
 //! due at the same instant. See `docs/programs-in-virtual-time.md` for the limits of determinism.
 
+mod ending;
 mod sockets;
 
 use std::cell::RefCell;
@@ -17,8 +18,9 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_tracer::{self as tracer, Tracer, folders};
 use mio::unix::pipe::{Receiver, Sender};
 
-use crate::cluster::assertions::{Assertions, Collector, OUTPUT_VARIABLE};
+use crate::cluster::assertions::{Collector, OUTPUT_VARIABLE};
 use crate::cluster::backlog::Backlog;
+use crate::cluster::facts::FactChecker;
 use crate::cluster::probe::SharedProbe;
 use crate::cluster::program::Launch;
 use crate::cluster::program::call_logs::CallLogs;
@@ -26,7 +28,7 @@ use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::kept_files::RunFiles;
 use crate::cluster::program::log::{Log, incomplete_logs};
 use crate::cluster::program::output::{MAX_STDERR_LINE, Output, flush};
-use crate::cluster::{Cluster, DiskFault, Flooded, Halt, OutputTail, OwnCluster, Skew, Status, Switch};
+use crate::cluster::{Cluster, DiskFault, Flooded, Halt, OutputTail, Skew, Status, Switch};
 use crate::network::jitter::{Delays, ProgramDelays};
 use crate::network::{LineSplitter, MAX_LINE_BYTES, SocketLinks, Stderr, Transfer};
 
@@ -75,6 +77,7 @@ pub struct TracedCluster {
     probe: Option<SharedProbe>,
     /// The tracer feeds the collector while the programs run.
     assertions: Option<Rc<RefCell<Collector>>>,
+    facts: FactChecker,
     call_logs: Option<Rc<RefCell<CallLogs>>>,
 }
 
@@ -143,7 +146,9 @@ impl TracedCluster {
         if launch.needs_virtual_time {
             tracer.require_virtual_time();
         }
-        let assertions = launch.assertions.then(|| Rc::new(RefCell::new(Collector::new(names.clone()))));
+        let facts = launch.fact_checker(&names);
+        let assertions =
+            launch.assertions.then(|| Rc::new(RefCell::new(Collector::new(names.clone()).with_facts(&facts))));
         if let Some(collector) = assertions.clone() {
             tracer
                 .capture(move |it| collector.borrow_mut().feed(it.node, it.thread, it.at, it.bytes))
@@ -168,6 +173,7 @@ impl TracedCluster {
             power_error: None,
             probe: None,
             assertions,
+            facts,
         })
     }
 
@@ -291,6 +297,7 @@ impl Cluster for TracedCluster {
 
     fn start(&mut self, node: usize) -> io::Result<()> {
         self.kill(node);
+        self.facts.start(node);
         let folder = Path::new(folders::TMP).join(folders::NODES).join(folders::file_name(&self.names[node]));
         let trace = self.tracer.prepare(node)?;
         let environment = self.probe.as_ref().map(|probe| probe.borrow().environment()).unwrap_or_default();
@@ -307,7 +314,7 @@ impl Cluster for TracedCluster {
         let host = &mut self.hosts[node];
         host.by = by;
         host.backlog.restart();
-        host.log.get_or_insert_with(|| self.launch.log(&self.names[node])).capture.restart();
+        host.log.get_or_insert_with(|| self.launch.log(&self.names[node], node, &self.facts)).capture.restart();
         let stdin = process.stdin.take().map(Sender::from);
         let stdout = process.stdout.take().map(Receiver::from);
         let stderr = process.stderr.take().map(Receiver::from);
@@ -403,6 +410,7 @@ impl Cluster for TracedCluster {
         if let Some(collector) = &self.assertions {
             collector.borrow_mut().end(node);
         }
+        self.facts.end(node);
         if let Some(pipes) = &mut self.hosts[node].pipes {
             pipes.stdin = None;
             pipes.lines.clear();
@@ -542,6 +550,10 @@ impl Cluster for TracedCluster {
         self.hosts[node].log.as_ref().map(|log| log.capture.kept()).unwrap_or_default()
     }
 
+    fn role(&self, node: usize) -> Option<Rc<str>> {
+        self.facts.role(node)
+    }
+
     fn take_dead(&mut self) -> Option<usize> {
         self.dead.pop_front()
     }
@@ -559,40 +571,5 @@ impl Cluster for TracedCluster {
         let mut remarks = incomplete_logs(logs.filter_map(|(name, host)| Some((name.as_str(), host.log.as_ref()?))));
         remarks.extend(self.tracer.warnings().into_iter().chain(self.power_error.clone()));
         remarks
-    }
-}
-
-impl OwnCluster for TracedCluster {
-    fn take_assertions(&mut self, zero: Time) -> Option<Assertions> {
-        self.assertions.as_ref().map(|collector| collector.borrow_mut().take(zero))
-    }
-
-    fn startup_work(&self) -> u64 {
-        self.tracer.startup_work()
-    }
-
-    fn finish_call_logs(&mut self, zero: Time) -> Vec<String> {
-        let Some(logs) = self.call_logs.take() else { return Vec::new() };
-        self.tracer.end_log();
-        logs.borrow_mut().finish(zero)
-    }
-
-    fn threads(&self, node: usize) -> tracer::Threads {
-        self.tracer.threads(node)
-    }
-
-    fn longest_backlog(&self) -> Option<(usize, Duration)> {
-        self.hosts.iter().map(|host| host.backlog.longest()).enumerate().max_by_key(|(_, backlog)| *backlog)
-    }
-}
-
-impl Drop for TracedCluster {
-    fn drop(&mut self) {
-        if let Some(probe) = &self.probe {
-            probe.borrow_mut().on_drop(self.tracer.now(), &|node| self.tracer.stopped_threads(node));
-        }
-        for node in 0..self.hosts.len() {
-            self.kill(node);
-        }
     }
 }

@@ -23,7 +23,8 @@ pub struct AssertionsReport {
 impl AssertionsReport {
     /// Returns the report of a test, or `None` if the test did not collect assertions.
     pub fn of(outcome: &Outcome, config: &TestConfig) -> Option<Self> {
-        let is_only_checker = config.workload == WorkloadKind::Custom && config.checker.is_none();
+        let is_only_checker =
+            config.workload == WorkloadKind::Custom && config.checker.is_none() && outcome.extended.facts.is_none();
         outcome.extended.assertions.clone().map(|assertions| Self { assertions, is_only_checker })
     }
 

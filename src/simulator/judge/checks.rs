@@ -29,6 +29,8 @@ pub enum Check {
     Checker,
     /// [`Results::assertions`](super::Results::assertions)
     Assertions,
+    /// [`Results::facts`](super::Results::facts)
+    Facts,
     /// Whether the threads of a node kept their messages on separate lines, in a test with several processors.
     Threads,
     /// Whether every fault of a plan took effect.
@@ -77,6 +79,7 @@ impl Check {
             Self::Workload => "workload",
             Self::Checker => "checker",
             Self::Assertions => "assertions",
+            Self::Facts => "facts",
             Self::Threads => "threads",
             Self::Plan => "plan",
             Self::Reads => "reads",
@@ -124,7 +127,7 @@ impl Check {
     /// replicas differ.
     pub(super) const fn rank(self) -> u8 {
         match self {
-            Self::Assertions | Self::Completed => 0,
+            Self::Assertions | Self::Facts | Self::Completed => 0,
             Self::Muted => 1,
             Self::Races | Self::Threads => 2,
             Self::Workload | Self::Checker => 3,
@@ -184,6 +187,7 @@ impl CheckOutcome {
             | Check::Workload
             | Check::Checker
             | Check::Assertions
+            | Check::Facts
             | Check::Threads
             | Check::Plan
             | Check::Reads

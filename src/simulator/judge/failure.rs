@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use gossip_gloomers_checker::check::{CheckReport as _, Verdict};
+use gossip_gloomers_checker::check::{CheckReport, Verdict};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::quote::truncate_chars;
 use serde::{Deserialize, Serialize};
 
-use super::{AssertionsReport, Check, CheckOutcome};
+use super::{Check, CheckOutcome};
 use crate::cluster::OutputTail;
 use crate::cluster::crash_output::{cause, cause_signature};
 use crate::runner::{Crash, TestError};
@@ -76,12 +76,11 @@ impl Failure {
         Some(Self { signature: Signature::new("crashed", kinds), description })
     }
 
-    /// Returns the failure of a test that has this crash and these assertions. A violated assertion is the more
-    /// specific symptom, so it determines the signature.
-    pub(super) fn with_assertions(self, assertions: Option<AssertionsReport>) -> Self {
-        let Some(report) = assertions.filter(|report| report.verdict() == Verdict::False) else { return self };
-        let Self { signature, description } =
-            Self::of_check(&CheckOutcome::of(Check::Assertions, &report.violations(), &[]));
+    /// Returns the failure of a test that has this crash and this report on its assertions or its facts. A violation
+    /// is the more specific symptom, so it determines the signature.
+    pub(super) fn with_violations(self, check: Check, report: Option<impl CheckReport>) -> Self {
+        let Some(report) = report.filter(|report| report.verdict() == Verdict::False) else { return self };
+        let Self { signature, description } = Self::of_check(&CheckOutcome::of(check, &report.violations(), &[]));
         Self { signature, description: format!("{description}; {self}") }
     }
 

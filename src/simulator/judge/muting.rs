@@ -70,6 +70,7 @@ impl<'a> Muting<'a> {
             | Check::Exceptions
             | Check::Net
             | Check::Assertions
+            | Check::Facts
             | Check::Plan
             | Check::Reads
             | Check::Unread

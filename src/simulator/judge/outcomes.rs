@@ -14,6 +14,7 @@ pub(super) fn of_results(results: &Results) -> Vec<CheckOutcome> {
     let mut outcomes: Vec<_> = results.reports().map(|(check, report)| of_report(check, report, results)).collect();
     outcomes.extend(results.added.iter().map(|added| of_report(added.check, &*added.report, results)));
     outcomes.extend(results.assertions.iter().map(|report| of_report(Check::Assertions, report, results)));
+    outcomes.extend(results.facts.iter().map(|report| of_report(Check::Facts, report, results)));
     outcomes.extend(of_workload(results.strict_workload.as_deref().unwrap_or(&*results.workload)));
     outcomes.extend(results.extended.iter().flat_map(of_run));
     outcomes

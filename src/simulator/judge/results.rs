@@ -14,7 +14,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::{AddedReport, AssertionsReport, Check};
+use super::{AddedReport, AssertionsReport, Check, FactsReport};
 use crate::cluster::crash_output::DataRace;
 use crate::network::Delivery;
 use crate::runner::{Convergence, EffectiveFault, ExtendedResults, Guarantees, Throughput};
@@ -39,6 +39,8 @@ pub struct Results {
     pub added: Vec<AddedReport>,
     /// The report on the programs' assertions; `None` without `--assertions`.
     pub assertions: Option<AssertionsReport>,
+    /// The report on the programs' facts; `None` if they reported none.
+    pub facts: Option<FactsReport>,
     /// The measurements that Maelstrom does not report; `None` for a stored history.
     pub extended: Option<ExtendedResults>,
 }
@@ -76,6 +78,7 @@ impl Results {
             strict_workload: None,
             added: Vec::new(),
             assertions: None,
+            facts: None,
             extended: None,
         }
     }
@@ -123,7 +126,12 @@ impl Results {
     pub(super) fn entries(&self) -> impl Iterator<Item = (&'static str, Value)> {
         let added = self.added.iter().map(|added| (added.check.name(), added.to_edn()));
         let assertions = self.assertions.iter().map(|report| (Check::Assertions.name(), report.to_edn()));
-        self.reports().map(|(check, report)| (check.name(), report.to_edn())).chain(added).chain(assertions)
+        let facts = self.facts.iter().map(|report| (Check::Facts.name(), report.to_edn()));
+        self.reports()
+            .map(|(check, report)| (check.name(), report.to_edn()))
+            .chain(added)
+            .chain(assertions)
+            .chain(facts)
     }
 
     /// Returns the full results map, with the `judged` entries under `:gloomers` and `verdict` as `:valid?`.

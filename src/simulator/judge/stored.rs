@@ -115,6 +115,8 @@ pub enum Note {
     CheckerNotRepeated,
     /// The history's run checked assertions, which a history does not contain.
     AssertionsNotRepeated,
+    /// The history's run checked facts, which a history does not contain.
+    FactsNotRepeated,
     /// The history's run had strict checks that need more than a history.
     RunChecksNotRepeated,
     /// The history's run missed a required availability that its files do not record.
@@ -433,6 +435,7 @@ impl fmt::Display for Note {
             Self::CheckerNotRepeated => {
                 f.write_str("the run's checker program was not run again; name it with --checker to run it")
             }
+            Self::FactsNotRepeated => f.write_str("the run's facts were not checked again"),
             Self::AssertionsNotRepeated => f.write_str("the run's assertions were not checked again"),
             Self::RunChecksNotRepeated => f.write_str(
                 "the strict checks that need more than the history, such as those of convergence, progress and the \

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use gossip_gloomers_runtime::time::Time;
 
+use super::config::TestConfig;
 use super::fault_summary::{EffectiveFault, IneffectiveFault};
 use super::recording::Recording;
 use super::testbed::Testbed;
@@ -77,6 +78,8 @@ pub(super) struct FaultLedger {
     owners: BTreeMap<Counter, (usize, u64)>,
     /// Whether the network drops messages at random.
     is_losing: bool,
+    /// The steps that were skipped because their roles gave no victims.
+    skipped: Vec<IneffectiveFault>,
 }
 
 /// The facts about a finished test that the ledger cannot observe itself.
@@ -160,6 +163,12 @@ impl FaultLedger {
     ) {
         let entry = self.add(kind_of(action), Source::of(step), Some(recorded));
         self.inject(entry, action, testbed);
+    }
+
+    /// Records a step that was skipped for this reason.
+    pub(super) fn on_skipped_step(&mut self, step: &ScenarioStep, reason: String, config: &TestConfig) {
+        let is_required = config.scenario.plan().is_some() && !step.is_optional;
+        self.skipped.push(IneffectiveFault { request: step.describe(), is_required, is_only_of_files: false, reason });
     }
 
     /// Records a step that has planned a fault for the message at `position`.
@@ -284,7 +293,8 @@ impl FaultLedger {
             let reason = reason(entry, testbed, ending, has_kills);
             Some(IneffectiveFault { request, is_required, is_only_of_files, reason })
         };
-        (effective, self.entries.iter().filter(|entry| entry.effects == 0).filter_map(explain).collect())
+        let idle = self.entries.iter().filter(|entry| entry.effects == 0).filter_map(explain);
+        (effective, self.skipped.into_iter().chain(idle).collect())
     }
 
     /// Adds the entries and the effects that are known only at the end.

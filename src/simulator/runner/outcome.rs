@@ -10,6 +10,7 @@ use super::{
 };
 use crate::cluster::assertions::Assertions;
 use crate::cluster::crash_output::DataRace;
+use crate::cluster::facts::Facts;
 use crate::cluster::{OutputTail, Threads};
 use crate::network::{Counts, Delivery, Journal, Muted, TrailingText};
 
@@ -84,6 +85,8 @@ pub struct ExtendedResults {
     pub races: Vec<DataRace>,
     /// The programs' assertions; `None` without `--assertions`.
     pub assertions: Option<Assertions>,
+    /// The results of checking the programs' facts; `None` if they reported none other than roles.
+    pub facts: Option<Facts>,
     /// The failed operations, grouped by type and reason.
     pub errors: OperationErrors,
     /// The nodes whose last read from seq-kv was stale.

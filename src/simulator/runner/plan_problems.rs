@@ -57,6 +57,7 @@ impl TestConfig {
                 format!("is invalid: {}", self.request_problem(request, written)?)
             }
             ScenarioAction::Fault(_)
+            | ScenarioAction::Aimed(_)
             | ScenarioAction::Message { .. }
             | ScenarioAction::Loss(_)
             | ScenarioAction::Send { .. }

@@ -192,8 +192,16 @@ impl Test<'_> {
     }
 
     fn perform(&mut self, step: &ScenarioStep) -> Result<(), TestError> {
-        let recorded = self.testbed.record_step(step.action.clone());
-        match step.action.clone() {
+        let action = if let ScenarioAction::Aimed(fault) = &step.action {
+            self.testbed.aim(fault)
+        } else {
+            Ok(step.action.clone())
+        };
+        let Ok(action) = action.map_err(|reason| self.ledger.on_skipped_step(step, reason, self.config)) else {
+            return Ok(());
+        };
+        let recorded = self.testbed.record_step(action.clone());
+        match action {
             ScenarioAction::Fault(action) => {
                 if let FaultTransition::Begins(fault) = action.transition {
                     self.scenario.injected.push(fault);
@@ -224,6 +232,7 @@ impl Test<'_> {
                 self.testbed.router.cluster.plan_switch(node, switch);
             }
             ScenarioAction::Wait => {}
+            ScenarioAction::Aimed(_) => unreachable!("its victims have been chosen"),
             ScenarioAction::Invoke { .. } | ScenarioAction::Turn { .. } => {
                 unreachable!("operations have their own queue")
             }

@@ -81,6 +81,7 @@ impl Test<'_> {
             sent: self.scenario.sent_bodies().map(str::to_owned).collect(),
             cause: None,
             assertions: None,
+            facts: None,
         };
         Outcome {
             aborted_by: cut_short,

@@ -1,5 +1,6 @@
 //! The actions that the steps of a scenario perform.
 
+use super::aim::AimedFault;
 use crate::cluster::Switch;
 use crate::nemesis::{Fault, FaultTransition, NemesisAction};
 use crate::network::MessageFault;
@@ -9,6 +10,8 @@ use crate::network::MessageFault;
 pub enum ScenarioAction {
     /// Starts or ends a fault.
     Fault(NemesisAction),
+    /// Starts a fault on the nodes that have certain roles at that time. A run records it as a plain fault.
+    Aimed(AimedFault),
     /// Applies a fault to a single message.
     Message {
         /// The indices of the sender and the receiver. The indices of services follow those of the nodes.
@@ -67,6 +70,9 @@ pub enum MessageChoice {
 impl ScenarioAction {
     /// Returns the fault that this action starts or ends.
     pub const fn fault(&self) -> Option<Fault> {
+        if let Self::Aimed(aimed) = self {
+            return Some(aimed.fault);
+        }
         if let Self::Fault(action) = self { Some(action.transition.fault()) } else { None }
     }
 
@@ -78,11 +84,12 @@ impl ScenarioAction {
     /// Returns whether the action starts a fault of this kind.
     pub fn begins(&self, fault: Fault) -> bool {
         matches!(self, Self::Fault(action) if action.transition == FaultTransition::Begins(fault))
+            || matches!(self, Self::Aimed(aimed) if aimed.fault == fault)
     }
 
     /// Returns whether the action starts or ends a fault of any kind.
     pub const fn is_fault(&self) -> bool {
-        matches!(self, Self::Fault(_) | Self::Message { .. } | Self::Loss(_) | Self::Preempt { .. })
+        matches!(self, Self::Fault(_) | Self::Aimed(_) | Self::Message { .. } | Self::Loss(_) | Self::Preempt { .. })
     }
 
     /// Returns whether the action happens at its step's time, so that the main phase must last until then. The other

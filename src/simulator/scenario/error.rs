@@ -38,6 +38,8 @@ pub enum ActionError {
     UnexpectedArguments(String),
     #[error("there is no node {name:?}; the nodes are {}", known.join(", "))]
     UnknownNode { name: String, known: Vec<String> },
+    #[error("only kill, pause, cut and the disk faults can name nodes by their role")]
+    Role,
     #[error("{0} is on two sides of the partition")]
     NodeOnTwoSides(String),
     #[error("expected a time, such as 1.62s, 100ms or 250us")]

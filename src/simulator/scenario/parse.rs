@@ -5,6 +5,7 @@ use gossip_gloomers_checker::json;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::action::{MessageChoice, ScenarioAction};
+use super::aim::{AimedFault, ROLE_PREFIX};
 use super::duration::parse_duration;
 use super::error::ActionError;
 use crate::cluster::{Skew, Switch};
@@ -24,6 +25,9 @@ impl ScenarioAction {
         let line = line.trim();
         let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
         let rest = rest.trim();
+        if let Some(aimed) = AimedFault::parse(word, rest, nodes, fault)? {
+            return Ok(Self::Aimed(aimed));
+        }
         let amount = |expected, example| rest.rsplit_once(" by ").ok_or_else(|| ActionError::usage(expected, example));
         match word {
             "lose" => message(rest, nodes, MessageFault::Dropped),
@@ -130,6 +134,9 @@ fn switch(text: &str) -> Result<Switch, ActionError> {
 fn named(names: &str, nodes: &[String]) -> Result<Vec<usize>, ActionError> {
     let index = |name: &str| {
         let place = nodes.iter().position(|node| node == name);
+        if place.is_none() && name.starts_with(ROLE_PREFIX) {
+            return Err(ActionError::Role);
+        }
         place.ok_or_else(|| ActionError::UnknownNode { name: name.to_owned(), known: nodes.to_vec() })
     };
     let mut indices = names.split_whitespace().map(index).collect::<Result<Vec<_>, _>>()?;

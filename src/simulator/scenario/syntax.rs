@@ -9,6 +9,8 @@ kill A B               kill these nodes
 start                  restart all killed nodes
 pause A B              pause these nodes
 resume                 resume all paused nodes
+kill role:leader       kill the nodes that have reported this role; likewise pause, cut and the disk faults
+cut role:leader | rest partition those nodes from all the others
 slow A 200ms           delay this node's input and timers (virtual time only)
 end-slow               end all slowdowns
 skew A 1.05 +60s       run this node's clock at this rate and move its wall clock, + or - (virtual time only)

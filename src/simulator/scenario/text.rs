@@ -14,6 +14,7 @@ impl ScenarioAction {
     pub fn to_text(&self, nodes: &[String]) -> String {
         match self {
             Self::Fault(action) => fault(&action.effect, nodes),
+            Self::Aimed(aimed) => aimed.text(),
             Self::Message { ends, choice, message_fault } => {
                 let [from, to] =
                     ends.map(|end| nodes.get(end).map_or_else(|| Services::NAMES[end - nodes.len()], String::as_str));

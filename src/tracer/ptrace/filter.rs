@@ -52,7 +52,7 @@ impl Base {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Settings {
     pub(super) base: Base,
-    /// Whether the remaining writes to stdout are trapped too, for the observer.
+    /// Whether the remaining writes to stdout and stderr are trapped too, for the observer.
     pub(super) is_observed: bool,
     /// Whether all remaining calls are trapped too, for the log.
     pub(super) is_logged: bool,
@@ -100,7 +100,7 @@ fn rule(number: u32, row: Option<&Syscall>, settings: Settings) -> Vec<sock_filt
         Trap::If(cases) => {
             rule.extend(cases.iter().flat_map(|tests| end_if(TRAP, tests, settings.base)));
             if settings.is_observed && WRITES.contains(&number.into()) {
-                rule.extend(end_if(TRAP | OBSERVED_ONLY, &[Test::Is(0, &[1])], settings.base));
+                rule.extend(end_if(TRAP | OBSERVED_ONLY, &[Test::Is(0, &[1, 2])], settings.base));
             }
             rule.push(end(otherwise));
         }
@@ -272,13 +272,13 @@ mod tests {
     }
 
     #[test]
-    fn observing_traps_every_write_to_stdout_and_marks_the_added_stops() {
+    fn observing_traps_every_write_to_stdout_and_stderr_and_marks_the_added_stops() {
         for base in [Base::Plain, Base::Pace, Base::Disk] {
-            for (call, descriptor) in (0..500).flat_map(|call| [(call, 1), (call, 2)]) {
+            for (call, descriptor) in (0..500).flat_map(|call| [(call, 1), (call, 2), (call, 3)]) {
                 let [usual, observed] = [false, true].map(|is_observed| {
                     run_filter(filter(base, is_observed), registers::ARCHITECTURE, call, [descriptor, 0, 0, 0, 0, 0])
                 });
-                let is_added = WRITES.contains(&call.into()) && descriptor == 1 && usual == libc::SECCOMP_RET_ALLOW;
+                let is_added = WRITES.contains(&call.into()) && descriptor < 3 && usual == libc::SECCOMP_RET_ALLOW;
                 assert_eq!(observed, if is_added { libc::SECCOMP_RET_TRACE | OBSERVED_ONLY } else { usual }, "{call}");
             }
         }

@@ -11,6 +11,9 @@ use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call};
 use super::{Tracer, filter, system};
 use crate::observer::{Observer, Stop, StoppedThread};
 
+/// The maximum length of a write to a log that the observer is shown, in bytes. It is the capacity of the pipe.
+const MAX_SHOWN_BYTES: u64 = 1 << 20;
+
 impl Tracer {
     /// Sets the observer. Call this before any command is [prepared](Tracer::prepare).
     pub fn observe(&mut self, observer: Rc<RefCell<dyn Observer>>) {
@@ -70,6 +73,7 @@ impl Tracer {
             let is_for_observer = match stop.map(|status| (libc::WSTOPSIG(status), status >> 16)) {
                 Some((libc::SIGTRAP, libc::PTRACE_EVENT_SECCOMP)) => {
                     self.observe_write(thread);
+                    self.observe_log(thread);
                     system::event_message(self.threads[thread].tid).ok() == Some(filter::OBSERVED_ONLY.into())
                 }
                 Some((libc::SIGTRAP, 0)) => self.observe_instruction(thread).is_some(),
@@ -90,6 +94,26 @@ impl Tracer {
         rustix::fs::fstat(&pipe).ok().filter(|it| self.nodes[node].outputs.first() == Some(&(it.st_dev, it.st_ino)))?;
         let unread = usize::try_from(rustix::io::ioctl_fionread(&pipe).ok()?).ok()?;
         self.show(thread, |observer, stop| observer.on_write(stop, unread));
+        Some(())
+    }
+
+    /// Informs the observer if the thread is about to write to its node's stderr or captured file.
+    fn observe_log(&self, thread: ThreadId) -> Option<()> {
+        let Thread { tid, process, node, .. } = self.threads[thread];
+        self.observer.as_ref().filter(|observer| observer.borrow().wants_logs(node, self.now))?;
+        let call = Call::of(tid).ok().filter(|call| filter::WRITES.contains(&call.number))?;
+        let (descriptor, process) = (call.arguments[0] as i32, &self.processes[process]);
+        let file = rustix::fs::fstat(process.descriptor(descriptor).ok()??).ok()?;
+        let is_stderr = self.nodes[node].outputs.get(1) == Some(&(file.st_dev, file.st_ino));
+        (is_stderr || self.is_captured_descriptor(thread, descriptor)).then_some(())?;
+        let mut bytes = Vec::new();
+        for (address, length) in self.buffers(thread, &call).ok()? {
+            let start = bytes.len();
+            let end = length.checked_add(start as u64).filter(|end| *end <= MAX_SHOWN_BYTES)?;
+            bytes.resize(end as usize, 0);
+            process.memory.read_into(address, &mut bytes[start..]).ok()?;
+        }
+        self.show(thread, |observer, stop| observer.on_log(stop, &bytes));
         Some(())
     }
 

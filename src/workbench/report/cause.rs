@@ -100,6 +100,7 @@ fn describe(step: &ScenarioStep) -> String {
         }
         ScenarioAction::Preempt { .. } => "  (a thread is suspended at that instruction)".to_owned(),
         ScenarioAction::Fault(_)
+        | ScenarioAction::Aimed(_)
         | ScenarioAction::Message { .. }
         | ScenarioAction::Loss(_)
         | ScenarioAction::Send { .. }

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use gossip_gloomers_checker::check::CheckReport as _;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::terminal;
-use gossip_gloomers_simulator::judge::{AssertionsReport, Check, Signature};
+use gossip_gloomers_simulator::judge::{AssertionsReport, Check, FactsReport, Signature};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::json_lines;
@@ -25,7 +25,7 @@ pub fn report_broken(
 ) -> io::Result<()> {
     let suite = Suite::of_run(config, None, &[], Some(why), details);
     let markdown = RunSummary { config, assessment: None, broken: Some(why), explained: details };
-    let json = error_to_edn(why, signature, None, None).to_json();
+    let json = error_to_edn(why, signature, None, None, None).to_json();
     let written = [
         json_lines::append(report.json_file.as_deref(), || json.clone()),
         junit::write(&[suite], report.junit.as_deref()),
@@ -39,7 +39,7 @@ pub fn report_broken(
 
 /// Returns the JSON document for a history that cannot be checked.
 pub fn json_error(why: &str) -> String {
-    error_to_edn(why, None, None, None).to_json()
+    error_to_edn(why, None, None, None, None).to_json()
 }
 
 /// Returns the results map for a test that has no verdict.
@@ -48,11 +48,19 @@ pub(super) fn error_to_edn(
     signature: Option<&Signature>,
     cause: Option<Value>,
     assertions: Option<AssertionsReport>,
+    facts: Option<FactsReport>,
 ) -> Value {
     let extension = signature.map(|signature| {
         let cause = cause.map(|cause| ("cause", cause));
         ("gloomers", Value::record(cause.into_iter().chain([("signature", signature.to_edn())])))
     });
     let assertions = assertions.map(|report| (Check::Assertions.name(), report.to_edn()));
-    Value::record([("valid?", Value::Nil), ("error", Value::str(why))].into_iter().chain(assertions).chain(extension))
+    let facts = facts.map(|report| (Check::Facts.name(), report.to_edn()));
+    Value::record(
+        [("valid?", Value::Nil), ("error", Value::str(why))]
+            .into_iter()
+            .chain(assertions)
+            .chain(facts)
+            .chain(extension),
+    )
 }

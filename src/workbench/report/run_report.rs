@@ -8,7 +8,7 @@ use gossip_gloomers_diagnosis::explain::{ReportLine, summarize_crashes};
 use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::shrink::Shrunk;
 use gossip_gloomers_runtime::time::Duration;
-use gossip_gloomers_simulator::judge::{AssertionsReport, Failure, Judgement};
+use gossip_gloomers_simulator::judge::{AssertionsReport, FactsReport, Failure, Judgement};
 use gossip_gloomers_simulator::runner::options::with_store;
 use gossip_gloomers_simulator::runner::{ClientFailure, Outcome, TestConfig, client_failure};
 
@@ -100,7 +100,10 @@ impl<'a> RunReport<'a> {
             Judgement::Broken(failure) => {
                 let crashes = summarize_crashes(&test.evidence());
                 let assertions = AssertionsReport::of(outcome, config);
-                (error_to_edn(&crashes, Some(&failure.signature), cause, assertions), Some(crashes))
+                (
+                    error_to_edn(&crashes, Some(&failure.signature), cause, assertions, FactsReport::of(outcome)),
+                    Some(crashes),
+                )
             }
         };
         let run = if options.run_path == RunPath::Folder { store.folder().to_owned() } else { store.latest() };

@@ -1,7 +1,7 @@
-//! The tests of a swarm that the user's client, checker or assertions left undecided.
+//! The tests of a swarm that the user's client, checker, assertions or facts left undecided.
 
 use gossip_gloomers_checker::check::Verdict;
-use gossip_gloomers_simulator::judge::{AssertionsReport, Assessment, Check};
+use gossip_gloomers_simulator::judge::{AssertionsReport, Assessment, Check, FactsReport};
 use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 
@@ -10,21 +10,23 @@ use super::seeds::SwarmCase;
 use crate::report::junit::{CaseResult, FailureDetails};
 use crate::report::markdown;
 
-/// An undecided test with client programs, or one whose checker program or assertions gave no verdict.
+/// An undecided test with client programs, or one whose checker program, assertions or facts gave no verdict.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UndecidedCase {
     #[serde(flatten)]
     pub case: SwarmCase,
     pub reason: String,
-    /// Whether the program gave no usable answer, or an assertion could not be read. That may hide the very failure
-    /// that shows a bug, so the swarm does not pass.
+    /// Whether the program gave no usable answer, or an assertion or a fact could not be read. That may hide the very
+    /// failure that shows a bug, so the swarm does not pass.
     pub is_broken: bool,
 }
 
 impl UndecidedCase {
     /// Describes a test if its verdict is unknown for one of these reasons.
     pub(super) fn of(config: &TestConfig, replay: &Replay, assessment: &Assessment) -> Option<Self> {
-        let added = assessment.not_passed().find(|outcome| matches!(outcome.check, Check::Checker | Check::Assertions));
+        let added = assessment
+            .not_passed()
+            .find(|outcome| matches!(outcome.check, Check::Checker | Check::Assertions | Check::Facts));
         // A client that picks its operations may never give the checker anything to check, which the user has to learn.
         let outcome =
             added.or_else(|| assessment.not_passed().next().filter(|_| !config.guarantees().obeys_generator))?;
@@ -32,7 +34,8 @@ impl UndecidedCase {
             case: SwarmCase::of(config, replay),
             reason: outcome.why.clone(),
             is_broken: assessment.results.has_broken_checker()
-                || assessment.results.assertions.as_ref().is_some_and(AssertionsReport::is_incomplete),
+                || assessment.results.assertions.as_ref().is_some_and(AssertionsReport::is_incomplete)
+                || assessment.results.facts.as_ref().is_some_and(FactsReport::is_incomplete),
         })
     }
 

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::{Assertions, Collector};
+use crate::cluster::facts::FactChecker;
 use crate::cluster::folders::Folders;
 use gossip_gloomers_tracer::folders::file_name;
 
@@ -42,7 +43,7 @@ struct HostFiles {
 }
 
 impl OutputFiles {
-    pub(in crate::cluster) fn create(hosts: &[String]) -> io::Result<Self> {
+    pub(in crate::cluster) fn create(hosts: &[String], facts: &FactChecker) -> io::Result<Self> {
         let folder = Folders::temporary();
         fs::create_dir(folder.root())?;
         if rustix::process::geteuid().is_root() {
@@ -51,7 +52,13 @@ impl OutputFiles {
         }
         let path = |host: &String| folder.root().join(format!("{}.jsonl", file_name(host)));
         let files = hosts.iter().map(|host| HostFiles { path: path(host), files: VecDeque::new() }).collect();
-        Ok(Self { folder, hosts: files, renamed: 0, next_poll: Time::ZERO, collector: Collector::new(hosts.to_vec()) })
+        Ok(Self {
+            folder,
+            hosts: files,
+            renamed: 0,
+            next_poll: Time::ZERO,
+            collector: Collector::new(hosts.to_vec()).with_facts(facts),
+        })
     }
 
     /// Returns the path to which a host's processes write.
@@ -123,7 +130,8 @@ mod tests {
 
     #[test]
     fn processes_that_truncate_the_file_lose_nothing_even_if_one_poll_cannot_read_them_all() {
-        let mut files = OutputFiles::create(&["n0".to_owned()]).expect("create the folder");
+        let hosts = ["n0".to_owned()];
+        let mut files = OutputFiles::create(&hosts, &FactChecker::new(&hosts, 1)).expect("create the folder");
         let (mut now, count) = (Time::ZERO, 2 * FILES_PER_POLL);
         let open = |_| {
             let file = File::create(files.path(0)).expect("create the file");

@@ -9,6 +9,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use super::stderr_capture::StderrCapture;
+use crate::cluster::facts::FactChecker;
 
 /// The maximum size of a log file, in bytes: enough for a node that logs every message of a long test, while 25 runaway
 /// nodes write only 1.6 GB.
@@ -17,6 +18,9 @@ pub(in crate::cluster) const MAX_LOG_BYTES: u64 = 64 << 20;
 pub(in crate::cluster) struct Log {
     pub(super) file: LogFile,
     pub(in crate::cluster) capture: StderrCapture,
+    /// The index of the host, under which its facts are checked.
+    pub(super) host: usize,
+    pub(super) facts: FactChecker,
 }
 
 pub(super) struct LogFile {

@@ -70,10 +70,11 @@ impl Output {
         log: &mut Log,
         now: Time,
     ) -> usize {
-        let (mut count, Log { file, capture }) = (0, log);
+        let (mut count, Log { file, capture, host, facts }) = (0, log);
         let write = |bytes: &[u8]| {
             count += bytes.len();
             file.write(bytes);
+            facts.read_stderr(*host, now, bytes);
         };
         self.read(reads, chunk, write, |line| capture.record_line(now, line));
         count

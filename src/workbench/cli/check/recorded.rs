@@ -44,7 +44,8 @@ impl RecordedRun {
         // Strict findings are listed for every run, but only in a strict run can they alone decide the verdict.
         let added = &results[Check::Gloomers.name()];
         let has_strict_findings = added["strict-findings"].as_array().is_some_and(|findings| !findings.is_empty());
-        let passes_others = [Check::Checker, Check::Assertions].iter().all(|it| passes(&results[it.name()]));
+        let passes_others =
+            [Check::Checker, Check::Assertions, Check::Facts].iter().all(|it| passes(&results[it.name()]));
         let has_failed_strictly =
             has_strict_findings && passes_others && added["maelstrom-valid"] == true && results["valid"] != true;
         let has_client_programs = run.is_some_and(|run| run.client_programs.is_some());
@@ -102,6 +103,7 @@ impl RecordedRun {
         let omitted = [
             (Note::CheckerNotRepeated, result(Check::Checker).is_object() && rules.checker.is_none()),
             (Note::AssertionsNotRepeated, result(Check::Assertions).is_object()),
+            (Note::FactsNotRepeated, result(Check::Facts).is_object()),
             (Note::RunChecksNotRepeated, self.is_strict),
             (
                 Note::UnknownAvailability,

@@ -1,0 +1,81 @@
+//! Finds the source lines that wrote the reports of violated facts. A replay recognizes each report by its text.
+
+use std::collections::BTreeMap;
+
+use gossip_gloomers_inspector::Stack;
+use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers_simulator::cluster::facts::{FactReport, MAX_LINE_BYTES, fingerprint};
+use gossip_gloomers_simulator::cluster::probe::Stop;
+
+use super::sources::Sources;
+use crate::explain::{Evidence, Site, SiteEvent};
+
+/// The search for the writes of some reports.
+#[derive(Debug, Default)]
+pub(super) struct ReportSearch {
+    wanted: Vec<Wanted>,
+    /// The unfinished line of each host and thread.
+    unfinished: BTreeMap<(usize, i32), Vec<u8>>,
+}
+
+#[derive(Debug)]
+struct Wanted {
+    host: usize,
+    /// The end of the microsecond in which the line was read. A write may begin some time before that.
+    until: Time,
+    line: u64,
+    event: SiteEvent,
+    /// The stack of the latest write of the line so far.
+    stack: Stack,
+}
+
+impl ReportSearch {
+    /// Creates the search for both reports of the first `count` violations of a run.
+    pub(super) fn of(evidence: &Evidence<'_>, count: usize) -> Self {
+        let (hosts, mut wanted) = (evidence.setting.hosts(), Vec::new());
+        for violation in evidence.setting.fact_violations.iter().take(count) {
+            for (FactReport { host, time_us, line, .. }, is_first) in violation.reports.iter().zip([true, false]) {
+                let micros = (evidence.journal.zero_ns() / 1_000).saturating_add_signed(*time_us);
+                wanted.push(Wanted {
+                    host: hosts.iter().position(|name| name == host).expect("only hosts report facts"),
+                    until: Time::from_nanos(micros * 1_000 + 999),
+                    line: *line,
+                    event: SiteEvent::Reported { node: host.clone(), fact: violation.kind(), is_first },
+                    stack: Stack::new(),
+                });
+            }
+        }
+        Self { wanted, ..Self::default() }
+    }
+
+    /// Returns whether a host's writes at this time may belong to a report.
+    pub(super) fn wants(&self, host: usize, now: Time) -> bool {
+        self.wanted.iter().any(|it| it.host == host && now <= it.until)
+    }
+
+    /// Consumes a write. A write that ends several lines flushes a buffer that other code has filled, so those lines
+    /// get no stack.
+    pub(super) fn on_write(&mut self, stop: &Stop<'_>, bytes: &[u8], mut read_stack: impl FnMut() -> Stack) {
+        let line = self.unfinished.entry((stop.node, stop.thread.id)).or_default();
+        let is_alone = memchr::memchr_iter(b'\n', bytes).count() == 1;
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+            let text = piece.strip_suffix(b"\n");
+            line.extend(text.unwrap_or(piece).iter().take(MAX_LINE_BYTES - line.len()));
+            let Some(hash) = text.map(|_| fingerprint(&std::mem::take(line))) else { continue };
+            for wanted in &mut self.wanted {
+                if (wanted.host, wanted.line) == (stop.node, hash) && stop.now <= wanted.until {
+                    wanted.stack = if is_alone { read_stack() } else { Stack::new() };
+                }
+            }
+        }
+    }
+
+    /// Returns the place and the caller of each report whose write was found.
+    pub(super) fn sites(&self, sources: &mut Sources) -> Vec<Site> {
+        let site = |Wanted { event, stack, .. }: &Wanted| Site {
+            event: event.clone(),
+            places: stack.iter().take(2).map(|frame| sources.place(frame)).collect(),
+        };
+        self.wanted.iter().filter(|it| !it.stack.is_empty()).map(site).collect()
+    }
+}

@@ -1,0 +1,258 @@
+//! Checks the facts that programs report against rules that span nodes and restarts, and keeps the nodes' roles.
+//!
+//! A fact is a line on stderr, such as `@fact agree leader 3 = n1`, or an event of an Antithesis SDK. Facts are checked
+//! as they arrive, so only one report is kept for each key. `docs/facts.md` has the format and the rules.
+
+mod line;
+mod table;
+mod violation;
+
+use std::cell::RefCell;
+use std::hash::{DefaultHasher, Hasher as _};
+use std::rc::Rc;
+
+use gossip_gloomers_checker::quote::{quote, truncate_chars};
+use gossip_gloomers_runtime::time::Time;
+use line::{Claim, Fact};
+use table::{KEPT_KEYS, Table};
+
+pub use line::is_role_name;
+pub use violation::{FactReport, FactViolation, Rule};
+
+/// The word that starts a fact on stderr, and the name of the SDK's event.
+pub const MARK: &str = "@fact";
+/// The maximum length of a fact's line on stderr, in bytes. A larger value can be reported as a hash.
+pub const MAX_LINE_BYTES: usize = 64 << 10;
+/// The number of a value's characters that are kept for reports. Values are compared in full, by their hashes.
+const MAX_VALUE_CHARS: usize = 200;
+/// The maximum number of violations that are kept, which is as many as a report explains.
+const MAX_VIOLATIONS: usize = 100;
+
+/// The results of checking the facts of one test.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Facts {
+    /// The number of reports that were checked against a rule. Roles do not count.
+    pub count: usize,
+    /// The first violation for each rule and name, in the order in which they were found.
+    pub violations: Vec<FactViolation>,
+    /// The number of malformed facts, and a description of the first.
+    pub malformed: Option<(usize, String)>,
+    /// Whether old keys were forgotten, so that a violation may have been missed.
+    pub has_forgotten: bool,
+}
+
+impl Facts {
+    /// Describes the malformed facts, if there are any.
+    pub fn describe_malformed(&self) -> Option<String> {
+        self.malformed.as_ref().map(|(count, first)| match count {
+            1 => format!("a malformed fact was not checked: {first}"),
+            _ => format!("{count} malformed facts were not checked; first, {first}"),
+        })
+    }
+
+    /// Returns notes for the user about facts that were not checked. Malformed facts need a note only beside a
+    /// violation, because they are otherwise the reason for the verdict.
+    pub fn notes(&self) -> impl Iterator<Item = String> {
+        let forgotten = self.has_forgotten.then(|| {
+            format!("facts had so many keys that each was compared only with the latest {KEPT_KEYS} or more of them")
+        });
+        self.describe_malformed().filter(|_| !self.violations.is_empty()).into_iter().chain(forgotten)
+    }
+}
+
+/// Returns the hash by which a replay recognizes the line of a [`FactReport`].
+pub fn fingerprint(bytes: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(bytes);
+    hasher.finish()
+}
+
+/// The checker of a cluster's facts. Its clones share their state, so that every source of facts can hold one.
+#[derive(Debug, Clone)]
+pub(super) struct FactChecker(Rc<RefCell<State>>);
+
+#[derive(Debug)]
+struct State {
+    /// The nodes, followed by the hosts of client programs.
+    hosts: Vec<Host>,
+    nodes: usize,
+    kept: Table<Key, Kept>,
+    /// The times of the violations are measured from the origin of the cluster's clock.
+    facts: Facts,
+}
+
+#[derive(Debug, Default)]
+struct Host {
+    name: String,
+    /// The number of times that the host has been started.
+    starts: u32,
+    is_up: bool,
+    role: Option<Rc<str>>,
+    /// The bytes on stderr since the last newline.
+    unfinished: Vec<u8>,
+}
+
+/// Identifies the reports that are compared with each other.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Key {
+    rule: Rule,
+    /// The reporting host and the host that the fact is about, unless all hosts must agree. Two clients may report
+    /// their observations of one node out of order, so each has its own sequence.
+    hosts: Option<[usize; 2]>,
+    text: String,
+}
+
+/// The report with which the next report of its key is compared: the first if all must agree, and otherwise the latest.
+#[derive(Debug)]
+struct Kept {
+    hosts: [usize; 2],
+    at: Time,
+    /// The number of times that the host that the fact is about had been started.
+    starts: u32,
+    /// Whether the value may have been observed before the latest of those starts.
+    may_be_stale: bool,
+    value: String,
+    /// The number, or the hash of a value on which all must agree.
+    measure: i128,
+    line: u64,
+}
+
+impl FactChecker {
+    /// Creates the checker for hosts with these names, the first `nodes` of which are nodes.
+    pub(super) fn new(names: &[String], nodes: usize) -> Self {
+        let hosts = names.iter().map(|name| Host { name: name.clone(), ..Host::default() }).collect();
+        Self(Rc::new(RefCell::new(State { hosts, nodes, kept: Table::default(), facts: Facts::default() })))
+    }
+
+    /// Notes that a host starts a new process.
+    pub(super) fn start(&self, host: usize) {
+        let host = &mut self.0.borrow_mut().hosts[host];
+        (host.starts, host.is_up) = (host.starts + 1, true);
+    }
+
+    /// Notes that a host's processes have ended. An unfinished line is dropped, because its value may be incomplete.
+    pub(super) fn end(&self, host: usize) {
+        let host = &mut self.0.borrow_mut().hosts[host];
+        (host.is_up, host.role) = (false, None);
+        host.unfinished.clear();
+    }
+
+    /// Consumes the next bytes from a host's stderr.
+    pub(super) fn read_stderr(&self, host: usize, now: Time, bytes: &[u8]) {
+        let state = &mut *self.0.borrow_mut();
+        let (mut line, mut start) = (std::mem::take(&mut state.hosts[host].unfinished), 0);
+        // Keep one extra byte, so that an overlong line can be detected.
+        let extend = |line: &mut Vec<u8>, piece: &[u8]| {
+            line.extend_from_slice(&piece[..piece.len().min(MAX_LINE_BYTES + 1 - line.len())]);
+        };
+        for end in memchr::memchr_iter(b'\n', bytes) {
+            extend(&mut line, &bytes[start..end]);
+            if let Some(fact) = line::of_stderr(&line) {
+                state.read(host, now, &line, fact);
+            }
+            line.clear();
+            start = end + 1;
+        }
+        extend(&mut line, &bytes[start..]);
+        state.hosts[host].unfinished = line;
+    }
+
+    /// Consumes a line that a host's SDK wrote. Returns whether the line is a fact.
+    pub(super) fn read_event(&self, host: usize, now: Time, line: &[u8]) -> bool {
+        line::of_event(line).map(|fact| self.0.borrow_mut().read(host, now, line, fact)).is_some()
+    }
+
+    /// Returns the role that was last reported for a node since it started.
+    pub(super) fn role(&self, node: usize) -> Option<Rc<str>> {
+        self.0.borrow().hosts[node].role.clone()
+    }
+
+    /// Returns the results, or `None` if at most roles were reported. `zero` is the start of the history.
+    pub(super) fn take(&self, zero: Time) -> Option<Facts> {
+        let state = &mut *self.0.borrow_mut();
+        let mut facts = Facts { has_forgotten: state.kept.has_forgotten(), ..std::mem::take(&mut state.facts) };
+        for report in facts.violations.iter_mut().flat_map(|violation| &mut violation.reports) {
+            report.time_us -= micros(zero);
+        }
+        (facts != Facts::default()).then_some(facts)
+    }
+}
+
+impl State {
+    fn read(&mut self, host: usize, now: Time, line: &[u8], fact: Result<Fact, String>) {
+        if let Err(problem) = fact.and_then(|fact| self.record(host, now, fingerprint(line), fact)) {
+            let name = &self.hosts[host].name;
+            let first = || (0, format!("{name} wrote {}, but {problem}", quote(&String::from_utf8_lossy(line))));
+            self.facts.malformed.get_or_insert_with(first).0 += 1;
+        }
+    }
+
+    fn record(&mut self, host: usize, at: Time, line: u64, Fact { node, claim }: Fact) -> Result<(), String> {
+        let find = |name: String| {
+            let index = self.hosts[..self.nodes].iter().position(|node| node.name == name);
+            index.ok_or_else(|| format!("there is no node {}", quote(&name)))
+        };
+        let subject = node.map_or(Ok(host), find)?;
+        let Host { starts, is_up, role, .. } = &mut self.hosts[subject];
+        match claim {
+            Claim::Role(_) if subject >= self.nodes => {
+                return Err(format!("only a node has a role; name one, as in `{MARK} for n0 role leader`"));
+            }
+            Claim::Role(name) => *role = is_up.then(|| name.into()),
+            Claim::Value { rule, key, value, number } => {
+                let measure = number.unwrap_or_else(|| fingerprint(value.as_bytes()).into());
+                let (hosts, value) = ([host, subject], truncate_chars(&value, MAX_VALUE_CHARS));
+                let report = Kept { hosts, at, starts: *starts, may_be_stale: false, value, measure, line };
+                self.check(Key { rule, hosts: (rule != Rule::Agree).then_some(hosts), text: key }, report);
+            }
+        }
+        Ok(())
+    }
+
+    fn check(&mut self, key: Key, mut new: Kept) {
+        self.facts.count += 1;
+        let old = self.kept.remove(&key);
+        let is_same_process = old.as_ref().is_some_and(|old| old.starts == new.starts);
+        // Another host's first report after a restart may rest on a reply of the previous process.
+        new.may_be_stale = new.hosts[0] != new.hosts[1] && new.starts > 1 && !is_same_process;
+        let is_violated = |old: &&Kept| match key.rule {
+            Rule::Agree => new.measure != old.measure,
+            Rule::Monotonic => new.measure < old.measure && is_same_process && !old.may_be_stale,
+            Rule::Durable => new.measure < old.measure,
+        };
+        if let Some(old) = old.as_ref().filter(is_violated) {
+            self.add_violation(&key, old, &new);
+        }
+        let kept = old.filter(|_| key.rule == Rule::Agree).unwrap_or(new);
+        self.kept.insert(key, kept);
+    }
+
+    fn add_violation(&mut self, Key { rule, text, .. }: &Key, old: &Kept, new: &Kept) {
+        let violations = &mut self.facts.violations;
+        let is_known = violations.iter().any(|it| it.rule == *rule && it.name() == line::name_of(text));
+        if is_known || violations.len() == MAX_VIOLATIONS {
+            return;
+        }
+        let report = |Kept { hosts: [host, subject], at, value, line, .. }: &Kept| FactReport {
+            host: self.hosts[*host].name.clone(),
+            about: (subject != host).then(|| self.hosts[*subject].name.clone()),
+            time_us: micros(*at),
+            value: value.clone(),
+            line: *line,
+        };
+        let spans_restart = old.hosts[1] == new.hosts[1] && old.starts != new.starts;
+        violations.push(FactViolation {
+            rule: *rule,
+            key: text.clone(),
+            reports: [old, new].map(report),
+            spans_restart,
+        });
+    }
+}
+
+fn micros(time: Time) -> i64 {
+    i64::try_from(time.as_nanos() / 1000).expect("u64::MAX / 1000 fits in an i64")
+}
+
+#[cfg(test)]
+mod tests;

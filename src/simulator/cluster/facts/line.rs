@@ -1,0 +1,116 @@
+//! Parses a fact from a line on stderr or from an event of an SDK. An error is a clause that can follow "but".
+
+use gossip_gloomers_checker::quote::quote;
+use serde_json::{Map, Value};
+
+use super::{MARK, MAX_LINE_BYTES, Rule};
+
+/// The maximum length of a key, including its name, in bytes. It bounds the memory of the kept reports.
+pub(super) const MAX_KEY_BYTES: usize = 200;
+/// The maximum length of a role's name, in bytes, which is more than a word needs.
+pub(super) const MAX_ROLE_BYTES: usize = 64;
+
+/// The word that takes the place of a rule in the report of a role.
+const ROLE: &str = "role";
+/// The word that introduces the node on whose behalf a host reports.
+const FOR: &str = "for";
+
+/// One report.
+#[derive(Debug)]
+pub(super) struct Fact {
+    /// The node that the fact is about, if the report names one.
+    pub(super) node: Option<String>,
+    pub(super) claim: Claim,
+}
+
+#[derive(Debug)]
+pub(super) enum Claim {
+    Role(String),
+    /// `key` is one or more words, separated by single spaces. `number` is set if the rule orders values.
+    Value {
+        rule: Rule,
+        key: String,
+        value: String,
+        number: Option<i128>,
+    },
+}
+
+/// Returns whether a node can have a role with this name.
+pub fn is_role_name(name: &str) -> bool {
+    (1..=MAX_ROLE_BYTES).contains(&name.len()) && name.chars().all(|it| it.is_alphanumeric() || "-_".contains(it))
+}
+
+/// Returns the name of a fact, which is the first word of its key.
+pub(super) fn name_of(key: &str) -> &str {
+    first_word(key).0
+}
+
+/// Returns the first word of a text, and the rest.
+fn first_word(text: &str) -> (&str, &str) {
+    let text = text.trim();
+    text.split_once(char::is_whitespace).map_or((text, ""), |(word, rest)| (word, rest.trim_start()))
+}
+
+/// Parses a line on stderr. Returns `None` if the line is not meant as a fact.
+pub(super) fn of_stderr(line: &[u8]) -> Option<Result<Fact, String>> {
+    let start = memchr::memchr_iter(b'@', line).find(|at| line[*at..].starts_with(MARK.as_bytes()))?;
+    // Invalid bytes are escaped, because replacing them would make different values equal.
+    let text = str::from_utf8(&line[start..]).map_or_else(|_| line[start..].escape_ascii().to_string(), str::to_owned);
+    let (MARK, rest) = first_word(&text) else { return None };
+    let (word, after) = first_word(rest);
+    if start > 0 {
+        // A quotation mark precedes the mark in a line of source code, which a stack trace may show.
+        let is_logged =
+            line[start - 1].is_ascii_whitespace() && (Rule::named(word).is_some() || [ROLE, FOR].contains(&word));
+        return is_logged.then(|| Err(format!("`{MARK}` must start the line, without a logger's prefix")));
+    }
+    if line.len() > MAX_LINE_BYTES {
+        return Some(Err(format!("the line is longer than {} KiB; report a hash of the value", MAX_LINE_BYTES >> 10)));
+    }
+    let (node, rest) = if word == FOR { (Some(first_word(after).0), first_word(after).1) } else { (None, rest) };
+    let (rule, rest) = first_word(rest);
+    let (key, value) = match rest.split_once('=') {
+        _ if rule == ROLE => ("", rest),
+        Some(sides) => sides,
+        None => (rest, ""),
+    };
+    Some(claim(rule, key, value.trim()).map(|claim| Fact { node: node.map(str::to_owned), claim }))
+}
+
+/// Parses a line of an SDK. Returns `None` unless the line is an event with the name [`MARK`].
+pub(super) fn of_event(line: &[u8]) -> Option<Result<Fact, String>> {
+    memchr::memmem::find(line, MARK.as_bytes())?;
+    let details = serde_json::from_slice::<Map<String, Value>>(line).ok()?.remove(MARK)?;
+    let Value::Object(mut fields) = details else { return Some(Err("the details must be an object".to_owned())) };
+    let mut take = |name| fields.remove(name).map(text_of);
+    let (node, [rule, key, value]) = (take(FOR), ["rule", "key", "value"].map(|name| take(name).unwrap_or_default()));
+    if let Some(unknown) = fields.keys().next() {
+        return Some(Err(format!("the field {} is not one of rule, key, value and for", quote(unknown))));
+    }
+    Some(claim(&rule, &key, value.trim()).map(|claim| Fact { node, claim }))
+}
+
+/// Returns the text that a line on stderr would have for a JSON value.
+fn text_of(mut value: Value) -> String {
+    value.sort_all_objects();
+    if let Value::String(text) = value { text } else { value.to_string() }
+}
+
+fn claim(word: &str, key: &str, value: &str) -> Result<Claim, String> {
+    if word == ROLE {
+        let problem = || format!("a role must be one word of up to {MAX_ROLE_BYTES} letters, digits, `-` or `_`");
+        return is_role_name(value).then(|| Claim::Role(value.to_owned())).ok_or_else(problem);
+    }
+    let unknown = || format!("the rule must be agree, monotonic, durable or role, and not {}", quote(word));
+    let rule = Rule::named(word).ok_or_else(unknown)?;
+    let key = key.split_whitespace().collect::<Vec<_>>().join(" ");
+    if key.is_empty() || value.is_empty() {
+        return Err(format!("a fact needs a key and a value, as in `{MARK} {word} KEY = VALUE`"));
+    }
+    if key.len() > MAX_KEY_BYTES {
+        return Err(format!("the key is longer than {MAX_KEY_BYTES} bytes"));
+    }
+    let number = (rule != Rule::Agree).then(|| value.parse()).transpose();
+    let number = number.map_err(|_| format!("a {word} value must be an integer of at most 38 digits"))?;
+    Ok(Claim::Value { rule, key, value: value.to_owned(), number })
+}

@@ -1,0 +1,144 @@
+//! Tests the format of facts and their rules, with the nodes n0 and n1 and the clients c0 and c1.
+
+use super::line::{MAX_KEY_BYTES, MAX_ROLE_BYTES};
+use super::*;
+
+/// Runs a script. Each line is a host's index and its next line on stderr, an event, `kill` or `restart`.
+fn run(script: &[(usize, &str)]) -> FactChecker {
+    let checker = FactChecker::new(&["n0", "n1", "c0", "c1"].map(str::to_owned), 2);
+    (0..4).for_each(|host| checker.start(host));
+    for (millis, &(host, line)) in (0..).zip(script) {
+        let now = Time::from_millis(millis);
+        match line {
+            "kill" => checker.end(host),
+            "restart" => [FactChecker::end, FactChecker::start].iter().for_each(|step| step(&checker, host)),
+            _ if line.starts_with('{') => drop(checker.read_event(host, now, line.as_bytes())),
+            _ => checker.read_stderr(host, now, format!("{line}\n").as_bytes()),
+        }
+    }
+    checker
+}
+
+fn facts(script: &[(usize, &str)]) -> Facts {
+    run(script).take(Time::ZERO).unwrap_or_default()
+}
+
+/// Returns the violations of a script that has no malformed fact.
+fn violations(script: &[(usize, &str)]) -> String {
+    let facts = facts(script);
+    assert_eq!(facts.malformed, None);
+    facts.violations.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+}
+
+#[test]
+fn the_first_disagreement_about_each_name_is_kept_with_both_reports() {
+    let lines = ["leader 1 = n0", "leader  1=n0\r", "leader 2 = n1", "leader 1 = n1", "leader 2 = n0", "leader 2 = n2"];
+    let lines = lines.map(|line| format!("@fact agree {line}"));
+    let script: Vec<_> = [0, 1].into_iter().cycle().zip(lines.iter().map(String::as_str)).collect();
+    assert_eq!(violations(&script), "n0 and n1 disagree about `leader 1`");
+    let facts = run(&script).take(Time::from_millis(1)).expect("facts were reported");
+    let reports = facts.violations[0].reports.clone().map(|it| (it.describe("leader 1"), it.time_us));
+    let expected = [("n0 reported `leader 1 = n0`", -1_000), ("n1 reported `leader 1 = n1`", 2_000)];
+    assert_eq!((facts.count, reports), (6, expected.map(|(text, time)| (text.to_owned(), time))));
+}
+
+#[test]
+fn values_are_compared_beyond_the_part_that_is_kept_and_byte_by_byte() {
+    let [one, other] = ["a", "b"].map(|end| format!("@fact agree k = {}{end}", "=".repeat(MAX_VALUE_CHARS)));
+    assert_eq!(violations(&[(0, &one), (0, "restart"), (0, &other)]), "`k` changed on n0 across a restart");
+    let checker = run(&[]);
+    checker.read_stderr(0, Time::ZERO, b"@fact agree k = \xfe\n@fact agree k = \xff\n");
+    assert_eq!(checker.take(Time::ZERO).expect("facts were reported").violations.len(), 1);
+}
+
+#[test]
+fn a_restart_resets_a_monotonic_value_but_not_a_durable_one() {
+    let around = |rule: &str, host, between| {
+        let [high, low] = [10, 9].map(|value| format!("@fact {rule} term = {value}"));
+        violations(&[(0, &high), (0, &high), (0, between), (host, &low)])
+    };
+    assert_eq!(around("monotonic", 0, "a log line"), "`term` decreased from 10 to 9 on n0");
+    assert_eq!(around("durable", 0, "restart"), "`term` decreased from 10 to 9 on n0 across a restart");
+    assert_eq!([around("monotonic", 0, "restart"), around("durable", 1, "")], ["", ""]);
+}
+
+#[test]
+fn a_client_may_report_late_but_not_go_back_within_one_process_of_its_node() {
+    let [high, low] = ["@fact for n1 monotonic commit = 5", "@fact for n1 monotonic commit = 4"];
+    assert_eq!(violations(&[(2, high), (2, low)]), "`commit` decreased from 5 to 4 on n1");
+    assert_eq!(violations(&[(2, high), (3, low)]), "");
+    assert_eq!(violations(&[(2, high), (1, "restart"), (2, high), (2, low)]), "");
+    assert_eq!(violations(&[(1, "restart"), (2, low), (2, high), (2, low)]), "`commit` decreased from 5 to 4 on n1");
+}
+
+#[test]
+fn a_line_may_come_in_pieces_and_is_dropped_if_a_kill_cuts_it_off() {
+    let checker = run(&[]);
+    for piece in ["@fa", "ct durable term = 1", "2\n@fact durable term = 1"] {
+        checker.read_stderr(0, Time::ZERO, piece.as_bytes());
+    }
+    checker.end(0);
+    checker.read_stderr(0, Time::ZERO, b"\n");
+    assert_eq!(checker.take(Time::ZERO), Some(Facts { count: 1, ..Facts::default() }));
+}
+
+#[test]
+fn a_role_lasts_until_the_next_one_or_a_kill() {
+    let role = |script| run(script).role(1).map(|role| role.to_string()).unwrap_or_default();
+    assert_eq!(role(&[(1, "@fact role follower"), (2, "@fact for n1 role leader")]), "leader");
+    assert_eq!(role(&[(1, "@fact role leader"), (1, "restart")]), "");
+    assert_eq!(role(&[(1, "kill"), (2, "@fact for n1 role leader")]), "");
+    assert_eq!(run(&[(1, "@fact role leader")]).take(Time::ZERO), None);
+}
+
+#[test]
+fn an_event_means_the_same_as_a_line() {
+    let event = r#"{"@fact": {"rule": "agree", "key": "entry 1", "value": {"b": 1, "a": 2}, "for": "n1"}}"#;
+    let after = |line| violations(&[(2, event), (2, r#"{"other": "@fact"}"#), (0, line)]);
+    assert_eq!(after(r#"@fact agree entry 1 = {"a":2,"b":1}"#), "");
+    assert_eq!(after("@fact agree entry 1 = x"), "n1 and n0 disagree about `entry 1`");
+}
+
+#[test]
+fn a_malformed_fact_is_described_and_other_lines_are_ignored() {
+    let long = |start: &str, bytes: usize, end: &str| format!("{start}{}{end}", "x".repeat(bytes));
+    let at_limit = |extra: usize| {
+        let line = long("@fact agree k = ", MAX_LINE_BYTES - 16 + extra, "");
+        [long("@fact agree ", MAX_KEY_BYTES + extra, "=1"), long("@fact role ", MAX_ROLE_BYTES + extra, ""), line]
+    };
+    let [key, role, line] = at_limit(1);
+    for (host, line, problem) in [
+        (0, "@fact", "the rule must be"),
+        (0, "@fact same k = 1", "and not same"),
+        (0, "@fact agree leader 3 n1", "needs a key and a value"),
+        (0, "@fact agree = 1", "needs a key and a value"),
+        (0, "@fact durable term = 1.5", "must be an integer"),
+        (0, "@fact for n7 role leader", "there is no node n7"),
+        (2, "@fact role leader", "only a node has a role"),
+        (0, "12:00:00 @fact role leader", "must start the line"),
+        (0, r#"{"@fact": 1}"#, "must be an object"),
+        (0, r#"{"@fact": {"node": "n0"}}"#, "the field node is not"),
+        (0, &key, "the key is longer"),
+        (0, &role, "a role must be one word"),
+        (0, &line, "longer than 64 KiB"),
+    ] {
+        let description = facts(&[(host, line)]).describe_malformed().expect(line);
+        assert!(description.contains(problem), "{description}");
+    }
+    let others = ["@factory", "a @fact of life", r#"    print(f"@fact agree {k} = {v}")"#].map(str::to_owned);
+    for line in at_limit(0).iter().chain(&others) {
+        assert_eq!(violations(&[(0, line)]), "");
+    }
+}
+
+#[test]
+fn old_keys_and_further_violations_are_forgotten_beyond_the_limits() {
+    let checker = run(&[]);
+    let report = |line: String| checker.read_stderr(0, Time::ZERO, format!("@fact agree {line}\n").as_bytes());
+    (0..=2 * KEPT_KEYS).for_each(|key| report(format!("k{key} = a")));
+    report("k0 = b".to_owned());
+    (0..=MAX_VIOLATIONS).for_each(|key| report(format!("k{} = b", KEPT_KEYS + key)));
+    let facts = checker.take(Time::ZERO).expect("facts were reported");
+    assert_eq!((facts.violations.len(), &facts.violations[0].key), (MAX_VIOLATIONS, &format!("k{KEPT_KEYS}")));
+    assert_eq!(facts.notes().count(), 1);
+}

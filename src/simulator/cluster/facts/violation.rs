@@ -1,0 +1,103 @@
+//! The rules for facts, and a pair of reports that breaks one.
+
+use std::fmt;
+
+use gossip_gloomers_checker::quote::one_line;
+use serde::{Deserialize, Serialize};
+
+use super::line::name_of;
+
+/// The rule that the reports of one key must obey.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Rule {
+    /// All reports have the same value, whichever host makes them.
+    Agree,
+    /// The value never decreases on a host, until that host restarts.
+    Monotonic,
+    /// The value never decreases on a host, even if that host restarts.
+    Durable,
+}
+
+impl Rule {
+    /// Returns the word by which a fact names the rule.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Agree => "agree",
+            Self::Monotonic => "monotonic",
+            Self::Durable => "durable",
+        }
+    }
+
+    pub(super) fn named(word: &str) -> Option<Self> {
+        [Self::Agree, Self::Monotonic, Self::Durable].into_iter().find(|rule| rule.name() == word)
+    }
+}
+
+/// One of the two reports of a violation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FactReport {
+    /// The node or the client program that made the report.
+    pub host: String,
+    /// The node that the fact is about, if that is another host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub about: Option<String>,
+    /// The time in microseconds since the start of the history. It is negative before the first operation.
+    pub time_us: i64,
+    /// The value. A long value is cut off.
+    pub value: String,
+    /// The [fingerprint](super::fingerprint) of the line that the host wrote. It is not stored.
+    #[serde(skip)]
+    pub line: u64,
+}
+
+impl FactReport {
+    /// Returns the host that the fact is about.
+    pub fn subject(&self) -> &str {
+        self.about.as_ref().unwrap_or(&self.host)
+    }
+
+    /// Returns a clause such as ``c0 reported `term = 3` for n1``.
+    pub fn describe(&self, key: &str) -> String {
+        let about = self.about.as_ref().map(|node| format!(" for {node}")).unwrap_or_default();
+        format!("{} reported `{} = {}`{about}", self.host, one_line(key), one_line(&self.value))
+    }
+}
+
+/// Two reports of one key that break its rule.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FactViolation {
+    pub rule: Rule,
+    pub key: String,
+    /// The earlier report and the later one.
+    pub reports: [FactReport; 2],
+    /// Whether both reports are about the same host, which restarted between them.
+    pub spans_restart: bool,
+}
+
+impl FactViolation {
+    pub(super) fn name(&self) -> &str {
+        name_of(&self.key)
+    }
+
+    /// Returns the rule and the fact's name, as in `agree leader`. They identify the violation across tests.
+    pub fn kind(&self) -> String {
+        format!("{} {}", self.rule.name(), self.name())
+    }
+}
+
+/// Formats a clause such as ``n0 and n2 disagree about `leader 3` ``.
+impl fmt::Display for FactViolation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ([old, new], key) = (&self.reports, one_line(&self.key));
+        let (first, second) = (old.subject(), new.subject());
+        match self.rule {
+            Rule::Agree if first == second => write!(f, "`{key}` changed on {first}")?,
+            Rule::Agree => write!(f, "{first} and {second} disagree about `{key}`")?,
+            Rule::Monotonic | Rule::Durable => {
+                write!(f, "`{key}` decreased from {} to {} on {first}", old.value, new.value)?;
+            }
+        }
+        f.write_str(if self.spans_restart { " across a restart" } else { "" })
+    }
+}

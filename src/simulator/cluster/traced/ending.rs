@@ -1,0 +1,48 @@
+//! The results that a traced cluster gives once its test has ended, and its teardown.
+
+use gossip_gloomers_runtime::time::{Duration, Time};
+use gossip_gloomers_tracer as tracer;
+
+use super::TracedCluster;
+use crate::cluster::assertions::Assertions;
+use crate::cluster::facts::Facts;
+use crate::cluster::{Cluster as _, OwnCluster};
+
+impl OwnCluster for TracedCluster {
+    fn take_assertions(&mut self, zero: Time) -> Option<Assertions> {
+        self.assertions.as_ref().map(|collector| collector.borrow_mut().take(zero))
+    }
+
+    fn take_facts(&mut self, zero: Time) -> Option<Facts> {
+        self.facts.take(zero)
+    }
+
+    fn startup_work(&self) -> u64 {
+        self.tracer.startup_work()
+    }
+
+    fn finish_call_logs(&mut self, zero: Time) -> Vec<String> {
+        let Some(logs) = self.call_logs.take() else { return Vec::new() };
+        self.tracer.end_log();
+        logs.borrow_mut().finish(zero)
+    }
+
+    fn threads(&self, node: usize) -> tracer::Threads {
+        self.tracer.threads(node)
+    }
+
+    fn longest_backlog(&self) -> Option<(usize, Duration)> {
+        self.hosts.iter().map(|host| host.backlog.longest()).enumerate().max_by_key(|(_, backlog)| *backlog)
+    }
+}
+
+impl Drop for TracedCluster {
+    fn drop(&mut self) {
+        if let Some(probe) = &self.probe {
+            probe.borrow_mut().on_drop(self.tracer.now(), &|node| self.tracer.stopped_threads(node));
+        }
+        for node in 0..self.hosts.len() {
+            self.kill(node);
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! Brings the programs' facts into a test: the roles while it runs, and the violations once it has ended.
+
+use std::rc::Rc;
+
+use gossip_gloomers_runtime::time::Time;
+
+use super::testbed::Testbed;
+use super::{Outcome, Remark};
+use crate::cluster::OwnCluster;
+use crate::cluster::facts::Facts;
+use crate::scenario::{AimedFault, ScenarioAction};
+
+impl Testbed<'_> {
+    /// Returns the role that each node has now. A node has none while it is down, and until its process reports one.
+    pub(super) fn roles(&mut self) -> Vec<Option<Rc<str>>> {
+        (0..self.config.nodes.len())
+            .map(|node| self.router.cluster.role(node).filter(|_| self.is_running(node)))
+            .collect()
+    }
+
+    /// Chooses the victims of a fault by their current roles. An error is the reason why the step has no effect.
+    pub(super) fn aim(&mut self, fault: &AimedFault) -> Result<ScenarioAction, String> {
+        let text = fault.resolve(&self.config.nodes, &self.roles())?;
+        ScenarioAction::parse(&text, &self.config.nodes).map_err(|error| format!("it became `{text}`, but {error}"))
+    }
+}
+
+/// Adds the facts of a test that has ended. They include those that were reported after the history was closed.
+pub(super) fn add(outcome: &mut Outcome, cluster: &mut dyn OwnCluster) {
+    let facts = cluster.take_facts(Time::from_nanos(outcome.journal.zero_ns()));
+    outcome.extended.remarks.extend(facts.iter().flat_map(Facts::notes).map(Remark::Reported));
+    outcome.extended.facts = facts;
+}
