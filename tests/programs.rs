@@ -12,6 +12,7 @@ mod clients;
 mod clock_back;
 mod disks;
 mod durability;
+mod facts;
 mod floods;
 mod host_files;
 mod kernel;

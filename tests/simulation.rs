@@ -4,6 +4,7 @@
 
 mod budgets;
 mod client_history;
+mod facts;
 mod faults;
 mod fixture;
 mod handlers;

@@ -63,6 +63,12 @@ pub trait StateMachine {
         None
     }
 
+    /// Returns the lines of the facts that the node has reported, or `None` if it cannot report any. The host removes
+    /// them, and passes them on once the [unsaved](Self::unsaved) data is durable.
+    fn facts(&mut self) -> Option<&mut Vec<u8>> {
+        None
+    }
+
     /// Called when a commit fails. The output from offset `start` onward depends on the failed commit and must not be
     /// sent. The process exits after writing the remaining output.
     fn on_unstored(&mut self, start: usize) {
@@ -277,6 +283,10 @@ impl<N: Node> StateMachine for Engine<N> {
 
     fn unsaved(&mut self) -> Option<&mut Batch> {
         self.out.unsaved()
+    }
+
+    fn facts(&mut self) -> Option<&mut Vec<u8>> {
+        Some(self.out.facts())
     }
 
     /// Discards the output that depends on the failed commit, and sends an error to each client whose reply was

@@ -188,6 +188,11 @@ impl<'fd> EventLoop<'fd> {
             self.flush_remaining(machine, Some(REPLY_WITHIN)).ok();
             return Err(io::Error::other(why));
         }
+        if let Some(facts) = machine.facts().filter(|facts| !facts.is_empty()) {
+            // A node must keep running even if its log cannot be written.
+            io::Write::write_all(&mut io::stderr(), facts).ok();
+            facts.clear();
+        }
         self.output.write(machine.output(), self.poll.registry())
     }
 

@@ -11,6 +11,7 @@
 //! - Only pending calls are retransmitted.
 //! - No messages are held back once the cluster has settled.
 
+mod facts;
 mod names;
 mod output;
 mod retries;
@@ -132,6 +133,8 @@ pub struct Outbox<N: Node> {
     /// Data that must be durable before the output is written. `None` if the node has no storage.
     unsaved: Option<Batch>,
     snapshots: SnapshotOwner,
+    /// The lines of the facts that the host has not taken yet.
+    facts: Vec<u8>,
 }
 
 impl<N: Node> Outbox<N> {
@@ -147,6 +150,7 @@ impl<N: Node> Outbox<N> {
             next_call: first_call,
             unsaved,
             snapshots: SnapshotOwner::Node,
+            facts: Vec::new(),
         }
     }
 

@@ -321,5 +321,3 @@ pub trait OwnCluster: Cluster {
         None
     }
 }
-
-impl OwnCluster for simulated::SimulatedCluster {}

@@ -1,10 +1,11 @@
 //! Explains reported facts that break their rule: both reports, and what had just happened before the second.
 
+use gossip_gloomers_simulator::cluster::assertions::Location;
 use gossip_gloomers_simulator::cluster::facts::{FactReport, FactViolation};
 
 use crate::explain::assertions::context;
 use crate::explain::evidence::Evidence;
-use crate::explain::{Explanation, Remark, Topic, sort_by_time};
+use crate::explain::{Explanation, Place, Remark, Site, SiteEvent, Topic, sort_by_time};
 
 /// Returns one explanation for each violation, in the order in which they were found.
 pub fn violated_facts(evidence: &Evidence<'_>) -> Vec<Explanation> {
@@ -20,5 +21,12 @@ fn explain(evidence: &Evidence<'_>, violation: &FactViolation) -> Explanation {
     let mut steps = context(evidence, second.subject(), second.time_us);
     steps.extend(reports.iter().map(step));
     sort_by_time(&mut steps);
-    Explanation { symptom: violation.kind(), ..Explanation::new(Topic::Fact, violation.to_string(), steps) }
+    // A replay finds the places that the reports do not name themselves.
+    let site = |(report, is_first): (&FactReport, bool)| {
+        let Location { file, line, function } = report.location.clone()?;
+        let event = SiteEvent::Reported { node: report.host.clone(), fact: violation.kind(), is_first };
+        Some(Site { event, places: vec![Place { file, line, function, source: None }] })
+    };
+    let sites = reports.iter().zip([true, false]).filter_map(site).collect();
+    Explanation { sites, symptom: violation.kind(), ..Explanation::new(Topic::Fact, violation.to_string(), steps) }
 }

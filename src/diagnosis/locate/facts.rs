@@ -30,11 +30,12 @@ struct Wanted {
 }
 
 impl ReportSearch {
-    /// Creates the search for both reports of the first `count` violations of a run.
+    /// Creates the search for the reports of a run's first `count` violations that name no source line themselves.
     pub(super) fn of(evidence: &Evidence<'_>, count: usize) -> Self {
         let (hosts, mut wanted) = (evidence.setting.hosts(), Vec::new());
         for violation in evidence.setting.fact_violations.iter().take(count) {
-            for (FactReport { host, time_us, line, .. }, is_first) in violation.reports.iter().zip([true, false]) {
+            let unplaced = violation.reports.iter().zip([true, false]).filter(|(report, _)| report.location.is_none());
+            for (FactReport { host, time_us, line, .. }, is_first) in unplaced {
                 let micros = (evidence.journal.zero_ns() / 1_000).saturating_add_signed(*time_us);
                 wanted.push(Wanted {
                     host: hosts.iter().position(|name| name == host).expect("only hosts report facts"),

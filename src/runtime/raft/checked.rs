@@ -56,6 +56,10 @@ impl<N: Node + Replica> StateMachine for Checked<N> {
         self.engine.unsaved()
     }
 
+    fn facts(&mut self) -> Option<&mut Vec<u8>> {
+        self.engine.facts()
+    }
+
     fn on_unstored(&mut self, start: usize) {
         self.has_failed = true;
         self.engine.on_unstored(start);

@@ -16,6 +16,8 @@ use gossip_gloomers_runtime::time::Time;
 use line::{Claim, Fact};
 use table::{KEPT_KEYS, Table};
 
+use super::assertions::Location;
+
 pub use line::is_role_name;
 pub use violation::{FactReport, FactViolation, Rule};
 
@@ -115,6 +117,7 @@ struct Kept {
     /// The number, or the hash of a value on which all must agree.
     measure: i128,
     line: u64,
+    location: Option<Location>,
 }
 
 impl FactChecker {
@@ -187,7 +190,7 @@ impl State {
         }
     }
 
-    fn record(&mut self, host: usize, at: Time, line: u64, Fact { node, claim }: Fact) -> Result<(), String> {
+    fn record(&mut self, host: usize, at: Time, line: u64, Fact { node, location, claim }: Fact) -> Result<(), String> {
         let find = |name: String| {
             let index = self.hosts[..self.nodes].iter().position(|node| node.name == name);
             index.ok_or_else(|| format!("there is no node {}", quote(&name)))
@@ -202,7 +205,7 @@ impl State {
             Claim::Value { rule, key, value, number } => {
                 let measure = number.unwrap_or_else(|| fingerprint(value.as_bytes()).into());
                 let (hosts, value) = ([host, subject], truncate_chars(&value, MAX_VALUE_CHARS));
-                let report = Kept { hosts, at, starts: *starts, may_be_stale: false, value, measure, line };
+                let report = Kept { hosts, at, starts: *starts, may_be_stale: false, value, measure, line, location };
                 self.check(Key { rule, hosts: (rule != Rule::Agree).then_some(hosts), text: key }, report);
             }
         }
@@ -233,12 +236,13 @@ impl State {
         if is_known || violations.len() == MAX_VIOLATIONS {
             return;
         }
-        let report = |Kept { hosts: [host, subject], at, value, line, .. }: &Kept| FactReport {
+        let report = |Kept { hosts: [host, subject], at, value, line, location, .. }: &Kept| FactReport {
             host: self.hosts[*host].name.clone(),
             about: (subject != host).then(|| self.hosts[*subject].name.clone()),
             time_us: micros(*at),
             value: value.clone(),
             line: *line,
+            location: location.clone(),
         };
         let spans_restart = old.hosts[1] == new.hosts[1] && old.starts != new.starts;
         violations.push(FactViolation {

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
+use std::rc::Rc;
 
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_runtime::engine::{Engine, EngineConfig, StateMachine};
@@ -15,7 +16,8 @@ use gossip_gloomers_runtime::wire::PADDING;
 use gossip_gloomers_tracer::clock::{Clock, EPOCH_US};
 use rand::RngExt as _;
 
-use crate::cluster::{Cluster, DiskFault, Halt, OutputTail, Skew, Status};
+use crate::cluster::facts::{FactChecker, Facts};
+use crate::cluster::{Cluster, DiskFault, Halt, OutputTail, OwnCluster, Skew, Status};
 use crate::network::jitter::{Delays, stream};
 
 /// The ID of the random stream for [`SimulatedCluster::kills`].
@@ -57,6 +59,7 @@ pub struct SimulatedCluster {
     with_output: Vec<usize>,
     /// The nodes that have exited after an injected disk error and have not been reported yet.
     exited: VecDeque<usize>,
+    facts: FactChecker,
 }
 
 /// The simulated machine that a node runs on, which persists across restarts.
@@ -121,6 +124,17 @@ impl NodeProcess {
             && let Some((disk, batch)) = disk.as_mut().zip(self.machine.unsaved())
         {
             disk.commit(batch);
+        }
+    }
+
+    /// Passes on the facts that the process has reported, unless they depend on a write that is not durable.
+    fn release_facts(&mut self, checker: &FactChecker, node: usize, now: Time) {
+        if self.state == ProcessState::Running
+            && self.held_from.is_none()
+            && let Some(lines) = self.machine.facts().filter(|lines| !lines.is_empty())
+        {
+            checker.read_stderr(node, now, lines);
+            lines.clear();
         }
     }
 
@@ -195,7 +209,13 @@ impl SimulatedCluster {
             wake_ups: BTreeSet::new(),
             with_output: Vec::new(),
             exited: VecDeque::new(),
+            facts: FactChecker::new(&Vec::from_iter((0..count).map(|node| format!("n{node}"))), count),
         }
+    }
+
+    /// Gives the nodes the names by which facts refer to them. Call this before any node is started.
+    pub(crate) fn named(self, names: &[String]) -> Self {
+        Self { facts: FactChecker::new(names, names.len()), ..self }
     }
 
     /// Feeds a node the lines that are due, fires its timers, and schedules its next event.
@@ -208,6 +228,7 @@ impl SimulatedCluster {
         if matches!(process.state, ProcessState::Syncing(until) if until <= self.now) {
             process.finish_sync(disk);
             process.state = ProcessState::Running;
+            process.release_facts(&self.facts, node, self.now);
         }
         if matches!(process.state, ProcessState::Running | ProcessState::KillPending) {
             let reads = process.next_read().is_some_and(|due| due <= self.now);
@@ -264,6 +285,7 @@ impl SimulatedCluster {
                 }
                 _ => {}
             }
+            process.release_facts(&self.facts, node, self.now);
             let has_more = match process.state {
                 ProcessState::Syncing(_) => false,
                 ProcessState::WriteFailed => true,
@@ -304,6 +326,7 @@ impl SimulatedCluster {
 
     /// Removes a node's process and cancels its next event.
     fn end(&mut self, node: usize) {
+        self.facts.end(node);
         if let Some(wake_up) = self.hosts[node].process.take().and_then(|process| process.wake_up) {
             self.wake_ups.remove(&(wake_up, node));
         }
@@ -366,6 +389,7 @@ impl Cluster for SimulatedCluster {
 
     fn start(&mut self, node: usize) -> io::Result<()> {
         self.end(node);
+        self.facts.start(node);
         let host = &mut self.hosts[node];
         let started = host.clock.at(self.now);
         let wall_clock = started + Duration::from_micros(EPOCH_US) + host.wall_clock_offset - host.wall_clock_back;
@@ -495,6 +519,10 @@ impl Cluster for SimulatedCluster {
         self.hosts[node].has_seen_disk_error
     }
 
+    fn role(&self, node: usize) -> Option<Rc<str>> {
+        self.facts.role(node)
+    }
+
     fn take_dead(&mut self) -> Option<usize> {
         self.exited.pop_front()
     }
@@ -522,6 +550,12 @@ impl Cluster for SimulatedCluster {
 
     fn output_tail(&self, _: usize) -> OutputTail {
         OutputTail::default()
+    }
+}
+
+impl OwnCluster for SimulatedCluster {
+    fn take_facts(&mut self, zero: Time) -> Option<Facts> {
+        self.facts.take(zero)
     }
 }
 

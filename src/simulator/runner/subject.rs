@@ -106,7 +106,7 @@ impl TestConfig {
                 Err("an external program cannot run in-process; use Simulation::run".to_owned())
             }
         };
-        cluster.map_err(TestError::InvalidConfig)
+        cluster.map(|cluster| cluster.named(&self.nodes)).map_err(TestError::InvalidConfig)
     }
 
     /// Returns the path of the nodes' executable. The built-in nodes, and the node that runs a server, are subcommands

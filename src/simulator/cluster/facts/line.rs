@@ -1,25 +1,33 @@
 //! Parses a fact from a line on stderr or from an event of an SDK. An error is a clause that can follow "but".
 
-use gossip_gloomers_checker::quote::quote;
+use gossip_gloomers_checker::quote::{quote, truncate_chars};
 use serde_json::{Map, Value};
 
 use super::{MARK, MAX_LINE_BYTES, Rule};
+use crate::cluster::assertions::Location;
 
 /// The maximum length of a key, including its name, in bytes. It bounds the memory of the kept reports.
 pub(super) const MAX_KEY_BYTES: usize = 200;
 /// The maximum length of a role's name, in bytes, which is more than a word needs.
 pub(super) const MAX_ROLE_BYTES: usize = 64;
 
+/// The number of characters that are kept of a source file's path.
+const MAX_PATH_CHARS: usize = 200;
+
 /// The word that takes the place of a rule in the report of a role.
 const ROLE: &str = "role";
 /// The word that introduces the node on whose behalf a host reports.
 const FOR: &str = "for";
+/// The word that introduces the source line of a report.
+const AT: &str = "at";
 
 /// One report.
 #[derive(Debug)]
 pub(super) struct Fact {
     /// The node that the fact is about, if the report names one.
     pub(super) node: Option<String>,
+    /// The source line, if the report names one.
+    pub(super) location: Option<Location>,
     pub(super) claim: Claim,
 }
 
@@ -57,24 +65,42 @@ pub(super) fn of_stderr(line: &[u8]) -> Option<Result<Fact, String>> {
     // Invalid bytes are escaped, because replacing them would make different values equal.
     let text = str::from_utf8(&line[start..]).map_or_else(|_| line[start..].escape_ascii().to_string(), str::to_owned);
     let (MARK, rest) = first_word(&text) else { return None };
-    let (word, after) = first_word(rest);
+    let (word, _) = first_word(rest);
     if start > 0 {
         // A quotation mark precedes the mark in a line of source code, which a stack trace may show.
         let is_logged =
-            line[start - 1].is_ascii_whitespace() && (Rule::named(word).is_some() || [ROLE, FOR].contains(&word));
+            line[start - 1].is_ascii_whitespace() && (Rule::named(word).is_some() || [ROLE, FOR, AT].contains(&word));
         return is_logged.then(|| Err(format!("`{MARK}` must start the line, without a logger's prefix")));
     }
     if line.len() > MAX_LINE_BYTES {
         return Some(Err(format!("the line is longer than {} KiB; report a hash of the value", MAX_LINE_BYTES >> 10)));
     }
-    let (node, rest) = if word == FOR { (Some(first_word(after).0), first_word(after).1) } else { (None, rest) };
+    let (location, rest) = clause(AT, rest);
+    let (node, rest) = clause(FOR, rest);
     let (rule, rest) = first_word(rest);
     let (key, value) = match rest.split_once('=') {
         _ if rule == ROLE => ("", rest),
         Some(sides) => sides,
         None => (rest, ""),
     };
-    Some(claim(rule, key, value.trim()).map(|claim| Fact { node: node.map(str::to_owned), claim }))
+    Some(claim(rule, key, value.trim()).and_then(|claim| fact(location, node, claim)))
+}
+
+/// Returns the word after `preposition` if the text starts with that preposition, and the rest of the text.
+fn clause<'a>(preposition: &str, text: &'a str) -> (Option<&'a str>, &'a str) {
+    let (word, rest) = first_word(text);
+    let (object, rest) = first_word(rest);
+    if word == preposition { (Some(object), rest) } else { (None, text) }
+}
+
+fn fact(location: Option<&str>, node: Option<&str>, claim: Claim) -> Result<Fact, String> {
+    let parse = |text: &str| {
+        let (file, line) = text.rsplit_once(':')?;
+        Some(Location { file: truncate_chars(file, MAX_PATH_CHARS), line: line.parse().ok()?, function: None })
+    };
+    let problem = || format!("`{AT}` needs a file and a line, such as main.go:12");
+    let location = location.map(|text| parse(text).ok_or_else(problem)).transpose()?;
+    Ok(Fact { node: node.map(str::to_owned), location, claim })
 }
 
 /// Parses a line of an SDK. Returns `None` unless the line is an event with the name [`MARK`].
@@ -83,11 +109,12 @@ pub(super) fn of_event(line: &[u8]) -> Option<Result<Fact, String>> {
     let details = serde_json::from_slice::<Map<String, Value>>(line).ok()?.remove(MARK)?;
     let Value::Object(mut fields) = details else { return Some(Err("the details must be an object".to_owned())) };
     let mut take = |name| fields.remove(name).map(text_of);
-    let (node, [rule, key, value]) = (take(FOR), ["rule", "key", "value"].map(|name| take(name).unwrap_or_default()));
+    let (location, node, [rule, key, value]) =
+        (take(AT), take(FOR), ["rule", "key", "value"].map(|name| take(name).unwrap_or_default()));
     if let Some(unknown) = fields.keys().next() {
-        return Some(Err(format!("the field {} is not one of rule, key, value and for", quote(unknown))));
+        return Some(Err(format!("the field {} is not one of rule, key, value, for and at", quote(unknown))));
     }
-    Some(claim(&rule, &key, value.trim()).map(|claim| Fact { node, claim }))
+    Some(claim(&rule, &key, value.trim()).and_then(|claim| fact(location.as_deref(), node.as_deref(), claim)))
 }
 
 /// Returns the text that a line on stderr would have for a JSON value.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
-/// The number of recent keys that are always kept. The table holds up to twice as many, in 10 to 100 MB.
+/// The number of recent keys that are always kept. The table holds up to twice as many, in about 40 MB for short facts.
 pub(super) const KEPT_KEYS: usize = 50_000;
 
 /// The keys are stored in two generations. When the young one is full, it replaces the old one.

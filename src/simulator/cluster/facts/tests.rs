@@ -114,6 +114,7 @@ fn a_malformed_fact_is_described_and_other_lines_are_ignored() {
         (0, "@fact agree = 1", "needs a key and a value"),
         (0, "@fact durable term = 1.5", "must be an integer"),
         (0, "@fact for n7 role leader", "there is no node n7"),
+        (0, "@fact at main.go role leader", "needs a file and a line"),
         (2, "@fact role leader", "only a node has a role"),
         (0, "12:00:00 @fact role leader", "must start the line"),
         (0, r#"{"@fact": 1}"#, "must be an object"),

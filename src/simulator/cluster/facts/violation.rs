@@ -6,6 +6,7 @@ use gossip_gloomers_checker::quote::one_line;
 use serde::{Deserialize, Serialize};
 
 use super::line::name_of;
+use crate::cluster::assertions::Location;
 
 /// The rule that the reports of one key must obey.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -46,6 +47,9 @@ pub struct FactReport {
     pub time_us: i64,
     /// The value. A long value is cut off.
     pub value: String,
+    /// The source line, if the report itself names one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<Location>,
     /// The [fingerprint](super::fingerprint) of the line that the host wrote. It is not stored.
     #[serde(skip)]
     pub line: u64,

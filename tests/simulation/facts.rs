@@ -1,0 +1,63 @@
+//! Tests the facts and roles that Rust nodes report in the test kit.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use gossip_gloomers::node::{Node, NodeContext, ReplyTo};
+use gossip_gloomers::outbox::Outbox;
+use gossip_gloomers::requests;
+use gossip_gloomers::simulation::{Jitter, Report, Simulation, Workload};
+use gossip_gloomers::wire::Json;
+
+requests! { enum Request<'a> { "echo" => Echo { echo: Json<'a> } } }
+
+/// An echo node that stores one record for each request, and reports their number.
+#[derive(Debug)]
+struct Counting(usize);
+
+impl Node for Counting {
+    type Request<'a> = Request<'a>;
+    type Timer = Infallible;
+    type Call = Infallible;
+    type Options = ();
+
+    const STORES: bool = true;
+
+    fn start(context: &NodeContext<'_, ()>, out: &mut Outbox<Self>) -> Self {
+        let count = context.stored.records().count();
+        out.fact(if context.me.index() == 1 { "role leader" } else { "role follower" });
+        out.fact(format_args!("durable count = {count}"));
+        Self(count)
+    }
+
+    fn on_request(&mut self, from: ReplyTo, Request::Echo { echo }: Request<'_>, out: &mut Outbox<Self>) {
+        self.0 += 1;
+        out.persist(b"echo");
+        out.fact(format_args!("durable count = {}", self.0));
+        out.reply(from, "echo_ok").field("echo", echo).end();
+    }
+}
+
+fn run(simulation: Simulation, actions: &[&str]) -> Report {
+    let step = |(number, action)| format!("[[step]]\nat = \"{}ms\"\ndo = '{action}'\n", 100 * number);
+    let simulation = simulation.scenario(&(1..).zip(actions).map(step).collect::<String>()).jitter(Jitter::Quiet);
+    let simulation = simulation.nodes(2).rate(1_000.0).client_timeout(Duration::from_millis(20));
+    simulation.time_limit(Duration::from_secs(5)).run(Workload::Echo).expect("it runs")
+}
+
+#[test]
+fn a_leader_without_a_disk_breaks_the_durable_rule_when_it_is_killed() {
+    let report = run(Simulation::of::<Counting>(), &["kill role:leader", "start"]);
+    let is_named = |it: &String| it.starts_with("facts: `count` decreased") && it.ends_with("0 on n1 across a restart");
+    assert!(!report.is_valid() && report.violations().iter().any(is_named), "{report:?}");
+}
+
+#[test]
+fn a_fact_is_withheld_until_the_records_of_its_wake_up_are_durable() {
+    let stalled = ["disk-stall role:leader", "kill role:leader", "end-disk-stall", "start"];
+    let failed = ["disk-error role:leader", "end-disk-error", "start"];
+    let actions = [&stalled[..], &failed, &["kill role:leader", "start"]].concat().repeat(5);
+    let report = run(Simulation::of_durable::<Counting>(), &actions);
+    let facts = report.results().get("facts").expect("facts were reported");
+    assert_eq!(facts.get("valid?"), Some(&true.into()), "{report:?}");
+}
