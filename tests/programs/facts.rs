@@ -11,6 +11,12 @@ use crate::executables;
 
 const TEST: &str = "test -w echo --node-count 3 --rate 20 --time-limit 2 --seed 1 --quiet --bin ./node";
 
+/// Parses a test's results, which must fit the schema.
+fn parse(text: &str) -> Value {
+    Schema::ours().assert_accepts(text, "a test with facts");
+    serde_json::from_str(text).expect("the results are JSON")
+}
+
 /// A temporary folder that holds `reporting.py` as `./node`.
 struct Folder(tempfile::TempDir);
 
@@ -35,11 +41,9 @@ impl Folder {
         fs::read_to_string(self.0.path().join(path)).expect(path)
     }
 
-    /// Returns the results of the latest test, which must fit the schema.
+    /// Returns the results of the latest test.
     fn results(&self) -> Value {
-        let text = self.read("store/latest/results.json");
-        Schema::ours().assert_accepts(&text, "a test with facts");
-        serde_json::from_str(&text).expect("the results are JSON")
+        parse(&self.read("store/latest/results.json"))
     }
 
     /// Returns the phrase by which a report names the first line of the program that contains `source`.
@@ -74,8 +78,11 @@ fn a_disagreement_fails_the_test_and_names_both_reports_with_their_source_lines(
     let [first, second] = [0, 1].map(|index| &results["facts"]["violations"][0]["reports"][index]);
     assert!(first["host"] == "n0" && first["time"].as_i64() < second["time"].as_i64(), "{results}");
 
-    folder.expect(&format!("{TEST} --virtual-time --experiments 0 -- crashes"), 255, &["n1 crashed", phrases[0]]);
-    assert_eq!(folder.results()["gloomers"]["signature"]["check"], "facts");
+    let crashes = format!("{TEST} --virtual-time --experiments 0 --json -- crashes");
+    let printed = shell(folder.0.path(), &format!("gloomers {crashes}")).stdout;
+    let results = parse(&String::from_utf8_lossy(&printed));
+    assert!(results["valid"].is_null() && results["facts"]["valid"] == false, "{results}");
+    assert_eq!(results["gloomers"]["signature"]["check"], "facts");
 }
 
 #[test]
@@ -84,8 +91,8 @@ fn a_value_that_a_restart_loses_breaks_only_the_durable_rule_and_shrinks_to_the_
     folder.write_steps(&["pause n0", "resume", "slow n2 1ms", "end-slow", "kill role:leader", "start"]);
     let test = format!("{TEST} --virtual-time --scenario steps.toml");
     folder.expect(&format!("{test} -- monotonic"), 0, &[]);
-    folder.expect(&format!("{test} --save-plan plan.toml -- durable"), 1, &["`count` decreased from 1 to 0 on n"]);
-    let plan = folder.read("plan.toml");
+    folder.expect(&format!("{test} -- durable"), 1, &["`count` decreased from 1 to 0 on n"]);
+    let plan = folder.read("store/latest/cause.toml");
     assert!(plan.contains("kill n") && !["role:", "pause", "slow"].iter().any(|it| plan.contains(it)), "{plan}");
 }
 
@@ -111,7 +118,7 @@ fn an_event_of_an_sdk_is_a_fact_with_a_source_line() {
 #[test]
 fn facts_are_checked_in_real_time_too() {
     let Some(folder) = Folder::new() else { return };
-    let test = "test -w echo --node-count 2 --time-limit 0.2 --quiet --experiments 0 --bin ./node";
+    let test = "test -w echo --node-count 2 --time-limit 200ms --quiet --experiments 0 --bin ./node";
     folder.expect(&format!("{test} --assertions -- events"), 1, &["disagree about `leader 1`"]);
     folder.expect(&format!("{test} -- malformed"), 2, &["2 malformed facts"]);
 }
@@ -121,7 +128,7 @@ fn a_step_hits_the_nodes_that_have_its_role_at_that_time_or_is_noted() {
     let Some(folder) = Folder::new() else { return };
     let steps = ["cut role:leader | rest", "kill role:leader", "pause role:leader", "start", "pause role:follower"];
     folder.write_steps(&[&steps[..], &["resume"]].concat());
-    let note = "the step `pause role:leader` at 600ms had no effect: no running node had the role leader (n0: follower";
+    let note = "the step `pause role:leader` at 0.6s had no effect: no running node had the role leader (n0: follower";
     folder.expect(&format!("{TEST} --virtual-time --scenario steps.toml --save-plan plan.toml -- agrees"), 0, &[note]);
     let plan = folder.read("plan.toml");
     let faults: Vec<_> = plan.lines().filter_map(|line| line.strip_prefix("do = \"")?.strip_suffix('"')).collect();
@@ -132,8 +139,8 @@ fn a_step_hits_the_nodes_that_have_its_role_at_that_time_or_is_noted() {
 fn a_client_reports_facts_and_roles_for_an_unmodified_server() {
     let Some(folder) = Folder::new() else { return };
     folder.write_steps(&["kill role:primary"]);
-    let test = "test -w g-set --virtual-time --seed 1 --time-limit 1 --node-count 1 --quiet --experiments 0 --server \
-                'sleep 1000' --ready true --client ./node --client-arg client --scenario steps.toml";
+    let test = "test -w g-set --virtual-time --seed 1 --time-limit 1 --node-count 1 --concurrency 1 --quiet --experiments 0 \
+                --server 'sleep 1000' --ready true --client ./node --client-arg client --scenario steps.toml";
     folder.expect(test, 1, &["`term` decreased from 0 to -1 on n0", "c0 reported `term = -1` for n0"]);
     assert_eq!(folder.results()["facts"]["violations"][0]["reports"][0]["for"], "n0");
     assert!(folder.read("store/latest/history.edn").contains(":kill"));

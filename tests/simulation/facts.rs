@@ -1,8 +1,11 @@
-//! Tests the facts and roles that Rust nodes report in the test kit.
+//! Tests the facts and roles that Rust nodes report, in the test kit and as processes.
 
 use std::convert::Infallible;
+use std::io::Write as _;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use gossip_gloomers::engine::{Engine, EngineConfig};
 use gossip_gloomers::node::{Node, NodeContext, ReplyTo};
 use gossip_gloomers::outbox::Outbox;
 use gossip_gloomers::requests;
@@ -60,4 +63,24 @@ fn a_fact_is_withheld_until_the_records_of_its_wake_up_are_durable() {
     let report = run(Simulation::of_durable::<Counting>(), &actions);
     let facts = report.results().get("facts").expect("facts were reported");
     assert_eq!(facts.get("valid?"), Some(&true.into()), "{report:?}");
+}
+
+/// The test runs again in a child process, where it is the node.
+#[test]
+fn a_process_writes_its_facts_to_stderr_with_their_source_lines() {
+    const IS_NODE: &str = "GLOOMERS_TEST_IS_NODE";
+    const NAME: &str = "simulation::facts::a_process_writes_its_facts_to_stderr_with_their_source_lines";
+    if std::env::var_os(IS_NODE).is_some() {
+        let mut node = Engine::<Counting>::new(EngineConfig { incarnation: 1, seed: 1, options: () });
+        return gossip_gloomers::event_loop::run(&mut node).expect("the pipes work");
+    }
+    let mut command = Command::new(std::env::current_exe().expect("locate this program"));
+    command.args(["--exact", NAME]).env(IS_NODE, "1");
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("start");
+    let init = r#"{"src":"c0","dest":"n0","body":{"type":"init","node_id":"n0","node_ids":["n0"],"msg_id":1}}"#;
+    writeln!(child.stdin.take().expect("stdin is piped"), "{init}").expect("send init");
+    let log = String::from_utf8(child.wait_with_output().expect("the node ends").stderr).expect("the log is text");
+    let line = include_str!("facts.rs").lines().position(|line| line.contains("role follower")).expect("it exists") + 1;
+    let at = format!("@fact at {}", file!());
+    assert_eq!(log, format!("{at}:{line} role follower\n{at}:{} durable count = 0\n", line + 1));
 }
