@@ -15,6 +15,7 @@ mod durability;
 mod floods;
 mod host_files;
 mod kernel;
+mod named_faults;
 mod overlap;
 mod pages;
 mod races;

@@ -42,6 +42,8 @@ type Client struct {
 	Node    string        // the node that this client should use
 	Rate    float64       // turns per second, over all clients
 	Timeout time.Duration `json:"-"` // how long to wait for a reply
+	// Restarts counts how often this client has been killed and restarted.
+	Restarts int
 	// Random is seeded anew for each turn. A turn that uses it for all of its choices stays the same when other turns
 	// are removed from a plan.
 	Random *rand.Rand `json:"-"`
@@ -70,6 +72,9 @@ func (e NodeError) Is(target error) bool {
 	}
 	return false
 }
+
+// idsPerStart is the number of unique values and message IDs that a client can use between two restarts.
+const idsPerStart = 1_000_000
 
 // Unique returns an integer that no other call returns, on any client.
 func (c *Client) Unique() int {
@@ -149,6 +154,7 @@ func Run(workload Workload) {
 			must(json.Unmarshal(turn.text, &settings))
 			must(json.Unmarshal(turn.text, c))
 			c.Timeout = time.Duration(settings.Timeout * float64(time.Second))
+			c.values, c.lastID = c.Restarts*idsPerStart, c.Restarts*idsPerStart
 			for workload.Setup != nil {
 				err := workload.Setup(c)
 				if err == nil {

@@ -19,6 +19,8 @@ from typing import Any
 DEFINITE_CODES = {1, 10, 11, 12, 14, 20, 21, 22, 30}
 # Seconds between attempts at setup. Elections take longer than this, so a shorter delay would only fill the log.
 SETUP_RETRY_DELAY = 0.25
+# The number of unique values and message IDs that a client can use between two restarts.
+IDS_PER_START = 1_000_000
 
 # The protocol keeps the real stdout to itself. Anything else that the program prints goes to the client's log.
 _output = os.fdopen(os.dup(1), "w")
@@ -56,6 +58,7 @@ class Client:
     node: str  # the node that this client should use
     rate: float  # turns per second, over all clients
     timeout: float  # the seconds to wait for a reply
+    restarts: int  # how often this client has been killed and restarted
 
     _errors: tuple[type[Exception], ...]
     _connection: Any = None
@@ -146,7 +149,10 @@ class Client:
             if turn["type"] == "setup":
                 for key in ("name", "index", "clients", "nodes", "node", "rate", "timeout"):
                     setattr(self, key, turn[key])
-                self._values = itertools.count(self.index, self.clients)
+                self.restarts = turn.get("restarts", 0)
+                used = self.restarts * IDS_PER_START
+                self._values = itertools.count(used * self.clients + self.index, self.clients)
+                self._msg_ids = itertools.count(used + 1)
                 self._set_up()
             elif turn["type"] == "main":
                 # The turn then chooses the same operations when other turns are removed from a plan.

@@ -34,7 +34,7 @@ use std::io;
 
 use assertions::Assertions;
 use gossip_gloomers_runtime::time::{Duration, Time};
-pub use gossip_gloomers_tracer::{Switch, Threads};
+pub use gossip_gloomers_tracer::{Damage, DamageKind, Switch, Threads};
 
 use crate::network::jitter::Delays;
 use crate::network::{SocketLinks, Stderr, Transfer};
@@ -188,6 +188,16 @@ pub trait Cluster {
     /// failure undid, such as `3 writes to wal/1.log`. The phrases contain file names that the node chose.
     fn cut_power(&mut self, _node: usize) -> Vec<String> {
         Vec::new()
+    }
+
+    /// Damages the files of a node that is not running. Returns a phrase such as `removed 3 files`, or `None` if there
+    /// was nothing to damage. The phrase may contain a file name that the node chose.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the files cannot be changed.
+    fn damage_files(&mut self, _node: usize, _damage: &Damage) -> io::Result<Option<String>> {
+        Ok(None)
     }
 
     /// Returns whether a node's latest power failure lost a file in `/dev/shm` or left a connection half open.

@@ -4,6 +4,7 @@
 //! which picks one of the two at random each time, and so do the two kinds of partition and the disk faults. The
 //! nemesis only makes decisions: the runner applies each [`FaultEffect`] and records the result.
 
+mod named;
 mod partition;
 mod target;
 mod timing_faults;
@@ -15,8 +16,9 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::time::Duration;
 use rand::RngExt as _;
 
-use crate::cluster::{DiskFault, Skew};
+use crate::cluster::{Damage, DamageKind, DiskFault, Skew};
 
+pub use named::{Hosts, host_name};
 pub use partition::{Grudges, Partition};
 pub use target::Target;
 pub(super) use timing_faults::{back_value, lag_value, skew_back_value, skew_value};
@@ -27,8 +29,13 @@ pub const FAIL_STOP: &str = "fail-stop";
 pub const RESTART: &str = "restart";
 /// The key under which a kill in the history lists, for each node, the changes that the power failure undid.
 pub const UNDONE: &str = "undone";
+/// The key under which an operation in the history describes, for each node, the damage to its files.
+pub const DAMAGED: &str = "damaged";
+/// The name in the history of the event in which a node exits as `--allow-exit` permits.
+pub const LEAVE: &str = "leave";
 
-/// The effect of a nemesis operation on the cluster.
+/// The effect of a nemesis operation on the cluster. Partitions, pauses and kills can also affect client programs,
+/// whose indices follow those of the nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FaultEffect {
     /// The network is partitioned: each node drops messages from the senders listed at its index.
@@ -61,6 +68,8 @@ pub enum FaultEffect {
     Disk(DiskFault, Vec<usize>),
     /// The disks that fail in this way work again.
     EndDisk(DiskFault),
+    /// These nodes are killed if they are running, and their files are damaged.
+    Damage(Damage, Vec<usize>),
 }
 
 /// One nemesis operation.
@@ -93,6 +102,14 @@ pub enum Fault {
     ClockBack,
     /// Disks fail.
     Disk(DiskFault),
+    /// Nodes are killed, and restarted with damaged files.
+    Damage(DamageKind),
+    /// Client programs are cut off from nodes.
+    ClientPartition,
+    /// Client programs are paused and resumed.
+    ClientPause,
+    /// Client programs are killed and restarted.
+    ClientKill,
 }
 
 impl Fault {
@@ -102,10 +119,30 @@ impl Fault {
     }
 
     /// All kinds of fault, in the order in which they are healed at the end of a test.
-    pub const ALL: [Self; 11] = {
+    pub const ALL: [Self; 17] = {
         let [partition, one_way, pause, kill, slow, skew] = Self::STANDARD;
         let [error, full, sync_error, stall] = Self::OF_DISKS;
-        [partition, one_way, pause, kill, slow, skew, Self::ClockBack, error, full, sync_error, stall]
+        let [bit_flip, truncate, wipe] = Self::OF_FILES;
+        let [client_partition, client_pause, client_kill] = Self::OF_CLIENTS;
+        [
+            partition,
+            one_way,
+            pause,
+            kill,
+            slow,
+            skew,
+            Self::ClockBack,
+            error,
+            full,
+            sync_error,
+            stall,
+            bit_flip,
+            truncate,
+            wipe,
+            client_partition,
+            client_pause,
+            client_kill,
+        ]
     };
 
     /// The faults that a swarm draws even if `--nemesis` does not name them. Stored seeds depend on this list.
@@ -118,6 +155,13 @@ impl Fault {
         Self::Disk(DiskFault::SyncError),
         Self::Disk(DiskFault::Stall),
     ];
+
+    /// The faults that damage files.
+    pub const OF_FILES: [Self; 3] =
+        [Self::Damage(DamageKind::BitFlip), Self::Damage(DamageKind::Truncate), Self::Damage(DamageKind::Wipe)];
+
+    /// The faults of client programs.
+    pub const OF_CLIENTS: [Self; 3] = [Self::ClientPartition, Self::ClientPause, Self::ClientKill];
 
     /// Looks up a fault by its name on the command line.
     pub fn named(name: &str) -> Option<Self> {
@@ -139,6 +183,12 @@ impl Fault {
             Self::Disk(DiskFault::Full) => "disk-full",
             Self::Disk(DiskFault::SyncError) => "fsync-error",
             Self::Disk(DiskFault::Stall) => "disk-stall",
+            Self::Damage(DamageKind::BitFlip) => "bit-flip",
+            Self::Damage(DamageKind::Truncate) => "truncate",
+            Self::Damage(DamageKind::Wipe) => "wipe",
+            Self::ClientPartition => "client-partition",
+            Self::ClientPause => "client-pause",
+            Self::ClientKill => "client-kill",
         }
     }
 
@@ -157,13 +207,32 @@ impl Fault {
             Self::Disk(DiskFault::Full) => ("start-disk-full", "stop-disk-full"),
             Self::Disk(DiskFault::SyncError) => ("start-fsync-error", "stop-fsync-error"),
             Self::Disk(DiskFault::Stall) => ("start-disk-stall", "stop-disk-stall"),
+            Self::Damage(_) | Self::ClientKill => (self.name(), "start"),
+            Self::ClientPartition => ("start-client-partition", "stop-partition"),
+            Self::ClientPause => (self.name(), "resume"),
         }
+    }
+
+    /// Returns the fault whose end also ends this one. For example, one restart ends all kinds of kill.
+    #[must_use]
+    pub const fn family(self) -> Self {
+        match self {
+            Self::OneWay | Self::ClientPartition => Self::Partition,
+            Self::ClientPause => Self::Pause,
+            Self::Damage(_) | Self::ClientKill => Self::Kill,
+            _ => self,
+        }
+    }
+
+    /// Returns whether this fault applies only to the user's programs: to their files, or to client programs.
+    pub const fn needs_programs(self) -> bool {
+        matches!(self, Self::Damage(_) | Self::ClientPartition | Self::ClientPause | Self::ClientKill)
     }
 
     /// Returns whether this fault requires virtual time.
     #[must_use]
     pub const fn is_virtual(self) -> bool {
-        matches!(self, Self::Slow | Self::Skew | Self::ClockBack | Self::Disk(_))
+        matches!(self, Self::Slow | Self::Skew | Self::ClockBack | Self::Disk(_) | Self::Damage(_))
     }
 
     /// Returns whether this fault makes disks fail.
@@ -175,7 +244,7 @@ impl Fault {
     /// would replace the previous one.
     #[must_use]
     pub const fn cuts(self) -> bool {
-        matches!(self, Self::Partition | Self::OneWay)
+        matches!(self.family(), Self::Partition)
     }
 }
 
@@ -230,13 +299,15 @@ impl Nemesis {
             let wanted = shared.iter().filter(|fault| faults.contains(fault));
             wanted.map(|fault| FaultState { fault: *fault, active: false }).collect()
         };
-        let shared: [&[Fault]; 6] = [
-            &[Fault::Partition, Fault::OneWay],
+        let shared: [&[Fault]; 8] = [
+            &[Fault::Partition, Fault::OneWay, Fault::ClientPartition],
             &[Fault::Pause, Fault::Kill],
             &[Fault::Slow],
             &[Fault::Skew],
             &[Fault::ClockBack],
             &Fault::OF_DISKS,
+            &Fault::OF_FILES,
+            &[Fault::ClientPause, Fault::ClientKill],
         ];
         let mut streams = shared.map(stream).to_vec();
         streams.retain(|states| !states.is_empty());
@@ -248,16 +319,18 @@ impl Nemesis {
         self.streams.len()
     }
 
-    /// Returns the next operation of a stream, which starts a fault or ends an active one. `count` is the node count.
-    pub fn next_action(&mut self, stream: usize, count: usize, rng: &mut ChaCha8Rng) -> NemesisAction {
+    /// Returns the next operation of a stream, which starts a fault or ends an active one.
+    pub fn next_action(&mut self, stream: usize, hosts: Hosts, rng: &mut ChaCha8Rng) -> NemesisAction {
         let states = &mut self.streams[stream];
         let chosen = rng.random_range(0..states.len());
-        // A new partition or disk fault would replace the active one, so the active one ends first.
-        let must_end = |state: &FaultState| state.active && (state.fault.cuts() || state.fault.is_of_disks());
+        // A new partition or disk fault would replace the active one, so the active one ends first. Damage is followed
+        // by a restart, because nodes must run to meet it.
+        let is_exclusive = |fault: Fault| fault.cuts() || matches!(fault, Fault::Disk(_) | Fault::Damage(_));
+        let must_end = |state: &FaultState| state.active && is_exclusive(state.fault);
         let chosen = states.iter().position(must_end).unwrap_or(chosen);
         let FaultState { fault, active } = &mut states[chosen];
         *active = !*active;
-        if *active { fault.begin(count, rng) } else { fault.end() }
+        if *active { fault.begin(hosts, rng) } else { fault.end() }
     }
 
     /// Returns whether the nemesis injects this kind of fault.
@@ -267,8 +340,11 @@ impl Nemesis {
 }
 
 impl Fault {
-    fn begin(self, count: usize, rng: &mut ChaCha8Rng) -> NemesisAction {
-        let turn = FaultTransition::Begins(self);
+    fn begin(self, hosts: Hosts, rng: &mut ChaCha8Rng) -> NemesisAction {
+        let (turn, count) = (FaultTransition::Begins(self), hosts.nodes);
+        if let Some((invocation_value, effect)) = self.draw_for_programs(hosts, rng) {
+            return NemesisAction { transition: turn, invocation_value, effect };
+        }
         if self.cuts() {
             let partition = if self == Self::OneWay { Partition::random_one_way(rng) } else { Partition::random(rng) };
             let wanted = Value::keyword(partition.name());
@@ -287,9 +363,30 @@ impl Fault {
             Self::Disk(fault) => FaultEffect::Disk(fault, victims),
             Self::Kill => FaultEffect::Kill(victims),
             Self::Pause => FaultEffect::Pause(victims),
-            Self::Partition | Self::OneWay => unreachable!("partitions are handled above"),
+            Self::Partition
+            | Self::OneWay
+            | Self::Damage(_)
+            | Self::ClientPartition
+            | Self::ClientPause
+            | Self::ClientKill => unreachable!("these faults are handled above"),
         };
         NemesisAction { transition: turn, invocation_value: target.to_value(), effect }
+    }
+
+    /// Draws the value for the history and the effect, if this fault damages files or affects client programs.
+    fn draw_for_programs(self, hosts: Hosts, rng: &mut ChaCha8Rng) -> Option<(Value, FaultEffect)> {
+        // The only node of a cluster can be separated from nothing but its clients.
+        if self == Self::ClientPartition || self == Self::Partition && hosts.nodes == 1 && hosts.clients > 0 {
+            let (value, grudges) = hosts.draw_client_partition(rng);
+            return Some((value, FaultEffect::Partition(grudges)));
+        }
+        if let Self::Damage(kind) = self {
+            let (value, victims) = hosts.draw_damaged(rng);
+            let seed = if kind == DamageKind::Wipe { 0 } else { rng.random() };
+            return Some((value, FaultEffect::Damage(Damage { kind, seed, path: None }, victims)));
+        }
+        let (value, victims) = matches!(self, Self::ClientPause | Self::ClientKill).then(|| hosts.draw_clients(rng))?;
+        Some((value, if self == Self::ClientKill { FaultEffect::Kill(victims) } else { FaultEffect::Pause(victims) }))
     }
 
     /// Returns the operation that heals this fault on all nodes.
@@ -304,6 +401,9 @@ impl Fault {
             Self::Skew => FaultEffect::EndSkew,
             Self::ClockBack => FaultEffect::EndClockBack,
             Self::Disk(fault) => FaultEffect::EndDisk(fault),
+            Self::Damage(_) | Self::ClientPartition | Self::ClientPause | Self::ClientKill => {
+                return self.family().end();
+            }
         };
         NemesisAction {
             transition: turn,
@@ -315,7 +415,7 @@ impl Fault {
 
 /// Returns the history value for a partition, which maps each node to the senders whose messages it drops.
 pub fn isolated(grudges: &[Vec<usize>], nodes: &[String]) -> Value {
-    let name = |index: usize| Value::Str(nodes[index].as_str().into());
+    let name = |index: usize| Value::Str(host_name(nodes, index).into());
     // The sets are sorted, so that the value does not depend on how the partition was written or drawn.
     let refused =
         |senders: &Vec<usize>| Value::Set(BTreeSet::from_iter(senders).into_iter().map(|&it| name(it)).collect());
@@ -329,10 +429,12 @@ mod tests {
 
     use super::*;
 
+    const HOSTS: Hosts = Hosts { nodes: 5, clients: 0, damaged_minority: None };
+
     fn actions(faults: &[Fault], stream: usize) -> Vec<NemesisAction> {
         let mut nemesis = Nemesis::new(faults);
         let mut rng = ChaCha8Rng::seed_from_u64(5);
-        (0..40).map(|_| nemesis.next_action(stream, 5, &mut rng)).collect()
+        (0..40).map(|_| nemesis.next_action(stream, HOSTS, &mut rng)).collect()
     }
 
     fn names(actions: &[NemesisAction]) -> Vec<&str> {
@@ -344,10 +446,10 @@ mod tests {
         let mut rng = ChaCha8Rng::seed_from_u64(5);
         for fault in Fault::ALL {
             assert_eq!(
-                FaultTransition::of(fault.begin(5, &mut rng).transition.name()),
+                FaultTransition::of(fault.begin(HOSTS, &mut rng).transition.name()),
                 Some(FaultTransition::Begins(fault))
             );
-            assert_eq!(FaultTransition::of(fault.end().transition.name()), Some(FaultTransition::Ends(fault)));
+            assert_eq!(FaultTransition::of(fault.operations().1), Some(fault.end().transition));
         }
         assert_eq!(FaultTransition::of("start-nothing"), None);
     }
@@ -426,7 +528,7 @@ mod tests {
     #[test]
     fn faults_that_exclude_each_other_share_a_stream() {
         let streams = |faults: &[Fault]| Nemesis::new(faults).streams();
-        assert_eq!((streams(&[]), streams(&[Fault::Partition]), streams(&Fault::ALL)), (0, 1, 6));
+        assert_eq!((streams(&[]), streams(&[Fault::Partition]), streams(&Fault::ALL)), (0, 1, 8));
         assert_eq!(streams(&[Fault::Kill, Fault::Partition, Fault::Pause]), 2);
         let nemesis = Nemesis::new(&[Fault::Kill]);
         assert!(nemesis.has(Fault::Kill) && !nemesis.has(Fault::Pause));

@@ -34,6 +34,7 @@ use output::Written;
 use smallvec::SmallVec;
 
 use crate::network::jitter::{Delays, OutputReader, stream};
+pub use client_programs::MAX_CLIENT_PROGRAMS;
 pub use fault::MessageFault;
 pub use gossip_gloomers_checker::check::net::{Counts, Traffic};
 pub use inbox::Delivery;

@@ -16,9 +16,11 @@ pub mod activity;
 mod assertions;
 mod breakpoint;
 mod client;
+mod client_faults;
 mod client_kind;
 mod config;
 mod convergence;
+mod damage;
 mod disks;
 mod echoes;
 mod error;
@@ -243,7 +245,7 @@ impl Test<'_> {
                 }
                 PhaseStep::Nemesis(stream) => {
                     phase.on_nemesis_operation(stream, now, &mut self.nemesis_rng);
-                    let action = self.nemesis.next_action(stream, self.config.nodes.len(), &mut self.nemesis_rng);
+                    let action = self.nemesis.next_action(stream, self.config.fault_hosts(), &mut self.nemesis_rng);
                     let recorded = self.testbed.record_step(ScenarioAction::Fault(action.clone()));
                     self.ledger.on_nemesis_action(recorded, &action, &mut self.testbed);
                     self.injector.inject(&mut self.testbed, action)?;

@@ -11,6 +11,7 @@
 //! A *plan* is a scenario that also lists the test's operations, and so replaces the generator and the nemesis.
 
 mod action;
+mod damage;
 mod duration;
 mod error;
 mod file;

@@ -9,6 +9,8 @@
 //! This is the only gossip-gloomers crate with unsafe code, all of which is in the module `ptrace::system`.
 
 pub mod clock;
+#[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
+mod damage;
 pub mod folders;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 mod kernel;
@@ -25,6 +27,28 @@ mod skip;
 pub use network::{DelaySampler, Links, Transfer, TransferOutcome};
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 pub use ptrace::{CapturedWrite, LoggedCall, Pace, Status, Tracer, block_sigchld, unblock_sigchld_on_spawn};
+
+/// Damage to the files in the folder of a node that is not running.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Damage {
+    /// What happens to the files.
+    pub kind: DamageKind,
+    /// The seed that chooses the file and the position in it.
+    pub seed: u32,
+    /// The file or folder that the damage is limited to, relative to the node's folder.
+    pub path: Option<String>,
+}
+
+/// A way in which files are damaged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DamageKind {
+    /// One bit of one file is inverted.
+    BitFlip,
+    /// One file loses its end.
+    Truncate,
+    /// All files and folders are removed.
+    Wipe,
+}
 
 /// A fault of the disk that holds a node's folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,14 +5,14 @@ use std::path::Path;
 use super::{Run, SOURCES, program};
 
 /// A server that keeps its set in memory, and one that keeps it in a file.
-const VOLATILE: &str = "./set_server.py $NODE";
-const DURABLE: &str = "./set_server.py $NODE set.txt";
+pub(super) const VOLATILE: &str = "./set_server.py $NODE";
+pub(super) const DURABLE: &str = "./set_server.py $NODE set.txt";
 
 /// A folder with the client and the server, in which commands run.
-struct Folder(tempfile::TempDir);
+pub(super) struct Folder(pub(super) tempfile::TempDir);
 
 impl Folder {
-    fn new() -> Option<Self> {
+    pub(super) fn new() -> Option<Self> {
         let (folder, _) = program("set_client.py")?;
         for name in ["set_client.py", "set_server.py"] {
             std::os::unix::fs::symlink(Path::new(SOURCES).join(name), folder.path().join(name)).expect("link a file");
@@ -21,7 +21,7 @@ impl Folder {
     }
 
     /// Runs a command line of gloomers in a shell.
-    fn run(&self, line: &str) -> Run {
+    pub(super) fn run(&self, line: &str) -> Run {
         let output = crate::binary::shell(self.0.path(), line).output().expect("run gloomers");
         Run {
             status: output.status.code().expect("gloomers is not killed by a signal"),
@@ -32,12 +32,12 @@ impl Folder {
         }
     }
 
-    fn read(&self, file: &str) -> String {
+    pub(super) fn read(&self, file: &str) -> String {
         std::fs::read_to_string(self.0.path().join("store/latest").join(file)).unwrap_or_default()
     }
 
     /// Tests one server with two clients. `options` may replace any of the other options.
-    fn test(&self, behavior: &str, server: &str, options: &str) -> Run {
+    pub(super) fn test(&self, behavior: &str, server: &str, options: &str) -> Run {
         self.run(&format!(
             "gloomers test -w g-set --virtual-time --quiet --seed 1 --time-limit 2 --node-count 1 --concurrency 2 \
              --client set_client.py --client-arg {behavior} --server '{server}' --ready 7000 {options}"
@@ -46,7 +46,7 @@ impl Folder {
 }
 
 #[track_caller]
-fn assert_reports(run: &Run, status: i32, phrases: &[&str]) {
+pub(super) fn assert_reports(run: &Run, status: i32, phrases: &[&str]) {
     assert!(run.status == status && phrases.iter().all(|phrase| run.reports(phrase)), "{phrases:?}\n{}", run.stdout);
 }
 

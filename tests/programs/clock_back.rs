@@ -19,7 +19,11 @@ fn ids_from_the_wall_clock_repeat_when_it_is_set_back() {
         let run = run(&node, 1, &format!("{test} {}", scenario(folder.path(), action)), &[]);
         assert!(run.status == 1 && run.reports("n0's wall clock was set back by 1"), "{}", run.stdout);
         let verb = action.split(' ').next().expect("a word");
-        assert!(run.reports(" and 1 fault on 1 node.") && run.results.contains(&format!("\"{verb} n0 1")), "{}", run.stdout);
+        assert!(
+            run.reports(" and 1 fault on 1 node.") && run.results.contains(&format!("\"{verb} n0 1")),
+            "{}",
+            run.stdout
+        );
     }
 }
 

@@ -29,6 +29,7 @@ const NEEDS_POSTGRES: &Needs = &[
     ("python3-pg8000", "python3 -c 'import pg8000'"),
 ];
 const NEEDS_NATS: &Needs = &[("nats-server", "nats-server --version"), ("python3-nats", "python3 -c 'import nats'")];
+const NEEDS_ETCD: &Needs = &[("etcd", "${ETCD:-etcd} --version"), ("python3", "python3 --version")];
 const NEEDS_GO: &Needs = &[("go", "go version")];
 
 /// A temporary folder in which commands find `examples`, as they do at the root of the repository.
@@ -281,3 +282,30 @@ func main() {
     }})
 }
 "#;
+
+#[test]
+#[ignore = "slow; run by .ci/thorough"]
+fn etcd_panics_after_a_wiped_disk_but_not_after_a_kill() {
+    let Some(folder) = Folder::new(NEEDS_ETCD) else { return };
+    let example = "--config examples/workloads/etcd_wipe.test.toml";
+    let report = folder.test(example, 255);
+    assert!(mentions(&report, "tocommit(") && mentions(&report, "is out of range [lastIndex(0)]"), "{report}");
+    folder.test(&format!("{example} --nemesis kill"), 0);
+}
+
+#[test]
+#[ignore = "slow; run by .ci/thorough"]
+fn etcd_stays_valid_when_a_member_is_removed() {
+    let Some(folder) = Folder::new(NEEDS_ETCD) else { return };
+    folder.test("--config examples/workloads/etcd_remove.test.toml", 0);
+    assert_eq!(folder.count(&[r#"{"n2" :left}"#]), 1);
+}
+
+#[test]
+#[ignore = "slow; run by .ci/thorough"]
+fn etcd_gives_the_lock_of_a_holder_that_is_cut_off_to_another_client() {
+    let Some(folder) = Folder::new(NEEDS_ETCD) else { return };
+    let example = "--config examples/workloads/etcd_lock.test.toml";
+    folder.assert_shown(&folder.test(example, 1), "two-holders");
+    folder.test(&format!("{example} --nemesis none"), 0);
+}

@@ -189,17 +189,19 @@ impl Faults {
         for op in history.ops().iter().filter(|op| op.process == Process::Nemesis) {
             let us = op.time / 1_000;
             match FaultTransition::of(&op.f) {
-                Some(FaultTransition::Begins(Fault::Partition | Fault::OneWay)) => faults.cut(&op.value, us),
+                Some(FaultTransition::Begins(fault)) if fault.cuts() => faults.cut(&op.value, us),
                 Some(FaultTransition::Ends(Fault::Partition | Fault::OneWay))
                     if op.value.as_keyword() == Some("network-healed") =>
                 {
                     faults.heal(us);
                 }
                 Some(turn) => match turn.fault() {
-                    Fault::Kill | Fault::Pause => faults.stop_or_start(op, us),
+                    Fault::Kill | Fault::Pause | Fault::Damage(_) | Fault::ClientKill | Fault::ClientPause => {
+                        faults.stop_or_start(op, us)
+                    }
                     Fault::Disk(fault) => faults.change_disks(&op.value, fault, us),
                     Fault::Skew | Fault::ClockBack => faults.jump(&op.value, us),
-                    Fault::Partition | Fault::OneWay | Fault::Slow => {}
+                    Fault::Partition | Fault::OneWay | Fault::ClientPartition | Fault::Slow => {}
                 },
                 None if op.f == FAIL_STOP || op.f == RESTART => faults.stop_or_start(op, us),
                 None => {}

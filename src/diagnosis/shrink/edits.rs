@@ -55,7 +55,7 @@ pub(super) fn with_steps(test: &TestConfig, steps: impl IntoIterator<Item = Scen
             return true;
         }
         // A restart also starts the nodes that exited after a disk error.
-        let ended = active.extract_if(.., |other| *other == fault || other.cuts() && fault.cuts()).count();
+        let ended = active.extract_if(.., |other| other.family() == fault.family()).count();
         ended > 0 || fault == Fault::Kill && has_disk_faults
     };
     let has_fresh_reads = test.scenario.plan().is_some_and(|plan| plan.has_fresh_reads);

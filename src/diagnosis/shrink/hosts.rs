@@ -1,6 +1,6 @@
 //! Edits that leave a plan with fewer nodes, fewer clients, or fewer victims of a fault.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_gloomers_simulator::nemesis::{FaultEffect, NemesisAction};
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -74,6 +74,7 @@ fn renumbered(effect: &FaultEffect, count: usize, index: &dyn Fn(usize) -> Optio
         FaultEffect::Partition(grudges) => {
             let mut left = vec![Vec::new(); count];
             for (node, refused) in grudges.iter().enumerate().filter_map(|(node, it)| Some((index(node)?, it))) {
+                left.resize(left.len().max(node + 1), Vec::new());
                 left[node] = all(refused);
             }
             left.iter().any(|refused| !refused.is_empty()).then_some(FaultEffect::Partition(left))?
@@ -81,6 +82,7 @@ fn renumbered(effect: &FaultEffect, count: usize, index: &dyn Fn(usize) -> Optio
         FaultEffect::Pause(victims) => FaultEffect::Pause(some(victims)?),
         FaultEffect::Kill(victims) => FaultEffect::Kill(some(victims)?),
         FaultEffect::Disk(fault, victims) => FaultEffect::Disk(*fault, some(victims)?),
+        FaultEffect::Damage(damage, victims) => FaultEffect::Damage(damage.clone(), some(victims)?),
         FaultEffect::Slow(lags) => FaultEffect::Slow(pairs(lags, index)?),
         FaultEffect::Skew(skews) => FaultEffect::Skew(pairs(skews, index)?),
         FaultEffect::ClockBack(jumps) => FaultEffect::ClockBack(pairs(jumps, index)?),
@@ -99,9 +101,9 @@ fn renumbered(effect: &FaultEffect, count: usize, index: &dyn Fn(usize) -> Optio
 
 /// Returns the variants in which one fault other than a partition spares one of its several victims.
 pub(super) fn with_fewer_victims(test: &TestConfig) -> impl Iterator<Item = TestConfig> {
-    let count = test.nodes.len();
+    let (count, hosts) = (test.nodes.len(), test.hosts().len());
     let steps = test.scenario.steps().iter().filter(|step| Class::of(step) == Class::Fault);
-    let choices = steps.flat_map(move |step| (0..count).rev().map(move |spared| (&step.action, spared)));
+    let choices = steps.flat_map(move |step| (0..hosts).rev().map(move |spared| (&step.action, spared)));
     choices.filter_map(move |(old, spared)| {
         let ScenarioAction::Fault(action) = old else { return None };
         let effect = renumbered(&action.effect, count, &|node| (node != spared).then_some(node))?;
@@ -113,7 +115,7 @@ pub(super) fn with_fewer_victims(test: &TestConfig) -> impl Iterator<Item = Test
 
 /// Returns the test in which `choose` assigns the operations to clients, and which has no more clients than it needs.
 /// `choose` receives an operation's node and client, and returns a number that identifies the new client. Client
-/// programs count as clients of the first node.
+/// programs count as clients of the first node, and keep their faults if they have a turn.
 fn reassigned(test: &TestConfig, mut choose: impl FnMut(usize, usize) -> usize) -> TestConfig {
     let mut used = vec![Vec::new(); test.nodes.len()];
     let mut assign = |node: usize, client: usize| {
@@ -123,21 +125,45 @@ fn reassigned(test: &TestConfig, mut choose: impl FnMut(usize, usize) -> usize) 
             used.len() - 1
         })
     };
+    let mut programs = BTreeMap::new();
     let assigned = map_actions(test, &test.nodes, |action| {
         let mut action = action.clone();
         if let ScenarioAction::Invoke { node, client, .. } = &mut action {
             *client = Some(assign(*node, client.unwrap_or_default()));
         } else if let ScenarioAction::Turn { client, .. } = &mut action {
-            *client = assign(0, *client);
+            let old = std::mem::replace(client, assign(0, *client));
+            programs.entry(old).or_insert(*client);
         }
         Some(action)
     });
+    let assigned = with_faults_moved(&assigned, &programs);
     let needed = used.iter().map(Vec::len).max().unwrap_or_default().max(1);
     let unit = if test.guarantees().is_bound_to_node { test.nodes.len() } else { 1 };
     // lin-kv needs an even number of clients for each node.
     let fits = test.check_size(needed * unit).is_ok();
     let assigned = changed(&assigned, |test| test.concurrency = (needed + usize::from(!fits)) * unit);
     if assigned.concurrency == test.nodes.len() { with_any_client(&assigned) } else { assigned }
+}
+
+/// Returns the test in which the faults of each client program apply to the one that `programs` maps it to.
+fn with_faults_moved(test: &TestConfig, programs: &BTreeMap<usize, usize>) -> TestConfig {
+    if test.client.is_none() {
+        return test.clone();
+    }
+    // Clients that were merged could be on two sides of a partition, so only the first one passes on its faults.
+    let is_first = |old: usize| programs.range(..old).all(|(_, new)| Some(new) != programs.get(&old));
+    let count = test.nodes.len();
+    let index = |host: usize| match host.checked_sub(count) {
+        Some(old) => programs.get(&old).filter(|_| is_first(old)).map(|new| count + new),
+        None => Some(host),
+    };
+    map_actions(test, &test.nodes, |action| {
+        let mut action = action.clone();
+        if let ScenarioAction::Fault(action) = &mut action {
+            action.effect = renumbered(&action.effect, count, &index)?;
+        }
+        Some(action)
+    })
 }
 
 /// Returns variants with fewer clients, fewest first.

@@ -2,7 +2,8 @@
 
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::Op;
-use gossip_gloomers_simulator::nemesis::{Fault, FaultTransition, UNDONE};
+use gossip_gloomers_simulator::nemesis::{DAMAGED, Fault, FaultTransition, UNDONE};
+use gossip_gloomers_simulator::network::{client_id, client_name};
 
 use super::event::EventKind;
 use crate::explain::Evidence;
@@ -35,10 +36,13 @@ impl<'a, 'b> FaultReader<'a, 'b> {
         let Some(done) = ops[position + 1..].iter().find(|op| !op.is_client() && op.f == name) else {
             return vec![incident(&[], format_args!("`{name}` begins, and never completes"))];
         };
-        match FaultTransition::of(name).filter(|turn| !matches!(turn.fault(), Fault::Kill | Fault::Pause)) {
+        match FaultTransition::of(name).filter(|turn| !matches!(turn.fault().family(), Fault::Kill | Fault::Pause)) {
             Some(FaultTransition::Begins(fault)) => self.begin(fault, done),
             Some(FaultTransition::Ends(fault)) => self.end(fault).into_iter().collect(),
-            None => outcomes(done).filter_map(|(node, outcome)| self.stop_or_start(node, outcome, done)).collect(),
+            None => {
+                let changes = outcomes(done).filter_map(|(node, outcome)| self.stop_or_start(node, outcome, done));
+                changes.chain(damage(done)).collect()
+            }
         }
     }
 
@@ -67,10 +71,14 @@ impl<'a, 'b> FaultReader<'a, 'b> {
 
     fn stop_or_start(&mut self, node: &'a str, outcome: &Value, done: &Op) -> Option<EventKind<'a>> {
         let was_paused = self.paused.contains(&node);
+        let is_client = client_id(node).is_some_and(|id| client_name(id) == node);
         let what = match outcome.as_keyword()? {
-            "killed" if self.evidence.setting.has_power_loss => format!("loses power{}", undone(done, node)),
+            "killed" if self.evidence.setting.has_power_loss && !is_client => {
+                format!("loses power{}", undone(done, node))
+            }
             "killed" => "is killed".to_owned(),
             "exited" => "exits after a disk error".to_owned(),
+            "left" => "exits, and leaves the test".to_owned(),
             "started" => "is restarted".to_owned(),
             "paused" => "is paused".to_owned(),
             "resumed" if was_paused => "is resumed".to_owned(),
@@ -89,6 +97,14 @@ fn incident<'a>(hosts: &[&str], text: impl std::fmt::Display) -> EventKind<'a> {
 /// Returns what an operation did to each node.
 fn outcomes(done: &Op) -> impl Iterator<Item = (&str, &Value)> {
     done.value.entries().unwrap_or_default().iter().filter_map(|(node, outcome)| Some((node.as_str()?, outcome)))
+}
+
+/// Describes the damage that an operation did to files.
+fn damage<'a>(done: &Op) -> impl Iterator<Item = EventKind<'a>> {
+    done.extra(DAMAGED).and_then(Value::entries).unwrap_or_default().iter().filter_map(|(node, phrase)| {
+        let (node, phrase) = (node.as_str()?, phrase.as_str()?);
+        Some(incident(&[node], format_args!("`{}` {phrase} on {node}", done.f)))
+    })
 }
 
 /// Returns a clause that lists the changes that a power failure undid on a node, if there are any.

@@ -4,6 +4,7 @@
 //! no virtual time. When every thread is blocked, time jumps to the next event. Deliveries precede timeouts that are
 //! due at the same instant. See `docs/programs-in-virtual-time.md` for the limits of determinism.
 
+mod disks;
 mod sockets;
 
 use std::cell::RefCell;
@@ -474,13 +475,11 @@ impl Cluster for TracedCluster {
     }
 
     fn set_disk_fault(&mut self, node: usize, fault: Option<DiskFault>) {
-        let convert = |fault| match fault {
-            DiskFault::Error => tracer::DiskFault::Error,
-            DiskFault::Full => tracer::DiskFault::Full,
-            DiskFault::SyncError => tracer::DiskFault::SyncError,
-            DiskFault::Stall => tracer::DiskFault::Stall,
-        };
-        self.tracer.set_disk_fault(node, fault.map(convert));
+        self.tracer.set_disk_fault(node, fault.map(disks::fault));
+    }
+
+    fn damage_files(&mut self, node: usize, damage: &tracer::Damage) -> io::Result<Option<String>> {
+        self.tracer.damage_files(node, damage)
     }
 
     fn has_seen_disk_error(&self, node: usize) -> bool {

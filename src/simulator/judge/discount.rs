@@ -106,7 +106,8 @@ pub(super) fn until_total_state_loss(history: &History, layout: Layout<'_>) -> H
 /// Returns the nodes that a nemesis operation killed. A node that exited after a disk error counts as killed.
 fn victims(op: &Op) -> impl Iterator<Item = &str> {
     let is_kill = op.process == Process::Nemesis
-        && (op.f == FAIL_STOP || FaultTransition::of(&op.f) == Some(FaultTransition::Begins(Fault::Kill)));
+        && (op.f == FAIL_STOP
+            || matches!(FaultTransition::of(&op.f), Some(FaultTransition::Begins(Fault::Kill | Fault::Damage(_)))));
     let nodes = op.value.entries().filter(|_| is_kill).unwrap_or_default();
     let is_down = |outcome: &Value| matches!(outcome.as_keyword(), Some("killed" | "exited"));
     nodes.iter().filter_map(move |(node, outcome)| node.as_str().filter(|_| is_down(outcome)))

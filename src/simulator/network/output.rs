@@ -56,6 +56,9 @@ impl Network {
     }
 
     fn enqueue(&mut self, Written { message, is_duplicated }: Written, now: Time) {
+        if self.drops_for_client(&message, now) {
+            return;
+        }
         if let Some(client) = message.client {
             return self.mail[client].push_back(message);
         }

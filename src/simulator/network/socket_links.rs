@@ -35,6 +35,11 @@ impl SocketLinks {
         self.0.borrow().counts
     }
 
+    /// Counts a message of a client program that a partition of these links has dropped.
+    pub(super) fn count_partitioned(&self) {
+        self.0.borrow_mut().counts.partitioned += 1;
+    }
+
     /// Partitions the links: each node drops traffic from the senders listed at its index.
     pub(super) fn cut(&self, grudges: &[Vec<usize>]) {
         self.0.borrow_mut().blocked = grudges.to_vec();

@@ -3,6 +3,7 @@
 
 mod built_in;
 mod lines;
+mod locks;
 mod programs;
 
 use gossip_gloomers_checker::history::Op;

@@ -94,6 +94,10 @@ pub struct TestConfig {
     pub processors: u32,
     /// Whether killing a program may discard writes to its data folder that it has not synced.
     pub power_loss: bool,
+    /// Whether the nemesis damages the files of only a minority of the nodes.
+    pub damages_minority: bool,
+    /// Whether a node may leave the test by exiting with status 0.
+    pub allows_exit: bool,
     /// The options that make the verdict stricter or more lenient than Maelstrom's.
     pub rules: Rules,
     /// The seed of all random choices.
@@ -145,6 +149,8 @@ impl Default for TestConfig {
             jitter: Jitter::None,
             processors: 1,
             power_loss: false,
+            damages_minority: false,
+            allows_exit: false,
             rules: Rules::default(),
             seed: 0,
         }

@@ -40,13 +40,13 @@ pub(super) struct Disks {
 
 /// The first few events of one kind, and the number of later ones.
 #[derive(Debug, Default)]
-struct Events {
+pub(super) struct Events {
     first: Vec<NodeEvent>,
     more: usize,
 }
 
 impl Events {
-    fn push(&mut self, event: NodeEvent) {
+    pub(super) fn push(&mut self, event: NodeEvent) {
         if self.first.len() < MAX_REMARKED {
             self.first.push(event);
         } else {
@@ -54,7 +54,7 @@ impl Events {
         }
     }
 
-    fn remark(&self, remark: fn(Vec<NodeEvent>, usize) -> Remark) -> Option<Remark> {
+    pub(super) fn remark(&self, remark: fn(Vec<NodeEvent>, usize) -> Remark) -> Option<Remark> {
         (!self.first.is_empty()).then(|| remark(self.first.clone(), self.more))
     }
 }

@@ -10,6 +10,7 @@ use gossip_gloomers_runtime::time::Time;
 
 use super::fault_summary::{EffectiveFault, IneffectiveFault};
 use super::recording::Recording;
+use super::router::ClientCondition;
 use super::testbed::Testbed;
 use crate::cluster::{Skew, Switch};
 use crate::nemesis::{Fault, FaultEffect, FaultTransition, NemesisAction};
@@ -38,6 +39,7 @@ enum Counter {
     Partitioned,
     Lost,
     Disk(usize),
+    Damaged,
 }
 
 /// A fault that an option or a step asked for.
@@ -105,7 +107,7 @@ impl Kind {
 
     const fn unit(self) -> &'static str {
         match self {
-            Self::Nemesis(Fault::Partition | Fault::OneWay)
+            Self::Nemesis(Fault::Partition | Fault::OneWay | Fault::ClientPartition)
             | Self::Message(..)
             | Self::Selection(..)
             | Self::Loss
@@ -123,6 +125,7 @@ impl Counter {
             Self::Partitioned => Some(testbed.router.network.fault_counts().partitioned),
             Self::Lost => Some(testbed.router.network.fault_counts().lost),
             Self::Disk(node) => testbed.router.cluster.disk_fault_count(node),
+            Self::Damaged => Some(testbed.damage_count),
         }
     }
 }
@@ -213,16 +216,20 @@ impl FaultLedger {
             FaultEffect::Disk(_, nodes) => {
                 return nodes.iter().for_each(|node| self.hand_over(Counter::Disk(*node), entry, testbed));
             }
+            FaultEffect::Damage(..) => return self.hand_over(Counter::Damaged, entry, testbed),
             FaultEffect::Kill(nodes) => nodes.iter().any(|node| testbed.is_running(*node)),
             FaultEffect::Pause(nodes) => {
-                nodes.iter().any(|node| testbed.is_running(*node) && !testbed.router.paused[*node])
+                nodes.iter().any(|node| testbed.is_running(*node) && !testbed.router.is_paused(*node))
             }
             // The normal speed may replace an earlier fault.
             FaultEffect::Slow(lags) => is_active || lags.iter().any(|(_, lag)| !lag.is_zero()),
             FaultEffect::Skew(skews) => is_active || skews.iter().any(|(_, skew)| *skew != Skew::default()),
             FaultEffect::SkewBack { faster_ppm, back, .. } => is_active || *faster_ppm != 0 || !back.is_zero(),
             FaultEffect::ClockBack(jumps) => jumps.iter().any(|(_, back)| !back.is_zero()),
-            FaultEffect::Restart => testbed.router.down.contains(&true),
+            FaultEffect::Restart => {
+                testbed.router.down.contains(&true)
+                    || testbed.router.client_conditions.contains(&ClientCondition::Killed)
+            }
             FaultEffect::Heal
             | FaultEffect::Resume
             | FaultEffect::EndSlow
@@ -269,7 +276,10 @@ impl FaultLedger {
                 None => effective.push(EffectiveFault { name, count: *effects, unit: kind.unit() }),
             }
         }
-        let has_kills = effective.iter().any(|fault| fault.name == Fault::Kill.name());
+        let has_kills = effective.iter().any(|fault| {
+            let fault = Fault::named(fault.name);
+            matches!(fault, Some(Fault::Kill | Fault::Damage(_)))
+        });
         let is_plan = testbed.config.scenario.plan().is_some();
         let explain = |entry: &Entry| {
             let (request, is_required) = match &entry.source {
@@ -351,8 +361,21 @@ fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_kills: 
         _ if !entry.was_injected => ("the test ended before the step was executed", ""),
         Kind::Nemesis(Fault::Partition | Fault::OneWay) => (
             "it dropped no message",
-            if config.nodes.len() == 1 { ", because there is only one node and clients are never cut off" } else { "" },
+            if config.nodes.len() == 1 && config.client.is_none() {
+                ", because there is only one node and the built-in clients are never cut off"
+            } else {
+                ""
+            },
         ),
+        Kind::Nemesis(Fault::ClientPartition) => ("it dropped no message", ""),
+        Kind::Nemesis(Fault::ClientPause) => ("its clients were down or already paused", ""),
+        Kind::Nemesis(Fault::ClientKill) => ("its clients were down", ""),
+        Kind::Nemesis(Fault::Damage(_))
+            if config.damages_minority && config.nodes.len() < 3 && entry.recorded.is_none() =>
+        {
+            ("it damaged no file", ", because --damage-minority needs at least three nodes")
+        }
+        Kind::Nemesis(Fault::Damage(_)) => ("it damaged no file", "; it applies only to data in $GLOOMERS_NODE_DIR"),
         Kind::Nemesis(Fault::Disk(_)) => ("it failed or blocked no disk operation", ""),
         Kind::Nemesis(Fault::Pause) => ("its nodes were down or already paused", ""),
         Kind::Nemesis(Fault::Kill) => ("its nodes were down", ""),

@@ -17,9 +17,9 @@ enum FaultSource {
 }
 
 impl FaultSource {
-    /// A partition of either kind replaces the previous one, and healing either kind restores the whole network.
+    /// The end of a fault ends all faults of its family.
     const fn of(fault: Fault) -> Self {
-        Self::Nemesis(if fault.cuts() { Fault::Partition } else { fault })
+        Self::Nemesis(fault.family())
     }
 }
 

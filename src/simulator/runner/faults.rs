@@ -3,13 +3,15 @@
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::TestError;
-use super::disks::Disks;
-use super::remark::Remark;
+use super::damage::DamageLog;
+use super::disks::{Disks, Events};
+use super::remark::{NodeEvent, Remark};
+use super::router::{CLEAN_EXIT, ClientCondition};
 use super::testbed::Testbed;
+use super::{TestError, client_faults};
 use crate::cluster::Skew;
 use crate::nemesis::{
-    FaultEffect, NemesisAction, RESTART, back_value, isolated, lag_value, skew_back_value, skew_value,
+    FaultEffect, LEAVE, NemesisAction, RESTART, back_value, host_name, isolated, lag_value, skew_back_value, skew_value,
 };
 use crate::workload::client::ClientReply;
 
@@ -37,11 +39,22 @@ pub(super) struct Injector {
     restart: PendingRestart,
     disks: Disks,
     clocks: Vec<NodeClock>,
+    damage: DamageLog,
+    departures: Events,
+    /// The number of the router's departed nodes that the history has.
+    recorded_departures: usize,
 }
 
 impl Injector {
     pub(super) fn new(nodes: usize) -> Self {
-        Self { restart: PendingRestart::default(), disks: Disks::new(nodes), clocks: vec![NodeClock::default(); nodes] }
+        Self {
+            restart: PendingRestart::default(),
+            disks: Disks::new(nodes),
+            clocks: vec![NodeClock::default(); nodes],
+            damage: DamageLog::default(),
+            departures: Events::default(),
+            recorded_departures: 0,
+        }
     }
 
     /// Returns whether another fault can be injected, which is not the case while nodes are restarting.
@@ -54,14 +67,32 @@ impl Injector {
         self.restart.awaited.iter().any(|(sender, _)| *sender == client)
     }
 
-    /// Records the nodes that have just exited after a disk error.
+    /// Records the nodes that have just exited after a disk error, or have left the test.
     pub(super) fn record_fail_stops(&mut self, testbed: &mut Testbed<'_>) {
         self.disks.record_fail_stops(testbed);
+        while let Some(&node) = testbed.router.departed.get(self.recorded_departures) {
+            self.recorded_departures += 1;
+            let (name, details) = (&testbed.config.nodes[node], vec![CLEAN_EXIT.to_owned()]);
+            self.departures.push(NodeEvent { node: name.clone(), at: testbed.elapsed(), details });
+            testbed.record_nemesis(LEAVE, Value::Nil);
+            testbed.record_nemesis(LEAVE, Value::Map(vec![(Value::str(name.as_str()), Value::keyword("left"))]));
+            // The other nodes may need time to do without this one.
+            testbed.log.fault_free.on_instant(testbed.elapsed());
+        }
+        // The test goes on without a restarted node that leaves, or that crashes on its damaged files, before it is ready.
+        while let Some(index) = self.restart.awaited.iter().position(|(_, node)| {
+            let has_crashed = testbed.router.crashed_at[*node].is_some();
+            testbed.router.departed.contains(node) || has_crashed && self.damage.has_damaged(*node)
+        }) {
+            let (client, _) = self.restart.awaited.swap_remove(index);
+            testbed.router.close_client(client);
+            self.complete_restart(testbed);
+        }
     }
 
     /// Returns the remarks on the consequences of the faults.
     pub(super) fn remarks(&self) -> impl Iterator<Item = Remark> {
-        self.disks.remarks()
+        self.disks.remarks().chain(self.damage.remark()).chain(self.departures.remark(Remark::Departures))
     }
 
     /// Returns the number of power failures that had an effect that a plain kill does not have.
@@ -79,8 +110,12 @@ impl Injector {
         let everyone = 0..testbed.config.nodes.len();
         let mut extra = Vec::new();
         let done = match effect {
-            FaultEffect::Partition(grudges) => {
-                testbed.router.network.cut(&grudges);
+            FaultEffect::Partition(mut grudges) => {
+                // A step from the prompt may name a client program that the test does not have.
+                let hosts = everyone.end + testbed.router.client_conditions.len();
+                grudges.truncate(hosts);
+                grudges.iter_mut().for_each(|senders| senders.retain(|sender| *sender < hosts));
+                testbed.router.network.cut_hosts(&grudges);
                 isolated(&grudges, &testbed.config.nodes)
             }
             FaultEffect::Heal => {
@@ -88,13 +123,25 @@ impl Injector {
                 Value::keyword("network-healed")
             }
             FaultEffect::Pause(victims) => per_node(testbed, victims, |testbed, node| Ok(pause(testbed, node)))?,
-            FaultEffect::Resume => per_node(testbed, everyone, |testbed, node| Ok(resume(testbed, node)))?,
+            FaultEffect::Resume => {
+                let hosts = nodes_and_clients(testbed, ClientCondition::Paused);
+                per_node(testbed, hosts, |testbed, host| Ok(resume(testbed, host)))?
+            }
             FaultEffect::Kill(victims) => {
                 let done = per_node(testbed, victims, |testbed, node| Ok(self.kill(testbed, node)))?;
                 extra.extend(self.disks.take_undone());
                 done
             }
-            FaultEffect::Restart => per_node(testbed, everyone, |testbed, node| self.restart_node(testbed, node))?,
+            FaultEffect::Damage(damage, victims) => {
+                let done = per_node(testbed, victims.clone(), |testbed, node| Ok(self.kill(testbed, node)))?;
+                extra.extend(self.disks.take_undone());
+                extra.extend(self.damage.damage(testbed, &damage, &victims)?);
+                done
+            }
+            FaultEffect::Restart => {
+                let hosts = nodes_and_clients(testbed, ClientCondition::Killed);
+                per_node(testbed, hosts, |testbed, host| self.restart_node(testbed, host))?
+            }
             FaultEffect::Slow(lags) => per_argument(testbed, lags, slow),
             FaultEffect::EndSlow => per_argument(testbed, everyone.map(|node| (node, Duration::ZERO)), slow),
             FaultEffect::Skew(skews) => {
@@ -155,11 +202,16 @@ impl Injector {
             let why = if self.restart.done.0 == RESTART { "exited on a disk error and was" } else { "was killed and" };
             return Err(testbed.startup_error(node, format!("{what} (after it {why} restarted)")));
         }
+        self.complete_restart(testbed);
+        Ok(())
+    }
+
+    /// Records the completion of the restart, unless it still waits for a node.
+    fn complete_restart(&mut self, testbed: &mut Testbed<'_>) {
         if self.is_idle() {
             let (f, done) = std::mem::take(&mut self.restart.done);
             testbed.record_nemesis(f, done);
         }
-        Ok(())
     }
 
     fn skew(&mut self, testbed: &mut Testbed<'_>, node: usize, skew: Skew) -> Value {
@@ -190,6 +242,9 @@ impl Injector {
     }
 
     fn kill(&mut self, testbed: &mut Testbed<'_>, node: usize) -> &'static str {
+        if let Some(client) = node.checked_sub(testbed.router.nodes()) {
+            return client_faults::kill(testbed, client);
+        }
         if !testbed.is_running(node) {
             return "not-running";
         }
@@ -202,8 +257,11 @@ impl Injector {
     }
 
     fn restart_node(&mut self, testbed: &mut Testbed<'_>, node: usize) -> Result<&'static str, TestError> {
+        if let Some(client) = node.checked_sub(testbed.router.nodes()) {
+            return client_faults::restart(testbed, client);
+        }
         if !testbed.router.down[node] {
-            return Ok("already-running");
+            return Ok(if testbed.router.departed.contains(&node) { "not-running" } else { "already-running" });
         }
         self.disks.reset_disk(testbed, node);
         testbed.router.network.restart(node, testbed.router.cluster.now());
@@ -215,7 +273,13 @@ impl Injector {
     }
 }
 
-/// Applies an action to each of the nodes. Returns a map from node ID to the keyword that the action returned.
+/// Returns the indices of all nodes, and of the hosts of the client programs that are in this condition.
+fn nodes_and_clients(testbed: &Testbed<'_>, condition: ClientCondition) -> Vec<usize> {
+    let nodes = testbed.router.nodes();
+    (0..nodes).chain(testbed.router.clients_in(condition).into_iter().map(|client| nodes + client)).collect()
+}
+
+/// Applies an action to each of the hosts. Returns a map from the host's name to the keyword that the action returned.
 fn per_node(
     testbed: &mut Testbed<'_>,
     nodes: impl IntoIterator<Item = usize>,
@@ -224,7 +288,7 @@ fn per_node(
     let mut outcomes = Vec::new();
     for node in nodes {
         let outcome = Value::keyword(act(testbed, node)?);
-        outcomes.push((Value::str(testbed.config.nodes[node].as_str()), outcome));
+        outcomes.push((Value::str(host_name(&testbed.config.nodes, node).as_str()), outcome));
     }
     Ok(Value::Map(outcomes))
 }
@@ -246,6 +310,9 @@ fn slow(testbed: &mut Testbed<'_>, node: usize, lag: Duration) -> Value {
 }
 
 fn pause(testbed: &mut Testbed<'_>, node: usize) -> &'static str {
+    if let Some(client) = node.checked_sub(testbed.router.nodes()) {
+        return client_faults::pause(testbed, client);
+    }
     if !testbed.is_running(node) {
         return "not-running";
     }
@@ -255,6 +322,9 @@ fn pause(testbed: &mut Testbed<'_>, node: usize) -> &'static str {
 }
 
 fn resume(testbed: &mut Testbed<'_>, node: usize) -> &'static str {
+    if let Some(client) = node.checked_sub(testbed.router.nodes()) {
+        return client_faults::resume(testbed, client);
+    }
     if !testbed.is_running(node) {
         return "not-running";
     }

@@ -4,11 +4,9 @@ use std::num::NonZeroU16;
 use std::path::PathBuf;
 
 use super::{NodeSource, TestConfig};
-use crate::network::client_name;
+use crate::nemesis::{Fault, Hosts};
+use crate::network::{MAX_CLIENT_PROGRAMS, client_name};
 use crate::workload::WorkloadKind;
-
-/// The maximum number of client programs in a test. Each is a process with three pipes.
-const MAX_CLIENT_PROGRAMS: usize = 200;
 
 impl TestConfig {
     /// Returns whether the test runs any process of the user's.
@@ -37,6 +35,14 @@ impl TestConfig {
         [self.nodes.clone(), self.client_hosts()].concat()
     }
 
+    /// Returns the hosts that the nemesis can choose from.
+    pub fn fault_hosts(&self) -> Hosts {
+        let nodes = self.nodes.len();
+        let first = || usize::try_from(self.seed % nodes as u64).expect("the remainder is below a usize");
+        let clients = if self.client.is_some() { self.concurrency } else { 0 };
+        Hosts { nodes, clients, damaged_minority: self.damages_minority.then(first) }
+    }
+
     /// Returns a message for each program that the test needs but lacks, or has but cannot use.
     pub(super) fn program_conflicts(&self) -> Vec<String> {
         let (name, has_client) = (self.workload.name(), self.client.is_some());
@@ -44,7 +50,24 @@ impl TestConfig {
         let is_bad_check = |ready: &str| {
             ready.trim().bytes().all(|byte| byte.is_ascii_digit()) && ready.parse::<NonZeroU16>().is_err()
         };
+        let of_clients = self.nemesis.iter().find(|fault| Fault::OF_CLIENTS.contains(fault)).map(|fault| fault.name());
+        let of_files = self.planned_faults().find(|fault| Fault::OF_FILES.contains(fault)).map(Fault::name);
         let conflicts = [
+            (
+                of_clients.is_some() && !has_client,
+                format!(
+                    "--nemesis {} needs --client: the built-in clients have no faults",
+                    of_clients.unwrap_or_default()
+                ),
+            ),
+            (
+                of_files.is_some() && matches!(self.subject, NodeSource::Builtin | NodeSource::Engines(_)),
+                format!("The {} fault needs a program's files; use --bin or --server", of_files.unwrap_or_default()),
+            ),
+            (
+                self.allows_exit && !has_client,
+                "--allow-exit needs --client: a built-in client cannot turn to another node".into(),
+            ),
             (
                 matches!(&self.subject, NodeSource::Server(server) if is_bad_check(&server.ready)),
                 "--ready must be a port from 1 to 65535, or a shell command".into(),

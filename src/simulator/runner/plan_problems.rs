@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::config::TestConfig;
-use crate::nemesis::Fault;
+use crate::nemesis::{Fault, FaultEffect};
 use crate::scenario::{ScenarioAction, ScenarioStep, format_duration};
 
 /// The maximum number of steps whose problems are listed. A wrong option can put every step of a long plan at fault.
@@ -13,6 +13,16 @@ const MAX_PROBLEMS: usize = 10;
 
 /// The latest time of a step, which keeps the clock far from overflowing.
 const MAX_DURATION: Duration = Duration::from_secs(1_000_000_000);
+
+/// Returns the number of hosts that a test needs for an action that may name client programs, and otherwise zero.
+fn hosts_of(action: &ScenarioAction) -> usize {
+    let ScenarioAction::Fault(action) = action else { return 0 };
+    match &action.effect {
+        FaultEffect::Partition(grudges) => grudges.len(),
+        FaultEffect::Kill(victims) | FaultEffect::Pause(victims) => victims.iter().max().map_or(0, |last| last + 1),
+        _ => 0,
+    }
+}
 
 impl TestConfig {
     /// Returns a message for each of the first steps that the test cannot perform.
@@ -32,7 +42,10 @@ impl TestConfig {
     /// Returns the problem of a step, worded to follow the step. `written` holds the values of the earlier operations.
     fn step_problem(&self, step: &ScenarioStep, written: &mut HashSet<String>) -> Option<String> {
         let is_built_in = self.guarantees().obeys_generator;
+        let needed_clients = hosts_of(&step.action).saturating_sub(self.nodes.len());
         let problem = match &step.action {
+            _ if needed_clients > 0 && is_built_in => "needs --client; the built-in clients have no faults".to_owned(),
+            _ if needed_clients > self.concurrency => format!("needs --concurrency {needed_clients} or more"),
             action if action.is_timed() && step.at >= self.time_limit && self.scenario.plan().is_none() => {
                 format!("must come before the end of the main phase (--time-limit {})", self.time_limit.as_secs_f64())
             }

@@ -30,6 +30,10 @@ pub enum Remark {
     FailStops(Vec<NodeEvent>, usize),
     /// Power failures undid changes. Holds the first failures, each with its changes, and the number of others.
     PowerFailures(Vec<NodeEvent>, usize),
+    /// Files were damaged. Holds the first cases, each with its description, and the number of others.
+    Damage(Vec<NodeEvent>, usize),
+    /// Nodes exited as `--allow-exit` permits. Holds the first exits and the number of others.
+    Departures(Vec<NodeEvent>, usize),
     /// A preformatted message from the cluster, the network, the run's folder or the explanations.
     Reported(String),
 }
@@ -110,6 +114,10 @@ impl fmt::Display for Remark {
             }
             Self::PowerFailures(first, more) => {
                 write!(f, "simulated power failures undid unsynced changes on {}", list(first, *more))
+            }
+            Self::Damage(first, more) => write!(f, "faults damaged the files of {}", list(first, *more)),
+            Self::Departures(first, more) => {
+                write!(f, "nodes left the test, which --allow-exit permits: {}", list(first, *more))
             }
             Self::Reported(sentence) => f.write_str(sentence),
         }

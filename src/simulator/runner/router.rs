@@ -24,11 +24,24 @@ const WORK_PER_NODE_TURN: u64 = 150;
 const WORK_PER_LINE: u64 = 8_000;
 const WORK_PER_BYTE: u64 = 15;
 
-/// Something that a client program did.
+/// The exit status with which a node can leave a test that has `--allow-exit`.
+pub(super) const CLEAN_EXIT: &str = "exit status: 0";
+
+/// Something that a client program did, or that a fault did to it.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ClientEvent {
     Line(Vec<u8>),
     Exit,
+    Killed,
+    Restarted,
+}
+
+/// The fault that a client program currently has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClientCondition {
+    Running,
+    Paused,
+    Killed,
 }
 
 /// The event loop of a test. Each iteration, or turn, delivers the messages that are due and waits for more.
@@ -47,6 +60,12 @@ pub(super) struct Router<'a> {
     pub(super) paused: Vec<bool>,
     /// For each node, when its crash was detected.
     pub(super) crashed_at: Vec<Option<Time>>,
+    /// Whether a node that exits with status 0 has left the test, instead of having crashed.
+    pub(super) allows_exit: bool,
+    /// The nodes that have left the test, in order.
+    pub(super) departed: Vec<usize>,
+    /// The condition of each client program.
+    pub(super) client_conditions: Vec<ClientCondition>,
     /// All clients, including closed ones, indexed by client ID.
     clients: Vec<Client>,
     /// The number of client programs. They have the first client IDs, and their hosts follow the nodes in the cluster.
@@ -92,6 +111,9 @@ impl<'a> Router<'a> {
             fail_stops: Vec::new(),
             paused: vec![false; nodes.len()],
             crashed_at: vec![None; nodes.len()],
+            allows_exit: false,
+            departed: Vec::new(),
+            client_conditions: Vec::new(),
             clients: Vec::new(),
             programs: 0,
             client_events: VecDeque::new(),
@@ -136,10 +158,29 @@ impl<'a> Router<'a> {
     pub(super) fn open_client_programs(&mut self, count: usize) {
         assert!(self.clients.is_empty(), "the client programs are the first clients");
         self.programs = count;
+        self.client_conditions = vec![ClientCondition::Running; count];
         for index in 0..count {
             let client = self.open_client(index, index % self.nodes());
             self.network.assign(client, index);
         }
+    }
+
+    /// Returns the IDs of the client programs that are in this condition.
+    pub(super) fn clients_in(&self, condition: ClientCondition) -> Vec<usize> {
+        (0..self.programs).filter(|client| self.client_conditions[*client] == condition).collect()
+    }
+
+    /// Returns whether a node or a client program is down until it is restarted. A host that does not exist is down.
+    pub(super) fn is_down(&self, host: usize) -> bool {
+        let of_client =
+            || self.client_conditions.get(host - self.nodes()).is_none_or(|it| *it == ClientCondition::Killed);
+        self.down.get(host).copied().unwrap_or_else(of_client)
+    }
+
+    /// Returns whether a node or a client program is paused.
+    pub(super) fn is_paused(&self, host: usize) -> bool {
+        let of_client = || self.client_conditions.get(host - self.nodes()) == Some(&ClientCondition::Paused);
+        self.paused.get(host).copied().unwrap_or_else(of_client)
     }
 
     /// Writes a line to the stdin of a client program.
@@ -272,7 +313,9 @@ impl<'a> Router<'a> {
     fn handle_exits(&mut self) {
         while let Some(node) = self.cluster.take_dead() {
             if let Some(client) = node.checked_sub(self.nodes()) {
-                self.client_events.push_back((client, ClientEvent::Exit));
+                if !self.is_down(node) {
+                    self.client_events.push_back((client, ClientEvent::Exit));
+                }
                 continue;
             }
             if self.down[node] {
@@ -286,6 +329,11 @@ impl<'a> Router<'a> {
                 self.cluster.kill(node);
                 self.down[node] = true;
                 self.fail_stops.push((node, status));
+                continue;
+            }
+            if self.allows_exit && matches!(self.cluster.status(node), Status::Dead(status) if status == CLEAN_EXIT) {
+                self.cluster.kill(node);
+                self.departed.push(node);
                 continue;
             }
             self.crashed_at[node] = Some(self.cluster.now());
@@ -322,7 +370,8 @@ impl<'a> Router<'a> {
         }
         for client in 0..self.programs {
             let host = self.nodes() + client;
-            while self.cluster.accepts(host)
+            while !self.is_down(host)
+                && self.cluster.accepts(host)
                 && let Some(message) = self.network.take_mail(client, self.cluster.now())
             {
                 self.line.clear();

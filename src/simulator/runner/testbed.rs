@@ -34,6 +34,8 @@ pub(super) struct Testbed<'a> {
     /// written for Maelstrom's timeouts, and cannot know that `--client-timeout` has changed them. Nor can a node that
     /// waits for a stalled disk withdraw the replies that it has already prepared.
     pub(super) tolerates_late_replies: bool,
+    /// The number of times that a node's files have been damaged.
+    pub(super) damage_count: u64,
 }
 
 impl<'a> Testbed<'a> {
@@ -57,6 +59,7 @@ impl<'a> Testbed<'a> {
             let has_echoes = config.has_programs() && config.jitter != Jitter::None;
             flood.echoes = has_echoes.then(|| Echoes::new(config.nodes.len()));
         }
+        router.allows_exit = config.allows_exit;
         router.open_client_programs(config.client_hosts().len());
         Self {
             config,
@@ -66,6 +69,7 @@ impl<'a> Testbed<'a> {
             node_ids: serde_json::to_string(&config.nodes).expect("strings can be serialized"),
             delays: delays(6),
             tolerates_late_replies: config.client_timeout.is_some(),
+            damage_count: 0,
         }
     }
 
@@ -85,17 +89,19 @@ impl<'a> Testbed<'a> {
         self.log.fault_free.on_network(share > 0.0 || self.config.duplication > 0.0, self.elapsed());
     }
 
-    /// Returns whether the nemesis can act on a node. A crashed node is left alone, to be reported at the end.
-    pub(super) fn is_running(&mut self, node: usize) -> bool {
-        !self.router.down[node] && self.router.cluster.status(node) == Status::Alive
+    /// Returns whether the nemesis can act on a host. A crashed host is left alone, to be reported at the end.
+    pub(super) fn is_running(&mut self, host: usize) -> bool {
+        !self.router.is_down(host) && self.router.cluster.status(host) == Status::Alive
     }
 
-    /// Returns the hosts that are down although the nemesis neither killed them nor gave them a disk error.
+    /// Returns the hosts that are down although the nemesis neither killed them nor gave them a disk error,
+    /// unless they were allowed to leave.
     pub(super) fn crashes(&mut self) -> Vec<Crash> {
         let mut crashes = Vec::new();
         for (node, name) in self.config.hosts().iter().enumerate() {
             if let Status::Dead(status) = self.router.cluster.status(node)
-                && self.router.down.get(node) != Some(&true)
+                && !self.router.is_down(node)
+                && !self.router.departed.contains(&node)
                 && !self.router.cluster.has_seen_disk_error(node)
             {
                 let output_tail = self.router.cluster.output_tail(node);

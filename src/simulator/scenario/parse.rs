@@ -5,11 +5,12 @@ use gossip_gloomers_checker::json;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::action::{MessageChoice, ScenarioAction};
+use super::damage;
 use super::duration::parse_duration;
 use super::error::ActionError;
 use crate::cluster::{Skew, Switch};
-use crate::nemesis::{Fault, FaultEffect, FaultTransition, Grudges, NemesisAction};
-use crate::network::{MessageFault, client_id};
+use crate::nemesis::{Fault, FaultEffect, FaultTransition, Grudges, NemesisAction, host_name};
+use crate::network::{MAX_CLIENT_PROGRAMS, MessageFault, client_id, client_name};
 use crate::services::Services;
 
 /// The maximum deviation of a clock's rate, in parts per million. It allows rates from 0.5 to 1.5.
@@ -63,9 +64,13 @@ impl ScenarioAction {
 
 /// Parses an action that starts or ends a fault.
 fn fault(word: &str, rest: &str, nodes: &[String]) -> Result<NemesisAction, ActionError> {
+    let damage =
+        if let Some(Fault::Damage(kind)) = Fault::named(word) { Some(damage::parse(kind, rest)?) } else { None };
+    let rest = damage.as_ref().map_or(rest, |(names, _)| names);
+    let resolve = if matches!(word, "kill" | "pause") { named_hosts } else { named };
     // A nemesis may choose no victim, and a recorded plan repeats that.
     let has_victims = rest != "none" || nodes.iter().any(|node| node == rest);
-    let some = || match has_victims.then(|| named(rest, nodes)).transpose()? {
+    let some = || match has_victims.then(|| resolve(rest, nodes)).transpose()? {
         Some(named) if named.is_empty() => Err(ActionError::usage("one or more nodes", format!("{word} {}", nodes[0]))),
         named => Ok(named.unwrap_or_default()),
     };
@@ -77,7 +82,10 @@ fn fault(word: &str, rest: &str, nodes: &[String]) -> Result<NemesisAction, Acti
     let ends = |fault: Fault| {
         if rest.is_empty() { Ok(fault.end()) } else { Err(ActionError::UnexpectedArguments(word.to_owned())) }
     };
+    let are_clients = |victims: Vec<usize>| victims.first().is_some_and(|first| *first >= nodes.len());
     let (fault, effect) = match word {
+        "kill" if are_clients(some()?) => (Fault::ClientKill, FaultEffect::Kill(some()?)),
+        "pause" if are_clients(some()?) => (Fault::ClientPause, FaultEffect::Pause(some()?)),
         "cut" if !has_victims => (Fault::Partition, FaultEffect::Partition(vec![Vec::new(); nodes.len()])),
         "cut" => cut(rest, nodes).map(|(fault, grudges)| (fault, FaultEffect::Partition(grudges)))?,
         "kill" => (Fault::Kill, FaultEffect::Kill(some()?)),
@@ -91,9 +99,10 @@ fn fault(word: &str, rest: &str, nodes: &[String]) -> Result<NemesisAction, Acti
         "end-slow" => return ends(Fault::Slow),
         "end-skew" => return ends(Fault::Skew),
         "end-clock-back" => return ends(Fault::ClockBack),
-        _ => match (Fault::named(word), word.strip_prefix("end-").and_then(Fault::named)) {
-            (Some(fault @ Fault::Disk(disk)), _) => (fault, FaultEffect::Disk(disk, some()?)),
-            (_, Some(fault @ Fault::Disk(_))) => return ends(fault),
+        _ => match (Fault::named(word), word.strip_prefix("end-").and_then(Fault::named), damage) {
+            (Some(fault), _, Some((_, damage))) => (fault, FaultEffect::Damage(damage, some()?)),
+            (Some(fault @ Fault::Disk(disk)), ..) => (fault, FaultEffect::Disk(disk, some()?)),
+            (_, Some(fault @ Fault::Disk(_)), _) => return ends(fault),
             _ => return Err(ActionError::UnknownCommand(word.to_owned())),
         },
     };
@@ -133,6 +142,20 @@ fn named(names: &str, nodes: &[String]) -> Result<Vec<usize>, ActionError> {
         place.ok_or_else(|| ActionError::UnknownNode { name: name.to_owned(), known: nodes.to_vec() })
     };
     let mut indices = names.split_whitespace().map(index).collect::<Result<Vec<_>, _>>()?;
+    indices.sort_unstable();
+    indices.dedup();
+    Ok(indices)
+}
+
+/// Like [`named`], but also accepts client programs, whose indices follow those of the nodes.
+fn named_hosts(names: &str, nodes: &[String]) -> Result<Vec<usize>, ActionError> {
+    let mut indices = Vec::new();
+    for name in names.split_whitespace() {
+        match client_id(name).filter(|id| *id < MAX_CLIENT_PROGRAMS && client_name(*id) == name) {
+            Some(client) => indices.push(nodes.len() + client),
+            None => indices.extend(named(name, nodes)?),
+        }
+    }
     indices.sort_unstable();
     indices.dedup();
     Ok(indices)
@@ -185,6 +208,7 @@ fn cut(sides: &str, nodes: &[String]) -> Result<(Fault, Grudges), ActionError> {
         if (fault, other) != (Fault::OneWay, Fault::OneWay) {
             return Err(ActionError::usage("only one-way partitions in a list", "cut n0 > n1, n2 > n0"));
         }
+        grudges.resize(grudges.len().max(more.len()), Vec::new());
         for (refused, more) in grudges.iter_mut().zip(more) {
             refused.extend(more);
             refused.sort_unstable();
@@ -192,15 +216,16 @@ fn cut(sides: &str, nodes: &[String]) -> Result<(Fault, Grudges), ActionError> {
         }
         return Ok((fault, grudges));
     }
-    let mut grudges: Grudges = vec![Vec::new(); nodes.len()];
     let (fault, mark) = if sides.contains('>') { (Fault::OneWay, '>') } else { (Fault::Partition, '|') };
-    let groups = sides.split(mark).map(|side| named(side, nodes)).collect::<Result<Vec<_>, _>>()?;
+    let groups = sides.split(mark).map(|side| named_hosts(side, nodes)).collect::<Result<Vec<_>, _>>()?;
     let is_right = groups.len() == 2 || fault == Fault::Partition && groups.len() > 2;
     if !is_right || groups.iter().any(Vec::is_empty) {
         return Err(ActionError::usage("nodes on both sides of | (or > for one direction)", "cut n0 n3 | n1"));
     }
-    if let Some(both) = (0..nodes.len()).find(|node| groups.iter().filter(|group| group.contains(node)).count() > 1) {
-        return Err(ActionError::NodeOnTwoSides(nodes[both].clone()));
+    let count = groups.iter().flatten().map(|host| host + 1).fold(nodes.len(), usize::max);
+    let mut grudges: Grudges = vec![Vec::new(); count];
+    if let Some(both) = (0..count).find(|node| groups.iter().filter(|group| group.contains(node)).count() > 1) {
+        return Err(ActionError::NodeOnTwoSides(host_name(nodes, both)));
     }
     for (place, group) in groups.iter().enumerate() {
         let is_refused = |other: usize| if fault == Fault::OneWay { other < place } else { other != place };

@@ -5,7 +5,7 @@ pub const ACTIONS: &str = "\
 cut A B | C            partition the network; nodes that are not listed can still reach all nodes
 cut A > B C            drop messages from A to B and C, but not the reverse; separate multiple one-way cuts with commas
 heal                   end the partition
-kill A B               kill these nodes
+kill A B               kill these nodes; cut, kill and pause also take client programs, such as c0
 start                  restart all killed nodes
 pause A B              pause these nodes
 resume                 resume all paused nodes
@@ -20,6 +20,9 @@ disk-full A B          fail their writes with ENOSPC (virtual time only)
 fsync-error A B        fail their syncs with EIO (virtual time only)
 disk-stall A B         block their writes and syncs (virtual time only)
 end-disk-error         end that fault; likewise end-disk-full, end-fsync-error and end-disk-stall
+wipe A B               kill these nodes and remove their files; `start` restarts them (virtual time only)
+bit-flip A seed 7      likewise, but flip one bit of a file; the seed is optional
+truncate A in PATH     likewise, but cut off a file's end; `in PATH` limits any damage to that file or folder
 lose A > B 59          drop the 59th message from A to B, or the next one if the number is omitted
 lose A > B gossip 2    drop the 2nd message of this type from now on, or the next one if the number is omitted
 repeat A > B 59        deliver that message twice

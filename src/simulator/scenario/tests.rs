@@ -7,7 +7,7 @@ use rand::SeedableRng as _;
 use super::parse::MAX_BACK;
 use super::*;
 use crate::cluster::Skew;
-use crate::nemesis::{Fault, FaultEffect, FaultTransition, Nemesis, NemesisAction, isolated};
+use crate::nemesis::{Fault, FaultEffect, FaultTransition, Hosts, Nemesis, NemesisAction, isolated};
 use crate::network::MessageFault;
 
 fn nodes() -> Vec<String> {
@@ -211,7 +211,11 @@ fn every_action_of_a_nemesis_survives_a_file() {
         let (mut nemesis, nodes) =
             (Nemesis::new(&[fault]), (0..count).map(|node| format!("n{node}")).collect::<Vec<_>>());
         for _ in 0..40 {
-            let action = ScenarioAction::Fault(nemesis.next_action(0, count, &mut rng));
+            let action = ScenarioAction::Fault(nemesis.next_action(
+                0,
+                Hosts { nodes: count, clients: 3, damaged_minority: Some(0) },
+                &mut rng,
+            ));
             let scenario = Scenario::of([ScenarioStep::of(Duration::ZERO, action, &nodes)]);
             let (again, _) = Scenario::parse(&scenario.to_toml(), &nodes).expect("the file can be read");
             assert_eq!(comparable(&again, &nodes), comparable(&scenario, &nodes));

@@ -3,9 +3,10 @@
 use gossip_gloomers_runtime::time::Duration;
 
 use super::action::{MessageChoice, ScenarioAction};
+use super::damage;
 use super::duration::format_duration;
 use crate::cluster::{Skew, Switch};
-use crate::nemesis::{Fault, FaultEffect, Grudges};
+use crate::nemesis::{Fault, FaultEffect, Grudges, host_name};
 use crate::network::{MessageFault, client_name};
 use crate::services::Services;
 
@@ -55,7 +56,7 @@ fn message(choice: &MessageChoice) -> String {
 }
 
 fn fault(effect: &FaultEffect, nodes: &[String]) -> String {
-    let names = |indices: &[usize]| indices.iter().map(|index| &*nodes[*index]).collect::<Vec<_>>().join(" ");
+    let names = |indices: &[usize]| indices.iter().map(|index| host_name(nodes, *index)).collect::<Vec<_>>().join(" ");
     let times = |times: &[(usize, Duration)]| {
         times.iter().map(|(node, time)| format!("{} {}", nodes[*node], format_duration(*time))).collect::<Vec<_>>()
     };
@@ -74,6 +75,10 @@ fn fault(effect: &FaultEffect, nodes: &[String]) -> String {
         }
         FaultEffect::ClockBack(jumps) => ("clock-back", times(jumps).join(", ")),
         FaultEffect::Disk(fault, victims) => (Fault::Disk(*fault).name(), names(victims)),
+        FaultEffect::Damage(how, victims) => {
+            let victims = if victims.is_empty() { "none".to_owned() } else { names(victims) };
+            (Fault::Damage(how.kind).name(), victims + &damage::format(how))
+        }
         FaultEffect::Heal => return "heal".to_owned(),
         FaultEffect::Restart => return "start".to_owned(),
         FaultEffect::Resume => return "resume".to_owned(),

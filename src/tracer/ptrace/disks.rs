@@ -16,7 +16,7 @@ use super::file_calls::{DiskCall, DiskWork, FollowUp};
 use super::names::{Change, NameChange};
 use super::process::{Decision, Resume, Thread, ThreadId, ThreadState};
 use super::registers::Call;
-use crate::DiskFault;
+use crate::{Damage, DiskFault, damage};
 
 /// A file or folder that a program has open.
 pub(super) struct OpenFile {
@@ -72,6 +72,20 @@ impl Tracer {
         let name = names.unrecorded.take().map(|path| path.strip_prefix(&folder).unwrap_or(&path).to_owned());
         disk.unrecorded = disk.unrecorded.take().or(contents.unrecorded.take()).or(name);
         Ok([undone, undone_names].concat())
+    }
+
+    /// Damages the files of a node that is not running. Returns a phrase that describes the damage, if there was any.
+    /// No later power failure undoes the damage, or a change that preceded it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the node's files cannot be changed.
+    pub fn damage_files(&mut self, node: usize, damage: &Damage) -> io::Result<Option<String>> {
+        let result = damage::apply(damage, &self.sandbox.for_tracer(&self.sandbox.folder_of(node)));
+        if let Some(cache) = self.nodes[node].disk.cache.as_mut().filter(|_| !matches!(result, Ok(None))) {
+            *cache = Cache::default();
+        }
+        result
     }
 
     /// Returns whether a node's latest power failure lost a file in `/dev/shm` or left a connection half open.

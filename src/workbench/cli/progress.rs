@@ -16,7 +16,7 @@ use gossip_gloomers_simulator::cluster::OutputTail;
 use gossip_gloomers_simulator::cluster::crash_output::{cause, cause_signature};
 use gossip_gloomers_simulator::cluster::processes::{SignalGuard, interrupts};
 use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
-use gossip_gloomers_simulator::nemesis::FaultTransition;
+use gossip_gloomers_simulator::nemesis::{Fault, FaultTransition};
 use gossip_gloomers_simulator::network::Muted;
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{Phase, Resume, TestConfig, TestSnapshot, Watch, phase_name};
@@ -213,7 +213,8 @@ impl<'a> TestProgress<'a> {
         // Each nemesis operation appears twice in the history. Only the completion has the outcome as its value.
         let is_completion = matches!(op.value, Value::Vector(_) | Value::Map(_));
         self.faults += u64::from(begins && !is_completion);
-        self.active.retain(|active| *active != fault);
+        let is_ended = |active: &str| !begins && Fault::named(active).map(Fault::family) == Some(turn.fault().family());
+        self.active.retain(|active| *active != fault && !is_ended(active));
         if begins {
             self.active.push(fault);
         }

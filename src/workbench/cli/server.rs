@@ -52,7 +52,10 @@ struct InitBody {
 pub(super) fn run(arguments: &ServerArguments) -> ExitCode {
     let status = serve(arguments).inspect_err(|error| log(&format!("cannot run the server: {error}")));
     if status.as_ref().is_ok_and(ExitStatus::success) {
-        log("the command of --server has ended; it must keep the server running in the foreground");
+        log(
+            "the command of --server has ended; it must keep the server running in the foreground, unless the test has \
+             --allow-exit",
+        );
     }
     // Like a shell, report a signal as 128 plus its number.
     let code = status.ok().and_then(|status| status.code().or(status.signal().map(|signal| 128 + signal)));

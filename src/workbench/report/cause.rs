@@ -60,7 +60,7 @@ fn faults(scenario: &Scenario) -> Vec<PlannedFault<'_>> {
     for (index, step) in steps.iter().enumerate().filter(|(_, step)| step.action.is_fault()) {
         let ends = |fault: Fault, later: &ScenarioStep| {
             let Some(FaultTransition::Ends(ended)) = transition(later) else { return false };
-            ended == fault || ended.cuts() && fault.cuts()
+            ended.family() == fault.family()
         };
         match transition(step) {
             Some(FaultTransition::Begins(fault)) => {

@@ -57,7 +57,7 @@ const background = {
     const senders = new Map(refused.map(([node, senders]) => [node, new Set(senders)]));
     const refuses = (a, b) => senders.get(a)?.has(b) || senders.get(b)?.has(a);
     const far = refused.find(([, senders]) => senders.length > 0)?.[1] ?? [];
-    const rows = diagram.rows.filter((lane) => lanes[lane].kind === "node");
+    const rows = diagram.rows.filter((lane) => lanes[lane].kind === "node" || senders.get(lanes[lane].name)?.size > 0);
     let label = null;
     rows.forEach((lane, row) => {
       const y = diagram.y(lane);

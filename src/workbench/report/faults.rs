@@ -35,18 +35,15 @@ pub(super) fn faults(history: &History) -> Vec<FaultSpan> {
     for op in history.ops().iter().filter(|op| op.process == Process::Nemesis) {
         let Some(turn) = FaultTransition::of(&op.f) else { continue };
         let fault = turn.fault();
-        let latest = latest_of.iter_mut().find(|latest| latest.fault == fault && latest.entries_left > 0);
-        match (turn, latest) {
-            // The fault is already active, or there is nothing to heal.
-            (FaultTransition::Begins(_), Some(_)) | (FaultTransition::Ends(_), None) => {}
-            (FaultTransition::Begins(_), None) => {
-                latest_of.push(LatestInterval { fault, index: faults.len(), entries_left: ENTRIES_PER_OPERATION });
-                faults.push(span(fault, op, end_us));
-            }
-            (FaultTransition::Ends(_), Some(latest)) => {
+        latest_of.retain(|latest| latest.entries_left > 0);
+        if turn == FaultTransition::Ends(fault) {
+            for latest in latest_of.iter_mut().filter(|latest| latest.fault.family() == fault.family()) {
                 latest.entries_left -= 1;
                 faults[latest.index].to_us = op.time / 1000;
             }
+        } else if latest_of.iter().all(|latest| latest.fault != fault) {
+            latest_of.push(LatestInterval { fault, index: faults.len(), entries_left: ENTRIES_PER_OPERATION });
+            faults.push(span(fault, op, end_us));
         }
     }
     faults

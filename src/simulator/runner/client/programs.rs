@@ -13,15 +13,16 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use serde_json::json;
 
 use super::lines::{ClientLine, LineError, abandoned, admit};
+use super::locks::HeldLocks;
 use super::{Client, Completion};
 use crate::cluster::Status;
 use crate::generator::Invocation;
 use crate::network::client_name;
-use crate::runner::router::ClientEvent;
+use crate::runner::router::{ClientCondition, ClientEvent};
 use crate::runner::testbed::Testbed;
 use crate::runner::{ClientFailure, RequestRecord, RequestResult, TestError};
-use crate::workload::Turns;
 use crate::workload::client::ClientReply;
+use crate::workload::{Turns, WorkloadKind};
 
 /// A client hangs if one turn lasts for this many client timeouts in which no fault is active, but at least for
 /// [`MIN_HANG`]. A fault may block a correct client for as long as it lasts.
@@ -39,12 +40,16 @@ pub(in crate::runner) struct ClientPrograms {
     names: BTreeSet<Cow<'static, str>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct ClientState {
     /// The process of the client's current or next operation.
     process: u64,
     turn: Option<Turn>,
     open: Option<OpenOperation>,
+    /// The turn that waits until a killed client has been restarted and set up.
+    postponed: Option<Invocation>,
+    restarts: u32,
+    locks: HeldLocks,
 }
 
 #[derive(Debug)]
@@ -72,22 +77,11 @@ impl Client for ClientPrograms {
             testbed.router.check_interrupt()?;
             let started = testbed.router.cluster.start(testbed.router.nodes() + index);
             started.map_err(|source| TestError::Start { node: client_name(index), source })?;
-            self.clients.push(ClientState { process: index as u64, turn: None, open: None });
+            self.clients.push(ClientState { process: index as u64, ..ClientState::default() });
         }
         for index in 0..config.concurrency {
             let deadline = testbed.router.cluster.now() + config.init_timeout;
-            self.clients[index].turn = Some(Turn { phase: Turns::SETUP, check_at: deadline });
-            let line = json!({
-                "type": Turns::SETUP,
-                "name": client_name(index),
-                "index": index,
-                "clients": config.concurrency,
-                "nodes": config.nodes,
-                "node": config.nodes[index % config.nodes.len()],
-                "rate": config.rate,
-                "timeout": testbed.client_timeout().as_secs_f64(),
-            });
-            testbed.router.tell_client(index, &line.to_string());
+            self.begin_setup(testbed, index, deadline);
             self.await_setup(testbed, index, deadline)?;
         }
         testbed.recorder.zero = testbed.router.cluster.now();
@@ -95,12 +89,14 @@ impl Client for ClientPrograms {
     }
 
     /// Gives an idle client a turn of the main or the final phase.
-    fn invoke(
-        &mut self,
-        testbed: &mut Testbed<'_>,
-        index: usize,
-        Invocation { f: phase, value, .. }: Invocation,
-    ) -> Option<Completion> {
+    fn invoke(&mut self, testbed: &mut Testbed<'_>, index: usize, invocation: Invocation) -> Option<Completion> {
+        let is_killed = testbed.router.client_conditions[index] == ClientCondition::Killed;
+        let is_restarted = testbed.router.client_events.contains(&(index, ClientEvent::Restarted));
+        if is_killed || is_restarted || self.clients[index].turn.as_ref().is_some_and(|it| it.phase == Turns::SETUP) {
+            self.clients[index].postponed = Some(invocation);
+            return None;
+        }
+        let Invocation { f: phase, value, .. } = invocation;
         let check_at = testbed.router.cluster.now() + hang_limit(testbed);
         let previous = self.clients[index].turn.replace(Turn { phase, check_at });
         assert!(previous.is_none(), "client {index} already has a turn");
@@ -128,8 +124,17 @@ impl Client for ClientPrograms {
                 },
                 ClientEvent::Exit => match testbed.router.cluster.status(testbed.router.nodes() + index) {
                     Status::Dead(status) => format!("exited ({status}){}", last_output(testbed, index)),
-                    Status::Alive => unreachable!("a client is never restarted"),
+                    Status::Alive => unreachable!("only a client that was killed is restarted"),
                 },
+                ClientEvent::Killed => match self.on_kill(testbed, index) {
+                    None => continue,
+                    completion => return Ok(completion),
+                },
+                ClientEvent::Restarted => {
+                    self.clients[index].restarts += 1;
+                    self.begin_setup(testbed, index, testbed.router.cluster.now() + hang_limit(testbed));
+                    continue;
+                }
             };
             return Err(self.fail_client(testbed, index, what, false));
         }
@@ -160,6 +165,41 @@ impl Client for ClientPrograms {
 }
 
 impl ClientPrograms {
+    fn begin_setup(&mut self, testbed: &mut Testbed<'_>, index: usize, check_at: Time) {
+        let (config, client) = (testbed.config, &mut self.clients[index]);
+        client.turn = Some(Turn { phase: Turns::SETUP, check_at });
+        let mut line = json!({
+            "type": Turns::SETUP,
+            "name": client_name(index),
+            "index": index,
+            "clients": config.concurrency,
+            "nodes": config.nodes,
+            "node": config.nodes[index % config.nodes.len()],
+            "rate": config.rate,
+            "timeout": testbed.client_timeout().as_secs_f64(),
+        });
+        if client.restarts > 0 {
+            line["restarts"] = client.restarts.into();
+        }
+        testbed.router.tell_client(index, &line.to_string());
+    }
+
+    /// Ends the operation and the turn of a client that was killed. Returns a completion if its thread becomes free.
+    fn on_kill(&mut self, testbed: &mut Testbed<'_>, index: usize) -> Option<Completion> {
+        let killed = |op| Op { kind: OpKind::Info, error: Some(Value::keyword("client-killed")), ..op };
+        self.complete_open_operation(testbed, index, killed);
+        while let Some([invocation, completion]) = self.clients[index].locks.next_release() {
+            let client = &mut self.clients[index];
+            let recorded = Op { process: Process::Client(client.process), ..invocation };
+            client.open =
+                Some(OpenOperation { reported: recorded.clone(), recorded: recorded.clone(), at: testbed.elapsed() });
+            testbed.record(recorded);
+            self.complete_open_operation(testbed, index, |_| killed(completion));
+        }
+        let turn = self.clients[index].turn.take();
+        turn.filter(|turn| turn.phase != Turns::SETUP).map(|_| Completion { thread: index, op: None })
+    }
+
     fn await_setup(&mut self, testbed: &mut Testbed<'_>, index: usize, deadline: Time) -> Result<(), TestError> {
         while self.clients[index].turn.is_some() {
             if testbed.router.cluster.now() >= deadline {
@@ -191,6 +231,10 @@ impl ClientPrograms {
         match (parsed, client.turn.as_ref().map(|turn| turn.phase), &client.open) {
             (ClientLine::Message, ..) => Ok(testbed.router.send_for_client(index, line).map(|()| None)?),
             (_, None, _) => Err(LineError::NoTurn),
+            (ClientLine::Done, Some(Turns::SETUP), None) => {
+                client.turn = None;
+                Ok(client.postponed.take().and_then(|invocation| self.invoke(testbed, index, invocation)))
+            }
             (ClientLine::Done, _, None) => {
                 client.turn = None;
                 Ok(Some(Completion { thread: index, op: None }))
@@ -239,7 +283,11 @@ impl ClientPrograms {
     fn complete_open_operation(&mut self, testbed: &mut Testbed<'_>, index: usize, completion: impl FnOnce(Op) -> Op) {
         let client = &mut self.clients[index];
         let Some(OpenOperation { recorded, at, .. }) = client.open.take() else { return };
+        let acquire_or_release = (testbed.config.workload == WorkloadKind::Mutex).then(|| recorded.clone());
         let op = Op { process: recorded.process, extra: recorded.extra.clone(), ..completion(recorded) };
+        if let Some(invocation) = acquire_or_release {
+            client.locks.on_completion(&invocation, &op);
+        }
         if op.kind == OpKind::Info {
             client.process += testbed.config.concurrency as u64;
         }

@@ -48,7 +48,8 @@ pub(super) const OPTIONS: &[TestOption] = &[
         value: Some("F,..."),
         group: Group::Faults,
         help: "Faults to inject, or none: partition, one-way, kill, pause; in virtual time also slow (nodes), skew and \
-               clock-back (clocks), disk-error, disk-full, fsync-error and disk-stall",
+               clock-back (clocks), disk-error, disk-full, fsync-error and disk-stall (disks), bit-flip, truncate and \
+               wipe (files); with --client also client-partition, client-pause and client-kill",
         brief: Some("Faults such as partition"),
         default: Some("none"),
         other_defaults: &[(

@@ -3,6 +3,7 @@
 use super::definition::Command::{Check, Swarm, Test};
 use super::definition::{Group, OPTION, Printed, TestOption};
 use super::values::{Refusal, each, one, parsed, set};
+use crate::nemesis::Fault;
 use crate::runner::{ClientProgram, NodeSource, Server, TestConfig};
 use crate::scenario::Scenario;
 
@@ -121,6 +122,27 @@ pub(super) const OPTIONS: &[TestOption] = &[
             (test.power_loss && !test.has_programs()).then(|| note.to_owned())
         },
         show: |test| one(test.power_loss),
+        ..OPTION
+    },
+    TestOption {
+        name: "damage-minority",
+        group: Group::Faults,
+        help: "Limit the nemesis's bit-flip, truncate and wipe to one minority of the nodes for the whole test",
+        read: |test, text| set(&mut test.damages_minority, parsed(text)),
+        note: |test, _| {
+            let has_damage = test.nemesis.iter().any(|fault| Fault::OF_FILES.contains(fault));
+            let note = "--damage-minority has no effect without bit-flip, truncate or wipe in --nemesis";
+            (test.damages_minority && !has_damage).then(|| note.to_owned())
+        },
+        show: |test| one(test.damages_minority),
+        ..OPTION
+    },
+    TestOption {
+        name: "allow-exit",
+        group: Group::Faults,
+        help: "Let a node leave the test by exiting with status 0, as a server does that a client program removes",
+        read: |test, text| set(&mut test.allows_exit, parsed(text)),
+        show: |test| one(test.allows_exit),
         ..OPTION
     },
     SCENARIO,

@@ -102,7 +102,7 @@ prop_compose! {
         let scenario = if has_scenario { "[[step]]\nat = \"1.5s\"\ndo = \"heal\"\n" } else { "" };
         let can_store = cluster.subject != NodeSource::Builtin || cluster.workload.has_durable_node();
         let is_possible = |fault: &Fault| (virtual_time || !fault.is_virtual()) && (can_store || !fault.is_of_disks());
-        let nemesis: Vec<_> = nemesis.into_iter().filter(is_possible).collect();
+        let nemesis: Vec<_> = nemesis.into_iter().filter(is_possible).filter(|fault| !fault.needs_programs()).collect();
         let nemesis_interval = if nemesis.is_empty() { cluster.nemesis_interval } else { Duration::from_nanos(gap) };
         TestConfig {
             latency: Latency { shape: if mean_ms == 0 { Shape::Constant } else { shape }, mean_ms },
