@@ -41,7 +41,7 @@ fn a_wipe_loses_the_data_and_is_all_that_the_shrinker_keeps() {
     let Some(folder) = Folder::new() else { return };
     let steps = ["0.1s turn c0 1", "0.2s pause c1", "0.5s wipe n0 in other", "0.6s start", "1.5s wipe n0"];
     let run = folder.test("tcp", DURABLE, scenario(&folder, &steps));
-    assert_reports(&run, 1, &["lost", "`wipe` removed 1 file on n0", "`wipe n0 in other` at 500ms had no effect"]);
+    assert_reports(&run, 1, &["lost", "`wipe` removed 1 file on n0", "`wipe n0 in other` at 0.5s had no effect"]);
     assert!(run.history.contains(r#":damaged {"n0" "removed 1 file"}"#), "{}", run.history);
     let cause = folder.read("cause.toml");
     assert!(cause.contains("do = \"wipe n0\"") && !cause.contains("do = \"pause"), "{cause}");
@@ -50,7 +50,7 @@ fn a_wipe_loses_the_data_and_is_all_that_the_shrinker_keeps() {
 #[test]
 fn a_server_that_cannot_read_its_damaged_files_has_crashed() {
     let Some(folder) = Folder::new() else { return };
-    let server = format!("[ -e v ] || echo 1 > v; echo 1 | cmp -s - v || exit 7; {VOLATILE}");
+    let server = format!("[ -e v ] || echo 1 > v; echo 1 | cmp -s - v || exit 7; {SOURCES}/{VOLATILE}");
     for damage in ["0.5s bit-flip n0", "0.5s truncate n0 seed 3 in v"] {
         let steps = scenario(&folder, &["0.1s turn c0 1", "0.4s kill n0", damage, "1s start"]);
         let run = folder.test("tcp", &server, &format!("{steps} --experiments 0"));
@@ -120,7 +120,7 @@ fn a_restarted_client_does_not_repeat_its_unique_values() {
 fn only_allow_exit_and_status_zero_let_a_server_leave() {
     let Some(folder) = Folder::new() else { return };
     let test = |status, option| {
-        let server = format!("[ $NODE = n0 ] && exec {VOLATILE}; {VOLATILE} & sleep 1; exit {status}");
+        let server = format!("[ $NODE = n0 ] && exec {SOURCES}/{VOLATILE}; {SOURCES}/{VOLATILE} & sleep 1; exit {status}");
         folder.test("tcp", &server, &format!("--node-count 2 --concurrency 1 --experiments 0 {option}"))
     };
     let run = test(0, "--allow-exit");
@@ -133,7 +133,7 @@ fn only_allow_exit_and_status_zero_let_a_server_leave() {
 #[test]
 fn a_restarted_server_may_leave_before_it_is_ready() {
     let Some(folder) = Folder::new() else { return };
-    let server = format!("[ -e started ] && exit 0; touch started; {VOLATILE}");
+    let server = format!("[ -e started ] && exit 0; touch started; {SOURCES}/{VOLATILE}");
     let steps = scenario(&folder, &["0.5s kill n1", "1s start"]);
     let run = folder.test("tcp", &server, &format!("--node-count 2 --concurrency 1 --allow-exit {steps}"));
     assert_reports(&run, 0, &["nodes left the test"]);

@@ -307,5 +307,7 @@ fn etcd_gives_the_lock_of_a_holder_that_is_cut_off_to_another_client() {
     let Some(folder) = Folder::new(NEEDS_ETCD) else { return };
     let example = "--config examples/workloads/etcd_lock.test.toml";
     folder.assert_shown(&folder.test(example, 1), "two-holders");
-    folder.test(&format!("{example} --nemesis none"), 0);
+    let plan = include_str!("../../examples/workloads/etcd_lock.plan.toml");
+    fs::write(folder.0.path().join("uncut.toml"), plan.replace("cut c0 | n0", "wait")).expect("write the file");
+    folder.test(&format!("{example} --scenario uncut.toml"), 0);
 }

@@ -31,6 +31,15 @@ fn a_partition_separates_its_sides_and_leaves_unlisted_nodes_connected() {
 }
 
 #[test]
+fn client_programs_follow_the_nodes_and_steps_keep_their_text() {
+    assert_eq!(effect("kill c1"), (FaultTransition::Begins(Fault::ClientKill), FaultEffect::Kill(vec![5])));
+    assert_eq!(effect("pause c0 n1"), (FaultTransition::Begins(Fault::Pause), FaultEffect::Pause(vec![1, 4])));
+    for line in ["cut n0 | c1", "cut c0 > n1, n2 > c3", "wipe none", "wipe n0 in a b", "truncate n0 n1 seed 7 in wal"] {
+        assert_eq!(ScenarioAction::parse(line, &nodes()).expect("a valid action").to_text(&nodes()), line);
+    }
+}
+
+#[test]
 fn a_one_way_partition_drops_messages_to_the_right_hand_side() {
     let (turn, grudges) = effect("cut n0 n1 > n2");
     assert_eq!(turn, FaultTransition::Begins(Fault::OneWay));
