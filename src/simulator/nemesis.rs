@@ -217,10 +217,10 @@ impl Fault {
     #[must_use]
     pub const fn family(self) -> Self {
         match self {
-            Self::OneWay | Self::ClientPartition => Self::Partition,
-            Self::ClientPause => Self::Pause,
-            Self::Damage(_) | Self::ClientKill => Self::Kill,
-            _ => self,
+            Self::Partition | Self::OneWay | Self::ClientPartition => Self::Partition,
+            Self::Pause | Self::ClientPause => Self::Pause,
+            Self::Kill | Self::Damage(_) | Self::ClientKill => Self::Kill,
+            Self::Slow | Self::Skew | Self::ClockBack | Self::Disk(_) => self,
         }
     }
 

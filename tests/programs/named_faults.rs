@@ -23,7 +23,7 @@ fn run_plan(folder: &Folder, options: &str, steps: &[&str]) -> Run {
     let plan = scenario(folder, steps);
     folder.run(&format!(
         "gloomers test --virtual-time --quiet --seed 1 --node-count 1 --concurrency 2 --client-timeout 0.2 \
-         --experiments 0 --client client.sh {plan} {options}"
+         --client client.sh {plan} {options}"
     ))
 }
 
@@ -96,9 +96,18 @@ fn a_cut_drops_the_messages_of_only_its_client_and_spares_the_services() {
 }
 
 #[test]
+fn the_shrinker_moves_a_fault_along_with_its_client() {
+    let Some(folder) = Folder::new() else { return };
+    let steps = ["0.1s turn c0 1", "0.2s cut c1 c2 | n0", "0.3s turn c2 1"];
+    let run = run_plan(&folder, "-w g-set --client-arg set --concurrency 3 --availability total", &steps);
+    assert_reports(&run, 1, &["--concurrency 1"]);
+    assert!(folder.read("cause.toml").contains("do = \"cut n0 | c0\""), "{}", run.stdout);
+}
+
+#[test]
 fn a_paused_holder_conflicts_with_the_next_one_but_a_killed_holder_does_not() {
     let Some(folder) = Folder::new() else { return };
-    let options = format!("-w mutex --client-arg lock --server '{VOLATILE}' --ready 7000");
+    let options = format!("-w mutex --experiments 0 --client-arg lock --server '{VOLATILE}' --ready 7000");
     let steps = |fault, end| ["0.1s turn c0 1", fault, "1s turn c1 1", end, "2s turn c0 1"];
     assert_reports(&run_plan(&folder, &options, &steps("0.2s pause c0", "3s resume")), 1, &["two-holders"]);
     let run = run_plan(&folder, &options, &steps("0.2s kill c0", "3s start"));
@@ -120,7 +129,8 @@ fn a_restarted_client_does_not_repeat_its_unique_values() {
 fn only_allow_exit_and_status_zero_let_a_server_leave() {
     let Some(folder) = Folder::new() else { return };
     let test = |status, option| {
-        let server = format!("[ $NODE = n0 ] && exec {SOURCES}/{VOLATILE}; {SOURCES}/{VOLATILE} & sleep 1; exit {status}");
+        let server =
+            format!("[ $NODE = n0 ] && exec {SOURCES}/{VOLATILE}; {SOURCES}/{VOLATILE} & sleep 1; exit {status}");
         folder.test("tcp", &server, &format!("--node-count 2 --concurrency 1 --experiments 0 {option}"))
     };
     let run = test(0, "--allow-exit");

@@ -197,7 +197,7 @@ impl Faults {
                 }
                 Some(turn) => match turn.fault() {
                     Fault::Kill | Fault::Pause | Fault::Damage(_) | Fault::ClientKill | Fault::ClientPause => {
-                        faults.stop_or_start(op, us)
+                        faults.stop_or_start(op, us);
                     }
                     Fault::Disk(fault) => faults.change_disks(&op.value, fault, us),
                     Fault::Skew | Fault::ClockBack => faults.jump(&op.value, us),

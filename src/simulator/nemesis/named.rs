@@ -42,7 +42,9 @@ impl Hosts {
         let nodes = if rng.random() { Target::One } else { Target::All }.victims(self.nodes, rng);
         let mut grudges = vec![Vec::new(); clients.last().map_or(self.nodes, |last| last + 1)];
         for (side, other) in [(&nodes, &clients), (&clients, &nodes)] {
-            side.iter().for_each(|host| grudges[*host].clone_from(other));
+            for host in side {
+                grudges[*host].clone_from(other);
+            }
         }
         (Value::keyword("clients"), grudges)
     }

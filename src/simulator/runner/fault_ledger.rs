@@ -276,10 +276,9 @@ impl FaultLedger {
                 None => effective.push(EffectiveFault { name, count: *effects, unit: kind.unit() }),
             }
         }
-        let has_kills = effective.iter().any(|fault| {
-            let fault = Fault::named(fault.name);
-            matches!(fault, Some(Fault::Kill | Fault::Damage(_)))
-        });
+        let is_damage = |entry: &Entry| entry.was_injected && matches!(entry.kind, Kind::Nemesis(Fault::Damage(_)));
+        let has_kills =
+            effective.iter().any(|fault| fault.name == Fault::Kill.name()) || self.entries.iter().any(is_damage);
         let is_plan = testbed.config.scenario.plan().is_some();
         let explain = |entry: &Entry| {
             let (request, is_required) = match &entry.source {
@@ -359,7 +358,7 @@ fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_kills: 
             ("the nemesis never injected it", "; try a longer test or a shorter --nemesis-interval")
         }
         _ if !entry.was_injected => ("the test ended before the step was executed", ""),
-        Kind::Nemesis(Fault::Partition | Fault::OneWay) => (
+        Kind::Nemesis(Fault::Partition | Fault::OneWay | Fault::ClientPartition) => (
             "it dropped no message",
             if config.nodes.len() == 1 && config.client.is_none() {
                 ", because there is only one node and the built-in clients are never cut off"
@@ -367,7 +366,6 @@ fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_kills: 
                 ""
             },
         ),
-        Kind::Nemesis(Fault::ClientPartition) => ("it dropped no message", ""),
         Kind::Nemesis(Fault::ClientPause) => ("its clients were down or already paused", ""),
         Kind::Nemesis(Fault::ClientKill) => ("its clients were down", ""),
         Kind::Nemesis(Fault::Damage(_))

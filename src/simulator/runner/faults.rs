@@ -114,7 +114,9 @@ impl Injector {
                 // A step from the prompt may name a client program that the test does not have.
                 let hosts = everyone.end + testbed.router.client_conditions.len();
                 grudges.truncate(hosts);
-                grudges.iter_mut().for_each(|senders| senders.retain(|sender| *sender < hosts));
+                for senders in &mut grudges {
+                    senders.retain(|sender| *sender < hosts);
+                }
                 testbed.router.network.cut_hosts(&grudges);
                 isolated(&grudges, &testbed.config.nodes)
             }

@@ -17,11 +17,10 @@ const MAX_DURATION: Duration = Duration::from_secs(1_000_000_000);
 /// Returns the number of hosts that a test needs for an action that may name client programs, and otherwise zero.
 fn hosts_of(action: &ScenarioAction) -> usize {
     let ScenarioAction::Fault(action) = action else { return 0 };
-    match &action.effect {
-        FaultEffect::Partition(grudges) => grudges.len(),
-        FaultEffect::Kill(victims) | FaultEffect::Pause(victims) => victims.iter().max().map_or(0, |last| last + 1),
-        _ => 0,
+    if let FaultEffect::Kill(victims) | FaultEffect::Pause(victims) = &action.effect {
+        return victims.iter().max().map_or(0, |last| last + 1);
     }
+    if let FaultEffect::Partition(grudges) = &action.effect { grudges.len() } else { 0 }
 }
 
 impl TestConfig {
