@@ -17,6 +17,7 @@ mod floods;
 mod host_files;
 mod kernel;
 mod late_packets;
+mod named_faults;
 mod overlap;
 mod pages;
 mod races;

@@ -17,9 +17,11 @@ mod aimed_faults;
 mod assertions;
 mod breakpoint;
 mod client;
+mod client_faults;
 mod client_kind;
 mod config;
 mod convergence;
+mod damage;
 mod disks;
 mod echoes;
 mod error;
@@ -270,7 +272,7 @@ impl Test<'_> {
                 }
                 PhaseStep::Nemesis(stream) => {
                     phase.on_nemesis_operation(stream, now, &mut self.nemesis_rng);
-                    let action = self.nemesis.next_action(stream, self.config.nodes.len(), &mut self.nemesis_rng);
+                    let action = self.nemesis.next_action(stream, self.config.fault_hosts(), &mut self.nemesis_rng);
                     self.inject_for_nemesis(action)?;
                 }
                 PhaseStep::Wait(until) => {
@@ -298,7 +300,7 @@ impl Test<'_> {
 
     /// Heals all faults, lets the nodes recover, and performs the final operations.
     fn run_final_phase(&mut self) -> Result<(), TestError> {
-        self.testbed.router.sent = None;
+        self.testbed.router.take_sent(false);
         self.testbed.log.main_phase = self.testbed.log.requests.len();
         let end = (self.testbed.elapsed(), self.testbed.recorder.history.ops().len());
         self.testbed.recorder.recording.main_phase_end = Some(end);

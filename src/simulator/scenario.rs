@@ -12,6 +12,7 @@
 
 mod action;
 mod aim;
+mod damage;
 mod duration;
 mod error;
 mod file;

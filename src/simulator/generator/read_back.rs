@@ -1,6 +1,6 @@
 //! The generator of `--read-back`, which adds the reads that reveal damage before later writes hide it.
 //!
-//! After a fault, every node is asked for a recent write and for a random one. The next few acknowledged writes are
+//! After a fault, every node is asked for the latest write or for a random one. The next acknowledged write is
 //! read from the other nodes at once, because a deposed leader is stale only briefly. In the end, every key is read.
 
 use std::collections::{HashSet, VecDeque};
@@ -8,12 +8,10 @@ use std::collections::{HashSet, VecDeque};
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_runtime::time::{Duration, Time};
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use super::{FinalStep, Generator, Invocation, RandomGenerator, Threads};
-
-/// The number of acknowledged writes after each fault that are read from the other nodes.
-const FOLLOWED_WRITES: usize = 2;
 
 /// The maximum number of reads that wait for a free client of one node. A newer read replaces the oldest.
 pub(super) const MAX_PENDING: usize = 2;
@@ -24,12 +22,12 @@ pub struct ReadBack {
     /// One read for each key that may have been written, and the texts of their values.
     reads: Vec<Invocation>,
     known: HashSet<String>,
-    /// The read for the latest acknowledged write.
+    /// The read for the latest acknowledged write, unless every node has been asked since.
     latest: Option<Invocation>,
     /// For each node, the reads that wait for one of its clients.
     pending: Vec<VecDeque<Invocation>>,
-    /// The number of writes that are still to be followed by reads.
-    to_follow: usize,
+    /// Whether no write has been acknowledged since the last fault.
+    awaits_write: bool,
     /// The number of final reads that have begun, once the final phase has.
     final_reads: Option<usize>,
 }
@@ -38,7 +36,7 @@ impl ReadBack {
     /// Adds reads to the operations of `random`, whose threads are bound to `nodes` nodes in turn.
     pub fn new(random: RandomGenerator, nodes: usize, rng: ChaCha8Rng) -> Self {
         let (reads, known, pending) = (Vec::new(), HashSet::new(), vec![VecDeque::new(); nodes]);
-        Self { random, rng, reads, known, latest: None, pending, to_follow: 0, final_reads: None }
+        Self { random, rng, reads, known, latest: None, pending, awaits_write: false, final_reads: None }
     }
 
     fn queue(&mut self, node: usize, read: &Invocation) {
@@ -77,11 +75,12 @@ impl Generator for ReadBack {
     }
 
     fn on_fault(&mut self) {
-        self.to_follow = FOLLOWED_WRITES;
+        self.awaits_write = true;
+        // A series of faults without a write in between needs no further reads.
+        let Some(latest) = self.latest.take() else { return };
         for node in 0..self.pending.len() {
-            for read in self.reads.choose(&mut self.rng).cloned().into_iter().chain(self.latest.clone()) {
-                self.queue(node, &read);
-            }
+            let earlier = self.reads.choose(&mut self.rng).filter(|_| self.rng.random_ratio(1, 3)).cloned();
+            self.queue(node, earlier.as_ref().unwrap_or(&latest));
         }
     }
 
@@ -93,8 +92,7 @@ impl Generator for ReadBack {
             self.reads.extend(reads.iter().filter(|read| self.known.insert(read.value.to_string())).cloned());
         }
         let Some(read) = reads.into_iter().next().filter(|_| op.kind == OpKind::Ok) else { return };
-        if let Some(left) = self.to_follow.checked_sub(1) {
-            self.to_follow = left;
+        if std::mem::take(&mut self.awaits_write) {
             let (nodes, writer) = (self.pending.len(), thread % self.pending.len());
             (0..nodes).filter(|node| *node != writer).for_each(|node| self.queue(node, &read));
         }

@@ -12,7 +12,7 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
-use super::{Fault, FaultTransition, NemesisAction};
+use super::{Fault, FaultTransition, Hosts, NemesisAction};
 use strike::{Focus, Strike};
 use traffic::Traffic;
 
@@ -25,7 +25,7 @@ const INSTANT: Duration = Duration::from_micros(1);
 /// The facts about a test that the nemesis scales its faults to.
 #[derive(Debug, Clone, Copy)]
 pub struct Scale {
-    pub nodes: usize,
+    pub hosts: Hosts,
     /// The mean time between two strikes.
     pub interval: Duration,
     /// The mean latency between servers.
@@ -105,7 +105,7 @@ impl AimedNemesis {
         for (trigger, most) in [(Trigger::Timer, 3), (Trigger::Change, 8), (Trigger::Send, 2), (Trigger::Reply, 2)] {
             triggers.extend(std::iter::repeat_n(trigger, rng.random_range(0..=most)));
         }
-        let traffic = Traffic::new(scale.nodes, scale.interval.mul_f64(rng.random_range(0.2..0.6)));
+        let traffic = Traffic::new(scale.hosts.nodes, scale.interval.mul_f64(rng.random_range(0.2..0.6)));
         Self { scale, rng, faults: listed, triggers, favorite: None, traffic, ambush: None, scheduled: Vec::new() }
     }
 
@@ -130,7 +130,12 @@ impl AimedNemesis {
         if is_awaited {
             let peer = if let Recipient::Node(node) = sent.to { Some(node) } else { None };
             ambush.found = Some((sent.from, peer));
-            ambush.at = now + if self.rng.random() { INSTANT } else { self.scale.round_trips(&mut self.rng) };
+            ambush.at = now
+                + match self.rng.random_range(0..5) {
+                    0 | 1 => INSTANT,
+                    2 | 3 => self.scale.round_trips(&mut self.rng),
+                    _ => INSTANT + self.scale.interval.mul_f64(self.rng.random_range(0.0..0.5)),
+                };
         }
     }
 
@@ -139,7 +144,7 @@ impl AimedNemesis {
         self.scheduled.first().map(|(at, _)| *at).into_iter().chain(self.ambush.as_ref().map(|it| it.at)).min()
     }
 
-    /// Returns the next action that is due by `now`. `has_role` lists the nodes of each role that they have reported.
+    /// Returns the next action that is due by `now`. `roles` lists the nodes of each role that they have reported.
     pub fn next_action(&mut self, now: Time, roles: &dyn Fn() -> Vec<Vec<usize>>) -> Option<NemesisAction> {
         if let Some(ambush) = self.ambush.take_if(|ambush| ambush.at <= now) {
             self.strike(now, ambush.found, &roles());
@@ -168,13 +173,14 @@ impl AimedNemesis {
         let Self { scale, rng, .. } = self;
         let holder = roles.choose(rng).and_then(|nodes| nodes.choose(rng)).filter(|_| rng.random());
         let central = holder.copied().or_else(|| self.traffic.busiest(now));
-        let central = central.unwrap_or_else(|| rng.random_range(0..scale.nodes));
+        let central = central.unwrap_or_else(|| rng.random_range(0..scale.hosts.nodes));
         let (subject, peer) = found.unwrap_or((central, None));
         let strike = Strike::draw(&self.faults, Focus { subject, peer, central }, scale, rng);
         for (after, action) in strike {
             // A fault that replaces the previous one of its kind lasts as long as it was drawn to.
             if let FaultTransition::Begins(fault) = action.transition {
-                let is_replaced = |ended: Fault| ended.cuts() && fault.cuts() || ended == fault && fault == Fault::Skew;
+                let is_replaced =
+                    |ended: Fault| ended.family() == fault.family() && (fault.cuts() || fault == Fault::Skew);
                 self.scheduled.retain(|(at, other)| {
                     *at < now + after || !matches!(other.transition, FaultTransition::Ends(it) if is_replaced(it))
                 });

@@ -26,6 +26,8 @@ struct LinkState {
     lagging: Vec<Vec<usize>>,
     lag: Duration,
     packets: PacketFaults,
+    /// The links of the packets that the aimed nemesis has not seen yet. `None` while no such nemesis is watching.
+    watched: Option<Vec<[usize; 2]>>,
     rng: ChaCha8Rng,
     /// The packets that faults have dropped, and the packets and messages that were held or lagged.
     counts: FaultCounts,
@@ -34,8 +36,9 @@ struct LinkState {
 impl SocketLinks {
     pub(super) fn new(latency: Latency, rng: ChaCha8Rng) -> Self {
         let counts = FaultCounts::default();
-        let (blocked, held, lagging, lag, packets) = Default::default();
-        Self(Rc::new(RefCell::new(LinkState { latency, loss: 0.0, blocked, held, lagging, lag, packets, rng, counts })))
+        let (blocked, held, lagging, lag, packets, watched) = Default::default();
+        let state = LinkState { latency, loss: 0.0, blocked, held, lagging, lag, packets, watched, rng, counts };
+        Self(Rc::new(RefCell::new(state)))
     }
 
     /// Returns what the faults of the links have done so far.
@@ -49,7 +52,18 @@ impl SocketLinks {
 
     /// Counts a packet with data that is sent now over a link, and returns the faults that steps have planned for it.
     pub fn on_packet(&self, link: [usize; 2], is_datagram: bool) -> impl Iterator<Item = MessageFault> + use<> {
+        self.0.borrow_mut().watched.iter_mut().for_each(|watched| watched.push(link));
         self.packets().on_packet(link, is_datagram).into_iter()
+    }
+
+    /// Returns the links of the packets with data since the last call, and records further ones if `keeps_watching`.
+    pub(crate) fn take_watched(&self, keeps_watching: bool) -> Vec<[usize; 2]> {
+        std::mem::replace(&mut self.0.borrow_mut().watched, keeps_watching.then(Vec::new)).unwrap_or_default()
+    }
+
+    /// Counts a message of a client program that a partition of these links has dropped.
+    pub(super) fn count_partitioned(&self) {
+        self.0.borrow_mut().counts.partitioned += 1;
     }
 
     /// Partitions the links: each node drops traffic from the senders listed at its index.

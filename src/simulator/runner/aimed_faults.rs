@@ -1,8 +1,11 @@
 //! Connects the [`AimedNemesis`] to a test: shows it the nodes' messages, and injects the faults that it chooses.
 
+use std::collections::BTreeMap;
+
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::{RequestResult, Test, TestConfig, TestError};
+use crate::cluster::Cluster;
 use crate::nemesis::{AimedNemesis, Scale};
 use crate::network::jitter::stream;
 
@@ -15,7 +18,7 @@ const MIN_SUCCESSES: usize = 3;
 /// Returns the aimed nemesis of a test, if it has one.
 pub(super) fn nemesis(config: &TestConfig) -> Option<AimedNemesis> {
     let scale = Scale {
-        nodes: config.nodes.len(),
+        hosts: config.fault_hosts(),
         interval: config.nemesis_interval,
         latency: Duration::from_millis(config.latency.mean_ms),
         max_drift_ppm: config.max_drift_ppm(),
@@ -25,12 +28,21 @@ pub(super) fn nemesis(config: &TestConfig) -> Option<AimedNemesis> {
     is_aimed.then(|| AimedNemesis::new(&config.nemesis, scale, stream(config.seed, STREAM)))
 }
 
+/// Returns the nodes that have each role.
+fn holders(cluster: &dyn Cluster, nodes: usize) -> Vec<Vec<usize>> {
+    let mut holders = BTreeMap::<_, Vec<_>>::new();
+    for (node, role) in (0..nodes).filter_map(|node| Some((node, cluster.role(node)?))) {
+        holders.entry(role).or_default().push(node);
+    }
+    holders.into_values().collect()
+}
+
 impl Test<'_> {
     /// Injects the aimed faults that are due in a main phase that began at `start`. Returns when the next one is due.
     pub(super) fn inject_aimed_faults(&mut self, start: Time) -> Result<Option<Time>, TestError> {
         let now = self.testbed.router.cluster.now();
         let Some(nemesis) = &mut self.aimed else { return Ok(None) };
-        for sent in self.testbed.router.take_sent() {
+        for sent in self.testbed.router.take_sent(true) {
             nemesis.observe(&sent, now);
         }
         if !nemesis.has_started() {
@@ -46,7 +58,8 @@ impl Test<'_> {
         }
         while self.injector.is_idle() {
             let nemesis = self.aimed.as_mut().expect("the test has an aimed nemesis");
-            let Some(action) = nemesis.next_action(now, &Vec::new) else { return Ok(nemesis.due()) };
+            let roles = || holders(&*self.testbed.router.cluster, self.config.nodes.len());
+            let Some(action) = nemesis.next_action(now, &roles) else { return Ok(nemesis.due()) };
             self.inject_for_nemesis(action)?;
         }
         Ok(None)

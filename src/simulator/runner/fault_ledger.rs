@@ -11,6 +11,7 @@ use gossip_gloomers_runtime::time::Time;
 use super::config::TestConfig;
 use super::fault_summary::{EffectiveFault, IneffectiveFault};
 use super::recording::Recording;
+use super::router::ClientCondition;
 use super::testbed::Testbed;
 use crate::cluster::{Skew, Switch};
 use crate::nemesis::{Fault, FaultEffect, FaultTransition, NemesisAction};
@@ -42,6 +43,7 @@ enum Counter {
     Held,
     Lagged,
     Disk(usize),
+    Damaged,
 }
 
 /// A fault that an option or a step asked for.
@@ -112,7 +114,7 @@ impl Kind {
 
     const fn unit(self) -> &'static str {
         match self {
-            Self::Nemesis(Fault::Partition | Fault::OneWay | Fault::Hold | Fault::Lag)
+            Self::Nemesis(Fault::Partition | Fault::OneWay | Fault::ClientPartition | Fault::Hold | Fault::Lag)
             | Self::Late
             | Self::Message(..)
             | Self::Selection(..)
@@ -133,6 +135,7 @@ impl Counter {
             Self::Held => Some(testbed.router.network.fault_counts().held),
             Self::Lagged => Some(testbed.router.network.fault_counts().lagged),
             Self::Disk(node) => testbed.router.cluster.disk_fault_count(node),
+            Self::Damaged => Some(testbed.damage_count),
         }
     }
 }
@@ -235,16 +238,20 @@ impl FaultLedger {
             FaultEffect::Disk(_, nodes) => {
                 return nodes.iter().for_each(|node| self.hand_over(Counter::Disk(*node), entry, testbed));
             }
+            FaultEffect::Damage(..) => return self.hand_over(Counter::Damaged, entry, testbed),
             FaultEffect::Kill(nodes) => nodes.iter().any(|node| testbed.is_running(*node)),
             FaultEffect::Pause(nodes) => {
-                nodes.iter().any(|node| testbed.is_running(*node) && !testbed.router.paused[*node])
+                nodes.iter().any(|node| testbed.is_running(*node) && !testbed.router.is_paused(*node))
             }
             // The normal speed may replace an earlier fault.
             FaultEffect::Slow(lags) => is_active || lags.iter().any(|(_, lag)| !lag.is_zero()),
             FaultEffect::Skew(skews) => is_active || skews.iter().any(|(_, skew)| *skew != Skew::default()),
             FaultEffect::SkewBack { faster_ppm, back, .. } => is_active || *faster_ppm != 0 || !back.is_zero(),
             FaultEffect::ClockBack(jumps) => jumps.iter().any(|(_, back)| !back.is_zero()),
-            FaultEffect::Restart => testbed.router.down.contains(&true),
+            FaultEffect::Restart => {
+                testbed.router.down.contains(&true)
+                    || testbed.router.client_conditions.contains(&ClientCondition::Killed)
+            }
             FaultEffect::Heal
             | FaultEffect::Release
             | FaultEffect::EndLag
@@ -293,7 +300,9 @@ impl FaultLedger {
                 None => effective.push(EffectiveFault { name, count: *effects, unit: kind.unit() }),
             }
         }
-        let has_kills = effective.iter().any(|fault| fault.name == Fault::Kill.name());
+        let is_damage = |entry: &Entry| entry.was_injected && matches!(entry.kind, Kind::Nemesis(Fault::Damage(_)));
+        let has_kills =
+            effective.iter().any(|fault| fault.name == Fault::Kill.name()) || self.entries.iter().any(is_damage);
         let is_plan = testbed.config.scenario.plan().is_some();
         let explain = |entry: &Entry| {
             let (request, is_required) = match &entry.source {
@@ -377,12 +386,24 @@ fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_kills: 
             ("the nemesis never injected it", "; try a longer test or a shorter --nemesis-interval")
         }
         _ if !entry.was_injected => ("the test ended before the step was executed", ""),
-        Kind::Nemesis(Fault::Partition | Fault::OneWay) => (
+        Kind::Nemesis(Fault::Partition | Fault::OneWay | Fault::ClientPartition) => (
             "it dropped no message",
-            if config.nodes.len() == 1 { ", because there is only one node and clients are never cut off" } else { "" },
+            if config.nodes.len() == 1 && config.client.is_none() {
+                ", because there is only one node and the built-in clients are never cut off"
+            } else {
+                ""
+            },
         ),
         Kind::Nemesis(Fault::Hold) => ("it held no message", ""),
         Kind::Nemesis(Fault::Lag) => ("it delayed no message", ""),
+        Kind::Nemesis(Fault::ClientPause) => ("its clients were down or already paused", ""),
+        Kind::Nemesis(Fault::ClientKill) => ("its clients were down", ""),
+        Kind::Nemesis(Fault::Damage(_))
+            if config.damages_minority && config.nodes.len() < 3 && entry.recorded.is_none() =>
+        {
+            ("it damaged no file", ", because --damage-minority needs at least three nodes")
+        }
+        Kind::Nemesis(Fault::Damage(_)) => ("it damaged no file", "; it applies only to data in $GLOOMERS_NODE_DIR"),
         Kind::Nemesis(Fault::Disk(_)) => ("it failed or blocked no disk operation", ""),
         Kind::Nemesis(Fault::Pause) => ("its nodes were down or already paused", ""),
         Kind::Nemesis(Fault::Kill) => ("its nodes were down", ""),

@@ -7,7 +7,7 @@ use rand::SeedableRng as _;
 use super::parse::MAX_BACK;
 use super::*;
 use crate::cluster::Skew;
-use crate::nemesis::{Fault, FaultEffect, FaultTransition, Nemesis, NemesisAction, isolated};
+use crate::nemesis::{Fault, FaultEffect, FaultTransition, Hosts, Nemesis, NemesisAction, isolated};
 use crate::network::MessageFault;
 
 fn nodes() -> Vec<String> {
@@ -28,6 +28,15 @@ fn a_partition_separates_its_sides_and_leaves_unlisted_nodes_connected() {
     assert_eq!(turn, FaultTransition::Begins(Fault::Partition));
     assert_eq!(grudges, FaultEffect::Partition(vec![vec![1], vec![0, 3], vec![], vec![1]]));
     assert_eq!(effect("cut n0|n1|n2").1, FaultEffect::Partition(vec![vec![1, 2], vec![0, 2], vec![0, 1], vec![]]));
+}
+
+#[test]
+fn client_programs_follow_the_nodes_and_steps_keep_their_text() {
+    assert_eq!(effect("kill c1"), (FaultTransition::Begins(Fault::ClientKill), FaultEffect::Kill(vec![5])));
+    assert_eq!(effect("pause c0 n1"), (FaultTransition::Begins(Fault::Pause), FaultEffect::Pause(vec![1, 4])));
+    for line in ["cut n0 | c1", "cut c0 > n1, n2 > c3", "wipe none", "wipe n0 in a b", "truncate n0 n1 seed 7 in wal"] {
+        assert_eq!(ScenarioAction::parse(line, &nodes()).expect("a valid action").to_text(&nodes()), line);
+    }
 }
 
 #[test]
@@ -227,7 +236,11 @@ fn every_action_of_a_nemesis_survives_a_file() {
         let (mut nemesis, nodes) =
             (Nemesis::new(&[fault], 50_000), (0..count).map(|node| format!("n{node}")).collect::<Vec<_>>());
         for _ in 0..40 {
-            let action = ScenarioAction::Fault(nemesis.next_action(0, count, &mut rng));
+            let action = ScenarioAction::Fault(nemesis.next_action(
+                0,
+                Hosts { nodes: count, clients: 3, damaged_minority: Some(0) },
+                &mut rng,
+            ));
             let scenario = Scenario::of([ScenarioStep::of(Duration::ZERO, action, &nodes)]);
             let (again, _) = Scenario::parse(&scenario.to_toml(), &nodes).expect("the file can be read");
             assert_eq!(comparable(&again, &nodes), comparable(&scenario, &nodes));

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use gossip_gloomers_simulator::runner::{ConfigProblem, TestConfig};
 use gossip_gloomers_simulator::runner::options::{self, Group, Overrides};
+use gossip_gloomers_simulator::runner::{ConfigProblem, TestConfig};
 use gossip_gloomers_simulator::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 

@@ -8,10 +8,13 @@ use rand::seq::{IndexedRandom as _, SliceRandom as _};
 
 use super::Scale;
 use crate::cluster::DiskFault;
-use crate::nemesis::{Fault, FaultEffect, FaultTransition, Grudges, NemesisAction, timing_faults};
+use crate::nemesis::{Fault, FaultEffect, FaultTransition, Grudges, Hosts, NemesisAction, links, timing_faults};
 
 /// The maximum number of faults that are drawn for one strike.
 const MAX_FAULTS: usize = 3;
+
+/// The time for which a node stays down if it is to be back at once.
+const RESTART_DELAY: Duration = Duration::from_millis(1);
 
 /// The nodes that a strike may aim at.
 #[derive(Debug, Clone, Copy)]
@@ -29,7 +32,7 @@ pub(super) fn weight(fault: Fault) -> usize {
     match fault {
         Fault::Partition => 5,
         Fault::Kill => 3,
-        Fault::OneWay => 2,
+        Fault::OneWay | Fault::Disk(DiskFault::Stall) => 2,
         _ => 1,
     }
 }
@@ -51,30 +54,42 @@ impl<'a> Strike<'a> {
         rng: &'a mut ChaCha8Rng,
     ) -> Vec<(Duration, NemesisAction)> {
         let mut strike = Self { faults, scale, rng, actions: Vec::new() };
+        match (strike.rng.random_range(0..4), focus.peer) {
+            (0, Some(peer)) if strike.allows(Fault::Kill) => strike.break_promise(focus.subject, peer),
+            (1, _) if strike.allows(Fault::Skew) => strike.strand(focus.central),
+            _ => strike.add_random_faults(focus),
+        }
+        strike.actions
+    }
+
+    fn add_random_faults(&mut self, focus: Focus) {
         let (mut at, mut drawn) = (Duration::ZERO, Vec::<Fault>::new());
-        for _ in 0..strike.rng.random_range(1..=MAX_FAULTS) {
-            let fault = *faults.choose(strike.rng).expect("a nemesis has a fault");
+        for _ in 0..self.rng.random_range(1..=MAX_FAULTS) {
+            let fault = *self.faults.choose(self.rng).expect("a nemesis has a fault");
             if drawn.iter().any(|other| *other == fault || other.cuts() && fault.cuts()) {
                 continue;
             }
             drawn.push(fault);
-            let victim = match strike.rng.random_range(0..10) {
-                0 => strike.rng.random_range(0..scale.nodes),
+            let victim = match self.rng.random_range(0..10) {
+                0 => self.rng.random_range(0..self.scale.hosts.nodes),
                 1 | 2 => focus.peer.unwrap_or(focus.subject),
                 3 => focus.central,
                 _ => focus.subject,
             };
-            strike.add(fault, victim, at);
-            if strike.rng.random_ratio(1, 3) {
-                at += scale.round_trips(strike.rng);
+            self.add(fault, victim, at);
+            if self.rng.random_ratio(1, 3) {
+                at += self.scale.round_trips(self.rng);
             }
         }
-        strike.actions
     }
 
     fn add(&mut self, fault: Fault, victim: usize, at: Duration) {
         let mut length = self.length();
         let effect = match fault {
+            // With a single node, a partition cuts off the client programs.
+            Fault::Partition | Fault::OneWay if self.scale.hosts.nodes == 1 => self.random_effect(fault),
+            Fault::Hold => FaultEffect::Hold(self.links(victim, false)),
+            Fault::Lag => FaultEffect::Lag(self.links(victim, false), links::random_lag(self.rng)),
             Fault::Partition => FaultEffect::Partition(self.links(victim, true)),
             Fault::OneWay => FaultEffect::Partition(self.links(victim, false)),
             Fault::Kill => {
@@ -85,15 +100,48 @@ impl<'a> Strike<'a> {
             Fault::Slow => FaultEffect::Slow(timing_faults::lags(vec![victim], self.rng)),
             Fault::Skew => {
                 length += self.scale.interval;
-                let Scale { nodes, max_drift_ppm, .. } = *self.scale;
+                let Scale { hosts: Hosts { nodes, .. }, max_drift_ppm, .. } = *self.scale;
                 FaultEffect::Skew(timing_faults::opposed_skews(victim, nodes, max_drift_ppm, self.rng))
             }
-            Fault::Disk(DiskFault::Stall) if self.faults.contains(&Fault::Kill) && self.rng.random_ratio(3, 4) => {
+            Fault::Disk(DiskFault::Stall) if self.allows(Fault::Kill) && self.rng.random_ratio(3, 4) => {
                 return self.kill_during_sync(victim, at);
             }
-            _ => fault.begin(self.scale.nodes, self.scale.max_drift_ppm, self.rng).effect,
+            _ => self.random_effect(fault),
         };
         self.inject(fault, effect, at, length);
+    }
+
+    fn random_effect(&mut self, fault: Fault) -> FaultEffect {
+        fault.begin(self.scale.hosts, self.scale.max_drift_ppm, self.rng).effect
+    }
+
+    fn allows(&self, fault: Fault) -> bool {
+        self.faults.contains(&fault)
+    }
+
+    /// Cuts a node off from all others, if the test has partitions. With `is_mute`, it still receives, if possible.
+    fn isolate(&mut self, node: usize, is_mute: bool, at: Duration) {
+        let is_mute = self.allows(Fault::OneWay) && (is_mute || !self.allows(Fault::Partition));
+        let fault = if is_mute { Fault::OneWay } else { Fault::Partition };
+        let mut grudges = vec![vec![node]; self.scale.hosts.nodes];
+        grudges[node] = if is_mute { Vec::new() } else { self.others(node) };
+        if self.allows(fault) {
+            let length = self.scale.interval.mul_f64(self.rng.random_range(1.0..3.0));
+            self.inject(fault, FaultEffect::Partition(grudges), at, length);
+        }
+    }
+
+    /// Restarts a node right after it has told `peer` something, and silences the peer, which could remind it.
+    fn break_promise(&mut self, node: usize, peer: usize) {
+        let at = if self.allows(Fault::OneWay) { Duration::ZERO } else { self.scale.round_trips(self.rng) };
+        self.isolate(peer, true, at);
+        self.inject(Fault::Kill, FaultEffect::Kill(vec![node]), at, RESTART_DELAY);
+    }
+
+    /// Cuts off a node whose clock drifts, so that it and the others disagree about how long it has been silent.
+    fn strand(&mut self, node: usize) {
+        self.add(Fault::Skew, node, Duration::ZERO);
+        self.isolate(node, false, Duration::ZERO);
     }
 
     fn inject(&mut self, fault: Fault, effect: FaultEffect, at: Duration, length: Duration) {
@@ -116,30 +164,38 @@ impl<'a> Strike<'a> {
         let length = match self.rng.random_range(0..4) {
             0 => self.length(),
             1 => self.scale.short(self.rng),
-            _ => Duration::from_millis(1),
+            _ => RESTART_DELAY,
         };
         self.inject(Fault::Kill, FaultEffect::Kill(victims), at, length);
     }
 
     /// A sync takes too little time to be hit by chance, so the disks stall until the nodes are killed.
     fn kill_during_sync(&mut self, victim: usize, at: Duration) {
-        let stalled = if self.rng.random() { self.others(victim) } else { self.group(victim) };
+        let stalled = if self.scale.hosts.nodes > 1 && self.rng.random_ratio(2, 3) {
+            self.others(victim)
+        } else {
+            self.group(victim)
+        };
         let length = self.scale.interval.mul_f64(self.rng.random_range(0.0..0.5)) + self.scale.round_trips(self.rng);
-        let everyone = self.scale.is_durable && self.rng.random();
-        let killed = if everyone { (0..self.scale.nodes).collect() } else { stalled.clone() };
+        let everyone = self.scale.is_durable && self.rng.random_ratio(1, 3);
+        if !everyone && !stalled.contains(&victim) {
+            // The victim still has what the others lose.
+            self.isolate(victim, false, at + length);
+        }
+        let killed = if everyone { (0..self.scale.hosts.nodes).collect() } else { stalled.clone() };
         self.kill(killed, at + length);
         self.inject(Fault::Disk(DiskFault::Stall), FaultEffect::Disk(DiskFault::Stall, stalled), at, length);
     }
 
     fn others(&self, victim: usize) -> Vec<usize> {
-        (0..self.scale.nodes).filter(|node| *node != victim).collect()
+        (0..self.scale.hosts.nodes).filter(|node| *node != victim).collect()
     }
 
     /// Draws the victims of a process fault, in ascending order: mostly the victim alone.
     fn group(&mut self, victim: usize) -> Vec<usize> {
         match self.rng.random_range(0..10) {
-            0 => (0..self.scale.nodes).collect(),
-            1 if self.scale.nodes > 1 => self.others(victim),
+            0 => (0..self.scale.hosts.nodes).collect(),
+            1 if self.scale.hosts.nodes > 1 => self.others(victim),
             2 => self.minority(victim),
             _ => vec![victim],
         }
@@ -149,7 +205,7 @@ impl<'a> Strike<'a> {
     fn minority(&mut self, victim: usize) -> Vec<usize> {
         let mut nodes = self.others(victim);
         nodes.shuffle(self.rng);
-        nodes.truncate((self.scale.nodes / 2).saturating_sub(1));
+        nodes.truncate((self.scale.hosts.nodes / 2).saturating_sub(1));
         nodes.push(victim);
         nodes.sort_unstable();
         nodes
@@ -158,7 +214,7 @@ impl<'a> Strike<'a> {
     /// Draws the links between the victim's side and some or all of the other nodes.
     fn links(&mut self, victim: usize, is_symmetric: bool) -> Grudges {
         let side = if self.rng.random() { self.minority(victim) } else { vec![victim] };
-        let mut others: Vec<_> = (0..self.scale.nodes).filter(|node| !side.contains(node)).collect();
+        let mut others: Vec<_> = (0..self.scale.hosts.nodes).filter(|node| !side.contains(node)).collect();
         if others.len() > 1 && self.rng.random_ratio(1, 3) {
             // The nodes that are left out bridge the two sides.
             others.shuffle(self.rng);
@@ -166,7 +222,7 @@ impl<'a> Strike<'a> {
             others.sort_unstable();
         }
         let is_outgoing = self.rng.random_ratio(2, 3);
-        let mut grudges = vec![Vec::new(); self.scale.nodes];
+        let mut grudges = vec![Vec::new(); self.scale.hosts.nodes];
         for (senders, receivers, is_affected) in [(&side, &others, is_outgoing), (&others, &side, !is_outgoing)] {
             for receiver in receivers.iter().filter(|_| is_affected || is_symmetric) {
                 grudges[*receiver].clone_from(senders);

@@ -25,7 +25,8 @@ const CLASSIC_ONE_IN: u32 = 12;
 const NODES: [usize; 8] = [3, 3, 3, 3, 3, 4, 5, 5];
 const SECONDS: [u64; 3] = [10, 15, 25];
 const RATES: [f64; 4] = [5.0, 10.0, 10.0, 20.0];
-const LATENCIES_MS: [u64; 6] = [0, 1, 5, 10, 20, 50];
+const LATENCIES_MS: [u64; 7] = [0, 0, 1, 5, 10, 20, 50];
+const LATE_SHARES: [f64; 4] = [0.0, 0.0, 0.02, 0.1];
 const INTERVALS_MS: [u64; 4] = [400, 600, 900, 1500];
 
 impl Swarm {
@@ -52,13 +53,21 @@ impl Swarm {
         config.nemesis_interval = Duration::from_millis(one_of(&INTERVALS_MS, rng));
         let candidates = self.faults.clone().unwrap_or_else(|| self.default_faults(config));
         let mut is_drawn = |fault: Fault| {
-            let fifths = if matches!(fault, Fault::Partition | Fault::Kill) { 4 } else { 2 };
+            let fifths = match fault {
+                Fault::Partition | Fault::Kill => 4,
+                Fault::OneWay | Fault::Skew | Fault::Disk(DiskFault::Stall) => 3,
+                _ if self.faults.is_some() => 3,
+                _ => 1,
+            };
             rng.random_ratio(fifths, 5) && candidates.contains(&fault)
         };
         config.nemesis = Fault::ALL.into_iter().filter(|fault| is_drawn(*fault)).collect();
         if config.nemesis.is_empty() {
             config.nemesis.extend(candidates.first());
         }
+        let late = one_of(&LATE_SHARES, rng);
+        // A swarm that names its faults gets no others.
+        config.late = if self.faults.is_none() { late } else { 0.0 };
         config.aims_faults = true;
         config.reads_back = config.guarantees().obeys_generator;
         config.has_short_recovery = true;
@@ -68,6 +77,12 @@ impl Swarm {
     fn default_faults(&self, config: &TestConfig) -> Vec<Fault> {
         // Only a power failure tells whether a sync had finished.
         let stall = self.overrides.test.power_loss && config.has_programs();
-        self.rules().faults.iter().copied().chain(stall.then_some(Fault::Disk(DiskFault::Stall))).collect()
+        self.rules()
+            .faults
+            .iter()
+            .copied()
+            .chain([Fault::Hold, Fault::Lag])
+            .chain(stall.then_some(Fault::Disk(DiskFault::Stall)))
+            .collect()
     }
 }

@@ -8,8 +8,14 @@ fn case(seed: u64) -> SwarmCase {
 
 /// Creates the report of shard `number` of `total`, with one failure for each seed in `failing`.
 fn report(number: u64, total: u64, failing: impl IntoIterator<Item = u64>) -> SwarmReport {
-    let failed =
-        |seed| FailedCase { case: case(seed), failure: "something is lost".into(), signature: None, shrunk: None };
+    let failed = |seed| FailedCase {
+        plan: None,
+        entry: None,
+        case: case(seed),
+        failure: "something is lost".into(),
+        signature: None,
+        shrunk: None,
+    };
     SwarmReport {
         version: Version,
         workload: "echo".into(),
@@ -49,7 +55,14 @@ fn failures_beyond_the_first_ten_are_listed_by_seed() {
 fn a_long_description_is_wrapped_but_the_command_is_not() {
     let command = format!("gloomers test{}", " --strict".repeat(20));
     let case = SwarmCase { seed: 1, command: command.clone() };
-    let text = FailedCase { case, failure: "a value was lost; ".repeat(20), signature: None, shrunk: None };
+    let text = FailedCase {
+        plan: None,
+        entry: None,
+        case,
+        failure: "a value was lost; ".repeat(20),
+        signature: None,
+        shrunk: None,
+    };
     let text = text.to_string();
     let long_lines: Vec<_> = text.lines().filter(|line| line.len() > 120).map(str::trim).collect();
     assert_eq!(long_lines, [command]);
