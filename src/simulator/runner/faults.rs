@@ -79,7 +79,7 @@ impl Injector {
             // The other nodes may need time to do without this one.
             testbed.log.fault_free.on_instant(testbed.elapsed());
         }
-        // The test goes on without a restarted node that leaves, or that crashes on its damaged files, before it is ready.
+        // A restart does not wait for a node that has left, or that has crashed on its damaged files.
         while let Some(index) = self.restart.awaited.iter().position(|(_, node)| {
             let has_crashed = testbed.router.crashed_at[*node].is_some();
             testbed.router.departed.contains(node) || has_crashed && self.damage.has_damaged(*node)

@@ -19,3 +19,10 @@ pub(super) const MUTEX: Descriptor = Descriptor {
     node: None,
     swarm: SwarmRules::FOR_CLIENT_PROGRAMS,
 };
+
+impl Descriptor {
+    /// Returns whether a client holds a lock from its `acquire` to its `release`.
+    pub fn has_locks(&self) -> bool {
+        self.name == MUTEX.name
+    }
+}

@@ -21,8 +21,8 @@ use crate::network::client_name;
 use crate::runner::router::{ClientCondition, ClientEvent};
 use crate::runner::testbed::Testbed;
 use crate::runner::{ClientFailure, RequestRecord, RequestResult, TestError};
+use crate::workload::Turns;
 use crate::workload::client::ClientReply;
-use crate::workload::{Turns, WorkloadKind};
 
 /// A client hangs if one turn lasts for this many client timeouts in which no fault is active, but at least for
 /// [`MIN_HANG`]. A fault may block a correct client for as long as it lasts.
@@ -283,7 +283,7 @@ impl ClientPrograms {
     fn complete_open_operation(&mut self, testbed: &mut Testbed<'_>, index: usize, completion: impl FnOnce(Op) -> Op) {
         let client = &mut self.clients[index];
         let Some(OpenOperation { recorded, at, .. }) = client.open.take() else { return };
-        let acquire_or_release = (testbed.config.workload == WorkloadKind::Mutex).then(|| recorded.clone());
+        let acquire_or_release = testbed.config.workload.descriptor().has_locks().then(|| recorded.clone());
         let op = Op { process: recorded.process, extra: recorded.extra.clone(), ..completion(recorded) };
         if let Some(invocation) = acquire_or_release {
             client.locks.on_completion(&invocation, &op);

@@ -184,7 +184,8 @@ fn every_example_has_a_valid_file_whose_printed_command_needs_no_file() {
     let contents: String = tests.iter().map(|file| fs::read_to_string(file).expect("a text file")).collect();
     for program in programs.into_iter().filter(|path| path.is_file()) {
         let name = program.file_name().expect("a name").to_string_lossy();
-        let is_library = ["adapter.", "client.", "described."].iter().any(|library| name.starts_with(library));
+        let is_library =
+            ["adapter.", "client.", "described.", "etcd_client."].iter().any(|library| name.starts_with(library));
         assert!(is_library || contents.contains(&*name), "no configuration file uses {name}");
     }
     for file in tests {
@@ -196,6 +197,8 @@ fn every_example_has_a_valid_file_whose_printed_command_needs_no_file() {
         for path in config.executables().iter().chain(&config.checker).filter(|path| path.starts_with(&examples)) {
             assert!(path.is_file() || is_built(path), "{}: {} is missing", file.display(), path.display());
         }
+        // The path of a scenario is not a part of the test.
+        let config = TestConfig { scenario: TestConfig::default().scenario, ..config };
         let replayed = TestOptions::parse(config.to_arguments(None).into_iter().map(Into::into));
         assert_eq!(replayed.map(|options| options.config), Ok::<TestConfig, _>(config), "{}", file.display());
     }
