@@ -74,7 +74,7 @@ fn a_swarm_stops_at_a_failure_and_the_next_swarm_runs_that_seed_first() {
     assert_eq!(status, 1, "{text}");
     let corpus = fs::read_to_string(folder.path().join("seeds")).expect("a corpus");
     let (header, seeds) = corpus.split_once('\n').expect("two lines");
-    assert_eq!(header, "# gloomers corpus, version 1");
+    assert_eq!(header, "# gloomers corpus, version 2");
     let failed = seeds.lines().map(|line| line.split(' ').nth(1).expect("a seed")).collect::<Vec<_>>();
     assert!((1..=10).contains(&failed.len()) && seeds.starts_with("broadcast 4"), "{corpus}");
     let summary = fs::read_to_string(folder.path().join("summary.md")).expect("a summary");
@@ -84,6 +84,51 @@ fn a_swarm_stops_at_a_failure_and_the_next_swarm_runs_that_seed_first() {
     let (status, text) = swarm(folder.path(), &next, true);
     assert!(status == 1 && text.contains(&format!("seed {:<11}", failed[0])), "{text}");
     assert_eq!(fs::read_to_string(folder.path().join("seeds")).expect("a corpus"), corpus, "a seed was added twice");
+}
+
+#[test]
+fn a_new_corpus_entry_fails_with_any_generator_and_passes_once_the_node_is_fixed() {
+    for shrinking in ["", "--no-shrink"] {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let line = format!("{FAILING} --seeds 500 --until-failure --jobs 1 --corpus seeds {shrinking}");
+        let (_, text) = swarm(folder.path(), &line, true);
+        assert_eq!(text.contains("  shrunk"), shrinking.is_empty(), "{text}");
+        // The range of seeds has no operations, so only the stored plan can fail.
+        let next = "-w broadcast --quiet --generator classic --rate 0 --time-limit 1 --seeds 1 --corpus seeds";
+        let (status, text) = swarm(folder.path(), &format!("{next} --no-shrink"), true);
+        let command = text.lines().find_map(|line| line.trim_start().strip_prefix("gloomers ")).expect(&text);
+        assert!(status == 1 && command.contains("--scenario"), "{text}");
+        let words: Vec<_> = command.split(' ').collect();
+        assert_eq!(gloomers(folder.path(), &[&["test", "--experiments", "0"], &words[1..]].concat()).0, Some(1));
+        assert!(mentions(&swarm(folder.path(), next, false).1, "failures 0"));
+    }
+}
+
+#[test]
+fn a_corpus_entry_with_a_mistake_is_refused_with_its_line() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    for (entry, reason) in [
+        (r#"{"options": {}"#, "EOF"),
+        (r#"{"options": {"scenario": ["a.toml"]}, "plan": ""}"#, "cannot have the option --scenario"),
+        (r#"{"options": {"bin": ["./other"]}, "plan": ""}"#, "cannot have the option --bin"),
+        (r#"{"options": {"loss": ["2"]}, "plan": ""}"#, "--loss must be"),
+        (r#"{"options": {}, "plan": "step = [{ at = '1s', do = 'explode' }]"}"#, "explode"),
+    ] {
+        fs::write(folder.path().join("seeds"), format!("echo 1\necho 2 {entry}\n")).expect("the folder is writable");
+        let (status, text) = swarm(folder.path(), "-w echo --seeds 1 --corpus seeds", false);
+        assert!(status == 254 && mentions(&text, "seeds, line 2: ") && mentions(&text, reason), "{text}");
+    }
+}
+
+#[test]
+fn shards_of_different_generators_are_not_merged() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    for (shard, generator) in [(1, "aimed"), (2, "classic")] {
+        let line = format!("-w echo --seeds 2 --quiet --generator {generator} --shard {shard}/2 --json {shard}.json");
+        assert_eq!(swarm(folder.path(), &line, false).0, 0);
+    }
+    let (status, text) = gloomers(folder.path(), &["swarm", "merge", "1.json", "2.json"]);
+    assert!(status == Some(254) && mentions(&text, "--generator aimed"), "{text}");
 }
 
 #[test]

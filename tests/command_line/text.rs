@@ -292,7 +292,7 @@ fn a_swarm_appends_to_a_corpus_without_a_trailing_newline() {
     fs::write(fixture.folder.path().join("corpus"), "kafka 12").expect("the file is writable");
     let line = "swarm -w echo --first-seed 5 --seeds 1 --node-count 1 --time-limit 1 --corpus corpus --bin";
     assert_eq!(fixture.run(line, &[&fixture.node, "--", "crash"]).0, 1);
-    assert!(fixture.read("corpus").starts_with("kafka 12\necho 5 # "), "{}", fixture.read("corpus"));
+    assert!(fixture.read("corpus").starts_with("kafka 12\necho 5 {"), "{}", fixture.read("corpus"));
 }
 
 #[test]

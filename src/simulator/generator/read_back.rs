@@ -2,8 +2,12 @@
 //!
 //! After a fault, every node is asked for the latest write or for a random one. The next acknowledged write is
 //! read from the other nodes at once, because a deposed leader is stale only briefly. In the end, every key is read.
+//!
+//! The other operations come in runs that go to one node. With an even load, a node that is cut off would never get
+//! ahead of the others.
 
 use std::collections::{HashSet, VecDeque};
+use std::ops::RangeInclusive;
 
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_checker::history::{Op, OpKind};
@@ -12,6 +16,9 @@ use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use super::{FinalStep, Generator, Invocation, RandomGenerator, Threads};
+
+/// The lengths of a run of operations.
+const RUN_LENGTH: RangeInclusive<u32> = 2..=8;
 
 /// The maximum number of reads that wait for a free client of one node. A newer read replaces the oldest.
 pub(super) const MAX_PENDING: usize = 2;
@@ -28,6 +35,8 @@ pub struct ReadBack {
     pending: Vec<VecDeque<Invocation>>,
     /// Whether no write has been acknowledged since the last fault.
     awaits_write: bool,
+    /// The node that gets the current run of operations, unless they are spread evenly, and the rest of its length.
+    run: (Option<usize>, u32),
     /// The number of final reads that have begun, once the final phase has.
     final_reads: Option<usize>,
 }
@@ -36,7 +45,17 @@ impl ReadBack {
     /// Adds reads to the operations of `random`, whose threads are bound to `nodes` nodes in turn.
     pub fn new(random: RandomGenerator, nodes: usize, rng: ChaCha8Rng) -> Self {
         let (reads, known, pending) = (Vec::new(), HashSet::new(), vec![VecDeque::new(); nodes]);
-        Self { random, rng, reads, known, latest: None, pending, awaits_write: false, final_reads: None }
+        Self {
+            random,
+            rng,
+            reads,
+            known,
+            latest: None,
+            pending,
+            awaits_write: false,
+            run: (None, 0),
+            final_reads: None,
+        }
     }
 
     fn queue(&mut self, node: usize, read: &Invocation) {
@@ -45,6 +64,22 @@ impl ReadBack {
             pending.push_front(read.clone());
             pending.truncate(MAX_PENDING);
         }
+    }
+
+    /// Returns the threads that may perform the next random operation.
+    fn preferred(&self, threads: &Threads) -> Threads {
+        let nodes = self.pending.len();
+        let of_run = threads.only(|thread| self.run.0.is_none_or(|node| thread % nodes == node));
+        if of_run.any_free() { of_run } else { threads.only(|_| true) }
+    }
+
+    fn advance_run(&mut self) {
+        self.run = if let Some(rest) = self.run.1.checked_sub(1) {
+            (self.run.0, rest)
+        } else {
+            let node = self.rng.random_range(0..self.pending.len());
+            (Some(node).filter(|_| self.rng.random_ratio(3, 4)), self.rng.random_range(RUN_LENGTH) - 1)
+        };
     }
 
     /// Returns a free thread whose node has a pending read, and that node.
@@ -60,7 +95,7 @@ impl Generator for ReadBack {
     }
 
     fn next(&mut self, threads: &Threads, now: Time) -> Option<(usize, Invocation)> {
-        self.random.next(threads, now)
+        self.random.next(&self.preferred(threads), now).inspect(|_| self.advance_run())
     }
 
     fn next_unscheduled(&mut self, threads: &Threads) -> Option<(usize, Invocation)> {
@@ -70,8 +105,13 @@ impl Generator for ReadBack {
 
     /// A recorded plan lists the added reads too, and those took no draw from the random generator.
     fn on_planned(&mut self, threads: &Threads, now: Time, invocation: Invocation) -> Invocation {
-        let added = self.ready(threads).and_then(|(_, node)| self.pending[node].pop_front_if(|it| *it == invocation));
-        added.unwrap_or_else(|| self.random.on_planned(threads, now, invocation))
+        let node = self.ready(threads).map(|(_, node)| node).filter(|node| self.pending[*node][0] == invocation);
+        let added = node.and_then(|node| self.pending[node].pop_front());
+        added.unwrap_or_else(|| {
+            let invocation = self.random.on_planned(&self.preferred(threads), now, invocation);
+            self.advance_run();
+            invocation
+        })
     }
 
     fn on_fault(&mut self) {
@@ -116,6 +156,8 @@ impl Generator for ReadBack {
     }
 
     fn begin_fault_free_period(&mut self, interval: Duration) {
+        // Every node must show that it has recovered.
+        self.run = (None, u32::MAX);
         self.random.begin_fault_free_period(interval);
     }
 }

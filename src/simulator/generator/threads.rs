@@ -53,6 +53,13 @@ impl Threads {
         (0..self.free.len()).filter(|&thread| self.free[thread]).nth(chosen)
     }
 
+    /// Returns a copy in which only the threads that satisfy `some` can be free.
+    #[must_use]
+    pub fn only(&self, some: impl Fn(usize) -> bool) -> Self {
+        let free = self.free.iter().enumerate().map(|(thread, free)| *free && some(thread)).collect();
+        Self { free, pointer: self.pointer }
+    }
+
     /// Marks a client thread as busy.
     pub fn begin(&mut self, thread: usize) {
         self.free[thread] = false;

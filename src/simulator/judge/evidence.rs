@@ -25,7 +25,9 @@ pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
 pub(super) fn check(outcome: &Outcome, config: &TestConfig, results: &Results, has_stalled: bool) -> CheckOutcome {
     let log = &outcome.requests;
     // Final operations that the client chose may fail for a good reason, such as an empty queue.
-    let final_phase = if config.guarantees().obeys_generator { &log.requests[log.final_phase.clone()] } else { &[] };
+    // The reads that `--read-back` adds to other workloads are left to the progress check, like any other read.
+    let needs_final_reads = config.guarantees().obeys_generator && config.workload.descriptor().data.has_final_state();
+    let final_phase = if needs_final_reads { &log.requests[log.final_phase.clone()] } else { &[] };
     // Question the cluster's recovery only if `--check-progress` did not test it and the progress check found no stall.
     let may_recover = !has_stalled && !config.rules.checks_progress;
     let missing = if results.stats.total.ok == 0 {

@@ -12,7 +12,7 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
-use super::{Fault, FaultTransition, Hosts, NemesisAction};
+use super::{Fault, FaultEffect, FaultTransition, Hosts, NemesisAction};
 use strike::{Focus, Strike};
 use traffic::Traffic;
 
@@ -87,6 +87,8 @@ pub struct AimedNemesis {
     /// The type of message that this test keeps returning to.
     favorite: Option<usize>,
     traffic: Traffic,
+    /// The nodes that have been killed, if the nodes have no disks.
+    killed: Vec<usize>,
     /// `None` before the nemesis has started.
     ambush: Option<Ambush>,
     /// The actions of earlier strikes that are still to come, in order.
@@ -106,7 +108,8 @@ impl AimedNemesis {
             triggers.extend(std::iter::repeat_n(trigger, rng.random_range(0..=most)));
         }
         let traffic = Traffic::new(scale.hosts.nodes, scale.interval.mul_f64(rng.random_range(0.2..0.6)));
-        Self { scale, rng, faults: listed, triggers, favorite: None, traffic, ambush: None, scheduled: Vec::new() }
+        let (killed, scheduled) = Default::default();
+        Self { scale, rng, faults: listed, triggers, favorite: None, traffic, killed, ambush: None, scheduled }
     }
 
     pub const fn has_started(&self) -> bool {
@@ -147,8 +150,8 @@ impl AimedNemesis {
     /// Returns the next action that is due by `now`. `roles` lists the nodes of each role that they have reported.
     pub fn next_action(&mut self, now: Time, roles: &dyn Fn() -> Vec<Vec<usize>>) -> Option<NemesisAction> {
         if let Some(ambush) = self.ambush.take_if(|ambush| ambush.at <= now) {
-            self.strike(now, ambush.found, &roles());
-            self.ambush = Some(self.draw_ambush(now, false));
+            let undisturbed = self.strike(now, ambush.found, &roles());
+            self.ambush = Some(self.draw_ambush(now + undisturbed, false));
         }
         self.scheduled.first().is_some_and(|(at, _)| *at <= now).then(|| self.scheduled.remove(0).1)
     }
@@ -169,14 +172,33 @@ impl AimedNemesis {
         Ambush { trigger, kind, from: now + rest, at: now + rest + patience, found: None }
     }
 
-    fn strike(&mut self, now: Time, found: Option<(usize, Option<usize>)>, roles: &[Vec<usize>]) {
+    /// Without disks, a kill excuses the loss of what its node knew, so the same minority takes all the kills.
+    fn may_kill(&mut self, host: usize) -> bool {
+        let nodes = self.scale.hosts.nodes;
+        if self.scale.is_durable || host >= nodes || self.killed.contains(&host) {
+            return true;
+        }
+        let has_room = self.killed.len() < ((nodes - 1) / 2).max(1);
+        self.killed.extend(has_room.then_some(host));
+        has_room
+    }
+
+    /// Schedules the actions of a strike. Returns the time for which no other strike may follow.
+    fn strike(&mut self, now: Time, found: Option<(usize, Option<usize>)>, roles: &[Vec<usize>]) -> Duration {
         let Self { scale, rng, .. } = self;
         let holder = roles.choose(rng).and_then(|nodes| nodes.choose(rng)).filter(|_| rng.random());
         let central = holder.copied().or_else(|| self.traffic.busiest(now));
         let central = central.unwrap_or_else(|| rng.random_range(0..scale.hosts.nodes));
         let (subject, peer) = found.unwrap_or((central, None));
-        let strike = Strike::draw(&self.faults, Focus { subject, peer, central }, scale, rng);
-        for (after, action) in strike {
+        let Strike { actions, undisturbed, .. } =
+            Strike::draw(&self.faults, Focus { subject, peer, central }, scale, rng);
+        for (after, mut action) in actions {
+            if let FaultEffect::Kill(victims) = &mut action.effect {
+                victims.retain(|victim| self.may_kill(*victim));
+                if victims.is_empty() {
+                    continue;
+                }
+            }
             // A fault that replaces the previous one of its kind lasts as long as it was drawn to.
             if let FaultTransition::Begins(fault) = action.transition {
                 let is_replaced =
@@ -188,6 +210,7 @@ impl AimedNemesis {
             let position = self.scheduled.partition_point(|(at, _)| *at <= now + after);
             self.scheduled.insert(position, (now + after, action));
         }
+        undisturbed
     }
 }
 

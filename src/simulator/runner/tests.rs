@@ -4,6 +4,7 @@ mod calibration;
 mod fault_ledger;
 mod generators;
 mod hosts;
+mod swarm_options;
 
 use std::cell::Cell;
 use std::collections::VecDeque;

@@ -180,10 +180,14 @@ mod tests {
 
     use super::*;
 
+    fn classic(workload: WorkloadKind) -> Swarm {
+        Swarm { generator: SwarmGenerator::Classic, ..Swarm::of(workload) }
+    }
+
     #[test]
     fn every_seed_generates_a_valid_configuration() {
         for workload in WorkloadKind::MAELSTROM {
-            for config in (0..100).map(|seed| Swarm::of(workload).config(seed)) {
+            for config in (0..100).flat_map(|seed| [classic(workload), Swarm::of(workload)].map(|it| it.config(seed))) {
                 assert!(config.problems().is_empty() && config.workload_problems().is_empty(), "{config:?}");
             }
         }
@@ -191,7 +195,7 @@ mod tests {
 
     #[test]
     fn each_fault_is_in_half_of_the_tests_and_few_clusters_are_large() {
-        let generated: Vec<_> = (0..1000).map(|seed| Swarm::of(WorkloadKind::Broadcast).config(seed)).collect();
+        let generated: Vec<_> = (0..1000).map(|seed| classic(WorkloadKind::Broadcast).config(seed)).collect();
         for fault in Fault::STANDARD {
             let with_fault = generated.iter().filter(|config| config.nemesis.contains(&fault)).count();
             assert!((450..550).contains(&with_fault), "{fault:?}: {with_fault}");
@@ -208,7 +212,7 @@ mod tests {
 
     #[test]
     fn the_other_faults_are_drawn_only_if_they_are_named_and_change_nothing_else() {
-        let plain = Swarm::of(WorkloadKind::Broadcast);
+        let plain = classic(WorkloadKind::Broadcast);
         let named = Swarm { faults: Some(Fault::ALL.to_vec()), ..plain.clone() };
         for fault in Fault::ALL {
             let with_fault = (0..200).filter(|seed| named.config(*seed).nemesis.contains(&fault)).count();
@@ -233,7 +237,28 @@ mod tests {
     fn a_stored_seed_generates_the_same_test_as_in_earlier_releases() {
         let generated = "--seed 504 --node-count 10 --rate 20 --time-limit 25 --latency 50 --delivery free --loss 0.02 \
                      --duplication 0.03 --nemesis one-way,kill,slow --nemesis-interval 2.5 --durable=false";
-        let command = Swarm::of(WorkloadKind::Broadcast).config(504).command(None);
+        let command = classic(WorkloadKind::Broadcast).config(504).command(None);
         assert!(command.ends_with(generated), "{command}");
+    }
+
+    #[test]
+    fn a_swarm_that_names_its_faults_gets_no_other_kind() {
+        let overrides = crate::swarm::tests::overrides(&[("loss", "0"), ("duplication", "0")]);
+        let swarm = Swarm { faults: Some(vec![Fault::Partition]), overrides, ..Swarm::of(WorkloadKind::Broadcast) };
+        for config in (0..200).map(|seed| swarm.config(seed)) {
+            assert!(config.nemesis.iter().all(|fault| *fault == Fault::Partition), "{config:?}");
+            assert!(config.late + config.loss + config.duplication <= 0.0, "{config:?}");
+        }
+    }
+
+    #[test]
+    fn most_default_tests_are_aimed_and_some_keep_the_long_quiet_period() {
+        let generated: Vec<_> = (0..1000).map(|seed| Swarm::of(WorkloadKind::LinKv).config(seed)).collect();
+        let long = generated.iter().filter(|config| !config.has_short_recovery).count();
+        assert!((40..140).contains(&long), "{long}");
+        assert!(generated.iter().all(|it| it.aims_faults == it.has_short_recovery && it.reads_back == it.aims_faults));
+        let drawn = |fault: &Fault| generated.iter().any(|config| config.nemesis.contains(fault));
+        let expected = [&Fault::STANDARD[..], &[Fault::Hold, Fault::Lag]].concat();
+        assert_eq!(Fault::ALL.into_iter().filter(drawn).collect::<Vec<_>>(), expected);
     }
 }

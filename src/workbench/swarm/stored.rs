@@ -2,15 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use gossip_gloomers_simulator::runner::options::{self, Group, Overrides};
+use gossip_gloomers_simulator::runner::options::{self, Group, Overrides, TestOption};
 use gossip_gloomers_simulator::runner::{ConfigProblem, TestConfig};
 use gossip_gloomers_simulator::scenario::Scenario;
 use serde::{Deserialize, Serialize};
 
 use super::Swarm;
 
-/// The options that belong to the swarm that runs a stored test, apart from those that say what to test.
-const OF_SWARM: [&str; 3] = ["workload", "checker", "assertions"];
+/// Returns whether a corpus stores an option. The programs are those of the swarm that runs a stored test, so a corpus
+/// cannot make a swarm run anything else.
+fn is_stored(option: &TestOption) -> bool {
+    let is_of_swarm = option.group == Group::Subject || ["workload", "checker", "assertions"].contains(&option.name);
+    ["durable", "allow-exit"].contains(&option.name) || !is_of_swarm && !option.reads_file
+}
 
 /// A test without the programs that it tests.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,8 +27,7 @@ pub struct StoredTest {
 
 impl StoredTest {
     pub(super) fn of(config: &TestConfig) -> Self {
-        let is_stored = |group, name| name == "durable" || group != Group::Subject && !OF_SWARM.contains(&name);
-        let options = config.printed_options().filter(|(option, _)| is_stored(option.group, option.name));
+        let options = config.printed_options().filter(|(option, _)| is_stored(option));
         let options = options.map(|(option, values)| (option.name.to_owned(), values)).collect();
         Self { options, plan: config.scenario.to_toml() }
     }
@@ -34,7 +37,7 @@ impl StoredTest {
     /// # Errors
     /// Returns the reason if an option or the plan is invalid.
     pub fn config(&self, swarm: &Swarm) -> Result<TestConfig, String> {
-        if let Some(name) = self.options.keys().find(|name| options::named(name).is_none_or(|it| it.reads_file)) {
+        if let Some(name) = self.options.keys().find(|name| !options::named(name).is_some_and(is_stored)) {
             return Err(format!("a stored test cannot have the option --{name}"));
         }
         let TestConfig { workload, subject, arguments, client, checker, assertions, .. } = swarm.config(0);

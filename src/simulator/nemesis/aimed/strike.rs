@@ -41,25 +41,21 @@ pub(super) struct Strike<'a> {
     faults: &'a [Fault],
     scale: &'a Scale,
     rng: &'a mut ChaCha8Rng,
-    /// The actions so far, each with its time from the start of the strike.
-    actions: Vec<(Duration, NemesisAction)>,
+    /// The actions, each with its time from the start of the strike. Every fault is followed by its end.
+    pub(super) actions: Vec<(Duration, NemesisAction)>,
+    /// The time for which no other strike may disturb this one.
+    pub(super) undisturbed: Duration,
 }
 
 impl<'a> Strike<'a> {
-    /// Returns the actions of a strike, each with its time from the start. Every fault is followed by its end.
-    pub(super) fn draw(
-        faults: &'a [Fault],
-        focus: Focus,
-        scale: &'a Scale,
-        rng: &'a mut ChaCha8Rng,
-    ) -> Vec<(Duration, NemesisAction)> {
-        let mut strike = Self { faults, scale, rng, actions: Vec::new() };
+    pub(super) fn draw(faults: &'a [Fault], focus: Focus, scale: &'a Scale, rng: &'a mut ChaCha8Rng) -> Self {
+        let mut strike = Self { faults, scale, rng, actions: Vec::new(), undisturbed: Duration::ZERO };
         match (strike.rng.random_range(0..4), focus.peer) {
             (0, Some(peer)) if strike.allows(Fault::Kill) => strike.break_promise(focus.subject, peer),
             (1, _) if strike.allows(Fault::Skew) => strike.strand(focus.central),
             _ => strike.add_random_faults(focus),
         }
-        strike.actions
+        strike
     }
 
     fn add_random_faults(&mut self, focus: Focus) {
@@ -136,12 +132,14 @@ impl<'a> Strike<'a> {
         let at = if self.allows(Fault::OneWay) { Duration::ZERO } else { self.scale.round_trips(self.rng) };
         self.isolate(peer, true, at);
         self.inject(Fault::Kill, FaultEffect::Kill(vec![node]), at, RESTART_DELAY);
+        self.undisturbed = self.scale.interval;
     }
 
     /// Cuts off a node whose clock drifts, so that it and the others disagree about how long it has been silent.
     fn strand(&mut self, node: usize) {
         self.add(Fault::Skew, node, Duration::ZERO);
         self.isolate(node, false, Duration::ZERO);
+        self.undisturbed = self.scale.interval;
     }
 
     fn inject(&mut self, fault: Fault, effect: FaultEffect, at: Duration, length: Duration) {

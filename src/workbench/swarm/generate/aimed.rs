@@ -23,7 +23,7 @@ const CLASSIC_ONE_IN: u32 = 12;
 /// Three is the smallest cluster with a choice of quorums. With five, two quorums can share a single node while two
 /// candidates each have a supporter, and four can split in half.
 const NODES: [usize; 8] = [3, 3, 3, 3, 3, 4, 5, 5];
-const SECONDS: [u64; 3] = [10, 15, 25];
+const SECONDS: [u64; 3] = [10, 15, 20];
 const RATES: [f64; 4] = [5.0, 10.0, 10.0, 20.0];
 const LATENCIES_MS: [u64; 7] = [0, 0, 1, 5, 10, 20, 50];
 const LATE_SHARES: [f64; 4] = [0.0, 0.0, 0.02, 0.1];

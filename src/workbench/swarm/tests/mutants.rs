@@ -12,7 +12,7 @@ use gossip_gloomers_simulator::cluster::simulated::{
 };
 use gossip_gloomers_simulator::judge::Signature;
 use gossip_gloomers_simulator::nemesis::Fault;
-use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
+use gossip_gloomers_simulator::runner::NodeSource;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde_json::{Value as Json, json};
 
