@@ -20,7 +20,9 @@ const SHAPES: [Option<Partition>; 5] =
 pub(super) fn random_links(count: usize, rng: &mut ChaCha8Rng) -> (Value, Grudges) {
     if let Some(shape) = SHAPES.choose(rng).copied().flatten() {
         let mut grudges = shape.grudges(count, rng);
-        grudges.iter_mut().for_each(|senders| senders.sort_unstable());
+        for senders in &mut grudges {
+            senders.sort_unstable();
+        }
         return (Value::keyword(shape.name()), grudges);
     }
     let mut grudges = vec![Vec::new(); count];

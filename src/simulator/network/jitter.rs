@@ -59,7 +59,9 @@ const RECENT_STALLS: u64 = 8;
 /// The stalls of one seed that were drawn last, each with its number. Drawing a stall creates a random stream, which is
 /// too slow to do for every event.
 #[derive(Debug, Default)]
-struct RecentStalls(RefCell<Vec<Option<(u64, Range<Time>)>>>);
+struct RecentStalls(RefCell<Vec<Option<NumberedStall>>>);
+
+type NumberedStall = (u64, Range<Time>);
 
 impl RecentStalls {
     fn get(&self, owner: u64, number: u64, draw: impl FnOnce() -> Range<Time>) -> Range<Time> {

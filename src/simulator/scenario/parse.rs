@@ -92,12 +92,10 @@ fn fault(word: &str, rest: &str, nodes: &[String]) -> Result<NemesisAction, Acti
     };
     let links = |text: &str| match text.trim() {
         "none" => Ok(vec![Vec::new(); nodes.len()]),
-        text => cut(text, nodes).map(|(_, links)| links).map_err(|error| match error {
-            ActionError::Usage { expected, example } => {
-                let time = if word == "lag" { " by 200ms" } else { "" };
-                ActionError::usage(expected, format!("{}{time}", example.replacen("cut", word, 1)))
-            }
-            error => error,
+        text => cut(text, nodes).map(|(_, links)| links).map_err(|error| {
+            let ActionError::Usage { expected, example } = error else { return error };
+            let time = if word == "lag" { " by 200ms" } else { "" };
+            ActionError::usage(expected, format!("{}{time}", example.replacen("cut", word, 1)))
         }),
     };
     let (fault, effect) = match word {

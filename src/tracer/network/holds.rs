@@ -79,12 +79,13 @@ impl Network {
 
     /// Makes the packets of the released links due, ahead of all packets that arrive later.
     pub(super) fn release(&mut self, now: Time) {
-        let released = self.held.extract_if(.., |[from, to], _| !self.paths.links.is_held(*from, *to));
-        for HeldPacket { key, arrival, transfer } in released.flat_map(|(_, packets)| packets) {
+        let released = self.held.iter_mut().filter(|([from, to], _)| !self.paths.links.is_held(*from, *to));
+        for HeldPacket { key, arrival, transfer } in released.flat_map(|(_, packets)| packets.drain(..)) {
             if let Some(transfer) = transfer.and_then(|index| self.transfers.get_mut(index)) {
                 transfer.fate = TransferOutcome::Arrives(now);
             }
             self.events.insert(key, arrival);
         }
+        self.held.retain(|_, packets| !packets.is_empty());
     }
 }

@@ -277,7 +277,7 @@ impl Contents {
             dirty.look(&range, earlier)?;
             dirty.begun = serial;
             let pages = if range.start < dirty.length { read_pages(&dirty.file, &range)? } else { Pages::new() };
-            Ok(Before { id, serial, pages, range })
+            Ok(Before { id, serial, range, pages })
         })
     }
 

@@ -55,7 +55,7 @@ impl Tracer {
         Ok(self.finish_file_call(thread, resume)?.and_then(|resume| self.hold_for_delay(thread, resume)))
     }
 
-    /// Does the work for the exit of a call that the kernel is going to skip, if possible. That saves the thread a stop.
+    /// Does the work for the exit of a call that the kernel is going to skip, if possible, to save a stop.
     fn finish_skipped_call(&mut self, thread: ThreadId, result: i64) -> io::Result<Option<Resume>> {
         let state = &self.threads[thread];
         let needs_registers = state.at_exit.is_some()

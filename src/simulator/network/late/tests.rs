@@ -35,7 +35,9 @@ fn arrivals(network: &mut Network, start: u64) -> Vec<(u64, u128)> {
 fn held_messages_block_nobody_survive_a_restart_and_are_released_in_order() {
     let mut network = network(0.0);
     network.hold(&[vec![], vec![0]], ms(0));
-    ["n0", "n0", "n2"].into_iter().for_each(|from| send(&mut network, from, 0));
+    for from in ["n0", "n0", "n2"] {
+        send(&mut network, from, 0);
+    }
     assert_eq!(arrivals(&mut network, 0), [(2, 9)]);
     network.restart(1, ms(50));
     network.hold(&[vec![], vec![0, 2]], ms(60));
