@@ -56,7 +56,7 @@ impl Facts {
     /// violation, because they are otherwise the reason for the verdict.
     pub fn notes(&self) -> impl Iterator<Item = String> {
         let forgotten = self.has_forgotten.then(|| {
-            format!("facts had so many keys that each was compared only with the latest {KEPT_KEYS} or more of them")
+            format!("the facts had over {KEPT_KEYS} keys, so the oldest reports were not compared with later ones")
         });
         self.describe_malformed().filter(|_| !self.violations.is_empty()).into_iter().chain(forgotten)
     }

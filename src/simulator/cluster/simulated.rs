@@ -209,7 +209,7 @@ impl SimulatedCluster {
             wake_ups: BTreeSet::new(),
             with_output: Vec::new(),
             exited: VecDeque::new(),
-            facts: FactChecker::new(&Vec::from_iter((0..count).map(|node| format!("n{node}"))), count),
+            facts: FactChecker::new(&(0..count).map(|node| format!("n{node}")).collect::<Vec<_>>(), count),
         }
     }
 
