@@ -11,6 +11,7 @@ pub mod builtin;
 pub mod crash_output;
 pub mod facts;
 mod folders;
+mod location;
 #[cfg_attr(
     not(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64"))),
     allow(dead_code, reason = "probes observe only traced programs")
@@ -319,5 +320,11 @@ pub trait OwnCluster: Cluster {
     /// result depends on the machine.
     fn longest_backlog(&self) -> Option<(usize, Duration)> {
         None
+    }
+}
+
+impl OwnCluster for simulated::SimulatedCluster {
+    fn take_facts(&mut self, zero: Time) -> Option<Facts> {
+        self.facts.take(zero)
     }
 }

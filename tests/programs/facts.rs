@@ -139,8 +139,9 @@ fn a_step_hits_the_nodes_that_have_its_role_at_that_time_or_is_noted() {
 fn a_client_reports_facts_and_roles_for_an_unmodified_server() {
     let Some(folder) = Folder::new() else { return };
     folder.write_steps(&["kill role:primary"]);
-    let test = "test -w g-set --virtual-time --seed 1 --time-limit 1 --node-count 1 --concurrency 1 --quiet --experiments 0 \
-                --server 'sleep 1000' --ready true --client ./node --client-arg client --scenario steps.toml";
+    let test = "test -w g-set --virtual-time --seed 1 --time-limit 1 --node-count 1 --concurrency 1 --quiet \
+                --experiments 0 --server 'sleep 1000' --ready true --client ./node --client-arg client \
+                --scenario steps.toml";
     folder.expect(test, 1, &["`term` decreased from 0 to -1 on n0", "c0 reported `term = -1` for n0"]);
     assert_eq!(folder.results()["facts"]["violations"][0]["reports"][0]["for"], "n0");
     assert!(folder.read("store/latest/history.edn").contains(":kill"));

@@ -98,7 +98,7 @@ pub enum SiteEvent {
     Printed { node: String },
     /// A node or a client program violated an assertion.
     Asserted { node: String },
-    /// A host wrote the first or the second report of a violation. `fact` is the rule and the name, as in `agree leader`.
+    /// A host wrote the first or the second report of a violation. `fact` is its kind, such as `agree leader`.
     Reported { node: String, fact: String, is_first: bool },
     /// No node ran any of the `lines` lines of code that start at the place.
     Unreached { lines: usize },

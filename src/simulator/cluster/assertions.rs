@@ -19,6 +19,7 @@ use line::Report;
 use serde::{Deserialize, Serialize};
 
 use super::facts::FactChecker;
+pub use super::location::Location;
 
 /// The environment variable that tells an SDK where to write.
 pub const OUTPUT_VARIABLE: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
@@ -76,21 +77,6 @@ pub struct Assertion {
 impl fmt::Display for Assertion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} \"{}\"", self.kind.name(), one_line(&self.message))
-    }
-}
-
-/// The place of an assertion in the source code, as the SDK reports it.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Location {
-    pub file: String,
-    pub line: u32,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub function: Option<String>,
-}
-
-impl fmt::Display for Location {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", one_line(&self.file), self.line)
     }
 }
 

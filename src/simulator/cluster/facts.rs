@@ -16,7 +16,7 @@ use gossip_gloomers_runtime::time::Time;
 use line::{Claim, Fact};
 use table::{KEPT_KEYS, Table};
 
-use super::assertions::Location;
+use super::location::Location;
 
 pub use line::is_role_name;
 pub use violation::{FactReport, FactViolation, Rule};
@@ -232,7 +232,7 @@ impl State {
 
     fn add_violation(&mut self, Key { rule, text, .. }: &Key, old: &Kept, new: &Kept) {
         let violations = &mut self.facts.violations;
-        let is_known = violations.iter().any(|it| it.rule == *rule && it.name() == line::name_of(text));
+        let is_known = violations.iter().any(|it| it.rule == *rule && it.name() == violation::name_of(text));
         if is_known || violations.len() == MAX_VIOLATIONS {
             return;
         }

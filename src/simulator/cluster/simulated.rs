@@ -16,8 +16,8 @@ use gossip_gloomers_runtime::wire::PADDING;
 use gossip_gloomers_tracer::clock::{Clock, EPOCH_US};
 use rand::RngExt as _;
 
-use crate::cluster::facts::{FactChecker, Facts};
-use crate::cluster::{Cluster, DiskFault, Halt, OutputTail, OwnCluster, Skew, Status};
+use crate::cluster::facts::FactChecker;
+use crate::cluster::{Cluster, DiskFault, Halt, OutputTail, Skew, Status};
 use crate::network::jitter::{Delays, stream};
 
 /// The ID of the random stream for [`SimulatedCluster::kills`].
@@ -59,7 +59,7 @@ pub struct SimulatedCluster {
     with_output: Vec<usize>,
     /// The nodes that have exited after an injected disk error and have not been reported yet.
     exited: VecDeque<usize>,
-    facts: FactChecker,
+    pub(super) facts: FactChecker,
 }
 
 /// The simulated machine that a node runs on, which persists across restarts.
@@ -550,12 +550,6 @@ impl Cluster for SimulatedCluster {
 
     fn output_tail(&self, _: usize) -> OutputTail {
         OutputTail::default()
-    }
-}
-
-impl OwnCluster for SimulatedCluster {
-    fn take_facts(&mut self, zero: Time) -> Option<Facts> {
-        self.facts.take(zero)
     }
 }
 

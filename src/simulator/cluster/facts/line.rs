@@ -4,7 +4,7 @@ use gossip_gloomers_checker::quote::{quote, truncate_chars};
 use serde_json::{Map, Value};
 
 use super::{MARK, MAX_LINE_BYTES, Rule};
-use crate::cluster::assertions::Location;
+use crate::cluster::location::Location;
 
 /// The maximum length of a key, including its name, in bytes. It bounds the memory of the kept reports.
 pub(super) const MAX_KEY_BYTES: usize = 200;
@@ -46,11 +46,6 @@ pub(super) enum Claim {
 /// Returns whether a node can have a role with this name.
 pub fn is_role_name(name: &str) -> bool {
     (1..=MAX_ROLE_BYTES).contains(&name.len()) && name.chars().all(|it| it.is_alphanumeric() || "-_".contains(it))
-}
-
-/// Returns the name of a fact, which is the first word of its key.
-pub(super) fn name_of(key: &str) -> &str {
-    first_word(key).0
 }
 
 /// Returns the first word of a text, and the rest.

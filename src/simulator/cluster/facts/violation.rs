@@ -5,8 +5,7 @@ use std::fmt;
 use gossip_gloomers_checker::quote::one_line;
 use serde::{Deserialize, Serialize};
 
-use super::line::name_of;
-use crate::cluster::assertions::Location;
+use crate::cluster::location::Location;
 
 /// The rule that the reports of one key must obey.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -33,6 +32,11 @@ impl Rule {
     pub(super) fn named(word: &str) -> Option<Self> {
         [Self::Agree, Self::Monotonic, Self::Durable].into_iter().find(|rule| rule.name() == word)
     }
+}
+
+/// Returns the name of a fact, which is the first word of its key.
+pub(super) fn name_of(key: &str) -> &str {
+    key.split_once(' ').map_or(key, |(name, _)| name)
 }
 
 /// One of the two reports of a violation.
