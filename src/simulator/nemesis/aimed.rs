@@ -148,7 +148,7 @@ impl AimedNemesis {
     }
 
     /// Returns the next action that is due by `now`. `roles` lists the nodes of each role that they have reported.
-    pub fn next_action(&mut self, now: Time, roles: &dyn Fn() -> Vec<Vec<usize>>) -> Option<NemesisAction> {
+    pub fn next_action(&mut self, now: Time, roles: impl FnOnce() -> Vec<Vec<usize>>) -> Option<NemesisAction> {
         if let Some(ambush) = self.ambush.take_if(|ambush| ambush.at <= now) {
             let undisturbed = self.strike(now, ambush.found, &roles());
             self.ambush = Some(self.draw_ambush(now + undisturbed, false));

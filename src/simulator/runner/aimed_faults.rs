@@ -1,11 +1,11 @@
 //! Connects the [`AimedNemesis`] to a test: shows it the nodes' messages, and injects the faults that it chooses.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::{RequestResult, Test, TestConfig, TestError};
-use crate::cluster::Cluster;
 use crate::nemesis::{AimedNemesis, Scale};
 use crate::network::jitter::stream;
 
@@ -29,9 +29,9 @@ pub(super) fn nemesis(config: &TestConfig) -> Option<AimedNemesis> {
 }
 
 /// Returns the nodes that have each role.
-fn holders(cluster: &dyn Cluster, nodes: usize) -> Vec<Vec<usize>> {
+fn holders(roles: Vec<Option<Rc<str>>>) -> Vec<Vec<usize>> {
     let mut holders = BTreeMap::<_, Vec<_>>::new();
-    for (node, role) in (0..nodes).filter_map(|node| Some((node, cluster.role(node)?))) {
+    for (node, role) in roles.into_iter().enumerate().filter_map(|(node, role)| Some((node, role?))) {
         holders.entry(role).or_default().push(node);
     }
     holders.into_values().collect()
@@ -58,8 +58,8 @@ impl Test<'_> {
         }
         while self.injector.is_idle() {
             let nemesis = self.aimed.as_mut().expect("the test has an aimed nemesis");
-            let roles = || holders(&*self.testbed.router.cluster, self.config.nodes.len());
-            let Some(action) = nemesis.next_action(now, &roles) else { return Ok(nemesis.due()) };
+            let roles = || holders(self.testbed.roles());
+            let Some(action) = nemesis.next_action(now, roles) else { return Ok(nemesis.due()) };
             self.inject_for_nemesis(action)?;
         }
         Ok(None)

@@ -13,7 +13,7 @@ use super::Swarm;
 /// cannot make a swarm run anything else.
 fn is_stored(option: &TestOption) -> bool {
     let is_of_swarm = option.group == Group::Subject || ["workload", "checker", "assertions"].contains(&option.name);
-    ["durable", "allow-exit"].contains(&option.name) || !is_of_swarm && !option.reads_file
+    !is_of_swarm && !option.reads_file
 }
 
 /// A test without the programs that it tests.

@@ -29,7 +29,7 @@ fn actions(faults: &[Fault], scale: Scale, roles: &[Vec<usize>]) -> Vec<Vec<(Tim
         for ms in (0..30_000).step_by(50) {
             let now = Time::ZERO + Duration::from_millis(ms);
             while let Some(due) = nemesis.due().filter(|due| *due <= now) {
-                actions.extend(nemesis.next_action(due, &|| roles.to_vec()).map(|action| (due, action)));
+                actions.extend(nemesis.next_action(due, || roles.to_vec()).map(|action| (due, action)));
             }
             if ms % RARE_PERIOD_MS == 0 {
                 nemesis.observe(&sent(now, RARE_SENDER, "rare"), now);
