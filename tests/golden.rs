@@ -121,7 +121,7 @@ fn swarms_are_unchanged() {
     for workload in Workload::ALL.map(Workload::name) {
         assert_golden(
             &format!("swarm-{workload}"),
-            &snapshot(&format!("swarm -w {workload} --seeds 20 --jobs 2 --quiet"), |_| ()),
+            &snapshot(&format!("swarm -w {workload} --generator classic --seeds 20 --jobs 2 --quiet"), |_| ()),
         );
     }
 }

@@ -25,6 +25,11 @@ pub trait Generator {
     /// it. The caller must invoke the operation immediately.
     fn next(&mut self, threads: &Threads, now: Time) -> Option<(usize, Invocation)>;
 
+    /// Returns whether [`Self::next_unscheduled`] has an operation.
+    fn has_unscheduled(&self, _threads: &Threads) -> bool {
+        false
+    }
+
     /// Returns an operation of the main phase that is to be invoked at once, in addition to the scheduled ones.
     fn next_unscheduled(&mut self, _threads: &Threads) -> Option<(usize, Invocation)> {
         None

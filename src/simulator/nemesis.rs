@@ -20,7 +20,7 @@ use rand::RngExt as _;
 
 use crate::cluster::{Damage, DamageKind, DiskFault, Skew};
 
-pub use aimed::{AimedNemesis, Recipient, Scale, Sent};
+pub use aimed::{AimedNemesis, INSTANT, Recipient, Scale, Sent};
 pub use named::{Hosts, host_name};
 pub use partition::{Grudges, Partition};
 pub use target::Target;
@@ -81,6 +81,16 @@ pub enum FaultEffect {
     EndLag,
     /// These nodes are killed if they are running, and their files are damaged.
     Damage(Damage, Vec<usize>),
+}
+
+impl FaultEffect {
+    /// Returns the number of client programs that a test with this many nodes needs for the effect.
+    pub fn needed_clients(&self, nodes: usize) -> usize {
+        if let Self::Kill(victims) | Self::Pause(victims) = self {
+            return victims.iter().max().map_or(0, |last| (last + 1).saturating_sub(nodes));
+        }
+        if let Self::Partition(grudges) = self { grudges.len().saturating_sub(nodes) } else { 0 }
+    }
 }
 
 /// One nemesis operation.

@@ -69,7 +69,7 @@ use testbed::Testbed;
 
 use crate::cluster::Cluster;
 use crate::generator::{FinalStep, Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, ReadBack, Threads};
-use crate::nemesis::{AimedNemesis, Fault, Nemesis, NemesisAction};
+use crate::nemesis::{AimedNemesis, Fault, INSTANT, Nemesis, NemesisAction};
 use crate::network::jitter::{Delays, stream};
 use crate::scenario::ScenarioAction;
 
@@ -129,7 +129,7 @@ fn run_until_aborted(
     let mix = (config.client_kind().operations)(config, &config.workload_options());
     let mix = mix.map_err(|error| TestError::InvalidConfig(error.to_string()))?;
     let mut random = RandomGenerator::new(mix, config.rate, stream(config.seed, 1));
-    if config.reads_back {
+    if config.reads_back && config.guarantees().obeys_generator {
         let mut generator = ReadBack::new(random, config.nodes.len(), stream(config.seed, READ_BACK_STREAM));
         return run_with_generator(config, &mut generator, cluster, watch);
     }
@@ -251,12 +251,10 @@ impl Test<'_> {
             if self.testbed.router.has_expensive_flood() {
                 self.is_shortened |= phase.end_early(now);
             }
-            let mut aimed_due = None;
-            if phase.is_in_time(now) {
-                aimed_due = self.inject_aimed_faults(start)?;
-                while let Some((thread, invocation)) = self.generator.next_unscheduled(&self.threads) {
-                    self.invoke_in_main_phase(thread, invocation);
-                }
+            let aimed_due = if phase.is_in_time(now) { self.inject_aimed_faults(start)? } else { None };
+            if phase.is_in_time(now) && self.generator.has_unscheduled(&self.threads) {
+                self.invoke_unscheduled()?;
+                continue;
             }
             let step = phase.next(now, &self.threads, self.injector.is_idle(), &mut self.nemesis_rng);
             match step {
@@ -289,6 +287,16 @@ impl Test<'_> {
                 },
             }
         }
+    }
+
+    /// Invokes the operations that react to a fault or a reply. A plan starts an operation at a time, and only a later
+    /// time orders it after that event.
+    fn invoke_unscheduled(&mut self) -> Result<(), TestError> {
+        self.idle_for(INSTANT)?;
+        while let Some((thread, invocation)) = self.generator.next_unscheduled(&self.threads) {
+            self.invoke_in_main_phase(thread, invocation);
+        }
+        Ok(())
     }
 
     fn inject_for_nemesis(&mut self, action: NemesisAction) -> Result<(), TestError> {
@@ -423,7 +431,9 @@ impl Test<'_> {
     fn turn(&mut self, until: Option<Time>) -> Result<(), TestError> {
         loop {
             self.injector.restart_stopped_nodes(&mut self.testbed)?;
-            self.run_due_steps()?;
+            if self.run_due_steps()? && self.generator.has_unscheduled(&self.threads) {
+                return Ok(());
+            }
             self.stop_at_breakpoint()?;
             self.client.check_deadlines(&mut self.testbed)?;
             let break_at = self.next_break();

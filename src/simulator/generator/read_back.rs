@@ -98,6 +98,10 @@ impl Generator for ReadBack {
         self.random.next(&self.preferred(threads), now).inspect(|_| self.advance_run())
     }
 
+    fn has_unscheduled(&self, threads: &Threads) -> bool {
+        self.ready(threads).is_some()
+    }
+
     fn next_unscheduled(&mut self, threads: &Threads) -> Option<(usize, Invocation)> {
         let (thread, node) = self.ready(threads)?;
         Some((thread, self.pending[node].pop_front()?))

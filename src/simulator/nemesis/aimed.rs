@@ -13,14 +13,18 @@ use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use super::{Fault, FaultEffect, FaultTransition, Hosts, NemesisAction};
+use crate::network::log_uniform_ms;
 use strike::{Focus, Strike};
 use traffic::Traffic;
 
 pub use traffic::{Recipient, Sent};
 
-/// The shortest delay between an event and a fault. A plan injects a fault at a time, and that time must order it after
-/// the event.
-const INSTANT: Duration = Duration::from_micros(1);
+/// The shortest delay between an event and a reaction to it. A plan performs a step at a time, and that time must order
+/// the step after the event.
+pub const INSTANT: Duration = Duration::from_micros(1);
+
+/// The limit of [`Scale::short`] in a test with a long interval.
+const MAX_SHORT: Duration = Duration::from_secs(10);
 
 /// The facts about a test that the nemesis scales its faults to.
 #[derive(Debug, Clone, Copy)]
@@ -44,8 +48,8 @@ impl Scale {
 
     /// Draws a time from a millisecond to the interval, with the same chance for each order of magnitude.
     fn short(&self, rng: &mut ChaCha8Rng) -> Duration {
-        let least = Duration::from_millis(1);
-        least.mul_f64(self.interval.max(least).div_duration_f64(least).powf(rng.random()))
+        let most = self.interval.min(MAX_SHORT).as_millis().max(1);
+        log_uniform_ms([1, u32::try_from(most).expect("the time is bounded")], rng)
     }
 }
 

@@ -181,6 +181,7 @@ fn a_plan_with_a_mistake_is_refused_with_its_line_and_the_reason() {
         (WorkloadKind::Broadcast, r#"invoke n0 {"type":"broadcast","message":"x"}"#, "must be an integer"),
         (WorkloadKind::Broadcast, r#"invoke n0 {"type":"read","key":1}"#, "has no field \"key\""),
         (WorkloadKind::Broadcast, r#"invoke n0/3 {"type":"read"}"#, "needs --concurrency 3n"),
+        (WorkloadKind::Broadcast, "cut c7 | rest", "needs --client"),
         (WorkloadKind::Broadcast, "turn c0 1", "needs --client"),
         (WorkloadKind::Broadcast, "preempt n0 1:2 for 1ms", "needs --processors"),
     ] {

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::config::TestConfig;
-use crate::nemesis::{Fault, FaultEffect};
+use crate::nemesis::Fault;
 use crate::scenario::{ScenarioAction, ScenarioStep, format_duration};
 
 /// The maximum number of steps whose problems are listed. A wrong option can put every step of a long plan at fault.
@@ -13,15 +13,6 @@ const MAX_PROBLEMS: usize = 10;
 
 /// The latest time of a step, which keeps the clock far from overflowing.
 const MAX_DURATION: Duration = Duration::from_secs(1_000_000_000);
-
-/// Returns the number of hosts that a test needs for an action that may name client programs, and otherwise zero.
-fn hosts_of(action: &ScenarioAction) -> usize {
-    let ScenarioAction::Fault(action) = action else { return 0 };
-    if let FaultEffect::Kill(victims) | FaultEffect::Pause(victims) = &action.effect {
-        return victims.iter().max().map_or(0, |last| last + 1);
-    }
-    if let FaultEffect::Partition(grudges) = &action.effect { grudges.len() } else { 0 }
-}
 
 impl TestConfig {
     /// Returns a message for each of the first steps that the test cannot perform.
@@ -41,7 +32,7 @@ impl TestConfig {
     /// Returns the problem of a step, worded to follow the step. `written` holds the values of the earlier operations.
     fn step_problem(&self, step: &ScenarioStep, written: &mut HashSet<String>) -> Option<String> {
         let is_built_in = self.guarantees().obeys_generator;
-        let needed_clients = hosts_of(&step.action).saturating_sub(self.nodes.len());
+        let needed_clients = step.action.needed_clients(self.nodes.len());
         let problem = match &step.action {
             _ if needed_clients > 0 && is_built_in => "needs --client; the built-in clients have no faults".to_owned(),
             _ if needed_clients > self.concurrency => format!("needs --concurrency {needed_clients} or more"),

@@ -162,10 +162,11 @@ impl Test<'_> {
         step.into_iter().chain(self.scenario.operations.first(&self.threads).map(|(_, first)| first.at)).min()
     }
 
-    /// Performs the steps that are due.
-    pub(super) fn run_due_steps(&mut self) -> Result<(), TestError> {
-        while self.run_due_step()? {}
-        Ok(())
+    /// Performs the steps that are due. Returns whether there were any.
+    pub(super) fn run_due_steps(&mut self) -> Result<bool, TestError> {
+        let had_step = self.run_due_step()?;
+        while had_step && self.run_due_step()? {}
+        Ok(had_step)
     }
 
     /// Performs the first step that is due. Returns whether there was one.

@@ -81,6 +81,14 @@ impl ScenarioAction {
         matches!(self, Self::Invoke { .. } | Self::Turn { .. })
     }
 
+    /// Returns the number of client programs that a test with this many nodes needs for the action.
+    pub fn needed_clients(&self, nodes: usize) -> usize {
+        if let Self::Aimed(fault) = self {
+            return fault.needed_clients;
+        }
+        if let Self::Fault(action) = self { action.effect.needed_clients(nodes) } else { 0 }
+    }
+
     /// Returns whether the action starts a fault of this kind.
     pub fn begins(&self, fault: Fault) -> bool {
         matches!(self, Self::Fault(action) if action.transition == FaultTransition::Begins(fault))

@@ -18,6 +18,7 @@ pub(super) type FaultParser = fn(&str, &str, &[String]) -> Result<NemesisAction,
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AimedFault {
     pub(super) fault: Fault,
+    pub(super) needed_clients: usize,
     command: String,
     arguments: String,
 }
@@ -59,6 +60,7 @@ impl AimedFault {
         })?;
         Ok(Some(Self {
             fault: action.transition.fault(),
+            needed_clients: action.effect.needed_clients(nodes.len() + words.len()),
             command: command.to_owned(),
             arguments: arguments.to_owned(),
         }))

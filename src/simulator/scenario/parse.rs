@@ -107,6 +107,12 @@ fn fault(word: &str, rest: &str, nodes: &[String]) -> Result<NemesisAction, Acti
             ActionError::usage(expected, format!("{}{time}", example.replacen("cut", word, 1)))
         }),
     };
+    // The network would take the index of a client for that of a service.
+    let links = |text: &str| {
+        let expected = "links between nodes, without client programs";
+        let example = if word == "lag" { "lag n0 > n1 by 200ms" } else { "hold n0 > n1" };
+        Some(links(text)?).filter(|it| it.len() == nodes.len()).ok_or_else(|| ActionError::usage(expected, example))
+    };
     let are_clients = |victims: Vec<usize>| victims.first().is_some_and(|first| *first >= nodes.len());
     let (fault, effect) = match word {
         "hold" => (Fault::Hold, FaultEffect::Hold(links(rest)?)),

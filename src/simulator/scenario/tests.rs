@@ -138,6 +138,7 @@ fn an_invalid_action_gets_a_specific_error() {
         ("end-disk-stall n0", "takes no arguments"),
         ("skew n1 3", "not a clock rate from 0.5 to 1.5"),
         ("cut n0 > n1, n2 | n3", "only one-way partitions in a list"),
+        ("hold n0 > c1", "links between nodes, without client programs"),
         ("hold n0", "nodes on both sides of | (or > for one direction), such as `hold n0 n3 | n1`"),
         ("lag n0 > n1", "expected links and a time"),
         ("lag n0 by 1s", "such as `lag n0 n3 | n1 by 200ms`"),

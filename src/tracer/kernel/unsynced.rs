@@ -192,6 +192,13 @@ impl Unsynced {
         }
     }
 
+    /// Returns whether the only unsynced write extends the file. By default, ext4 raises the length of a file only
+    /// after it has stored the data, so a log that syncs after each append can end early, but has no gap.
+    fn is_one_append(&self) -> bool {
+        let (first, last) = (self.writes.front(), self.writes.back());
+        first.zip(last).is_some_and(|(it, last)| it.serial == last.serial && it.range.start >= self.durable_length)
+    }
+
     /// Simulates a power failure. Returns the changes to undo, in that order, and the length that the file then gets.
     pub(crate) fn lose(mut self, rng: &mut ChaCha8Rng) -> (Vec<Lost>, u64) {
         let mut lost = Vec::new();
@@ -205,7 +212,7 @@ impl Unsynced {
         self.keep_reshapes(kept);
 
         // The writes of a queue reach the disk in order. Separate queues for many pages would rarely give a prefix.
-        let is_in_order = rng.random_ratio(1, 3);
+        let is_in_order = rng.random_ratio(1, 3) || self.is_one_append();
         let mut queues = BTreeMap::<u64, Vec<Write>>::new();
         for write in self.writes {
             queues.entry(if is_in_order { 0 } else { write.page() }).or_default().push(write);
@@ -233,5 +240,26 @@ impl Unsynced {
             }
         }
         (lost, length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chacha20::rand_core::SeedableRng as _;
+
+    use super::*;
+
+    #[test]
+    fn a_power_failure_leaves_a_gap_only_among_several_unsynced_appends() {
+        let has_gap = |ends: &[u64], seed| {
+            let (mut file, mut start) = (Unsynced::new(100), 100);
+            for (serial, end) in (0..).zip(ends) {
+                file.write(serial, &(std::mem::replace(&mut start, *end)..*end), &Pages::new(), false);
+            }
+            let (lost, length) = file.lose(&mut ChaCha8Rng::seed_from_u64(seed));
+            lost.iter().any(|change| matches!(change, Lost::Write(write) if write.range.start < length))
+        };
+        assert!(!(0..100).any(|seed| has_gap(&[3 * PAGE], seed)));
+        assert!((0..100).any(|seed| has_gap(&[PAGE, 3 * PAGE], seed)));
     }
 }

@@ -63,8 +63,8 @@ pub(super) fn of_stderr(line: &[u8]) -> Option<Result<Fact, String>> {
     let (word, _) = first_word(rest);
     if start > 0 {
         // A quotation mark precedes the mark in a line of source code, which a stack trace may show.
-        let is_logged =
-            line[start - 1].is_ascii_whitespace() && (Rule::named(word).is_some() || [ROLE, FOR, AT].contains(&word));
+        let is_quoted = b"\"'`".contains(&line[start - 1]);
+        let is_logged = !is_quoted && (Rule::named(word).is_some() || [ROLE, FOR, AT].contains(&word));
         return is_logged.then(|| Err(format!("`{MARK}` must start the line, without a logger's prefix")));
     }
     if line.len() > MAX_LINE_BYTES {

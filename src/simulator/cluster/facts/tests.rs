@@ -116,6 +116,7 @@ fn a_malformed_fact_is_described_and_other_lines_are_ignored() {
         (0, "@fact for n7 role leader", "there is no node n7"),
         (0, "@fact at main.go role leader", "needs a file and a line"),
         (2, "@fact role leader", "only a node has a role"),
+        (0, "WARNING:root:@fact role leader", "must start the line"),
         (0, "12:00:00 @fact role leader", "must start the line"),
         (0, r#"{"@fact": 1}"#, "must be an object"),
         (0, r#"{"@fact": {"node": "n0"}}"#, "the field node is not"),

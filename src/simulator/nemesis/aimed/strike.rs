@@ -13,6 +13,8 @@ use crate::nemesis::{Fault, FaultEffect, FaultTransition, Grudges, Hosts, Nemesi
 /// The maximum number of faults that are drawn for one strike.
 const MAX_FAULTS: usize = 3;
 
+const STALL: Fault = Fault::Disk(DiskFault::Stall);
+
 /// The time for which a node stays down if it is to be back at once.
 const RESTART_DELAY: Duration = Duration::from_millis(1);
 
@@ -32,7 +34,7 @@ pub(super) fn weight(fault: Fault) -> usize {
     match fault {
         Fault::Partition => 5,
         Fault::Kill => 3,
-        Fault::OneWay | Fault::Disk(DiskFault::Stall) => 2,
+        Fault::OneWay => 2,
         _ => 1,
     }
 }
@@ -53,6 +55,9 @@ impl<'a> Strike<'a> {
         match (strike.rng.random_range(0..4), focus.peer) {
             (0, Some(peer)) if strike.allows(Fault::Kill) => strike.break_promise(focus.subject, peer),
             (1, _) if strike.allows(Fault::Skew) => strike.strand(focus.central),
+            (2, _) if strike.allows(Fault::Kill) && strike.allows(STALL) && strike.rng.random() => {
+                strike.kill_during_sync(focus.central);
+            }
             _ => strike.add_random_faults(focus),
         }
         strike
@@ -99,9 +104,7 @@ impl<'a> Strike<'a> {
                 let Scale { hosts: Hosts { nodes, .. }, max_drift_ppm, .. } = *self.scale;
                 FaultEffect::Skew(timing_faults::opposed_skews(victim, nodes, max_drift_ppm, self.rng))
             }
-            Fault::Disk(DiskFault::Stall) if self.allows(Fault::Kill) && self.rng.random_ratio(3, 4) => {
-                return self.kill_during_sync(victim, at);
-            }
+            STALL => FaultEffect::Disk(DiskFault::Stall, self.group(victim)),
             _ => self.random_effect(fault),
         };
         self.inject(fault, effect, at, length);
@@ -168,8 +171,8 @@ impl<'a> Strike<'a> {
     }
 
     /// A sync takes too little time to be hit by chance, so the disks stall until the nodes are killed.
-    fn kill_during_sync(&mut self, victim: usize, at: Duration) {
-        let stalled = if self.scale.hosts.nodes > 1 && self.rng.random_ratio(2, 3) {
+    fn kill_during_sync(&mut self, victim: usize) {
+        let stalled = if self.scale.hosts.nodes > 1 && self.rng.random_ratio(3, 4) {
             self.others(victim)
         } else {
             self.group(victim)
@@ -178,11 +181,12 @@ impl<'a> Strike<'a> {
         let everyone = self.scale.is_durable && self.rng.random_ratio(1, 3);
         if !everyone && !stalled.contains(&victim) {
             // The victim still has what the others lose.
-            self.isolate(victim, false, at + length);
+            self.isolate(victim, false, length);
         }
         let killed = if everyone { (0..self.scale.hosts.nodes).collect() } else { stalled.clone() };
-        self.kill(killed, at + length);
-        self.inject(Fault::Disk(DiskFault::Stall), FaultEffect::Disk(DiskFault::Stall, stalled), at, length);
+        self.kill(killed, length);
+        self.inject(STALL, FaultEffect::Disk(DiskFault::Stall, stalled), Duration::ZERO, length);
+        self.undisturbed = length + self.scale.interval / 2;
     }
 
     fn others(&self, victim: usize) -> Vec<usize> {

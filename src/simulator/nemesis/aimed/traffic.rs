@@ -35,7 +35,7 @@ pub(super) struct Traffic {
     kinds: HashMap<String, usize>,
     /// When each node last sent each of those types.
     last_sent: HashMap<(usize, usize), Time>,
-    /// For each node, a count of its messages that decays exponentially, and the time of that count.
+    /// For each node, a count of its messages that decays with time, and the time of that count.
     activity: Vec<(f64, Time)>,
 }
 
@@ -67,7 +67,9 @@ impl Traffic {
 
     fn activity_of(&self, node: usize, now: Time) -> f64 {
         let (count, counted_at) = self.activity[node];
-        count * (-now.since(counted_at).div_duration_f64(self.window)).exp()
+        // This is close to an exponential decay, and unlike `exp` it is the same on every platform.
+        let divisor = 1.0 + now.since(counted_at).div_duration_f64(self.window) / 4.0;
+        count / (divisor * divisor * divisor * divisor)
     }
 
     /// Returns the node that has lately sent the most messages to other servers, unless none has sent any.

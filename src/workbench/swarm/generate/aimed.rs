@@ -33,7 +33,9 @@ impl Swarm {
     /// Changes a test of the classic generator, before the user's options are applied to it.
     pub(super) fn aim(&self, config: &mut TestConfig) {
         let rng = &mut stream(config.seed, STREAM);
-        if rng.random_ratio(1, CLASSIC_ONE_IN) || config.nodes.len() == LARGE_CLUSTER && self.nodes.is_none() {
+        let candidates = self.faults.clone().unwrap_or_else(|| self.default_faults(config));
+        let is_classic = rng.random_ratio(1, CLASSIC_ONE_IN) || candidates.is_empty();
+        if is_classic || config.nodes.len() == LARGE_CLUSTER && self.nodes.is_none() {
             return;
         }
         let rules = self.rules();
@@ -51,7 +53,6 @@ impl Swarm {
         }
         config.delivery = if rng.random_ratio(1, 4) { Delivery::Held } else { Delivery::Free };
         config.nemesis_interval = Duration::from_millis(one_of(&INTERVALS_MS, rng));
-        let candidates = self.faults.clone().unwrap_or_else(|| self.default_faults(config));
         let mut is_drawn = |fault: Fault| {
             let fifths = match fault {
                 Fault::Partition | Fault::Kill => 4,
