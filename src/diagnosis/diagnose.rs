@@ -79,7 +79,8 @@ pub fn explain(test: &FinishedTest<'_>, evidence: &Evidence<'_>, judgement: &Jud
     let assessment = judgement.assessment();
     let mut findings = Findings::of(evidence, assessment.map(|it| &it.results), test.config.rules.is_strict);
     if let Some(assessment) = assessment.filter(|_| test.outcome.aborted_by.is_none()) {
-        findings.add_failed_checks(evidence, assessment.not_passed().map(|check| check.why.clone()));
+        let failed = assessment.not_passed().map(|it| (it.check.name(), it.why.clone()));
+        findings.add_failed_checks(evidence, failed.collect());
     }
     findings
 }

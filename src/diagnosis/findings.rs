@@ -5,7 +5,7 @@ use std::path::Path;
 
 use gossip_gloomers_checker::check::CheckReport;
 use gossip_gloomers_checker::quote::{one_line, shell_word};
-use gossip_gloomers_simulator::judge::{AddedFindings, Results};
+use gossip_gloomers_simulator::judge::{AddedFindings, Check, Results};
 
 use crate::explain::words::counted;
 use crate::explain::{
@@ -100,10 +100,22 @@ impl Findings {
         }
     }
 
-    /// Explains each failed check, given by its reason, unless there already is an explanation of a failure.
-    pub fn add_failed_checks(&mut self, evidence: &Evidence<'_>, reasons: impl IntoIterator<Item = String>) {
-        if self.explanations.iter().all(|it| matches!(it.topic, Topic::Cost | Topic::Exception)) {
-            self.explanations.splice(..0, reasons.into_iter().map(|why| failed_check(evidence, why)));
+    /// Explains each failed check, given by its name and its reason, unless there already is an explanation of a
+    /// failure. Operations that did not succeed do not explain why replicas differ.
+    pub fn add_failed_checks(&mut self, evidence: &Evidence<'_>, checks: Vec<(&str, String)>) {
+        let only_replicas_differ = matches!(checks[..], [(name, _)] if name == Check::Converged.name());
+        let is_incidental = |it: &Explanation| {
+            matches!(it.topic, Topic::Cost | Topic::Exception) || only_replicas_differ && it.topic.is_unsuccessful()
+        };
+        if self.explanations.iter().all(is_incidental) {
+            let explain = |(_, why)| {
+                if only_replicas_differ {
+                    Explanation::new(Topic::FailedCheck, why, Vec::new())
+                } else {
+                    failed_check(evidence, why)
+                }
+            };
+            self.explanations.splice(..0, checks.into_iter().map(explain));
             self.important = self.explanations.len();
         }
     }

@@ -146,7 +146,8 @@ fn every_test_of_a_swarm_plays_the_scenario_to_its_end() {
 #[test]
 fn shards_are_merged_however_their_options_are_spelled() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let swarm = "swarm -w echo --seeds 2 --quiet --nemesis none --concurrency 2n --jitter busy --processors 1";
+    let swarm = "swarm -w echo --generator classic --seeds 2 --quiet --nemesis none --concurrency 2n --jitter busy \
+                 --processors 1";
     run(folder.path(), &format!("{swarm} --shard 1/2 --json 1.json --time-limit 2 --latency 100 --loss 1/2"), 0);
     run(folder.path(), &format!("{swarm} --shard 2/2 --json 2.json --time-limit 2s --latency 0.1s --loss 0.5"), 0);
     run(folder.path(), "swarm merge 1.json 2.json --quiet", 0);

@@ -145,6 +145,14 @@ fn a_run_that_fails_only_a_check_of_the_whole_run_is_explained() {
 }
 
 #[test]
+fn timeouts_are_not_shown_as_the_reason_why_replicas_differ() {
+    let options = "-w g-counter --node-count 2 --concurrency 100 --rate 100 --time-limit 2 --strict";
+    let Some((run, all)) = run("hoards", options) else { return };
+    assert_eq!(all[0]["anomaly"], "failed check", "{all:?}");
+    assert!(mentions(&run.printed, "failed check: the replicas did not converge"), "{}", run.printed);
+}
+
+#[test]
 fn harmless_exceptions_do_not_displace_the_anomaly() {
     let Some((run, all)) = run("noisy", SET) else { return };
     assert_eq!([&all[0]["anomaly"], &all[1]["anomaly"]], ["lost", "exception"]);

@@ -4,7 +4,8 @@
 //! compare-and-set from the last stored value. They are acknowledged only once they are stored, so acknowledged adds
 //! survive a crash. Each stored value includes a version and the incarnation that wrote it, so values never repeat.
 //! This means that a delayed write from an earlier incarnation cannot overwrite a later write, and that a node whose
-//! write timed out can read its key to find out whether the write took effect.
+//! write timed out can read its key to find out whether the write took effect. Until an incarnation has
+//! committed, a delayed write from an earlier one can still take effect, so until then it refreshes its own key too.
 //!
 //! Reads are served immediately from the last known sums. The other nodes' sums are refreshed periodically. A refresh
 //! always follows a write by this node, because seq-kv may otherwise return stale values (protocol §8.3).
@@ -91,6 +92,8 @@ pub struct GCounter {
     /// The latest known value of each node's key.
     known: Box<[VersionedSum]>,
     commit_state: CommitState,
+    /// Whether this incarnation has stored a value.
+    has_committed: bool,
     /// A commit whose outcome is unknown.
     indefinite: Option<VersionedSum>,
     adds: Vec<(ReplyTo, i64)>,
@@ -167,7 +170,7 @@ impl GCounter {
 
     fn committed(&mut self, stored: VersionedSum, out: &mut Outbox<Self>) {
         *self.own() = stored;
-        self.commit_state = CommitState::Idle;
+        (self.commit_state, self.has_committed) = (CommitState::Idle, true);
         for (from, _) in self.committing.drain(..) {
             out.reply(from, "add_ok").end();
         }
@@ -191,11 +194,12 @@ impl GCounter {
         }
     }
 
-    /// Reads the other nodes' keys, and also this node's key if its value is unknown.
+    /// Reads the other nodes' keys, and also this node's key if its value is unknown or an earlier incarnation's write
+    /// may have changed it.
     fn read(&mut self, out: &mut Outbox<Self>) {
         for (index, key) in self.keys.iter().enumerate() {
             let peer = Peer::at(index);
-            if peer != self.me || self.commit_state == CommitState::Unknown {
+            if peer != self.me || self.commit_state == CommitState::Unknown || !self.has_committed {
                 self.refresh.outstanding += 1;
                 STORE.read(&**key, Call::Read(peer), out);
             }
@@ -288,6 +292,7 @@ impl Node for GCounter {
             keys: context.nodes.into(),
             known: vec![VersionedSum::default(); context.nodes.len()].into(),
             commit_state: CommitState::Unknown,
+            has_committed: false,
             indefinite: None,
             adds: Vec::new(),
             committing: Vec::new(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::host::{Host, init, line};
 use crate::protocol::SentMessage;
 use gossip_gloomers::kv::DEFAULT_POLICY;
-use gossip_gloomers::nodes::GCounter;
+use gossip_gloomers::nodes::g_counter::{GCounter, MAX_INTERVAL};
 use serde_json::{Value, json};
 
 /// A single g-counter node, and a mock seq-kv that stores only that node's key.
@@ -17,8 +17,13 @@ struct Fixture {
 impl Fixture {
     /// Starts a new incarnation and lets it read the stored value.
     fn new(stored: Value) -> Self {
+        Self::among(&["n0"], stored)
+    }
+
+    /// Like [`Self::new`], in a cluster whose other nodes have stored nothing.
+    fn among(nodes: &[&str], stored: Value) -> Self {
         let mut host = Host::new();
-        host.deliver(&init("c0", "n0", &["n0"]));
+        host.deliver(&init("c0", "n0", nodes));
         let mut fixture = Self { host, stored };
         let add = fixture.request(r#"{"type":"add","delta":0,"msg_id":1}"#);
         fixture.serve(&add);
@@ -57,7 +62,7 @@ impl Fixture {
     /// Executes one seq-kv request and returns the fields of the response, except `in_reply_to`.
     fn execute(&mut self, request: &SentMessage) -> String {
         match request.kind() {
-            "read" if self.stored.is_null() => r#""type":"error","code":20"#.into(),
+            "read" if self.stored.is_null() || request.body["key"] != "n0" => r#""type":"error","code":20"#.into(),
             "read" => format!(r#""type":"read_ok","value":{}"#, self.stored),
             "cas" if self.stored.is_null() || self.stored == request.body["from"] => {
                 self.stored = request.body["to"].clone();
@@ -146,4 +151,13 @@ fn a_delayed_write_from_a_previous_incarnation_is_not_mistaken_for_the_current_w
     fixture.stored = json!([105, 8, 1]);
     fixture.serve(&[cas]);
     assert_eq!(fixture.sum(), 110);
+}
+
+#[test]
+fn a_delayed_write_from_a_previous_incarnation_is_noticed_without_another_add() {
+    let mut fixture = Fixture::among(&["n0", "n1"], json!([100, 7, 1]));
+    fixture.stored = json!([105, 8, 1]);
+    let refresh = fixture.host.advance(MAX_INTERVAL);
+    fixture.serve(&refresh);
+    assert_eq!(fixture.request(r#"{"type":"read","msg_id":2}"#)[0].integer("value"), Some(105));
 }

@@ -2,7 +2,8 @@
 //!
 //! Nodes keep the replicated log in memory, so an operation that was stored only on a killed node is lost, even if that
 //! node acknowledged it or returned it in a read. A completion from a node that is later killed therefore becomes
-//! indeterminate (`:info`), which every checker handles. Replies that a node sent after it was last killed are kept.
+//! indeterminate (`:info`), which every checker handles. Only operations that began after the node was last killed are
+//! kept, because a reply that arrives after a kill may have been sent before it.
 //!
 //! The order of a register's values can be lost in the same way: after its node restarts, a process may see a key
 //! revert to the value that the other nodes have. Maelstrom does not infer such orders, so for transactions only the
@@ -48,13 +49,11 @@ pub(super) fn has_kills(history: &History) -> bool {
 pub(super) fn discounted(history: &History, layout: Layout<'_>) -> History {
     let killed = last_kills(history);
     let discount = |(position, op): (usize, &Op)| {
-        let is_killed = layout
-            .node_of(op)
-            .is_some_and(|node| killed.get(layout.nodes[node].as_str()).is_some_and(|last| position < *last));
-        match history.partner(position).map(|partner| &history.ops()[partner]) {
-            Some(invocation) if is_killed && op.kind == OpKind::Ok => Op {
+        let last_kill = layout.node_of(op).and_then(|node| killed.get(layout.nodes[node].as_str()));
+        match history.partner(position) {
+            Some(invocation) if op.kind == OpKind::Ok && last_kill.is_some_and(|last| invocation < *last) => Op {
                 kind: OpKind::Info,
-                value: invocation.value.clone(),
+                value: history.ops()[invocation].value.clone(),
                 error: Some(Value::keyword("killed-later")),
                 ..op.clone()
             },
@@ -148,6 +147,18 @@ mod tests {
         let kinds: Vec<_> = discounted.ops().iter().map(|op| op.kind).collect();
         assert_eq!(kinds, [Invoke, Ok, Invoke, Info, Info, Info, Invoke, Ok]);
         assert!(discounted.ops()[3].value.is_nil());
+    }
+
+    #[test]
+    fn a_reply_that_was_in_flight_when_its_node_was_killed_is_indeterminate() {
+        let history: History = "
+            {:index 0, :time 1, :type :invoke, :process 0, :f :add, :value 7}
+            {:index 1, :time 2, :type :info, :process :nemesis, :f :kill, :value {\"n0\" :killed}}
+            {:index 2, :time 3, :type :ok, :process 0, :f :add, :value 7}"
+            .parse()
+            .expect("a history");
+        let options = TestConfig { nodes: TestConfig::numbered_nodes(2), ..TestConfig::default() };
+        assert_eq!(discounted(&history, Layout::of(&options)).ops()[2].kind, Info);
     }
 
     #[test]

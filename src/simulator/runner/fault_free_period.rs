@@ -66,8 +66,8 @@ impl Test<'_> {
     }
 
     /// Under `--short-recovery`, heals all faults and invokes operations until the cluster shows progress, but at most
-    /// for the usual time of recovery. Returns whether it has shown progress. If not, the caller must allow it the whole
-    /// period, so that a short recovery never leads to a finding of its own.
+    /// for the usual time of recovery. Returns whether it has shown progress. If not, the caller must allow it the
+    /// whole period, so that a short recovery never leads to a finding of its own.
     pub(super) fn recovers_quickly(&mut self) -> Result<bool, TestError> {
         if !(self.config.has_short_recovery && self.config.rules.checks_progress) {
             return Ok(false);

@@ -84,15 +84,15 @@ pub(super) fn results(folder: &Path) -> Json {
     text.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
-/// Returns a reason for each check that did not pass, according to a run's [`results`].
-pub(super) fn failed_checks(results: &Json) -> Vec<String> {
+/// Returns the name and the reason of each check that did not pass, according to a run's [`results`].
+pub(super) fn failed_checks(results: &Json) -> Vec<(&str, String)> {
     let checks = results.as_object().into_iter().flatten().filter(|(name, _)| *name != "gloomers");
     let failed = checks.filter(|(_, check)| check.get("valid").is_some_and(|valid| valid != true));
     let strict = results["gloomers"]["strict-findings"].as_array().into_iter().flatten();
-    let strict = strict.filter_map(|finding| Some(finding["why"].as_str()?.to_owned()));
-    let describe = |(name, check): (&String, &Json)| match check["error"].as_str() {
-        Some(error) => error.to_owned(),
-        None => format!("the {name} check did not pass"),
-    };
-    failed.map(describe).chain(strict).collect()
+    let strict = strict.filter_map(|finding| Some((finding["check"].as_str()?, finding["why"].as_str()?.to_owned())));
+    let failed = failed.map(|(name, check)| {
+        let why = check["error"].as_str().map_or_else(|| format!("the {name} check did not pass"), str::to_owned);
+        (name.as_str(), why)
+    });
+    failed.chain(strict).collect()
 }

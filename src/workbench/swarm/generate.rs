@@ -59,7 +59,7 @@ impl Swarm {
         self.config_by(self.generator, seed)
     }
 
-    /// A random value is consumed even for a parameter that the swarm fixes, so that the other parameters do not change.
+    /// A random value is consumed even for a parameter that the swarm fixes, so that the others do not change.
     pub(super) fn config_by(&self, generator: SwarmGenerator, seed: u64) -> TestConfig {
         let rng = &mut stream(seed, STREAM);
         let SwarmRules { max_nodes, large_clusters, threads, faults, duplication, model, .. } = self.rules();

@@ -127,6 +127,16 @@ def refuses(body, ok):
     ok(value=logs.get(body["key"]))
 
 
+def hoards(body, ok):
+    """Acknowledges only adds of 0. n0 counts the other adds, and tells nobody."""
+    if body["type"] == "read":
+        return ok(value=sum(values))
+    if body["delta"] == 0:
+        return ok()
+    if node.id == "n0":
+        values.append(body["delta"])
+
+
 def tardy(body, ok):
     """Replies to a peer with the client's msg_id, and to the client only after its timeout."""
     if node.id == "n0" and body["type"] == "echo":
