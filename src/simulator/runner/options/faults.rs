@@ -72,7 +72,8 @@ pub(super) const OPTIONS: &[TestOption] = &[
         default: Some("none"),
         other_defaults: &[(
             Swarm,
-            "random, from those of partition, one-way, kill, pause, slow and skew that apply to the workload",
+            "random, from those of partition, one-way, hold, lag, kill, pause, slow and skew that apply to the \
+             workload, and disk-stall with --power-loss",
         )],
         choices: || Fault::ALL.map(Fault::name).to_vec(),
         example: "pause,kill,pause",
@@ -87,7 +88,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
         group: Group::Faults,
         help: "Mean time between nemesis operations",
         default: Some("10s"),
-        other_defaults: &[(Swarm, "random, 1 to 4 s")],
+        other_defaults: &[(Swarm, "random, 0.4 to 4 s")],
         example: "1/3",
         read: |test, text| set(&mut test.nemesis_interval, seconds(text)),
         is_in_range: |test| is_interval(test.nemesis_interval),
