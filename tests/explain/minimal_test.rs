@@ -31,10 +31,11 @@ fn cause_with_jitter(latency: u32) -> Value {
 
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
-fn jitter_is_a_fault_only_if_the_failure_needs_it() {
+fn simultaneous_requests_replace_the_jitter_that_made_two_operations_overlap() {
     if is_possible() {
         let cause = cause_with_jitter(0);
-        assert!(cause["needs_no_fault"] == false && cause.to_string().contains("(--jitter busy)"), "{cause}");
+        assert!(cause["needs_no_fault"] == true && cause.to_string().contains(" --jitter none "), "{cause}");
+        assert_eq!(cause["steps"][0]["time_us"], cause["steps"][1]["time_us"], "{cause}");
         assert_fits(&cause_with_jitter(20), &json!({"needs_no_fault": true}));
     }
 }

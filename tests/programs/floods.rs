@@ -54,7 +54,7 @@ fn an_expensive_flood_ends_the_main_phase_early() {
 fn a_node_that_computes_for_longer_than_the_test_gets_a_warning_that_is_not_in_the_results() {
     let Some((folder, node)) = program("loops.py") else { return };
     let mut command = crate::binary::command();
-    command.args("test -w g-set --node-count 1 --rate 2000 --time-limit 0.5 --virtual-time --quiet --bin".split(' '));
+    command.args("test -w g-set --node-count 1 --rate 2000 --time-limit 0.5s --virtual-time --quiet --bin".split(' '));
     let output = command.arg(node).args(["--", "computes"]).current_dir(&folder).output().expect("run gloomers");
     let [stdout, stderr] = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
     assert!(stderr.contains("Computing takes no virtual time") && !stdout.contains("Computing"), "{stdout}{stderr}");
