@@ -23,19 +23,21 @@ fn the_explanation_of_the_minimal_test_names_the_message_that_the_cause_drops() 
 }
 
 /// Returns the cause of a counter that loses updates, with jitter and this latency.
-fn cause_with_jitter(latency: u32) -> Value {
+fn cause_with_jitter(latency: u32, experiments: u32) -> Value {
     let options = format!("-w g-counter --node-count 2 --rate 1000 --time-limit 1 --latency {latency} --jitter busy");
-    let run = Run::with_experiments("misleading.py", &format!("{options} --virtual-time -- races"), 1, 200);
+    let run = Run::with_experiments("misleading.py", &format!("{options} --virtual-time -- races"), 1, experiments);
     run.explanations(&[]).pop().expect("a cause")
 }
 
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
-fn simultaneous_requests_replace_the_jitter_that_made_two_operations_overlap() {
+fn jitter_counts_as_a_fault_until_simultaneous_requests_replace_it() {
     if is_possible() {
-        let cause = cause_with_jitter(0);
+        let cause = cause_with_jitter(0, 1);
+        assert!(cause["needs_no_fault"] == false && cause.to_string().contains("(--jitter busy)"), "{cause}");
+        let cause = cause_with_jitter(0, 200);
         assert!(cause["needs_no_fault"] == true && cause.to_string().contains(" --jitter none "), "{cause}");
         assert_eq!(cause["steps"][0]["time_us"], cause["steps"][1]["time_us"], "{cause}");
-        assert_fits(&cause_with_jitter(20), &json!({"needs_no_fault": true}));
+        assert_fits(&cause_with_jitter(20, 200), &json!({"needs_no_fault": true}));
     }
 }
