@@ -163,11 +163,13 @@ impl AimedNemesis {
     fn draw_ambush(&mut self, now: Time, is_first: bool) -> Ambush {
         let Self { scale, rng, .. } = self;
         let trigger = *self.triggers.choose(rng).expect("the timer is always listed");
-        let rest = match trigger {
-            // The changes that a strike causes are the interesting ones.
-            Trigger::Change if rng.random_ratio(3, 4) => INSTANT,
-            _ if is_first || rng.random_ratio(1, 4) => scale.short(rng),
-            _ => INSTANT + scale.interval.mul_f64(rng.random_range(0.2..1.8)),
+        // The changes that a strike causes are the interesting ones.
+        let rest = if trigger == Trigger::Change && rng.random_ratio(3, 4) {
+            INSTANT
+        } else if is_first || rng.random_ratio(1, 4) {
+            scale.short(rng)
+        } else {
+            INSTANT + scale.interval.mul_f64(rng.random_range(0.2..1.8))
         };
         let any = (self.traffic.kinds() > 0).then(|| rng.random_range(0..self.traffic.kinds()));
         let kind = if rng.random() { any } else { self.favorite.or(any) };

@@ -35,7 +35,17 @@ pub(super) fn weight(fault: Fault) -> usize {
         Fault::Partition => 5,
         Fault::Kill => 3,
         Fault::OneWay => 2,
-        _ => 1,
+        Fault::Pause
+        | Fault::Slow
+        | Fault::Skew
+        | Fault::ClockBack
+        | Fault::Disk(_)
+        | Fault::Hold
+        | Fault::Lag
+        | Fault::Damage(_)
+        | Fault::ClientPartition
+        | Fault::ClientPause
+        | Fault::ClientKill => 1,
     }
 }
 
@@ -105,7 +115,12 @@ impl<'a> Strike<'a> {
                 FaultEffect::Skew(timing_faults::opposed_skews(victim, nodes, max_drift_ppm, self.rng))
             }
             STALL => FaultEffect::Disk(DiskFault::Stall, self.group(victim)),
-            _ => self.random_effect(fault),
+            Fault::ClockBack
+            | Fault::Disk(_)
+            | Fault::Damage(_)
+            | Fault::ClientPartition
+            | Fault::ClientPause
+            | Fault::ClientKill => self.random_effect(fault),
         };
         self.inject(fault, effect, at, length);
     }

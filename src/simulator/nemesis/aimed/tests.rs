@@ -82,20 +82,19 @@ fn only_the_requested_faults_are_injected_and_partitions_replace_each_other() {
 
 #[test]
 fn clocks_drift_as_far_as_the_limit_and_no_further() {
-    let rates = actions(&[Fault::Skew], SCALE, &[]).into_iter().flatten().flat_map(|(_, action)| match action.effect {
-        FaultEffect::Skew(skews) => skews,
-        _ => Vec::new(),
-    });
+    let rates = actions(&[Fault::Skew], SCALE, &[])
+        .into_iter()
+        .flatten()
+        .flat_map(|(_, action)| if let FaultEffect::Skew(skews) = action.effect { skews } else { Vec::new() });
     assert_eq!(rates.map(|(_, skew)| skew.faster_ppm.abs()).max(), Some(SCALE.max_drift_ppm));
 }
 
 #[test]
 fn without_disks_only_a_minority_is_ever_killed() {
     for run in actions(&[Fault::Kill], Scale { is_durable: false, ..SCALE }, &[]) {
-        let victims = run.into_iter().flat_map(|(_, action)| match action.effect {
-            FaultEffect::Kill(victims) => victims,
-            _ => Vec::new(),
-        });
+        let victims = run
+            .into_iter()
+            .flat_map(|(_, action)| if let FaultEffect::Kill(victims) = action.effect { victims } else { Vec::new() });
         assert!((1..=2).contains(&victims.collect::<BTreeSet<_>>().len()));
     }
 }

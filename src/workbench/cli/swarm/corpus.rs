@@ -43,7 +43,7 @@ pub(super) fn read(path: &Path, swarm: &mut Swarm) -> Result<(), CorpusError> {
         Version::<VERSION>::check(version)
             .map_err(|source| CorpusError::NewerVersion { path: path.to_owned(), source })?;
     }
-    let mut seen = Vec::new();
+    let mut entries = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
         let invalid = |reason: String| CorpusError::InvalidTest { path: path.to_owned(), number, reason };
         let (head, rest) = line.split_at(line.find(['#', '{']).unwrap_or(line.len()));
@@ -58,14 +58,14 @@ pub(super) fn read(path: &Path, swarm: &mut Swarm) -> Result<(), CorpusError> {
         let json = if rest.starts_with('{') { rest } else { "" };
         let stored = serde_json::Deserializer::from_str(json).into_iter::<StoredTest>().next().transpose();
         let entry = (seed, stored.map_err(|error| invalid(error.to_string()))?);
-        if kind != swarm.workload || seen.contains(&entry) {
+        if kind != swarm.workload || entries.contains(&entry) {
             continue;
         }
         match &entry.1 {
             Some(stored) => swarm.stored.push(stored.config(swarm).map_err(invalid)?),
             None => swarm.add_classic_seed(seed),
         }
-        seen.push(entry);
+        entries.push(entry);
     }
     Ok(())
 }

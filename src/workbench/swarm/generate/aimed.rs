@@ -54,11 +54,14 @@ impl Swarm {
         config.delivery = if rng.random_ratio(1, 4) { Delivery::Held } else { Delivery::Free };
         config.nemesis_interval = Duration::from_millis(one_of(&INTERVALS_MS, rng));
         let mut is_drawn = |fault: Fault| {
-            let fifths = match fault {
-                Fault::Partition | Fault::Kill => 4,
-                Fault::OneWay | Fault::Skew | Fault::Disk(DiskFault::Stall) => 3,
-                _ if self.faults.is_some() => 3,
-                _ => 1,
+            let fifths = if matches!(fault, Fault::Partition | Fault::Kill) {
+                4
+            } else if self.faults.is_some()
+                || matches!(fault, Fault::OneWay | Fault::Skew | Fault::Disk(DiskFault::Stall))
+            {
+                3
+            } else {
+                1
             };
             rng.random_ratio(fifths, 5) && candidates.contains(&fault)
         };
