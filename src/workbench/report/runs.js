@@ -1,6 +1,8 @@
 // The runs in the page. If the test has a minimal test, the page holds both, and shows the full run only at `?full`.
 
-const minimalRun = document.getElementById("minimal-run").content;
+// oxlint-disable no-unused-vars -- The page's scripts share one scope, and the others use these names.
+
+const minimalRun = /** @type {HTMLTemplateElement} */ (document.getElementById("minimal-run")).content;
 const hasMinimalRun = minimalRun.childElementCount > 0;
 const showsMinimalRun = hasMinimalRun && !new URLSearchParams(location.search).has("full");
 
