@@ -8,6 +8,7 @@ import json
 import sys
 
 me, leader, nodes, values, pending = None, None, [], {}, {}
+passed_on = set()
 
 
 def send(dest, body):
@@ -46,7 +47,9 @@ for line in sys.stdin:
         leader = nodes[0]
         send(src, {"type": "init_ok", "in_reply_to": body["msg_id"]})
     elif kind == "pass_on":
-        lead((src, body["of"]), body["request"])
+        if (body["of"], body["request"]["msg_id"]) not in passed_on:
+            passed_on.add((body["of"], body["request"]["msg_id"]))
+            lead((src, body["of"]), body["request"])
     elif kind == "pass_back":
         send(body["to"], body["reply"])
     elif kind == "store":
