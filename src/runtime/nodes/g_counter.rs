@@ -11,7 +11,7 @@
 //! always follows a write by this node, because seq-kv may otherwise return stale values (protocol §8.3).
 //!
 //! A commit costs two messages. With `n` nodes, a refresh costs 2(n - 1) messages, plus two more if nothing has been
-//! committed since the previous refresh.
+//! committed since the previous refresh, and another two until the incarnation's first commit.
 
 use serde::{Deserialize, Serialize};
 

@@ -99,27 +99,13 @@ fn fault(word: &str, rest: &str, nodes: &[String]) -> Result<NemesisAction, Acti
     let ends = |fault: Fault| {
         if rest.is_empty() { Ok(fault.end()) } else { Err(ActionError::UnexpectedArguments(word.to_owned())) }
     };
-    let links = |text: &str| match text.trim() {
-        "none" => Ok(vec![Vec::new(); nodes.len()]),
-        text => cut(text, nodes).map(|(_, links)| links).map_err(|error| {
-            let ActionError::Usage { expected, example } = error else { return error };
-            let time = if word == "lag" { " by 200ms" } else { "" };
-            ActionError::usage(expected, format!("{}{time}", example.replacen("cut", word, 1)))
-        }),
-    };
-    // The network would take the index of a client for that of a service.
-    let links = |text: &str| {
-        let expected = "links between nodes, without client programs";
-        let example = if word == "lag" { "lag n0 > n1 by 200ms" } else { "hold n0 > n1" };
-        Some(links(text)?).filter(|it| it.len() == nodes.len()).ok_or_else(|| ActionError::usage(expected, example))
-    };
     let are_clients = |victims: Vec<usize>| victims.first().is_some_and(|first| *first >= nodes.len());
     let (fault, effect) = match word {
-        "hold" => (Fault::Hold, FaultEffect::Hold(links(rest)?)),
+        "hold" => (Fault::Hold, FaultEffect::Hold(links(word, rest, nodes)?)),
         "lag" => {
             let usage = || ActionError::usage("links and a time", "lag n0 > n1 n2 by 200ms");
             let (which, time) = rest.rsplit_once(" by ").ok_or_else(usage)?;
-            (Fault::Lag, FaultEffect::Lag(links(which)?, parse_duration(time)?))
+            (Fault::Lag, FaultEffect::Lag(links(word, which, nodes)?, parse_duration(time)?))
         }
         "release" => return ends(Fault::Hold),
         "end-lag" => return ends(Fault::Lag),
@@ -146,6 +132,24 @@ fn fault(word: &str, rest: &str, nodes: &[String]) -> Result<NemesisAction, Acti
         },
     };
     Ok(NemesisAction { transition: FaultTransition::Begins(fault), invocation_value: Value::Nil, effect })
+}
+
+/// Parses the links of the action `word`, which is `hold` or `lag`.
+fn links(word: &str, text: &str, nodes: &[String]) -> Result<Grudges, ActionError> {
+    let usage = |expected, example_of_cut: &str| {
+        let time = if word == "lag" { " by 200ms" } else { "" };
+        ActionError::usage(expected, format!("{}{time}", example_of_cut.replacen("cut", word, 1)))
+    };
+    if text.trim() == "none" {
+        return Ok(vec![Vec::new(); nodes.len()]);
+    }
+    match cut(text.trim(), nodes) {
+        Ok((_, links)) if links.len() == nodes.len() => Ok(links),
+        // The network would take the index of a client for that of a service.
+        Ok(_) => Err(usage("links between nodes, without client programs", "cut n0 > n1")),
+        Err(ActionError::Usage { expected, example }) => Err(usage(expected, &example)),
+        Err(error) => Err(error),
+    }
 }
 
 /// Parses the arguments of `invoke`: a node such as `n0`, or one of its clients such as `n0/2`, and a request.

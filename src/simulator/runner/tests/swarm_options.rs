@@ -62,8 +62,9 @@ fn every_node_is_read_at_the_moment_of_a_fault() {
         let outcome = run(&with_steps("step = [{ at = '4s', do = 'slow n0 10ms' }]", config));
         let ops = outcome.history.ops();
         let at = ops.iter().find(|op| op.process == Process::Nemesis).expect("a fault").time;
+        let at = at + i64::try_from(crate::nemesis::INSTANT.as_nanos()).expect("an instant is short");
         let node = |op: &Op| if let Process::Client(process) = op.process { process % 3 } else { unreachable!() };
-        let nodes: BTreeSet<_> = invocations(ops).filter(|op| (at..at + 2_000).contains(&op.time)).map(node).collect();
+        let nodes: BTreeSet<_> = invocations(ops).filter(|op| op.time == at).map(node).collect();
         assert_eq!(nodes.len(), 3, "{workload:?}");
     }
 }
