@@ -34,7 +34,7 @@ impl UniqueRegisters {
 }
 
 fn operation(f: &'static str, key: i64, value: Value) -> Invocation {
-    Invocation::new(f, Value::Vector(vec![Value::Int(key), value]))
+    Invocation::new(f, [Value::Int(key), value].into_iter().collect())
 }
 
 /// Returns the key of a write or a compare-and-set, and the value that it stores.
@@ -56,7 +56,7 @@ impl OperationMix for UniqueRegisters {
         }
         let value = Value::Int(self.next_value);
         let invocation = match (rng.random_range(0..10), self.acknowledged.get(&active)) {
-            (0..4, Some(from)) => operation("cas", active, Value::Vector(vec![Value::Int(*from), value])),
+            (0..4, Some(from)) => operation("cas", active, [Value::Int(*from), value].into_iter().collect()),
             (4, _) => operation("write", active, value),
             _ => operation("write", self.next_key, value),
         };
