@@ -134,10 +134,13 @@ impl Run<'_> {
         });
         let mut steps: Vec<_> = performed.chain(invoked).collect();
         steps.sort_by_key(|(order, _)| *order);
-        // Without operations, only the time limit ends the main phase. A run whose nodes all crashed must last
-        // until they do.
-        let end = if let Some((end, _)) = outcome.recording.main_phase_end {
-            (config.rate == 0.0 && config.scenario.plan().is_none()).then_some(end)
+        // Without operations, only the time limit ends the main phase, and an aimed nemesis may prolong it without
+        // injecting a fault. A run whose nodes all crashed must last until they do.
+        let end = if let Some((end, entries)) = outcome.recording.main_phase_end {
+            let last = outcome.history.ops()[..entries].last();
+            let is_prolonged = last.is_none_or(|op| Duration::from_nanos(op.time.unsigned_abs()) < end);
+            ((config.rate == 0.0 || config.aims_faults && is_prolonged) && config.scenario.plan().is_none())
+                .then_some(end)
         } else {
             let crashes = outcome.journal.crashes().iter().map(|crash| crash.at.since(outcome.journal.zero()));
             let last_step = config.scenario.plan().and(config.scenario.steps().last());
