@@ -88,6 +88,7 @@ impl Run<'_> {
                     messages == Messages::WithoutPartitions && step.action.fault().is_some_and(Fault::cuts);
                 !is_replaced_cut && !matches!(step.action, ScenarioAction::Message { .. } | ScenarioAction::Loss(_))
             });
+            settings.recovers |= self.outcome.recording.has_recovered_for_check;
             settings.has_fresh_reads |= self.can_list_stale_reads();
             let operations: Vec<_> = steps.iter().filter(|it| it.action.is_operation()).map(|it| it.at).collect();
             steps.extend(messages::steps(self, messages, &operations, settings.has_fresh_reads));

@@ -60,7 +60,7 @@ pub(super) fn with_steps(test: &TestConfig, steps: impl IntoIterator<Item = Scen
         ended > 0 || fault == Fault::Kill && has_disk_faults
     };
     let has_fresh_reads = test.scenario.plan().is_some_and(|plan| plan.has_fresh_reads);
-    let settings = PlanSettings { has_fresh_reads, heals: Vec::new() };
+    let settings = PlanSettings { has_fresh_reads, ..PlanSettings::default() };
     let scenario = Scenario::plan_of(sorted.steps().iter().filter(matters).cloned(), settings);
     TestConfig { scenario, ..test.clone() }
 }

@@ -1,5 +1,7 @@
 //! Records runs of the built-in nodes as plans, and replays them.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use gossip_gloomers_checker::check::{SearchBudget, Verdict};
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
@@ -13,7 +15,11 @@ use crate::workload::WorkloadKind;
 
 fn run(config: &TestConfig) -> Outcome {
     assert_eq!(config.problems(), [], "{}", config.scenario.to_toml());
-    execute(config, &HostResources::default(), &mut Unwatched).expect("the test runs")
+    // A built-in node panics if one of its invariants is violated.
+    let outcome = catch_unwind(AssertUnwindSafe(|| execute(config, &HostResources::default(), &mut Unwatched)));
+    outcome
+        .unwrap_or_else(|_| panic!("{}\n{}", config.command(None), config.scenario.to_toml()))
+        .expect("the test runs")
 }
 
 /// Returns the plan of a run, after it has been written to a file and read again.
@@ -76,6 +82,18 @@ fn the_plan_of_any_run_replays_to_the_same_history() {
             "{}",
             config.command(None)
         );
+    }
+}
+
+#[test]
+fn a_plan_waits_for_recovery_after_random_faults_that_hit_no_message() {
+    let rules = Rules { checks_progress: true, ..Rules::default() };
+    let quiet = TestConfig { workload: WorkloadKind::Echo, rules, virtual_time: true, ..TestConfig::default() };
+    for (loss, duplication, late) in [(0.1, 0.0, 0.0), (0.0, 0.1, 0.0), (0.0, 0.0, 0.1), (0.0, 0.0, 0.0)] {
+        let config = TestConfig { loss, duplication, late, ..quiet.clone() };
+        let first = run(&config);
+        let again = run(&stored_plan(&config, &first, Messages::Open));
+        assert_eq!(first.history.ops(), again.history.ops(), "{}", config.command(None));
     }
 }
 

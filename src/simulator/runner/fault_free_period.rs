@@ -41,7 +41,10 @@ impl Test<'_> {
         if self.recovers_quickly()? {
             return Ok(());
         }
-        if !self.testbed.log.fault_free.covers(self.testbed.elapsed()..self.testbed.elapsed(), RECOVERY) {
+        let (now, is_healed) = (self.testbed.elapsed(), self.healed_at.is_some());
+        let is_planned = !is_healed && self.config.scenario.plan().is_some_and(|plan| plan.recovers);
+        if is_planned || !self.testbed.log.fault_free.covers(now..now, RECOVERY) {
+            self.testbed.recorder.recording.has_recovered_for_check = !is_healed;
             self.recover()?;
         }
         let round = self.round();

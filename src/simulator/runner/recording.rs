@@ -25,6 +25,8 @@ pub struct Recording {
     pub first_timed_message: u64,
     /// The time and the length of the history at the end of the main phase, if that phase was completed.
     pub main_phase_end: Option<(Duration, usize)>,
+    /// Whether the check for progress had to heal the faults and wait, because no final phase had done so.
+    pub has_recovered_for_check: bool,
     /// The suspensions of threads, each with its time and its node.
     pub switches: Vec<(Time, usize, Switch)>,
 }

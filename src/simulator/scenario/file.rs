@@ -32,6 +32,7 @@ struct File {
 struct FileSettings {
     fresh_reads: bool,
     heals: Vec<Spanned<String>>,
+    recovers: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -109,12 +110,12 @@ impl Scenario {
         let steps = (1..).zip(&file.step).map(step).collect::<Result<Vec<_>, _>>()?;
         let scenario = match &file.plan {
             None => Self::of(steps),
-            Some(FileSettings { fresh_reads, heals }) => {
+            Some(FileSettings { fresh_reads, heals, recovers }) => {
                 let fault = |name| {
                     Fault::named(Spanned::<String>::get_ref(name)).ok_or_else(|| ScenarioError::Heals(line_of(name)))
                 };
                 let heals = heals.iter().map(fault).collect::<Result<_, _>>()?;
-                Self::plan_of(steps, PlanSettings { has_fresh_reads: *fresh_reads, heals })
+                Self::plan_of(steps, PlanSettings { has_fresh_reads: *fresh_reads, heals, recovers: *recovers })
             }
         };
         let ignored = format::unknown_keys_note(&given, &file);
@@ -126,11 +127,12 @@ impl Scenario {
 
     /// Returns the scenario in the file format that [`Scenario::parse`] reads.
     pub fn to_toml(&self) -> String {
-        let header = self.plan().map(|PlanSettings { has_fresh_reads, heals }| {
+        let header = self.plan().map(|PlanSettings { has_fresh_reads, heals, recovers }| {
             let fresh_reads = if *has_fresh_reads { "fresh-reads = true\n" } else { "" };
             let names: Vec<_> = heals.iter().map(|fault| fault.name()).collect();
             let heals = if names.is_empty() { String::new() } else { format!("heals = {names:?}\n") };
-            format!("version = {VERSION}\n\n[plan]\n{fresh_reads}{heals}")
+            let recovers = if *recovers { "recovers = true\n" } else { "" };
+            format!("version = {VERSION}\n\n[plan]\n{fresh_reads}{heals}{recovers}")
         });
         let step = |step: &ScenarioStep| {
             let until = step.until.map(|until| format!("until = \"{}\"\n", format_duration(until)));

@@ -55,6 +55,9 @@ pub struct PlanSettings {
     pub has_fresh_reads: bool,
     /// The faults that are healed after the main phase although no step injects them, as a nemesis would do.
     pub heals: Vec<Fault>,
+    /// Whether the check for progress begins with a recovery period even if no recent step has injected a fault, as it
+    /// would after random message loss that happened to spare every message.
+    pub recovers: bool,
 }
 
 /// The steps of a scenario, sorted by time.
