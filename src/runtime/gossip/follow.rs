@@ -94,6 +94,10 @@ impl Replica {
             self.on_parent(from, message, former, now);
             return;
         }
+        if follows != Some(self.me) && self.must_contact(from) {
+            // The sender may have been a follower until now, in which case no round is scheduled to contact it.
+            self.on_lacking(from, now);
+        }
         if message.header.next.is_some() {
             // The sender wrongly believes that this replica follows it, so send a correction.
             self.deadlines.by(Event::Send(from), now);

@@ -63,21 +63,24 @@ impl Replica {
         outbound.lacks(self.log.end()) || outbound.stable_sent < self.stability.decided()
     }
 
+    /// Returns whether rounds must keep [contacting](Self::contact) `peer`, although it is not a follower.
+    pub(super) fn must_contact(&self, peer: Peer) -> bool {
+        let (end, stable) = (self.log.end(), self.stability.decided());
+        // Stability needs all nodes, so keep contacting them while any operation is not stable.
+        let is_undecided = self.stability.is_tracked() && stable < end;
+        let Link { outbound, inbound, follows, .. } = &self.links[peer];
+        let differs = outbound.acked.watermark() < end || outbound.stable < stable || inbound.has_gap();
+        let is_mine = self.is_hub() || *follows == Some(self.me);
+        is_mine && !self.is_follower(peer) && (is_undecided || differs)
+    }
+
     /// Exchanges operations with one node that is not a follower, cycling through such nodes. A hub contacts any node,
     /// so that groups connected by any link share their operations and merge when a partition heals. Other replicas
     /// contact only followers with which they have lost contact.
     fn contact<N: Node<Timer: From<Tick>>>(&mut self, now: Time, out: &mut Outbox<N>) {
-        let (end, stable) = (self.log.end(), self.stability.decided());
-        // Stability needs all nodes, so keep contacting them while any operation is not stable.
-        let is_undecided = self.stability.is_tracked() && stable < end;
-        let is_needed = |peer: &Peer| {
-            let Link { outbound, inbound, follows, .. } = &self.links[*peer];
-            let differs = outbound.acked.watermark() < end || outbound.stable < stable || inbound.has_gap();
-            let is_mine = self.is_hub() || *follows == Some(self.me);
-            is_mine && !self.is_follower(*peer) && (is_undecided || differs)
-        };
         let (last, mut again) = self.contacted;
-        let Some(next) = self.peers().filter(is_needed).min_by_key(|peer| (*peer <= last, *peer)) else { return };
+        let needed = self.peers().filter(|peer| self.must_contact(*peer));
+        let Some(next) = needed.min_by_key(|peer| (*peer <= last, *peer)) else { return };
         if again <= now {
             let bytes = self.contact_one(next, now, out);
             again = now + Duration::from_millis((bytes / CONTACT_RATE) as u64);

@@ -251,3 +251,29 @@ fn a_partitioned_node_learns_which_messages_are_stable_after_the_heal() {
         assert_eq!(messages, 3, "partitioned after {start_ms} ms: {polled}");
     }
 }
+
+#[test]
+fn an_idle_cluster_makes_messages_visible_after_a_flapping_link_to_a_restarted_hub_heals() {
+    each_seed("an_idle_cluster_makes_messages_visible_after_a_flapping_link_to_a_restarted_hub_heals", 200, |seed| {
+        let mut rng = Rng::new(seed);
+        let mut cluster = NodeCluster::<Kafka>::of(3, Duration::from_millis(10), Rng::new(!seed));
+        // n1 reaches the hub through n2, but the restarted hub assumes that n1 follows it directly.
+        let links = [(0, 1), (1, 0)];
+        cluster.blocked = links.into();
+        cluster.request(1, json!({"type": "send", "key": "7", "msg": 1}));
+        cluster.advance(Duration::from_secs(10));
+        cluster.restart(0);
+        for _ in 0..rng.below(600) {
+            cluster.blocked = links.into_iter().filter(|_| rng.percent(60)).collect();
+            cluster.advance(Duration::from_millis(5));
+        }
+        cluster.blocked = links.into();
+        cluster.advance(Duration::from_secs(5));
+        cluster.blocked.clear();
+        cluster.advance(Duration::from_secs(20));
+        for node in 0..3 {
+            let polled = cluster.request(node, json!({"type": "poll", "offsets": {"7": 0}}));
+            assert_eq!(polled["msgs"]["7"], json!([[1, 1]]), "n{node}");
+        }
+    });
+}
