@@ -41,10 +41,11 @@ impl<N: Node + Replica> StateMachine for Checked<N> {
         self.engine.next_deadline()
     }
 
-    /// Returns the output buffer. The host collects output only after persisting the step, so a step interrupted by a
-    /// kill is not checked.
+    /// Returns the output buffer. A step is checked only once it is durable, because until then a kill can undo it
+    /// before anyone has seen its effects.
     fn output(&mut self) -> &mut Vec<u8> {
-        if let Some(node) = self.engine.node().filter(|_| !self.has_failed)
+        let is_durable = !self.has_failed && self.engine.unsaved().is_none_or(|batch| batch.is_empty());
+        if let Some(node) = self.engine.node().filter(|_| is_durable)
             && let Err(violation) = self.invariants.borrow_mut().check(node.raft())
         {
             panic!("Raft safety violation: {violation}");
