@@ -91,6 +91,10 @@ impl Search<'_> {
         self.attempt([requests::without_zero(&self.best.plan)])?;
         self.remove_uncited_operations()?;
         self.minimize(Class::Operation)?;
+        // The needless operations may be spread among the others, so that no part of the list can be removed.
+        if Class::Operation.count(&self.best.plan) > SMALL {
+            self.repeat(|best| requests::without_each_type(&best.plan))?;
+        }
         self.repeat(|best| hosts::with_fewer_nodes(&best.plan, &best.cited_nodes, min_nodes))?;
         self.attempt([self.best.listed.clone()])?;
         self.minimize(Class::Choice)?;
@@ -278,11 +282,20 @@ impl Search<'_> {
         result
     }
 
-    /// Makes the final plan easier to read.
+    /// Makes the final plan easier to read. The report says that the plan needs all of its faults, so they are tried
+    /// again after the last change.
     pub(super) fn polish(&mut self) -> Searched {
         self.attempt_even_unchanged(times::with_round_times(&self.best.plan))?;
         self.attempt([self.best.listed.clone()])?;
-        self.attempt([hosts::with_any_client(&self.best.plan)]).map(drop)
+        self.attempt([hosts::with_any_client(&self.best.plan)])?;
+        loop {
+            let before = self.improvements;
+            self.minimize(Class::Fault)?;
+            self.minimize(Class::Choice)?;
+            if self.improvements == before {
+                return Ok(());
+            }
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use gossip_gloomers_simulator::scenario::{ScenarioAction, ScenarioStep};
 use gossip_gloomers_simulator::workload::roles::Role;
 use serde_json::Value as Json;
 
-use super::edits::{map_actions, operations};
+use super::edits::{Class, map_actions, operations, retain};
 
 /// Returns the request of an operation, or null for a turn.
 fn request(step: &ScenarioStep) -> Json {
@@ -39,6 +39,13 @@ pub(super) fn keys(test: &TestConfig) -> Vec<BTreeSet<String>> {
         keys
     };
     operations(test).map(keys_of).collect()
+}
+
+/// Returns a variant for each type of request, without the operations of that type.
+pub(super) fn without_each_type(test: &TestConfig) -> Vec<TestConfig> {
+    let types: Vec<_> = operations(test).map(|step| request(step)["type"].to_string()).collect();
+    let without = |unwanted: &String| retain(test, Class::Operation, |index| types[index] != *unwanted);
+    BTreeSet::from_iter(&types).into_iter().map(without).collect()
 }
 
 /// Returns the lists in a request, such as the steps of a transaction.
