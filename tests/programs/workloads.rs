@@ -92,17 +92,10 @@ impl Folder {
             let replay = self.run(&format!("{command} --quiet --experiments 0 --check-determinism"), 1);
             assert!(mentions(&replay, "a second run was identical, byte for byte"), "{replay}");
             self.assert_shown(&replay, anomaly);
-            size(command)
+            self.count(&[":type :invoke"])
         });
         assert!(shrunk < original, "the test did not get smaller: {report}");
     }
-}
-
-/// Multiplies a command's clients, rate and time limit. The history is no measure, because packet loss shortens it.
-fn size(command: &str) -> f64 {
-    let value = |option| command.split(' ').skip_while(|word| *word != option).nth(1)?.parse::<f64>().ok();
-    let values = ["--concurrency", "--rate", "--time-limit"].into_iter().map(value);
-    values.product::<Option<f64>>().unwrap_or_else(|| panic!("an option is missing from {command}"))
 }
 
 #[test]
@@ -127,10 +120,16 @@ fn redis_keeps_its_messages_if_it_syncs_every_write() {
     let Some(folder) = Folder::new(NEEDS_REDIS) else { return };
     let server = REDIS.replace("redis-server", "redis-server --appendonly yes --appendfsync always");
     let queue = "-w queue --client examples/workloads/redis_queue.py --rate 20 --time-limit 10";
-    for seed in 1..=3 {
-        folder.test(&format!("{queue} {server} --nemesis kill --nemesis-interval 2 --warm-up 2 --seed {seed}"), 0);
+    let test = "gloomers test --virtual-time --strict --quiet --nemesis kill --nemesis-interval 2 --warm-up 2";
+    let is_valid = |seed: &u32| {
+        let output = shell(folder.0.path(), &format!("{test} {queue} {server} --seed {seed}"));
         assert!(folder.count(&[":f :kill"]) > 0, "seed {seed} has no kill");
-    }
+        // If the kill comes between a removal and its reply, nobody can tell whether that message was lost.
+        let is_undecided = mentions(&text(&output), "a dequeue with an unknown outcome");
+        assert_eq!(output.status.code(), Some(if is_undecided { 2 } else { 0 }), "seed {seed}: {}", text(&output));
+        !is_undecided
+    };
+    assert_eq!((1..=20).filter(is_valid).take(3).count(), 3);
 }
 
 #[test]
