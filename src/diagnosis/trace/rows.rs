@@ -116,8 +116,12 @@ impl RowWriter<'_> {
         let records = || folded().filter_map(Event::record);
         if matches!(row.role, Role::FinalRequest | Role::FinalReply) {
             let is_request = row.role == Role::FinalRequest;
-            let nodes: BTreeSet<&str> = records().map(|it| if is_request { &*it.dest } else { &*it.src }).collect();
-            let amount = if nodes.len() == count { "the same".to_owned() } else { format!("{count} more like it") };
+            let all = || records().chain(self.events[row.shown].record());
+            let mut nodes: Vec<&str> = all().map(|it| if is_request { &*it.dest } else { &*it.src }).collect();
+            let is_once_per_node = BTreeSet::from_iter(&nodes).len() == nodes.len();
+            nodes.truncate(count);
+            let nodes = BTreeSet::from_iter(nodes);
+            let amount = if is_once_per_node { "the same".to_owned() } else { format!("{count} more like it") };
             return Some(format!("{amount} {} {}", if is_request { "to" } else { "from" }, list(nodes)));
         }
         let origins = folded().chain([&self.events[row.shown]]).map(Event::link).collect::<BTreeSet<_>>().len();

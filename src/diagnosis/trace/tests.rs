@@ -132,6 +132,19 @@ fn a_quiet_run_is_shown_whole_without_its_setup_and_with_equal_final_reads_in_on
 }
 
 #[test]
+fn a_final_read_that_is_repeated_on_one_node_is_counted() {
+    let mut run = Run::default();
+    for at in [9_000, 9_500] {
+        run.operation(at, 0, "read", r#""messages":[],"#, ":final? true");
+    }
+    let expected = [
+        r#"9.0000 s  c0 -> n0 {"type":"read","msg_id":9000}  (1 more like it to n0)"#,
+        r#"9.5000 s  n0 -> c0 {"type":"read_ok","messages":[],"in_reply_to":9500}  (1 more like it from n0)"#,
+    ];
+    assert_eq!(run.short(Topic::Journey), expected);
+}
+
+#[test]
 fn a_message_that_reaches_a_node_right_after_a_request_is_not_folded() {
     let mut run = Run::default();
     for ms in (0..10_000).step_by(200) {

@@ -92,8 +92,8 @@ fn node_stalls(log: &RequestLog, config: &TestConfig) -> Vec<Violation> {
         let (nodes, first) = (list(&nodes), if stalls.len() > 1 { ", starting" } else { "" });
         let requests: usize = stalls.iter().map(|stall| stall.requests).sum();
         let sentence = format!(
-            "{nodes} permanently {what}{first} at {since:.2} s: {requests} requests {how}, counting those of the final \
-             checks{}",
+            "{nodes} permanently {what}{first} at {since:.2} s: {requests} requests {how}, including any final checks \
+             that the history omits{}",
             healed_clause(log)
         );
         Violation { anomaly, count: stalls.len(), sentence }

@@ -145,8 +145,8 @@ fn describe_early_stop(shrunk: &Shrunk) -> Option<String> {
     let reason = match shrunk.early_stop? {
         EarlyStop::Canceled => "",
         EarlyStop::Runs => " It reached its limit on runs.",
-        EarlyStop::Work => " The runs used up its budget of CPU time.",
-        EarlyStop::StartupWork => " Starting the programs took too much CPU time.",
+        EarlyStop::Work => " It reached its limit on simulated work.",
+        EarlyStop::StartupWork => " It reached its limit on the work of starting the programs.",
     };
     Some(format!(
         "The search stopped early, after {}, so a smaller plan may exist.{reason}",

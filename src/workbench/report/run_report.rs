@@ -158,8 +158,8 @@ pub(super) fn cut_short(outcome: &Outcome) -> Option<String> {
         ));
     }
     Some(format!(
-        "The test ended early ({}). The partial history of {seconds:.1} s was checked, but faults were not healed \
-         and the final operations are missing, so a value that appears lost may only be delayed.",
+        "The test ended early ({}). The partial history of {seconds:.1} s was checked, but the recovery and \
+         the final operations may be missing, so a value that appears lost may only be delayed.",
         Failure::of_error(error)
     ))
 }
