@@ -89,6 +89,20 @@ pub(crate) fn builtin_test(seed: usize) -> String {
     )
 }
 
+/// Runs a test, and returns what a plan must preserve: the signature of the failure, and the kind of the first finding.
+/// Operations that end with different errors are different findings.
+fn finding(folder: &Path, command: &str) -> [Value; 3] {
+    let json = |line: &str| {
+        let (_, json) = run(folder, line);
+        serde_json::from_str::<Value>(&json).expect(&json)
+    };
+    let signature = json(&format!("{command} --quiet --json"))["gloomers"]["signature"].take();
+    let first = &json("explain store/latest --json")[0];
+    let title = first["title"].as_str().filter(|_| first["anomaly"] == "no success");
+    let error = title.map(|title| title.replace(|letter: char| !letter.is_alphabetic(), ""));
+    [signature, first["anomaly"].clone(), error.into()]
+}
+
 /// Runs a test and verifies the reported cause by replaying it. Returns the kind of cause, or `None` if the test does
 /// not fail.
 fn verify_cause(line: &str) -> Option<&'static str> {
@@ -99,16 +113,13 @@ fn verify_cause(line: &str) -> Option<&'static str> {
     let Some(command) = cause["command"].as_str() else { return Some(NO_CAUSE) };
     let command = command.strip_prefix("gloomers ").expect("a command");
     let scenario = std::fs::read_to_string(folder.path().join("store/latest/cause.toml")).expect("a scenario");
-    let signature = |command: &str| {
-        let (_, json) = run(folder.path(), &format!("{command} --quiet --json"));
-        serde_json::from_str::<Value>(&json).expect(&json)["gloomers"]["signature"].take()
-    };
     let command = command.replace("--experiments 400", "") + " --experiments 0";
     assert_eq!(run(folder.path(), &format!("{command} --quiet")).0, status, "{line}: {cause}");
     if cause["smallest"] != true {
         return Some("sufficient; search stopped early");
     }
-    let (minimal, path) = (signature(&command), command.split(' ').skip_while(|word| *word != "--scenario").nth(1));
+    let (minimal, path) =
+        (finding(folder.path(), &command), command.split(' ').skip_while(|word| *word != "--scenario").nth(1));
     let without = |need: &Value| {
         let steps = need["steps"].as_array().expect("steps");
         let is_omitted = |table: &str| {
@@ -120,7 +131,7 @@ fn verify_cause(line: &str) -> Option<&'static str> {
     for need in cause["needs"].as_array().expect("a list") {
         std::fs::write(folder.path().join("some.toml"), without(need)).expect("the file is writable");
         let command = command.replace(path.expect("the command has a plan"), "some.toml");
-        assert_ne!(signature(&command), minimal, "{line}: without {need}: {cause}");
+        assert_ne!(finding(folder.path(), &command), minimal, "{line}: without {need}: {cause}");
     }
     Some("minimal")
 }
