@@ -309,7 +309,7 @@ mod tests {
     #[test]
     fn quiet_jitter_matches_the_journals_of_real_runs() {
         let (mut delivered, mut replied) = (Vec::new(), Vec::new());
-        for seed in 1..=2 {
+        for seed in 1..=10 {
             let journal = journal(Jitter::Quiet, seed);
             let (mut asked, mut last_sent) = (BTreeMap::new(), BTreeMap::new());
             for record in journal.records().iter().filter(|record| record.sent > Time::from_millis(1_000)) {
