@@ -18,7 +18,7 @@ use crate::wire::Items;
 /// Two lost messages within `LOSS_WINDOW` indicate a lossy network. For the duration of `REPEAT_FOR`, every message
 /// then repeats all unacknowledged operations. This costs bytes, but repairs a loss without waiting to detect it.
 const LOSS_WINDOW: Duration = Duration::from_secs(5);
-const REPEAT_FOR: Duration = Duration::from_secs(5);
+const REPEAT_FOR: Duration = Duration::from_secs(3);
 
 impl Replica {
     /// Handles a peer's message, and applies new operations to `view`.
@@ -340,7 +340,7 @@ impl Replica {
                 self.on_loss(from, now);
             } else if message.must_be_acknowledged() && !(acknowledges && self.omits_last_acknowledgments()) {
                 let within = now + if self.rounds.is_direct { DIRECT_ACK_DELAY } else { ACK_DELAY };
-                self.deadlines.by(Event::Send(from), self.slots.map_or(within, |slots| slots.next(within)));
+                self.deadlines.by(Event::Acknowledge, within);
             }
         } else if self.is_follower(from) && (is_owed || has_gap) {
             self.links[from].is_owed_message = true;

@@ -152,6 +152,7 @@ impl Replica {
                 Event::Round => self.start_round(now, out),
                 Event::Choose => self.choose(now),
                 Event::Audit => self.audit(now),
+                Event::Acknowledge => self.acknowledge(now),
                 Event::Send(peer) => self.send(peer, out),
                 Event::Timeout(peer) => self.on_timeout(peer, now),
             }

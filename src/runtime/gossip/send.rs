@@ -200,6 +200,9 @@ impl Replica {
         if let Some(source) = self.sources.iter_mut().find(|source| source.peer == to && content.digest) {
             source.asked = Some(now);
         }
+        if is_parent {
+            self.deadlines.clear(Event::Acknowledge);
+        }
         if is_parent && (content.log || content.digest) {
             self.waiting = None;
         }
@@ -250,6 +253,13 @@ impl Replica {
     /// arrived.
     pub(super) const fn omits_last_acknowledgments(&self) -> bool {
         !self.stability.is_tracked()
+    }
+
+    /// Schedules a message to the parent for the next slot, because an acknowledgment is due.
+    pub(super) fn acknowledge(&mut self, now: Time) {
+        if let Some(parent) = self.parent {
+            self.deadlines.by(Event::Send(parent), self.slots.map_or(now, |slots| slots.next(now)));
+        }
     }
 
     /// Returns whether this replica holds its operations back for a slot.

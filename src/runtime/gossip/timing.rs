@@ -40,6 +40,8 @@ pub(super) enum Event {
     Choose,
     /// Check that the neighbors are reachable and know this incarnation.
     Audit,
+    /// Send the parent a delayed acknowledgment in the next slot. Slots move, so the slot is not chosen any earlier.
+    Acknowledge,
     /// Send a message to a peer.
     Send(Peer),
     /// Assume that the unacknowledged messages to a peer were lost.
@@ -53,8 +55,9 @@ impl From<Event> for usize {
             Event::Round => 1,
             Event::Choose => 2,
             Event::Audit => 3,
-            Event::Send(peer) => 4 + 2 * peer.index(),
-            Event::Timeout(peer) => 5 + 2 * peer.index(),
+            Event::Acknowledge => 4,
+            Event::Send(peer) => 5 + 2 * peer.index(),
+            Event::Timeout(peer) => 6 + 2 * peer.index(),
         }
     }
 }
