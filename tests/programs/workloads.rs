@@ -8,6 +8,9 @@ use super::{can_trace, example, mentions};
 use crate::skip::skip;
 use crate::{executables, tools};
 
+/// Runs one test without searching for the cause of a failure.
+const TEST: &str = "gloomers test --virtual-time --strict --quiet --experiments 0";
+
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 const REDIS: &str = "--server 'redis-server --protected-mode no' --ready 6379 --node-count 1";
@@ -56,10 +59,10 @@ impl Folder {
         text(&output)
     }
 
-    /// Runs one test without searching for the cause of a failure.
+    /// Runs [`TEST`] with further options.
     #[track_caller]
     fn test(&self, options: &str, status: i32) -> String {
-        self.run(&format!("gloomers test --virtual-time --strict --quiet --experiments 0 {options}"), status)
+        self.run(&format!("{TEST} {options}"), status)
     }
 
     /// Returns a file of the latest test.
@@ -120,9 +123,9 @@ fn redis_keeps_its_messages_if_it_syncs_every_write() {
     let Some(folder) = Folder::new(NEEDS_REDIS) else { return };
     let server = REDIS.replace("redis-server", "redis-server --appendonly yes --appendfsync always");
     let queue = "-w queue --client examples/workloads/redis_queue.py --rate 20 --time-limit 10";
-    let test = "gloomers test --virtual-time --strict --quiet --nemesis kill --nemesis-interval 2 --warm-up 2";
+    let kills = "--nemesis kill --nemesis-interval 2 --warm-up 2";
     let is_valid = |seed: &u32| {
-        let output = shell(folder.0.path(), &format!("{test} {queue} {server} --seed {seed}"));
+        let output = shell(folder.0.path(), &format!("{TEST} {kills} {queue} {server} --seed {seed}"));
         assert!(folder.count(&[":f :kill"]) > 0, "seed {seed} has no kill");
         // If the kill comes between a removal and its reply, nobody can tell whether that message was lost.
         let is_undecided = mentions(&text(&output), "a dequeue with an unknown outcome");

@@ -31,7 +31,7 @@ pub(super) struct RowWriter<'a> {
     pub(super) focus: Option<&'a Focus>,
 }
 
-impl RowWriter<'_> {
+impl<'a> RowWriter<'a> {
     /// Returns a row as one line: the time, the event, notes in parentheses, and the place of the send.
     pub(super) fn text(&self, row: &Row) -> String {
         let event = &self.events[row.shown];
@@ -116,11 +116,10 @@ impl RowWriter<'_> {
         let records = || folded().filter_map(Event::record);
         if matches!(row.role, Role::FinalRequest | Role::FinalReply) {
             let is_request = row.role == Role::FinalRequest;
-            let all = || records().chain(self.events[row.shown].record());
-            let mut nodes: Vec<&str> = all().map(|it| if is_request { &*it.dest } else { &*it.src }).collect();
-            let is_once_per_node = BTreeSet::from_iter(&nodes).len() == nodes.len();
-            nodes.truncate(count);
-            let nodes = BTreeSet::from_iter(nodes);
+            let node = |event: &Event<'a>| event.record().map(|it| if is_request { &*it.dest } else { &*it.src });
+            let nodes: BTreeSet<&str> = folded().filter_map(node).collect();
+            let is_once_per_node =
+                nodes.len() == count && node(&self.events[row.shown]).is_none_or(|shown| !nodes.contains(shown));
             let amount = if is_once_per_node { "the same".to_owned() } else { format!("{count} more like it") };
             return Some(format!("{amount} {} {}", if is_request { "to" } else { "from" }, list(nodes)));
         }
