@@ -1,14 +1,14 @@
-//! Edits that leave a plan with fewer nodes, fewer clients, or fewer victims of a fault.
+//! Edits that leave a plan with fewer nodes, recipients of operations, clients, or victims of a fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_gloomers_simulator::nemesis::{FaultEffect, NemesisAction};
 use gossip_gloomers_simulator::runner::TestConfig;
-use gossip_gloomers_simulator::scenario::ScenarioAction;
+use gossip_gloomers_simulator::scenario::{ScenarioAction, ScenarioStep};
 
 use super::edits::{Class, changed, map_actions, operations};
 
-/// The cluster sizes up to which every size is tried, and from which every single node is tried for removal.
+/// The cluster sizes up to which every size is tried, and from which every single node is tried for an edit.
 const SMALL_CLUSTER: usize = 5;
 
 /// Returns variants with fewer nodes, but at least `min`, smallest first. `cited` are nodes that may matter although
@@ -105,6 +105,27 @@ fn renumbered(effect: &FaultEffect, count: usize, index: &dyn Fn(usize) -> Optio
         | FaultEffect::EndClockBack
         | FaultEffect::EndDisk(_) => effect.clone(),
     })
+}
+
+/// Returns the variants in which one node of a small cluster receives all operations, unless that is already so.
+pub(super) fn with_one_recipient(test: &TestConfig) -> Vec<TestConfig> {
+    let recipient = |step: &ScenarioStep| {
+        if let ScenarioAction::Invoke { node, .. } = step.action { Some(node) } else { None }
+    };
+    let recipients: BTreeSet<_> = operations(test).filter_map(recipient).collect();
+    if recipients.len() <= 1 || test.nodes.len() > SMALL_CLUSTER {
+        return Vec::new();
+    }
+    let sent_to = |recipient: usize| {
+        map_actions(test, &test.nodes, |action| {
+            let mut action = action.clone();
+            if let ScenarioAction::Invoke { node, .. } = &mut action {
+                *node = recipient;
+            }
+            Some(action)
+        })
+    };
+    (0..test.nodes.len()).map(sent_to).collect()
 }
 
 /// Returns the variants in which one fault other than a partition spares one of its several victims.

@@ -107,6 +107,12 @@ impl Search<'_> {
         if !is_statistical {
             self.attempt(times::with_less_idle_time(&self.best.plan))?;
         }
+        // A bug may need a node to fill a batch or a log, which takes fewer operations if one node receives them all.
+        if Class::Operation.count(&self.best.plan) > SMALL
+            && self.attempt(hosts::with_one_recipient(&self.best.plan))?
+        {
+            self.minimize(Class::Operation)?;
+        }
         self.repeat(|best| hosts::with_fewer_clients(&best.plan).collect())?;
         self.minimize(Class::Other)?;
         if Class::Operation.count(&self.best.plan) <= SMALL {

@@ -12,7 +12,7 @@ use gossip_gloomers_simulator::runner::NodeSource;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde_json::{Value as Json, json};
 
-use super::mutants::{assert_found, assert_shrunk_to, engine};
+use super::mutants::{assert_found, engine};
 use crate::swarm::report::FailedCase;
 
 /// A function that alters a received message.
@@ -116,8 +116,7 @@ fn a_digest_that_claims_one_operation_too_many_is_found() {
             }
         })
     };
-    // A node sends a digest only if it is shorter than the missing operations, so this bug needs many of them.
-    assert_shrunk_to(100, WorkloadKind::Broadcast, misreading(program::BROADCAST, one_more), 100);
+    assert_found(WorkloadKind::Broadcast, misreading(program::BROADCAST, one_more), 100);
 }
 
 #[test]

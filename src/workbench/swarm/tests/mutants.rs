@@ -33,11 +33,6 @@ fn broadcast(incarnation: u64, seed: u64) -> Box<dyn StateMachine> {
 
 /// Asserts that the swarm finds and shrinks a failure in the mutant, and finds no failure in the correct nodes.
 pub(super) fn assert_found(workload: WorkloadKind, mutant: NodeSource, seeds: u64) -> SwarmReport {
-    assert_shrunk_to(10, workload, mutant, seeds)
-}
-
-/// Like [`assert_found`], with a limit on the operations of the shrunk plan.
-pub(super) fn assert_shrunk_to(limit: usize, workload: WorkloadKind, mutant: NodeSource, seeds: u64) -> SwarmReport {
     let correct = swarm(workload, seeds, 2);
     let swarm = Swarm { subject: mutant, ..correct.clone() };
     let found = report(&swarm);
@@ -48,7 +43,7 @@ pub(super) fn assert_shrunk_to(limit: usize, workload: WorkloadKind, mutant: Nod
     let printed = first.shrunk.as_ref().expect("the first failures are shrunk");
     assert_eq!((printed.plan.clone(), printed.tries), (Some(minimal.config.scenario.to_toml()), runs));
     assert!(
-        minimal.config.scenario.operations() <= limit && minimal.config.nodes.len() <= config.nodes.len(),
+        minimal.config.scenario.operations() <= 10 && minimal.config.nodes.len() <= config.nodes.len(),
         "{printed:?}"
     );
     assert_eq!(failure(&minimal.config), minimal.failure, "{found}");
