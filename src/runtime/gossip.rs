@@ -18,6 +18,7 @@ mod latency;
 #[doc(hidden)]
 pub mod log;
 mod message;
+mod mode;
 mod peer;
 mod receive;
 mod replica;

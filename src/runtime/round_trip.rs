@@ -9,10 +9,10 @@ pub(crate) const ASSUMED: Duration = Duration::from_millis(200);
 const MIN_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// Maximum timeout, so that a peer that was suspended for seconds is not mistaken for a slow network.
-const MAX_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const MAX_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Added to every timeout to allow for jitter in timers and pipes.
-const TIMER_SLACK: Duration = Duration::from_millis(10);
+pub(crate) const TIMER_SLACK: Duration = Duration::from_millis(10);
 
 /// A sample is capped at this multiple of the estimate, plus [`TIMER_SLACK`]. A message that waited for a suspended
 /// process says nothing about the network.

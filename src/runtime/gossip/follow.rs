@@ -4,6 +4,7 @@
 //! index. A node that cannot reach any lower-numbered node is a hub. `route.rs` explains how cycles are avoided.
 
 use super::message::Message;
+use super::mode::Mode;
 use super::replica::Replica;
 use super::rounds::Grid;
 use super::route::{Route, choose, is_valid, through};
@@ -38,11 +39,11 @@ impl Replica {
         !self.is_hub() && self.links.iter().all(|link| link.follows != Some(self.me))
     }
 
-    /// Returns whether `peer` follows this replica. Node 0 assumes that a peer follows it until that peer's first
-    /// message arrives.
+    /// Returns whether `peer` follows this replica. Node 0 assumes that a peer follows it until that peer names its
+    /// parent.
     pub(super) fn is_follower(&self, peer: Peer) -> bool {
         let link = &self.links[peer];
-        let assumed = self.is_hub() && self.me.index() == 0 && link.inbound.heard().is_none();
+        let assumed = self.is_hub() && self.me.index() == 0 && link.follows.is_none();
         peer != self.me && link.is_trusted() && (assumed || link.follows == Some(self.me))
     }
 
@@ -62,7 +63,7 @@ impl Replica {
     }
 
     fn route_through(&self, peer: Peer) -> Route {
-        through(peer, self.links[peer].route, |hub| self.links[hub].lost)
+        through(peer, self.links[peer].route, |hub| self.links[hub].feasibility)
     }
 
     /// Returns the hub at the end of this replica's route, or this replica if it has no route.
@@ -76,9 +77,18 @@ impl Replica {
         self.deadlines.by(Event::Send(peer), now);
     }
 
+    /// Like [`Self::ask`], but does nothing while the reply to an earlier request is not overdue. Many peers can report
+    /// the same news at once, and a request for each report would flood the peer that the news is about.
+    fn ask_once(&mut self, peer: Peer, now: Time) {
+        if self.links[peer].asked.is_none_or(|asked| now.since(asked) >= self.timeout(peer)) {
+            self.ask(peer, now);
+        }
+    }
+
     /// Returns how long to wait for an immediate reply.
     fn reply_timeout(&self) -> Duration {
-        (self.rounds.latency() * 3).max(Duration::from_millis(50))
+        let latency = &self.rounds.latency;
+        (latency.average() * 3).max(latency.min_timeout()).max(Duration::from_millis(50))
     }
 
     /// Handles the topology information in a message: the sender's parent and its route.
@@ -108,6 +118,9 @@ impl Replica {
     }
 
     fn on_parent(&mut self, parent: Peer, message: &Message<'_>, former: Peer, now: Time) {
+        if let Some(round_trip) = message.header.round_trip.filter(|_| !self.rounds.latency.is_measured()) {
+            self.on_round_trip(parent, round_trip, now);
+        }
         let link = &self.links[parent];
         let follows = link.follows;
         if let Some((due, period)) = message.header.next {
@@ -115,7 +128,8 @@ impl Replica {
             // The round trip that this very message ended includes the message's own delay, which therefore cancels.
             let at = link.transit.map(|transit| now + due.min(limit) - transit.round_trip);
             self.slots = Some(at.map_or_else(Grid::default, |at| Grid { at, period: period.min(limit) }));
-            if self.waiting.is_some() && !self.rounds.is_direct {
+            self.set_mode(message.header.mode, now);
+            if self.waiting.is_some() && self.mode == Mode::Rounds {
                 self.on_lacking(parent, now);
             }
         } else if !link.outbound.is_unacked() {
@@ -126,10 +140,10 @@ impl Replica {
         if follows == Some(self.me) || hub >= self.me {
             self.choose(now);
         } else if former != hub {
-            self.on_route_changed(now);
+            self.notify_followers(now);
             if hub != parent {
                 // The new hub may be directly reachable.
-                self.ask(hub, now);
+                self.ask_once(hub, now);
             }
         }
     }
@@ -137,7 +151,7 @@ impl Replica {
     /// Handles a route advertised by a peer other than the parent.
     fn on_route(&mut self, from: Peer, route: Route, now: Time) {
         let (hub, is_far) = (self.hub(), self.route().is_some_and(|mine| mine.hops > 1));
-        let counts = is_valid(from, route, |hub| self.links[hub].lost);
+        let counts = is_valid(from, route, |hub| self.links[hub].feasibility);
         if counts && route.hops == 0 && (route.hub < hub || route.hub == hub && is_far) {
             if self.links[from].is_trusted() {
                 self.follow(Some(from), now);
@@ -147,7 +161,7 @@ impl Replica {
             }
         } else if counts && route.hub < hub && route.hub != self.me {
             // The better hub may be directly reachable.
-            self.ask(route.hub, now);
+            self.ask_once(route.hub, now);
             self.deadlines.by(Event::Choose, now + self.reply_timeout());
         } else if route.hub > hub && route.hops == 0 {
             // The sender is a hub with a higher index than this replica's hub. Either the sender does not know this
@@ -160,16 +174,17 @@ impl Replica {
             };
             if let Some(parent) = self.reachable_parent().filter(is_silent) {
                 self.links[parent].on_doubt();
-                self.ask(parent, now);
+                self.ask_once(parent, now);
             }
         }
     }
 
-    /// Schedules a round to tell the followers about this replica's new route.
-    fn on_route_changed(&mut self, now: Time) {
+    /// Tells the followers at once about this replica's route, mode and schedule.
+    pub(super) fn notify_followers(&mut self, now: Time) {
         for peer in self.peers() {
             if self.is_follower(peer) {
                 self.links[peer].is_owed_message = true;
+                self.deadlines.by(Event::Send(peer), now);
             }
         }
         self.deadlines.by(Event::Round, now);
@@ -188,15 +203,26 @@ impl Replica {
             self.ask(parent, now);
         } else {
             log::info!("became a hub");
-            // Higher-numbered nodes may have lost the same hub without noticing yet.
-            for peer in self.peers().filter(|peer| *peer > me) {
+            // Silence means little before any reply has ever arrived, because the machine may just be slow. The more
+            // nodes this replica has asked, the likelier it is that one of them will still reply.
+            let silent = if self.rounds.latency.is_measured() { 0 } else { u32::from(me).saturating_sub(1) };
+            self.deadlines.set(Event::Announce, now + (self.rounds.latency.average() / 2 * silent).min(AUDIT_INTERVAL));
+        }
+        if let Some(former) = former.filter(|former| self.links[*former].is_trusted()) {
+            self.deadlines.clear(Event::Timeout(former));
+            self.deadlines.by(Event::Send(former), now);
+        }
+        self.notify_followers(now);
+    }
+
+    /// Tells the higher-numbered nodes that this replica has become a hub, unless it has given up that role again. They
+    /// may have lost the same hub without noticing yet.
+    pub(super) fn announce(&mut self, now: Time) {
+        for peer in self.peers() {
+            if self.is_hub() && peer > self.me && !self.is_follower(peer) {
                 self.ask(peer, now);
             }
         }
-        if let Some(former) = former.filter(|former| self.links[*former].is_trusted()) {
-            self.deadlines.by(Event::Send(former), now);
-        }
-        self.on_route_changed(now);
     }
 
     /// Follows the peer with the best route, or becomes a hub.
@@ -235,8 +261,7 @@ impl Replica {
     /// Asks all lower-numbered nodes for a route to a hub. They are suspected until they reply.
     fn on_lost_parent(&mut self, parent: Peer, now: Time) {
         let (me, route) = (self.me, self.route_through(parent));
-        let lost = &mut self.links[route.hub].lost;
-        *lost = route.beat.max(*lost);
+        self.links[route.hub].feasibility.on_lost(route);
         for peer in self.peers().filter(|peer| *peer < me) {
             self.links[peer].suspect(now);
             self.ask(peer, now);
@@ -267,7 +292,9 @@ impl Replica {
             let link = &self.links[peer];
             // A peer that does not know this incarnation assumes that this replica still holds the log of its previous
             // incarnation. A parent that has not announced slots may not know that this replica follows it.
-            if !link.has_echoed() || parent.is_some() && self.slots.is_none() {
+            // A follower that has made contact repeats its message until it gets a reply.
+            let has_made_contact = link.follows == Some(self.me) && link.is_trusted();
+            if !link.has_echoed() && !has_made_contact || parent.is_some() && self.slots.is_none() {
                 self.deadlines.by(Event::Audit, now + AUDIT_INTERVAL);
                 // An exchange in progress with a neighbor ends in an acknowledgment or a timeout, so it needs no ping.
                 // A parent that has never been heard is pinged anyway, because a ping times out a period sooner.

@@ -4,7 +4,7 @@
 //! *spread* between the shortest and the longest one measures the delays. A round trip between a hub and a follower has
 //! the same two hops as an operation's way from one follower to another.
 
-use crate::round_trip::{ASSUMED, RoundTrip};
+use crate::round_trip::{ASSUMED, MAX_TIMEOUT, RoundTrip, TIMER_SLACK};
 use crate::time::{Duration, Time};
 
 /// The average latency is a moving average in which each new sample counts 1/16.
@@ -20,6 +20,12 @@ const FIRST_WINDOW: Duration = Duration::from_millis(750);
 /// A typical spread on an overloaded machine. On two cores beside ten busy loops, Maelstrom takes up to about this long
 /// to read one of a hub's first rounds of 24 messages.
 pub(super) const OVERLOAD_DELAY: Duration = Duration::from_millis(75);
+
+/// A replica that has measured no round trip suspects its parent after two timeouts of twice the assumed round trip.
+const SLOW_NETWORK: Duration = ASSUMED.saturating_mul(4);
+
+/// Messages are queuing up if this many consecutive round trips are delayed. One slow message or peer is not enough.
+const BACKLOG_SAMPLES: usize = 4;
 
 /// The measurements of one incoming message's time in transit.
 #[derive(Debug, Clone, Copy)]
@@ -47,10 +53,14 @@ impl Extremes {
 #[derive(Debug)]
 pub(super) struct Latency {
     average: Duration,
-    /// The end and the extremes of the current window, or `None` before the first sample.
+    /// The end and the extremes of the current window, or `None` before the second sample.
     window: Option<(Time, Extremes)>,
     /// The extremes of the current and the previous window.
     recent: Extremes,
+    /// See [`Self::network`]. `None` before the first sample.
+    network: Option<Duration>,
+    /// The latest round trips, newest first.
+    latest: [Duration; BACKLOG_SAMPLES],
 }
 
 impl Latency {
@@ -58,6 +68,8 @@ impl Latency {
     pub(super) const ASSUMED: Self = Self {
         average: ASSUMED.checked_div(2).expect("the divisor is not zero"),
         window: None,
+        network: None,
+        latest: [Duration::ZERO; BACKLOG_SAMPLES],
         recent: Extremes { shortest: ASSUMED, longest: ASSUMED.saturating_add(OVERLOAD_DELAY) },
     };
 
@@ -66,11 +78,16 @@ impl Latency {
         // Fast messages are echoed more often than slow ones, so the mean alone would underestimate the latency. The
         // result is capped because a round trip can take seconds if either node was paused.
         let one_way = ((link.smoothed() + link.deviation()) / 2).min((self.average * 2).max(ASSUMED));
+        self.latest = std::array::from_fn(|age| if age == 0 { sample } else { self.latest[age - 1] });
+        let Some(network) = self.network else {
+            // A hub takes its first sample before there is any load, so that sample does not start the first window.
+            (self.network, self.average, self.recent) = (Some(sample), one_way, self.recent.with(sample));
+            return;
+        };
         let only = Extremes { shortest: sample, longest: sample };
-        let (end, window) = self.window.unwrap_or_else(|| {
-            self.average = one_way;
-            (now + FIRST_WINDOW, only)
-        });
+        let (end, window) = self.window.unwrap_or((now + FIRST_WINDOW, only));
+        let was_steady = now >= end && window.longest.max(sample) <= window.shortest + OVERLOAD_DELAY;
+        self.network = Some(sample.min(if was_steady { window.shortest } else { network }));
         self.average = (self.average * (LATENCY_SMOOTHING - 1) + one_way) / LATENCY_SMOOTHING;
         (self.window, self.recent) = if now < end {
             (Some((end, window.with(sample))), self.recent.with(sample))
@@ -84,14 +101,41 @@ impl Latency {
         self.average
     }
 
+    /// Returns whether any round trip has been measured.
+    pub(super) const fn is_measured(&self) -> bool {
+        self.network.is_some()
+    }
+
+    /// Returns the round trip of the network itself, which is the shortest one measured. It rises only after a window
+    /// of steady round trips, because a growing queue must not be mistaken for a slower network.
+    pub(super) fn network(&self) -> Duration {
+        self.network.unwrap_or(ASSUMED)
+    }
+
+    /// Returns the network's round trip if it is so long that an unprepared replica would take it for a partition.
+    pub(super) fn slow_network(&self) -> Option<Duration> {
+        self.network.filter(|round_trip| *round_trip > SLOW_NETWORK)
+    }
+
+    /// Returns the delay that all of the latest round trips had in common, which is the length of a standing queue.
+    pub(super) fn backlog(&self) -> Duration {
+        self.latest.into_iter().min().unwrap_or_default().saturating_sub(self.network())
+    }
+
+    /// Returns the minimum time to wait for a reply from any peer, which allows the latest delay to double. The estimate
+    /// for a single peer has too few samples to follow a growing queue.
+    pub(super) fn min_timeout(&self) -> Duration {
+        self.network() + (self.latest[0].saturating_sub(self.network()) * 2).min(MAX_TIMEOUT) + TIMER_SLACK
+    }
+
     /// Returns the shortest recent round trip.
     pub(super) const fn shortest(&self) -> Duration {
         self.recent.shortest
     }
 
-    /// Returns the difference between the longest and the shortest recent round trip.
-    pub(super) const fn spread(&self) -> Duration {
-        self.recent.longest.saturating_sub(self.recent.shortest)
+    /// Returns the longest delay of a recent round trip.
+    pub(super) fn spread(&self) -> Duration {
+        self.recent.longest.saturating_sub(self.shortest().min(self.network()))
     }
 
     /// Estimates how much a message was delayed. Each measurement alone can overstate the delay: the round trip

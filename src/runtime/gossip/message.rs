@@ -23,6 +23,7 @@
 //!   route, and the hop count.
 //! * `next`: sent to followers. It holds the time until their operations are due, and the period. A period of zero
 //!   tells them to send at once.
+//! * `direct`: tells a follower to use direct mode.
 //! * `waited`: sent to the parent. It holds how long the oldest operation in the message waited at the sender.
 //! * `answer`: the sender wants an immediate reply.
 
@@ -33,6 +34,7 @@ use crate::time::Duration;
 use crate::wire::{Field, Items, Json, Line, Malformed, missing, write_int};
 
 use super::log::{Log, Origin, Position, Run};
+use super::mode::Mode;
 use super::route::{MAX_HOPS, Route};
 use super::timing::MAX_STALENESS;
 
@@ -84,6 +86,10 @@ pub(super) struct Header {
     pub route: Option<Route>,
     /// The time until the receiving follower's operations are due, and the period.
     pub next: Option<(Duration, Duration)>,
+    /// The mode that the receiving follower should adopt. Meaningful only together with `next`.
+    pub mode: Mode,
+    /// The network's round trip, if the receiving follower would otherwise time out too early.
+    pub round_trip: Option<Duration>,
     /// How long the oldest operation in the message waited at the sender.
     pub waited: Option<Duration>,
     /// Whether the sender expects an immediate reply.
@@ -124,6 +130,8 @@ impl<'a> Field<'a> for Message<'a> {
                 "next" => header.next = value.numbers(Json::as_u64).map(|[due, period]| (time(due), time(period))),
                 "waited" => header.waited = value.as_u64().map(time),
                 "answer" => header.wants_reply = value.as_bool() == Some(true),
+                "direct" if value.as_bool() == Some(true) => header.mode = Mode::Direct,
+                "round_trip" => header.round_trip = value.as_u64().map(time),
                 "partial" => is_partial = value.as_bool() == Some(true),
                 "ops" => ops = Some(value),
                 "have" => have = Some(value),
@@ -251,6 +259,12 @@ impl Header {
         }
         if let Some((due, period)) = self.next {
             message = message.field("next", [micros(due), micros(period)]);
+        }
+        if self.mode == Mode::Direct {
+            message = message.field("direct", true);
+        }
+        if let Some(round_trip) = self.round_trip {
+            message = message.field("round_trip", micros(round_trip));
         }
         if let Some(waited) = self.waited {
             message = message.field("waited", micros(waited));
@@ -419,6 +433,8 @@ mod tests {
             next: Some((Duration::from_millis(3), Duration::from_millis(50))),
             waited: Some(Duration::from_micros(9)),
             wants_reply: true,
+            round_trip: Some(Duration::from_secs(1)),
+            mode: Mode::Direct,
             log_range: Some(LogRange { after: 3, end: 4, stable: 2, is_partial: true }),
         };
         sent(|line| header.write(STARTED, line), |message| assert_eq!(message.header, header));

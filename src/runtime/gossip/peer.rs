@@ -12,7 +12,7 @@ use smallvec::SmallVec;
 use super::latency::Transit;
 use super::log::Position;
 use super::message::Ack;
-use super::route::Route;
+use super::route::{Feasibility, Route};
 use crate::intervals::Intervals;
 use crate::node::Peer;
 use crate::round_trip::RoundTrip;
@@ -189,8 +189,8 @@ pub(super) struct Link {
     pub follows: Option<Peer>,
     /// The route that the peer last advertised.
     pub route: Option<Route>,
-    /// Routes that have this peer as their hub are stale if their [beat](Route::beat) is at most this value.
-    pub lost: u64,
+    /// The condition for accepting a route that has this peer as its hub.
+    pub feasibility: Feasibility,
     /// The send time of the latest message that the peer has echoed.
     echoed: Time,
     /// The number of timeouts since that echo, including those added by [`Self::on_doubt`].
@@ -199,6 +199,8 @@ pub(super) struct Link {
     pub last_sent: Option<Time>,
     /// Whether the next message requests an immediate reply.
     pub wants_reply: bool,
+    /// When this replica last requested an immediate reply, unless the peer has echoed that request.
+    pub asked: Option<Time>,
     /// Whether this replica owes the peer a message, because the peer has sent operations or is missing operations.
     pub is_owed_message: bool,
     /// Whether the last message was partial, so that more operations must follow.
@@ -228,11 +230,14 @@ impl Link {
 
     /// Records that the peer has received the message sent at `sent`.
     pub(super) fn on_echo(&mut self, sent: Time) {
+        // Before the first echo, the timeouts were only a guess, so a peer that was merely slow is trusted again.
+        let is_first = !self.has_echoed();
         if sent > self.echoed {
             // A peer that no longer receives anything keeps repeating its last echo, so only newer echoes count.
             (self.echoed, self.timeouts) = (sent, 0);
         }
-        if matches!(self.state, PeerState::Suspected { since } if sent >= since) {
+        self.asked.take_if(|asked| *asked <= sent);
+        if matches!(self.state, PeerState::Suspected { since } if sent >= since || is_first) {
             self.state = PeerState::New;
         }
     }
@@ -285,8 +290,8 @@ impl Link {
     pub(super) fn restart(&mut self, incarnation: u64) {
         assert!(incarnation > self.incarnation, "a peer's incarnation only increases");
         let state = if self.is_trusted() { PeerState::New } else { self.state };
-        let Self { round_trip, lost, last_sent, timeouts, .. } = *self;
-        *self = Self { incarnation, state, round_trip, lost, timeouts, last_sent, ..Self::default() };
+        let Self { round_trip, feasibility, last_sent, timeouts, .. } = *self;
+        *self = Self { incarnation, state, round_trip, feasibility, timeouts, last_sent, ..Self::default() };
     }
 }
 

@@ -7,8 +7,9 @@ use smallvec::SmallVec;
 use super::latency::Transit;
 use super::log::{Digest, OWN, Origin, Position};
 use super::message::{Ack, Header, LogRange, Message};
+use super::mode::Mode;
 use super::replica::{Replica, Source};
-use super::timing::{ACK_DELAY, CONTACT_INTERVAL, DIRECT_ACK_DELAY, Event, SOURCE_TIMEOUT, Tick, whole_micros};
+use super::timing::{CONTACT_INTERVAL, DIRECT_ACK_DELAY, Event, SOURCE_TIMEOUT, Tick, whole_micros};
 use super::view::{View, apply};
 use crate::node::{Node, Peer};
 use crate::outbox::Outbox;
@@ -45,6 +46,12 @@ impl Replica {
         // happens when its clock has been set back.
         if message.incarnation == self.links[from].incarnation {
             self.on_header(from, message, now);
+        }
+        if self.is_hub() && self.rounds.latency.is_measured() {
+            self.set_mode(self.rounds.mode(Some(self.mode)), now);
+        }
+        if self.mode == Mode::Direct && message.header.waited.is_some() && self.log.end() > start {
+            self.relay(now);
         }
         self.wake(out);
     }
@@ -181,7 +188,7 @@ impl Replica {
         let lacks = link.outbound.lacks(self.log.end());
         link.is_owed_message |= lacks;
         // In direct mode the digests must be compared again, unless the peer is about to be sent operations.
-        if lacks || !self.rounds.is_direct {
+        if lacks || self.mode == Mode::Rounds {
             link.on_synced();
         }
         self.deadlines.clear(Event::Timeout(from));
@@ -221,17 +228,16 @@ impl Replica {
         if ack.age == 0 || sent > now {
             return false;
         }
-        let (end, decided, is_direct) = (self.log.end(), self.stability.decided(), self.rounds.is_direct);
-        let link = &mut self.links[from];
         if let Some(round_trip) = now.since(sent).checked_sub(ack.hold) {
-            link.round_trip.on_sample(round_trip, now);
-            link.transit = Some(Transit { round_trip, slowdown });
-            self.rounds.on_round_trip(round_trip, &link.round_trip, self.parent.is_none(), now);
+            self.links[from].transit = Some(Transit { round_trip, slowdown });
+            self.on_round_trip(from, round_trip, now);
         }
+        let (end, decided) = (self.log.end(), self.stability.decided());
+        let link = &mut self.links[from];
         let (was_trusted, had_echoed) = (link.is_trusted(), link.has_echoed());
         link.on_echo(sent);
         let has_progress = link.outbound.on_ack(ack.have.min(end), ack.stable.min(decided), now);
-        if has_progress && !is_direct {
+        if has_progress && self.mode == Mode::Rounds {
             link.on_synced();
         }
         // Anything sent more than a round trip ago would be covered by this acknowledgment unless it was lost.
@@ -240,13 +246,13 @@ impl Replica {
         if is_lost {
             link.outbound.assume_lost();
         }
-        let (is_unacked, timeout) = (link.outbound.is_unacked(), link.round_trip.timeout());
+        let is_unacked = link.outbound.is_unacked();
         if has_progress || !is_unacked {
             self.deadlines.clear(Event::Timeout(from));
         }
         if is_unacked {
             // Messages sent before the peer became a neighbor have no timeout yet.
-            self.deadlines.by(Event::Timeout(from), now + timeout + self.acknowledgment_delay(from));
+            self.deadlines.by(Event::Timeout(from), now + self.timeout(from) + self.acknowledgment_delay(from));
         }
         if is_lost {
             if was_trusted && self.last_loss.replace(now).is_some_and(|latest| now.since(latest) < LOSS_WINDOW) {
@@ -256,6 +262,21 @@ impl Replica {
         }
         // A peer that had not received anything from this replica still needs an acknowledgment.
         has_progress && had_echoed
+    }
+
+    /// Records a round trip. The first one corrects a round that was scheduled for the assumed latency.
+    pub(super) fn on_round_trip(&mut self, from: Peer, round_trip: Duration, now: Time) {
+        let (link, is_first) = (&mut self.links[from], !self.rounds.latency.is_measured());
+        link.round_trip.on_sample(round_trip, now);
+        self.rounds.latency.on_sample(round_trip, &link.round_trip, now);
+        if is_first && self.is_hub() {
+            self.rounds.hasten();
+            if self.rounds.latency.slow_network().is_some() {
+                self.notify_followers(now);
+            } else if self.deadlines.is_set(Event::Round) {
+                self.deadlines.by(Event::Round, self.next_round(now));
+            }
+        }
     }
 
     /// Schedules the forwarding of the operations from position `start` onward. They may have been received, created
@@ -277,10 +298,10 @@ impl Replica {
     /// Returns when the next round starts. A replica that has a parent forwards rounds immediately. In direct mode, a
     /// hub first waits for its followers to report what they have received.
     pub(super) fn next_round(&self, now: Time) -> Time {
-        match () {
-            () if self.rounds.is_direct => now + DIRECT_ACK_DELAY + self.rounds.latency() * 3,
-            () if self.is_hub() => self.rounds.next(now),
-            () => now,
+        match self.mode {
+            Mode::Direct => now + DIRECT_ACK_DELAY + self.rounds.latency.average() * 3,
+            Mode::Rounds if self.is_hub() => self.rounds.next(now),
+            Mode::Rounds => now,
         }
     }
 
@@ -288,7 +309,10 @@ impl Replica {
     pub(super) fn on_lacking(&mut self, peer: Peer, now: Time) {
         if self.parent == Some(peer) {
             self.waiting.get_or_insert(now);
-            let at = if self.rounds.is_direct { now + DIRECT_ACK_DELAY } else { self.next_slot(peer, now) };
+            let at = match self.mode {
+                Mode::Direct => now + DIRECT_ACK_DELAY,
+                Mode::Rounds => self.next_slot(peer, now),
+            };
             self.deadlines.by(Event::Send(peer), at);
         } else if self.is_follower(peer) {
             self.deadlines.by(Event::Round, self.next_round(now));
@@ -310,10 +334,9 @@ impl Replica {
 
     /// Handles the loss of a message to or from `peer`.
     fn on_loss(&mut self, peer: Peer, now: Time) {
-        if self.rounds.is_direct {
-            self.deadlines.by(Event::Send(peer), now);
-        } else {
-            self.on_lacking(peer, now);
+        match self.mode {
+            Mode::Direct => self.deadlines.by(Event::Send(peer), now),
+            Mode::Rounds => self.on_lacking(peer, now),
         }
     }
 
@@ -328,7 +351,7 @@ impl Replica {
         // round starts soon.
         let is_compared = message.have.is_some() && self.links[from].is_owed_message;
         let is_soon =
-            !self.rounds.is_direct || self.links[from].last_sent.is_some_and(|at| now.since(at) < SOURCE_TIMEOUT);
+            self.mode == Mode::Rounds || self.links[from].last_sent.is_some_and(|at| now.since(at) < SOURCE_TIMEOUT);
         if message.header.wants_reply || is_compared && !(self.is_follower(from) && is_soon) {
             self.deadlines.by(Event::Send(from), now);
         }
@@ -339,14 +362,15 @@ impl Replica {
             if has_gap {
                 self.on_loss(from, now);
             } else if message.must_be_acknowledged() && !(acknowledges && self.omits_last_acknowledgments()) {
-                let within = now + if self.rounds.is_direct { DIRECT_ACK_DELAY } else { ACK_DELAY };
-                self.deadlines.by(Event::Acknowledge, within);
+                self.deadlines.by(Event::Acknowledge, now + self.mode.ack_delay());
             }
         } else if self.is_follower(from) && (is_owed || has_gap) {
             self.links[from].is_owed_message = true;
             let next = match message.header.waited {
                 _ if !self.is_hub() => now + self.rounds.max_period(),
-                Some(waited) if !self.rounds.is_direct => self.rounds.on_arrival(waited, self.links[from].transit, now),
+                Some(waited) if self.mode == Mode::Rounds => {
+                    self.rounds.on_arrival(waited, self.links[from].transit, now)
+                }
                 _ => self.next_round(now),
             };
             self.deadlines.by(Event::Round, next);

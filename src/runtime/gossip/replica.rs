@@ -4,6 +4,7 @@
 
 use super::log::{Digest, Log, OWN, Origin, Position};
 use super::message::Message;
+use super::mode::Mode;
 use super::peer::Link;
 use super::rounds::{Grid, Rounds};
 use super::stability::{JOIN, Stability};
@@ -43,6 +44,9 @@ pub(super) struct Replica {
     pub(super) contacted: (Peer, Time),
     /// Peers that hold operations which this replica is missing.
     pub(super) sources: Vec<Source>,
+    pub(super) mode: Mode,
+    /// Operations below this position may depend on this replica to [relay](Self::relay) them, even in direct mode.
+    pub(super) relay_end: Position,
     /// In direct mode, the position of the first local operation not yet sent to all nodes.
     pub(super) fresh: Option<Position>,
     /// When a message loss was last detected.
@@ -68,6 +72,7 @@ impl Replica {
         );
         let mut links: Vec<Link> = std::iter::repeat_with(Link::unheard).take(nodes).collect();
         links[me].incarnation = incarnation;
+        let rounds = Rounds::new(max_staleness);
         Self {
             me,
             log,
@@ -75,7 +80,9 @@ impl Replica {
             parent: Some(Peer::at(0)).filter(|first| *first != me),
             slots: None,
             waiting: None,
-            rounds: Rounds::new(max_staleness),
+            mode: rounds.mode(None),
+            rounds,
+            relay_end: 0,
             contacted: (me, Time::ZERO),
             sources: Vec::new(),
             fresh: None,
@@ -113,7 +120,7 @@ impl Replica {
     pub(super) fn append<N: Node<Timer: From<Tick>>>(&mut self, operation: &[u8], out: &mut Outbox<N>) -> u32 {
         let (number, position, now) = (self.next_number(), self.log.end(), whole_micros(out.now()));
         self.log.insert((OWN, number), Some(self.me), std::iter::once(operation));
-        if self.rounds.is_direct {
+        if self.mode == Mode::Direct {
             self.fresh.get_or_insert(position);
             self.deadlines.by(Event::Flood, now);
         }
@@ -129,9 +136,13 @@ impl Replica {
     pub(super) fn on_settled<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         let now = whole_micros(out.now());
         self.settled = Some(now);
-        if !self.rounds.is_direct {
+        if self.mode == Mode::Rounds {
             self.rounds.start(now);
             self.slots = self.parent.map(|_| Grid::default());
+        }
+        if let Some(peer) = self.peers().last().filter(|_| self.is_hub()) {
+            // The time of the first round depends on the latency, so measure it now.
+            self.ask(peer, now);
         }
         self.deadlines.by(Event::Audit, now + self.first_audit());
         if self.log.end() > 0 {
@@ -149,6 +160,7 @@ impl Replica {
         while let Some(event) = self.deadlines.pop(now) {
             match event {
                 Event::Flood => self.flood(now, out),
+                Event::Announce => self.announce(now),
                 Event::Round => self.start_round(now, out),
                 Event::Choose => self.choose(now),
                 Event::Audit => self.audit(now),

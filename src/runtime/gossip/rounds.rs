@@ -12,12 +12,9 @@
 //!
 //! The hub offers slots only while round trips vary little and no operation has been late. An operation is *late* if it
 //! would exceed the budget by waiting for the next regular round, and it then goes out in an *extra round*.
-//!
-//! If the allowed staleness is too short for two hops, the replica uses *direct mode*: it sends new operations straight
-//! to all nodes, and rounds only repair losses.
 
 use super::latency::{Latency, OVERLOAD_DELAY, Transit};
-use crate::round_trip::{ASSUMED, RoundTrip};
+use super::mode::Mode;
 use crate::time::{Duration, Time};
 
 /// The default budget, as a percentage of a round trip. The budget plus two hops stays below six one-way latencies.
@@ -28,6 +25,10 @@ const MAX_DEFAULT_PERIOD: Duration = Duration::from_secs(2);
 
 /// Lower bound on the default period. To meet a `--max-staleness`, the period may be a quarter shorter.
 const MIN_PERIOD: Duration = Duration::from_millis(50);
+
+/// A change of mode costs messages, so the budget must differ from [`MIN_PERIOD`] by this much to cause one. The rest of
+/// the budget still covers the shortest period and the [`PRECISION`] of two hops.
+const MODE_HYSTERESIS: Duration = Duration::from_millis(10);
 
 /// Upper bound on the period that random latency alone can cause, because a backlog of output looks just like it.
 const MAX_VARIATION_PERIOD: Duration = Duration::from_millis(250);
@@ -82,9 +83,7 @@ struct ExtraRound {
 #[derive(Debug)]
 pub(super) struct Rounds {
     max_staleness: Option<Duration>,
-    /// Whether the replica is in direct mode, because `max_staleness` leaves no time for batching and two hops.
-    pub is_direct: bool,
-    latency: Latency,
+    pub latency: Latency,
     /// The time of the next regular round, and the period between rounds under load.
     grid: Grid,
     /// The margin of the next regular round, or `None` if the hub offers no slots for that round.
@@ -96,34 +95,33 @@ pub(super) struct Rounds {
 impl Rounds {
     /// Creates a schedule that meets `max_staleness`. Without a bound, the period is proportional to the latency.
     pub(super) fn new(max_staleness: Option<Duration>) -> Self {
-        Self {
-            max_staleness,
-            is_direct: max_staleness.is_some_and(|limit| limit < ASSUMED + MIN_PERIOD),
-            latency: Latency::ASSUMED,
-            grid: Grid::default(),
-            slot_margin: None,
-            extra: None,
-        }
+        Self { max_staleness, latency: Latency::ASSUMED, grid: Grid::default(), slot_margin: None, extra: None }
     }
 
-    /// Returns the average one-way latency.
-    pub(super) const fn latency(&self) -> Duration {
-        self.latency.average()
+    /// Returns the mode that suits the budget. `current` is `None` when the replica starts.
+    pub(super) fn mode(&self, current: Option<Mode>) -> Mode {
+        let needed = match current {
+            None => MIN_PERIOD,
+            Some(Mode::Rounds) => MIN_PERIOD.saturating_sub(MODE_HYSTERESIS),
+            Some(Mode::Direct) => MIN_PERIOD + MODE_HYSTERESIS,
+        };
+        if self.max_staleness.is_some() && self.budget() < needed { Mode::Direct } else { Mode::Rounds }
     }
 
     /// Returns how long an operation may wait for a round if neither of its hops is delayed.
     fn budget(&self) -> Duration {
-        let round_trip = self.latency.shortest();
         match self.max_staleness {
-            Some(limit) => limit.saturating_sub(round_trip),
-            None => (round_trip * DEFAULT_BUDGET_PERCENT / 100).clamp(MIN_PERIOD, MAX_DEFAULT_PERIOD),
+            Some(limit) => limit.saturating_sub(self.latency.network()),
+            None => (self.latency.shortest() * DEFAULT_BUDGET_PERCENT / 100).clamp(MIN_PERIOD, MAX_DEFAULT_PERIOD),
         }
     }
 
     /// Returns the lower bound on the period. Delays can at most double the number of regular rounds. If the network's
     /// latency is random, the shortest round trip can be near zero, so the default period follows the variation.
     fn min_period(&self) -> Duration {
-        (self.budget() / 2).max(match self.max_staleness {
+        let budget = self.budget();
+        // While messages queue up, more rounds would only lengthen the queue, so the hub gives up its reserve.
+        (self.latency.backlog() * 2).clamp(budget / 2, budget).max(match self.max_staleness {
             Some(_) => MIN_PERIOD * 3 / 4,
             None => (self.latency.variation() * 2).clamp(MIN_PERIOD, MAX_VARIATION_PERIOD),
         })
@@ -152,21 +150,17 @@ impl Rounds {
         self.budget().saturating_sub(reserve).max(self.min_period())
     }
 
-    /// Records a round trip. `link` is the estimate for the same peer, which already includes the sample.
-    pub(super) fn on_round_trip(&mut self, sample: Duration, link: &RoundTrip, is_hub: bool, now: Time) {
-        self.latency.on_sample(sample, link, now);
-        if let Some(limit) = self.max_staleness {
-            // Delays must not put a hub into direct mode, because some followers may still depend on its rounds.
-            let latency = if is_hub { self.latency.shortest() / 2 } else { self.latency() };
-            // Switching modes costs messages, so apply hysteresis of a tenth of the latency.
-            let (needed, hysteresis) = (latency * 2 + MIN_PERIOD, latency / 10);
-            self.is_direct = if self.is_direct { limit < needed + hysteresis } else { limit + hysteresis < needed };
+    /// Applies a shorter period to the next round, unless followers depend on the time of that round.
+    pub(super) fn hasten(&mut self) {
+        if self.slot_margin.is_none() {
+            let period = self.period().min(self.grid.period);
+            self.grid = Grid { at: self.grid.at + period - self.grid.period, period };
         }
     }
 
     /// Schedules the first round, one period after the first operation of a follower can arrive.
     pub(super) fn start(&mut self, now: Time) {
-        self.grid = Grid { at: now + self.latency() + self.period(), period: self.period() };
+        self.grid = Grid { at: now + self.latency.average() + self.period(), period: self.period() };
     }
 
     /// Returns whether the latency is so low that [`MIN_PERIOD`] determines the period. Rounds then start immediately,
@@ -176,9 +170,10 @@ impl Rounds {
     }
 
     /// Returns whether rounds must stay on the grid, even if one is skipped, because followers may be using slots.
-    /// Followers give up their slots after two periods without a round.
+    /// Followers give up their slots after two periods without a round, and the hub sees that a round trip later.
     fn is_aligned(&self, now: Time) -> bool {
-        self.slot_margin.is_some() && now.since(self.grid.at) <= self.grid.period * 2 && !self.is_rate_limited()
+        let in_use_for = self.grid.period * 2 + self.latency.shortest();
+        self.slot_margin.is_some() && now.since(self.grid.at) <= in_use_for && !self.is_rate_limited()
     }
 
     /// Returns when the next regular round may start. If the hub has been idle, the result is `now`.
@@ -199,11 +194,7 @@ impl Rounds {
     /// Records the arrival of a follower's operations, and returns when the round that carries them starts. The oldest
     /// of them has `waited` at the follower.
     pub(super) fn on_arrival(&mut self, waited: Duration, transit: Option<Transit>, now: Time) -> Time {
-        if self.slot_margin.is_none() {
-            // No follower depends on the time of the next round, so a shorter period applies at once.
-            let period = self.period().min(self.grid.period);
-            self.grid = Grid { at: self.grid.at + period - self.grid.period, period };
-        }
+        self.hasten();
         let (regular, budget) = (self.next(now), self.budget());
         let delay = transit.map_or(Duration::ZERO, |transit| self.latency.delay(transit));
         let is_late = waited + delay + regular.since(now) > budget + PRECISION * 2;

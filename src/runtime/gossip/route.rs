@@ -1,8 +1,11 @@
 //! Routes to a hub, and the rule for choosing among them.
 //!
-//! Each route carries a *beat*: the hub's clock when it sent the latest message along that route. After a node has lost
-//! its route, it accepts only routes with a newer beat. A route that leads through the node itself cannot be newer, so
-//! no cycle can form (destination-sequenced distance vectors, Perkins and Bhagwat 1994).
+//! Each route carries a *beat*: the hub's clock when it sent the latest message along that route. A route is *better* than
+//! another to the same hub if it has a newer beat, or the same beat and fewer hops. A node accepts only routes that are
+//! better than every route that it has advertised itself. A route that leads through the node derives from one of
+//! those, so the routes to a hub cannot form a cycle. This is the feasibility condition of Babel (RFC 8966).
+
+use std::cmp::Reverse;
 
 use crate::node::Peer;
 
@@ -20,17 +23,33 @@ pub(super) struct Route {
 /// Upper bound on [`Route::hops`]. No network in which each node reaches a majority needs longer routes.
 pub(super) const MAX_HOPS: u8 = 16;
 
-/// Returns whether a route advertised by `peer` is usable. The route's beat must be newer than `lost(hub)`, the beat up
-/// to which routes to that hub are stale. A hub's own advertisement is always accepted, because its clock may have been
-/// set back.
-pub(super) fn is_valid(peer: Peer, route: Route, lost: impl Fn(Peer) -> u64) -> bool {
-    route.hub == peer || (route.beat > lost(route.hub) && route.hops < MAX_HOPS)
+/// The beat and the hop count that a route to one hub must improve on. They never get worse.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Feasibility(u64, Reverse<u8>);
+
+impl Feasibility {
+    /// Rules out every route that other nodes may derive from this replica's `route`.
+    pub(super) fn on_advertised(&mut self, route: Route) {
+        *self = Self(route.beat, Reverse(route.hops)).max(*self);
+    }
+
+    /// Rules out every route that is not newer than a `route` that has stopped working, because the hub may be gone.
+    pub(super) fn on_lost(&mut self, route: Route) {
+        self.on_advertised(Route { hops: 0, ..route });
+    }
+}
+
+/// Returns whether a route advertised by `peer` is usable, given the `feasibility` for each hub. A hub's own
+/// advertisement is always usable, because it leads through no other node.
+pub(super) fn is_valid(peer: Peer, route: Route, feasibility: impl Fn(Peer) -> Feasibility) -> bool {
+    route.hub == peer
+        || (Feasibility(route.beat, Reverse(route.hops)) > feasibility(route.hub) && route.hops < MAX_HOPS)
 }
 
 /// Returns this replica's route through `peer`. If the peer's advertised route is unusable, the peer itself counts as
 /// the hub, because it either has no hub or will soon notice that its hub is unreachable.
-pub(super) fn through(peer: Peer, advertised: Option<Route>, lost: impl Fn(Peer) -> u64) -> Route {
-    let valid = advertised.filter(|route| is_valid(peer, *route, lost));
+pub(super) fn through(peer: Peer, advertised: Option<Route>, feasibility: impl Fn(Peer) -> Feasibility) -> Route {
+    let valid = advertised.filter(|route| is_valid(peer, *route, feasibility));
     valid.map_or(Route { hub: peer, beat: 0, hops: 1 }, |route| Route { hops: route.hops + 1, ..route })
 }
 
@@ -56,12 +75,12 @@ mod tests {
         parent: Option<usize>,
         /// The parent and route that each peer last advertised.
         advertised: Vec<(Option<usize>, Option<Route>)>,
-        lost: Vec<u64>,
+        feasibility: Vec<Feasibility>,
     }
 
     impl Node {
         fn through(&self, peer: usize) -> Route {
-            through(Peer::at(peer), self.advertised[peer].1, |hub| self.lost[hub.index()])
+            through(Peer::at(peer), self.advertised[peer].1, |hub| self.feasibility[hub.index()])
         }
 
         /// Returns the route that this node advertises to `to`.
@@ -79,12 +98,16 @@ mod tests {
         let reaches = |one: usize, other: usize| links.contains(&(one.min(other), one.max(other)));
         for me in 0..count {
             for peer in (0..count).filter(|peer| *peer != me && reaches(me, *peer)) {
-                nodes[me].advertised[peer] = (nodes[peer].parent, nodes[peer].advertises(peer, now, me));
+                let route = nodes[peer].advertises(peer, now, me);
+                nodes[me].advertised[peer] = (nodes[peer].parent, route);
+                if let Some(route) = route {
+                    nodes[peer].feasibility[route.hub.index()].on_advertised(route);
+                }
             }
             let node = &mut nodes[me];
             if let Some(parent) = node.parent.filter(|parent| !reaches(me, *parent)) {
                 let route = node.through(parent);
-                node.lost[route.hub.index()] = node.lost[route.hub.index()].max(route.beat);
+                node.feasibility[route.hub.index()].on_lost(route);
                 node.parent = None;
             }
             let usable =
@@ -108,9 +131,9 @@ mod tests {
         let route = (0..count, 0..90_u64, 0..4_u8);
         let route = route.prop_map(|(hub, beat, hops)| Route { hub: Peer::at(hub), beat, hops });
         let advertised = (prop::option::of(0..count), prop::option::of(route));
-        let lost = prop::collection::vec(0..90_u64, count);
-        (prop::option::of(0..count), prop::collection::vec(advertised, count), lost)
-            .prop_map(|(parent, advertised, lost)| Node { parent, advertised, lost })
+        let feasibility = prop::collection::vec((0..90_u64).prop_map(|beat| Feasibility(beat, Reverse(0))), count);
+        (prop::option::of(0..count), prop::collection::vec(advertised, count), feasibility)
+            .prop_map(|(parent, advertised, feasibility)| Node { parent, advertised, feasibility })
     }
 
     proptest! {
@@ -127,7 +150,7 @@ mod tests {
             for (me, node) in nodes.iter_mut().enumerate() {
                 node.parent = node.parent.filter(|parent| *parent != me);
             }
-            // A stale route disappears once its hop count reaches `MAX_HOPS`.
+            // A stale route disappears at the latest when its hop count reaches `MAX_HOPS`.
             let rounds = u64::from(MAX_HOPS) + 2 * nodes.len() as u64;
             for round in 0..rounds {
                 exchange(&mut nodes, &links, 100 + round);

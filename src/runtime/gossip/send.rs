@@ -2,6 +2,7 @@
 
 use super::log::{Origin, Run};
 use super::message::{Header, ListWriter, LogRange, MAX_PAYLOAD};
+use super::mode::Mode;
 use super::peer::{Link, PeerState};
 use super::replica::Replica;
 use super::timing::{ACK_DELAY, CONTACT_INTERVAL, DIRECT_ACK_DELAY, Event, Tick, whole_micros};
@@ -45,7 +46,8 @@ impl Replica {
                 continue;
             }
             // In direct mode, do not compare digests with a follower again right after the previous comparison.
-            let compared = self.links[peer].last_sent.filter(|_| self.rounds.is_direct && self.is_hub());
+            let compared =
+                self.links[peer].last_sent.filter(|_| self.mode_toward(peer) == Mode::Direct && self.is_hub());
             if let Some(next) = compared.map(|at| self.next_round(at)).filter(|next| *next > now) {
                 self.deadlines.by(Event::Round, next);
             } else {
@@ -116,7 +118,7 @@ impl Replica {
         // Send a digest first if the peer's log is unknown, or if the peer gets operations directly from all nodes. A
         // suspected peer is sent operations instead, because it may be able to receive operations but not to request
         // them.
-        let is_unsure = link.state == PeerState::New && (self.rounds.is_direct || !self.is_follower(to));
+        let is_unsure = link.state == PeerState::New && (self.mode_toward(to) == Mode::Direct || !self.is_follower(to));
         let is_long = || {
             let digest = DIGEST_ENTRY_BYTES * self.log.held().iter().count();
             self.log.bytes(link.outbound.missing(self.log.end())) > digest
@@ -168,7 +170,11 @@ impl Replica {
                 message.field_unchecked("stable", |text| ListWriter::begin(text, incarnation).numbers(log, numbers));
         }
         let log_range = Some(log_range).filter(|_| content.log || content.digest);
-        self.header(to, log_range, now).write(incarnation, message);
+        let header = self.header(to, log_range, now);
+        header.write(incarnation, message);
+        if let Some(route) = header.route {
+            self.links[route.hub].feasibility.on_advertised(route);
+        }
         self.on_sent(to, content, log_range.filter(|_| has_new && content.log), has_new, now);
     }
 
@@ -180,15 +186,18 @@ impl Replica {
 
     /// Builds the header: this replica's parent and route, the schedule, and the acknowledgment for the receiver.
     fn header(&self, to: Peer, log_range: Option<LogRange>, now: Time) -> Header {
-        let (parent, is_follower, link) = (self.reachable_parent(), self.is_follower(to), &self.links[to]);
-        let is_parent = parent == Some(to);
+        let (is_parent, is_follower, link) = (self.parent == Some(to), self.is_follower(to), &self.links[to]);
+        // A suspected parent may only be slow, and should then go on sending its rounds.
+        let parent = if is_parent { self.parent } else { self.reachable_parent() };
         Header {
             ack: link.ack(now),
             log_range,
             follows: parent.or((!is_follower).then_some(self.me)),
             route: self.route().filter(|_| !is_parent),
             next: is_follower.then(|| self.next_due(now)),
-            waited: (is_parent && link.outbound.lacks(self.log.end()))
+            mode: if is_follower { self.mode } else { Mode::Rounds },
+            round_trip: self.rounds.latency.slow_network().filter(|_| is_follower),
+            waited: (is_parent && self.mode_toward(to) == Mode::Rounds && link.outbound.lacks(self.log.end()))
                 .then(|| self.waiting.map_or(Duration::ZERO, |since| now.since(since))),
             wants_reply: link.wants_reply,
         }
@@ -211,8 +220,11 @@ impl Replica {
         // acknowledged, either in reply to a duplicate or by an earlier incarnation of this node.
         let is_awaited = link.inbound.is_unacknowledged() && link.is_owed_message && !is_parent && link.has_echoed();
         let wants_reply = std::mem::take(&mut link.wants_reply);
+        if wants_reply {
+            link.asked = Some(now);
+        }
         (link.last_sent, link.is_owed_message, link.inbound.acknowledged) = (Some(now), false, link.inbound.have);
-        if self.rounds.is_direct && link.is_trusted() {
+        if self.mode == Mode::Direct && link.is_trusted() {
             link.state = PeerState::New;
         }
         if let Some(log_range) = log_range {
@@ -270,17 +282,24 @@ impl Replica {
     /// Returns how long `peer` may delay an acknowledgment. A parent acknowledges in its next round. A follower without
     /// new operations waits for [`ACK_DELAY`] and then for its slot.
     pub(super) fn acknowledgment_delay(&self, peer: Peer) -> Duration {
-        match self.parent == Some(peer) {
-            _ if self.rounds.is_direct => DIRECT_ACK_DELAY * 2,
-            true => self.rounds.max_period() / if self.has_slots() { 4 } else { 1 },
-            false => ACK_DELAY + self.rounds.max_period(),
+        match self.mode {
+            Mode::Direct => DIRECT_ACK_DELAY * 2,
+            Mode::Rounds if self.parent == Some(peer) => {
+                self.rounds.max_period() / if self.has_slots() { 4 } else { 1 }
+            }
+            Mode::Rounds => ACK_DELAY + self.rounds.max_period(),
         }
     }
 
     /// Schedules the timeout for a message that has just been sent.
     fn await_acknowledgment(&mut self, to: Peer, wants_reply: bool, now: Time) {
         let delay = if wants_reply { Duration::ZERO } else { self.acknowledgment_delay(to) };
-        self.deadlines.by(Event::Timeout(to), now + self.links[to].round_trip.timeout() + delay);
+        self.deadlines.by(Event::Timeout(to), now + self.timeout(to) + delay);
+    }
+
+    /// Returns how long to wait for a reply that `peer` sends immediately.
+    pub(super) fn timeout(&self, peer: Peer) -> Duration {
+        self.links[peer].round_trip.timeout().max(self.rounds.latency.min_timeout())
     }
 
     /// Returns the time until followers' operations are due, and the period. If this replica has a parent, the

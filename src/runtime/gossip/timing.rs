@@ -34,6 +34,8 @@ pub struct Tick;
 pub(super) enum Event {
     /// Send new operations directly to all nodes.
     Flood,
+    /// Tell other nodes that this replica has become a hub.
+    Announce,
     /// Start a round.
     Round,
     /// Choose a parent based on the replies received so far.
@@ -52,12 +54,13 @@ impl From<Event> for usize {
     fn from(event: Event) -> Self {
         match event {
             Event::Flood => 0,
-            Event::Round => 1,
-            Event::Choose => 2,
-            Event::Audit => 3,
-            Event::Acknowledge => 4,
-            Event::Send(peer) => 5 + 2 * peer.index(),
-            Event::Timeout(peer) => 6 + 2 * peer.index(),
+            Event::Announce => 1,
+            Event::Round => 2,
+            Event::Choose => 3,
+            Event::Audit => 4,
+            Event::Acknowledge => 5,
+            Event::Send(peer) => 6 + 2 * peer.index(),
+            Event::Timeout(peer) => 7 + 2 * peer.index(),
         }
     }
 }

@@ -4,6 +4,7 @@
 //! `SEED=17 cargo test --test runtime TEST_NAME` replays a single seed.
 
 mod any_text;
+mod backlog;
 mod cluster;
 mod convergence;
 mod decode;
@@ -23,6 +24,8 @@ mod oracle;
 mod recording_node;
 mod redundancy;
 mod rng;
+mod routes;
+mod slow_reader;
 mod snapshots;
 mod staleness;
 mod transactions;

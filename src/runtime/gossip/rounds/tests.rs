@@ -1,6 +1,7 @@
 //! Tests of the schedule alone, with the round trips and arrivals supplied by each test.
 
 use super::*;
+use crate::round_trip::RoundTrip;
 
 const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
@@ -40,7 +41,7 @@ impl Hub {
             for sample in round_trips {
                 self.now = self.now + ms(1);
                 self.link.on_sample(*sample, self.now);
-                self.rounds.on_round_trip(*sample, &self.link, true, self.now);
+                self.rounds.latency.on_sample(*sample, &self.link, self.now);
             }
             self.now = self.rounds.next(self.now);
             self.rounds.on_round(self.now);
@@ -80,9 +81,9 @@ fn the_delays_of_a_busy_machine_never_lengthen_the_period() {
 fn a_slower_network_puts_a_hub_into_direct_mode_and_delays_do_not() {
     let mut hub = Hub::steady(Some(ms(300)));
     hub.run(300, &[ROUND_TRIP, ms(350), ms(350)]);
-    assert!(!hub.rounds.is_direct);
+    assert_eq!(hub.rounds.mode(Some(Mode::Rounds)), Mode::Rounds);
     hub.run(300, &[ms(350)]);
-    assert!(hub.rounds.is_direct);
+    assert_eq!(hub.rounds.mode(Some(Mode::Rounds)), Mode::Direct);
 }
 
 #[test]
@@ -123,13 +124,18 @@ fn an_operation_that_is_in_time_waits_for_the_regular_round() {
 }
 
 #[test]
-fn a_backlog_of_the_hubs_own_output_causes_neither_extra_rounds_nor_a_longer_period() {
-    let mut hub = Hub::steady(None);
-    let (usual, round_trip) = (hub.rounds.period(), ms(1200));
-    hub.run(5, &[round_trip; 20]);
-    assert!(hub.rounds.period() <= MAX_VARIATION_PERIOD && MAX_VARIATION_PERIOD < usual);
-    let transit = Transit { round_trip, slowdown: Duration::ZERO };
-    assert_eq!(hub.rounds.on_arrival(Duration::ZERO, Some(transit), hub.now), hub.now + hub.rounds.period());
+fn a_growing_backlog_causes_no_more_rounds_than_an_idle_machine_and_no_direct_mode() {
+    for bound in BOUNDS {
+        let mut hub = Hub::steady(bound);
+        let usual = hub.rounds.period();
+        for round_trip in (1..60).map(|round| ms(1000 + 100 * round)) {
+            hub.run(1, &[round_trip; 20]);
+            assert!(hub.rounds.period() + PRECISION >= usual, "{:?}", hub.rounds);
+            assert_eq!(hub.rounds.mode(Some(Mode::Rounds)), Mode::Rounds);
+            let transit = Transit { round_trip, slowdown: ms(100) };
+            assert_eq!(hub.rounds.on_arrival(Duration::ZERO, Some(transit), hub.now), hub.rounds.next(hub.now));
+        }
+    }
 }
 
 #[test]

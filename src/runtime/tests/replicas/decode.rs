@@ -22,6 +22,7 @@ struct Body<'a> {
     #[serde(default)]
     age: u64,
     follows: Option<usize>,
+    hub: Option<(usize, u64, u8)>,
     next: Option<[u64; 2]>,
     have: Option<Vec<Vec<i64>>>,
     #[serde(default)]
@@ -56,6 +57,8 @@ pub(crate) struct GossipMessage {
     pub(crate) incarnation: u64,
     /// The hub that the sender follows, or the sender itself if it is a hub.
     pub(crate) follows: Option<usize>,
+    /// The hub to which the sender advertises a route through another node.
+    pub(crate) hub: Option<usize>,
     /// The sender's digest: the ranges of sequence numbers that it holds, for each origin.
     pub(crate) have: Option<Vec<(Origin, Range<u32>)>>,
     pub(crate) runs: Vec<Run>,
@@ -124,6 +127,7 @@ pub(crate) fn read(text: &[u8]) -> Output {
         to,
         incarnation,
         follows: body.follows.or_else(|| body.next.and_then(|_| node(src))),
+        hub: body.hub.map(|(hub, ..)| hub),
         have: body.have.map(|have| have.iter().flat_map(held).collect()),
         runs: body.ops.iter().map(run).collect(),
     })

@@ -12,6 +12,7 @@ use crate::replicas::decode::{self, GossipMessage, Output};
 use crate::replicas::oracle::Oracle;
 use crate::replicas::recording_node::{OpId, RecordingNode};
 use crate::replicas::rng::Rng;
+use crate::replicas::slow_reader::SlowReader;
 
 /// The maximum difference between the wall clocks of nodes.
 const SKEW: Duration = Duration::from_secs(3600);
@@ -127,6 +128,8 @@ pub(crate) struct Cluster {
     pub(crate) faults: BTreeMap<usize, Vec<(Duration, Action)>>,
     /// If this is `Some`, every delivered message is recorded here.
     pub(crate) arrived: Option<Vec<Packet>>,
+    /// If this is `Some`, a line enters the network only when this reader has read it.
+    pub(crate) reader: Option<SlowReader>,
 }
 
 impl Cluster {
@@ -149,6 +152,7 @@ impl Cluster {
             dropped: None,
             faults: BTreeMap::new(),
             arrived: None,
+            reader: None,
         };
         for node in 0..nodes {
             cluster.start(node);
@@ -319,14 +323,14 @@ impl Cluster {
             match input {
                 Input::Packet(packet) => {
                     self.buffer.extend_from_slice(&packet.line);
-                    self.oracle.on_arrival(packet.from, &packet.message);
+                    self.oracle.on_arrival(packet.from, &packet.message, self.now);
                     if let Some(arrived) = &mut self.arrived {
                         arrived.push(packet.clone());
                     }
                 }
                 Input::Request(operation) => {
                     self.buffer.extend_from_slice(append(node, *operation).as_bytes());
-                    self.oracle.on_append(node, *operation);
+                    self.oracle.on_append(node, *operation, self.now);
                 }
             }
         }
@@ -349,18 +353,19 @@ impl Cluster {
         let counters = process.node.engine.counters();
         assert_eq!((counters.unreadable, counters.rejected), (0, 0), "n{node} must accept every message");
         for line in output.split_inclusive(|byte| *byte == b'\n') {
+            let read = self.reader.as_mut().map_or(self.now, |reader| reader.read(node, self.now));
             match decode::read(&line[..line.len() - 1]) {
                 Output::ToClient { kind } => assert!(["init_ok", "append_ok"].contains(&kind.as_str()), "{kind}"),
                 Output::ToReplica(message) => {
                     self.oracle.on_send(node, &message);
                     self.follows[node] = message.follows.or(self.follows[node]);
-                    self.transmit(&Packet { from: node, line: line.to_vec(), message });
+                    self.transmit(&Packet { from: node, line: line.to_vec(), message }, read);
                 }
             }
         }
     }
 
-    fn transmit(&mut self, packet: &Packet) {
+    fn transmit(&mut self, packet: &Packet, read: Time) {
         let number = self.oracle.messages;
         for (after, action) in self.faults.remove(&number).into_iter().flatten() {
             self.schedule(after, action);
@@ -374,7 +379,7 @@ impl Cluster {
         }
         let copies = 1 + usize::from(self.rng.percent(duplication));
         for _ in 0..copies {
-            let at = self.now + min_latency + self.rng.up_to(max_latency.saturating_sub(min_latency));
+            let at = read + min_latency + self.rng.up_to(max_latency.saturating_sub(min_latency));
             self.push(at, Event::Arrival(packet.clone()));
         }
     }

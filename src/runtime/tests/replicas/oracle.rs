@@ -4,9 +4,13 @@
 //! this after every delivery shows that merging is commutative, associative and idempotent.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use gossip_gloomers::time::Time;
 
 use crate::replicas::decode::GossipMessage;
 use crate::replicas::recording_node::{OpId, RecordingNode};
+use crate::replicas::routes::Routes;
 
 /// One replica's knowledge about a peer.
 #[derive(Debug, Default, Clone)]
@@ -41,6 +45,9 @@ pub(crate) struct Oracle {
     appended: BTreeMap<OpId, i64>,
     /// Operations that no running replica holds.
     lost: BTreeSet<OpId>,
+    /// When each operation was appended, and when it last reached a replica that did not hold it.
+    times: BTreeMap<OpId, (Time, Time)>,
+    routes: Routes,
     pub(crate) messages: usize,
     /// The number of messages that contained the sender's whole log although the receiver held at least half of it.
     pub(crate) redundant: usize,
@@ -69,16 +76,23 @@ impl Oracle {
         self.lost.extend(killed.held.into_iter().filter(|id| !held(id)));
     }
 
-    pub(crate) fn on_append(&mut self, node: usize, operation: i64) {
+    pub(crate) fn on_append(&mut self, node: usize, operation: i64, now: Time) {
         let replica = &mut self.replicas[node];
         replica.appended += 1;
         let id = (to_u32(node), replica.incarnation.expect("the node is running"), replica.appended);
         replica.held.insert(id);
         self.appended.insert(id, operation);
+        self.times.insert(id, (now, now));
     }
 
-    /// Checks an outgoing message: its contents must be correct, and must include no operation that the sender knows
-    /// the receiver holds.
+    /// Returns when each operation was appended, and how long it took to reach all replicas.
+    pub(crate) fn staleness(&self) -> impl Iterator<Item = (Time, Duration)> + '_ {
+        assert!(self.have_converged(0..self.replicas.len()), "every operation must have reached all replicas");
+        self.times.values().map(|(appended, arrived)| (*appended, arrived.since(*appended)))
+    }
+
+    /// Checks an outgoing message: its contents must be correct, it must include no operation that the sender knows
+    /// the receiver holds, and its route must not close a cycle.
     pub(crate) fn on_send(&mut self, from: usize, message: &GossipMessage) {
         let sender = &self.replicas[from];
         assert_eq!(Some(message.incarnation), sender.incarnation, "n{from} sent the wrong incarnation");
@@ -95,6 +109,9 @@ impl Oracle {
             assert!(sender.held.contains(&id), "n{from} sent {id:?}, which it does not hold");
             assert_eq!(self.appended[&id], operation, "{id:?} differs from the appended operation");
         }
+        if let Some((hub, parent)) = message.hub.zip(message.follows) {
+            self.routes.on_route(hub, (from, message.incarnation), (parent, sender.others[parent].incarnation));
+        }
         self.carried += message.carried();
         self.messages += 1;
         let (all, there) = (&sender.held, &self.replicas[message.to].held);
@@ -103,7 +120,7 @@ impl Oracle {
     }
 
     /// Records the delivery of a message to a running node.
-    pub(crate) fn on_arrival(&mut self, from: usize, message: &GossipMessage) {
+    pub(crate) fn on_arrival(&mut self, from: usize, message: &GossipMessage, now: Time) {
         let receiver = &mut self.replicas[message.to];
         if message.incarnation < receiver.others[from].incarnation {
             return;
@@ -112,7 +129,9 @@ impl Oracle {
         receiver.others[from].held.extend(message.held().into_iter().flatten());
         for (id, _) in message.operations_with_ids() {
             receiver.others[from].held.insert(id);
-            receiver.held.insert(id);
+            if receiver.held.insert(id) {
+                self.times.entry(id).and_modify(|(_, arrived)| *arrived = now);
+            }
             // An operation from a new incarnation tells the receiver that the previous incarnation has ended.
             let (node, incarnation, _) = id;
             if node as usize != message.to {

@@ -12,9 +12,9 @@ use gossip_gloomers::engine::SETTLE;
 use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::time::Time;
 
-use crate::replicas::network::{Cluster, Network};
+use crate::replicas::network::{Action, Cluster, Network};
 use crate::replicas::recording_node::OpId;
-use crate::replicas::rng::Rng;
+use crate::replicas::rng::{Rng, each_seed};
 
 const NODES: usize = 25;
 const LATENCY: Duration = Duration::from_millis(100);
@@ -22,6 +22,8 @@ const LATENCY: Duration = Duration::from_millis(100);
 const BROADCASTS: u32 = 1000;
 /// The number of broadcasts before those. Their messages do not count, because a new hub offers no slots at first.
 const WARM_UP: u32 = 150;
+/// A node leaves a millisecond between two messages to the same peer, which can delay each of the two hops.
+const PRECISION: Duration = Duration::from_millis(2);
 const RATE: f64 = 50.0;
 /// The number of client operations per broadcast. Half of all client operations are reads.
 const OPERATIONS_PER_BROADCAST: f64 = 2.0;
@@ -77,4 +79,41 @@ fn rounds_meet_the_staleness_bound_within_five_percent_of_the_minimum_cost() {
             );
         }
     }
+}
+
+/// Returns for how long after the start operations may exceed the bound, and by how much, as `docs/gossip.md` states.
+fn start_up(latency: Duration) -> (Duration, Duration) {
+    if latency <= Duration::from_millis(400) { (latency * 2, latency) } else { (latency * 8, latency * 3) }
+}
+
+#[test]
+fn every_operation_arrives_within_the_bound_or_within_two_hops() {
+    each_seed("every_operation_arrives_within_the_bound_or_within_two_hops", 150, |seed| {
+        let mut rng = Rng::new(seed);
+        let mut draw = |limits: &[u64]| {
+            let limit = rng.one_of(limits);
+            rng.up_to(Duration::from_millis(limit))
+        };
+        let latency = draw(&[0, 20, 150, 300, 500, 1500]);
+        // Many bounds are close to two hops, where the mode changes.
+        let bound = (latency * 2 + draw(&[0, 60, 120, 500, 3000])).saturating_sub(draw(&[0, 0, 0, 50, 1000]));
+        let (start, gap) = (draw(&[0, 0, 600, 4000]), draw(&[30, 200, 1000, 6000]) + Duration::from_millis(10));
+        let nodes = rng.one_of(&[2, 3, 5, 9, 25]);
+        let settings = Settings { max_staleness: Some(bound) };
+        let mut cluster = Cluster::new(nodes, Network::constant(latency), settings, Rng::new(!seed));
+        let settled = cluster.now + SETTLE;
+        cluster.advance(SETTLE + start);
+        for _ in 0..200 {
+            cluster.schedule(Duration::ZERO, Action::Append(rng.index(nodes)));
+            let pause = if rng.percent(2) { Duration::from_secs(5) } else { gap };
+            cluster.advance(rng.up_to(pause));
+        }
+        cluster.advance(Duration::from_secs(20));
+        let limit = bound.max(latency * 2) + PRECISION;
+        let (start_up, excess) = start_up(latency);
+        for (appended, staleness) in cluster.oracle.staleness() {
+            let limit = if appended < settled + start_up { limit + excess } else { limit };
+            assert!(staleness <= limit, "{staleness:?} at {appended:?}: {nodes} nodes, {latency:?}, {settings:?}");
+        }
+    });
 }
