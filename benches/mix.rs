@@ -5,6 +5,10 @@
 
 #![allow(dead_code, reason = "the race and the instruction counts each use only some of these items")]
 
+use std::ops::RangeInclusive;
+
+use crate::gossip_meta::{Ack, Label, Meta};
+
 const NODES: u64 = 25;
 
 /// The number of values that the cluster receives in a cycle.
@@ -36,7 +40,7 @@ pub(crate) struct Mix {
     pub(crate) role: Role,
     /// The time at which the first node started, in microseconds since the Unix epoch.
     pub(crate) started: u64,
-    /// The `at` and `age` of a message from the node under test. Without them, the peers acknowledge nothing.
+    /// The clock and the age of a message from the node under test. Without them, the peers acknowledge nothing.
     pub(crate) heard: Option<(u64, u64)>,
 }
 
@@ -62,10 +66,11 @@ impl Mix {
     pub(crate) fn ping(&self) -> String {
         let sender = u64::from(matches!(self.role, Role::Hub));
         let at = self.started + sender * START_INTERVAL + 1;
+        let meta = Meta { age: 1, ..Meta::default() };
         self.message(
             2,
             &format!("n{sender}"),
-            &format!(r#""type":"gossip","at":{at},"age":1,"follows":0,"answer":true"#),
+            &format!(r#""type":"gossip","at":{at},"meta":"{meta}","follows":0,"answer":true"#),
         )
     }
 
@@ -80,36 +85,34 @@ impl Mix {
 
     /// Returns the gossip messages of a cycle.
     pub(crate) fn gossip(&self, cycle: u64) -> Vec<String> {
-        let origins = 1..=ORIGINS;
         match self.role {
-            Role::Hub => {
-                let schedule = format!(r#""follows":0,"waited":{}"#, PERIOD / 2);
-                origins.map(|origin| self.gossip_from(origin, cycle, &run(origin, origin, cycle), &schedule)).collect()
-            }
-            Role::Follower => {
-                let runs: Vec<_> = origins.map(|origin| run(0, origin, cycle)).collect();
-                vec![self.gossip_from(0, cycle, &runs.join(","), &format!(r#""next":[{PERIOD},{PERIOD}]"#))]
-            }
+            Role::Hub => (1..=ORIGINS).map(|origin| self.gossip_from(origin, cycle, origin..=origin)).collect(),
+            Role::Follower => vec![self.gossip_from(0, cycle, 1..=ORIGINS)],
         }
     }
 
-    fn gossip_from(&self, sender: u64, cycle: u64, runs: &str, schedule: &str) -> String {
+    fn gossip_from(&self, sender: u64, cycle: u64, origins: RangeInclusive<u64>) -> String {
         let (incarnation, age) = (self.started + sender * START_INTERVAL, (cycle + 1) * PERIOD);
-        let (at, start, end) = (incarnation + age, cycle * VALUES_PER_CYCLE, (cycle + 1) * VALUES_PER_CYCLE);
-        let heard = self.heard.map_or_else(String::new, |(at, age)| {
-            format!(r#""heard":[{},{age},0,{start}],"#, i128::from(at - age) - i128::from(incarnation))
-        });
-        let body = format!(r#""type":"gossip","at":{at},"age":{age},"ops":[{runs}],{heard}"log":[{start},{end}]"#);
-        self.message(cycle, &format!("n{sender}"), &format!("{body},{schedule}"))
-    }
-}
-
-/// Returns the one or two values that `origin` receives in a cycle, as a run in a message from `sender`.
-fn run(sender: u64, origin: u64, cycle: u64) -> String {
-    let (incarnation, value) = ((origin - sender) * START_INTERVAL, cycle * VALUES_PER_CYCLE + origin);
-    if origin + ORIGINS < VALUES_PER_CYCLE {
-        format!("[{origin},{incarnation},{},{value},{}]", 2 * cycle + 1, value + ORIGINS)
-    } else {
-        format!("[{origin},{incarnation},{},{value}]", cycle + 1)
+        let (at, start, is_hub) = (incarnation + age, cycle * VALUES_PER_CYCLE, sender == 0);
+        let relative = |other: u64| other.cast_signed() - incarnation.cast_signed();
+        // Each origin receives one or two values in a cycle.
+        let values = |origin| [origin, origin + ORIGINS].into_iter().filter(|value| *value < VALUES_PER_CYCLE);
+        let label = |node| {
+            let count = values(node).count() as u64;
+            Label { node, incarnation: relative(self.started + node * START_INTERVAL), first: count * cycle + 1, count }
+        };
+        let meta = Meta {
+            age,
+            ack: self.heard.map(|(at, age)| Ack { incarnation: relative(at - age), age, hold: 0, have: start }),
+            log: Some([start, VALUES_PER_CYCLE]),
+            stable: None,
+            next: is_hub.then_some([PERIOD; 2]),
+            waited: (!is_hub).then_some(PERIOD / 2),
+            labels: origins.clone().map(label).collect(),
+        };
+        let ops = origins.flat_map(values).map(|value| (start + value).to_string()).collect::<Vec<_>>().join(",");
+        let follows = if is_hub { "" } else { r#","follows":0"# };
+        let body = format!(r#""type":"gossip","ops":"[{ops}]","at":{at},"meta":"{meta}"{follows}"#);
+        self.message(cycle, &format!("n{sender}"), &body)
     }
 }

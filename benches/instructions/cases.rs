@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::ops::Range;
 
 use crate::callgrind::Feed;
+use crate::gossip_meta::{Label, Meta};
 use crate::mix::{Mix, Role};
 
 /// One row of the table.
@@ -71,16 +72,16 @@ fn broadcast(number: usize, value: usize) -> String {
 
 /// Returns a gossip message with 50 new operations from `n1`.
 fn gossip(number: usize) -> String {
-    const STARTED: usize = 1_763_838_000_000_000;
-    const OPERATIONS: usize = 50;
-    let age = 1_000 * number;
-    let first = OPERATIONS * (number - FIRST_ID) + 1;
+    const STARTED: u64 = 1_763_838_000_000_000;
+    const OPERATIONS: u64 = 50;
+    let age = 1_000 * number as u64;
+    let first = OPERATIONS * (number - FIRST_ID) as u64 + 1;
     let operations: Vec<_> = (first..first + OPERATIONS).map(|value| value + 1_000_000).collect();
     let stamp = STARTED + age;
     let list = format!("{operations:?}").replace(['[', ']', ' '], "");
-    let log = [first - 1, first - 1 + OPERATIONS];
-    let body =
-        format!(r#""type":"gossip","at":{stamp},"age":{age},"log":{log:?},"follows":0,"ops":[[1,0,{first},{list}]]"#);
+    let labels = vec![Label { node: 1, incarnation: 0, first, count: OPERATIONS }].into();
+    let meta = Meta { age, log: Some([first - 1, OPERATIONS]), labels, ..Meta::default() };
+    let body = format!(r#""type":"gossip","ops":"[{list}]","at":{stamp},"meta":"{meta}","follows":0"#);
     format!(r#"{{"id":{number},"src":"n1","dest":"n0","body":{{{body}}}}}"#) + "\n"
 }
 
@@ -91,11 +92,12 @@ fn filled(count: usize) -> Vec<String> {
     setup
 }
 
-/// Returns the case in which a follower receives the hub's gossip in challenge 3d.
-fn gossip_from_hub() -> Case {
-    let mix = Mix { role: Role::Follower, started: 1_763_838_000_000_000, heard: None };
-    let line = |number| mix.gossip((number - FIRST_ID) as u64).concat();
-    Case { replies: 1, ..Case::steady("gossip from the hub in 3d", BROADCAST, &[mix.init()], 200, line) }
+/// Returns a case in which a node receives the gossip of challenge 3d.
+fn gossip_in_3d(name: &'static str, role: Role, cycles: usize) -> Case {
+    let mix = Mix { role, started: 1_763_838_000_000_000, heard: None };
+    let cycle = |number| mix.gossip((number - FIRST_ID) as u64).concat();
+    let messages = (cycles * mix.gossip(0).len()) as u64;
+    Case { replies: 1, messages, ..Case::steady(name, BROADCAST, &[mix.init()], cycles, cycle) }
 }
 
 /// Returns all cases.
@@ -165,7 +167,9 @@ pub(crate) fn all() -> Vec<Case> {
         .with_limit(4_200),
         receiving,
         merging,
-        gossip_from_hub().with_limit(33_000),
+        gossip_in_3d("gossip from the hub in 3d", Role::Follower, 200).with_limit(33_000),
+        // The input is short, so that it ends before the hub's first timer fires.
+        gossip_in_3d("gossip from a follower in 3d", Role::Hub, 20).with_limit(33_000),
         start,
     ]
 }

@@ -13,6 +13,8 @@
 
 mod callgrind;
 mod cases;
+#[path = "../../src/runtime/tests/gossip_meta.rs"]
+mod gossip_meta;
 #[path = "../mix.rs"]
 mod mix;
 #[path = "../programs.rs"]

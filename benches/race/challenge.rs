@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use serde_json::Value;
 
 use crate::contender::{Contender, Running};
+use crate::gossip_meta::Meta;
 use crate::mix::{CYCLES, Mix, Role, VALUES_PER_CYCLE};
 use crate::quantile;
 
@@ -45,7 +46,8 @@ fn start(contender: &Contender, role: Role) -> (Mix, Running) {
     request(&mut node, &mix.read(0));
     if contender.is_ours() {
         let reply = body(node.request(mix.ping().as_bytes()));
-        mix.heard = Some(reply["at"].as_u64().zip(reply["age"].as_u64()).expect("a gossip message"));
+        let age = reply["meta"].as_str().map(|meta| Meta::parse(meta).age);
+        mix.heard = Some(reply["at"].as_u64().zip(age).expect("a gossip message"));
     }
     (mix, node)
 }

@@ -12,6 +12,8 @@ mod challenge;
 #[path = "../suite/contender.rs"]
 mod contender;
 mod counted;
+#[path = "../../src/runtime/tests/gossip_meta.rs"]
+mod gossip_meta;
 #[path = "../mix.rs"]
 mod mix;
 #[path = "../programs.rs"]

@@ -19,7 +19,7 @@ requests! {
         "echo" => Echo { echo: Json<'a> },
         "broadcast" => Broadcast { message: Json<'a> },
         "topology" => Topology { topology: BTreeMap<&'a str, Vec<&'a str>> },
-        "gossip" => Gossip { ops: Vec<Vec<u64>> },
+        "gossip" => Gossip { ops: Vec<u64> },
         "read_ok" => ReadOk { messages: Vec<u64> },
     }
 }
@@ -45,7 +45,7 @@ enum Payload {
     Echo { echo: String },
     Broadcast { message: u64 },
     Topology { topology: BTreeMap<String, Vec<String>> },
-    Gossip { ops: Vec<Vec<u64>> },
+    Gossip { ops: Vec<u64> },
     ReadOk { messages: Vec<u64> },
 }
 
@@ -65,7 +65,7 @@ fn ours(reader: &mut Reader, buffer: &mut [u8], line: &[u8]) -> Parsed {
             Request::Echo { echo } => echo.as_str().map_or(0, length),
             Request::Broadcast { message } => message.as_u64().unwrap_or_default(),
             Request::Topology { topology } => topology.values().map(|neighbors| neighbors.len() as u64).sum(),
-            Request::Gossip { ops } => ops.iter().flatten().sum(),
+            Request::Gossip { ops } => ops.iter().sum(),
             Request::ReadOk { messages } => messages.iter().sum(),
         };
         (message.src.len(), message.msg_id.map_or(0, i64::unsigned_abs), checksum)
@@ -78,7 +78,7 @@ fn typed(message: &Typed) -> Parsed {
         Payload::Echo { echo } => length(echo),
         Payload::Broadcast { message } => *message,
         Payload::Topology { topology } => topology.values().map(|neighbors| neighbors.len() as u64).sum(),
-        Payload::Gossip { ops } => ops.iter().flatten().sum(),
+        Payload::Gossip { ops } => ops.iter().sum(),
         Payload::ReadOk { messages } => messages.iter().sum(),
     };
     (message.src.len(), message.body.msg_id.unwrap_or_default(), checksum)
@@ -105,7 +105,7 @@ fn value(line: &[u8]) -> Parsed {
         "echo" => text(&body["echo"]),
         "broadcast" => body["message"].as_u64().unwrap_or_default(),
         "topology" => body["topology"].as_object().into_iter().flat_map(|all| all.values()).map(list).sum(),
-        "gossip" => body["ops"].as_array().into_iter().flatten().map(sum).sum(),
+        "gossip" => sum(&body["ops"]),
         _ => sum(&body["messages"]),
     };
     (message["src"].as_str().map_or(0, str::len), body["msg_id"].as_u64().unwrap_or_default(), checksum)
@@ -115,11 +115,10 @@ fn value(line: &[u8]) -> Parsed {
 fn messages() -> Vec<(&'static str, Value, u64)> {
     let nodes: Vec<_> = (0..25).map(|node| format!("n{node}")).collect();
     let topology: BTreeMap<_, _> = nodes.iter().map(|node| (node, &nodes[..4])).collect();
-    let run: Vec<_> = [1, 0, 77].into_iter().chain(1_000_000..1_000_050_u64).collect();
+    let run: Vec<_> = (1_000_000..1_000_050_u64).collect();
     let checksums = (run.iter().sum(), (0..1000_u64).sum());
     let gossip = json!({
-        "type": "gossip", "at": 1_763_838_000_123_456_u64, "age": 523_456, "follows": 0, "have": [0, 0, 17],
-        "ops": [run],
+        "type": "gossip", "at": 1_763_838_000_123_456_u64, "meta": "%_e~2k%U&U#l%", "follows": 0, "ops": run,
     });
     let known: Vec<_> = (0..1000_u64).collect();
     vec![
@@ -181,8 +180,8 @@ struct ReadOk<'a> {
 struct Gossip<'a> {
     r#type: &'a str,
     at: u64,
-    age: u64,
-    ops: [&'a [u64]; 1],
+    meta: &'a str,
+    ops: &'a [u64],
 }
 
 fn write_one(criterion: &mut Criterion, case: &str, message: &impl Serialize) {
@@ -220,13 +219,13 @@ fn write_one(criterion: &mut Criterion, case: &str, message: &impl Serialize) {
 
 fn write(criterion: &mut Criterion) {
     let known: Vec<_> = (0..1000).collect();
-    let run: Vec<_> = [1, 0, 77].into_iter().chain(1_000_000..1_000_050).collect();
+    let run: Vec<_> = (1_000_000..1_000_050).collect();
     let (src, dest) = ("n7", "c12");
     let echo = EchoOk { r#type: "echo_ok", in_reply_to: 3, echo: "Please echo 101" };
     write_one(criterion, "echo_ok", &Outgoing { src, dest, body: echo });
     let read = ReadOk { r#type: "read_ok", in_reply_to: 5, messages: &known };
     write_one(criterion, "read_ok_1000", &Outgoing { src, dest, body: read });
-    let gossip = Gossip { r#type: "gossip", at: 1_763_838_000_123_456, age: 523_456, ops: [&run] };
+    let gossip = Gossip { r#type: "gossip", at: 1_763_838_000_123_456, meta: "%_e~2k%U&U#l%", ops: &run };
     write_one(criterion, "gossip_50", &Outgoing { src, dest: "n8", body: gossip });
 }
 

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 
 use super::engine::Ours;
 use crate::bare_node::init;
+use crate::gossip_meta::{Label, Meta};
 
 /// The number of values in a message.
 const VALUES_PER_MESSAGE: u64 = 50;
@@ -40,18 +41,20 @@ fn replica(me: usize, count: usize) -> Ours<Broadcast> {
 fn messages() -> Vec<String> {
     let message = |number: u64| {
         let age = 1_000_000 + number * 1000;
-        let values: Vec<_> =
-            (number * VALUES_PER_MESSAGE..(number + 1) * VALUES_PER_MESSAGE).map(|value| value.to_string()).collect();
-        let body = format!(
-            r#"{{"type":"gossip","at":{},"age":{age},"log":{:?},"follows":0,"ops":[[1,0,{},{}]]}}"#,
-            1_763_838_000_000_500 + age,
-            [number * VALUES_PER_MESSAGE, (number + 1) * VALUES_PER_MESSAGE],
-            number * VALUES_PER_MESSAGE + 1,
-            values.join(",")
-        );
+        let (at, start) = (1_763_838_000_000_500 + age, number * VALUES_PER_MESSAGE);
+        let values: Vec<_> = (start..start + VALUES_PER_MESSAGE).collect();
+        let labels = vec![Label { node: 1, incarnation: 0, first: start + 1, count: VALUES_PER_MESSAGE }].into();
+        let meta = Meta { age, log: Some([start, VALUES_PER_MESSAGE]), labels, ..Meta::default() };
+        let body = json!({"type": "gossip", "ops": json!(values).to_string(), "at": at, "meta": meta.to_string(), "follows": 0});
         format!("{{\"src\":\"n1\",\"dest\":\"n0\",\"body\":{body}}}\n")
     };
     (0..MESSAGES).map(message).collect()
+}
+
+/// Returns the values in a gossip message. Our nodes send the list in a string, and the naive hub as an array.
+fn values(message: &Value) -> Vec<u64> {
+    let ops = &message["body"]["ops"];
+    ops.as_str().map_or_else(|| serde_json::from_value(ops.clone()), serde_json::from_str).unwrap_or_default()
 }
 
 /// A replica that merges gossip from other nodes.
@@ -82,9 +85,7 @@ impl Merge for HashSet<u64> {
 
     fn merge(&mut self, message: &str) {
         let message: Value = serde_json::from_str(message).expect("a message");
-        for run in message["body"]["ops"].as_array().into_iter().flatten() {
-            self.extend(run.as_array().into_iter().flatten().skip(3).filter_map(Value::as_u64));
-        }
+        self.extend(values(&message));
     }
 
     fn value_count(&self) -> usize {
@@ -190,9 +191,9 @@ fn naive_round(first: usize, out: &mut Vec<u8>) {
     }
 }
 
-fn values_in(round: &[u8], values: impl Fn(&Value) -> usize) -> usize {
+fn values_in(round: &[u8]) -> usize {
     let read = |line| serde_json::from_slice::<Value>(line).expect("a message");
-    round.split_inclusive(|byte| *byte == b'\n').map(|line| values(&read(line)["body"]["ops"])).sum()
+    round.split_inclusive(|byte| *byte == b'\n').map(|line| values(&read(line)).len()).sum()
 }
 
 fn round(criterion: &mut Criterion) {
@@ -200,13 +201,11 @@ fn round(criterion: &mut Criterion) {
     let carried = (NODES - 1) * VALUES_PER_ROUND;
     for _ in 0..5 {
         cluster.borrow_mut().prepare();
-        let runs = |ops: &Value| ops.as_array().map_or(0, Vec::len);
-        let values = |ops: &Value| ops.as_array().map_or(0, |all| all.iter().map(|run| runs(run) - 3).sum());
-        assert_eq!(values_in(cluster.borrow_mut().round(), values), carried);
+        assert_eq!(values_in(cluster.borrow_mut().round()), carried);
     }
     let mut naive = Vec::new();
     naive_round(7, &mut naive);
-    assert_eq!(values_in(&naive, |ops| ops.as_array().map_or(0, Vec::len)), carried);
+    assert_eq!(values_in(&naive), carried);
     let mut group = criterion.benchmark_group(format!("gossip/round/{NODES}"));
     group.throughput(Throughput::Elements(carried as u64));
     group.bench_function("ours", |bencher| {

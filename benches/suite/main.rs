@@ -9,6 +9,8 @@ mod codec;
 mod contender;
 mod engine;
 mod gossip;
+#[path = "../../src/runtime/tests/gossip_meta.rs"]
+mod gossip_meta;
 mod pipe;
 #[path = "../programs.rs"]
 mod programs;

@@ -14,16 +14,19 @@
 //! operations are at the greatest risk for one period plus one hop, because they may not have reached another node yet.
 
 mod follow;
+mod integers;
 mod latency;
 #[doc(hidden)]
 pub mod log;
 mod message;
 mod mode;
+mod packed;
 mod peer;
 mod receive;
 mod replica;
 mod rounds;
 mod route;
+mod runs;
 mod send;
 mod stability;
 mod timing;
@@ -109,7 +112,7 @@ impl<V: View> Replicated<V> {
             replica.log.insert((slot, number), None, std::iter::once(text));
         }
         let stored = replica.log.end();
-        apply(&mut replica.log, 0..stored, &mut view);
+        apply(&mut replica.log, 0, &mut view);
         Self { replica, view, stable: 0, text: Vec::new(), stored }
     }
 

@@ -62,6 +62,9 @@ impl Intervals {
 
     #[cold]
     fn insert_above(&mut self, range: Range<u32>) {
+        if range.start > self.end() {
+            return self.above.push(range);
+        }
         let first = self.above.partition_point(|held| held.end < range.start);
         let last = self.above.partition_point(|held| held.start <= range.end);
         let mut merged = range;

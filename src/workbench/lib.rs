@@ -22,6 +22,9 @@ mod swarm;
 mod cli;
 
 #[cfg(all(test, feature = "command"))]
+#[path = "../runtime/tests/gossip_meta.rs"]
+mod gossip_meta;
+#[cfg(all(test, feature = "command"))]
 #[path = "../../tests/skip.rs"]
 mod skip;
 

@@ -4,7 +4,7 @@
 //! benchmarks' requests: `id`, `src`, `dest` and `body` come in that order, and the body has its `type`, at most one
 //! other field, and then `msg_id`. No string contains an escape, and every broadcast value is a small integer.
 //!
-//! The node also takes the values from a `gossip` message, whose first array must be `ops`. It sends no gossip. With
+//! The node also takes the values from a `gossip` message, whose first list must be `ops`. It sends no gossip. With
 //! `--timer`, the node waits for a timer as well as for input.
 
 use std::io;
@@ -76,16 +76,10 @@ impl Node {
         self.out.extend_from_slice(b"}}\n");
     }
 
-    /// Inserts the values of a gossip message. In each run, they follow a node, an incarnation and a sequence number.
+    /// Inserts the values of a gossip message.
     fn merge(&mut self, mut body: &[u8]) {
         take(&mut body, b'[');
-        while body[0] != b']' {
-            take(&mut body, b'[');
-            for _ in 0..3 {
-                take(&mut body, b',');
-            }
-            take(&mut body, b']').split(|byte| *byte == b',').for_each(|digits| self.insert(digits));
-        }
+        take(&mut body, b']').split(|byte| *byte == b',').for_each(|digits| self.insert(digits));
     }
 
     fn insert(&mut self, digits: &[u8]) {

@@ -87,7 +87,7 @@ impl Replica {
 
     /// Returns how long to wait for an immediate reply.
     fn reply_timeout(&self) -> Duration {
-        let latency = &self.rounds.latency;
+        let latency = self.rounds.latency();
         (latency.average() * 3).max(latency.min_timeout()).max(Duration::from_millis(50))
     }
 
@@ -118,7 +118,7 @@ impl Replica {
     }
 
     fn on_parent(&mut self, parent: Peer, message: &Message<'_>, former: Peer, now: Time) {
-        if let Some(round_trip) = message.header.round_trip.filter(|_| !self.rounds.latency.is_measured()) {
+        if let Some(round_trip) = message.header.round_trip.filter(|_| !self.rounds.latency().is_measured()) {
             self.on_round_trip(parent, round_trip, now);
         }
         let link = &self.links[parent];
@@ -205,8 +205,9 @@ impl Replica {
             log::info!("became a hub");
             // Silence means little before any reply has ever arrived, because the machine may just be slow. The more
             // nodes this replica has asked, the likelier it is that one of them will still reply.
-            let silent = if self.rounds.latency.is_measured() { 0 } else { u32::from(me).saturating_sub(1) };
-            self.deadlines.set(Event::Announce, now + (self.rounds.latency.average() / 2 * silent).min(AUDIT_INTERVAL));
+            let silent = if self.rounds.latency().is_measured() { 0 } else { u32::from(me).saturating_sub(1) };
+            self.deadlines
+                .set(Event::Announce, now + (self.rounds.latency().average() / 2 * silent).min(AUDIT_INTERVAL));
         }
         if let Some(former) = former.filter(|former| self.links[*former].is_trusted()) {
             self.deadlines.clear(Event::Timeout(former));

@@ -24,6 +24,9 @@ pub(super) const OVERLOAD_DELAY: Duration = Duration::from_millis(75);
 /// A replica that has measured no round trip suspects its parent after two timeouts of twice the assumed round trip.
 const SLOW_NETWORK: Duration = ASSUMED.saturating_mul(4);
 
+/// The longest round trip of a network for which timeouts allow.
+const MAX_NETWORK: Duration = Duration::from_secs(3);
+
 /// Messages are queuing up if this many consecutive round trips are delayed. One slow message or peer is not enough.
 const BACKLOG_SAMPLES: usize = 4;
 
@@ -125,7 +128,9 @@ impl Latency {
     /// Returns the minimum time to wait for a reply from any peer, which allows the latest delay to double. The estimate
     /// for a single peer has too few samples to follow a growing queue.
     pub(super) fn min_timeout(&self) -> Duration {
-        self.network() + (self.latest[0].saturating_sub(self.network()) * 2).min(MAX_TIMEOUT) + TIMER_SLACK
+        let delay = self.latest[0].saturating_sub(self.network());
+        // A round trip can include a pause of any length, so both parts are capped.
+        self.network().min(MAX_NETWORK) + (delay * 2).min(MAX_TIMEOUT) + TIMER_SLACK
     }
 
     /// Returns the shortest recent round trip.

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use super::integers::{Integers, is_integer};
 use crate::intervals::Intervals;
 use crate::node::Peer;
 use crate::wire::{Json, MAX_RECEIVED_OPERATION};
@@ -32,6 +33,13 @@ pub(super) const OWN: Slot = 0;
 
 /// The index of an operation in this replica's log.
 pub type Position = u32;
+
+/// Exclusive upper bound on received incarnations, so that their differences fit in an `i64`. As a wall-clock time, the
+/// bound lies beyond the year 140,000.
+pub(super) const INCARNATIONS_END: u64 = 1 << 62;
+
+/// Exclusive upper bound on received positions, sequence numbers and counts, so that a sum of two fits in a `u32`.
+pub(super) const POSITIONS_END: u64 = 1 << 31;
 
 /// Maximum number of runs searched when a peer sends operations that this replica already holds. The peer is assumed to
 /// be missing the operations in older runs, which at worst causes a redundant transmission.
@@ -63,6 +71,14 @@ impl Run {
     }
 }
 
+/// Identifies the next `count` operations of a received message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Label {
+    pub origin: Origin,
+    pub first: u32,
+    pub count: u32,
+}
+
 /// All operations that a replica holds. Nothing is ever removed.
 #[derive(Debug, Default, Clone)]
 pub struct Log {
@@ -79,6 +95,8 @@ pub struct Log {
     ends: Vec<usize>,
     /// The positions of the operations that did not change the view, in ascending order.
     without_effect: Vec<Position>,
+    /// Whether any operation is not an [integer](is_integer).
+    has_other_values: bool,
 }
 
 impl Log {
@@ -156,26 +174,69 @@ impl Log {
         let start = self.end();
         if self.lacks_from(slot, first) {
             self.append(operations);
-            self.add_run(Run { slot, first, start, from });
+            self.add_run(Run { slot, first, start, from }, self.end() - start);
             return;
         }
         for (number, operation) in (first..=u32::MAX).zip(operations) {
             if !self.held.numbers(slot).covers(&(number..number + 1)) {
                 let start = self.end();
                 self.append(std::iter::once(operation));
-                self.add_run(Run { slot, first: number, start, from });
+                self.add_run(Run { slot, first: number, start, from }, self.end() - start);
             }
         }
+    }
+
+    /// Appends the runs of a message for as long as they are entirely new and `is_known` accepts their origins. This is
+    /// faster than inserting each run. Returns the index of the first run that was not appended, if any.
+    #[inline(never)]
+    pub(super) fn extend(
+        &mut self,
+        labels: impl Iterator<Item = Label>,
+        integers: &Integers<'_>,
+        from: Peer,
+        is_known: impl Fn(Origin) -> bool,
+    ) -> Option<usize> {
+        let (mut start, mut text_end, mut appended) = (self.end(), self.texts.len(), 0);
+        // Keep the capacity a power of two, however long the first list is.
+        self.texts.reserve_exact((text_end + 1 + integers.0.len()).next_power_of_two() - text_end);
+        self.texts.push(b',');
+        self.texts.extend_from_slice(integers.0);
+        for integer in integers.clone() {
+            text_end += 1 + integer.len();
+            self.ends.push(text_end);
+        }
+        let end = self.end();
+        for Label { origin, first, count } in labels {
+            if count > end - start || !is_known(origin) {
+                break;
+            }
+            let slot = self.slot(origin);
+            if !self.lacks_from(slot, first) {
+                break;
+            }
+            self.add_run(Run { slot, first, start, from: Some(from) }, count);
+            (start, appended) = (start + count, appended + 1);
+        }
+        self.texts.truncate(self.text_start(start));
+        self.ends.truncate(start as usize);
+        (start < end).then_some(appended)
+    }
+
+    /// Returns whether the operations can be sent as a list of [`Integers`].
+    pub(super) const fn has_only_integers(&self) -> bool {
+        !self.has_other_values
     }
 
     /// Appends the text of the operations. Never inlined, so that the hot loop has all registers to itself.
     #[inline(never)]
     fn append(&mut self, operations: impl Iterator<Item = impl Text>) {
-        let Self { texts, ends, .. } = self;
+        let Self { texts, ends, has_other_values, .. } = self;
         let (known, bytes) = (ends.len(), texts.len());
         for operation in operations {
             texts.push(b',');
+            let start = texts.len();
             operation.write(texts);
+            *has_other_values = *has_other_values || !is_integer(&texts[start..]);
             ends.push(texts.len());
         }
         if texts.len() - bytes > MAX_RECEIVED_OPERATION {
@@ -184,16 +245,17 @@ impl Log {
         }
     }
 
-    /// Records the operations appended since `run.start` as a run, extending the previous run if possible.
-    fn add_run(&mut self, run: Run) {
-        let count = self.end() - run.start;
+    /// Records `count` appended operations as a run, extending the previous run if possible.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a round has a run for every one or two operations")]
+    fn add_run(&mut self, run: Run, count: u32) {
         if count == 0 {
             return;
         }
         debug_assert!(self.runs.last().is_none_or(|last| last.start < run.start), "runs are sorted and non-empty");
         self.held.insert(run.slot, run.first..run.first.saturating_add(count));
         let continues = self.runs.last().is_some_and(|last| {
-            (last.slot, last.from, last.first + (run.start - last.start)) == (run.slot, run.from, run.first)
+            last.slot == run.slot && last.from == run.from && last.first + (run.start - last.start) == run.first
         });
         if !continues {
             self.runs.push(run);
@@ -204,13 +266,6 @@ impl Log {
     #[must_use]
     pub fn text(&self, position: Position) -> &[u8] {
         &self.texts[self.text_start(position) + 1..self.ends[position as usize]]
-    }
-
-    /// Records that an operation did not change the view. Must be called in ascending order of position.
-    #[cold]
-    pub(super) fn on_no_effect(&mut self, position: Position) {
-        debug_assert!(position < self.end() && self.without_effect.last() < Some(&position), "positions ascend");
-        self.without_effect.push(position);
     }
 
     /// Returns, in chunks, the text of all operations that changed the view. Each operation is preceded by a comma.
@@ -224,7 +279,12 @@ impl Log {
 
     /// Returns the total size in bytes of the operations in `ranges`.
     pub(super) fn bytes(&self, ranges: impl Iterator<Item = Range<Position>>) -> usize {
-        ranges.map(|range| self.text_start(range.end) - self.text_start(range.start)).sum()
+        ranges.map(|range| self.list(range).len()).sum()
+    }
+
+    /// Returns the text of the operations in `range`, each preceded by a comma.
+    pub(super) fn list(&self, range: Range<Position>) -> &[u8] {
+        &self.texts[self.text_start(range.start)..self.text_start(range.end)]
     }
 
     fn text_start(&self, position: Position) -> usize {
@@ -233,19 +293,32 @@ impl Log {
 
     /// Returns the runs that overlap `range`, each clipped to the range and paired with its positions.
     pub fn runs(&self, range: Range<Position>) -> impl Iterator<Item = (Run, Range<Position>)> + '_ {
-        let has_started = |run: &Run| run.start <= range.start;
-        // Each received run is applied as soon as it is appended, so most ranges start in the last run.
-        let first = if self.runs.last().is_some_and(has_started) {
-            self.runs.len() - 1
-        } else {
-            self.runs.partition_point(has_started).saturating_sub(1)
-        };
+        let first = self.runs.partition_point(|run| run.start <= range.start).saturating_sub(1);
         (first..self.runs.len()).map_while(move |index| {
             let run = self.runs[index];
             let end = self.runs.get(index + 1).map_or(self.end(), |next| next.start).min(range.end);
             let start = run.start.max(range.start);
             (start < end).then(|| (Run { first: run.first + (start - run.start), start, ..run }, start..end))
         })
+    }
+
+    /// Calls `apply` with the origin, sequence number and text of each operation from position `start` on, and records
+    /// the operations for which it returns `false` as having no effect.
+    #[inline]
+    pub(super) fn apply(&mut self, start: Position, mut apply: impl FnMut(Origin, u32, &[u8]) -> bool) {
+        debug_assert!(self.without_effect.last() < Some(&start), "operations are applied once, in log order");
+        let Some(first) = self.runs.iter().rposition(|run| run.start <= start) else { return };
+        let (mut run, mut later, mut text_start) = (&self.runs[first], &self.runs[first + 1..], self.text_start(start));
+        for (&text_end, position) in self.ends[start as usize..].iter().zip(start..) {
+            if let Some(next) = later.split_first().filter(|(next, _)| next.start == position) {
+                (run, later) = next;
+            }
+            let (origin, number) = (self.origins[run.slot as usize], run.first + (position - run.start));
+            if !apply(origin, number, &self.texts[text_start + 1..text_end]) {
+                self.without_effect.push(position);
+            }
+            text_start = text_end;
+        }
     }
 
     /// Returns the text of each operation in `range`.
@@ -335,7 +408,8 @@ impl Digest {
     }
 
     /// Inserts a range of sequence numbers for one origin.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "see `Log::add_run`")]
     pub(super) fn insert(&mut self, slot: Slot, numbers: Range<u32>) {
         let index = slot as usize;
         if self.0.len() <= index {
@@ -418,10 +492,9 @@ mod tests {
         assert_eq!(texts(&log), "");
         log.insert((slot, 1), None, ["1", "22", "333", "\"4\""].into_iter().map(str::as_bytes));
         assert_eq!(texts(&log), ",1,22,333,\"4\"");
-        log.on_no_effect(0);
-        log.on_no_effect(2);
+        log.apply(0, |_, number, _| number % 2 == 0);
         assert_eq!(texts(&log), ",22,\"4\"");
-        log.on_no_effect(3);
+        log.apply(3, |_, _, _| false);
         assert_eq!(texts(&log), ",22");
     }
 

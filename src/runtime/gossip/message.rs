@@ -1,59 +1,63 @@
 //! The messages between gossip replicas, and their JSON encoding.
 //!
 //! ```json
-//! {"type":"gossip", "at":1763838000123456, "age":523456, "heard":[-1200,173456,250000,88], "log":[120,122],
-//!  "next":[164000,380000], "ops":[[0,77,12,"a",{"b":1}]]}
+//! {"type":"gossip", "ops":"[12,7,15]", "at":1763838000123456, "meta":"%_e~2w&&$&#l%", "follows":0}
 //! ```
 //!
-//! * `at` and `age`: the sender's clock and its uptime, in microseconds. `at - age` is the sender's incarnation. Other
-//!   incarnations are encoded relative to it.
-//! * `heard`: an acknowledgment. It holds the receiver's incarnation, the `age` in the receiver's latest message, the
-//!   time since that message arrived, the position up to which the sender holds the receiver's log, and the position up
-//!   to which the sender knows that log to be stable. Absent if the sender knows no incarnation of the receiver.
-//! * `log`: the range `[a, b)` of the sender's log that the message covers. A receiver that held everything before `a`
-//!   now holds everything before `b`. An optional third number is the position up to which the log is stable.
-//! * `ops`: runs of operations. Each run holds an origin, its first sequence number, and the operations. A message with
-//!   `ops` but no `log` was sent directly to all nodes.
+//! * `at`: the sender's clock, in microseconds like all other times.
+//! * `ops`: the operations, as an array, or [in a string](super::integers) if the sender's log holds only integers.
+//! * `meta`: the numbers that most messages need, [packed](super::packed) into a string. They are listed below.
+//! * `follows`: the sender's parent. A hub names itself, or omits the field if the message has a schedule.
+//!
+//! These fields are rare:
+//!
 //! * `partial`: some operations did not fit, and follow in the next message.
 //! * `have`: a digest of all operations that the sender holds. For each origin, it lists the first missing sequence
 //!   number and the ranges held above it.
 //! * `stable`: for each origin, the sequence number up to which operations are causally stable.
-//! * `follows`: the sender's parent. A hub names itself, or omits the field if `next` is present.
 //! * `hub`: the sender's route, sent to every node except its parent. It holds the hub, the hub's latest `at` on that
 //!   route, and the hop count.
-//! * `next`: sent to followers. It holds the time until their operations are due, and the period. A period of zero
-//!   tells them to send at once.
 //! * `direct`: tells a follower to use direct mode.
-//! * `waited`: sent to the parent. It holds how long the oldest operation in the message waited at the sender.
+//! * `round_trip`: tells a follower how slow the network is.
 //! * `answer`: the sender wants an immediate reply.
+//!
+//! `meta` starts with flags that say which of the optional parts follow, and with the sender's age. `at` minus the age
+//! is the sender's incarnation, and other incarnations are encoded relative to it. The parts are, in order:
+//!
+//! 1. An [`Ack`], unless the sender knows no incarnation of the receiver.
+//! 2. A [`LogRange`], as its start and its length. Operations without a range were sent directly to all nodes.
+//! 3. The stable positions of the acknowledgment and of the range, unless both are zero.
+//! 4. For a follower, the [schedule](Header::next).
+//! 5. For the parent, how long the operations have [waited](Header::waited).
+//! 6. A [label](super::runs) for each run of operations.
 
 use std::ops::Range;
 
 use crate::node::Peer;
-use crate::time::Duration;
+use crate::time::{Duration, Time};
 use crate::wire::{Field, Items, Json, Line, Malformed, missing, write_int};
 
-use super::log::{Log, Origin, Position, Run};
+use super::integers::Integers;
+use super::log::{INCARNATIONS_END, Log, Origin, POSITIONS_END, Position};
 use super::mode::Mode;
+use super::packed::{Packed, pack, pack_relative};
 use super::route::{MAX_HOPS, Route};
+use super::runs::Labels;
 use super::timing::MAX_STALENESS;
 
-/// Approximate maximum size in bytes of the operations in one message. The rest follow in the next message.
-pub(super) const MAX_PAYLOAD: usize = 1 << 18;
-
-/// Exclusive upper bound on incarnations, so that their differences fit in an `i64`. As a wall-clock time, the bound
-/// lies beyond the year 140,000.
-const INCARNATIONS_END: u64 = 1 << 62;
-
-/// Exclusive upper bound on positions and on a run's first sequence number, so that the run's other sequence numbers
-/// fit in a `u32`.
-const POSITIONS_END: u64 = 1 << 31;
+/// The flags for the optional parts of `meta`.
+const HAS_ACK: u64 = 1;
+const HAS_LOG_RANGE: u64 = 2;
+const HAS_STABLE: u64 = 4;
+const HAS_NEXT: u64 = 8;
+const HAS_WAITED: u64 = 16;
 
 /// An acknowledgment, which tells the receiver how much of its log the sender holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Ack {
+    /// The receiver's incarnation.
     pub incarnation: u64,
-    /// The `age` in the receiver's latest message, echoed to measure the round trip.
+    /// The age in the receiver's latest message, echoed to measure the round trip.
     pub age: u64,
     /// The time since that message arrived.
     pub hold: Duration,
@@ -84,13 +88,15 @@ pub(super) struct Header {
     pub follows: Option<Peer>,
     /// The sender's route to its hub, if the sender is not a hub itself.
     pub route: Option<Route>,
-    /// The time until the receiving follower's operations are due, and the period.
+    /// The time until the receiving follower's operations are due, and the period. A period of zero tells the
+    /// follower to send at once.
     pub next: Option<(Duration, Duration)>,
     /// The mode that the receiving follower should adopt. Meaningful only together with `next`.
     pub mode: Mode,
     /// The network's round trip, if the receiving follower would otherwise time out too early.
     pub round_trip: Option<Duration>,
-    /// How long the oldest operation in the message waited at the sender.
+    /// How long the oldest operation in the message waited at the sender. Absent if the operations have already
+    /// been sent directly to all nodes.
     pub waited: Option<Duration>,
     /// Whether the sender expects an immediate reply.
     pub wants_reply: bool,
@@ -104,7 +110,8 @@ pub struct Message<'a> {
     /// The sender's incarnation.
     pub(super) incarnation: u64,
     pub(super) header: Header,
-    /// The runs of operations. This list and the lists below are parsed lazily. Each item starts with an origin.
+    /// The labels and the lists below are parsed lazily.
+    labels: Packed<'a>,
     ops: Option<Json<'a>>,
     pub(super) have: Option<Json<'a>>,
     stable: Option<Json<'a>>,
@@ -112,23 +119,18 @@ pub struct Message<'a> {
 
 impl<'a> Field<'a> for Message<'a> {
     fn read(body: Json<'a>) -> Result<Self, Malformed> {
-        let (mut at, mut age, mut heard, mut header) = (None, None, None, Header::default());
+        let (mut at, mut meta, mut header) = (None, None, Header::default());
         let (mut is_partial, mut ops, mut have, mut stable) = (false, None, None, None);
-        let time = |us| Duration::from_micros(us).min(MAX_STALENESS);
         for (key, value) in body.entries().into_iter().flatten() {
             match key {
                 "at" => at = value.as_u64(),
-                "age" => age = value.as_u64(),
-                "heard" => heard = Some(value),
-                "log" => header.log_range = read_log_range(value),
-                "follows" => header.follows = value.to::<u32>().ok().map(peer),
+                "meta" => meta = value.as_str(),
+                "follows" => header.follows = value.as_u64().and_then(|index| index.try_into().ok()).map(peer),
                 "hub" => {
                     let route =
                         |(hub, beat, hops): (u32, _, u8)| Route { hub: peer(hub), beat, hops: hops.min(MAX_HOPS) };
                     header.route = value.to().ok().map(route);
                 }
-                "next" => header.next = value.numbers(Json::as_u64).map(|[due, period]| (time(due), time(period))),
-                "waited" => header.waited = value.as_u64().map(time),
                 "answer" => header.wants_reply = value.as_bool() == Some(true),
                 "direct" if value.as_bool() == Some(true) => header.mode = Mode::Direct,
                 "round_trip" => header.round_trip = value.as_u64().map(time),
@@ -139,12 +141,12 @@ impl<'a> Field<'a> for Message<'a> {
                 _ => {}
             }
         }
-        let start = |(at, age): (u64, u64)| Some((at, at.checked_sub(age)?));
-        let valid = at.zip(age).and_then(start).filter(|(at, start)| *start > 0 && *at < INCARNATIONS_END);
-        let Some((at, incarnation)) = valid else { return missing("at and age, microseconds") };
-        header.ack = heard.and_then(|heard| read_ack(heard, incarnation));
-        header.log_range = header.log_range.map(|log_range| LogRange { is_partial, ..log_range });
-        Ok(Self { at, incarnation, header, ops, have, stable })
+        let Some(at) = at.filter(|at| *at < INCARNATIONS_END) else { return missing("at, in microseconds") };
+        let mut labels = Packed(meta.unwrap_or_default().as_bytes());
+        let Some(incarnation) = header.unpack(&mut labels, at, is_partial) else {
+            return missing("meta, as this version of the node packs it");
+        };
+        Ok(Self { at, incarnation, header, labels, ops, have, stable })
     }
 
     fn absent() -> Result<Self, Malformed> {
@@ -152,23 +154,12 @@ impl<'a> Field<'a> for Message<'a> {
     }
 }
 
-fn read_ack(value: Json<'_>, sender: u64) -> Option<Ack> {
-    let mut items = value.items()?;
-    let incarnation = sender.checked_add_signed(items.next()?.as_i64()?)?;
-    let (age, hold) = (items.next()?.as_u64()?, Duration::from_micros(items.next()?.as_u64()?));
-    let (have, stable) = (position(items.next())?, position(items.next()).unwrap_or_default());
-    Some(Ack { incarnation, age, hold, have, stable })
+fn position(number: u64) -> Option<Position> {
+    number.try_into().ok().filter(|_| number < POSITIONS_END)
 }
 
-fn read_log_range(value: Json<'_>) -> Option<LogRange> {
-    let mut items = value.items()?;
-    let (after, end) = (position(items.next())?, position(items.next())?);
-    let stable = position(items.next()).unwrap_or_default();
-    Some(LogRange { after, end, stable, is_partial: false })
-}
-
-fn position(value: Option<Json<'_>>) -> Option<Position> {
-    value?.as_u64().filter(|number| *number < POSITIONS_END).and_then(|number| number.try_into().ok())
+fn time(micros: u64) -> Duration {
+    Duration::from_micros(micros.min(MAX_STALENESS.as_secs() * 1_000_000))
 }
 
 /// Converts an untrusted node index to a `Peer`. `Peer` cannot represent `u32::MAX`, so that value maps to another
@@ -188,15 +179,19 @@ impl<'a> Message<'a> {
         if self.follows(from)? == from { Some(Route { hub: from, beat: self.at, hops: 0 }) } else { self.header.route }
     }
 
-    /// Returns the runs of operations, each with its origin and first sequence number. Malformed items are skipped, as
-    /// in the other lists.
-    pub(super) fn runs(&self) -> impl Iterator<Item = (Origin, u32, Items<'a>)> + use<'a> {
-        let incarnation = self.incarnation;
-        items(self.ops).filter_map(move |run| {
-            let mut operations = run.items()?;
-            let (origin, first) = read_entry(&mut operations, incarnation)?;
-            (1..POSITIONS_END).contains(&first.into()).then_some((origin, first, operations))
-        })
+    /// Returns the labels of the runs.
+    pub(super) const fn labels(&self) -> Labels<'a> {
+        Labels { packed: self.labels, sender: self.incarnation }
+    }
+
+    /// Returns the operations of all runs, if they came in a string.
+    pub(super) fn integers(&self) -> Option<Integers<'a>> {
+        self.ops?.as_str()?.as_bytes().strip_prefix(b"[").map(Integers)
+    }
+
+    /// Returns the operations of all runs, if they came in an array.
+    pub(super) fn operations(&self) -> Items<'a> {
+        items(self.ops)
     }
 
     /// Returns whether the sender will retransmit this message's contents until they are acknowledged.
@@ -204,7 +199,7 @@ impl<'a> Message<'a> {
         self.have.is_some() || (self.header.log_range.is_some() && (self.ops.is_some() || self.stable.is_some()))
     }
 
-    /// Returns the sender's digest, as ranges of sequence numbers.
+    /// Returns the sender's digest, as ranges of sequence numbers. Malformed items are skipped.
     pub(super) fn held(&self) -> impl Iterator<Item = (Origin, Range<u32>)> + use<'a> {
         let incarnation = self.incarnation;
         items(self.have)
@@ -230,8 +225,6 @@ fn items(list: Option<Json<'_>>) -> Items<'_> {
 }
 
 /// Parses the origin and sequence number at the start of a list item.
-#[inline(always)]
-#[expect(clippy::inline_always, reason = "most runs hold one or two values, so a message has many items")]
 fn read_entry(entry: &mut Items<'_>, sender: u64) -> Option<(Origin, u32)> {
     let node = u32::try_from(entry.next()?.as_u64()?).ok()?;
     let incarnation = sender.checked_add_signed(entry.next()?.as_i64()?).filter(|start| *start < INCARNATIONS_END)?;
@@ -240,34 +233,92 @@ fn read_entry(entry: &mut Items<'_>, sender: u64) -> Option<(Origin, u32)> {
 }
 
 impl Header {
-    /// Appends the header fields and ends the message. `incarnation` is the sender's incarnation.
-    pub(super) fn write(self, incarnation: u64, mut message: Line<'_>) {
-        if let Some(Ack { incarnation: theirs, age, hold, have, stable }) = self.ack {
-            let numbers = [theirs.wrapping_sub(incarnation), age, micros(hold), have.into(), stable.into()];
-            // The fields are written as signed because the difference between incarnations may be negative.
-            message = message.field("heard", &numbers.map(u64::cast_signed)[..if stable > 0 { 5 } else { 4 }]);
+    /// Reads the fields in `meta` that precede the labels, and returns the sender's incarnation.
+    fn unpack(&mut self, meta: &mut Packed<'_>, at: u64, is_partial: bool) -> Option<u64> {
+        let flags = meta.number()?;
+        let sender = at.checked_sub(meta.number()?).filter(|incarnation| *incarnation > 0)?;
+        if flags & HAS_ACK != 0 {
+            let (incarnation, age) = (meta.relative(sender)?, meta.number()?);
+            let (hold, have) = (Duration::from_micros(meta.number()?), position(meta.number()?)?);
+            self.ack = Some(Ack { incarnation, age, hold, have, stable: 0 });
         }
-        if let Some(LogRange { after, end, stable, is_partial }) = self.log_range {
-            message = message.field("log", &[after, end, stable][..if stable > 0 { 3 } else { 2 }]);
-            message = if is_partial { message.field("partial", true) } else { message };
+        if flags & HAS_LOG_RANGE != 0 {
+            let (after, length) = (position(meta.number()?)?, position(meta.number()?)?);
+            self.log_range = Some(LogRange { after, end: position((after + length).into())?, stable: 0, is_partial });
         }
+        if flags & HAS_STABLE != 0 {
+            let (acknowledged, announced) = (position(meta.number()?)?, position(meta.number()?)?);
+            self.ack = self.ack.map(|ack| Ack { stable: acknowledged, ..ack });
+            self.log_range = self.log_range.map(|log_range| LogRange { stable: announced, ..log_range });
+        }
+        if flags & HAS_NEXT != 0 {
+            self.next = Some((time(meta.number()?), time(meta.number()?)));
+        }
+        if flags & HAS_WAITED != 0 {
+            self.waited = Some(time(meta.number()?));
+        }
+        Some(sender)
+    }
+
+    /// Appends the fields that [`Self::unpack`] reads.
+    fn pack(&self, out: &mut Vec<u8>, sender: u64, age: u64) {
+        let stable = (self.ack.map_or(0, |ack| ack.stable), self.log_range.map_or(0, |log_range| log_range.stable));
+        let flags = [
+            (HAS_ACK, self.ack.is_some()),
+            (HAS_LOG_RANGE, self.log_range.is_some()),
+            (HAS_STABLE, stable != (0, 0)),
+            (HAS_NEXT, self.next.is_some()),
+            (HAS_WAITED, self.waited.is_some()),
+        ];
+        pack(out, flags.iter().map(|(flag, is_set)| flag * u64::from(*is_set)).sum());
+        pack(out, age);
+        if let Some(ack) = self.ack {
+            pack_relative(out, ack.incarnation, sender);
+            pack(out, ack.age);
+            pack(out, micros(ack.hold));
+            pack(out, ack.have.into());
+        }
+        if let Some(LogRange { after, end, .. }) = self.log_range {
+            pack(out, after.into());
+            pack(out, (end - after).into());
+        }
+        if stable != (0, 0) {
+            pack(out, stable.0.into());
+            pack(out, stable.1.into());
+        }
+        if let Some((due, period)) = self.next {
+            pack(out, micros(due));
+            pack(out, micros(period));
+        }
+        if let Some(waited) = self.waited {
+            pack(out, micros(waited));
+        }
+    }
+
+    /// Appends the header and ends the message. Moves the `labels` of the message's operations into `meta`.
+    pub(super) fn write(&self, message: Line<'_>, incarnation: u64, now: Time, labels: &mut Vec<u8>) {
+        let age = now.as_nanos() / 1000;
+        let mut message = message.field_unchecked("at", |out| write_int(out, incarnation + age));
+        message = message.field_unchecked("meta", |out| {
+            out.push(b'"');
+            self.pack(out, incarnation, age);
+            out.append(labels);
+            out.push(b'"');
+        });
         if let Some(follows) = self.follows {
-            message = message.field("follows", follows.index());
+            message = message.field_unchecked("follows", |out| write_int(out, u32::from(follows).into()));
+        }
+        if self.log_range.is_some_and(|log_range| log_range.is_partial) {
+            message = message.field("partial", true);
         }
         if let Some(Route { hub, beat, hops }) = self.route {
             message = message.field("hub", (hub.index(), beat, hops));
-        }
-        if let Some((due, period)) = self.next {
-            message = message.field("next", [micros(due), micros(period)]);
         }
         if self.mode == Mode::Direct {
             message = message.field("direct", true);
         }
         if let Some(round_trip) = self.round_trip {
             message = message.field("round_trip", micros(round_trip));
-        }
-        if let Some(waited) = self.waited {
-            message = message.field("waited", micros(waited));
         }
         if self.wants_reply { message.field("answer", true) } else { message }.end();
     }
@@ -317,27 +368,6 @@ impl<'o> ListWriter<'o> {
         write_int(self.out, number.into());
     }
 
-    /// Appends the runs that lie in `ranges` and that `is_wanted` accepts. If they exceed [`MAX_PAYLOAD`], returns the
-    /// position of the first operation left out.
-    pub(super) fn runs(
-        mut self,
-        log: &Log,
-        ranges: impl Iterator<Item = Range<Position>>,
-        is_wanted: impl Fn(&Run) -> bool,
-    ) -> Option<Position> {
-        let limit = self.out.len() + MAX_PAYLOAD;
-        for (run, part) in ranges.flat_map(|range| log.runs(range)).filter(|(run, _)| is_wanted(run)) {
-            let Some(capacity) = limit.checked_sub(self.out.len()) else { return Some(part.start) };
-            self.entry(log.origin(run.slot), run.first);
-            let end = log.write(part.clone(), capacity, self.out);
-            self.out.push(b']');
-            if end < part.end {
-                return Some(end);
-            }
-        }
-        None
-    }
-
     /// Appends a digest of all operations in the log.
     pub(super) fn digest(mut self, log: &Log) {
         for (slot, numbers) in log.held().iter() {
@@ -362,17 +392,20 @@ impl<'o> ListWriter<'o> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::gossip::log::Label;
+    use crate::gossip::runs::RunWriter;
     use crate::wire::{PADDING, Reader};
 
     /// The sender's incarnation, and the time at which it sends.
     const STARTED: u64 = 1_763_838_000_000_000;
+    const NOW: Time = Time::from_millis(5);
     const AT: u64 = STARTED + 5_000;
 
     /// Encodes a message, decodes it again, and passes the result to `read`.
     fn sent<R>(fields: impl FnOnce(Line<'_>), read: impl FnOnce(Message<'_>) -> R) -> R {
         let mut line = Vec::new();
         let message = Line::begin(&mut line, b"{\"src\":\"n1\",\"dest\":\"", b"n0", "gossip");
-        fields(message.field("at", AT).field("age", AT - STARTED));
+        fields(message);
         let length = line.len() - 1;
         line.resize(length + PADDING, 0);
         Reader::default().read(&mut line, length, |message| {
@@ -392,18 +425,21 @@ mod tests {
         }
         sent(
             |line| {
-                line.field_unchecked("ops", |text| {
-                    assert_eq!(ListWriter::begin(text, STARTED).runs(&log, std::iter::once(0..4), |_| true), None);
-                })
-                .field_unchecked("have", |text| ListWriter::begin(text, STARTED).digest(&log))
-                .field_unchecked("stable", |text| {
-                    ListWriter::begin(text, STARTED).numbers(&log, &[7, 8]);
-                })
-                .end();
+                let mut writer = RunWriter::default();
+                let line = line
+                    .field_unchecked("ops", |text| {
+                        assert_eq!(writer.write(text, &log, std::iter::once(0..4), None), None);
+                    })
+                    .field_unchecked("have", |text| ListWriter::begin(text, STARTED).digest(&log))
+                    .field_unchecked("stable", |text| {
+                        ListWriter::begin(text, STARTED).numbers(&log, &[7, 8]);
+                    });
+                Header::default().write(line, STARTED, NOW, &mut writer.labels);
             },
             |message| {
-                let runs = message.runs().map(|(origin, first, operations)| {
-                    (origin, first, operations.map(|json| format!("{json:?}")).collect())
+                let mut operations = message.operations();
+                let runs = message.labels().map(|Label { origin, first, count }| {
+                    (origin, first, operations.by_ref().take(count as usize).map(|json| format!("{json:?}")).collect())
                 });
                 let expected: [(Origin, u32, Vec<String>); 3] = [
                     (origins[0], 1, vec!["1".into(), "\"b\"".into()]),
@@ -437,9 +473,11 @@ mod tests {
             mode: Mode::Direct,
             log_range: Some(LogRange { after: 3, end: 4, stable: 2, is_partial: true }),
         };
-        sent(|line| header.write(STARTED, line), |message| assert_eq!(message.header, header));
+        sent(|line| header.write(line, STARTED, NOW, &mut Vec::new()), |message| assert_eq!(message.header, header));
         sent(
-            |line| Header { follows: Some(Peer::at(1)), ..Header::default() }.write(STARTED, line),
+            |line| {
+                Header { follows: Some(Peer::at(1)), ..Header::default() }.write(line, STARTED, NOW, &mut Vec::new())
+            },
             |message| {
                 assert_eq!(
                     message.route(Peer::at(1)),

@@ -5,7 +5,7 @@ use std::ops::Range;
 use smallvec::SmallVec;
 
 use super::latency::Transit;
-use super::log::{Digest, OWN, Origin, Position};
+use super::log::{Digest, Label, OWN, Origin, Position, Text};
 use super::message::{Ack, Header, LogRange, Message};
 use super::mode::Mode;
 use super::replica::{Replica, Source};
@@ -14,7 +14,6 @@ use super::view::{View, apply};
 use crate::node::{Node, Peer};
 use crate::outbox::Outbox;
 use crate::time::{Duration, Time};
-use crate::wire::Items;
 
 /// Two lost messages within `LOSS_WINDOW` indicate a lossy network. For the duration of `REPEAT_FOR`, every message
 /// then repeats all unacknowledged operations. This costs bytes, but repairs a loss without waiting to detect it.
@@ -36,10 +35,9 @@ impl Replica {
         }
         self.on_incarnation(from, message.incarnation, now);
         let start = self.log.end();
-        for run in message.runs() {
-            self.on_run(from, run, message.header.log_range.is_some(), view, now);
-        }
+        self.merge(from, message, now);
         if self.log.end() > start {
+            apply(&mut self.log, start, view);
             self.on_new(start, Some(from), now);
         }
         // The incarnations differ if the message carried operations from a later incarnation of the sender, which
@@ -47,7 +45,7 @@ impl Replica {
         if message.incarnation == self.links[from].incarnation {
             self.on_header(from, message, now);
         }
-        if self.is_hub() && self.rounds.latency.is_measured() {
+        if self.is_hub() && self.rounds.latency().is_measured() {
             self.set_mode(self.rounds.mode(Some(self.mode)), now);
         }
         if self.mode == Mode::Direct && message.header.waited.is_some() && self.log.end() > start {
@@ -75,36 +73,50 @@ impl Replica {
         }
     }
 
-    /// Inserts a run of operations, and records which peers hold them.
-    fn on_run(
-        &mut self,
-        from: Peer,
-        (origin, first, operations): (Origin, u32, Items<'_>),
-        has_log_range: bool,
-        view: &mut impl View,
-        now: Time,
-    ) {
-        if origin.node as usize >= self.links.len() {
-            return;
-        }
-        self.on_incarnation(Peer::at(origin.node as usize), origin.incarnation, now);
-        let slot = self.log.slot(origin);
+    /// Inserts a message's operations into the log, and records which peers hold them.
+    fn merge(&mut self, from: Peer, message: &Message<'_>, now: Time) {
+        let is_tracked = message.header.log_range.is_some() || self.is_neighbor(from);
+        let is_known = |origin: Origin| {
+            self.links.get(origin.node as usize).is_some_and(|link| origin.incarnation <= link.incarnation)
+        };
         let start = self.log.end();
-        let is_new = self.log.lacks_from(slot, first);
-        self.log.insert((slot, first), Some(from), operations.clone());
-        let end = self.log.end();
-        apply(&mut self.log, start..end, view);
-        let is_known = has_log_range || self.is_neighbor(from);
-        if is_known {
-            self.links[from].outbound.acked.insert(start..end);
+        if let Some(integers) = message.integers() {
+            if let Some(run) = self.log.extend(message.labels(), &integers, from, is_known) {
+                let rest = integers.skip((self.log.end() - start) as usize);
+                self.merge_runs(from, message.labels().skip(run), rest, is_tracked, now);
+            }
+        } else {
+            self.merge_runs(from, message.labels(), message.operations(), is_tracked, now);
+        }
+        let new = start..self.log.end();
+        if is_tracked {
+            self.links[from].outbound.acked.insert(new.clone());
         }
         if !self.sources.is_empty() {
-            self.match_sources(start..end, now);
+            self.match_sources(new, now);
         }
-        if is_known && !is_new {
-            let count = u32::try_from(operations.count()).unwrap_or(u32::MAX);
-            let acked = &mut self.links[from].outbound.acked;
-            self.log.positions(slot, first..first.saturating_add(count)).for_each(|held| acked.insert(held));
+    }
+
+    /// Inserts runs that may come from new incarnations, or repeat operations that are already in the log.
+    #[inline(never)]
+    fn merge_runs(
+        &mut self,
+        from: Peer,
+        labels: impl Iterator<Item = Label>,
+        mut operations: impl Iterator<Item = impl Text>,
+        is_tracked: bool,
+        now: Time,
+    ) {
+        let nodes = self.links.len();
+        for Label { origin, first, count } in labels.take_while(|label| (label.origin.node as usize) < nodes) {
+            self.on_incarnation(Peer::at(origin.node as usize), origin.incarnation, now);
+            let slot = self.log.slot(origin);
+            let is_new = self.log.lacks_from(slot, first);
+            self.log.insert((slot, first), Some(from), operations.by_ref().take(count as usize));
+            if is_tracked && !is_new {
+                let acked = &mut self.links[from].outbound.acked;
+                self.log.positions(slot, first..first + count).for_each(|held| acked.insert(held));
+            }
         }
     }
 
@@ -266,12 +278,12 @@ impl Replica {
 
     /// Records a round trip. The first one corrects a round that was scheduled for the assumed latency.
     pub(super) fn on_round_trip(&mut self, from: Peer, round_trip: Duration, now: Time) {
-        let (link, is_first) = (&mut self.links[from], !self.rounds.latency.is_measured());
+        let (link, is_first) = (&mut self.links[from], !self.rounds.latency().is_measured());
         link.round_trip.on_sample(round_trip, now);
-        self.rounds.latency.on_sample(round_trip, &link.round_trip, now);
+        self.rounds.on_round_trip(round_trip, &link.round_trip, now);
         if is_first && self.is_hub() {
             self.rounds.hasten();
-            if self.rounds.latency.slow_network().is_some() {
+            if self.rounds.latency().slow_network().is_some() {
                 self.notify_followers(now);
             } else if self.deadlines.is_set(Event::Round) {
                 self.deadlines.by(Event::Round, self.next_round(now));
@@ -299,7 +311,7 @@ impl Replica {
     /// hub first waits for its followers to report what they have received.
     pub(super) fn next_round(&self, now: Time) -> Time {
         match self.mode {
-            Mode::Direct => now + DIRECT_ACK_DELAY + self.rounds.latency.average() * 3,
+            Mode::Direct => now + DIRECT_ACK_DELAY + self.rounds.latency().average() * 3,
             Mode::Rounds if self.is_hub() => self.rounds.next(now),
             Mode::Rounds => now,
         }

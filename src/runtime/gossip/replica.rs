@@ -7,6 +7,7 @@ use super::message::Message;
 use super::mode::Mode;
 use super::peer::Link;
 use super::rounds::{Grid, Rounds};
+use super::runs::RunWriter;
 use super::stability::{JOIN, Stability};
 use super::timing::{Event, MAX_TIMER_DELAY, Tick, whole_micros};
 use crate::deadlines::{Deadlines, Timers};
@@ -30,6 +31,7 @@ pub(super) struct Source {
 pub(super) struct Replica {
     pub(super) me: Peer,
     pub(super) log: Log,
+    pub(super) writer: RunWriter,
     pub(super) links: Vec<Link>,
     /// The peer that this replica follows, whether reachable or not, or `None` if this replica is a hub. Never `me`.
     pub(super) parent: Option<Peer>,
@@ -76,6 +78,7 @@ impl Replica {
         Self {
             me,
             log,
+            writer: RunWriter::default(),
             links,
             parent: Some(Peer::at(0)).filter(|first| *first != me),
             slots: None,

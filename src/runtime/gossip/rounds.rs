@@ -15,6 +15,7 @@
 
 use super::latency::{Latency, OVERLOAD_DELAY, Transit};
 use super::mode::Mode;
+use crate::round_trip::RoundTrip;
 use crate::time::{Duration, Time};
 
 /// The default budget, as a percentage of a round trip. The budget plus two hops stays below six one-way latencies.
@@ -83,7 +84,11 @@ struct ExtraRound {
 #[derive(Debug)]
 pub(super) struct Rounds {
     max_staleness: Option<Duration>,
-    pub latency: Latency,
+    latency: Latency,
+    /// How long an operation may wait for a round if neither of its hops is delayed. Derived from `latency`.
+    budget: Duration,
+    /// The lower bound on the period. Derived from `latency`.
+    min_period: Duration,
     /// The time of the next regular round, and the period between rounds under load.
     grid: Grid,
     /// The margin of the next regular round, or `None` if the hub offers no slots for that round.
@@ -95,7 +100,27 @@ pub(super) struct Rounds {
 impl Rounds {
     /// Creates a schedule that meets `max_staleness`. Without a bound, the period is proportional to the latency.
     pub(super) fn new(max_staleness: Option<Duration>) -> Self {
-        Self { max_staleness, latency: Latency::ASSUMED, grid: Grid::default(), slot_margin: None, extra: None }
+        let mut rounds = Self {
+            max_staleness,
+            latency: Latency::ASSUMED,
+            budget: Duration::ZERO,
+            min_period: Duration::ZERO,
+            grid: Grid::default(),
+            slot_margin: None,
+            extra: None,
+        };
+        rounds.derive_limits();
+        rounds
+    }
+
+    pub(super) const fn latency(&self) -> &Latency {
+        &self.latency
+    }
+
+    /// Records a round trip. `link` is the estimate for the same peer, which already includes the sample.
+    pub(super) fn on_round_trip(&mut self, sample: Duration, link: &RoundTrip, now: Time) {
+        self.latency.on_sample(sample, link, now);
+        self.derive_limits();
     }
 
     /// Returns the mode that suits the budget. `current` is `None` when the replica starts.
@@ -105,31 +130,28 @@ impl Rounds {
             Some(Mode::Rounds) => MIN_PERIOD.saturating_sub(MODE_HYSTERESIS),
             Some(Mode::Direct) => MIN_PERIOD + MODE_HYSTERESIS,
         };
-        if self.max_staleness.is_some() && self.budget() < needed { Mode::Direct } else { Mode::Rounds }
+        if self.max_staleness.is_some() && self.budget < needed { Mode::Direct } else { Mode::Rounds }
     }
 
-    /// Returns how long an operation may wait for a round if neither of its hops is delayed.
-    fn budget(&self) -> Duration {
-        match self.max_staleness {
-            Some(limit) => limit.saturating_sub(self.latency.network()),
-            None => (self.latency.shortest() * DEFAULT_BUDGET_PERCENT / 100).clamp(MIN_PERIOD, MAX_DEFAULT_PERIOD),
-        }
-    }
-
-    /// Returns the lower bound on the period. Delays can at most double the number of regular rounds. If the network's
-    /// latency is random, the shortest round trip can be near zero, so the default period follows the variation.
-    fn min_period(&self) -> Duration {
-        let budget = self.budget();
-        // While messages queue up, more rounds would only lengthen the queue, so the hub gives up its reserve.
-        (self.latency.backlog() * 2).clamp(budget / 2, budget).max(match self.max_staleness {
-            Some(_) => MIN_PERIOD * 3 / 4,
-            None => (self.latency.variation() * 2).clamp(MIN_PERIOD, MAX_VARIATION_PERIOD),
-        })
+    /// Updates the budget and the lower bound on the period.
+    fn derive_limits(&mut self) {
+        let latency = &self.latency;
+        let (budget, floor) = match self.max_staleness {
+            Some(limit) => (limit.saturating_sub(latency.network()), MIN_PERIOD * 3 / 4),
+            None => (
+                (latency.shortest() * DEFAULT_BUDGET_PERCENT / 100).clamp(MIN_PERIOD, MAX_DEFAULT_PERIOD),
+                // If the network's latency is random, the shortest round trip can be near zero.
+                (latency.variation() * 2).clamp(MIN_PERIOD, MAX_VARIATION_PERIOD),
+            ),
+        };
+        // Delays can at most double the number of regular rounds. While messages queue up, more rounds would only
+        // lengthen the queue, so the period returns to the whole budget.
+        (self.budget, self.min_period) = (budget, (latency.backlog() * 2).clamp(budget / 2, budget).max(floor));
     }
 
     /// Returns the upper bound on the period. Timeouts use it, because each replica observes a different spread.
     pub(super) fn max_period(&self) -> Duration {
-        self.budget().max(self.min_period())
+        self.budget.max(self.min_period)
     }
 
     /// Returns the spread with room for a longer delay than the recent ones: `factor` times the spread, as far as that
@@ -147,7 +169,7 @@ impl Rounds {
     /// Returns the time between rounds under load. The reserve includes the margin.
     fn period(&self) -> Duration {
         let reserve = self.padded_spread(2, OVERLOAD_DELAY * 2).max(self.margin()) + PRECISION;
-        self.budget().saturating_sub(reserve).max(self.min_period())
+        self.budget.saturating_sub(reserve).max(self.min_period)
     }
 
     /// Applies a shorter period to the next round, unless followers depend on the time of that round.
@@ -195,12 +217,12 @@ impl Rounds {
     /// of them has `waited` at the follower.
     pub(super) fn on_arrival(&mut self, waited: Duration, transit: Option<Transit>, now: Time) -> Time {
         self.hasten();
-        let (regular, budget) = (self.next(now), self.budget());
+        let (regular, budget) = (self.next(now), self.budget);
         let delay = transit.map_or(Duration::ZERO, |transit| self.latency.delay(transit));
         let is_late = waited + delay + regular.since(now) > budget + PRECISION * 2;
         let is_imminent = regular.since(now) <= self.slot_margin.unwrap_or_default() + FIRST_BACKOFF;
         // If even the shortest period exhausts the budget, the network leaves no bound that extra rounds could keep.
-        if !is_late || is_imminent || budget <= self.min_period() {
+        if !is_late || is_imminent || budget <= self.min_period {
             return regular;
         }
         let extra = match self.extra {
@@ -220,7 +242,7 @@ impl Rounds {
         if now < self.grid.at {
             return;
         }
-        let (budget, period) = (self.budget(), self.period());
+        let (budget, period) = (self.budget, self.period());
         self.extra.take_if(|extra| now.since(extra.at) > budget);
         let is_steady = self.latency.spread() <= (budget / SLOT_SPREAD_DIVISOR).max(IDLE_STALL);
         let margin = (is_steady && self.extra.is_none() || self.is_rate_limited()).then(|| self.margin());

@@ -1,15 +1,15 @@
 //! Runs rounds, and decides what each outgoing message contains.
 
-use super::log::{Origin, Run};
-use super::message::{Header, ListWriter, LogRange, MAX_PAYLOAD};
+use super::log::Origin;
+use super::message::{Header, ListWriter, LogRange};
 use super::mode::Mode;
 use super::peer::{Link, PeerState};
 use super::replica::Replica;
+use super::runs::MAX_PAYLOAD;
 use super::timing::{ACK_DELAY, CONTACT_INTERVAL, DIRECT_ACK_DELAY, Event, Tick, whole_micros};
 use crate::node::{Node, Peer};
 use crate::outbox::Outbox;
 use crate::time::{Duration, Time};
-use crate::wire::Line;
 
 /// Approximate size in bytes of one origin's entry in a digest. A digest is sent instead of operations only if it is
 /// shorter.
@@ -41,6 +41,7 @@ impl Replica {
             self.rounds.on_round(now);
         }
         self.decide_stable();
+        self.writer.start_round(&self.log);
         for peer in self.peers() {
             if !self.is_follower(peer) || !(self.links[peer].is_owed_message || self.lacks(peer)) {
                 continue;
@@ -146,18 +147,19 @@ impl Replica {
         let (log, link) = (&self.log, &self.links[to]);
         let has_new = content.digest || self.lacks(to) || link.wants_reply || link.inbound.has_gap();
         let mut log_range = LogRange { after: link.outbound.sent, end, ..LogRange::default() };
-        let mut message = self.begin(to, now, out);
+        let mut message = out.send(to, "gossip");
         if link.outbound.lacks(end) && (content.log || content.digest) {
             let theirs = log.find(Origin { node: to.into(), incarnation: link.incarnation });
-            // Along with a digest, send only the local operations that no peer is known to hold yet.
-            let held = self.peers().map(|peer| self.links[peer].outbound.acked.watermark()).max().unwrap_or_default();
-            let start = link.outbound.sent.max(if content.log { 0 } else { held });
-            let is_wanted = |run: &Run| Some(run.slot) != theirs && (content.log || run.from == Some(self.me));
             message = message.field_unchecked("ops", |text| {
-                let missing = link.outbound.acked.gaps(start, end);
-                let written = ListWriter::begin(text, incarnation).runs(log, missing, is_wanted);
-                log_range.end = written.filter(|_| content.log).unwrap_or(end);
-                log_range.is_partial = log_range.end < end;
+                if content.log {
+                    let rest = self.writer.write(text, log, link.outbound.missing(end), theirs);
+                    (log_range.end, log_range.is_partial) = (rest.unwrap_or(end), rest.is_some());
+                } else {
+                    // Along with a digest, send only the local operations that no peer is known to hold yet.
+                    let held = self.links.iter().map(|link| link.outbound.acked.watermark());
+                    let unshared = link.outbound.acked.gaps(held.fold(link.outbound.sent, u32::max), end);
+                    self.writer.write(text, log, unshared.flat_map(|gap| log.made_by(self.me, gap)), None);
+                }
             });
         }
         if content.digest {
@@ -171,17 +173,11 @@ impl Replica {
         }
         let log_range = Some(log_range).filter(|_| content.log || content.digest);
         let header = self.header(to, log_range, now);
-        header.write(incarnation, message);
+        header.write(message, incarnation, now, &mut self.writer.labels);
         if let Some(route) = header.route {
             self.links[route.hub].feasibility.on_advertised(route);
         }
         self.on_sent(to, content, log_range.filter(|_| has_new && content.log), has_new, now);
-    }
-
-    /// Starts a message with the sender's timestamp and age.
-    fn begin<'o, N: Node>(&self, to: Peer, now: Time, out: &'o mut Outbox<N>) -> Line<'o> {
-        let age = now.as_nanos() / 1000;
-        out.send(to, "gossip").field("at", self.me().incarnation + age).field("age", age)
     }
 
     /// Builds the header: this replica's parent and route, the schedule, and the acknowledgment for the receiver.
@@ -196,7 +192,7 @@ impl Replica {
             route: self.route().filter(|_| !is_parent),
             next: is_follower.then(|| self.next_due(now)),
             mode: if is_follower { self.mode } else { Mode::Rounds },
-            round_trip: self.rounds.latency.slow_network().filter(|_| is_follower),
+            round_trip: self.rounds.latency().slow_network().filter(|_| is_follower),
             waited: (is_parent && self.mode_toward(to) == Mode::Rounds && link.outbound.lacks(self.log.end()))
                 .then(|| self.waiting.map_or(Duration::ZERO, |since| now.since(since))),
             wants_reply: link.wants_reply,
@@ -251,11 +247,9 @@ impl Replica {
         while let Some(start) = self.fresh.take() {
             for peer in self.peers() {
                 let own = self.log.made_by(self.me, start..self.log.end());
-                let message = self.begin(peer, now, out);
-                let write = |text: &mut Vec<u8>| {
-                    self.fresh = ListWriter::begin(text, incarnation).runs(&self.log, own, |_| true);
-                };
-                message.field_unchecked("ops", write).end();
+                let write = |text: &mut Vec<u8>| self.fresh = self.writer.write(text, &self.log, own, None);
+                let message = out.send(peer, "gossip").field_unchecked("ops", write);
+                Header::default().write(message, incarnation, now, &mut self.writer.labels);
             }
         }
     }
@@ -299,7 +293,7 @@ impl Replica {
 
     /// Returns how long to wait for a reply that `peer` sends immediately.
     pub(super) fn timeout(&self, peer: Peer) -> Duration {
-        self.links[peer].round_trip.timeout().max(self.rounds.latency.min_timeout())
+        self.links[peer].round_trip.timeout().max(self.rounds.latency().min_timeout())
     }
 
     /// Returns the time until followers' operations are due, and the period. If this replica has a parent, the

@@ -1,9 +1,5 @@
 //! The state that a node derives from the log, and the loop that applies operations to it.
 
-use std::ops::Range;
-
-use smallvec::SmallVec;
-
 use super::log::{Log, Origin, Position};
 use crate::operation::Operation;
 
@@ -23,21 +19,9 @@ pub trait View {
     }
 }
 
-/// Applies the operations in a range of positions. Never inlined, so that the hot loop has all registers to itself.
+/// Applies the operations from position `start` on. Never inlined, so that the hot loop has all registers to itself.
 #[inline(never)]
-pub(super) fn apply(log: &mut Log, range: Range<Position>, view: &mut impl View) {
-    let mut without_effect = SmallVec::<[Position; 8]>::new();
-    for (run, part) in log.runs(range) {
-        let origin = log.origin(run.slot);
-        for (nth, text) in (0..).zip(log.texts(part.clone())) {
-            // An operation that fails to decode was created by a different program.
-            let op = Operation::decode(text);
-            if !op.is_some_and(|op| view.apply(origin, run.first + nth, op)) {
-                without_effect.push(part.start + nth);
-            }
-        }
-    }
-    for position in &without_effect {
-        log.on_no_effect(*position);
-    }
+pub(super) fn apply(log: &mut Log, start: Position, view: &mut impl View) {
+    // An operation that fails to decode was created by a different program.
+    log.apply(start, |origin, number, text| Operation::decode(text).is_some_and(|op| view.apply(origin, number, op)));
 }

@@ -11,6 +11,7 @@ mod bounds;
 mod engine;
 mod event_loop;
 mod g_counter;
+mod gossip_meta;
 mod host;
 mod hostile_input;
 mod kv;

@@ -16,6 +16,7 @@ use gossip_gloomers::time::Time;
 
 use crate::allocations::{self, allocations};
 use crate::bare_node::{BareNode, EPOCH, init};
+use crate::gossip_meta::{Label, Meta};
 
 /// An initialized node, by default in a cluster of three, with a preallocated buffer for its output.
 struct Warm<N: Node> {
@@ -198,19 +199,21 @@ fn ten_thousand_polls_and_repeated_commits_allocate_nothing() {
     assert!(String::from_utf8_lossy(&node.last).contains(r#""1":20"#));
 }
 
-/// Feeds a gossip message from `n1` whose operations start at sequence number `first`.
+/// Feeds a gossip message from `n1` whose operations have the given sequence numbers.
 fn gossip<N: Node<Options: Default>>(
     node: &mut Warm<N>,
     line: &mut String,
     number: u64,
-    first: u64,
+    sequence: std::ops::Range<u64>,
     ops: std::fmt::Arguments<'_>,
 ) {
     let age = 1_000_000 + number * 1000;
     let at = 1_763_838_000_000_500 + age;
     line.clear();
     line.push_str(r#"{"src":"n1","dest":"n0","body":{"type":"gossip""#);
-    write!(line, r#","at":{at},"age":{age},"log":[0,{number}],"follows":0,"ops":[[1,0,{first},{ops}]]}}}}"#)
+    let labels = [Label { node: 1, incarnation: 0, first: sequence.start, count: sequence.end - sequence.start }];
+    let meta = Meta { age, log: Some([0, number]), labels: labels[..].into(), ..Meta::default() };
+    write!(line, r#","ops":[{ops}],"at":{at},"meta":"{meta}","follows":0}}}}"#)
         .expect("writing to a String cannot fail");
     node.feed(line);
     node.advance(Duration::from_millis(1));
@@ -221,7 +224,7 @@ fn cost_of_merging_known_operations<N: Node<Options: Default>>() -> u64 {
     let mut line = String::with_capacity(1 << 12);
     let mut feed = |numbers: std::ops::Range<u64>| {
         for number in numbers {
-            gossip(&mut node, &mut line, number, 1, format_args!(r#"10,11,"twelve",{{"x":13}}"#));
+            gossip(&mut node, &mut line, number, 1..5, format_args!(r#"10,11,"twelve",{{"x":13}}"#));
         }
     };
     // Warm up until the node suspects its peers, which never respond, and has probed all of them.
@@ -392,7 +395,7 @@ fn merging_new_operations_allocates_only_as_the_log_doubles() {
                 first + 4,
                 first + 5
             );
-            gossip(&mut node, &mut line, number, first + 1, ops);
+            gossip(&mut node, &mut line, number, first + 1..first + 6, ops);
         }
     };
     feed(0..1000);

@@ -1,7 +1,6 @@
 //! Tests of the schedule alone, with the round trips and arrivals supplied by each test.
 
 use super::*;
-use crate::round_trip::RoundTrip;
 
 const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
@@ -41,7 +40,7 @@ impl Hub {
             for sample in round_trips {
                 self.now = self.now + ms(1);
                 self.link.on_sample(*sample, self.now);
-                self.rounds.latency.on_sample(*sample, &self.link, self.now);
+                self.rounds.on_round_trip(*sample, &self.link, self.now);
             }
             self.now = self.rounds.next(self.now);
             self.rounds.on_round(self.now);

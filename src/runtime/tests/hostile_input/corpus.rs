@@ -112,9 +112,10 @@ const BODIES: &[&str] = &[
     r#"{"type":"broadcast","msg_id":4,"message":5e-324}"#,
     r#"{"type":"broadcast","msg_id":5,"message":1.7976931348623157e308}"#,
     r#"{"type":"gossip","msg_id":1}"#,
-    r#"{"type":"gossip","at":0,"age":0}"#,
-    r#"{"type":"gossip","at":5,"age":9}"#,
-    r#"{"type":"gossip","at":18446744073709551615,"age":0,"msg_id":1}"#,
+    r#"{"type":"gossip","at":0,"meta":"3##"}"#,
+    r#"{"type":"gossip","at":5,"meta":"3,#"}"#,
+    r#"{"type":"gossip","at":5,"meta":"~~~~~~~~~~~~~~~~~~~~[ é"}"#,
+    r#"{"type":"gossip","at":18446744073709551615,"meta":"3##","msg_id":1}"#,
 ];
 
 /// Returns requests whose sender IDs need escaping or are too long.

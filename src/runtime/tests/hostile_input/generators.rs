@@ -3,6 +3,8 @@
 use proptest::prelude::*;
 use serde_json::Value;
 
+use crate::gossip_meta::{Ack, Label, Meta};
+
 /// Generates the text of an arbitrary JSON value.
 pub(crate) fn json() -> impl Strategy<Value = String> {
     let leaf = prop_oneof![
@@ -25,22 +27,49 @@ pub(crate) fn json() -> impl Strategy<Value = String> {
     })
 }
 
-/// Generates values for a numeric field: plausible timestamps, edge cases, and values that are not numbers.
-fn number() -> impl Strategy<Value = String> {
+/// Generates edge cases, plausible timestamps and small numbers.
+fn integer() -> impl Strategy<Value = u64> {
     let edges = [0, 1, 2, 3, 1 << 31, (1 << 32) - 1, 1 << 32, (1 << 63) - 1, 1 << 63, u64::MAX - 1, u64::MAX];
+    prop_oneof![prop::sample::select(edges.to_vec()), 1_763_838_000_000_000..1_763_838_003_000_000_u64, 0..20_u64]
+}
+
+/// Generates values for a numeric field, including some that are not numbers.
+fn number() -> impl Strategy<Value = String> {
     prop_oneof![
-        3 => prop::sample::select(edges.to_vec()).prop_map(|number| number.to_string()),
-        3 => (0..3_000_000_u64).prop_map(|age| (1_763_838_000_000_000 + age).to_string()),
-        3 => (0..20_u64).prop_map(|number| number.to_string()),
+        9 => integer().prop_map(|number| number.to_string()),
         1 => any::<i64>().prop_map(|number| number.to_string()),
         1 => json(),
     ]
 }
 
+/// Generates the `meta` field of a gossip message. One invalid position invalidates the message, so few of them are.
+fn meta() -> impl Strategy<Value = Meta<'static>> {
+    use prop::option::of;
+
+    let position = || prop_oneof![16 => 0..20_u64, 1 => Just((1 << 31) - 1), 1 => integer()];
+    let incarnation = |usual: i64| prop_oneof![3 => Just(usual), 1 => integer().prop_map(u64::cast_signed)];
+    // Usually refer to the receiver's actual incarnation.
+    let ack = (incarnation(-500), 0..9_000_000_u64, integer(), position())
+        .prop_map(|(incarnation, age, hold, have)| Ack { incarnation, age, hold, have });
+    let label = (0..4_u64, incarnation(0), position(), prop_oneof![0..4_u64, position()])
+        .prop_map(|(node, incarnation, first, count)| Label { node, incarnation, first, count });
+    let (positions, labels) = (|| of([position(), position()]), prop::collection::vec(label, 0..4));
+    (0..9_000_000_u64, of(ack), positions(), positions(), of([integer(), integer()]), of(integer()), labels).prop_map(
+        |(age, ack, log, stable, next, waited, labels)| Meta {
+            age,
+            ack,
+            log,
+            stable,
+            next,
+            waited,
+            labels: labels.into(),
+        },
+    )
+}
+
 /// Generates gossip messages with arbitrary field values.
 pub(crate) fn gossip() -> impl Strategy<Value = String> {
     let numbers = || prop::collection::vec(number(), 0..8).prop_map(|items| format!("[{}]", items.join(",")));
-    // Runs of operations and digest entries have the same shape.
     let entry = || {
         (0..4_u8, number(), prop::collection::vec(number(), 0..6))
             .prop_map(|(node, first, numbers)| format!("[{node},0,{}]", [vec![first], numbers].concat().join(",")))
@@ -54,30 +83,30 @@ pub(crate) fn gossip() -> impl Strategy<Value = String> {
         let present = value.prop_map(move |value| format!(",\"{name}\":{value}"));
         prop_oneof![4 => present, 1 => Just(String::new())]
     };
-    let pair = || (number(), number()).prop_map(|(first, second)| format!("[{first},{second}]"));
-    // Usually refer to the receiver's actual incarnation.
-    let heard = (prop_oneof![3 => Just("-500".to_owned()), 1 => number()], 0..9_000_000_u32, number(), number())
-        .prop_map(|(incarnation, age, hold, have)| format!("[{incarnation},{age},{hold},{have}]"));
     // Usually use the same sender incarnation, so that the receiver does not ignore the message as stale.
-    let incarnation = (0..9_000_000_u64).prop_map(|age| (1_763_838_000_000_500 + age, age));
-    let incarnation = incarnation.prop_map(|(at, age)| format!(",\"at\":{at},\"age\":{age}"));
-    let odd_incarnation = (number(), number()).prop_map(|(at, age)| format!(",\"at\":{at},\"age\":{age}"));
+    let header = prop_oneof![
+        6 => meta().prop_map(|meta| format!(r#","at":{},"meta":"{meta}""#, 1_763_838_000_000_500 + meta.age)),
+        1 => (number(), meta()).prop_map(|(at, meta)| format!(r#","at":{at},"meta":"{meta}""#)),
+        1 => (number(), json()).prop_map(|(at, meta)| format!(r#","at":{at},"meta":{meta}"#)),
+    ];
     (
-        prop_oneof![3 => incarnation, 1 => odd_incarnation],
+        header,
         field("follows", number().boxed()),
-        field("heard", prop_oneof![4 => heard, 1 => numbers(), 1 => json()].boxed()),
-        field("next", prop_oneof![4 => pair(), 1 => json()].boxed()),
-        field("log", prop_oneof![4 => pair(), 1 => numbers(), 1 => json()].boxed()),
+        field("round_trip", number().boxed()),
         field("hub", prop_oneof![4 => hub, 1 => json()].boxed()),
         field("have", prop_oneof![4 => entries(), 1 => json()].boxed()),
-        field("ops", prop_oneof![4 => entries(), 1 => json()].boxed()),
+        field(
+            "ops",
+            prop_oneof![2 => numbers(), 2 => numbers().prop_map(|list| Value::from(list).to_string()), 1 => json()]
+                .boxed(),
+        ),
         field("stable", prop_oneof![4 => entries(), 1 => json()].boxed()),
-        prop::sample::subsequence(vec!["answer", "partial"], 0..=2),
+        prop::sample::subsequence(vec!["answer", "partial", "direct"], 0..=3),
     )
-        .prop_map(|(incarnation, follows, heard, next, log, hub, have, ops, stable, flags)| {
+        .prop_map(|(header, follows, round_trip, hub, have, ops, stable, flags)| {
             let flags: Vec<_> = flags.iter().map(|flag| format!(",\"{flag}\":true")).collect();
             let flags = flags.concat();
-            format!("{{\"type\":\"gossip\"{incarnation}{follows}{heard}{next}{log}{hub}{have}{ops}{stable}{flags}}}")
+            format!("{{\"type\":\"gossip\"{header}{follows}{round_trip}{hub}{have}{ops}{stable}{flags}}}")
         })
 }
 

@@ -6,6 +6,7 @@ use gossip_gloomers::engine::SETTLE;
 use gossip_gloomers::nodes::Broadcast;
 use gossip_gloomers::wire::{MAX_DEPTH, REQUEST};
 
+use crate::gossip_meta::{Label, Meta};
 use crate::host::{Host, init, line};
 use crate::protocol::SentMessage;
 
@@ -73,12 +74,17 @@ fn a_nested_value_is_replicated_up_to_the_depth_limit_and_rejected_beyond_it() {
     assert_eq!(pair.read(), format!("[{deep}]"));
 }
 
+/// Returns the body of a gossip message with further `fields`, from a sender that started with the pair.
+fn gossip(meta: &Meta<'_>, fields: &str) -> String {
+    format!(r#"{{"type":"gossip","at":{},"meta":"{meta}",{fields}}}"#, 1_763_838_000_000_000 + meta.age)
+}
+
 #[test]
 fn an_absurd_period_in_a_message_does_not_silence_a_follower() {
     let mut pair = Pair::new();
     pair.advance(Duration::from_secs(1));
-    let forever = "\"next\":[18446744073709551615,18446744073709551615]";
-    let from_hub = format!(r#"{{"type":"gossip","at":1763838009000000,"age":9000000,"follows":0,{forever}}}"#);
+    let forever = Meta { age: 9_000_000, next: Some([u64::MAX; 2]), ..Meta::default() };
+    let from_hub = gossip(&forever, r#""follows":0"#);
     pair.0[1].deliver(&line("n0", "n1", &from_hub));
     let sent = pair.0[1].deliver(&line("c1", "n1", r#"{"type":"broadcast","message":7,"msg_id":1}"#));
     assert_eq!(sent[0].kind(), "broadcast_ok");
@@ -90,9 +96,9 @@ fn an_absurd_period_in_a_message_does_not_silence_a_follower() {
 #[test]
 fn an_invalid_incarnation_does_not_cause_endless_gossip() {
     let mut pair = Pair::new();
-    let ops =
-        r#"{"type":"gossip","at":1763838009000000,"age":9000000,"follows":0,"ops":[[2,9223372036854775807,1,777]]}"#;
-    pair.0[0].deliver(&line("n2", "n0", ops));
+    let labels = vec![Label { node: 2, incarnation: i64::MAX, first: 1, count: 1 }].into();
+    let body = gossip(&Meta { age: 9_000_000, labels, ..Meta::default() }, r#""follows":0,"ops":[777]"#);
+    pair.0[0].deliver(&line("n2", "n0", &body));
     pair.advance(Duration::from_secs(10));
     let sent = pair.advance(Duration::from_secs(10));
     assert!(sent <= 2, "idle nodes should exchange only a liveness check, but sent {sent} messages");
@@ -100,13 +106,14 @@ fn an_invalid_incarnation_does_not_cause_endless_gossip() {
 
 #[test]
 fn an_impossible_log_range_or_digest_does_not_cause_endless_gossip() {
-    for odd in [r#""log":[1000000000,1000000000]"#, r#""have":[[1,0,4000000000]],"log":[0,1]"#] {
+    for (log, fields) in [([1_000_000_000, 0], r#""follows":0"#), ([0, 1], r#""follows":0,"have":[[1,0,4000000000]]"#)]
+    {
         let mut pair = Pair::new();
-        let body = format!(r#"{{"type":"gossip","at":1763838000001000,"age":1000,"follows":0,{odd}}}"#);
+        let body = gossip(&Meta { age: 1_000, log: Some(log), ..Meta::default() }, fields);
         pair.0[0].deliver(&line("n1", "n0", &body));
         pair.advance(Duration::from_secs(30));
         let sent = pair.advance(Duration::from_secs(10));
-        assert!(sent <= 2, "{sent} messages were sent after {odd}");
+        assert!(sent <= 2, "{sent} messages were sent after {body}");
     }
 }
 
@@ -114,10 +121,10 @@ fn an_impossible_log_range_or_digest_does_not_cause_endless_gossip() {
 fn operations_after_a_gap_are_forwarded_even_at_the_maximum_nesting_depth() {
     let mut pair = Pair::new();
     // Operations 1 and 3 are never sent, which leaves gaps in the sequence.
-    let deepest = nested(MAX_DEPTH - 4);
-    let ops = format!(
-        r#"{{"type":"gossip","at":1763838009000000,"age":9000000,"log":[0,2],"ops":[[2,0,2,{deepest}],[2,0,4,7]]}}"#
-    );
+    let deepest = nested(MAX_DEPTH - 3);
+    let labels = [2, 4].map(|first| Label { node: 2, incarnation: 0, first, count: 1 });
+    let meta = Meta { age: 9_000_000, log: Some([0, 2]), labels: labels[..].into(), ..Meta::default() };
+    let ops = gossip(&meta, &format!(r#""ops":[{deepest},7]"#));
     pair.0[0].deliver(&line("n2", "n0", &ops));
     pair.advance(Duration::from_secs(20));
     assert_eq!(pair.0[1].engine.counters().unreadable, 0);

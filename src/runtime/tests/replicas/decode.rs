@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use serde::Deserialize;
 
+use crate::gossip_meta::{Label, Meta};
 use crate::replicas::recording_node::OpId;
 
 #[derive(Deserialize)]
@@ -20,13 +21,11 @@ struct Body<'a> {
     #[serde(default)]
     at: u64,
     #[serde(default)]
-    age: u64,
+    meta: &'a str,
     follows: Option<usize>,
     hub: Option<(usize, u64, u8)>,
-    next: Option<[u64; 2]>,
     have: Option<Vec<Vec<i64>>>,
-    #[serde(default)]
-    ops: Vec<Vec<i64>>,
+    ops: Option<&'a str>,
 }
 
 /// The origin of an operation, as (node, incarnation).
@@ -105,7 +104,8 @@ pub(crate) fn read(text: &[u8]) -> Output {
         return Output::ToClient { kind: body.kind.into() };
     };
     assert_eq!(body.kind, "gossip", "replicas only gossip");
-    let incarnation = body.at - body.age;
+    let meta = Meta::parse(body.meta);
+    let incarnation = body.at - meta.age;
     let entry = |list: &[i64]| {
         assert!(list.len() >= 3, "expected a node, an incarnation and a sequence number: {list:?}");
         (
@@ -118,17 +118,21 @@ pub(crate) fn read(text: &[u8]) -> Output {
         let above = list[3..].chunks_exact(2).map(|range| to_u32(range[0])..to_u32(range[1]));
         std::iter::once(1..next).chain(above).map(|range| (origin, range)).collect::<Vec<_>>()
     };
-    let run = |list: &Vec<i64>| {
-        let (origin, first) = entry(list);
-        assert!(list.len() > 3, "an empty run: {list:?}");
-        Run { origin, first, operations: list[3..].to_vec() }
+    let operations: Vec<i64> = serde_json::from_str(body.ops.unwrap_or("[]")).expect("a list of integers");
+    let labeled: u64 = meta.labels.iter().map(|label| label.count).sum();
+    assert_eq!(labeled, operations.len() as u64, "every operation has one label");
+    let mut operations = operations.into_iter();
+    let run = |label: &Label| {
+        let (origin, first) = entry(&[label.node.cast_signed(), label.incarnation, label.first.cast_signed()]);
+        assert!(label.count > 0, "an empty run: {label:?}");
+        Run { origin, first, operations: (0..label.count).filter_map(|_| operations.next()).collect() }
     };
     Output::ToReplica(GossipMessage {
         to,
         incarnation,
-        follows: body.follows.or_else(|| body.next.and_then(|_| node(src))),
+        follows: body.follows.or_else(|| meta.next.and_then(|_| node(src))),
         hub: body.hub.map(|(hub, ..)| hub),
         have: body.have.map(|have| have.iter().flat_map(held).collect()),
-        runs: body.ops.iter().map(run).collect(),
+        runs: meta.labels.iter().map(run).collect(),
     })
 }

@@ -9,6 +9,7 @@ use gossip_gloomers::node::Node;
 use gossip_gloomers::storage::Storage;
 
 use crate::bare_node::{BareNode, EPOCH, init};
+use crate::gossip_meta::{Label, Meta};
 use crate::replicas::network::{Action, Cluster, Network};
 use crate::replicas::recording_node::RecordingNode;
 use crate::replicas::rng::{Rng, each_seed};
@@ -65,8 +66,9 @@ pub(crate) fn feed_incarnations<N: Node>(node: &mut BareNode<N>, incarnations: u
     node.feed(init(0, 2).as_bytes());
     for incarnation in 1..=incarnations {
         let (at, age) = (EPOCH + u64::from(incarnation) + 1000, 1000);
-        let ops = format!(r#""ops":[[1,0,1,{incarnation}]]"#);
-        let body = format!(r#""type":"gossip","at":{at},"age":{age},"log":[0,1],"follows":0,{ops}"#);
+        let labels = vec![Label { node: 1, incarnation: 0, first: 1, count: 1 }].into();
+        let meta = Meta { age, log: Some([0, 1]), labels, ..Meta::default() };
+        let body = format!(r#""type":"gossip","ops":[{incarnation}],"at":{at},"meta":"{meta}","follows":0"#);
         node.feed(format!(r#"{{"src":"n1","dest":"n0","body":{{{body}}}}}"#).as_bytes());
     }
 }

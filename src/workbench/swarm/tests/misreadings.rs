@@ -13,10 +13,11 @@ use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde_json::{Value as Json, json};
 
 use super::mutants::{assert_found, engine};
+use crate::gossip_meta::Meta;
 use crate::swarm::report::FailedCase;
 
-/// A function that alters a received message.
-type Misread = Box<dyn FnMut(&mut Json)>;
+/// A function that alters a received message and the contents of its `meta` field.
+type Misread = Box<dyn FnMut(&mut Json, &mut Meta<'_>)>;
 
 /// A node that alters each gossip message before processing it.
 struct MisreadingNode {
@@ -30,7 +31,12 @@ impl StateMachine for MisreadingNode {
         if message["body"]["type"] != "gossip" {
             return self.engine.on_lines(buffer, lines, now);
         }
-        (self.misread)(&mut message);
+        let mut meta = Meta::parse(message["body"]["meta"].as_str().expect("a gossip message has this field"));
+        if let Some(list) = message["body"]["ops"].as_str() {
+            message["body"]["ops"] = serde_json::from_str(list).expect("the string holds a list of integers");
+        }
+        (self.misread)(&mut message, &mut meta);
+        message["body"]["meta"] = json!(meta.to_string());
         let mut line = format!("{message}\n").into_bytes();
         let length = line.len();
         line.resize(length + PADDING, 0);
@@ -59,7 +65,7 @@ fn misreading(program: Program, misread: fn() -> Misread) -> NodeSource {
     })
 }
 
-/// Returns the per-origin lists in a field of the message body.
+/// Returns the inner lists in a field of the message body.
 fn entries<'a>(message: &'a mut Json, field: &str) -> impl Iterator<Item = &'a mut Vec<Json>> {
     let list = message["body"].get_mut(field).and_then(Json::as_array_mut);
     list.into_iter().flatten().filter_map(Json::as_array_mut)
@@ -69,9 +75,10 @@ fn entries<'a>(message: &'a mut Json, field: &str) -> impl Iterator<Item = &'a m
 fn a_hub_that_forgets_one_follower_is_found() {
     // Gossip from n0 to n1 carries no operations, as if n1 had already acknowledged all of them.
     let skips = || -> Misread {
-        Box::new(|message| {
+        Box::new(|message, meta| {
             if message["src"] == "n0" && message["dest"] == "n1" {
                 message["body"]["ops"] = json!([]);
+                meta.labels.to_mut().clear();
             }
         })
     };
@@ -81,14 +88,7 @@ fn a_hub_that_forgets_one_follower_is_found() {
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
 fn acknowledging_more_than_was_received_is_found() {
-    // The fourth element is the position up to which the sender has received this node's log.
-    let overstated = || -> Misread {
-        Box::new(|message| {
-            if let Some(position) = message.pointer_mut("/body/heard/3") {
-                *position = json!(position.as_u64().expect("a position") + 1);
-            }
-        })
-    };
+    let overstated = || -> Misread { Box::new(|_, meta| meta.ack.iter_mut().for_each(|ack| ack.have += 1)) };
     assert_found(WorkloadKind::Broadcast, misreading(program::BROADCAST, overstated), 100);
 }
 
@@ -96,13 +96,7 @@ fn acknowledging_more_than_was_received_is_found() {
 #[ignore = "many seeds: .ci/thorough"]
 fn an_undetected_dropped_message_is_found() {
     // Each message appears to contain its sender's whole log, from the time that the sender started.
-    let complete = || -> Misread {
-        Box::new(|message| {
-            if let Some(after) = message.pointer_mut("/body/log/0") {
-                *after = json!(0);
-            }
-        })
-    };
+    let complete = || -> Misread { Box::new(|_, meta| meta.log = meta.log.map(|[start, length]| [0, start + length])) };
     assert_found(WorkloadKind::Broadcast, misreading(program::BROADCAST, complete), 100);
 }
 
@@ -110,7 +104,7 @@ fn an_undetected_dropped_message_is_found() {
 #[ignore = "many seeds: .ci/thorough"]
 fn a_digest_that_claims_one_operation_too_many_is_found() {
     let one_more = || -> Misread {
-        Box::new(|message| {
+        Box::new(|message, _| {
             for origin in entries(message, "have") {
                 origin[2] = json!(origin[2].as_u64().expect("a number") + 1);
             }
@@ -122,9 +116,16 @@ fn a_digest_that_claims_one_operation_too_many_is_found() {
 #[test]
 #[ignore = "many seeds: .ci/thorough"]
 fn a_truncated_batch_is_found() {
-    const OPERATIONS: usize = 4;
-    let cut =
-        || -> Misread { Box::new(|message| entries(message, "ops").for_each(|run| run.truncate(3 + OPERATIONS))) };
+    const OPERATIONS: u64 = 4;
+    let cut = || -> Misread {
+        Box::new(|message, meta| {
+            let mut index_in_run = meta.labels.iter().flat_map(|label| 0..label.count);
+            if let Some(operations) = message["body"].get_mut("ops").and_then(Json::as_array_mut) {
+                operations.retain(|_| index_in_run.next() < Some(OPERATIONS));
+            }
+            meta.labels.to_mut().iter_mut().for_each(|label| label.count = label.count.min(OPERATIONS));
+        })
+    };
     assert_found(WorkloadKind::Broadcast, misreading(program::BROADCAST, cut), 100);
 }
 
@@ -135,13 +136,11 @@ fn counting_a_retransmitted_addition_twice_is_found() {
     const SEQUENCE_OFFSET: u64 = 1 << 20;
     let anew = || -> Misread {
         let mut known = BTreeSet::new();
-        Box::new(move |message| {
-            let sender = message["body"]["at"].as_i64().zip(message["body"]["age"].as_i64());
-            let started = sender.map(|(at, age)| at - age).expect("a gossip message has a send time and an age");
-            for run in entries(message, "ops") {
-                let number = |index: usize| run[index].as_i64().expect("an origin and a number");
-                if !known.insert((number(0), started + number(1), number(2))) {
-                    run[2] = json!(run[2].as_u64().map(|first| first + SEQUENCE_OFFSET));
+        Box::new(move |message, meta| {
+            let started = message["body"]["at"].as_u64().expect("a gossip message has a send time") - meta.age;
+            for label in meta.labels.to_mut() {
+                if !known.insert((label.node, started.cast_signed() + label.incarnation, label.first)) {
+                    label.first += SEQUENCE_OFFSET;
                 }
             }
         })
@@ -158,8 +157,8 @@ fn registers_that_keep_the_value_received_last_are_found() {
     // Each received transaction gets a timestamp later than all earlier ones, instead of its execution time.
     let last = || -> Misread {
         let mut time = 0;
-        Box::new(move |message| {
-            for transaction in entries(message, "ops").flat_map(|run| run.iter_mut().skip(3)) {
+        Box::new(move |message, _| {
+            for transaction in entries(message, "ops") {
                 time += TIMESTAMP_STEP;
                 transaction[0] = json!(time);
             }
@@ -176,9 +175,9 @@ fn registers_that_keep_the_value_received_last_are_found() {
 fn a_poll_that_returns_messages_before_they_are_stable_is_found() {
     // The end of the sender's log is mistaken for the position that all nodes have replicated.
     let early = || -> Misread {
-        Box::new(|message| {
-            if let Some(log) = message.pointer_mut("/body/log").and_then(Json::as_array_mut) {
-                *log = vec![log[0].clone(), log[1].clone(), log[1].clone()];
+        Box::new(|_, meta| {
+            if let Some([start, length]) = meta.log {
+                meta.stable.get_or_insert_default()[1] = start + length;
             }
         })
     };

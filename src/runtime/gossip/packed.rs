@@ -1,0 +1,87 @@
+//! Packs a series of integers into a JSON string.
+//!
+//! A JSON parser spends more than a hundred instructions on each number, and almost none on a character of a string.
+//! The encoding resembles LEB128, but uses only characters that need no escape. While a number is 57 or more, its
+//! lowest five bits are written as one of the characters `_` to `~`. The rest is written as one of `#` to `[`.
+
+/// The characters that end a number, as the first one and their count.
+const LAST: (u8, u8) = (b'#', 57);
+/// The characters that precede the end of a number.
+const INNER: (u8, u8) = (b'_', 1 << INNER_BITS);
+const INNER_BITS: u32 = 5;
+
+/// Appends a number.
+#[inline]
+pub(super) fn pack(out: &mut Vec<u8>, mut number: u64) {
+    while number >= LAST.1.into() {
+        out.push(INNER.0 + number.to_le_bytes()[0] % INNER.1);
+        number >>= INNER_BITS;
+    }
+    out.push(LAST.0 + number.to_le_bytes()[0]);
+}
+
+/// Appends the difference between `number` and `base`, with the sign in the lowest bit (zigzag encoding).
+#[inline]
+pub(super) fn pack_relative(out: &mut Vec<u8>, number: u64, base: u64) {
+    let difference = number.wrapping_sub(base).cast_signed();
+    pack(out, ((difference << 1) ^ (difference >> 63)).cast_unsigned());
+}
+
+/// Returns the value of a character, if the character belongs to the given set.
+#[inline]
+fn digit(byte: u64, (first, count): (u8, u8)) -> Option<u64> {
+    Some(byte.wrapping_sub(first.into())).filter(|digit| *digit < count.into())
+}
+
+/// The unread part of a packed string.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Packed<'a>(pub &'a [u8]);
+
+impl Packed<'_> {
+    /// Reads a number. Returns `None` at the end of the text and at an invalid character. A number with more than 64
+    /// bits gets an arbitrary value, so the caller must validate the result like any other input.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "most numbers have one character, which costs less than a call")]
+    pub(super) fn number(&mut self) -> Option<u64> {
+        let (mut number, mut scale) = (0_u64, 1_u64);
+        let mut byte = u64::from(*self.0.split_off_first()?);
+        while let Some(inner) = digit(byte, INNER) {
+            (number, scale) = (number | inner.wrapping_mul(scale), scale << INNER_BITS);
+            byte = u64::from(*self.0.split_off_first()?);
+        }
+        Some(number | digit(byte, LAST)?.wrapping_mul(scale))
+    }
+
+    /// Reads a number that [`pack_relative`] wrote.
+    #[inline]
+    pub(super) fn relative(&mut self, base: u64) -> Option<u64> {
+        let zigzag = self.number()?;
+        Some(base.wrapping_add((zigzag >> 1) ^ (zigzag & 1).wrapping_neg()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::needs_escape;
+
+    #[test]
+    fn numbers_of_every_length_round_trip_and_need_no_escape() {
+        let edges = (0..64).flat_map(|shift| [1_u64 << shift, 57 << shift]).flat_map(|edge| [edge - 1, edge]);
+        for number in (0..2_000).chain(edges).chain([u64::MAX]) {
+            let mut text = Vec::new();
+            pack(&mut text, number);
+            pack_relative(&mut text, number, 1_000);
+            assert!(text.iter().all(|byte| byte.is_ascii_graphic() && !needs_escape(*byte)));
+            let mut packed = Packed(&text);
+            assert_eq!([packed.number(), packed.relative(1_000), packed.number()], [Some(number), Some(number), None]);
+        }
+    }
+
+    #[test]
+    fn unfinished_numbers_and_foreign_characters_are_rejected() {
+        for text in ["a", " #", "\"#", "\\#", "^#", "a\u{7f}#", "é#"] {
+            assert_eq!(Packed(text.as_bytes()).number(), None, "{text}");
+        }
+    }
+}

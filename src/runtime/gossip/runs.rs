@@ -1,0 +1,194 @@
+//! Encodes and decodes the runs of operations in a message.
+//!
+//! The operations form one flat list. A [packed](super::packed) *label* for each run identifies them. It holds twice
+//! the origin's node, plus one if the run has several operations; in that case their count; the origin's incarnation
+//! relative to the sender's; and the first sequence number. A label depends neither on the receiver nor on other
+//! labels, so the messages of a round share theirs.
+
+use std::ops::Range;
+
+use super::log::{INCARNATIONS_END, Label, Log, OWN, Origin, POSITIONS_END, Position, Run, Slot};
+use super::packed::{Packed, pack, pack_relative};
+
+/// Approximate maximum size in bytes of the operations and labels in one message. The rest follow in the next message.
+pub(super) const MAX_PAYLOAD: usize = 1 << 18;
+
+/// The labels of a received message. As an iterator, it yields them up to the first invalid one.
+#[derive(Debug)]
+pub(super) struct Labels<'a> {
+    pub packed: Packed<'a>,
+    /// The sender's incarnation.
+    pub sender: u64,
+}
+
+impl Iterator for Labels<'_> {
+    type Item = Label;
+
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "most runs hold one or two values, so a message has many labels")]
+    fn next(&mut self) -> Option<Label> {
+        let packed = &mut self.packed;
+        let head = packed.number()?;
+        let count = if head & 1 == 0 { 1 } else { packed.number()? };
+        let (incarnation, first) = (packed.relative(self.sender)?, packed.number()?);
+        if incarnation >= INCARNATIONS_END || first == 0 || first | count >= POSITIONS_END {
+            return None;
+        }
+        let origin = Origin { node: (head >> 1).try_into().ok()?, incarnation };
+        Some(Label { origin, first: first.try_into().ok()?, count: count.try_into().ok()? })
+    }
+}
+
+fn write_label(out: &mut Vec<u8>, log: &Log, run: &Run, count: u32) {
+    let origin = log.origin(run.slot);
+    pack(out, u64::from(origin.node) << 1 | u64::from(count > 1));
+    if count > 1 {
+        pack(out, count.into());
+    }
+    pack_relative(out, origin.incarnation, log.origin(OWN).incarnation);
+    pack(out, run.first.into());
+}
+
+/// The start of a run whose label is shared.
+#[derive(Debug, Clone, Copy)]
+struct Boundary {
+    position: Position,
+    /// The offset of the label in [`RunWriter::shared`].
+    offset: usize,
+    slot: Slot,
+}
+
+/// Writes the operations of outgoing messages, and collects their labels.
+#[derive(Debug, Default)]
+pub(super) struct RunWriter {
+    /// The labels of the message that is being written. The message's header takes them from here.
+    pub labels: Vec<u8>,
+    /// The labels of the operations that are new in the latest round.
+    shared: Vec<u8>,
+    /// The start of each run in `shared`, in log order, followed by the end of the last run.
+    boundaries: Vec<Boundary>,
+}
+
+impl RunWriter {
+    /// Encodes the labels of the operations that have arrived since the last call, unless they fill several messages.
+    pub(super) fn start_round(&mut self, log: &Log) {
+        let new = self.boundaries.last().map_or(0, |end| end.position)..log.end();
+        self.shared.clear();
+        self.boundaries.clear();
+        if log.list(new.clone()).len() <= MAX_PAYLOAD {
+            for (run, part) in log.runs(new) {
+                self.boundaries.push(Boundary { position: part.start, offset: self.shared.len(), slot: run.slot });
+                write_label(&mut self.shared, log, &run, part.end - part.start);
+            }
+        }
+        self.boundaries.push(Boundary { position: log.end(), offset: self.shared.len(), slot: OWN });
+    }
+
+    /// Returns where the labels of `range` are in `shared`, if the range consists of shared runs that are all wanted.
+    fn find_shared(&self, range: &Range<Position>, omitted: Option<Slot>) -> Option<Range<usize>> {
+        let find = |position| self.boundaries.binary_search_by_key(&position, |boundary| boundary.position).ok();
+        let (first, end) = (find(range.start)?, find(range.end)?);
+        let is_wanted = self.boundaries[first..end].iter().all(|boundary| Some(boundary.slot) != omitted);
+        is_wanted.then(|| self.boundaries[first].offset..self.boundaries[end].offset)
+    }
+
+    /// Appends the list of the operations in `ranges`, except those of the origin `omitted`. If they exceed
+    /// [`MAX_PAYLOAD`], returns the position of the first operation left out.
+    pub(super) fn write(
+        &mut self,
+        out: &mut Vec<u8>,
+        log: &Log,
+        mut ranges: impl Iterator<Item = Range<Position>>,
+        omitted: Option<Slot>,
+    ) -> Option<Position> {
+        assert!(self.labels.is_empty(), "the previous message has taken its labels");
+        let quote = log.has_only_integers().then_some(b'"');
+        out.extend(quote);
+        let start = out.len();
+        let rest = ranges.find_map(|range| self.write_range(out, start + MAX_PAYLOAD, log, range, omitted));
+        match out.get_mut(start) {
+            // Each operation is stored with a leading comma. The first comma becomes the opening bracket.
+            Some(first) => *first = b'[',
+            None => out.push(b'['),
+        }
+        out.push(b']');
+        out.extend(quote);
+        rest
+    }
+
+    /// Appends the operations of one range, until `out` and the labels together reach `limit` bytes.
+    fn write_range(
+        &mut self,
+        out: &mut Vec<u8>,
+        limit: usize,
+        log: &Log,
+        range: Range<Position>,
+        omitted: Option<Slot>,
+    ) -> Option<Position> {
+        let list = log.list(range.clone());
+        if let Some(labels) = self.find_shared(&range, omitted)
+            && out.len() + list.len() + self.labels.len() + labels.len() <= limit
+        {
+            out.extend_from_slice(list);
+            self.labels.extend_from_slice(&self.shared[labels]);
+            return None;
+        }
+        for (run, part) in log.runs(range).filter(|(run, _)| Some(run.slot) != omitted) {
+            let Some(capacity) = limit.checked_sub(out.len() + self.labels.len()) else { return Some(part.start) };
+            let end = log.write(part.clone(), capacity, out);
+            write_label(&mut self.labels, log, &run, end - part.start);
+            if end < part.end {
+                return Some(end);
+            }
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::iter::{once, repeat_n};
+
+    use super::*;
+
+    /// Returns a log with a run for each pair of an origin and a count.
+    fn log(runs: impl IntoIterator<Item = (u32, usize)>) -> Log {
+        let mut log = Log::default();
+        for (node, count) in runs {
+            let slot = log.slot(Origin { node, incarnation: 1_000_000 * u64::from(node + 1) });
+            let (first, text) = (log.held().numbers(slot).watermark(), log.end().to_string());
+            log.insert((slot, first), None, repeat_n(text.as_bytes(), count));
+        }
+        log
+    }
+
+    /// Returns the list, the labels and the position of the first operation left out.
+    fn written(log: &Log, shares: bool, range: Range<u32>, omitted: Option<Slot>) -> (Vec<u8>, Vec<u8>, Option<u32>) {
+        let (mut writer, mut list) = (RunWriter::default(), Vec::new());
+        if shares {
+            writer.start_round(log);
+        }
+        let rest = writer.write(&mut list, log, once(range), omitted);
+        (list, writer.labels, rest)
+    }
+
+    #[test]
+    fn sharing_labels_changes_no_message() {
+        let log = log([(1, 2), (0, 1), (2, 3), (0, 1), (1, 1)]);
+        for range in (0..log.end()).flat_map(|start| (start + 1..=log.end()).map(move |end| start..end)) {
+            for omitted in [None, Some(0), Some(1)] {
+                assert_eq!(written(&log, true, range.clone(), omitted), written(&log, false, range.clone(), omitted));
+            }
+        }
+    }
+
+    #[test]
+    fn labels_count_toward_the_size_of_a_message() {
+        let log = log((0..30_000).map(|run| (run % 3, 1)));
+        assert!(log.list(0..log.end()).len() < MAX_PAYLOAD);
+        for shares in [false, true] {
+            let (list, labels, rest) = written(&log, shares, 0..log.end(), None);
+            assert!(rest.is_some() && (list.len() + labels.len()).abs_diff(MAX_PAYLOAD) < 32);
+        }
+    }
+}

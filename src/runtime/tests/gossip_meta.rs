@@ -1,0 +1,103 @@
+//! Reads and writes the `meta` field of a gossip message for tests and benchmarks. Shares no code with the nodes.
+
+#![allow(dead_code, reason = "some of the programs that include this file only write the field")]
+
+use std::borrow::Cow;
+use std::fmt::{self, Write as _};
+
+/// Identifies a run of operations. The incarnation is relative to the sender's.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Label {
+    pub(crate) node: u64,
+    pub(crate) incarnation: i64,
+    pub(crate) first: u64,
+    pub(crate) count: u64,
+}
+
+/// An acknowledgment. The incarnation is relative to the sender's.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Ack {
+    pub(crate) incarnation: i64,
+    pub(crate) age: u64,
+    pub(crate) hold: u64,
+    pub(crate) have: u64,
+}
+
+/// The contents of the field. `Display` writes them without the quotes.
+#[derive(Debug, Default, Clone)]
+pub(crate) struct Meta<'a> {
+    pub(crate) age: u64,
+    pub(crate) ack: Option<Ack>,
+    /// The start and the length of the range of the sender's log.
+    pub(crate) log: Option<[u64; 2]>,
+    /// The stable positions in the receiver's log and in the sender's.
+    pub(crate) stable: Option<[u64; 2]>,
+    pub(crate) next: Option<[u64; 2]>,
+    pub(crate) waited: Option<u64>,
+    pub(crate) labels: Cow<'a, [Label]>,
+}
+
+const fn zigzag(number: i64) -> u64 {
+    if number < 0 { (!number).cast_unsigned() * 2 + 1 } else { number.cast_unsigned() * 2 }
+}
+
+const fn signed(zigzag: u64) -> i64 {
+    if zigzag % 2 == 1 { !(zigzag / 2).cast_signed() } else { (zigzag / 2).cast_signed() }
+}
+
+fn write_number(f: &mut fmt::Formatter<'_>, number: u64) -> fmt::Result {
+    let low = number.to_le_bytes()[0];
+    if number < 57 {
+        return f.write_char(char::from(b'#' + low));
+    }
+    f.write_char(char::from(b'_' + low % 32))?;
+    write_number(f, number / 32)
+}
+
+fn read_number(text: &mut std::str::Bytes<'_>) -> u64 {
+    match text.next().expect("a number follows") {
+        byte @ b'#'..=b'[' => u64::from(byte - b'#'),
+        byte => u64::from(byte - b'_') + 32 * read_number(text),
+    }
+}
+
+impl Meta<'_> {
+    pub(crate) fn parse(text: &str) -> Self {
+        let mut text = text.bytes();
+        let mut next = || read_number(&mut text);
+        let flags = next();
+        let has = |bit: u32| flags >> bit & 1 == 1;
+        let mut meta = Self {
+            age: next(),
+            ack: has(0).then(|| Ack { incarnation: signed(next()), age: next(), hold: next(), have: next() }),
+            log: has(1).then(|| [next(), next()]),
+            stable: has(2).then(|| [next(), next()]),
+            next: has(3).then(|| [next(), next()]),
+            waited: has(4).then(next),
+            labels: Cow::default(),
+        };
+        while text.len() > 0 {
+            let mut next = || read_number(&mut text);
+            let head = next();
+            let count = if head % 2 == 1 { next() } else { 1 };
+            meta.labels.to_mut().push(Label { node: head / 2, count, incarnation: signed(next()), first: next() });
+        }
+        meta
+    }
+}
+
+impl fmt::Display for Meta<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { age, ack, log, stable, next, waited, .. } = *self;
+        let parts = [ack.is_some(), log.is_some(), stable.is_some(), next.is_some(), waited.is_some()];
+        let flags = parts.into_iter().rfold(0, |flags, is_present| flags * 2 + u64::from(is_present));
+        let ack = ack.into_iter().flat_map(|ack| [zigzag(ack.incarnation), ack.age, ack.hold, ack.have]);
+        let pairs = [log, stable, next].into_iter().flatten().flatten();
+        let labels = self.labels.iter().flat_map(|&Label { node, incarnation, first, count }| {
+            let count = Some(count).filter(|count| *count != 1);
+            [Some(node * 2 + u64::from(count.is_some())), count, Some(zigzag(incarnation)), Some(first)]
+        });
+        let mut numbers = [flags, age].into_iter().chain(ack).chain(pairs).chain(waited).chain(labels.flatten());
+        numbers.try_for_each(|number| write_number(f, number))
+    }
+}
