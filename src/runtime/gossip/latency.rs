@@ -83,7 +83,7 @@ impl Latency {
         let one_way = ((link.smoothed() + link.deviation()) / 2).min((self.average * 2).max(ASSUMED));
         self.latest = std::array::from_fn(|age| if age == 0 { sample } else { self.latest[age - 1] });
         let Some(network) = self.network else {
-            // A hub takes its first sample before there is any load, so that sample does not start the first window.
+            // A hub takes its first sample before its first round, so that sample does not start the first window.
             (self.network, self.average, self.recent) = (Some(sample), one_way, self.recent.with(sample));
             return;
         };

@@ -45,6 +45,7 @@ impl Replica {
         if message.incarnation == self.links[from].incarnation {
             self.on_header(from, message, now);
         }
+        self.probe(Some(from), now);
         if self.is_hub() && self.rounds.latency().is_measured() {
             self.set_mode(self.rounds.mode(Some(self.mode)), now);
         }

@@ -42,6 +42,8 @@ pub(super) struct Replica {
     pub(super) waiting: Option<Time>,
     /// The latency estimate, and the schedule of rounds that this replica uses while it is a hub.
     pub(super) rounds: Rounds,
+    /// Whether this replica started as the hub and has not sent its [probe](Self::probe) yet.
+    must_probe: bool,
     /// The non-follower that was contacted last, and the earliest time for the next such contact.
     pub(super) contacted: (Peer, Time),
     /// Peers that hold operations which this replica is missing.
@@ -85,6 +87,7 @@ impl Replica {
             waiting: None,
             mode: rounds.mode(None),
             rounds,
+            must_probe: me.index() == 0,
             relay_end: 0,
             contacted: (me, Time::ZERO),
             sources: Vec::new(),
@@ -130,9 +133,22 @@ impl Replica {
         if operation == JOIN {
             self.on_joins(position..self.log.end());
         }
+        self.probe(None, now);
         self.schedule_forwarding(None, now);
         self.wake(out);
         number
+    }
+
+    /// Makes the first hub measure a round trip to `peer`, or to any peer, once. The time of its first round depends on
+    /// the result. The hub waits for an operation or a message before it does so, because a slow Maelstrom may not have
+    /// registered the peer until then (protocol §1.2).
+    #[inline]
+    pub(super) fn probe(&mut self, peer: Option<Peer>, now: Time) {
+        if std::mem::take(&mut self.must_probe)
+            && let Some(peer) = peer.or_else(|| self.peers().last())
+        {
+            self.ask(peer, now);
+        }
     }
 
     /// Starts replication. Called from [`Node::on_settled`].
@@ -142,10 +158,6 @@ impl Replica {
         if self.mode == Mode::Rounds {
             self.rounds.start(now);
             self.slots = self.parent.map(|_| Grid::default());
-        }
-        if let Some(peer) = self.peers().last().filter(|_| self.is_hub()) {
-            // The time of the first round depends on the latency, so measure it now.
-            self.ask(peer, now);
         }
         self.deadlines.by(Event::Audit, now + self.first_audit());
         if self.log.end() > 0 {

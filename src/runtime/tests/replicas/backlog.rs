@@ -109,3 +109,10 @@ fn a_lasting_backlog_does_not_make_a_change_of_hub_more_expensive() {
         }
     });
 }
+
+#[test]
+fn idle_nodes_send_nothing_while_a_slow_start_may_still_register_their_peers() {
+    let mut cluster = Cluster::new(NODES, Network::constant(LATENCY), Settings::default(), Rng::new(1));
+    cluster.advance(Duration::from_millis(1_499));
+    assert_eq!(cluster.oracle.messages, 0);
+}

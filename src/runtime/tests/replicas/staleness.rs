@@ -81,9 +81,9 @@ fn rounds_meet_the_staleness_bound_within_five_percent_of_the_minimum_cost() {
     }
 }
 
-/// Returns for how long after the start operations may exceed the bound, and by how much, as `docs/gossip.md` states.
+/// Returns for how long after the first operation others may exceed the bound, and by how much, as `docs/gossip.md` states.
 fn start_up(latency: Duration) -> (Duration, Duration) {
-    if latency <= Duration::from_millis(400) { (latency * 2, latency) } else { (latency * 8, latency * 3) }
+    if latency <= Duration::from_millis(400) { (latency * 2, latency * 2) } else { (latency * 8, latency * 3) }
 }
 
 #[test]
@@ -101,8 +101,8 @@ fn every_operation_arrives_within_the_bound_or_within_two_hops() {
         let nodes = rng.one_of(&[2, 3, 5, 9, 25]);
         let settings = Settings { max_staleness: Some(bound) };
         let mut cluster = Cluster::new(nodes, Network::constant(latency), settings, Rng::new(!seed));
-        let settled = cluster.now + SETTLE;
         cluster.advance(SETTLE + start);
+        let first = cluster.now;
         for _ in 0..200 {
             cluster.schedule(Duration::ZERO, Action::Append(rng.index(nodes)));
             let pause = if rng.percent(2) { Duration::from_secs(5) } else { gap };
@@ -112,7 +112,7 @@ fn every_operation_arrives_within_the_bound_or_within_two_hops() {
         let limit = bound.max(latency * 2) + PRECISION;
         let (start_up, excess) = start_up(latency);
         for (appended, staleness) in cluster.oracle.staleness() {
-            let limit = if appended < settled + start_up { limit + excess } else { limit };
+            let limit = if appended < first + start_up { limit + excess } else { limit };
             assert!(staleness <= limit, "{staleness:?} at {appended:?}: {nodes} nodes, {latency:?}, {settings:?}");
         }
     });
