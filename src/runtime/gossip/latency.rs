@@ -56,7 +56,7 @@ impl Extremes {
 #[derive(Debug)]
 pub(super) struct Latency {
     average: Duration,
-    /// The end and the extremes of the current window, or `None` before the second sample.
+    /// The end and the extremes of the current window, or `None` before the first window.
     window: Option<(Time, Extremes)>,
     /// The extremes of the current and the previous window.
     recent: Extremes,
@@ -77,16 +77,20 @@ impl Latency {
     };
 
     /// Records a round trip. `link` is the estimate for the same peer, which already includes the sample.
-    pub(super) fn on_sample(&mut self, sample: Duration, link: &RoundTrip, now: Time) {
+    /// A probe is taken before there is any load, so it says nothing about the spread and does not start a window.
+    pub(super) fn on_sample(&mut self, sample: Duration, link: &RoundTrip, is_probe: bool, now: Time) {
         // Fast messages are echoed more often than slow ones, so the mean alone would underestimate the latency. The
         // result is capped because a round trip can take seconds if either node was paused.
         let one_way = ((link.smoothed() + link.deviation()) / 2).min((self.average * 2).max(ASSUMED));
         self.latest = std::array::from_fn(|age| if age == 0 { sample } else { self.latest[age - 1] });
-        let Some(network) = self.network else {
-            // A hub takes its first sample before its first round, so that sample does not start the first window.
-            (self.network, self.average, self.recent) = (Some(sample), one_way, self.recent.with(sample));
+        let network = self.network.unwrap_or_else(|| {
+            self.average = one_way;
+            sample
+        });
+        if is_probe {
+            (self.network, self.recent) = (Some(network.min(sample)), self.recent.with(sample));
             return;
-        };
+        }
         let only = Extremes { shortest: sample, longest: sample };
         let (end, window) = self.window.unwrap_or((now + FIRST_WINDOW, only));
         let was_steady = now >= end && window.longest.max(sample) <= window.shortest + OVERLOAD_DELAY;

@@ -281,7 +281,7 @@ impl Replica {
     pub(super) fn on_round_trip(&mut self, from: Peer, round_trip: Duration, now: Time) {
         let (link, is_first) = (&mut self.links[from], !self.rounds.latency().is_measured());
         link.round_trip.on_sample(round_trip, now);
-        self.rounds.on_round_trip(round_trip, &link.round_trip, now);
+        self.rounds.on_round_trip(round_trip, &link.round_trip, self.parent.is_none(), now);
         if is_first && self.is_hub() {
             self.rounds.hasten();
             if self.rounds.latency().slow_network().is_some() {

@@ -1,7 +1,7 @@
 //! Schedules the hub's rounds, and the slots in which followers send.
 //!
 //! An operation waits for a round and takes two hops. The *budget* for that wait is the staleness bound minus the
-//! shortest recent round trip. The hub keeps a part of the budget in reserve for delays, and the rest is the period.
+//! network's round trip. The hub keeps a part of the budget in reserve for delays, and the rest is the period.
 //!
 //! Followers send each operation at once, unless the hub offers them *slots*. A follower with slots collects its
 //! operations and sends them just in time for a round, which saves messages:
@@ -89,6 +89,8 @@ pub(super) struct Rounds {
     budget: Duration,
     /// The lower bound on the period. Derived from `latency`.
     min_period: Duration,
+    /// Whether this replica has run a round as a hub.
+    has_run: bool,
     /// The time of the next regular round, and the period between rounds under load.
     grid: Grid,
     /// The margin of the next regular round, or `None` if the hub offers no slots for that round.
@@ -105,6 +107,7 @@ impl Rounds {
             latency: Latency::ASSUMED,
             budget: Duration::ZERO,
             min_period: Duration::ZERO,
+            has_run: false,
             grid: Grid::default(),
             slot_margin: None,
             extra: None,
@@ -118,8 +121,8 @@ impl Rounds {
     }
 
     /// Records a round trip. `link` is the estimate for the same peer, which already includes the sample.
-    pub(super) fn on_round_trip(&mut self, sample: Duration, link: &RoundTrip, now: Time) {
-        self.latency.on_sample(sample, link, now);
+    pub(super) fn on_round_trip(&mut self, sample: Duration, link: &RoundTrip, is_hub: bool, now: Time) {
+        self.latency.on_sample(sample, link, is_hub && !self.has_run, now);
         self.derive_limits();
     }
 
@@ -239,6 +242,7 @@ impl Rounds {
 
     /// Records the start of a round. A regular round schedules the next one, and decides whether to offer slots for it.
     pub(super) fn on_round(&mut self, now: Time) {
+        self.has_run = true;
         if now < self.grid.at {
             return;
         }
