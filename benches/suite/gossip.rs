@@ -45,7 +45,8 @@ fn messages() -> Vec<String> {
         let values: Vec<_> = (start..start + VALUES_PER_MESSAGE).collect();
         let labels = vec![Label { node: 1, incarnation: 0, first: start + 1, count: VALUES_PER_MESSAGE }].into();
         let meta = Meta { age, log: Some([start, VALUES_PER_MESSAGE]), labels, ..Meta::default() };
-        let body = json!({"type": "gossip", "ops": json!(values).to_string(), "at": at, "meta": meta.to_string(), "follows": 0});
+        let ops = json!(values).to_string();
+        let body = json!({"type": "gossip", "ops": ops, "at": at, "meta": meta.to_string(), "follows": 0});
         format!("{{\"src\":\"n1\",\"dest\":\"n0\",\"body\":{body}}}\n")
     };
     (0..MESSAGES).map(message).collect()

@@ -23,6 +23,7 @@ mod mode;
 mod packed;
 mod peer;
 mod receive;
+mod relay;
 mod replica;
 mod rounds;
 mod route;

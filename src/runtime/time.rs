@@ -37,12 +37,18 @@ impl Time {
     }
 }
 
+/// Converts a duration to nanoseconds, saturating on overflow. `Duration::as_nanos` would compute with 128 bits.
+#[inline]
+fn nanos(duration: Duration) -> u64 {
+    duration.as_secs().saturating_mul(1_000_000_000).saturating_add(duration.subsec_nanos().into())
+}
+
 impl Add<Duration> for Time {
     type Output = Self;
 
     /// Saturates at `u64::MAX` nanoseconds, which is about 584 years.
     fn add(self, delay: Duration) -> Self {
-        Self(self.0.saturating_add(u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX)))
+        Self(self.0.saturating_add(nanos(delay)))
     }
 }
 
@@ -51,6 +57,6 @@ impl Sub<Duration> for Time {
 
     /// Saturates at zero.
     fn sub(self, delay: Duration) -> Self {
-        Self(self.0.saturating_sub(u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX)))
+        Self(self.0.saturating_sub(nanos(delay)))
     }
 }

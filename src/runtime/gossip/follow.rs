@@ -88,7 +88,7 @@ impl Replica {
     /// Returns how long to wait for an immediate reply.
     fn reply_timeout(&self) -> Duration {
         let latency = self.rounds.latency();
-        (latency.average() * 3).max(latency.min_timeout()).max(Duration::from_millis(50))
+        (latency.average() * 3).max(latency.min_timeout(true)).max(Duration::from_millis(50))
     }
 
     /// Handles the topology information in a message: the sender's parent and its route.
@@ -119,15 +119,15 @@ impl Replica {
 
     fn on_parent(&mut self, parent: Peer, message: &Message<'_>, former: Peer, now: Time) {
         if let Some(round_trip) = message.header.round_trip.filter(|_| !self.rounds.latency().is_measured()) {
-            self.on_round_trip(parent, round_trip, now);
+            self.on_round_trip(parent, round_trip.get(), now);
         }
         let link = &self.links[parent];
         let follows = link.follows;
         if let Some((due, period)) = message.header.next {
             let limit = (self.rounds.max_period() * 4).max(ACK_DELAY);
             // The round trip that this very message ended includes the message's own delay, which therefore cancels.
-            let at = link.transit.map(|transit| now + due.min(limit) - transit.round_trip);
-            self.slots = Some(at.map_or_else(Grid::default, |at| Grid { at, period: period.min(limit) }));
+            let at = link.transit.map(|transit| now + due.get().min(limit) - transit.round_trip);
+            self.slots = Some(at.map_or_else(Grid::default, |at| Grid { at, period: period.get().min(limit) }));
             self.set_mode(message.header.mode, now);
             if self.waiting.is_some() && self.mode == Mode::Rounds {
                 self.on_lacking(parent, now);

@@ -27,7 +27,7 @@ const SLOW_NETWORK: Duration = ASSUMED.saturating_mul(4);
 /// The longest round trip of a network for which timeouts allow.
 const MAX_NETWORK: Duration = Duration::from_secs(3);
 
-/// Messages are queuing up if this many consecutive round trips are delayed. One slow message or peer is not enough.
+/// Messages are queuing up if this many consecutive round trips are delayed. One slow message is not enough.
 const BACKLOG_SAMPLES: usize = 4;
 
 /// The measurements of one incoming message's time in transit.
@@ -62,7 +62,9 @@ pub(super) struct Latency {
     recent: Extremes,
     /// See [`Self::network`]. `None` before the first sample.
     network: Option<Duration>,
-    /// The latest round trips, newest first.
+    /// Whether the first window, which is too short to show that round trips are steady, has ended.
+    is_past_first_window: bool,
+    /// The round trips of the latest messages that were echoed, newest first.
     latest: [Duration; BACKLOG_SAMPLES],
 }
 
@@ -72,6 +74,7 @@ impl Latency {
         average: ASSUMED.checked_div(2).expect("the divisor is not zero"),
         window: None,
         network: None,
+        is_past_first_window: false,
         latest: [Duration::ZERO; BACKLOG_SAMPLES],
         recent: Extremes { shortest: ASSUMED, longest: ASSUMED.saturating_add(OVERLOAD_DELAY) },
     };
@@ -82,7 +85,6 @@ impl Latency {
         // Fast messages are echoed more often than slow ones, so the mean alone would underestimate the latency. The
         // result is capped because a round trip can take seconds if either node was paused.
         let one_way = ((link.smoothed() + link.deviation()) / 2).min((self.average * 2).max(ASSUMED));
-        self.latest = std::array::from_fn(|age| if age == 0 { sample } else { self.latest[age - 1] });
         let network = self.network.unwrap_or_else(|| {
             self.average = one_way;
             sample
@@ -93,14 +95,21 @@ impl Latency {
         }
         let only = Extremes { shortest: sample, longest: sample };
         let (end, window) = self.window.unwrap_or((now + FIRST_WINDOW, only));
-        let was_steady = now >= end && window.longest.max(sample) <= window.shortest + OVERLOAD_DELAY;
+        let was_steady =
+            now >= end && self.is_past_first_window && window.longest.max(sample) <= window.shortest + OVERLOAD_DELAY;
         self.network = Some(sample.min(if was_steady { window.shortest } else { network }));
+        self.is_past_first_window |= now >= end;
         self.average = (self.average * (LATENCY_SMOOTHING - 1) + one_way) / LATENCY_SMOOTHING;
         (self.window, self.recent) = if now < end {
             (Some((end, window.with(sample))), self.recent.with(sample))
         } else {
             (Some((now + WINDOW, only)), window.with(sample))
         };
+    }
+
+    /// Records the round trip of a message that is echoed for the first time. Later echoes only repeat its delay.
+    pub(super) fn on_first_echo(&mut self, sample: Duration) {
+        self.latest = std::array::from_fn(|age| if age == 0 { sample } else { self.latest[age - 1] });
     }
 
     /// Returns the average one-way latency, including delays.
@@ -129,10 +138,11 @@ impl Latency {
         self.latest.into_iter().min().unwrap_or_default().saturating_sub(self.network())
     }
 
-    /// Returns the minimum time to wait for a reply from any peer, which allows the latest delay to double. The estimate
-    /// for a single peer has too few samples to follow a growing queue.
-    pub(super) fn min_timeout(&self) -> Duration {
-        let delay = self.latest[0].saturating_sub(self.network());
+    /// Returns the minimum time to wait for a reply from any peer, which allows the latest delay to double. The
+    /// estimate for a single peer has too few samples to follow a growing queue. After a timeout, a delay counts only
+    /// if it has occurred twice, so that one pause does not slow down every step of a failover.
+    pub(super) fn min_timeout(&self, has_timed_out: bool) -> Duration {
+        let delay = self.latest[0].min(self.latest[usize::from(has_timed_out)]).saturating_sub(self.network());
         // A round trip can include a pause of any length, so both parts are capped.
         self.network().min(MAX_NETWORK) + (delay * 2).min(MAX_TIMEOUT) + TIMER_SLACK
     }
@@ -157,5 +167,33 @@ impl Latency {
     /// explains. It grows if the latency of the network itself is random.
     pub(super) fn variation(&self) -> Duration {
         (self.average * 2).saturating_sub(self.shortest() + OVERLOAD_DELAY)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn measured(round_trips: &[Duration]) -> Latency {
+        let mut latency = Latency::ASSUMED;
+        for round_trip in round_trips {
+            latency.on_first_echo(*round_trip);
+            latency.on_sample(*round_trip, &RoundTrip::default(), false, Time::ZERO);
+        }
+        latency
+    }
+
+    const PAUSE: Duration = Duration::from_secs(60);
+
+    #[test]
+    fn one_pause_lengthens_only_the_first_timeout_and_is_no_backlog() {
+        let latency = measured(&[ASSUMED, ASSUMED, ASSUMED, PAUSE]);
+        assert_eq!(latency.min_timeout(false), ASSUMED + MAX_TIMEOUT + TIMER_SLACK);
+        assert_eq!((latency.min_timeout(true), latency.backlog()), (ASSUMED + TIMER_SLACK, Duration::ZERO));
+    }
+
+    #[test]
+    fn timeouts_are_bounded_even_if_the_only_round_trip_included_a_pause() {
+        assert_eq!(measured(&[PAUSE]).min_timeout(true), MAX_NETWORK + TIMER_SLACK);
     }
 }

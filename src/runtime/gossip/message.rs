@@ -52,6 +52,27 @@ const HAS_STABLE: u64 = 4;
 const HAS_NEXT: u64 = 8;
 const HAS_WAITED: u64 = 16;
 
+/// A duration of at most [`MAX_STALENESS`]. It takes a quarter of the space of a `Duration`, which matters because
+/// every request of a node is as large as a [`Message`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Micros(u32);
+
+impl Micros {
+    fn new(micros: u64) -> Self {
+        Self(micros.min(MAX_STALENESS.as_secs() * 1_000_000).try_into().expect("an hour fits in 32 bits"))
+    }
+
+    pub(super) fn get(self) -> Duration {
+        Duration::from_micros(self.0.into())
+    }
+}
+
+impl From<Duration> for Micros {
+    fn from(duration: Duration) -> Self {
+        Self::new(micros(duration))
+    }
+}
+
 /// An acknowledgment, which tells the receiver how much of its log the sender holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Ack {
@@ -90,14 +111,14 @@ pub(super) struct Header {
     pub route: Option<Route>,
     /// The time until the receiving follower's operations are due, and the period. A period of zero tells the
     /// follower to send at once.
-    pub next: Option<(Duration, Duration)>,
+    pub next: Option<(Micros, Micros)>,
     /// The mode that the receiving follower should adopt. Meaningful only together with `next`.
     pub mode: Mode,
     /// The network's round trip, if the receiving follower would otherwise time out too early.
-    pub round_trip: Option<Duration>,
+    pub round_trip: Option<Micros>,
     /// How long the oldest operation in the message waited at the sender. Absent if the operations have already
     /// been sent directly to all nodes.
-    pub waited: Option<Duration>,
+    pub waited: Option<Micros>,
     /// Whether the sender expects an immediate reply.
     pub wants_reply: bool,
 }
@@ -133,7 +154,7 @@ impl<'a> Field<'a> for Message<'a> {
                 }
                 "answer" => header.wants_reply = value.as_bool() == Some(true),
                 "direct" if value.as_bool() == Some(true) => header.mode = Mode::Direct,
-                "round_trip" => header.round_trip = value.as_u64().map(time),
+                "round_trip" => header.round_trip = value.as_u64().map(Micros::new),
                 "partial" => is_partial = value.as_bool() == Some(true),
                 "ops" => ops = Some(value),
                 "have" => have = Some(value),
@@ -156,10 +177,6 @@ impl<'a> Field<'a> for Message<'a> {
 
 fn position(number: u64) -> Option<Position> {
     number.try_into().ok().filter(|_| number < POSITIONS_END)
-}
-
-fn time(micros: u64) -> Duration {
-    Duration::from_micros(micros.min(MAX_STALENESS.as_secs() * 1_000_000))
 }
 
 /// Converts an untrusted node index to a `Peer`. `Peer` cannot represent `u32::MAX`, so that value maps to another
@@ -252,10 +269,10 @@ impl Header {
             self.log_range = self.log_range.map(|log_range| LogRange { stable: announced, ..log_range });
         }
         if flags & HAS_NEXT != 0 {
-            self.next = Some((time(meta.number()?), time(meta.number()?)));
+            self.next = Some((Micros::new(meta.number()?), Micros::new(meta.number()?)));
         }
         if flags & HAS_WAITED != 0 {
-            self.waited = Some(time(meta.number()?));
+            self.waited = Some(Micros::new(meta.number()?));
         }
         Some(sender)
     }
@@ -287,11 +304,11 @@ impl Header {
             pack(out, stable.1.into());
         }
         if let Some((due, period)) = self.next {
-            pack(out, micros(due));
-            pack(out, micros(period));
+            pack(out, due.0.into());
+            pack(out, period.0.into());
         }
         if let Some(waited) = self.waited {
-            pack(out, micros(waited));
+            pack(out, waited.0.into());
         }
     }
 
@@ -318,7 +335,7 @@ impl Header {
             message = message.field("direct", true);
         }
         if let Some(round_trip) = self.round_trip {
-            message = message.field("round_trip", micros(round_trip));
+            message = message.field("round_trip", round_trip.0);
         }
         if self.wants_reply { message.field("answer", true) } else { message }.end();
     }
@@ -466,17 +483,17 @@ mod tests {
             }),
             follows: Some(Peer::at(0)),
             route: Some(Route { hub: Peer::at(2), beat: 70, hops: 2 }),
-            next: Some((Duration::from_millis(3), Duration::from_millis(50))),
-            waited: Some(Duration::from_micros(9)),
+            next: Some((Micros(3_000), Micros(50_000))),
+            waited: Some(Micros(9)),
             wants_reply: true,
-            round_trip: Some(Duration::from_secs(1)),
+            round_trip: Some(Duration::MAX.into()),
             mode: Mode::Direct,
             log_range: Some(LogRange { after: 3, end: 4, stable: 2, is_partial: true }),
         };
         sent(|line| header.write(line, STARTED, NOW, &mut Vec::new()), |message| assert_eq!(message.header, header));
         sent(
             |line| {
-                Header { follows: Some(Peer::at(1)), ..Header::default() }.write(line, STARTED, NOW, &mut Vec::new())
+                Header { follows: Some(Peer::at(1)), ..Header::default() }.write(line, STARTED, NOW, &mut Vec::new());
             },
             |message| {
                 assert_eq!(

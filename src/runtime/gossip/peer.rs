@@ -192,7 +192,7 @@ pub(super) struct Link {
     /// The condition for accepting a route that has this peer as its hub.
     pub feasibility: Feasibility,
     /// The send time of the latest message that the peer has echoed.
-    echoed: Time,
+    pub echoed: Time,
     /// The number of timeouts since that echo, including those added by [`Self::on_doubt`].
     pub timeouts: u8,
     /// When this replica last sent the peer a message.

@@ -49,7 +49,7 @@ impl Replica {
         if self.is_hub() && self.rounds.latency().is_measured() {
             self.set_mode(self.rounds.mode(Some(self.mode)), now);
         }
-        if self.mode == Mode::Direct && message.header.waited.is_some() && self.log.end() > start {
+        if self.mode == Mode::Direct && self.log.end() > start && self.must_relay(from, &message.header) {
             self.relay(now);
         }
         self.wake(out);
@@ -243,6 +243,9 @@ impl Replica {
         }
         if let Some(round_trip) = now.since(sent).checked_sub(ack.hold) {
             self.links[from].transit = Some(Transit { round_trip, slowdown });
+            if sent > self.links[from].echoed {
+                self.rounds.on_first_echo(round_trip);
+            }
             self.on_round_trip(from, round_trip, now);
         }
         let (end, decided) = (self.log.end(), self.stability.decided());
@@ -382,7 +385,7 @@ impl Replica {
             let next = match message.header.waited {
                 _ if !self.is_hub() => now + self.rounds.max_period(),
                 Some(waited) if self.mode == Mode::Rounds => {
-                    self.rounds.on_arrival(waited, self.links[from].transit, now)
+                    self.rounds.on_arrival(waited.get(), self.links[from].transit, now)
                 }
                 _ => self.next_round(now),
             };

@@ -1,6 +1,6 @@
 //! The state of a gossip replica, its event dispatch, and its part in tracking causal stability.
 //!
-//! `receive.rs`, `send.rs` and `follow.rs` implement the rest of the protocol on this type.
+//! `receive.rs`, `send.rs`, `relay.rs` and `follow.rs` implement the rest of the protocol on this type.
 
 use super::log::{Digest, Log, OWN, Origin, Position};
 use super::message::Message;

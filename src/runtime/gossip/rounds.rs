@@ -27,8 +27,8 @@ const MAX_DEFAULT_PERIOD: Duration = Duration::from_secs(2);
 /// Lower bound on the default period. To meet a `--max-staleness`, the period may be a quarter shorter.
 const MIN_PERIOD: Duration = Duration::from_millis(50);
 
-/// A change of mode costs messages, so the budget must differ from [`MIN_PERIOD`] by this much to cause one. The rest of
-/// the budget still covers the shortest period and the [`PRECISION`] of two hops.
+/// A change of mode costs messages, so the budget must differ from [`MIN_PERIOD`] by this much to cause one. The rest
+/// of the budget still covers the shortest period and the [`PRECISION`] of two hops.
 const MODE_HYSTERESIS: Duration = Duration::from_millis(10);
 
 /// Upper bound on the period that random latency alone can cause, because a backlog of output looks just like it.
@@ -120,6 +120,11 @@ impl Rounds {
         &self.latency
     }
 
+    /// See [`Latency::on_first_echo`]. [`Self::on_round_trip`] must follow with the same sample.
+    pub(super) fn on_first_echo(&mut self, sample: Duration) {
+        self.latency.on_first_echo(sample);
+    }
+
     /// Records a round trip. `link` is the estimate for the same peer, which already includes the sample.
     pub(super) fn on_round_trip(&mut self, sample: Duration, link: &RoundTrip, is_hub: bool, now: Time) {
         self.latency.on_sample(sample, link, is_hub && !self.has_run, now);
@@ -177,7 +182,7 @@ impl Rounds {
 
     /// Applies a shorter period to the next round, unless followers depend on the time of that round.
     pub(super) fn hasten(&mut self) {
-        if self.slot_margin.is_none() {
+        if self.slot_margin.is_none() && self.grid.period > self.min_period {
             let period = self.period().min(self.grid.period);
             self.grid = Grid { at: self.grid.at + period - self.grid.period, period };
         }

@@ -1,9 +1,10 @@
 //! Routes to a hub, and the rule for choosing among them.
 //!
-//! Each route carries a *beat*: the hub's clock when it sent the latest message along that route. A route is *better* than
-//! another to the same hub if it has a newer beat, or the same beat and fewer hops. A node accepts only routes that are
-//! better than every route that it has advertised itself. A route that leads through the node derives from one of
-//! those, so the routes to a hub cannot form a cycle. This is the feasibility condition of Babel (RFC 8966).
+//! Each route carries a *beat*: the hub's clock when it sent the latest message along that route. A route is *better*
+//! than another to the same hub if it has a newer beat, or the same beat and fewer hops. From any peer but the hub, a
+//! node accepts only routes that are better than every route that it has advertised itself. A route that leads through
+//! the node derives from one of those, so the routes to a hub cannot form a cycle. This is the feasibility condition of
+//! the routing protocol Babel.
 
 use std::cmp::Reverse;
 

@@ -190,11 +190,11 @@ impl Replica {
             log_range,
             follows: parent.or((!is_follower).then_some(self.me)),
             route: self.route().filter(|_| !is_parent),
-            next: is_follower.then(|| self.next_due(now)),
+            next: is_follower.then(|| self.next_due(now)).map(|(due, period)| (due.into(), period.into())),
             mode: if is_follower { self.mode } else { Mode::Rounds },
-            round_trip: self.rounds.latency().slow_network().filter(|_| is_follower),
+            round_trip: self.rounds.latency().slow_network().filter(|_| is_follower).map(Into::into),
             waited: (is_parent && self.mode_toward(to) == Mode::Rounds && link.outbound.lacks(self.log.end()))
-                .then(|| self.waiting.map_or(Duration::ZERO, |since| now.since(since))),
+                .then(|| self.waiting.map_or(Duration::ZERO, |since| now.since(since)).into()),
             wants_reply: link.wants_reply,
         }
     }
@@ -293,7 +293,8 @@ impl Replica {
 
     /// Returns how long to wait for a reply that `peer` sends immediately.
     pub(super) fn timeout(&self, peer: Peer) -> Duration {
-        self.links[peer].round_trip.timeout().max(self.rounds.latency().min_timeout())
+        let link = &self.links[peer];
+        link.round_trip.timeout().max(self.rounds.latency().min_timeout(link.timeouts > 0))
     }
 
     /// Returns the time until followers' operations are due, and the period. If this replica has a parent, the

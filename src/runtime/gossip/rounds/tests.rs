@@ -40,6 +40,7 @@ impl Hub {
             for sample in round_trips {
                 self.now = self.now + ms(1);
                 self.link.on_sample(*sample, self.now);
+                self.rounds.on_first_echo(*sample);
                 self.rounds.on_round_trip(*sample, &self.link, true, self.now);
             }
             self.now = self.rounds.next(self.now);

@@ -81,7 +81,7 @@ fn rounds_meet_the_staleness_bound_within_five_percent_of_the_minimum_cost() {
     }
 }
 
-/// Returns for how long after the first operation others may exceed the bound, and by how much, as `docs/gossip.md` states.
+/// Returns for how long after the first operation others may exceed the bound, and by how much.
 fn start_up(latency: Duration) -> (Duration, Duration) {
     if latency <= Duration::from_millis(400) { (latency * 2, latency * 2) } else { (latency * 8, latency * 3) }
 }

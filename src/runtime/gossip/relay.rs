@@ -1,0 +1,47 @@
+//! Changes between rounds and direct mode.
+//!
+//! A hub chooses the mode, and its followers adopt it from the hub's messages. Nodes therefore disagree for a while
+//! after a change. No operation waits because of that: an operation that has started on its way through the hub is
+//! *relayed*, which means that every node in direct mode passes it on at once.
+
+use super::message::Header;
+use super::mode::Mode;
+use super::replica::Replica;
+use super::timing::Event;
+use crate::node::Peer;
+use crate::time::Time;
+
+impl Replica {
+    /// Changes the mode, tells the followers, and sends the operations that were waiting under the former mode.
+    pub(super) fn set_mode(&mut self, mode: Mode, now: Time) {
+        if std::mem::replace(&mut self.mode, mode) != mode {
+            log::info!("changed to mode {mode:?}");
+            self.waiting = None;
+            self.relay(now);
+            self.notify_followers(now);
+        }
+    }
+
+    /// Returns whether the new operations in a message are on their way to the hub, or from the hub to a follower of
+    /// this replica.
+    pub(super) fn must_relay(&self, from: Peer, header: &Header) -> bool {
+        header.waited.is_some() || self.parent == Some(from) && header.log_range.is_some() && !self.is_leaf()
+    }
+
+    /// Passes on all operations at once, because some may not have been sent to all nodes.
+    pub(super) fn relay(&mut self, now: Time) {
+        self.relay_end = self.log.end();
+        if let Some(parent) = self.parent.filter(|parent| self.lacks(*parent)) {
+            self.deadlines.by(Event::Send(parent), now);
+        }
+        self.deadlines.by(Event::Round, now);
+    }
+
+    /// Returns the mode of the next message to `peer`. Relayed operations travel as they would in rounds.
+    pub(super) fn mode_toward(&self, peer: Peer) -> Mode {
+        match self.mode {
+            Mode::Direct if !self.links[peer].outbound.lacks(self.relay_end) => Mode::Direct,
+            Mode::Direct | Mode::Rounds => Mode::Rounds,
+        }
+    }
+}
