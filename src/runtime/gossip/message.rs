@@ -211,7 +211,7 @@ impl<'a> Message<'a> {
         items(self.ops)
     }
 
-    /// Returns whether the sender will retransmit this message's contents until they are acknowledged.
+    /// Returns whether the message has contents for which the sender expects an acknowledgment.
     pub(super) const fn must_be_acknowledged(&self) -> bool {
         self.have.is_some() || (self.header.log_range.is_some() && (self.ops.is_some() || self.stable.is_some()))
     }

@@ -108,6 +108,9 @@ pub(super) struct Inbound {
     pub stable: Position,
     /// The position last acknowledged to the peer. At most `have`.
     pub acknowledged: Position,
+    /// The peer retransmits until this position is acknowledged. Digests and plain acknowledgments advance `have` too,
+    /// but the peer does not retransmit those.
+    pub awaited: Position,
 }
 
 impl Inbound {
@@ -153,6 +156,11 @@ impl Inbound {
     /// Returns when the latest message arrived.
     pub(super) fn heard(&self) -> Option<Time> {
         self.latest.map(|(_, at)| at)
+    }
+
+    /// Returns whether the peer retransmits if the next acknowledgment is lost.
+    pub(super) const fn awaits_acknowledgment(&self) -> bool {
+        self.is_unacknowledged() && self.acknowledged < self.awaited
     }
 
     /// Returns whether this replica has received operations that it has not acknowledged yet.

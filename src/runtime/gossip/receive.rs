@@ -179,6 +179,9 @@ impl Replica {
     fn on_log_range(&mut self, from: Peer, log_range: LogRange, message: &Message<'_>) {
         let inbound = &mut self.links[from].inbound;
         inbound.on_log(if message.have.is_some() { 0 } else { log_range.after }, log_range.end);
+        if message.must_be_acknowledged() && message.have.is_none() {
+            inbound.awaited = inbound.awaited.max(log_range.end);
+        }
         if inbound.is_complete() && inbound.stable < log_range.stable {
             // Adopting the stable position is safe, because this replica holds everything that the sender held when it
             // determined that position.

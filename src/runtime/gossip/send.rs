@@ -214,7 +214,8 @@ impl Replica {
         let link = &mut self.links[to];
         // If this acknowledgment is lost, the follower retransmits. It does not if its operations were already
         // acknowledged, either in reply to a duplicate or by an earlier incarnation of this node.
-        let is_awaited = link.inbound.is_unacknowledged() && link.is_owed_message && !is_parent && link.has_echoed();
+        let is_awaited =
+            link.inbound.awaits_acknowledgment() && link.is_owed_message && !is_parent && link.has_echoed();
         let wants_reply = std::mem::take(&mut link.wants_reply);
         if wants_reply {
             link.asked = Some(now);

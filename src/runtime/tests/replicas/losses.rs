@@ -7,7 +7,9 @@ use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::nodes::{Broadcast, Kafka};
 use serde_json::{Value, json};
 
-use crate::bare_node::{BareNode, init};
+use crate::bare_node::{BareNode, EPOCH, init};
+use crate::gossip_meta::{Ack, Label, Meta};
+use crate::host::{Host, line};
 use crate::replicas::cluster::{NodeCluster, Predicate};
 use crate::replicas::recording_node::RecordingNode;
 use crate::replicas::rng::{Rng, each_seed};
@@ -123,4 +125,28 @@ fn a_node_that_does_not_respond_is_sent_at_most_a_hundred_kilobytes_a_second() {
     node.advance(MINUTE, |_| {});
     let sent = node.output().len();
     assert!((3_000_000..7_000_000).contains(&sent), "{sent} bytes in a minute");
+}
+
+#[test]
+fn a_hub_repeats_a_lost_round_that_answers_a_digest() {
+    // A follower does not retransmit a digest, with or without operations, so the hub cannot leave the timeout to it.
+    let label = [Label { node: 1, incarnation: 0, first: 1, count: 1 }];
+    for (labels, fields) in [(&label[..], r#""ops":[5],"have":[[1,0,2]]"#), (&[], r#""have":[]"#)] {
+        let mut hub = Host::<Broadcast>::new();
+        hub.deliver(init(0, 2).trim_end());
+        hub.advance(Duration::from_secs(1));
+        let from_follower = |meta: Meta<'_>, fields: &str| {
+            let at = EPOCH + meta.age;
+            line("n1", "n0", &format!(r#"{{"type":"gossip","at":{at},"meta":"{meta}","follows":0,{fields}}}"#))
+        };
+        hub.deliver(&from_follower(Meta { age: 900_000, ..Meta::default() }, r#""answer":true"#));
+        hub.advance(Duration::from_millis(200));
+        hub.deliver(&line("c1", "n0", r#"{"type":"broadcast","message":7,"msg_id":1}"#));
+        let ack = Some(Ack { incarnation: 0, age: 1_000_000, hold: 0, have: 0 });
+        let digest = Meta { age: 1_100_000, ack, log: Some([0, 1]), labels: labels.into(), ..Meta::default() };
+        hub.deliver(&from_follower(digest, fields));
+        let sent = (0..500).flat_map(|_| hub.advance(Duration::from_millis(10)));
+        let attempts = sent.filter(|message| message.body["ops"] == "[7]").count();
+        assert!(attempts > 1, "{attempts} attempts after {fields}");
+    }
 }
