@@ -82,7 +82,9 @@ fn a_swarm_stops_at_a_failure_and_the_next_swarm_runs_that_seed_first() {
 
     let next = format!("{FAILING} --seeds 1 --first-seed 7000 --until-failure --jobs 1 --corpus seeds");
     let (status, text) = swarm(folder.path(), &next, true);
-    assert!(status == 1 && text.contains(&format!("seed {:<11}", failed[0])), "{text}");
+    // Shrinking may have given the stored plan another seed.
+    let stored = seeds.split(r#""seed":[""#).nth(1).and_then(|rest| rest.split('"').next()).expect("a plan has a seed");
+    assert!(status == 1 && text.contains(&format!("seed {stored:<11}")), "{text}");
     assert_eq!(fs::read_to_string(folder.path().join("seeds")).expect("a corpus"), corpus, "a seed was added twice");
 }
 

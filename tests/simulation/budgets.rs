@@ -145,7 +145,8 @@ fn random_latencies_cost_about_twice_as_many_messages_at_most() {
     assert_within(&uniform, 2, 1.8, 230.0, 500.0);
     assert_within(&uniform.free_delivery(), 2, 1.95, 360.0, 680.0);
     assert_within(&exponential, 2, 1.8, 230.0, 1150.0);
-    assert_within(&exponential.free_delivery(), 2, 2.3, 370.0, 1250.0);
+    // The maximum of one run has a standard deviation of 140 ms, so the mean needs more seeds.
+    assert_within(&exponential.free_delivery(), 10, 2.3, 370.0, 1250.0);
 }
 
 #[test]

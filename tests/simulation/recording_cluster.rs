@@ -53,30 +53,13 @@ struct Body {
     message: Option<i64>,
     /// The value of an `add` request.
     element: Option<i64>,
-    /// The batches of a `gossip` message. Each has the origin node, its incarnation and the first sequence number,
-    /// followed by values or forwarded orphans.
-    ops: Option<Vec<Vec<Operation>>>,
-}
-
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Operation {
-    Plain(i64),
-    Forwarded((u32, u64, u32, Box<Operation>)),
-}
-
-impl Operation {
-    fn value(self) -> i64 {
-        match self {
-            Self::Plain(value) => value,
-            Self::Forwarded((.., operation)) => operation.value(),
-        }
-    }
+    /// The values of a `gossip` message, as a list in a string.
+    ops: Option<String>,
 }
 
 fn values(line: &[u8]) -> Vec<i64> {
     let Line { body } = serde_json::from_slice(line).expect("the network delivers JSON");
-    let gossip = body.ops.into_iter().flatten().flat_map(|run| run.into_iter().skip(3).map(Operation::value));
+    let gossip: Vec<i64> = serde_json::from_str(body.ops.as_deref().unwrap_or("[]")).expect("a list of integers");
     body.message.into_iter().chain(body.element).chain(gossip).collect()
 }
 
