@@ -128,7 +128,7 @@ pub(crate) fn all() -> Vec<Case> {
         messages: MESSAGES as u64,
         feed: Feed::Files,
         replies: 1,
-        limit: Some(8_000),
+        limit: Some(6_300),
     };
     // The node's only peer is silent, so no message becomes visible. Otherwise the count would depend on timers.
     let send = Case::steady("kafka send", KAFKA, &[init(2)], MESSAGES, |number| {
@@ -167,7 +167,7 @@ pub(crate) fn all() -> Vec<Case> {
         .with_limit(4_200),
         receiving,
         merging,
-        gossip_in_3d("gossip from the hub in 3d", Role::Follower, 200).with_limit(14_500),
+        gossip_in_3d("gossip from the hub in 3d", Role::Follower, 200).with_limit(14_000),
         // The input is short, so that it ends before the hub's first timer fires.
         gossip_in_3d("gossip from a follower in 3d", Role::Hub, 20).with_limit(6_200),
         start,

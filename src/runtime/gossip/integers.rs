@@ -6,10 +6,26 @@
 /// Every integer with at most this many digits fits in 64 bits, so it can also be passed on in a JSON array.
 const MAX_DIGITS: usize = 19;
 
+/// Returns the number of digits at the start of `text`. Most integers end within eight bytes, which are tested at once.
+#[inline]
+fn count_digits(text: &[u8]) -> usize {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    if let Some(word) = text.first_chunk() {
+        // A digit becomes 0 to 9, and the addition sets the high bit of any greater value. Only a byte that is not a
+        // digit can carry into the next byte.
+        let values = u64::from_le_bytes(*word) ^ (ONES * u64::from(b'0'));
+        let others = (values.wrapping_add(ONES * (0x80 - 10)) | values) & (ONES << 7);
+        if others != 0 {
+            return others.trailing_zeros() as usize / 8;
+        }
+    }
+    text.iter().position(|byte| !byte.is_ascii_digit()).unwrap_or(text.len())
+}
+
 /// Returns the length of the non-negative JSON integer at the start of `text`, if there is one.
 #[inline]
 fn integer_length(text: &[u8]) -> Option<usize> {
-    let length = text.iter().position(|byte| !byte.is_ascii_digit()).unwrap_or(text.len());
+    let length = count_digits(text);
     (length == 1 || (2..=MAX_DIGITS).contains(&length) && text[0] != b'0').then_some(length)
 }
 
@@ -40,6 +56,15 @@ impl<'a> Iterator for Integers<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_other_byte_ends_the_digits_at_every_position() {
+        for (byte, at) in (0..=u8::MAX).flat_map(|byte| (0..10).map(move |at| (byte, at))) {
+            let mut text = *b"9081726354";
+            text[at] = byte;
+            assert_eq!(count_digits(&text), if byte.is_ascii_digit() { text.len() } else { at }, "{byte} at {at}");
+        }
+    }
 
     #[test]
     fn a_list_ends_before_anything_that_is_not_a_json_integer() {
