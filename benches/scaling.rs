@@ -92,7 +92,7 @@ const CASES: &[Case] = &[
     Case::valid("txn-list-append", 2_000).with_model("linearizable"),
     Case::invalid("txn-list-append", 500, "tests/explain/programs/txn_local.py").with_model("linearizable"),
     Case::valid("txn-rw-register", 2_000).with_model("read-committed"),
-    Case::invalid("txn-rw-register", 500, "tests/explain/programs/rw_local.py"),
+    Case::invalid("txn-rw-register", 500, "tests/explain/programs/rw_local.py").with_model("strict-serializable"),
 ];
 
 /// Returns a command that runs in `folder`.
