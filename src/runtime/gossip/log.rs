@@ -374,6 +374,17 @@ impl Log {
     }
 }
 
+/// Turns the operations that were copied from a log into `out[start..]` into a JSON array.
+#[inline]
+pub(crate) fn enclose_list(out: &mut Vec<u8>, start: usize) {
+    match out.get_mut(start) {
+        // Each operation is stored with a leading comma. The first comma becomes the opening bracket.
+        Some(first) => *first = b'[',
+        None => out.push(b'['),
+    }
+    out.push(b']');
+}
+
 /// An operation in a form that can be inserted into the log.
 pub trait Text {
     /// Appends the operation's JSON text to `out`.

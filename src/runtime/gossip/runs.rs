@@ -7,7 +7,7 @@
 
 use std::ops::Range;
 
-use super::log::{INCARNATIONS_END, Label, Log, OWN, Origin, POSITIONS_END, Position, Run, Slot};
+use super::log::{INCARNATIONS_END, Label, Log, OWN, Origin, POSITIONS_END, Position, Run, Slot, enclose_list};
 use super::packed::{Packed, pack, pack_relative};
 
 /// Approximate maximum size in bytes of the operations and labels in one message. The rest follow in the next message.
@@ -106,12 +106,7 @@ impl RunWriter {
         out.extend(quote);
         let start = out.len();
         let rest = ranges.find_map(|range| self.write_range(out, start + MAX_PAYLOAD, log, range, omitted));
-        match out.get_mut(start) {
-            // Each operation is stored with a leading comma. The first comma becomes the opening bracket.
-            Some(first) => *first = b'[',
-            None => out.push(b'['),
-        }
-        out.push(b']');
+        enclose_list(out, start);
         out.extend(quote);
         rest
     }

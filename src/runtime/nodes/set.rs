@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::marker::PhantomData;
 
 use super::values::Values;
-use crate::gossip::log::Log;
+use crate::gossip::log::{Log, enclose_list};
 use crate::gossip::{Message, Replicated, Settings, Tick};
 use crate::node::{Node, NodeContext, ReplyTo};
 use crate::outbox::Outbox;
@@ -114,10 +114,5 @@ fn write_values(log: &Log, bytes: usize, out: &mut Vec<u8>) {
     // Also reserve space for the end of the message, because appending it would otherwise double the buffer's capacity.
     out.reserve(bytes + 256);
     log.effective().for_each(|texts| out.extend_from_slice(texts));
-    match out.get_mut(start) {
-        // Each value is stored with a leading comma. The first comma becomes the opening bracket.
-        Some(first) => *first = b'[',
-        None => out.push(b'['),
-    }
-    out.push(b']');
+    enclose_list(out, start);
 }
