@@ -177,7 +177,7 @@
 #[doc(inline)]
 pub use gossip_gloomers_runtime::{
     Handle, Json, application, engine, event_loop, gossip, kv, node, nodes, outbox, raft, requests, serve, serve_with,
-    storage, time, wheel, wire,
+    storage, tasks, time, wheel, wire,
 };
 
 #[doc(inline)]

@@ -131,6 +131,8 @@ pub struct Engine<N: Node> {
     early: Vec<u8>,
     /// Whether the lines in `early` are being replayed.
     replaying: bool,
+    /// Whether the node has logged that it is waiting for `init`.
+    has_asked_for_init: bool,
 }
 
 impl<N: Node> Engine<N> {
@@ -159,6 +161,7 @@ impl<N: Node> Engine<N> {
             reader: Reader::default(),
             early: Vec::new(),
             replaying: false,
+            has_asked_for_init: false,
         }
     }
 
@@ -181,11 +184,16 @@ impl<N: Node> Engine<N> {
             self.early.extend_from_slice(&buffer[..len]);
             self.early.push(b'\n');
         }
-        let Self { node, config, stored, out, reader, replaying, .. } = self;
+        let Self { node, config, stored, out, reader, replaying, has_asked_for_init, .. } = self;
         // A request that arrived before this node's `init` does not prove that the other nodes are initialized.
         let implies_all_registered = !*replaying;
-        let on_message =
-            |message: &Message<'_>| on_message(node, (config, stored), out, implies_all_registered, message);
+        let on_message = |message: &Message<'_>| {
+            let handled = on_message(node, (config, stored), out, implies_all_registered, message);
+            if matches!(handled, Handled::BeforeInit) && !*has_asked_for_init {
+                *has_asked_for_init = ask_for_init(message);
+            }
+            handled
+        };
         let read = reader.read(buffer, len, |message| message.map(on_message));
         match read {
             Ok(Handled::Yes) => {}
@@ -349,6 +357,21 @@ fn on_message<N: Node>(
         Err(why) => reject(out, from, message, why),
     }
     Handled::Yes
+}
+
+/// Logs that a message has to wait for `init`, and returns whether it did. It is normal that peers start earlier and
+/// that replies outlive a process, so those messages wait in silence.
+#[cold]
+fn ask_for_init(message: &Message<'_>) -> bool {
+    let is_from_peer = message.src.strip_prefix('n').is_some_and(|number| number.parse::<u32>().is_ok());
+    let is_unusual = !is_from_peer && message.in_reply_to.is_none();
+    if is_unusual {
+        let (kind, me) = (Quote::of(message.kind), Quote::of(message.dest));
+        let body = format!(r#"{{"type":"init","msg_id":1,"node_id":{me},"node_ids":[{me}]}}"#);
+        let init = format!(r#"{{"src":"c0","dest":{me},"body":{body}}}"#);
+        log::warn!("the {kind} request is waiting for an init message, such as {init}");
+    }
+    is_unusual
 }
 
 /// Releases the messages held back for peers and services, and calls [`Node::on_settled`] unless it has already been

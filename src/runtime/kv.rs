@@ -1,6 +1,8 @@
 //! Typed clients for Maelstrom's services (protocol §8): seq-kv, lin-kv, lww-kv and lin-tso.
 //!
-//! Keys and values can have any type that serializes to JSON. The response to a call arrives in [`Node::on_response`],
+//! A task passes a client to [`Context::read`](crate::tasks::Context::read), `write` or `cas`, and awaits the result.
+//!
+//! Keys and values can have any type that serializes to JSON. A [`Node`] gets the response in [`Node::on_response`],
 //! where you can decode it with [`found`], [`written`], [`swapped`] or [`timestamp`]. Each call has a timeout and is
 //! retried according to its [`Policy`]. Errors are either [definite](CallError::Definite) or
 //! [indefinite](CallError::Indefinite). An operation that may still take effect never fails with a definite error.
@@ -47,6 +49,8 @@
 //! }
 //! ```
 
+use std::fmt;
+
 use crate::node::{Node, Response, Service};
 use crate::outbox::{MAX_WAIT, Outbox, REPLY_WITHIN};
 use crate::time::Duration;
@@ -77,8 +81,8 @@ pub const LWW_KV: KvClient = KvClient { service: Service::LwwKv, policy: DEFAULT
 /// A client for one of the three key-value stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KvClient {
-    service: Service,
-    policy: Policy,
+    pub(crate) service: Service,
+    pub(crate) policy: Policy,
 }
 
 /// The behavior of a compare-and-set on a key that does not exist. With lww-kv, the operation always fails.
@@ -106,12 +110,14 @@ impl KvClient {
     }
 
     /// Reads a key. Decode the response with [`found`].
+    #[track_caller]
     pub fn read<N: Node>(self, key: impl Encode, call: N::Call, out: &mut Outbox<N>) {
         let policy = Policy { repetition: Repetition::Harmless, ..self.policy };
         out.call_with_retry(self.service, policy, call, "read", |line| line.field("key", key).end());
     }
 
     /// Writes a value to a key. Decode the response with [`written`].
+    #[track_caller]
     pub fn write<N: Node>(self, key: impl Encode, value: impl Encode, call: N::Call, out: &mut Outbox<N>) {
         out.call_with_retry(self.service, self.policy, call, "write", |line| {
             line.field("key", key).field("value", value).end();
@@ -131,6 +137,7 @@ impl KvClient {
     ///     SEQ_KV.cas("total", (before, before + delta), IfMissing::Create, from, out);
     /// }
     /// ```
+    #[track_caller]
     pub fn cas<N: Node>(
         self,
         key: impl Encode,
@@ -150,6 +157,7 @@ impl KvClient {
 }
 
 /// Asks lin-tso for a timestamp that is greater than all earlier ones. Decode the response with [`timestamp`].
+#[track_caller]
 pub fn request_timestamp<N: Node>(policy: Policy, call: N::Call, out: &mut Outbox<N>) {
     let policy = Policy { repetition: Repetition::Harmless, ..policy };
     out.call_with_retry(Service::LinTso, policy, call, "ts", |_| {});
@@ -165,6 +173,18 @@ pub enum CallError {
     /// The reply has an unexpected type or shape.
     Unexpected,
 }
+
+impl fmt::Display for CallError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Definite(ErrorCode(code)) => write!(f, "a call was refused with error {code}"),
+            Self::Indefinite => f.write_str("a call timed out or failed, and may have taken effect"),
+            Self::Unexpected => f.write_str("a call got a reply with an unexpected type or fields"),
+        }
+    }
+}
+
+impl std::error::Error for CallError {}
 
 /// The result of a compare-and-set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -223,9 +243,14 @@ pub fn timestamp(response: Response<'_>) -> Result<u64, CallError> {
 }
 
 fn reply<'a>(response: Response<'a>, expected: &str) -> Result<Json<'a>, CallError> {
+    let (kind, body) = success(response)?;
+    if kind == expected { Ok(body) } else { Err(CallError::Unexpected) }
+}
+
+/// Returns the type and the body of a successful reply.
+pub(crate) fn success(response: Response<'_>) -> Result<(&str, Json<'_>), CallError> {
     match response {
-        Response::Reply { kind, body } if kind == expected => Ok(body),
-        Response::Reply { .. } => Err(CallError::Unexpected),
+        Response::Reply { kind, body } => Ok((kind, body)),
         Response::Error { code, .. } if code.is_definite() => Err(CallError::Definite(code)),
         Response::Error { .. } | Response::Expired => Err(CallError::Indefinite),
     }

@@ -33,6 +33,7 @@ pub mod kv;
 pub mod raft;
 
 pub mod application;
+pub mod tasks;
 
 pub mod nodes;
 

@@ -15,12 +15,13 @@ use crate::wire::{Decode, ErrorCode, Json, Quote};
 
 /// A Maelstrom node.
 pub trait Node: Sized + fmt::Debug {
-    /// The requests that the node accepts from clients and peers. See [`requests!`](crate::requests).
+    /// The requests that the node accepts from clients and peers. See [`requests!`](crate::requests) and
+    /// [`Serde`](crate::wire::Serde).
     type Request<'a>: Decode<'a>;
     /// Identifies a timer when it fires. Use [`Infallible`](std::convert::Infallible) if the node has no timers.
-    type Timer: Copy + fmt::Debug;
+    type Timer: Copy + fmt::Debug; // To keep a `String` or a `Vec` during a wait, implement `tasks::AsyncNode`.
     /// Identifies a call when it completes. Use [`Infallible`](std::convert::Infallible) if the node makes no calls.
-    type Call: Copy + fmt::Debug;
+    type Call: Copy + fmt::Debug; // To keep a `String` or a `Vec` during a call, implement `tasks::AsyncNode`.
     /// The node's command-line options. Use `()` if it takes no arguments.
     type Options: Options;
 

@@ -6,17 +6,22 @@
 //!
 //! The outbox also maintains these invariants:
 //!
-//! - Call IDs are never reused, and each call completes exactly once.
+//! - Call IDs are never reused, and each call completes exactly once unless it is canceled.
 //! - Every pending call has an entry in the timer wheel that will complete it if no response arrives.
 //! - Only pending calls are retransmitted.
 //! - No messages are held back once the cluster has settled.
 
+mod bodies;
 mod facts;
 mod names;
 mod output;
+mod peer_ids;
 mod retries;
 
 use std::collections::HashMap;
+use std::sync::Arc;
+
+use foldhash::fast::FixedState;
 
 use crate::node::{Node, Peer, ReplyTo, Response, Target};
 use crate::storage::Batch;
@@ -127,7 +132,8 @@ pub struct Outbox<N: Node> {
     /// The earliest time at which a message in the current input batch may have arrived.
     received: Time,
     wheel: Wheel<Due<N::Timer>>,
-    calls: HashMap<i64, N::Call>,
+    /// The pending calls by `msg_id`. The node chooses these keys itself, so they need no random hash function.
+    calls: HashMap<i64, N::Call, FixedState>,
     retries: Retries,
     next_call: i64,
     /// Data that must be durable before the output is written. `None` if the node has no storage.
@@ -135,6 +141,8 @@ pub struct Outbox<N: Node> {
     snapshots: SnapshotOwner,
     /// The lines of the facts that the host has not taken yet.
     facts: Vec<u8>,
+    /// An empty buffer for serializing a body.
+    body: Vec<u8>,
 }
 
 impl<N: Node> Outbox<N> {
@@ -145,12 +153,13 @@ impl<N: Node> Outbox<N> {
             suspended: None,
             received: Time::ZERO,
             wheel: Wheel::new(),
-            calls: HashMap::new(),
+            calls: HashMap::default(),
             retries: Retries::new(seed),
             next_call: first_call,
             unsaved,
             snapshots: SnapshotOwner::Node,
             facts: Vec::new(),
+            body: Vec::new(),
         }
     }
 
@@ -227,6 +236,7 @@ impl<N: Node> Outbox<N> {
 
     /// Starts a new batch of input, unless `now` is the arrival time of the current batch.
     pub(crate) fn on_lines(&mut self, now: Time) {
+        peer_ids::select(&self.output.names);
         if now != self.batch {
             self.batch = now;
             let latest = if self.wheel.is_empty() { now } else { self.output.now };
@@ -249,6 +259,7 @@ impl<N: Node> Outbox<N> {
     /// Advances the clock to handle expired deadlines, and returns the number of entries in the wheel.
     pub(crate) fn on_deadline(&mut self, now: Time) -> usize {
         self.assert_invariants();
+        peer_ids::select(&self.output.names);
         self.wake(now);
         self.wheel.len()
     }
@@ -282,7 +293,8 @@ impl<N: Node> Outbox<N> {
 
     /// Sets the node IDs of the cluster.
     pub(crate) fn set_names(&mut self, names: Names) {
-        self.output.names = names;
+        self.output.names = Arc::new(names);
+        peer_ids::select(&self.output.names);
     }
 
     /// Schedules [`Due::Settled`].
@@ -324,10 +336,22 @@ impl<N: Node> Outbox<N> {
         self.output.now
     }
 
+    /// Returns all nodes except this one.
+    pub fn others(&self) -> impl Iterator<Item = Peer> + use<N> {
+        self.output.names.others()
+    }
+
+    /// Returns the node with the given ID, or `None` if it is not in the cluster.
+    #[must_use]
+    pub fn peer(&self, id: &str) -> Option<Peer> {
+        self.output.peer(id)
+    }
+
     /// Replies to a request. Nothing is sent if the request had no `msg_id`, or if it came from a client that has timed
     /// out (see [`REPLY_WITHIN`]).
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "a constant `kind` saves 100 instructions per reply")]
+    #[track_caller]
     pub fn reply(&mut self, to: ReplyTo, kind: &str) -> Line<'_> {
         self.output.reply(to, kind)
     }
@@ -340,6 +364,7 @@ impl<N: Node> Outbox<N> {
     /// Replies to a request with an error. `text` is truncated to [`MAX_ERROR_TEXT`](crate::wire::MAX_ERROR_TEXT)
     /// bytes.
     #[cold]
+    #[track_caller]
     pub fn reply_error(&mut self, to: ReplyTo, code: ErrorCode, text: &str) {
         self.output.reply_error(to, code, text);
     }
@@ -351,17 +376,17 @@ impl<N: Node> Outbox<N> {
     }
 
     /// Sends a message that expects no reply.
+    #[track_caller]
     pub fn send(&mut self, to: Peer, kind: &str) -> Line<'_> {
         self.output.send(to.into(), kind)
     }
 
     /// Sends a request. [`Node::on_response`] receives exactly one [`Response`] for it, no later than `timeout` from
     /// now.
-    #[expect(clippy::missing_panics_doc, reason = "only a broken internal invariant can panic")]
+    #[track_caller]
     pub fn call(&mut self, to: impl Into<Target>, timeout: Duration, call: N::Call, kind: &str) -> Line<'_> {
-        let id = self.next_call;
-        self.next_call += 1;
         let full = self.calls.len() >= MAX_CALLS;
+        let id = self.register(call);
         if full {
             self.output.counters.rejected_calls += 1;
             log::error!("a call failed without being sent: {MAX_CALLS} calls are already pending");
@@ -369,9 +394,40 @@ impl<N: Node> Outbox<N> {
         } else {
             self.wheel.arm(self.output.now + timeout, Due::Call(id));
         }
+        self.output.send(to.into(), kind).integer(b",\"msg_id\":", id).discard_if(full)
+    }
+
+    /// Adds a pending call, and returns its ID.
+    fn register(&mut self, call: N::Call) -> i64 {
+        let id = self.next_call;
+        self.next_call += 1;
         let previous = self.calls.insert(id, call);
         assert!(previous.is_none(), "call IDs must be unique");
-        self.output.send(to.into(), kind).integer(b",\"msg_id\":", id).discard_if(full)
+        id
+    }
+
+    /// Returns the ID of the call that was started last.
+    pub(crate) const fn last_call(&self) -> i64 {
+        self.next_call - 1
+    }
+
+    /// Forgets a pending call. It is not retransmitted, and its response is ignored.
+    pub(crate) fn cancel(&mut self, id: i64) {
+        assert!(self.expire(id).is_some(), "only a pending call can be canceled");
+    }
+
+    /// Returns the number of entries in the timer wheel, including those of completed calls.
+    pub(crate) fn deadline_count(&self) -> usize {
+        self.wheel.len()
+    }
+
+    /// Removes the deadlines of completed calls, and the timers that `is_needed` rejects.
+    pub(crate) fn sweep(&mut self, is_needed: impl Fn(N::Timer) -> bool) {
+        self.wheel.retain(|due| match due {
+            Due::Timer(timer) => is_needed(timer),
+            Due::Call(id) | Due::Retry(id) | Due::Unsent(id, _) => self.calls.contains_key(&id),
+            Due::Settled => true,
+        });
     }
 
     /// Like [`Self::call`], but retransmits the request with the same `msg_id` according to `policy`.
@@ -380,6 +436,7 @@ impl<N: Node> Outbox<N> {
     /// retried until the deadline. A definite error is reported only if no attempt can have taken effect; otherwise the
     /// call [expires](Response::Expired). A request whose fields exceed [`REQUEST`] is not sent, and fails with
     /// [`MALFORMED_REQUEST`](ErrorCode::MALFORMED_REQUEST).
+    #[track_caller]
     pub fn call_with_retry(
         &mut self,
         to: impl Into<Target>,
@@ -415,6 +472,7 @@ impl<N: Node> Outbox<N> {
 
     /// The former name of [`call_with_retry`](Self::call_with_retry).
     #[deprecated(note = "renamed to `call_with_retry`")]
+    #[track_caller]
     pub fn insist(
         &mut self,
         to: impl Into<Target>,

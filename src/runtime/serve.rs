@@ -131,16 +131,19 @@ impl Handle<'_> {
     /// example because it used [`send`](Self::send).
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "see `Outbox::reply`")]
+    #[track_caller]
     pub fn reply(&mut self, kind: &str) -> Line<'_> {
         self.output.reply(self.from, kind)
     }
 
     /// Replies to the request with an error.
+    #[track_caller]
     pub fn reply_error(&mut self, code: ErrorCode, text: &str) {
         self.output.reply_error(self.from, code, text);
     }
 
     /// Sends a message of type `kind` that expects no reply. Delivery is not guaranteed.
+    #[track_caller]
     pub fn send(&mut self, to: Peer, kind: &str) -> Line<'_> {
         self.output.send(to.into(), kind)
     }

@@ -197,6 +197,30 @@ impl<T: Copy> Wheel<T> {
         Some(popped)
     }
 
+    /// Removes the entries that `keep` rejects, in O(n) time. Entries that are due at the cursor or before it stay.
+    pub(crate) fn retain(&mut self, keep: impl Fn(T) -> bool) {
+        self.levels = 0;
+        for level in 0..LEVELS {
+            let mut digits = std::mem::take(&mut self.occupied[level]);
+            while digits != 0 {
+                let slot = &mut self.slots[level][digits.trailing_zeros() as usize];
+                digits &= digits - 1;
+                let mut index = std::mem::replace(slot, Slot::EMPTY).list.head;
+                while index != NIL {
+                    let Entry { at, next, payload } = self.entries[index as usize];
+                    if keep(payload) {
+                        self.place(index, at);
+                    } else {
+                        self.entries[index as usize].next = std::mem::replace(&mut self.free, index);
+                        self.len -= 1;
+                    }
+                    index = next;
+                }
+            }
+        }
+        debug_assert!(self.bitmaps_agree(), "`levels` must mark exactly the levels that have an occupied slot");
+    }
+
     /// Moves the cursor to the earliest deadline and redistributes the slot that contains it. Returns `None` if nothing
     /// is due by `now`.
     fn advance(&mut self, now: u64) -> Option<()> {

@@ -6,29 +6,37 @@
 mod bound;
 mod decode;
 mod deserialize;
+mod from_body;
 mod json;
 mod malformed;
 mod quote;
 mod reader;
 mod requests;
 mod scalars;
+pub(crate) mod sites;
 #[cfg(test)]
 mod tests;
 mod text;
+mod to_body;
 mod value;
 mod writer;
 
 pub(crate) use bound::MAX_RECEIVED_OPERATION;
 pub use bound::{Bound, MAX_LINE, MAX_REPLY, REPLY_TOO_LARGE, REQUEST, TooLarge};
 pub use decode::{Decode, DecodeError, Field, Requests, missing};
+pub use from_body::{DecodeOwned, Serde};
 pub use json::{Entries, Items, Json};
 pub use malformed::Malformed;
 pub(crate) use quote::ErrorText;
 pub use quote::{MAX_ERROR_TEXT, MAX_QUOTE, Quote};
 pub use reader::{MAX_DEPTH, Message, Reader, Unreadable};
+#[doc(hidden)]
+pub use requests::Never;
 pub(crate) use scalars::{needs_escape, write_int, write_signed, write_str};
 pub(crate) use text::{Array, elements};
+pub(crate) use to_body::Body;
 pub(crate) use value::is_value;
+pub(crate) use writer::Unwritable;
 pub use writer::{Encode, Line, Raw};
 
 /// Number of bytes that must follow the lines in a buffer that is parsed in place. The parser ignores their contents

@@ -39,6 +39,9 @@ pub(crate) fn main_with_setup<N: Node>(
     if log::set_logger(&Stderr).is_ok() {
         log::set_max_level(level);
     }
+    if std::env::var_os("GLOOMERS_NODE_DIR").is_some() {
+        crate::wire::sites::enable();
+    }
     run::<N>(arguments.collect(), complete).unwrap_or_else(|why| {
         log::error!("{why}");
         ExitCode::FAILURE

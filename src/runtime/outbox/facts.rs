@@ -30,7 +30,12 @@ impl<N: Node> Outbox<N> {
     /// stderr.
     #[track_caller]
     pub fn fact(&mut self, fact: impl fmt::Display) {
-        append(&mut self.facts, Location::caller(), &fact);
+        self.fact_at(Location::caller(), &fact);
+    }
+
+    /// Reports a fact on behalf of the code at `caller`.
+    pub(crate) fn fact_at(&mut self, caller: &Location<'_>, fact: &dyn fmt::Display) {
+        append(&mut self.facts, caller, fact);
     }
 
     /// Returns the lines of the facts that the host has not taken yet.

@@ -7,6 +7,8 @@ use crate::wire::{needs_escape, write_str};
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     ids: StringList,
+    /// This node, if it is one of `ids`.
+    me: Option<Peer>,
     /// Indices into `ids`, sorted by [`sort_key`] for binary search.
     sorted: Vec<u32>,
     /// Whether any node ID starts with `c`, as client IDs do. If not, clients are recognized without a lookup.
@@ -51,13 +53,26 @@ impl Names {
         let list: StringList = ids.iter().map(|id| id.as_bytes()).collect();
         let joined = str::from_utf8(&list.bytes).expect("the list was built from strings");
         let is_plain = escaped(joined) == list.bytes;
-        Self {
+        let names = Self {
             ids: list,
+            me: None,
             sorted,
             client_like: ids.iter().any(|id| id.starts_with('c')),
             source: Self::source(me),
             escaped: (!is_plain).then(|| ids.iter().map(|id| escaped(id)).collect()),
-        }
+        };
+        Self { me: names.peer(me), ..names }
+    }
+
+    /// Returns all nodes except this one.
+    pub(super) fn others(&self) -> impl Iterator<Item = Peer> + use<> {
+        self.me.expect("a node starts only after a valid `init`").others(self.sorted.len())
+    }
+
+    /// Returns a node's ID, or `None` if the cluster has no such node.
+    pub(super) fn id(&self, peer: Peer) -> Option<&str> {
+        let id = (peer.index() < self.sorted.len()).then(|| self.ids.get(peer.index()))?;
+        Some(str::from_utf8(id).expect("the list was built from strings"))
     }
 
     /// Creates a table without peers, for replying to an invalid `init`. `me` comes from the message's `dest`.

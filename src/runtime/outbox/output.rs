@@ -1,5 +1,7 @@
 //! Buffers a node's outgoing messages and makes sure that their destinations exist.
 
+use std::sync::Arc;
+
 use super::names::Names;
 use super::{Counters, REPLY_WITHIN};
 use crate::node::{Addressee, Peer, ReplyTo, Service, Target};
@@ -16,7 +18,7 @@ pub(crate) struct Output {
     /// Messages to peers and services, held back until Maelstrom is known to have registered all recipients.
     pub(super) held: Vec<u8>,
     pub(super) settled: bool,
-    pub(super) names: Names,
+    pub(super) names: Arc<Names>,
     pub(super) counters: Counters,
 }
 
@@ -27,7 +29,7 @@ impl Output {
             lines: Vec::new(),
             held: Vec::new(),
             settled: false,
-            names: Names::default(),
+            names: Arc::default(),
             counters: Counters::default(),
         }
     }
@@ -45,6 +47,7 @@ impl Output {
     /// See [`Outbox::reply`](super::Outbox::reply).
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "a constant `kind` saves 100 instructions per reply")]
+    #[track_caller]
     pub(crate) fn reply(&mut self, to: ReplyTo, kind: &str) -> Line<'_> {
         let late = matches!(to.sender, Addressee::Client { .. }) && self.now > to.received + REPLY_WITHIN;
         if late {
@@ -63,6 +66,7 @@ impl Output {
 
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "see `reply`")]
+    #[track_caller]
     pub(super) fn reply_even_if_late(&mut self, to: ReplyTo, kind: &str) -> Line<'_> {
         let (out, dest) = match &to.sender {
             Addressee::Peer(peer) if self.settled => (&mut self.lines, self.names.escaped(*peer)),
@@ -75,12 +79,14 @@ impl Output {
 
     /// See [`Outbox::reply_error`](super::Outbox::reply_error).
     #[cold]
+    #[track_caller]
     pub(crate) fn reply_error(&mut self, to: ReplyTo, code: ErrorCode, text: &str) {
         self.reply(to, "error").field("code", code.0).field("text", ErrorText(text).to_string()).end();
     }
 
     /// Starts a message to a peer or a service.
     #[inline]
+    #[track_caller]
     pub(crate) fn send(&mut self, to: Target, kind: &str) -> Line<'_> {
         let out = if self.settled { &mut self.lines } else { &mut self.held };
         let dest: &[u8] = match to {

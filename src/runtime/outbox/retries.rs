@@ -2,12 +2,19 @@
 
 use std::collections::HashMap;
 
-use smallvec::SmallVec;
+use foldhash::fast::FixedState;
 
 use super::MAX_CALL_BYTES;
 use crate::node::Response;
 use crate::time::Duration;
 use crate::wire::ErrorCode;
+
+/// Maximum total capacity of the buffers that are kept for the requests of later calls, in bytes. It is enough for
+/// thousands of ordinary requests.
+const MAX_SPARE_BYTES: usize = 4 << 20;
+
+/// The capacity of a new buffer in bytes. Most requests fit, so few buffers have to grow.
+const MIN_BUFFER: usize = 256;
 
 /// The timeout and retry schedule of a call.
 ///
@@ -50,8 +57,8 @@ impl Policy {
 
 #[derive(Debug)]
 struct Retry {
-    /// The serialized request. Most requests are short enough to be stored inline.
-    line: SmallVec<[u8; 256]>,
+    /// The serialized request.
+    line: Vec<u8>,
     policy: Policy,
     attempts: u32,
     /// Whether the latest attempt failed with a definite error.
@@ -63,15 +70,18 @@ struct Retry {
 /// The pending calls that have a retry [`Policy`], keyed by `msg_id`.
 #[derive(Debug)]
 pub(crate) struct Retries {
-    pending: HashMap<i64, Retry>,
+    pending: HashMap<i64, Retry, FixedState>,
     /// Total size of the requests in `pending`, in bytes. Never exceeds [`MAX_CALL_BYTES`].
     bytes: usize,
+    /// The empty buffers of completed calls, and their total capacity.
+    spare: Vec<Vec<u8>>,
+    spare_bytes: usize,
     seed: u64,
 }
 
 impl Retries {
     pub(crate) fn new(seed: u64) -> Self {
-        Self { pending: HashMap::new(), bytes: 0, seed }
+        Self { pending: HashMap::default(), bytes: 0, spare: Vec::new(), spare_bytes: 0, seed }
     }
 
     /// Returns the number of calls that are being retried.
@@ -88,10 +98,19 @@ impl Retries {
     pub(crate) fn insert(&mut self, id: i64, line: &[u8], policy: Policy) -> Duration {
         assert!(self.has_capacity(line.len()), "stored requests must not exceed MAX_CALL_BYTES");
         self.bytes += line.len();
-        let line = SmallVec::from_slice(line);
+        let line = self.copy(line);
         let previous = self.pending.insert(id, Retry { line, policy, attempts: 1, failed: false, uncertain: false });
         assert!(previous.is_none(), "call IDs must be unique");
         policy.pause_after(1, self.random(id, 1))
+    }
+
+    /// Copies a request into a spare buffer, or into a new one.
+    fn copy(&mut self, line: &[u8]) -> Vec<u8> {
+        let mut buffer = self.spare.pop().unwrap_or_default();
+        self.spare_bytes -= buffer.capacity();
+        buffer.reserve(line.len().max(MIN_BUFFER));
+        buffer.extend_from_slice(line);
+        buffer
     }
 
     /// Returns the request to retransmit and the delay until the next attempt, or `None` if the call is not pending.
@@ -140,9 +159,14 @@ impl Retries {
     }
 
     fn remove(&mut self, id: i64) -> Option<Retry> {
-        let retry = self.pending.remove(&id)?;
+        let mut retry = self.pending.remove(&id)?;
         self.bytes -= retry.line.len();
         assert!(!self.pending.is_empty() || self.bytes == 0, "the byte count must match the stored requests");
+        if self.spare_bytes + retry.line.capacity() <= MAX_SPARE_BYTES {
+            self.spare_bytes += retry.line.capacity();
+            retry.line.clear();
+            self.spare.push(std::mem::take(&mut retry.line));
+        }
         Some(retry)
     }
 
@@ -229,6 +253,17 @@ mod tests {
         retries.retry(1);
         retries.on_response(1, BUSY);
         assert!(matches!(retries.expire(1), Response::Expired), "the first attempt may still have an effect");
+    }
+
+    #[test]
+    fn spare_buffers_are_bounded() {
+        let mut retries = Retries::new(7);
+        for (id, length) in [(1, MAX_SPARE_BYTES), (2, 1)] {
+            retries.insert(id, &vec![0; length], POLICY);
+        }
+        retries.expire(1);
+        retries.expire(2);
+        assert_eq!(retries.spare.iter().map(Vec::capacity).collect::<Vec<_>>(), [MAX_SPARE_BYTES]);
     }
 
     #[test]

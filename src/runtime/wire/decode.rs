@@ -26,6 +26,10 @@ impl DecodeError {
 }
 
 /// A request that can be decoded from a message. [`requests!`](crate::requests) generates the implementation.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a request type",
+    label = "declare it with `requests!`, or wrap a serde type: `gossip_gloomers::wire::Serde<{Self}>`"
+)]
 pub trait Decode<'a>: Sized {
     /// Decodes a body of type `kind`.
     ///
@@ -39,7 +43,8 @@ pub trait Decode<'a>: Sized {
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a request enum",
     label = "declare it with `requests!`",
-    note = "for example: `requests! {{ enum Request<'a> {{ \"echo\" => Echo {{ echo: Json<'a> }} }} }}`"
+    note = "for example: `requests! {{ enum Request<'a> {{ \"echo\" => Echo {{ echo: Json<'a> }} }} }}`",
+    note = "to use a serde type, implement `gossip_gloomers::tasks::AsyncNode` instead"
 )]
 pub trait Requests {
     /// The request enum with the lifetime `'a`.

@@ -8,7 +8,21 @@ use super::quote::{ErrorText, Quote};
 
 /// The error for a JSON value that does not match the expected type.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Malformed(String);
+pub struct Malformed(Box<str>, Option<Box<Unknown>>);
+
+/// A name that the expected type does not have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Unknown {
+    Variant(String),
+    Field(String),
+}
+
+impl Malformed {
+    /// Returns the unknown name that caused the error, if one did.
+    pub(super) fn unknown(&self) -> Option<&Unknown> {
+        self.1.as_deref()
+    }
+}
 
 impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -20,23 +34,25 @@ impl std::error::Error for Malformed {}
 
 impl de::Error for Malformed {
     fn custom<T: fmt::Display>(text: T) -> Self {
-        Self(ErrorText(&text.to_string()).to_string())
+        Self(ErrorText(&text.to_string()).to_string().into(), None)
     }
 
     fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        Self(format!("invalid type: {}, expected {expected}", Found(found)))
+        Self(format!("invalid type: {}, expected {expected}", Found(found)).into(), None)
     }
 
     fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        Self(format!("invalid value: {}, expected {expected}", Found(found)))
+        Self(format!("invalid value: {}, expected {expected}", Found(found)).into(), None)
     }
 
     fn unknown_variant(variant: &str, expected: &'static [&'static str]) -> Self {
-        Self(format!("unknown variant {}, expected one of {expected:?}", Quote::of(variant)))
+        let text = format!("unknown variant {}, expected one of {expected:?}", Quote::of(variant));
+        Self(text.into(), Some(Box::new(Unknown::Variant(variant.to_owned()))))
     }
 
     fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {
-        Self(format!("unknown field {}, expected one of {expected:?}", Quote::of(field)))
+        let text = format!("unknown field {}, expected one of {expected:?}", Quote::of(field));
+        Self(text.into(), Some(Box::new(Unknown::Field(field.to_owned()))))
     }
 }
 

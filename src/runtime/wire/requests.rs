@@ -5,7 +5,10 @@
 /// A field can have any `Deserialize` type, and can borrow from the input line (`&'a str`). Use
 /// [`Json<'a>`](crate::wire::Json) to accept any value, and `Option` for an optional field. Unknown keys are ignored.
 /// If a key is not a Rust identifier, write `"key" as name`. A tuple variant decodes the whole body as one
-/// [`Field`](crate::wire::Field). The enum must declare a lifetime even if no field borrows.
+/// [`Field`](crate::wire::Field). If no field borrows, leave the lifetime out.
+///
+/// An enum with a lifetime gets a hidden variant without values, so that the lifetime may be unused. `match &request`
+/// would need a `_` arm for that variant. To omit the variant, write `#![exhaustive]` before the enum.
 ///
 /// ```
 /// # use gossip_gloomers_runtime as gossip_gloomers;
@@ -23,17 +26,41 @@
 /// ```
 #[macro_export]
 macro_rules! requests {
+    (#![exhaustive] $(#[$outer:meta])* $vis:vis enum $name:ident<$context:lifetime> { $($variants:tt)* }) => {
+        $crate::__requests!(@declare [$(#[$outer])* $vis enum] $name [<$context>] $context [] { $($variants)* });
+    };
+    ($(#[$outer:meta])* $vis:vis enum $name:ident<$context:lifetime> { $($variants:tt)* }) => {
+        $crate::__requests!(@declare [$(#[$outer])* $vis enum] $name [<$context>] $context [
+            #[doc(hidden)]
+            __Lifetime($crate::wire::Never, ::std::marker::PhantomData<&$context ()>),
+        ] { $($variants)* });
+    };
+    ($(#![exhaustive])? $(#[$outer:meta])* $vis:vis enum $name:ident { $($variants:tt)* }) => {
+        $crate::__requests!(@declare [$(#[$outer])* $vis enum] $name [] 'line [] { $($variants)* });
+    };
+    ($($declaration:tt)*) => {
+        $crate::__requests!(@enum $($declaration)*);
+    };
+}
+
+/// The content of the hidden variant of a [`requests!`](crate::requests) enum. It supports the usual derives.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
+pub enum Never {}
+
+/// Implementation details of [`requests!`](crate::requests). The `@enum`, `@variant` and `@field` rules walk through an
+/// invalid declaration to report its first error, and the other rules expand a valid one.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __requests {
     (
-        $(#[$outer:meta])*
-        $vis:vis enum $name:ident<$context:lifetime> {
+        @declare [$($head:tt)*] $name:ident [$($generics:tt)*] $context:lifetime [$($hidden:tt)*] {
             $( $(#[$inner:meta])* $kind:literal => $variant:ident
                 $( { $($($key:literal as)? $field:ident: $type:ty),* $(,)? } )?
                 $( ( $whole:ty ) )?
             ),* $(,)?
         }
     ) => {
-        $(#[$outer])*
-        $vis enum $name<$context> {
+        $($head)* $name $($generics)* {
             $(
                 $(#[$inner])*
                 $variant
@@ -45,13 +72,15 @@ macro_rules! requests {
                 } )?
                 $( ($whole) )?,
             )*
-            #[doc(hidden)]
-            __Lifetime(::std::convert::Infallible, ::std::marker::PhantomData<&$context ()>),
+            $($hidden)*
         }
 
-        impl<$context> $crate::wire::Decode<$context> for $name<$context> {
+        impl<$context> $crate::wire::Decode<$context> for $name $($generics)* {
             #[allow(unused_mut, unused_variables, reason = "a request may have no fields")]
-            fn decode(kind: &str, body: $crate::wire::Json<$context>) -> Result<Self, $crate::wire::DecodeError> {
+            fn decode(
+                kind: &str,
+                body: $crate::wire::Json<$context>,
+            ) -> ::std::result::Result<Self, $crate::wire::DecodeError> {
                 match kind {
                     $(
                         $kind => {
@@ -65,20 +94,33 @@ macro_rules! requests {
             }
         }
 
+        $crate::__requests!(@traits $name $($generics)*);
+    };
+    (@declare $head:tt $name:ident $generics:tt $context:lifetime $hidden:tt { $($variants:tt)* }) => {
+        $crate::__requests!(@variant $($variants)*);
+    };
+
+    // Expands to the implementations that depend on whether the enum borrows.
+    (@traits $name:ident <$context:lifetime>) => {
         impl $crate::wire::Requests for $name<'static> {
             type Of<$context> = $name<$context>;
         }
     };
-    ($($declaration:tt)*) => {
-        $crate::__requests!(@enum $($declaration)*);
-    };
-}
+    (@traits $name:ident) => {
+        impl $crate::wire::Requests for $name {
+            type Of<'line> = Self;
+        }
 
-/// Implementation details of [`requests!`](crate::requests). The `@key` and `@read` rules are used in its expansion.
-/// The `@enum`, `@variant` and `@field` rules walk through an invalid declaration to report its first error.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __requests {
+        impl $crate::wire::DecodeOwned for $name {
+            fn decode_owned(
+                kind: &str,
+                body: $crate::wire::Json<'_>,
+            ) -> ::std::result::Result<Self, $crate::wire::DecodeError> {
+                $crate::wire::Decode::decode(kind, body)
+            }
+        }
+    };
+
     // Expands to a field's JSON key.
     (@key $key:literal $field:ident) => { $key };
     (@key $field:ident) => { stringify!($field) };
@@ -115,16 +157,8 @@ macro_rules! __requests {
         ))
     };
 
-    (@enum $(#[$outer:meta])* $vis:vis enum $name:ident { $($variants:tt)* }) => {
-        compile_error!(concat!(
-            "the lifetime is missing: write `enum ", stringify!($name), "<'a>`, even if no field borrows"
-        ));
-    };
-    (@enum $(#[$outer:meta])* $vis:vis enum $name:ident<$context:lifetime> { $($variants:tt)* }) => {
-        $crate::__requests!(@variant $($variants)*);
-    };
     (@enum $(#[$outer:meta])* $vis:vis enum $name:ident< $($rest:tt)*) => {
-        compile_error!(concat!("the enum must have one lifetime and no other generics: `", stringify!($name), "<'a>`"));
+        compile_error!(concat!("the enum may have one lifetime and no other generics: `", stringify!($name), "<'a>`"));
     };
     (@enum $($rest:tt)*) => {
         compile_error!("expected a single enum, such as `enum Request<'a> { \"echo\" => Echo { echo: Json<'a> } }`");

@@ -2,6 +2,8 @@
 //!
 //! A [`Line`] is terminated when it is dropped, so an incomplete line can never reach stdout.
 
+use std::panic::Location;
+
 use memchr::memmem;
 use serde::Serialize;
 
@@ -10,6 +12,7 @@ use super::bound::MAX_LINE;
 use super::json::Json;
 use super::quote::{ErrorText, Quote};
 use super::scalars::{first_escaped, write_signed, write_text};
+use super::sites::{self, Site};
 use super::value::is_value;
 
 /// A value that can be written as JSON: any `Serialize` type, [`Json`] or [`Raw`].
@@ -33,9 +36,23 @@ impl std::fmt::Display for Unwritable {
 
 impl std::error::Error for Unwritable {}
 
+impl serde::ser::Error for Unwritable {
+    fn custom<T: std::fmt::Display>(text: T) -> Self {
+        Self(ErrorText(&text.to_string()).to_string())
+    }
+}
+
+impl Unwritable {
+    /// Logs that the message from `site` was not sent for this reason.
+    #[cold]
+    pub(crate) fn log(&self, site: Site) {
+        log::error!("the message at {site} was not sent because it could not be serialized: {self}");
+    }
+}
+
 impl<T: Serialize + ?Sized> Encode for T {
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), Unwritable> {
-        serde_json::to_writer(out, self).map_err(|why| Unwritable(ErrorText(&why.to_string()).to_string()))
+        serde_json::to_writer(out, self).map_err(serde::ser::Error::custom)
     }
 }
 
@@ -71,13 +88,15 @@ const INVALID_RAW_JSON: &str = "expected exactly one JSON value without newlines
 pub struct Line<'o> {
     out: &'o mut Vec<u8>,
     start: usize,
-    keep: bool,
+    /// The place that sends the message, or `None` if the message is discarded.
+    site: Option<Site>,
 }
 
 impl<'o> Line<'o> {
     /// Starts a message by writing `{"src":…,"dest":…,"body":{"type":kind`. `source` is the text before the `dest` ID.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "message types and keys are constants at the call site")]
+    #[track_caller]
     pub(crate) fn begin(out: &'o mut Vec<u8>, source: &[u8], dest: &[u8], kind: &str) -> Self {
         let start = out.len();
         out.extend_from_slice(source);
@@ -85,7 +104,7 @@ impl<'o> Line<'o> {
         out.extend_from_slice(b"\",\"body\":{\"type\":\"");
         write_text(out, kind);
         out.push(b'"');
-        Self { out, start, keep: true }
+        Self { out, start, site: Some(Location::caller()) }
     }
 
     /// Adds a field. Keys must be unique, and `type`, `msg_id` and `in_reply_to` are reserved.
@@ -132,7 +151,7 @@ impl<'o> Line<'o> {
     #[cold]
     fn reject_field(&mut self, key: &str, why: &dyn std::fmt::Display) {
         log::error!("a message was not sent because its field {key:?} could not be serialized: {why}");
-        self.keep = false;
+        self.site = None;
     }
 
     /// Adds an integer field. `key` must include the surrounding punctuation, as in `,"msg_id":`.
@@ -148,9 +167,16 @@ impl<'o> Line<'o> {
     #[inline]
     pub fn end(self) {}
 
+    /// Finishes the message with the serialized fields of a [`Body`](super::Body) that was sent at `site`.
+    #[inline]
+    pub(crate) fn end_with(mut self, fields: &[u8], site: Site) {
+        self.out.extend_from_slice(fields);
+        self.site = self.site.and(Some(site));
+    }
+
     /// Cancels the message.
     pub fn discard(mut self) {
-        self.keep = false;
+        self.site = None;
     }
 
     /// Returns the current length of the output buffer, which is where the next field will start.
@@ -185,7 +211,7 @@ impl<'o> Line<'o> {
     }
 
     pub(crate) fn discard_if(mut self, discard: bool) -> Self {
-        self.keep &= !discard;
+        self.site = self.site.filter(|_| !discard);
         self
     }
 }
@@ -193,10 +219,13 @@ impl<'o> Line<'o> {
 impl Drop for Line<'_> {
     #[inline]
     fn drop(&mut self) {
-        if self.keep {
+        if let Some(site) = self.site {
             self.out.extend_from_slice(b"}}\n");
             if self.out.len() - self.start > MAX_LINE + 1 {
                 self.replace_oversized();
+            }
+            if sites::is_enabled() {
+                sites::record(&self.out[self.start..], site);
             }
         } else {
             self.out.truncate(self.start);

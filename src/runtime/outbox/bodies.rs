@@ -1,0 +1,62 @@
+//! Sends serde values as the bodies of messages.
+
+use std::panic::Location;
+
+use serde::Serialize;
+
+use super::{Due, Outbox, Unsent};
+use crate::node::{Node, Peer, ReplyTo, Target};
+use crate::time::Duration;
+use crate::wire::{Body, ErrorCode, Line};
+
+impl<N: Node> Outbox<N> {
+    /// Like [`reply`](Self::reply), with a serde value as the body.
+    ///
+    /// The message's type is the name of the value's enum variant, or else its field `type`. If the value cannot be
+    /// serialized, the reason is logged, and the reply is an [indefinite error](ErrorCode::CRASH).
+    #[track_caller]
+    pub fn reply_with(&mut self, to: ReplyTo, body: impl Serialize) {
+        if !self.write_body(&body, |out, kind| out.reply(to, kind)) {
+            self.reply_error(to, ErrorCode::CRASH, "the reply could not be serialized");
+        }
+    }
+
+    /// Like [`send`](Self::send), with a serde value as the body. See [`reply_with`](Self::reply_with).
+    #[track_caller]
+    pub fn send_with(&mut self, to: Peer, body: impl Serialize) {
+        self.write_body(&body, |out, kind| out.send(to, kind));
+    }
+
+    /// Like [`call`](Self::call), with a serde value as the body. See [`reply_with`](Self::reply_with).
+    #[track_caller]
+    pub fn call_with(&mut self, to: impl Into<Target>, timeout: Duration, call: N::Call, body: impl Serialize) {
+        if !self.write_body(&body, |out, kind| out.call(to, timeout, call, kind)) {
+            self.fail_unwritable(call);
+        }
+    }
+
+    /// Starts a call whose request could not be serialized. The call fails at the end of this wake-up.
+    pub(crate) fn fail_unwritable(&mut self, call: N::Call) {
+        let id = self.register(call);
+        self.output.counters.rejected_calls += 1;
+        self.wheel.arm(self.output.now, Due::Unsent(id, Unsent::Unwritable));
+    }
+
+    /// Writes the message that `begin` starts. Returns `false` if its body cannot be serialized.
+    #[track_caller]
+    fn write_body(
+        &mut self,
+        body: &impl Serialize,
+        begin: impl for<'a> FnOnce(&'a mut Self, &str) -> Line<'a>,
+    ) -> bool {
+        let (mut buffer, site) = (std::mem::take(&mut self.body), Location::caller());
+        let written = Body::write(body, &mut buffer).inspect_err(|why| why.log(site));
+        if let Ok(body) = &written {
+            let (kind, fields) = body.parts(&buffer);
+            begin(self, kind).end_with(fields, site);
+        }
+        buffer.clear();
+        self.body = buffer;
+        written.is_ok()
+    }
+}

@@ -1,0 +1,82 @@
+//! Nodes whose handler is an `async fn`, which can call other nodes and go on with their answers.
+//!
+//! ```no_run
+//! # use gossip_gloomers_runtime as gossip_gloomers;
+//! use gossip_gloomers::kv::LIN_KV;
+//! use gossip_gloomers::tasks::{self, AsyncNode, Context, Result};
+//!
+//! #[derive(serde::Deserialize)]
+//! #[serde(rename_all = "snake_case")]
+//! enum Request {
+//!     Generate,
+//! }
+//!
+//! #[derive(serde::Serialize)]
+//! #[serde(rename_all = "snake_case")]
+//! enum Reply {
+//!     GenerateOk { id: u64 },
+//! }
+//!
+//! #[derive(Default)]
+//! struct Ids;
+//!
+//! impl AsyncNode for Ids {
+//!     type Request = Request;
+//!
+//!     async fn handle(node: &Context<Self>, _: Request) -> Result {
+//!         loop {
+//!             let id = node.read(LIN_KV, "next").await?.unwrap_or(0);
+//!             if node.cas(LIN_KV, "next", id, id + 1).await? {
+//!                 return node.reply(Reply::GenerateOk { id });
+//!             }
+//!         }
+//!     }
+//! }
+//!
+//! fn main() -> std::process::ExitCode {
+//!     tasks::main::<Ids>()
+//! }
+//! ```
+//!
+//! Implement [`AsyncNode`], and use the methods of [`Context`]. `docs/runtime.md` is the guide.
+//!
+//! # Scheduling
+//!
+//! Each request starts a task, which runs until it has to wait. Tasks run on one thread, in the order in which they
+//! were started or woken, so the same input gives the same output. A task that keeps waking itself is paused for a
+//! millisecond after 64 polls, so that input, output and timers go on. A loop that never waits does stop the node.
+//!
+//! # Other libraries
+//!
+//! Any future works that needs only a waker, such as the combinators, channels and locks of the `futures` crate.
+//! A future that needs tokio's timers, sockets or `spawn` panics, because there is no tokio runtime. Another thread may
+//! wake a task, but it cannot interrupt the event loop: the task runs with the node's next message or timer, after at
+//! most [`MAX_WAIT`](crate::outbox::MAX_WAIT). A simulation does not wait for such a thread.
+
+mod commands;
+mod error;
+mod executor;
+mod pool;
+mod request;
+
+mod pending;
+mod quorum;
+
+mod handle;
+
+mod adapter;
+
+use std::process::ExitCode;
+
+pub use adapter::{Async, AsyncNode};
+pub use error::{Error, Result};
+pub use executor::MAX_TASKS;
+pub use handle::Context;
+pub use pending::Pending;
+pub use quorum::{Replies, quorum};
+
+/// Runs a node on stdin and stdout, until stdin is closed. Tasks that are still waiting then are dropped.
+#[must_use]
+pub fn main<A: AsyncNode>() -> ExitCode {
+    crate::event_loop::main::<Async<A>>()
+}

@@ -1,0 +1,205 @@
+//! [`AsyncNode`], and the [`Node`] that runs its tasks and passes their commands to the outbox.
+
+use std::fmt;
+use std::rc::Rc;
+
+use super::commands::{Attempts, Command, Commands, Ticket};
+use super::error::{Result, TOO_MANY_TASKS};
+use super::executor::MAX_TASKS;
+use super::handle::{Context, Shared};
+use crate::node::{Node, NodeContext, ReplyTo, Response};
+use crate::outbox::{MAX_WAIT, Outbox};
+use crate::time::Duration;
+use crate::wire::{Decode, DecodeError, DecodeOwned, ErrorCode, Json};
+
+/// How long a task that keeps waking itself is paused. The pause is not zero, so that virtual time goes on.
+const PAUSE: Duration = Duration::from_millis(1);
+
+/// The timer wheel is swept when it has this many entries, plus four for each call and sleep. A call needs two entries,
+/// so a sweep removes more entries than it keeps.
+const MIN_SWEEP: usize = 256;
+
+/// A node whose handler can wait. The type that implements this trait is the node's state.
+pub trait AsyncNode: Default + 'static {
+    /// The requests from clients and peers, usually a serde enum with a variant for each `type`. Any other request gets
+    /// an error reply.
+    type Request: DecodeOwned;
+
+    /// Whether the node supports `--data-dir`. Such a node saves its state with [`Context::persist`], and recovers it
+    /// in [`start`](Self::start).
+    const STORES: bool = false;
+
+    /// The kind of node, such as `broadcast`. A node refuses to use a data directory written by a different kind.
+    const KIND: &'static str = "";
+
+    /// Called when `init` arrives, before any request. Set up the state and spawn periodic tasks here. `init` has the
+    /// stored data and a random seed.
+    ///
+    /// Messages to peers and services are [held back](crate::engine::SETTLE) until the first client request, or for
+    /// half a second. That time counts toward the timeout of a call.
+    ///
+    /// # Errors
+    /// An error makes the node panic, because it must not serve requests with an incomplete state.
+    fn start(node: &Context<Self>, init: &NodeContext<'_, ()>) -> Result {
+        let _ = (node, init);
+        Ok(())
+    }
+
+    /// Handles a request. Implement this as an `async fn`. An [`Error`](super::Error) becomes an error reply.
+    fn handle(node: &Context<Self>, request: Self::Request) -> impl Future<Output = Result>;
+}
+
+/// The [`Node`] that runs an [`AsyncNode`], as in `Simulation::of::<Async<MyNode>>()`.
+pub struct Async<A> {
+    shared: Rc<Shared<A>>,
+    is_resume_armed: bool,
+    is_heartbeat_armed: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum Timer {
+    Sleep(Ticket),
+    /// Ends a [`PAUSE`].
+    Resume,
+    /// Fires regularly while there are tasks, to run those that another thread has woken.
+    Heartbeat,
+}
+
+/// A request that borrows nothing.
+pub struct Owned<T>(T);
+
+impl<T: DecodeOwned> Decode<'_> for Owned<T> {
+    #[inline]
+    fn decode(kind: &str, body: Json<'_>) -> Result<Self, DecodeError> {
+        T::decode_owned(kind, body).map(Self)
+    }
+}
+
+impl<A: AsyncNode> Node for Async<A> {
+    type Request<'a> = Owned<A::Request>;
+    type Timer = Timer;
+    type Call = Ticket;
+    type Options = ();
+
+    const STORES: bool = A::STORES;
+    const KIND: &'static str = A::KIND;
+
+    fn start(init: &NodeContext<'_, ()>, out: &mut Outbox<Self>) -> Self {
+        let shared = Rc::new(Shared::new(init, out.now()));
+        let mut node = Self { shared, is_resume_armed: false, is_heartbeat_armed: false };
+        let context = Context::open(&node.shared, None);
+        if let Err(error) = A::start(&context, init) {
+            panic!("the node could not start: {error:?}");
+        }
+        context.close();
+        node.run(out);
+        node
+    }
+
+    fn on_request(&mut self, from: ReplyTo, Owned(request): Owned<A::Request>, out: &mut Outbox<Self>) {
+        if self.shared.executor.len() >= MAX_TASKS {
+            out.counters_mut().rejected += 1;
+            log::warn!("rejected a request: {TOO_MANY_TASKS}");
+            return out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, TOO_MANY_TASKS);
+        }
+        self.shared.now.set(out.now());
+        let context = Context::open(&self.shared, Some(from));
+        self.shared.executor.start(out.now(), || async move {
+            if let Err(error) = A::handle(&context, request).await {
+                context.fail(&error);
+            }
+            context.close();
+        });
+        self.run(out);
+    }
+
+    fn on_response(&mut self, ticket: Ticket, response: Response<'_>, out: &mut Outbox<Self>) {
+        self.shared.slots.complete(ticket, response);
+        self.run(out);
+    }
+
+    fn on_timer(&mut self, timer: Timer, out: &mut Outbox<Self>) {
+        match timer {
+            Timer::Sleep(ticket) => self.shared.slots.complete(ticket, Response::Expired),
+            Timer::Resume => {
+                self.is_resume_armed = false;
+                self.shared.executor.resume();
+            }
+            Timer::Heartbeat => self.is_heartbeat_armed = false,
+        }
+        self.run(out);
+    }
+}
+
+impl<A: AsyncNode> Async<A> {
+    /// Runs the tasks that are ready, and carries out their commands.
+    fn run(&mut self, out: &mut Outbox<Self>) {
+        let Shared { now, executor, slots, commands, .. } = &*self.shared;
+        now.set(out.now());
+        executor.run(out.now());
+        while let Some(call) = slots.next_dropped_call() {
+            out.cancel(call);
+        }
+        let Commands { list, bytes } = &mut *commands.borrow_mut();
+        for command in list.iter_mut() {
+            self.carry_out(command, bytes, out);
+        }
+        list.clear();
+        bytes.clear();
+        if out.deadline_count() >= MIN_SWEEP + 4 * slots.len() {
+            out.sweep(|timer| !matches!(timer, Timer::Sleep(ticket) if !slots.is_open(ticket)));
+        }
+        if executor.has_paused_tasks() && !std::mem::replace(&mut self.is_resume_armed, true) {
+            out.arm(PAUSE, Timer::Resume);
+        }
+        if executor.len() > 0 && !std::mem::replace(&mut self.is_heartbeat_armed, true) {
+            out.arm(MAX_WAIT, Timer::Heartbeat);
+        }
+    }
+
+    #[inline]
+    fn carry_out(&self, command: &mut Command, bytes: &[u8], out: &mut Outbox<Self>) {
+        match *command {
+            Command::Reply(to, ref body, site) => {
+                let (kind, fields) = body.parts(bytes);
+                out.reply(to, kind).end_with(fields, site);
+            }
+            Command::Send(to, ref body, site) => {
+                let (kind, fields) = body.parts(bytes);
+                out.send(to, kind).end_with(fields, site);
+            }
+            Command::Call(to, attempts, ticket, ref body, site) => {
+                match (body.as_ref().map(|body| body.parts(bytes)), attempts) {
+                    (None, _) => out.fail_unwritable(ticket),
+                    (Some((kind, fields)), Attempts::One { timeout }) => {
+                        out.call(to, timeout, ticket, kind).end_with(fields, site);
+                    }
+                    (Some((kind, fields)), Attempts::Several(policy)) => {
+                        out.call_with_retry(to, policy, ticket, kind, |line| line.end_with(fields, site));
+                    }
+                }
+                if !self.shared.slots.on_sent(ticket, out.last_call()) {
+                    out.cancel(out.last_call());
+                }
+            }
+            Command::Sleep(delay, ticket) => out.arm(delay, Timer::Sleep(ticket)),
+            Command::Persist(ref record) => out.persist(&bytes[record.clone()]),
+            Command::PersistSnapshot(ref mut state) => out.persist_snapshot(std::mem::take(state)),
+            Command::Fact(ref text, site) => out.fact_at(site, &String::from_utf8_lossy(&bytes[text.clone()])),
+        }
+    }
+}
+
+impl<A> Drop for Async<A> {
+    fn drop(&mut self) {
+        // Each task refers to the executor that owns it.
+        self.shared.executor.clear();
+    }
+}
+
+impl<A> fmt::Debug for Async<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (tasks, pending) = (self.shared.executor.len(), self.shared.slots.len());
+        f.debug_struct("Async").field("tasks", &tasks).field("pending", &pending).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,52 @@
+//! The actions of tasks. A task cannot borrow the outbox, so its actions are queued until it waits.
+
+use std::ops::Range;
+
+use crate::node::{Peer, ReplyTo, Target};
+use crate::outbox::Policy;
+use crate::time::Duration;
+use crate::wire::Body;
+use crate::wire::sites::Site;
+
+/// Identifies one call or sleep.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ticket {
+    /// The index of the slot for the result.
+    pub(super) slot: usize,
+    /// The number of calls and sleeps that have used the slot before.
+    pub(super) generation: u64,
+}
+
+/// Whether a call is retransmitted.
+#[derive(Clone, Copy)]
+pub(super) enum Attempts {
+    One { timeout: Duration },
+    Several(Policy),
+}
+
+pub(super) enum Command {
+    Reply(ReplyTo, Body, Site),
+    Send(Peer, Body, Site),
+    /// The body is `None` if it could not be serialized.
+    Call(Target, Attempts, Ticket, Option<Body>, Site),
+    Sleep(Duration, Ticket),
+    Persist(Range<usize>),
+    PersistSnapshot(Vec<u8>),
+    Fact(Range<usize>, Site),
+}
+
+#[derive(Default)]
+pub(super) struct Commands {
+    pub(super) list: Vec<Command>,
+    /// The bodies, records and facts that the commands refer to.
+    pub(super) bytes: Vec<u8>,
+}
+
+impl Commands {
+    /// Appends bytes with `write`, and returns their position.
+    pub(super) fn store(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> Range<usize> {
+        let start = self.bytes.len();
+        write(&mut self.bytes);
+        start..self.bytes.len()
+    }
+}

@@ -1,0 +1,193 @@
+//! Polls tasks in the order in which they were started or woken. It knows nothing about messages or timers.
+
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Context, Wake, Waker};
+
+use super::pool::Pool;
+use crate::time::Time;
+
+/// Maximum number of unfinished tasks. A further request gets the error "temporarily unavailable", and
+/// [`spawn`](super::Context::spawn) fails. The limit lets each task have one of the
+/// [`MAX_CALLS`](crate::outbox::MAX_CALLS).
+pub const MAX_TASKS: usize = 1 << 16;
+
+/// Maximum number of polls of a task at one instant, after which the task is paused. A task inherits the count of the
+/// task that started it, so an endless chain of tasks is paused too.
+const MAX_POLLS: u32 = 64;
+
+/// The indices of the tasks that are ready to run. A waker must be `Send`, so the queue needs a lock.
+#[derive(Default)]
+struct ReadyQueue {
+    indices: Mutex<VecDeque<usize>>,
+    /// Whether `indices` has an element. Reading this flag is cheaper than locking.
+    has_any: AtomicBool,
+}
+
+impl ReadyQueue {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<usize>> {
+        self.indices.lock().expect("nothing panics while it holds the lock")
+    }
+
+    fn push(&self, index: usize) {
+        let mut indices = self.lock();
+        indices.push_back(index);
+        self.has_any.store(true, Ordering::Relaxed);
+    }
+
+    fn pop(&self) -> usize {
+        let mut indices = self.lock();
+        self.has_any.store(indices.len() > 1, Ordering::Relaxed);
+        indices.pop_front().expect("only the executor removes tasks")
+    }
+}
+
+/// The target of a task's waker. It is reused with the task, so an old waker can cause a needless poll.
+struct Signal {
+    index: usize,
+    /// Whether the task is in the queue or paused.
+    is_woken: AtomicBool,
+    ready: Arc<ReadyQueue>,
+}
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        if !self.is_woken.swap(true, Ordering::AcqRel) {
+            self.ready.push(self.index);
+        }
+    }
+}
+
+/// The number of polls of a task at an instant.
+#[derive(Debug, Clone, Copy, Default)]
+struct Polls {
+    at: Time,
+    count: u32,
+}
+
+struct Task<F: ?Sized> {
+    signal: Arc<Signal>,
+    waker: Waker,
+    polls: Cell<Polls>,
+    future: F,
+}
+
+/// The place of a task's future, which is empty while the task is unused.
+type Place<F> = RefCell<Pin<Box<Option<F>>>>;
+
+/// A [`Place`] for any type of future.
+trait AnyPlace: Any {
+    /// Polls the future, if there is one. Returns whether it has just finished.
+    fn poll(&self, waker: &Waker) -> bool;
+}
+
+impl<F: Future<Output = ()> + 'static> AnyPlace for Place<F> {
+    #[inline]
+    fn poll(&self, waker: &Waker) -> bool {
+        let (mut place, mut context) = (self.borrow_mut(), Context::from_waker(waker));
+        let has_finished = place.as_mut().as_pin_mut().is_some_and(|future| future.poll(&mut context).is_ready());
+        if has_finished {
+            place.set(None);
+        }
+        has_finished
+    }
+}
+
+/// The tasks of one node. No cell is borrowed while a task runs.
+#[derive(Default)]
+pub(super) struct Executor {
+    tasks: RefCell<Pool<Task<dyn AnyPlace>>>,
+    ready: Arc<ReadyQueue>,
+    /// The tasks that have reached [`MAX_POLLS`].
+    paused: RefCell<Vec<usize>>,
+    /// The polls of the task that is running.
+    polls: Cell<Polls>,
+}
+
+impl Executor {
+    /// Returns the number of unfinished tasks.
+    pub(super) fn len(&self) -> usize {
+        self.tasks.borrow().in_use()
+    }
+
+    /// Starts a task, which runs after those that are ready.
+    pub(super) fn spawn(&self, future: impl Future<Output = ()> + 'static) {
+        let task = self.store(|| future);
+        task.polls.set(self.polls.get());
+        task.waker.wake_by_ref();
+    }
+
+    /// Starts a task and polls it at once. Taking a function lets the compiler build the future in its place.
+    #[inline]
+    pub(super) fn start<F: Future<Output = ()> + 'static>(&self, now: Time, future: impl FnOnce() -> F) {
+        self.poll(&self.store(future), Polls { at: now, count: 1 });
+    }
+
+    #[inline]
+    fn store<F: Future<Output = ()> + 'static>(&self, future: impl FnOnce() -> F) -> Rc<Task<dyn AnyPlace>> {
+        assert!(self.len() < MAX_TASKS, "the caller must check the number of tasks");
+        let task = self.tasks.borrow_mut().acquire::<F>(|index| {
+            let signal = Arc::new(Signal { index, is_woken: AtomicBool::new(false), ready: Arc::clone(&self.ready) });
+            let future: Place<F> = RefCell::new(Box::pin(None));
+            Rc::new(Task { waker: Arc::clone(&signal).into(), signal, polls: Cell::default(), future })
+        });
+        let place: &Place<F> = (&task.future as &dyn Any).downcast_ref().expect("the pool is sorted by type");
+        place.borrow_mut().set(Some(future()));
+        task
+    }
+
+    #[inline]
+    fn poll(&self, task: &Task<dyn AnyPlace>, polls: Polls) {
+        task.polls.set(polls);
+        self.polls.set(polls);
+        if task.future.poll(&task.waker) {
+            self.tasks.borrow_mut().release(task.signal.index);
+        }
+    }
+
+    /// Polls tasks until none is ready.
+    #[inline]
+    pub(super) fn run(&self, now: Time) {
+        while self.ready.has_any.load(Ordering::Relaxed) {
+            self.run_next(now);
+        }
+    }
+
+    fn run_next(&self, now: Time) {
+        let index = self.ready.pop();
+        let task = Rc::clone(self.tasks.borrow().get(index));
+        let Polls { at, count } = task.polls.get();
+        let count = if at == now { count } else { 0 };
+        if count == MAX_POLLS {
+            self.paused.borrow_mut().push(index);
+        } else {
+            assert!(task.signal.is_woken.swap(false, Ordering::AcqRel), "a task is in the queue at most once");
+            self.poll(&task, Polls { at: now, count: count + 1 });
+        }
+    }
+
+    pub(super) fn has_paused_tasks(&self) -> bool {
+        !self.paused.borrow().is_empty()
+    }
+
+    /// Makes the paused tasks ready again.
+    pub(super) fn resume(&self) {
+        self.paused.borrow_mut().drain(..).for_each(|index| self.ready.push(index));
+    }
+
+    /// Drops all tasks, including those that a destructor starts.
+    pub(super) fn clear(&self) {
+        while self.len() > 0 {
+            drop(self.tasks.take());
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! The future of a call or a sleep, and the slots in which results wait for their tasks.
+
+use std::any::Any;
+use std::cell::RefCell;
+use std::fmt;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+
+use super::commands::Ticket;
+use super::pool::Pool;
+use super::request::Request;
+use crate::node::Response;
+use crate::wire::sites::Site;
+
+/// Converts the response to the call that was made at a site, while the input line is still borrowed.
+pub(super) type Decoder<T> = fn(Response<'_>, Site) -> T;
+
+struct Slot<T> {
+    ticket: Ticket,
+    decode: Decoder<T>,
+    site: Site,
+    /// The call's `msg_id`, while the outbox waits for its response.
+    call: Option<i64>,
+    /// The request that counts this call as a possible effect.
+    effect_of: Option<Rc<Request>>,
+    waker: Option<Waker>,
+    result: Option<T>,
+}
+
+/// A [`Slot`] for any type of result.
+trait AnySlot: Any {
+    fn ticket(&self) -> Ticket;
+    fn on_sent(&self, call: i64);
+    fn complete(&self, response: Response<'_>);
+}
+
+impl<T: 'static> AnySlot for RefCell<Slot<T>> {
+    fn ticket(&self) -> Ticket {
+        self.borrow().ticket
+    }
+
+    fn on_sent(&self, call: i64) {
+        self.borrow_mut().call = Some(call);
+    }
+
+    fn complete(&self, response: Response<'_>) {
+        let mut slot = self.borrow_mut();
+        assert!(slot.result.is_none(), "a call completes only once");
+        slot.call = None;
+        slot.result = Some((slot.decode)(response, slot.site));
+        if let Some(request) = slot.effect_of.take()
+            && matches!(response, Response::Error { code, .. } if code.is_definite())
+        {
+            request.effects.update(|count| count - 1);
+        }
+        if let Some(waker) = slot.waker.take() {
+            drop(slot);
+            waker.wake();
+        }
+    }
+}
+
+/// The slots of a node's calls and sleeps.
+#[derive(Default)]
+pub(super) struct Slots {
+    pool: RefCell<Pool<dyn AnySlot>>,
+    /// The IDs of dropped calls that the outbox still has to forget.
+    dropped_calls: RefCell<Vec<i64>>,
+}
+
+impl Slots {
+    /// Returns the future of a new call or sleep, and the ticket that completes it.
+    #[inline]
+    pub(super) fn open<T: 'static>(
+        self: &Rc<Self>,
+        decode: Decoder<T>,
+        site: Site,
+        effect_of: Option<Rc<Request>>,
+    ) -> (Pending<T>, Ticket) {
+        let slot: Rc<dyn Any> = self.pool.borrow_mut().acquire::<T>(|slot| {
+            let ticket = Ticket { slot, generation: 0 };
+            Rc::new(RefCell::new(Slot { ticket, decode, site, call: None, effect_of: None, waker: None, result: None }))
+        });
+        let slot = slot.downcast::<RefCell<Slot<T>>>().expect("the pool is sorted by type");
+        let ticket = {
+            let slot = &mut *slot.borrow_mut();
+            (slot.decode, slot.site, slot.effect_of) = (decode, site, effect_of);
+            slot.ticket
+        };
+        (Pending { slot, slots: Rc::clone(self) }, ticket)
+    }
+
+    /// Returns the number of calls and sleeps that have not been dropped.
+    pub(super) fn len(&self) -> usize {
+        self.pool.borrow().in_use()
+    }
+
+    /// Returns the slot of a future that has not been dropped.
+    #[inline]
+    fn find(&self, ticket: Ticket) -> Option<Rc<dyn AnySlot>> {
+        Some(self.pool.borrow().get(ticket.slot)).filter(|slot| slot.ticket() == ticket).cloned()
+    }
+
+    /// Returns whether the ticket's future still exists.
+    pub(super) fn is_open(&self, ticket: Ticket) -> bool {
+        self.find(ticket).is_some()
+    }
+
+    /// Records a call's ID. Returns `false` if the call has already been dropped.
+    pub(super) fn on_sent(&self, ticket: Ticket, call: i64) -> bool {
+        self.find(ticket).map(|slot| slot.on_sent(call)).is_some()
+    }
+
+    /// Stores a result and wakes the task that waits for it, unless the future has been dropped.
+    pub(super) fn complete(&self, ticket: Ticket, response: Response<'_>) {
+        if let Some(slot) = self.find(ticket) {
+            slot.complete(response);
+        }
+    }
+
+    #[inline]
+    pub(super) fn next_dropped_call(&self) -> Option<i64> {
+        self.dropped_calls.borrow_mut().pop()
+    }
+}
+
+/// A call or a sleep. It starts when it is created, so several calls that are awaited in turn run concurrently.
+///
+/// Dropping a call frees its resources and ends its retransmissions. Its request may still take effect.
+#[must_use = "await this future for its result"]
+pub struct Pending<T> {
+    slot: Rc<RefCell<Slot<T>>>,
+    slots: Rc<Slots>,
+}
+
+impl<T> Pending<T> {
+    /// Like `poll`, but leaves the result in place unless `read` takes it.
+    #[inline]
+    pub(super) fn poll_with<R>(&self, waker: &Waker, read: impl FnOnce(&mut Option<T>) -> Option<R>) -> Poll<R> {
+        let mut slot = self.slot.borrow_mut();
+        if let Some(result) = read(&mut slot.result) {
+            return Poll::Ready(result);
+        }
+        if !slot.waker.as_ref().is_some_and(|known| known.will_wake(waker)) {
+            slot.waker = Some(waker.clone());
+        }
+        Poll::Pending
+    }
+
+    /// Returns the result if it has arrived.
+    pub(super) fn into_result(self) -> Option<T> {
+        self.slot.borrow_mut().result.take()
+    }
+}
+
+impl<T> Future for Pending<T> {
+    type Output = T;
+
+    #[inline]
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        self.poll_with(context.waker(), Option::take)
+    }
+}
+
+impl<T> Drop for Pending<T> {
+    fn drop(&mut self) {
+        let slot = &mut *self.slot.borrow_mut();
+        slot.ticket.generation += 1;
+        (slot.effect_of, slot.waker, slot.result) = (None, None, None);
+        if let Some(call) = slot.call.take() {
+            self.slots.dropped_calls.borrow_mut().push(call);
+        }
+        self.slots.pool.borrow_mut().release(slot.ticket.slot);
+    }
+}
+
+impl<T> fmt::Debug for Pending<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Pending({})", self.slot.borrow().site)
+    }
+}

@@ -1,0 +1,163 @@
+//! Deserializes the body of a message as a serde type.
+
+use serde::de::value::{BorrowedStrDeserializer, StrDeserializer};
+use serde::de::{self, Deserialize, DeserializeOwned, Visitor};
+
+use super::decode::{Decode, DecodeError};
+use super::json::{Entries, Json};
+use super::malformed::{Malformed, Unknown};
+
+/// Makes a serde type the [`Request`](crate::node::Node::Request) of a [`Node`](crate::node::Node).
+///
+/// The message's `type` selects the variant of an enum, with or without `#[serde(tag = "type")]`. Decoding is faster
+/// without that attribute, which makes serde copy the body first. Strings can borrow from the input line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Serde<T>(pub T);
+
+impl<'a, T: Deserialize<'a>> Decode<'a> for Serde<T> {
+    #[inline]
+    fn decode(kind: &str, body: Json<'a>) -> Result<Self, DecodeError> {
+        let entries = body.entries().ok_or_else(|| DecodeError::Malformed("a body must be an object".to_owned()))?;
+        let attempt = |shown| T::deserialize(Fields { kind, entries: entries.clone(), shown, value: None });
+        let why = match attempt(&HEADERS) {
+            Ok(value) => return Ok(Self(value)),
+            Err(why) => why,
+        };
+        // A tagged enum does not tell its fields in advance, so `deny_unknown_fields` shows only in the error.
+        let has_refused_id = matches!(why.unknown(), Some(Unknown::Field(key)) if HEADERS.contains(&&**key));
+        match if has_refused_id { attempt(&["type"]) } else { Err(why) } {
+            Ok(value) => Ok(Self(value)),
+            Err(why) if why.unknown() == Some(&Unknown::Variant(kind.to_owned())) => Err(DecodeError::UnknownType),
+            Err(why) => Err(DecodeError::Malformed(why.to_string())),
+        }
+    }
+}
+
+/// A body that borrows nothing from the input line: a serde type, or a [`requests!`](crate::requests) enum without a
+/// lifetime. Serde types are decoded as described for [`Serde`], and `()` accepts any body.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be decoded for a task",
+    label = "derive `serde::Deserialize`, or use `requests!` without a lifetime",
+    note = "a task outlives the input line, so use `String` for `&str` and `serde_json::Value` for `Json`"
+)]
+pub trait DecodeOwned: Sized + 'static {
+    /// Decodes a body of type `kind`.
+    ///
+    /// # Errors
+    /// Fails if the type is unknown or the body is not valid for it.
+    fn decode_owned(kind: &str, body: Json<'_>) -> Result<Self, DecodeError>;
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: DeserializeOwned + 'static> DecodeOwned for T {
+    #[inline]
+    fn decode_owned(kind: &str, body: Json<'_>) -> Result<Self, DecodeError> {
+        Serde::decode(kind, body).map(|Serde(value)| value)
+    }
+}
+
+/// The keys of a body that belong to the protocol.
+const HEADERS: [&str; 3] = ["type", "msg_id", "in_reply_to"];
+
+/// Presents a body as an enum, a struct or a map.
+struct Fields<'k, 'a> {
+    kind: &'k str,
+    entries: Entries<'a>,
+    /// One of the [`HEADERS`] is skipped unless it is in this list.
+    shown: &'static [&'static str],
+    value: Option<Json<'a>>,
+}
+
+impl<'a> de::Deserializer<'a> for Fields<'_, 'a> {
+    type Error = Malformed;
+
+    fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Malformed> {
+        visitor.visit_map(self)
+    }
+
+    fn deserialize_unit<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Malformed> {
+        visitor.visit_unit()
+    }
+
+    fn deserialize_unit_struct<V: Visitor<'a>>(self, _: &'static str, visitor: V) -> Result<V::Value, Malformed> {
+        visitor.visit_unit()
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'a>>(self, _: &'static str, visitor: V) -> Result<V::Value, Malformed> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_struct<V: Visitor<'a>>(
+        self,
+        _: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Malformed> {
+        visitor.visit_map(Self { shown: fields, ..self })
+    }
+
+    fn deserialize_enum<V: Visitor<'a>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Malformed> {
+        visitor.visit_enum(self)
+    }
+
+    serde::forward_to_deserialize_any! {
+        <W: Visitor<'a>>
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option seq tuple
+        tuple_struct map identifier ignored_any
+    }
+}
+
+impl<'a> de::MapAccess<'a> for Fields<'_, 'a> {
+    type Error = Malformed;
+
+    #[inline]
+    fn next_key_seed<K: de::DeserializeSeed<'a>>(&mut self, seed: K) -> Result<Option<K::Value>, Malformed> {
+        let is_shown = |key| !matches!(key, "type" | "msg_id" | "in_reply_to") || self.shown.contains(&key);
+        let Some((key, value)) = self.entries.find(|(key, _)| is_shown(key)) else { return Ok(None) };
+        self.value = Some(value);
+        seed.deserialize(BorrowedStrDeserializer::new(key)).map(Some)
+    }
+
+    #[inline]
+    fn next_value_seed<V: de::DeserializeSeed<'a>>(&mut self, seed: V) -> Result<V::Value, Malformed> {
+        seed.deserialize(self.value.take().ok_or_else(|| de::Error::custom("a value was read before its key"))?)
+    }
+}
+
+impl<'a> de::EnumAccess<'a> for Fields<'_, 'a> {
+    type Error = Malformed;
+    type Variant = Self;
+
+    fn variant_seed<V: de::DeserializeSeed<'a>>(self, seed: V) -> Result<(V::Value, Self), Malformed> {
+        Ok((seed.deserialize(StrDeserializer::new(self.kind))?, self))
+    }
+}
+
+impl<'a> de::VariantAccess<'a> for Fields<'_, 'a> {
+    type Error = Malformed;
+
+    fn unit_variant(self) -> Result<(), Malformed> {
+        Ok(())
+    }
+
+    fn newtype_variant_seed<T: de::DeserializeSeed<'a>>(self, seed: T) -> Result<T::Value, Malformed> {
+        seed.deserialize(Self { shown: &[], ..self })
+    }
+
+    fn tuple_variant<V: Visitor<'a>>(self, _: usize, _: V) -> Result<V::Value, Malformed> {
+        Err(de::Error::custom("the node declares this type as a tuple, but a body needs named fields"))
+    }
+
+    fn struct_variant<V: Visitor<'a>>(
+        self,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Malformed> {
+        visitor.visit_map(Self { shown: fields, ..self })
+    }
+}

@@ -1,0 +1,273 @@
+//! Serializes a serde value as the body of a message.
+//!
+//! The body's `type` is the name of an enum's variant, or else the field `type`, which `#[serde(tag = "type")]` adds.
+//! The fields `msg_id` and `in_reply_to` are left out, because the runtime sets them.
+
+use std::ops::Range;
+
+use serde::Serialize;
+use serde::ser::{self, Error as _, Impossible};
+
+use super::scalars::write_text;
+use super::writer::{Encode, Unwritable};
+
+/// The position of a serialized body in a buffer.
+#[derive(Debug)]
+pub(crate) struct Body {
+    kind: Kind,
+    /// The fields, each with a leading comma.
+    fields: Range<usize>,
+}
+
+#[derive(Debug)]
+enum Kind {
+    Named(&'static str),
+    /// The type is in the buffer, without quotes.
+    Written(Range<usize>),
+}
+
+impl Body {
+    /// Appends a value to the buffer. After an error, the buffer may hold a part of the value.
+    #[inline]
+    pub(crate) fn write(value: &impl Serialize, out: &mut Vec<u8>) -> Result<Self, Unwritable> {
+        let mut writer = Writer { start: out.len(), key: 0, kind: None, out };
+        value.serialize(&mut writer)?;
+        Ok(Self { kind: writer.kind.ok_or_else(no_type)?, fields: writer.start..writer.out.len() })
+    }
+
+    /// Appends fields to the buffer, whose keys need no escaping.
+    #[inline]
+    pub(crate) fn of_fields(
+        kind: &'static str,
+        fields: &[(&'static str, &dyn Encode)],
+        out: &mut Vec<u8>,
+    ) -> Result<Self, Unwritable> {
+        let start = out.len();
+        for (key, value) in fields {
+            out.extend_from_slice(b",\"");
+            out.extend_from_slice(key.as_bytes());
+            out.extend_from_slice(b"\":");
+            value.encode(out)?;
+        }
+        Ok(Self { kind: Kind::Named(kind), fields: start..out.len() })
+    }
+
+    /// Returns the type and the text of the fields.
+    #[inline]
+    pub(crate) fn parts<'a>(&self, buffer: &'a [u8]) -> (&'a str, &'a [u8]) {
+        let kind = match &self.kind {
+            Kind::Named(name) => name,
+            Kind::Written(span) => str::from_utf8(&buffer[span.clone()]).expect("JSON is UTF-8"),
+        };
+        (kind, &buffer[self.fields.clone()])
+    }
+}
+
+#[cold]
+fn no_type() -> Unwritable {
+    Unwritable::custom("a body must be an enum variant with named fields or none, or have the field `type`")
+}
+
+#[cold]
+fn two_types() -> Unwritable {
+    Unwritable::custom("a body has two types; an enum that only wraps other messages needs `#[serde(untagged)]`")
+}
+
+struct Writer<'a> {
+    out: &'a mut Vec<u8>,
+    kind: Option<Kind>,
+    /// The offset of the first field.
+    start: usize,
+    /// The offset of the map entry that is being written.
+    key: usize,
+}
+
+impl Writer<'_> {
+    /// Takes the type from a variant's name.
+    #[inline]
+    fn name(&mut self, variant: &'static str) -> Result<&mut Self, Unwritable> {
+        match self.kind.replace(Kind::Named(variant)) {
+            None => Ok(self),
+            Some(_) => Err(two_types()),
+        }
+    }
+
+    /// Takes the type from the field `type`, and moves it in front of the other fields.
+    fn tag(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), Unwritable> {
+        if self.kind.is_some() {
+            return Err(two_types());
+        }
+        let end = self.out.len();
+        value.encode(self.out)?;
+        if !matches!(&self.out[end..], [b'"', name @ .., b'"'] if !name.contains(&b'\\')) {
+            return Err(Unwritable::custom(
+                "`type` must be a string without quotes, backslashes or control characters",
+            ));
+        }
+        let length = self.out.len() - end;
+        self.out[self.start..].rotate_right(length);
+        self.kind = Some(Kind::Written(self.start + 1..self.start + length - 1));
+        self.start += length;
+        Ok(())
+    }
+}
+
+macro_rules! refuse {
+    ($($method:ident($($argument:ty),*) -> $output:ty;)*) => {$(
+        fn $method(self, $(_: $argument),*) -> Result<$output, Unwritable> {
+            Err(no_type())
+        }
+    )*};
+}
+
+impl ser::Serializer for &mut Writer<'_> {
+    type Ok = ();
+    type Error = Unwritable;
+    type SerializeMap = Self;
+    type SerializeStruct = Self;
+    type SerializeStructVariant = Self;
+    type SerializeSeq = Impossible<(), Unwritable>;
+    type SerializeTuple = Self::SerializeSeq;
+    type SerializeTupleStruct = Self::SerializeSeq;
+    type SerializeTupleVariant = Self::SerializeSeq;
+
+    fn serialize_unit(self) -> Result<(), Unwritable> {
+        Ok(())
+    }
+
+    fn serialize_unit_struct(self, _: &'static str) -> Result<(), Unwritable> {
+        Ok(())
+    }
+
+    fn serialize_unit_variant(self, _: &'static str, _: u32, variant: &'static str) -> Result<(), Unwritable> {
+        self.name(variant).map(drop)
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        _: &'static str,
+        _: u32,
+        variant: &'static str,
+        value: &T,
+    ) -> Result<(), Unwritable> {
+        value.serialize(self.name(variant)?)
+    }
+
+    fn serialize_struct_variant(
+        self,
+        _: &'static str,
+        _: u32,
+        variant: &'static str,
+        _: usize,
+    ) -> Result<Self, Unwritable> {
+        self.name(variant)
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, value: &T) -> Result<(), Unwritable> {
+        value.serialize(self)
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Unwritable> {
+        value.serialize(self)
+    }
+
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self, Unwritable> {
+        Ok(self)
+    }
+
+    fn serialize_map(self, _: Option<usize>) -> Result<Self, Unwritable> {
+        Ok(self)
+    }
+
+    refuse! {
+        serialize_bool(bool) -> ();
+        serialize_i8(i8) -> ();
+        serialize_i16(i16) -> ();
+        serialize_i32(i32) -> ();
+        serialize_i64(i64) -> ();
+        serialize_u8(u8) -> ();
+        serialize_u16(u16) -> ();
+        serialize_u32(u32) -> ();
+        serialize_u64(u64) -> ();
+        serialize_f32(f32) -> ();
+        serialize_f64(f64) -> ();
+        serialize_char(char) -> ();
+        serialize_str(&str) -> ();
+        serialize_bytes(&[u8]) -> ();
+        serialize_none() -> ();
+        serialize_seq(Option<usize>) -> Self::SerializeSeq;
+        serialize_tuple(usize) -> Self::SerializeSeq;
+        serialize_tuple_struct(&'static str, usize) -> Self::SerializeSeq;
+        serialize_tuple_variant(&'static str, u32, &'static str, usize) -> Self::SerializeSeq;
+    }
+}
+
+impl ser::SerializeStruct for &mut Writer<'_> {
+    type Ok = ();
+    type Error = Unwritable;
+
+    #[inline]
+    fn serialize_field<T: Serialize + ?Sized>(&mut self, key: &'static str, value: &T) -> Result<(), Unwritable> {
+        match key {
+            "type" => self.tag(value),
+            "msg_id" | "in_reply_to" => Ok(()),
+            _ => {
+                self.out.extend_from_slice(b",\"");
+                write_text(self.out, key);
+                self.out.extend_from_slice(b"\":");
+                value.encode(self.out)
+            }
+        }
+    }
+
+    fn end(self) -> Result<(), Unwritable> {
+        Ok(())
+    }
+}
+
+impl ser::SerializeStructVariant for &mut Writer<'_> {
+    type Ok = ();
+    type Error = Unwritable;
+
+    #[inline]
+    fn serialize_field<T: Serialize + ?Sized>(&mut self, key: &'static str, value: &T) -> Result<(), Unwritable> {
+        ser::SerializeStruct::serialize_field(self, key, value)
+    }
+
+    fn end(self) -> Result<(), Unwritable> {
+        Ok(())
+    }
+}
+
+impl ser::SerializeMap for &mut Writer<'_> {
+    type Ok = ();
+    type Error = Unwritable;
+
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Unwritable> {
+        self.key = self.out.len();
+        self.out.push(b',');
+        key.encode(self.out)
+    }
+
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Unwritable> {
+        match &self.out[self.key..] {
+            br#","type""# => {
+                self.out.truncate(self.key);
+                self.tag(value)
+            }
+            br#","msg_id""# | br#","in_reply_to""# => {
+                self.out.truncate(self.key);
+                Ok(())
+            }
+            [b',', b'"', ..] => {
+                self.out.push(b':');
+                value.encode(self.out)
+            }
+            _ => Err(Unwritable::custom("the keys of a body must be strings")),
+        }
+    }
+
+    fn end(self) -> Result<(), Unwritable> {
+        Ok(())
+    }
+}
