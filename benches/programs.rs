@@ -26,8 +26,9 @@ pub(crate) fn build(manifest: &str, folder: &str, profile: &str, arguments: &[&s
     folder.join(profile)
 }
 
-/// Builds one of our nodes with the profile used for releases, and returns the path to its binary.
+/// Builds one of our nodes, or `examples/NAME`, with the profile used for releases. Returns the path to its binary.
 pub(crate) fn node(name: &str) -> PathBuf {
-    let arguments = ["--package", "gossip-gloomers", "--no-default-features", "--features", "nodes", "--bin", name];
+    let (kind, target) = name.strip_prefix("examples/").map_or(("--bin", name), |example| ("--example", example));
+    let arguments = ["--package", "gossip-gloomers", "--no-default-features", "--features", "nodes", kind, target];
     build("../Cargo.toml", "nodes", "dist", &arguments).join(name)
 }

@@ -6,6 +6,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 
+use crate::seq_kv::{self, CONCURRENT_ADDS};
+
 /// How a program receives its input.
 #[derive(Clone, Copy)]
 pub(crate) enum Feed {
@@ -14,6 +16,8 @@ pub(crate) enum Feed {
     /// stdin and stdout are pipes. After the first two lines, the benchmark answers the node's `cas` request to lin-kv.
     /// A file cannot hold that answer, because the node derives its message IDs from the clock.
     AfterCas,
+    /// stdin and stdout are pipes. The benchmark sends the lines after `init` in batches, and plays seq-kv.
+    WithSeqKv,
 }
 
 /// Returns whether valgrind is installed.
@@ -37,6 +41,7 @@ pub(crate) fn run(command: &mut Command, input: &str, feed: Feed) -> String {
     match feed {
         Feed::Files => run_on_files(command, input),
         Feed::AfterCas => run_after_cas(command, input),
+        Feed::WithSeqKv => run_with_seq_kv(command, input),
     }
 }
 
@@ -70,6 +75,34 @@ fn run_after_cas(command: &mut Command, input: &str) -> String {
         scope.spawn(move || stdin.write_all((answer + rest).as_bytes()).expect("the node reads"));
         stdout.read_to_string(&mut output).expect("the node writes text");
     });
+    let status = process.wait().expect("the program exits");
+    assert!(status.success(), "{command:?}: {status}");
+    output
+}
+
+fn run_with_seq_kv(command: &mut Command, input: &str) -> String {
+    let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the program runs");
+    let mut stdin = process.stdin.take().expect("stdin is piped");
+    let mut stdout = BufReader::new(process.stdout.take().expect("stdout is piped"));
+    let lines: Vec<_> = input.split_inclusive('\n').collect();
+    let mut output = String::new();
+    for batch in std::iter::once(&lines[..1]).chain(lines[1..].chunks(CONCURRENT_ADDS)) {
+        let (mut input, mut unanswered) = (batch.concat(), batch.len());
+        while unanswered > 0 {
+            stdin.write_all(std::mem::take(&mut input).as_bytes()).expect("the node reads");
+            // On a slow machine, the node also retransmits some reads.
+            let mut calls = 0;
+            while calls < unanswered {
+                let at = output.len();
+                assert!(stdout.read_line(&mut output).expect("the node writes text") > 0, "the node has exited");
+                match seq_kv::answer(&output[at..]) {
+                    Some(answer) => (input, calls) = (input + &answer, calls + 1),
+                    None => unanswered -= 1,
+                }
+            }
+        }
+    }
+    drop(stdin);
     let status = process.wait().expect("the program exits");
     assert!(status.success(), "{command:?}: {status}");
     output

@@ -100,6 +100,17 @@ fn gossip_in_3d(name: &'static str, role: Role, cycles: usize) -> Case {
     Case { replies: 1, messages, ..Case::steady(name, BROADCAST, &[mix.init()], cycles, cycle) }
 }
 
+fn echo(name: &'static str, program: &'static str) -> Case {
+    let request = |number| from_client(number, format_args!(r#""type":"echo","echo":"Please {number}""#));
+    Case::steady(name, program, &[init(1)], MESSAGES, request)
+}
+
+/// Returns a case in which each message is an add to a counter on seq-kv, together with its two calls.
+fn counter(name: &'static str, program: &'static str) -> Case {
+    let add = |number| from_client(number, r#""type":"add","delta":3"#);
+    Case { feed: Feed::WithSeqKv, ..Case::steady(name, program, &[init(1)], MESSAGES, add) }
+}
+
 /// Returns all cases.
 pub(crate) fn all() -> Vec<Case> {
     let topology = r#""type":"topology","topology":{"n0":["n1","n2"],"n1":["n0"],"n2":["n0"]}"#;
@@ -135,10 +146,10 @@ pub(crate) fn all() -> Vec<Case> {
         from_client(number, format_args!(r#""type":"send","key":"{}","msg":{number}"#, number % 10))
     });
     vec![
-        Case::steady("echo", ECHO, &[init(1)], MESSAGES, |number| {
-            from_client(number, format_args!(r#""type":"echo","echo":"Please {number}""#))
-        })
-        .with_limit(3_300),
+        echo("echo", ECHO).with_limit(3_300),
+        echo("echo, async", "examples/async_echo").with_limit(3_900),
+        counter("counter add, with callbacks", "examples/counter_with_callbacks").with_limit(12_000),
+        counter("counter add, async", "examples/counter_on_seq_kv").with_limit(14_000),
         Case::steady("generate", UNIQUE_IDS, &[init(3)], MESSAGES, |number| {
             from_client(number, r#""type":"generate""#)
         }),

@@ -19,6 +19,8 @@ mod gossip_meta;
 mod mix;
 #[path = "../programs.rs"]
 mod programs;
+#[path = "../seq_kv.rs"]
+mod seq_kv;
 
 use std::path::Path;
 use std::process::{Command, ExitCode};
@@ -48,6 +50,10 @@ fn main() -> ExitCode {
             Some(folder) => (folder.join(case.program), None),
             None => (programs::node(case.program), case.limit),
         };
+        if !is_test && !program.exists() {
+            println!("skipped: {}: {} does not exist", case.name, program.display());
+            continue;
+        }
         if is_test {
             check_replies(&case, &callgrind::run(&mut Command::new(program), &case.long, case.feed));
             println!("{}: ok", case.name);

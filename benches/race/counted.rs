@@ -1,11 +1,12 @@
 //! Counts system calls, instructions and allocations with strace and valgrind. Each result is the count for a run with
-//! messages minus the count for a run without messages.
+//! messages minus the count for a run with fewer or none.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use crate::contender::{BATCH, Contender, MESSAGE_IDS, Running, batch, check_one, echo, wait_for_start_up};
+use crate::counter;
 
 /// The number of round trips over which system calls are averaged.
 const ROUND_TRIPS: u64 = 1_000;
@@ -72,6 +73,15 @@ pub(crate) fn instructions(contender: &Contender) -> Option<f64> {
 /// Returns the number of allocations per message.
 pub(crate) fn allocations(contender: &Contender) -> Option<f64> {
     ALLOCATIONS.per_batched_message(contender)
+}
+
+/// Returns the numbers of instructions and of allocations per add of a counter.
+pub(crate) fn per_add(contender: &Contender) -> [Option<f64>; 2] {
+    [INSTRUCTIONS, ALLOCATIONS].map(|tool| {
+        let count = |turns| tool.count(contender, |node| (0..turns).for_each(|_| _ = counter::turn(node)));
+        let second_turn = u32::try_from(count(2)?.saturating_sub(count(1)?)).expect("a turn is short");
+        Some(f64::from(second_turn) / f64::from(counter::ADDS))
+    })
 }
 
 /// Returns the number of system calls per message at full speed.

@@ -1,4 +1,4 @@
-//! Compares all contenders and prints two tables: `cargo bench --bench race [-- [floor] ROUNDS]`.
+//! Compares all contenders and prints three tables: `cargo bench --bench race [-- [floor | counter] ROUNDS]`.
 //!
 //! The contenders take turns, so that other load on the machine affects them equally. In each round, a contender
 //! handles messages at full speed for 100 ms, handles 2,000 round trips, and is restarted. Every reply is checked.
@@ -7,11 +7,14 @@
 //!
 //! The second table compares our nodes with the floor, the cheapest possible node, on one core. For a node with
 //! timers, the floor also waits for a timer. The word `floor` selects only that table.
+//!
+//! The third table compares counters on seq-kv, and the word `counter` selects it.
 
 mod challenge;
 #[path = "../suite/contender.rs"]
 mod contender;
 mod counted;
+mod counter;
 #[path = "../../src/runtime/tests/gossip_meta.rs"]
 mod gossip_meta;
 #[path = "../mix.rs"]
@@ -19,6 +22,8 @@ mod mix;
 #[path = "../programs.rs"]
 mod programs;
 mod same_core;
+#[path = "../seq_kv.rs"]
+mod seq_kv;
 
 use std::fs;
 use std::process::ExitCode;
@@ -90,6 +95,10 @@ fn main() -> ExitCode {
         compare_with_floor(&Contender::named("floor"), rounds);
         return ExitCode::SUCCESS;
     }
+    if arguments.iter().any(|argument| argument == "counter") {
+        compare_counters(rounds);
+        return ExitCode::SUCCESS;
+    }
     let batch = batch();
     let mut racers: Vec<_> = NAMES.map(Contender::named).into_iter().map(Racer::new).collect();
     for _ in 0..rounds {
@@ -129,6 +138,7 @@ fn main() -> ExitCode {
         peak_memory(ours, &batch)
     );
     compare_with_floor(&racers[1].contender, rounds);
+    compare_counters(rounds);
     ExitCode::SUCCESS
 }
 
@@ -155,6 +165,23 @@ fn compare_with_floor(floor: &Contender, rounds: usize) {
         let (name, ratio) = (floor.name, quantile(&mut ratios, 0.5));
         let [ours, floor] = [0, 1].map(|index| micros(quantile(&mut turns[index], 0.5)));
         println!("| {label} | {name} | {ours:.2} | {floor:.2} | {ratio:.3} | {target:.2} |");
+    }
+}
+
+/// Prints the median throughput of each counter, and the cost of an add.
+#[expect(clippy::print_stdout, reason = "the table is the output of this program")]
+fn compare_counters(rounds: usize) {
+    let mut racers = counter::contenders().map(Racer::new);
+    for _ in 0..rounds {
+        for racer in &mut racers {
+            racer.rates.push(counter::turn(&mut racer.node));
+        }
+    }
+    println!("\n| counter on seq-kv | adds/s | instructions | allocations |\n|---|--:|--:|--:|");
+    for Racer { contender, rates, .. } in &mut racers {
+        let [instructions, allocations] = counted::per_add(contender);
+        let (name, rate) = (contender.name, quantile(rates, 0.5));
+        println!("| {name} | {rate:.0} | {} | {} |", or_dash(instructions, 0), or_dash(allocations, 1));
     }
 }
 

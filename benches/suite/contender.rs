@@ -71,6 +71,11 @@ impl Contender {
         Self { name: "ours", program: programs::node(workload), arguments: &[], copies: false }
     }
 
+    /// Builds one of our examples.
+    pub(crate) fn example(name: &'static str, example: &str) -> Self {
+        Self { name, ..Self::ours(&format!("examples/{example}")) }
+    }
+
     /// Builds the floor that waits for a timer as well as for input.
     pub(crate) fn floor_with_timer() -> Self {
         Self { name: "floor with a timer", arguments: &["--timer"], ..Self::named("floor") }

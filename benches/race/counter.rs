@@ -1,0 +1,40 @@
+//! Compares counters on seq-kv, whose handlers make two calls for each add.
+
+use std::time::Instant;
+
+use crate::contender::{Contender, MESSAGE_IDS, Running, from_client};
+use crate::seq_kv::{self, CONCURRENT_ADDS};
+
+/// The number of adds in a turn.
+pub(crate) const ADDS: u32 = 4_000;
+
+/// Builds the counters.
+pub(crate) fn contenders() -> [Contender; 3] {
+    [
+        Contender::example("ours, with callbacks", "counter_with_callbacks"),
+        Contender::example("ours, async", "counter_on_seq_kv"),
+        Contender::named("maelstrom-node-counter"),
+    ]
+}
+
+/// Runs one turn, checks every reply, and returns the adds per second.
+#[expect(clippy::disallowed_methods, reason = "benches measure time")]
+pub(crate) fn turn(node: &mut Running) -> f64 {
+    let add = |number| from_client(number, r#""type":"add","delta":3"#);
+    let adds: String = MESSAGE_IDS.take(CONCURRENT_ADDS).map(add).collect();
+    let before = Instant::now();
+    for _ in 0..ADDS as usize / CONCURRENT_ADDS {
+        let mut input = adds.clone();
+        while !input.is_empty() {
+            node.send(std::mem::take(&mut input).as_bytes());
+            for _ in 0..CONCURRENT_ADDS {
+                let line = str::from_utf8(node.receive()).expect("the node writes text");
+                match seq_kv::answer(line) {
+                    Some(answer) => input += &answer,
+                    None => assert!(line.contains("add_ok"), "{line}"),
+                }
+            }
+        }
+    }
+    f64::from(ADDS) / before.elapsed().as_secs_f64()
+}
