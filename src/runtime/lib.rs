@@ -3,6 +3,8 @@
 //!
 //! The modules below are grouped in layers. A module depends only on its own group and on the groups above it.
 
+#[doc(hidden)]
+pub mod logging;
 pub mod storage;
 pub mod time;
 pub mod wheel;
