@@ -6,6 +6,7 @@
 
 use memchr::memchr;
 
+use crate::logging as log;
 use crate::node::{Node, NodeContext, ReplyTo, Response};
 use crate::outbox::{Counters, Due, Names, Outbox, escaped};
 use crate::storage::{Batch, Stored};

@@ -23,6 +23,7 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 
+use crate::logging as log;
 use crate::node::{Node, Peer, ReplyTo, Response, Target};
 use crate::storage::Batch;
 use crate::time::{Duration, Time};

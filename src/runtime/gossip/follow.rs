@@ -9,6 +9,7 @@ use super::replica::Replica;
 use super::rounds::Grid;
 use super::route::{Route, choose, is_valid, through};
 use super::timing::{ACK_DELAY, Event, SOURCE_TIMEOUT};
+use crate::logging as log;
 use crate::node::Peer;
 use crate::time::{Duration, Time};
 

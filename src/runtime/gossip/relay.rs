@@ -8,6 +8,7 @@ use super::message::Header;
 use super::mode::Mode;
 use super::replica::Replica;
 use super::timing::Event;
+use crate::logging as log;
 use crate::node::Peer;
 use crate::time::Time;
 

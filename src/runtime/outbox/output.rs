@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::names::Names;
 use super::{Counters, REPLY_WITHIN};
+use crate::logging as log;
 use crate::node::{Addressee, Peer, ReplyTo, Service, Target};
 use crate::time::Time;
 use crate::wire::{ErrorCode, ErrorText, Line, Quote};

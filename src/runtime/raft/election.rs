@@ -24,6 +24,7 @@ use super::message::{Ballot, Body, Progress};
 use super::replica::{Raft, node_id};
 use super::role::{Member, Role, Votes};
 use super::timers::Timer;
+use crate::logging as log;
 use crate::time::{Duration, Time};
 
 /// The only node that may bootstrap a cluster.

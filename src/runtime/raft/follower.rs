@@ -7,6 +7,7 @@ use super::message::{Append, Body, Progress, Report, Route};
 use super::replica::Raft;
 use super::role::Role;
 use super::timers::Timer;
+use crate::logging as log;
 use crate::time::Time;
 
 impl Raft {

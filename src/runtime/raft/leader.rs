@@ -29,6 +29,7 @@ use super::progress::{Follower, Leader, Pending, ReadIndex};
 use super::replica::{Raft, node_id};
 use super::role::Role;
 use super::timers::Timer;
+use crate::logging as log;
 use crate::time::{Duration, Time};
 
 /// An unacknowledged snapshot chunk is resent after this long.

@@ -7,6 +7,7 @@ use super::requests::{Expired, Requests};
 use super::role::{Member, Recovery, Role};
 use super::timers::Timer;
 use crate::deadlines::Deadlines;
+use crate::logging as log;
 use crate::node::ReplyTo;
 use crate::time::{Duration, Time};
 
@@ -332,7 +333,7 @@ impl Raft {
             self.timers.set(Timer::Election, now + wait);
         }
         if self.leader != Some(leader) {
-            ::log::info!("following node {leader} in term {}", self.term);
+            log::info!("following node {leader} in term {}", self.term);
             if matches!(self.role, Role::Candidate(_)) {
                 self.role = Role::Follower;
             }
@@ -423,7 +424,7 @@ impl Raft {
     pub(super) fn compact(&mut self, text: String, now: Time) {
         let term = self.log.term_at(self.applied_index).expect("the last applied entry is in the log");
         let at = Position { term, index: self.applied_index };
-        ::log::debug!("taking a snapshot of {} bytes up to entry {}", text.len(), at.index);
+        log::debug!("taking a snapshot of {} bytes up to entry {}", text.len(), at.index);
         let before = std::mem::replace(&mut self.snapshot, Snapshot::new(at, text));
         let needed = self.needed_after(now).filter(|index| self.log.bytes_after(*index) <= MAX_RETAINED_LOG);
         self.log.compact(before.at.index.min(needed.unwrap_or(u64::MAX)));

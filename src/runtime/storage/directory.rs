@@ -14,6 +14,7 @@ use super::format::{
     self, BATCH_HEADER_LEN, Contents, LOG_HEADER, LOG_START, MAX_BATCH, SNAPSHOT_HEADER, SegmentEnd, VERSION_1_START,
 };
 use super::{Batch, StorageError, Stored};
+use crate::logging as log;
 use crate::wire::Quote;
 
 /// The segment size, in bytes, above which the log continues in a new segment.

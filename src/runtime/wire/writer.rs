@@ -14,6 +14,7 @@ use super::quote::{ErrorText, Quote};
 use super::scalars::{first_escaped, write_signed, write_text};
 use super::sites::{self, Site};
 use super::value::is_value;
+use crate::logging as log;
 
 /// A value that can be written as JSON: any `Serialize` type, [`Json`] or [`Raw`].
 pub trait Encode {
