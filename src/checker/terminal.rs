@@ -109,6 +109,11 @@ pub fn print_stderr_line(line: impl Display) {
     write_line(&mut Stderr::default(), line).ok();
 }
 
+/// Prints lines to stderr in a way that Rust's test harness captures, so that they appear under their own test.
+pub fn print_test_output(text: &str) {
+    eprintln!("{}", Filter::default().apply(text));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -24,6 +24,7 @@ pub mod processes;
     allow(dead_code, reason = "parts of this module are used only for traced programs, or only in real time")
 )]
 pub mod program;
+pub mod runtime_log;
 pub mod shutdown;
 pub mod simulated;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
@@ -31,6 +32,7 @@ pub mod traced;
 #[cfg(not(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64"))))]
 #[path = "cluster/untraced.rs"]
 pub mod traced;
+pub mod warnings;
 
 use std::io;
 use std::rc::Rc;

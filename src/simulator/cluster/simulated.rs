@@ -1,7 +1,7 @@
 //! An in-process cluster in virtual time. It runs the same engines as the real nodes and feeds them the same lines.
 //!
 //! Handling a message takes no time, except on a slow node. Time advances only in [`Cluster::wait`], which jumps to the
-//! next event. A run depends only on the seed.
+//! next event. A run of deterministic nodes depends only on the seed.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -17,6 +17,7 @@ use gossip_gloomers_tracer::clock::{Clock, EPOCH_US};
 use rand::RngExt as _;
 
 use crate::cluster::facts::FactChecker;
+use crate::cluster::runtime_log::as_node;
 use crate::cluster::{Cluster, DiskFault, Halt, OutputTail, Skew, Status};
 use crate::network::jitter::{Delays, stream};
 
@@ -220,6 +221,10 @@ impl SimulatedCluster {
 
     /// Feeds a node the lines that are due, fires its timers, and schedules its next event.
     fn run_due(&mut self, node: usize) {
+        as_node(node, self.now, || self.run_process(node));
+    }
+
+    fn run_process(&mut self, node: usize) {
         let host = &mut self.hosts[node];
         let NodeHost { clock, lag, wake_up_delay, disk, disk_fault, process: Some(process), .. } = host else { return };
         if process.held_from.is_some() && *disk_fault == Some(DiskFault::Stall) {
@@ -396,8 +401,10 @@ impl Cluster for SimulatedCluster {
         let incarnation = wall_clock.as_nanos() / 1000;
         host.has_seen_disk_error = false;
         let seed = self.seed ^ (node as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ self.now.as_nanos();
-        let stored = host.disk.as_mut().map(MemoryLog::stored);
-        let machine = (self.factory)(StartParams { node, incarnation, seed, stored });
+        let machine = as_node(node, self.now, || {
+            let stored = host.disk.as_mut().map(MemoryLog::stored);
+            (self.factory)(StartParams { node, incarnation, seed, stored })
+        });
         let pipe = VecDeque::new();
         host.process =
             Some(NodeProcess { machine, started, wake_up: None, state: ProcessState::Running, pipe, held_from: None });

@@ -81,6 +81,7 @@ impl Testbed<'_> {
             self.check_can_reply("init", &round)?;
         }
         self.recorder.zero = self.router.cluster.now();
+        crate::cluster::runtime_log::start_history(self.recorder.zero);
         Ok(())
     }
 

@@ -1,0 +1,91 @@
+//! Captures the runtime's log for in-process nodes, with the node and the time of each record.
+//!
+//! A test runs on one thread, so the capture is local to the thread. It therefore also reaches a simulated cluster that
+//! a user has wrapped in another cluster.
+
+use std::cell::{Cell, RefCell};
+use std::fmt::{self, Arguments};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::terminal::print_test_output;
+use gossip_gloomers_runtime::logging::listener;
+use gossip_gloomers_runtime::time::Time;
+use log::Level;
+
+use super::warnings::{Occurrence, Warnings};
+
+thread_local! {
+    /// The index of the node whose code is running, and the cluster's time. A panic leaves the value in place.
+    static RUNNING: Cell<Option<(usize, Time)>> = const { Cell::new(None) };
+    static CAPTURE: RefCell<Capture> = RefCell::default();
+}
+
+#[derive(Default)]
+struct Capture {
+    nodes: Vec<String>,
+    /// The most detailed level that is printed.
+    printed: Option<Level>,
+    /// The start of the history, once the nodes have started.
+    zero: Option<Time>,
+    warnings: Warnings,
+}
+
+impl Capture {
+    fn running(&self) -> Option<Occurrence> {
+        let (node, now) = RUNNING.get()?;
+        Some(Occurrence { node: self.nodes.get(node)?.clone(), at: now.since(self.zero.unwrap_or(now)) })
+    }
+}
+
+/// The result of [`capture`].
+pub struct Captured<T> {
+    /// The value that the test returned, or the payload of its panic.
+    pub result: std::thread::Result<T>,
+    /// The node that was running when the test panicked.
+    pub panicked: Option<Occurrence>,
+    pub warnings: Warnings,
+}
+
+/// Returns the log level that `RUST_LOG` asks for, if any.
+pub fn requested_level() -> Option<Level> {
+    std::env::var("RUST_LOG").ok()?.parse().ok()
+}
+
+/// Runs a test of these nodes and collects the runtime's warnings. Records up to the level `printed` also go to stderr.
+pub fn capture<T>(nodes: &[String], printed: Option<Level>, test: impl FnOnce() -> T) -> Captured<T> {
+    // An observer may run one test inside another, so the outer test's state is restored afterwards.
+    let outer = CAPTURE.replace(Capture { nodes: nodes.to_vec(), printed, ..Capture::default() });
+    let (outer_running, outer_listener) = (RUNNING.take(), listener::replace(Some(on_record)));
+    let result = catch_unwind(AssertUnwindSafe(test));
+    let capture = CAPTURE.replace(outer);
+    let panicked = capture.running();
+    RUNNING.set(outer_running);
+    _ = listener::replace(outer_listener);
+    Captured { result, panicked, warnings: capture.warnings }
+}
+
+/// Sets the time from which the times of later records are measured.
+pub(crate) fn start_history(zero: Time) {
+    CAPTURE.with_borrow_mut(|capture| capture.zero = Some(zero));
+}
+
+/// Attributes the records and the panic of `work` to a node.
+pub(super) fn as_node<T>(node: usize, now: Time, work: impl FnOnce() -> T) -> T {
+    RUNNING.set(Some((node, now)));
+    let result = work();
+    RUNNING.set(None);
+    result
+}
+
+fn on_record(level: Level, text: Arguments<'_>) {
+    CAPTURE.with_borrow_mut(|capture| {
+        if capture.printed.is_some_and(|printed| level <= printed) {
+            let place = capture.running().map_or_else(String::new, |it| format!("{it}: "));
+            print_test_output(&one_line(&format!("{level} {place}{text}")));
+        }
+        if level <= Level::Warn {
+            capture.warnings.add(&fmt::format(text), capture.running());
+        }
+    });
+}
