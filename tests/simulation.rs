@@ -4,6 +4,7 @@
 
 mod budgets;
 mod client_history;
+mod determinism;
 mod facts;
 mod faults;
 mod fixture;
@@ -13,3 +14,4 @@ mod incarnations;
 mod kit;
 mod propagation;
 mod recording_cluster;
+mod reports;

@@ -183,6 +183,14 @@ impl Assessment {
         if self.warnings.is_empty() { self.verdict } else { Verdict::False }
     }
 
+    /// Returns the checks that would not pass with `--strict`. Failed checks precede undecided ones, and a cause
+    /// precedes its effects.
+    pub fn strict_findings(&self) -> Vec<&CheckOutcome> {
+        let mut findings: Vec<_> = self.not_passed().chain(&self.warnings).collect();
+        findings.sort_by_key(|it| (it.verdict != Verdict::False, it.check.rank()));
+        findings
+    }
+
     /// Returns the finding that undermines a valid verdict, if any: the run was incomplete, exercised nothing,
     /// flooded the network or stalled permanently.
     pub fn caveat(&self) -> Option<&CheckOutcome> {

@@ -1,8 +1,9 @@
 //! A test kit that runs any [`Node`], or any program, in virtual time, with the workloads, network, faults and checkers
 //! of `gloomers test`.
 //!
-//! A simulation is reproducible from its seed, and fast: simulating five nodes for a minute takes a fraction of a
-//! second. The report's `Debug` output contains the builder calls that reproduce the simulation.
+//! Simulating five nodes for a minute takes a fraction of a second. A printed [`Report`] has the finding, the runtime's
+//! warnings, the seed and the builder calls. The seed reproduces a run if the nodes are deterministic, which a node
+//! that iterates over a `HashMap` or a `HashSet` is not; see [`Simulation::check_determinism`].
 //!
 //! ```
 //! use std::time::Duration;
@@ -20,23 +21,33 @@
 //! # Ok::<(), gossip_gloomers::simulation::TestError>(())
 //! ```
 
+mod determinism;
 mod faults;
 mod jitter;
 mod report;
+mod summary;
 mod workload;
 
 use std::any::{type_name, type_name_of_val};
 use std::fmt;
+use std::panic::resume_unwind;
 use std::path::Path;
 
+use gossip_gloomers_checker::terminal::print_test_output;
 use gossip_gloomers_runtime::node::{Node, Options as _};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_runtime::wire::Requests;
 use gossip_gloomers_runtime::{Handle, Handler, Served};
 use gossip_gloomers_simulator::cluster::builtin::factory;
-use gossip_gloomers_simulator::runner::{ConfigProblem, HostResources, NodeSource, Outcome, TestConfig, execute, run};
+use gossip_gloomers_simulator::cluster::runtime_log::{Captured, capture, requested_level};
+use gossip_gloomers_simulator::cluster::warnings::Warnings;
+use gossip_gloomers_simulator::runner::{
+    ConfigProblem, HostResources, NodeSource, Outcome, TestConfig, execute, is_requested, run,
+};
 use gossip_gloomers_simulator::scenario::Scenario;
-use gossip_gloomers_simulator::{nemesis, network};
+use gossip_gloomers_simulator::{judge, nemesis, network};
+use report::Repeat;
+use summary::Summary;
 
 pub use faults::{Fault, HostFault};
 pub use gossip_gloomers_checker::check::{Availability, Verdict};
@@ -68,6 +79,7 @@ pub struct Simulation {
     latency: Duration,
     /// The text of a scenario file, which can be parsed only once the nodes are known.
     scenario: Option<String>,
+    repeat: Repeat,
     /// The builder calls so far, as Rust source text.
     calls: String,
 }
@@ -178,7 +190,9 @@ impl Simulation {
     pub(crate) fn configured(config: TestConfig, calls: String) -> Self {
         let threads = Some(config.concurrency).filter(|threads| *threads != config.nodes.len());
         let latency = Duration::from_millis(config.latency.mean_ms);
-        Self { config, threads, latency, scenario: None, calls }
+        // A program is slow to run again, and the tracer already notices when a run depends on more than the seed.
+        let repeat = if config.has_programs() { Repeat::Never } else { Repeat::ToExplain };
+        Self { config, threads, latency, scenario: None, repeat, calls }
     }
 
     /// Returns the workload of a simulation that was created from a command line.
@@ -380,7 +394,20 @@ impl Simulation {
         self.with_call(format_args!("scenario({text:?})"))
     }
 
-    /// Sets the seed that determines all random choices.
+    /// Sets whether [`Simulation::run`] runs the test twice, like `--check-determinism`. If the messages or the
+    /// histories differ, the report is not valid. The usual cause is a node that iterates over a `HashMap` or a
+    /// `HashSet`, whose order does not come from the seed.
+    ///
+    /// By default, nodes that are Rust types or handlers run a second time only when a report that is not valid is
+    /// first formatted, and a difference changes only the text. Pass `false` if the nodes must never run again, for
+    /// example because they share a counter with the test.
+    #[must_use]
+    pub fn check_determinism(mut self, check: bool) -> Self {
+        self.repeat = if check { Repeat::Always } else { Repeat::Never };
+        self.with_call(format_args!("check_determinism({check})"))
+    }
+
+    /// Sets the seed that determines all of the simulation's random choices.
     #[must_use]
     pub fn seed(mut self, seed: u64) -> Self {
         self.config.seed = seed;
@@ -389,16 +416,22 @@ impl Simulation {
 
     /// Runs the whole test, from starting the nodes to checking the history.
     ///
+    /// If the nodes end the test with an error or a panic, there is no [`Report`], so the warnings and the seed go to
+    /// stderr.
+    ///
     /// # Errors
     /// Fails if the configuration is invalid ([`TestError::InvalidConfig`]) or a node does not start.
+    ///
+    /// # Panics
+    /// Passes on the panic of a node that is a Rust type or a handler.
     pub fn run(&self, workload: Workload) -> Result<Report, TestError> {
         let config = self.config(workload)?;
         if config.has_disk_faults() && !config.durable && config.subject.program().is_none() {
             let why = "host_faults: a disk fault needs nodes with disks; use Simulation::of_durable";
             return Err(TestError::InvalidConfig(why.to_owned()));
         }
-        let mut outcome = execute(&config, &HostResources::default(), &mut Unwatched)?;
-        outcome.aborted_by.take().map_or_else(|| Ok(self.report(&config, outcome)), Err)
+        let host = HostResources { log_stderr: requested_level().is_some(), ..HostResources::default() };
+        self.report(config, self.repeat, |config| execute(config, &host, &mut Unwatched))
     }
 
     /// Creates the cluster that [`Simulation::run`] would use, so that the caller can wrap it and pass it to
@@ -410,22 +443,58 @@ impl Simulation {
         self.config.simulated_cluster()
     }
 
-    /// Runs the test on the given cluster, with an observer.
+    /// Runs the test on the given cluster, with an observer. The test never runs a second time.
     ///
     /// # Errors
-    /// Fails for the same reasons as [`Simulation::run`].
+    /// Fails for the same reasons as [`Simulation::run`], and after `check_determinism(true)`.
     pub fn run_on<C: Cluster>(
         &self,
         cluster: &mut C,
         workload: Workload,
         watch: &mut dyn Watch,
     ) -> Result<Report, TestError> {
-        let config = self.config(workload)?;
-        Ok(self.report(&config, run(&config, cluster, watch)?))
+        if self.repeat == Repeat::Always {
+            let why = "check_determinism: a second run needs a new cluster; use Simulation::run";
+            return Err(TestError::InvalidConfig(why.to_owned()));
+        }
+        self.report(self.config(workload)?, Repeat::Never, |config| run(config, cluster, watch))
     }
 
-    fn report(&self, config: &TestConfig, outcome: Outcome) -> Report {
-        Report::new(format!("{self:?}.run(Workload::{:?})", config.workload), config, outcome)
+    /// Runs `test` and collects its warnings. If the nodes end the test without a report, prints a summary instead.
+    fn report(
+        &self,
+        config: TestConfig,
+        repeat: Repeat,
+        test: impl FnOnce(&TestConfig) -> Result<Outcome, TestError>,
+    ) -> Result<Report, TestError> {
+        let replay = format!("{self:?}.run(Workload::{:?})", config.workload);
+        let print = |finding: &str, warnings: &Warnings| {
+            let mut summary = Summary::new(&config);
+            summary.line(finding);
+            summary.warnings(warnings);
+            summary.replay(&replay);
+            print_test_output(&summary.to_string());
+        };
+        let Captured { result, panicked, mut warnings } = capture(&config.nodes, requested_level(), || test(&config));
+        let error = match result {
+            Ok(Ok(mut outcome)) => {
+                warnings.add_stderr(&outcome.journal);
+                match outcome.aborted_by.take() {
+                    Some(error) => error,
+                    None => return Ok(Report::new(replay, config, outcome, warnings, repeat)),
+                }
+            }
+            Ok(Err(error)) => error,
+            Err(panic) => {
+                let place = panicked.map_or_else(|| "the simulation".to_owned(), |node| node.to_string());
+                print(&format!("panicked: {place}"), &warnings);
+                resume_unwind(panic)
+            }
+        };
+        if !is_requested(&error) && !matches!(error, TestError::InvalidConfig(_)) {
+            print(&format!("aborted: {}", judge::Failure::of_error(&error)), &warnings);
+        }
+        Err(error)
     }
 
     /// Builds and validates the configuration.
@@ -465,7 +534,7 @@ fn describe(problem: ConfigProblem) -> String {
     }
 }
 
-/// Prints the builder calls that reproduce the simulation.
+/// Prints the builder calls of the simulation, with its seed.
 impl fmt::Debug for Simulation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.seed({})", self.calls, self.config.seed)

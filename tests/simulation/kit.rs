@@ -72,8 +72,8 @@ fn a_user_defined_node_is_checked_and_its_report_reproduces_the_run() {
     assert_eq!(report.verdict(), Verdict::False);
     assert!(!report.is_valid() && report.history().invocation_count() > 10);
     let text = format!("{report:?}");
-    let calls = "kit::OffByOne>().nodes(2).time_limit(5s).seed(7).run(Workload::Echo)\n{:perf";
-    assert!(text.contains(calls) && text.contains(":errors"), "{text}");
+    let calls = "kit::OffByOne>().nodes(2).time_limit(5s).seed(7).run(Workload::Echo)\n";
+    assert!(text.contains(calls) && format!("{report:#?}").contains(":errors"), "{text}");
     let correct = simulation.arguments(["--correct"]).run(Workload::Echo).expect("a valid configuration");
     assert!(correct.is_valid() && correct.muted().is_empty(), "{correct:?}");
     assert!(correct.messages_per_op() < f64::EPSILON && correct.stable_latency(0.5).is_none());

@@ -22,7 +22,7 @@ pub(super) struct Envelope<'a> {
 }
 
 /// A long list of integers in a message body, in parsed form.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct EmbeddedList {
     /// The byte offset of the list in the body.
     at: usize,

@@ -1,20 +1,40 @@
 //! The report of a simulation.
 
+use std::cell::OnceCell;
 use std::fmt;
 
 use gossip_gloomers_checker::check::SearchBudget;
-use gossip_gloomers_checker::edn::{Value, abridged, pretty};
+use gossip_gloomers_checker::edn::{Value, pretty};
 use gossip_gloomers_checker::history::History;
+use gossip_gloomers_checker::terminal::Filter;
 use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::cluster::warnings::Warnings;
 use gossip_gloomers_simulator::judge::metrics::{Metrics, stable_latency_ms};
 use gossip_gloomers_simulator::judge::{Assessment, Failure, assess};
-use gossip_gloomers_simulator::network::{Counts, Muted};
-use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
+use gossip_gloomers_simulator::network::{Counts, Journal, Muted};
+use gossip_gloomers_simulator::runner::{Outcome, TestConfig, Unwatched};
 
 use super::Verdict;
+use super::determinism::{FirstRun, SecondRun};
+use super::summary::{NONDETERMINISTIC, Summary};
 
-/// The history and results of a simulation. The `Debug` output begins with the builder calls that reproduce the run.
+/// When a simulation is run a second time, to check its determinism.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Repeat {
+    Never,
+    /// When the report is first formatted, if it is not valid. The result appears only in the text.
+    ToExplain,
+    /// Right after the first run. A difference fails the test.
+    Always,
+}
+
+/// The history and results of a simulation.
+///
+/// `Debug` and `Display` print a short report: the finding, the runtime's warnings, the seed and the builder calls.
+/// `{report:#?}` adds the full results. Formatting a report that is not valid may run the nodes a second time; see
+/// [`Simulation::check_determinism`](super::Simulation::check_determinism).
 pub struct Report {
+    config: TestConfig,
     replay: String,
     assessment: Assessment,
     /// Set if a node crashed. A crash fails the test regardless of the history.
@@ -22,17 +42,46 @@ pub struct Report {
     edn: Value,
     history: History,
     counts: Counts,
+    warnings: Warnings,
+    repeat: Repeat,
+    /// The messages, if formatting the report compares them with a second run.
+    journal: Option<Journal>,
+    second_run: OnceCell<SecondRun>,
 }
 
 impl Report {
-    pub(super) fn new(replay: String, config: &TestConfig, outcome: Outcome) -> Self {
+    pub(super) fn new(
+        replay: String,
+        config: TestConfig,
+        outcome: Outcome,
+        warnings: Warnings,
+        repeat: Repeat,
+    ) -> Self {
         let crash = Failure::of_crashes(&outcome.crashes);
-        let assessment = assess(&outcome, config, SearchBudget::default());
+        let assessment = assess(&outcome, &config, SearchBudget::default());
         let edn = assessment.to_edn();
-        Self { replay, assessment, crash, edn, history: outcome.history, counts: outcome.counts }
+        let Outcome { history, counts, journal, .. } = outcome;
+        let second_run = match repeat {
+            Repeat::Always => FirstRun::new(&config, &journal, &history, counts).repeat(Unwatched).into(),
+            Repeat::Never | Repeat::ToExplain => OnceCell::new(),
+        };
+        let has_failed = crash.is_some() || assessment.strict_verdict() != Verdict::True;
+        let journal = (repeat == Repeat::ToExplain && has_failed).then_some(journal);
+        Self { config, replay, assessment, crash, edn, history, counts, warnings, repeat, journal, second_run }
     }
 
-    /// Returns the builder calls that reproduce the simulation, as Rust source text.
+    fn fails_determinism_check(&self) -> bool {
+        self.repeat == Repeat::Always && matches!(self.second_run.get(), Some(SecondRun::Differs(_)))
+    }
+
+    /// Returns the result of the second run, and performs that run if it is still due.
+    fn second_run(&self) -> Option<&SecondRun> {
+        let Some(journal) = &self.journal else { return self.second_run.get() };
+        let repeat = || FirstRun::new(&self.config, journal, &self.history, self.counts).repeat_on_another_thread();
+        Some(self.second_run.get_or_init(repeat))
+    }
+
+    /// Returns the builder calls of the simulation, as Rust source text.
     #[must_use]
     pub fn replay(&self) -> &str {
         &self.replay
@@ -45,10 +94,10 @@ impl Report {
     }
 
     /// Returns whether no node crashed and the test passed both Maelstrom's checks and the extended checks that
-    /// `--strict` enforces.
+    /// `--strict` enforces. After `check_determinism(true)`, the second run must also match the first.
     #[must_use]
     pub fn is_valid(&self) -> bool {
-        self.crash.is_none() && self.assessment.strict_verdict() == Verdict::True
+        self.crash.is_none() && self.assessment.strict_verdict() == Verdict::True && !self.fails_determinism_check()
     }
 
     /// Returns the number of messages between servers, including services, per client operation. Returns 0 if there
@@ -76,6 +125,7 @@ impl Report {
     pub fn violations(&self) -> Vec<String> {
         let failed = self.assessment.not_passed().chain(&self.assessment.warnings);
         let failed = failed.map(|outcome| format!("{}: {}", outcome.check.name(), outcome.why));
+        let failed = failed.chain(self.fails_determinism_check().then(|| NONDETERMINISTIC.to_owned()));
         self.crash.iter().map(|crash| format!("crashed: {crash}")).chain(failed).collect()
     }
 
@@ -107,9 +157,37 @@ impl Report {
     }
 }
 
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut summary = Summary::new(&self.config);
+        if self.is_valid() {
+            summary.valid(&self.assessment);
+        } else {
+            summary.findings(self.crash.as_ref(), &self.assessment);
+        }
+        // A difference is a finding, so it precedes the warnings.
+        let mut second_run = self.second_run();
+        if let Some(different) = second_run.take_if(|it| matches!(it, SecondRun::Differs(_))) {
+            summary.second_run(different);
+        }
+        summary.warnings(&self.warnings);
+        if let Some(second_run) = second_run {
+            summary.second_run(second_run);
+        }
+        if self.config.has_programs() && self.assessment.results.extended.as_ref().is_some_and(|it| !it.is_exact) {
+            summary.line("determinism: the seed may not reproduce this run; the full results have the reason");
+        }
+        summary.replay(&self.replay);
+        if f.alternate() {
+            return write!(f, "{summary}\n{}", Filter::default().apply(&pretty(&self.edn)));
+        }
+        summary.line("Print {report:#?} to see the full results. report.history() has every operation.");
+        summary.fmt(f)
+    }
+}
+
 impl fmt::Debug for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { replay, edn, .. } = self;
-        write!(f, "{replay}\n{}", pretty(&abridged(edn)))
+        fmt::Display::fmt(self, f)
     }
 }
