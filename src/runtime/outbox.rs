@@ -424,9 +424,11 @@ impl<N: Node> Outbox<N> {
 
     /// Removes the deadlines of completed calls, and the timers that `is_needed` rejects.
     pub(crate) fn sweep(&mut self, is_needed: impl Fn(N::Timer) -> bool) {
+        // Most completed calls are older than every pending one, which saves their lookups.
+        let oldest = self.calls.keys().min().copied().unwrap_or(self.next_call);
         self.wheel.retain(|due| match due {
             Due::Timer(timer) => is_needed(timer),
-            Due::Call(id) | Due::Retry(id) | Due::Unsent(id, _) => self.calls.contains_key(&id),
+            Due::Call(id) | Due::Retry(id) | Due::Unsent(id, _) => id >= oldest && self.calls.contains_key(&id),
             Due::Settled => true,
         });
     }

@@ -7,6 +7,7 @@ use super::commands::{Attempts, Command, Commands, Ticket};
 use super::error::{Result, TOO_MANY_TASKS};
 use super::executor::MAX_TASKS;
 use super::handle::{Context, Shared};
+use crate::logging as log;
 use crate::node::{Node, NodeContext, ReplyTo, Response};
 use crate::outbox::{MAX_WAIT, Outbox};
 use crate::time::Duration;
@@ -17,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 /// The timer wheel is swept when it has this many entries, plus four for each call and sleep. A call needs two entries,
 /// so a sweep removes more entries than it keeps.
-const MIN_SWEEP: usize = 256;
+const MIN_SWEEP: usize = 2048;
 
 /// A node whose handler can wait. The type that implements this trait is the node's state.
 pub trait AsyncNode: Default + 'static {
@@ -141,7 +142,7 @@ impl<A: AsyncNode> Async<A> {
             out.cancel(call);
         }
         let Commands { list, bytes } = &mut *commands.borrow_mut();
-        for command in list.iter_mut() {
+        for command in &*list {
             self.carry_out(command, bytes, out);
         }
         list.clear();
@@ -158,7 +159,7 @@ impl<A: AsyncNode> Async<A> {
     }
 
     #[inline]
-    fn carry_out(&self, command: &mut Command, bytes: &[u8], out: &mut Outbox<Self>) {
+    fn carry_out(&self, command: &Command, bytes: &[u8], out: &mut Outbox<Self>) {
         match *command {
             Command::Reply(to, ref body, site) => {
                 let (kind, fields) = body.parts(bytes);
@@ -184,7 +185,7 @@ impl<A: AsyncNode> Async<A> {
             }
             Command::Sleep(delay, ticket) => out.arm(delay, Timer::Sleep(ticket)),
             Command::Persist(ref record) => out.persist(&bytes[record.clone()]),
-            Command::PersistSnapshot(ref mut state) => out.persist_snapshot(std::mem::take(state)),
+            Command::PersistSnapshot(ref state) => out.persist_snapshot(bytes[state.clone()].to_vec()),
             Command::Fact(ref text, site) => out.fact_at(site, &String::from_utf8_lossy(&bytes[text.clone()])),
         }
     }

@@ -24,6 +24,8 @@ pub(super) enum Attempts {
     Several(Policy),
 }
 
+/// An action. A plain tag is cheaper to match than one that the compiler hides in a field.
+#[repr(u8)]
 pub(super) enum Command {
     Reply(ReplyTo, Body, Site),
     Send(Peer, Body, Site),
@@ -31,7 +33,7 @@ pub(super) enum Command {
     Call(Target, Attempts, Ticket, Option<Body>, Site),
     Sleep(Duration, Ticket),
     Persist(Range<usize>),
-    PersistSnapshot(Vec<u8>),
+    PersistSnapshot(Range<usize>),
     Fact(Range<usize>, Site),
 }
 

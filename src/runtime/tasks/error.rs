@@ -5,6 +5,7 @@ use std::fmt;
 use std::panic::Location;
 
 use crate::kv::CallError;
+use crate::logging as log;
 use crate::wire::sites::Site;
 use crate::wire::{ErrorCode, ErrorText};
 

@@ -16,10 +16,11 @@ use super::executor::{Executor, MAX_TASKS};
 use super::pending::{Decoder, Pending, Slots};
 use super::request::{Request, SpareRequests};
 use crate::kv::{self, CallError, KvClient, Policy, Repetition, Swap};
+use crate::logging as log;
 use crate::node::{NodeContext, Peer, ReplyTo, Response, Target};
 use crate::time::{Duration, Time};
 use crate::wire::sites::Site;
-use crate::wire::{Body, DecodeError, DecodeOwned, Encode, ErrorCode, ErrorText, Json, Quote, Unwritable};
+use crate::wire::{Body, DecodeError, DecodeOwned, ErrorCode, ErrorText, Json, Quote, Unwritable};
 
 /// Everything that the tasks of a node share.
 pub(super) struct Shared<A> {
@@ -179,14 +180,14 @@ impl<A: 'static> Context<A> {
         key: impl Serialize,
     ) -> Pending<Result<Option<T>, CallError>> {
         let attempts = Attempts::Several(Policy { repetition: Repetition::Harmless, ..store.policy });
-        let body = |bytes: &mut _| Body::of_fields("read", &[("key", &key)], bytes);
+        let body = |bytes: &mut _| body_with_key("read", &key, bytes);
         self.start_call(store.service.into(), attempts, Access::ReadOnly, decode_value, body)
     }
 
     /// Writes a value to a key.
     #[track_caller]
     pub fn write(&self, store: KvClient, key: impl Serialize, value: impl Serialize) -> Pending<Result<(), CallError>> {
-        let body = |bytes: &mut _| Body::of_fields("write", &[("key", &key), ("value", &value)], bytes);
+        let body = |bytes: &mut _| body_with_key("write", &key, bytes)?.field(r#","value":"#, &value, bytes);
         let decode: Decoder<_> = |response, _| kv::written(response);
         self.start_call(store.service.into(), Attempts::Several(store.policy), Access::MayWrite, decode, body)
     }
@@ -201,9 +202,10 @@ impl<A: 'static> Context<A> {
         from: impl Serialize,
         to: impl Serialize,
     ) -> Pending<Result<bool, CallError>> {
-        let fields: [(_, &dyn Encode); 4] =
-            [("key", &key), ("from", &from), ("to", &to), ("create_if_not_exists", &true)];
-        let body = |bytes: &mut _| Body::of_fields("cas", &fields, bytes);
+        let body = |bytes: &mut _| {
+            let body = body_with_key("cas", &key, bytes)?.field(r#","from":"#, &from, bytes)?;
+            body.field(r#","create_if_not_exists":true,"to":"#, &to, bytes)
+        };
         let decode: Decoder<_> = |response, _| match kv::swapped(response)? {
             Swap::Done => Ok(true),
             Swap::Differs => Ok(false),
@@ -256,9 +258,11 @@ impl<A: 'static> Context<A> {
     }
 
     /// Replaces all stored data with a snapshot of the node's state, if the node has storage.
-    pub fn persist_snapshot(&self, state: Vec<u8>) {
+    pub fn persist_snapshot(&self, state: &[u8]) {
         self.request.add_effect();
-        self.node.commands.borrow_mut().list.push(Command::PersistSnapshot(state));
+        let commands = &mut *self.node.commands.borrow_mut();
+        let state = commands.store(|bytes| bytes.extend_from_slice(state));
+        commands.list.push(Command::PersistSnapshot(state));
     }
 
     /// Reports a fact for `gloomers` to check. See [`Outbox::fact`](crate::outbox::Outbox::fact).
@@ -348,7 +352,13 @@ impl<A> fmt::Debug for Context<A> {
 }
 
 fn error_body(code: ErrorCode, text: &dyn fmt::Display, bytes: &mut Vec<u8>) -> Result<Body, Unwritable> {
-    Body::of_fields("error", &[("code", &code.0), ("text", &format_args!("{text}"))], bytes)
+    let body = Body::named("error", bytes).field(r#","code":"#, &code.0, bytes)?;
+    body.field(r#","text":"#, &format_args!("{text}"), bytes)
+}
+
+#[inline]
+fn body_with_key(kind: &'static str, key: &impl Serialize, bytes: &mut Vec<u8>) -> Result<Body, Unwritable> {
+    Body::named(kind, bytes).field(r#","key":"#, key, bytes)
 }
 
 fn decode_reply<T: DecodeOwned>(response: Response<'_>, site: Site) -> Result<T, CallError> {

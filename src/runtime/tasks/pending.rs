@@ -28,36 +28,37 @@ struct Slot<T> {
     result: Option<T>,
 }
 
-/// A [`Slot`] for any type of result.
+/// A [`Slot`] for any type of result. [`Slots`] describes the methods.
 trait AnySlot: Any {
-    fn ticket(&self) -> Ticket;
-    fn on_sent(&self, call: i64);
-    fn complete(&self, response: Response<'_>);
+    fn is_open(&self, ticket: Ticket) -> bool;
+    fn on_sent(&self, ticket: Ticket, call: i64) -> bool;
+    fn complete(&self, ticket: Ticket, response: &Response<'_>) -> Option<Waker>;
 }
 
 impl<T: 'static> AnySlot for RefCell<Slot<T>> {
-    fn ticket(&self) -> Ticket {
-        self.borrow().ticket
+    fn is_open(&self, ticket: Ticket) -> bool {
+        self.borrow().ticket.generation == ticket.generation
     }
 
-    fn on_sent(&self, call: i64) {
-        self.borrow_mut().call = Some(call);
+    fn on_sent(&self, ticket: Ticket, call: i64) -> bool {
+        let is_open = self.is_open(ticket);
+        if is_open {
+            self.borrow_mut().call = Some(call);
+        }
+        is_open
     }
 
-    fn complete(&self, response: Response<'_>) {
-        let mut slot = self.borrow_mut();
+    fn complete(&self, ticket: Ticket, response: &Response<'_>) -> Option<Waker> {
+        let mut slot = self.is_open(ticket).then(|| self.borrow_mut())?;
         assert!(slot.result.is_none(), "a call completes only once");
         slot.call = None;
-        slot.result = Some((slot.decode)(response, slot.site));
+        slot.result = Some((slot.decode)(*response, slot.site));
         if let Some(request) = slot.effect_of.take()
             && matches!(response, Response::Error { code, .. } if code.is_definite())
         {
             request.effects.update(|count| count - 1);
         }
-        if let Some(waker) = slot.waker.take() {
-            drop(slot);
-            waker.wake();
-        }
+        slot.waker.take()
     }
 }
 
@@ -96,26 +97,22 @@ impl Slots {
         self.pool.borrow().in_use()
     }
 
-    /// Returns the slot of a future that has not been dropped.
-    #[inline]
-    fn find(&self, ticket: Ticket) -> Option<Rc<dyn AnySlot>> {
-        Some(self.pool.borrow().get(ticket.slot)).filter(|slot| slot.ticket() == ticket).cloned()
-    }
-
     /// Returns whether the ticket's future still exists.
     pub(super) fn is_open(&self, ticket: Ticket) -> bool {
-        self.find(ticket).is_some()
+        self.pool.borrow().get(ticket.slot).is_open(ticket)
     }
 
     /// Records a call's ID. Returns `false` if the call has already been dropped.
     pub(super) fn on_sent(&self, ticket: Ticket, call: i64) -> bool {
-        self.find(ticket).map(|slot| slot.on_sent(call)).is_some()
+        self.pool.borrow().get(ticket.slot).on_sent(ticket, call)
     }
 
     /// Stores a result and wakes the task that waits for it, unless the future has been dropped.
+    #[inline]
     pub(super) fn complete(&self, ticket: Ticket, response: Response<'_>) {
-        if let Some(slot) = self.find(ticket) {
-            slot.complete(response);
+        let waker = self.pool.borrow().get(ticket.slot).complete(ticket, &response);
+        if let Some(waker) = waker {
+            waker.wake();
         }
     }
 

@@ -21,5 +21,7 @@ mod own_records;
 mod patience;
 mod protocol;
 mod replicas;
+mod serde_bodies;
 #[path = "../../../tests/skip.rs"]
 mod skip;
+mod tasks;

@@ -185,3 +185,19 @@ fn an_incorrect_length_fails_an_assertion() {
     wheel.len = 1;
     wheel.pop(Time::from_millis(10));
 }
+
+#[test]
+fn retaining_some_entries_keeps_their_order_and_frees_the_others() {
+    let (mut random, mut checked) = (Random(1), CheckedWheel::default());
+    for _ in 0..500 {
+        for _ in 0..20 {
+            checked.arm(checked.now + Duration::from_nanos(1 + random.with_random_bit_length(40)));
+        }
+        let removed = random.below(3);
+        checked.wheel.retain(|number| number % 3 != removed);
+        checked.sorted.retain(|(_, number)| number % 3 != removed);
+        checked.check();
+        checked.pop(checked.now + Duration::from_nanos(random.with_random_bit_length(30)), usize::MAX);
+    }
+    assert!(checked.wheel.entries.len() < 500, "{} entries", checked.wheel.entries.len());
+}

@@ -35,21 +35,19 @@ impl Body {
         Ok(Self { kind: writer.kind.ok_or_else(no_type)?, fields: writer.start..writer.out.len() })
     }
 
-    /// Appends fields to the buffer, whose keys need no escaping.
+    /// Starts a body without fields at the end of the buffer.
     #[inline]
-    pub(crate) fn of_fields(
-        kind: &'static str,
-        fields: &[(&'static str, &dyn Encode)],
-        out: &mut Vec<u8>,
-    ) -> Result<Self, Unwritable> {
-        let start = out.len();
-        for (key, value) in fields {
-            out.extend_from_slice(b",\"");
-            out.extend_from_slice(key.as_bytes());
-            out.extend_from_slice(b"\":");
-            value.encode(out)?;
-        }
-        Ok(Self { kind: Kind::Named(kind), fields: start..out.len() })
+    pub(crate) const fn named(kind: &'static str, buffer: &[u8]) -> Self {
+        Self { kind: Kind::Named(kind), fields: buffer.len()..buffer.len() }
+    }
+
+    /// Appends a field. `key` must include the surrounding punctuation, as in `,"value":`.
+    #[inline]
+    pub(crate) fn field(mut self, key: &str, value: &impl Serialize, out: &mut Vec<u8>) -> Result<Self, Unwritable> {
+        out.extend_from_slice(key.as_bytes());
+        value.encode(out)?;
+        self.fields.end = out.len();
+        Ok(self)
     }
 
     /// Returns the type and the text of the fields.

@@ -171,7 +171,9 @@ impl<'o> Line<'o> {
     /// Finishes the message with the serialized fields of a [`Body`](super::Body) that was sent at `site`.
     #[inline]
     pub(crate) fn end_with(mut self, fields: &[u8], site: Site) {
-        self.out.extend_from_slice(fields);
+        if !fields.is_empty() {
+            self.out.extend_from_slice(fields);
+        }
         self.site = self.site.and(Some(site));
     }
 
@@ -183,6 +185,22 @@ impl<'o> Line<'o> {
     /// Returns the current length of the output buffer, which is where the next field will start.
     pub(crate) fn end_offset(&self) -> usize {
         self.out.len()
+    }
+
+    #[inline]
+    const fn is_oversized(&self) -> bool {
+        self.out.len() - self.start > MAX_LINE + 1
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn finish_slowly(&mut self, site: Site) {
+        if self.is_oversized() {
+            self.replace_oversized();
+        }
+        if sites::is_enabled() {
+            sites::record(&self.out[self.start..], site);
+        }
     }
 
     /// Removes a line that exceeds [`MAX_LINE`]. If the line is a reply, an error reply takes its place.
@@ -222,11 +240,8 @@ impl Drop for Line<'_> {
     fn drop(&mut self) {
         if let Some(site) = self.site {
             self.out.extend_from_slice(b"}}\n");
-            if self.out.len() - self.start > MAX_LINE + 1 {
-                self.replace_oversized();
-            }
-            if sites::is_enabled() {
-                sites::record(&self.out[self.start..], site);
+            if self.is_oversized() || sites::is_enabled() {
+                self.finish_slowly(site);
             }
         } else {
             self.out.truncate(self.start);

@@ -1,0 +1,85 @@
+//! The memory that tasks allocate and free.
+
+use std::io::Write as _;
+use std::rc::Rc;
+
+use gossip_gloomers::kv::SEQ_KV;
+use gossip_gloomers::tasks::{Async, AsyncNode, Context, Result, quorum};
+
+use super::{Message, SECOND, n1, run};
+use crate::allocations::{allocations, heap_size};
+use crate::bare_node::{self, BareNode, EPOCH};
+
+/// A node that makes 26 calls for each request, and ends with an error every other time.
+#[derive(Default)]
+struct Busy(bool);
+
+impl AsyncNode for Busy {
+    type Request = Message;
+
+    async fn handle(node: &Context<Self>, _: Message) -> Result {
+        node.spawn(async |node| {
+            node.sleep(SECOND / 1000).await;
+            node.send(n1(), Message::Ping);
+            Ok(())
+        })?;
+        quorum(12, node.others().map(|peer| node.call::<()>(peer, SECOND, Message::Ping))).await?;
+        let old: Option<u32> = node.read(SEQ_KV, node.me()).await?;
+        let swap = node.cas(SEQ_KV, "a long value", old, [u64::MAX; 32]);
+        if node.state(|Busy(fails)| std::mem::replace(fails, !*fails)) {
+            swap.await?;
+        }
+        node.reply(Message::Ping)
+    }
+}
+
+#[test]
+fn a_warm_node_allocates_nothing_for_requests_calls_sleeps_tasks_and_errors() {
+    let mut node = BareNode::<Async<Busy>>::with_options(());
+    node.feed(bare_node::init(0, 25).as_bytes());
+    let (mut lines, mut ids) = (Vec::new(), EPOCH..);
+    let mut request = |number: u32| {
+        node.feed(br#"{"src":"c1","dest":"n0","body":{"type":"run","msg_id":1}}"#);
+        for (call, id) in (0..26).zip(&mut ids) {
+            let body = if call < 25 { r#""type":"read_ok","value":1"# } else { r#""type":"error","code":13"# };
+            writeln!(lines, r#"{{"src":"n1","dest":"n0","body":{{{body},"in_reply_to":{id}}}}}"#).expect("a Vec");
+        }
+        node.feed(&lines);
+        node.advance(SECOND / 100, |_| {});
+        let reply = [r#""ping","in_reply_to":1"#, r#""error","in_reply_to":1"#][number as usize % 2];
+        assert!(memchr::memmem::find(node.output(), reply.as_bytes()).is_some());
+        node.output().clear();
+        lines.clear();
+    };
+    (0..500).for_each(&mut request);
+    assert_eq!(allocations(|| (0..500).for_each(request)), 0);
+}
+
+#[test]
+fn dropped_calls_and_sleeps_are_freed_long_before_their_deadlines() {
+    let size_after = |seconds| {
+        let (mut host, _) = run(async |node| {
+            loop {
+                let _dropped = (node.sleep(3600 * SECOND), node.call::<()>(n1(), 3600 * SECOND, Message::Ping));
+                node.sleep(SECOND / 1000).await;
+            }
+        });
+        assert_eq!(host.advance(seconds * SECOND).len(), 1000 * seconds as usize);
+        heap_size(host)
+    };
+    assert_eq!(size_after(3), size_after(12));
+}
+
+#[test]
+fn dropping_a_node_drops_its_waiting_tasks() {
+    let held = Rc::new(());
+    let copy = Rc::clone(&held);
+    let (host, _) = run(async move |node| {
+        node.sleep(SECOND).await;
+        drop(copy);
+        Ok(())
+    });
+    assert_eq!(Rc::strong_count(&held), 2);
+    drop(host);
+    assert_eq!(Rc::strong_count(&held), 1);
+}

@@ -1,0 +1,130 @@
+//! The order of tasks, their wakers, and tasks that never rest.
+
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::channel::{mpsc, oneshot};
+use futures::future::{Either, join_all, select};
+use futures::lock::Mutex;
+use futures::stream::FuturesUnordered;
+use gossip_gloomers::outbox::MAX_WAIT;
+use gossip_gloomers::tasks::{Context, Result};
+use serde_json::json;
+
+use super::{Message, SECOND, Scripted, done, n1, run, value};
+
+const MILLISECOND: Duration = Duration::from_millis(1);
+
+#[test]
+fn tasks_run_in_the_order_in_which_they_were_started_or_woken() {
+    let (mut host, _) = run(async |node| {
+        for (number, seconds) in [(1, 2), (2, 1), (3, 2)] {
+            node.spawn(async move |node| {
+                node.state(|state| state.0.push(number));
+                node.sleep(seconds * SECOND).await;
+                node.state(|state| state.0.push(10 * number));
+                Ok(())
+            })?;
+        }
+        node.state(|state| state.0.push(0));
+        Ok(())
+    });
+    host.advance(2 * SECOND);
+    assert_eq!(value(&host.ping()), json!([0, 1, 2, 3, 20, 10, 30]));
+}
+
+#[test]
+fn the_channels_and_locks_of_futures_wake_tasks() {
+    let (mut host, _) = run(async |node| {
+        let (lock, (sender, receiver), start) = (Rc::new(Mutex::new(())), mpsc::unbounded(), node.now());
+        for (lock, sender) in std::iter::repeat_n((lock, sender), 3) {
+            node.spawn(async move |node| {
+                let _guard = lock.lock().await;
+                node.sleep(SECOND).await;
+                Ok(sender.unbounded_send(node.now().since(start).as_millis())?)
+            })?;
+        }
+        node.reply(done(receiver.collect::<Vec<_>>().await))
+    });
+    assert_eq!(value(&host.advance(3 * SECOND)), json!([1000, 2000, 3000]));
+}
+
+#[test]
+fn the_combinators_of_futures_work() {
+    let (mut host, _) = run(async |node| {
+        let after = async |delay| {
+            node.sleep(delay * MILLISECOND).await;
+            delay
+        };
+        let unordered: Vec<u32> = FuturesUnordered::from_iter([3, 1, 2].map(after)).collect().await;
+        let sum: u32 = join_all((0..100).map(after)).await.iter().sum();
+        let race = select(node.call::<()>(n1(), 2 * SECOND, Message::Ping), node.sleep(MILLISECOND)).await;
+        node.reply(done((unordered, sum, matches!(race, Either::Right(_)))))
+    });
+    assert_eq!(value(&host.advance(103 * MILLISECOND)), json!([[1, 2, 3], 4950, true]));
+    assert!(host.is_idle());
+}
+
+#[test]
+fn a_future_that_moves_to_another_task_wakes_that_task() {
+    let (mut host, _) = run(async |node| {
+        let (_, rest) = select(node.sleep(SECOND), node.sleep(MILLISECOND)).await.factor_first();
+        node.spawn(async move |node| {
+            rest.await;
+            node.reply(done(1))
+        })
+    });
+    assert_eq!(value(&host.advance(SECOND)), 1);
+}
+
+#[test]
+fn a_task_that_another_thread_wakes_runs_without_further_input() {
+    let (sender, receiver) = oneshot::channel();
+    let (mut host, _) = run(async |node| node.reply(done(receiver.await?)));
+    host.advance(2 * SECOND);
+    std::thread::scope(|scope| drop(scope.spawn(|| sender.send(5))));
+    assert_eq!(value(&host.advance(MAX_WAIT)), 5);
+}
+
+fn count(node: &Context<Scripted>) {
+    node.state(|state| state.0.push(0));
+}
+
+fn spawn_forever(node: &Context<Scripted>) -> Result {
+    count(node);
+    node.spawn(async |node| spawn_forever(node))
+}
+
+#[test]
+fn a_task_that_never_rests_gets_64_polls_per_millisecond_and_starves_nothing() {
+    let wakes_itself = run(async |node| {
+        poll_fn(|context| {
+            count(node);
+            context.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await
+    });
+    let sleeps_no_time = run(async |node| {
+        loop {
+            count(node);
+            node.sleep(Duration::ZERO).await;
+        }
+    });
+    let fails_at_once = run(async |node| {
+        loop {
+            count(node);
+            node.call::<()>(n1(), SECOND, "no body").await.ok();
+        }
+    });
+    for (mut host, _) in [wakes_itself, sleeps_no_time, fails_at_once, run(async |node| spawn_forever(node))] {
+        host.run(async |node| {
+            node.sleep(MILLISECOND * 5 / 2).await;
+            node.reply(done(node.state(|state| state.0.len())))
+        });
+        assert_eq!(value(&host.advance(3 * MILLISECOND)), 3 * 64);
+    }
+}
