@@ -86,11 +86,11 @@ impl Tracer {
         }
     }
 
-    /// Informs the observer if the thread is about to write to the pipe that is its node's stdout.
+    /// Informs the observer if the thread is about to write to the pipe that is its node's stdout, by any descriptor.
     fn observe_write(&self, thread: ThreadId) -> Option<()> {
         let Thread { tid, process, node, .. } = self.threads[thread];
-        Call::of(tid).ok().filter(|call| filter::WRITES.contains(&call.number) && call.arguments[0] == 1)?;
-        let pipe = self.processes[process].descriptor(1).ok()??;
+        let call = Call::of(tid).ok().filter(|call| filter::WRITES.contains(&call.number))?;
+        let pipe = self.processes[process].descriptor(call.arguments[0] as i32).ok()??;
         rustix::fs::fstat(&pipe).ok().filter(|it| self.nodes[node].outputs.first() == Some(&(it.st_dev, it.st_ino)))?;
         let unread = usize::try_from(rustix::io::ioctl_fionread(&pipe).ok()?).ok()?;
         self.show(thread, |observer, stop| observer.on_write(stop, unread));

@@ -14,8 +14,10 @@ executor = ThreadPoolExecutor()
 
 
 def write():
+    # Any descriptor of the pipe counts as stdout.
+    stdout = os.dup(1)
     while True:
-        os.write(1, lines.get())
+        os.write(stdout, lines.get())
 
 
 def encode(dest, body):
