@@ -326,12 +326,12 @@ fn each_iteration_syncs_once_before_it_replies() {
     drop(process.stdin);
     process.child.wait().expect("the process exits");
     let trace = fs::read_to_string(trace).expect("read the trace");
-    let iterations: Vec<&str> = trace.split("read(0,").filter(|calls| calls.contains("broadcast_ok")).collect();
+    let iterations: Vec<&str> = trace.split("\nread(").filter(|calls| calls.contains("broadcast_ok")).collect();
     assert!(iterations.len() >= 100, "{}", iterations.len());
     for calls in iterations {
         let at = |call: &str| calls.find(call).expect(call);
         assert_eq!(calls.matches("fdatasync(").count(), 1, "{calls}");
-        assert!(at("fdatasync(") < at("write(1,"), "{calls}");
+        assert!(at("fdatasync(") < at("broadcast_ok"), "{calls}");
     }
 }
 

@@ -5,11 +5,15 @@
 //! handles expired deadlines, and writes the output once.
 //!
 //! As long as no deadline is set and stdout is not full, stdin is the only event source. The loop then waits in a
-//! blocking `read`, and a round trip costs two system calls. Once a deadline is set or stdout fills up, stdin becomes
+//! blocking `read`, and a round trip costs two system calls. Once a deadline is set or stdout fills up, reads become
 //! non-blocking, and a round trip costs three: poll, read and write. The loop returns to blocking reads when it has not
 //! needed to poll for a while. Input that cannot be polled, such as a file, gets one blocking read per wake-up, and
 //! deadlines are handled between reads. epoll timeouts are rounded up to whole milliseconds, so a timer can fire up to
 //! one millisecond late. On Linux, a busy node waits for a timerfd instead of a timeout, which is cheaper.
+//!
+//! The loop never changes the flags of stdin or stdout, which other programs may share. On Linux that costs no system
+//! call per message. Elsewhere, a `poll` precedes each non-blocking read or write. If stdout is the same pipe, socket
+//! or terminal as stderr, writes block, so that a log line cannot split a message.
 //!
 //! Line length is bounded by [`MAX_LINE`](crate::wire::MAX_LINE), the work per wake-up by [`READS_PER_WAKE`], and
 //! buffered output by [`PENDING_LIMIT`].
@@ -49,7 +53,7 @@ pub const PENDING_LIMIT: usize = 1 << 20;
 pub const READS_PER_WAKE: usize = 8;
 
 /// How long the loop keeps polling after the last deadline or blocked write. Switching to blocking reads and back costs
-/// six system calls, so the delay keeps a node with occasional timers from switching on every request.
+/// two system calls, so the delay keeps a node with occasional timers from switching on every request.
 const BLOCK_AFTER: Duration = Duration::from_millis(100);
 
 /// The mio tokens for stdin, stdout and the alarm.
@@ -100,7 +104,7 @@ pub fn run<M: StateMachine>(machine: &mut M) -> io::Result<()> {
 /// Runs `machine` on `input` and `output` until the input is closed and all output has been written.
 ///
 /// The two descriptors must be different, but they may refer to the same open file, such as a terminal. Their flags are
-/// restored on return. The state machine's clock starts at zero.
+/// never changed. The state machine's clock starts at zero.
 ///
 /// # Errors
 ///
@@ -158,7 +162,7 @@ impl<'fd> EventLoop<'fd> {
         let deadline = if full { None } else { machine.next_deadline() };
         if deadline.is_some() || self.output.is_blocked() {
             self.poll_until = self.handled_at + BLOCK_AFTER;
-            self.input.stop_blocking(self.poll.registry())?;
+            self.input.stop_blocking(self.poll.registry());
         } else if self.handled_at >= self.poll_until {
             self.input.resume_blocking(self.poll.registry())?;
         }

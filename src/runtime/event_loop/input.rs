@@ -4,7 +4,7 @@
 //! output is full. The input is moved to the front only when little free space remains. A line is therefore copied at
 //! most once, unless it is so long that the buffer has to grow.
 
-use super::nonblocking::NonBlocking;
+use super::nonblocking::{NonBlocking, Shared};
 use super::{INPUT, PENDING_LIMIT};
 use crate::engine::StateMachine;
 use crate::time::Time;
@@ -12,7 +12,7 @@ use crate::wire::{MAX_LINE, PADDING};
 use mio::event::Event;
 use mio::unix::SourceFd;
 use mio::{Interest, Registry};
-use rustix::fs::FileType;
+use rustix::fs::{FileType, OFlags};
 use rustix::io::Errno;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
@@ -35,6 +35,8 @@ enum Mode {
     Blocking,
     /// Non-blocking reads, made when mio reports that the descriptor is readable.
     Polled,
+    /// Like `Polled`, but permanent, because another process has set `O_NONBLOCK`.
+    AlwaysPolled,
     /// Blocking reads, because the descriptor cannot be polled.
     Unpollable,
 }
@@ -43,7 +45,9 @@ enum Mode {
 #[derive(Debug)]
 pub(super) struct Input<'fd> {
     fd: BorrowedFd<'fd>,
-    flags: NonBlocking<'fd>,
+    /// Reads `fd` while it is polled. mio still watches `fd` itself, because a FIFO that was opened again after its
+    /// last writer left reports no hang-up.
+    nonblocking: NonBlocking<'fd>,
     file_type: FileType,
     mode: Mode,
     /// Whether a polled descriptor may be readable.
@@ -67,7 +71,7 @@ impl<'fd> Input<'fd> {
     pub(super) fn open(fd: BorrowedFd<'fd>) -> io::Result<Self> {
         Ok(Self {
             fd,
-            flags: NonBlocking::unchanged(fd),
+            nonblocking: NonBlocking::open(fd, OFlags::RDONLY)?.unwrap_or(NonBlocking::Shared(Shared::PollFirst(fd))),
             file_type: FileType::from_raw_mode(rustix::fs::fstat(fd)?.st_mode),
             mode: Mode::Blocking,
             ready: true,
@@ -99,35 +103,36 @@ impl<'fd> Input<'fd> {
 
     /// Returns whether a read may block.
     pub(super) fn blocks(&self) -> bool {
-        self.mode != Mode::Polled
+        matches!(self.mode, Mode::Blocking | Mode::Unpollable)
     }
 
     /// Switches to polling, if the descriptor can be polled.
-    pub(super) fn stop_blocking(&mut self, registry: &Registry) -> io::Result<()> {
-        if self.mode != Mode::Blocking || self.ended {
-            return Ok(());
+    pub(super) fn stop_blocking(&mut self, registry: &Registry) {
+        if self.mode == Mode::Blocking && !self.ended {
+            self.register(Mode::Polled, registry);
         }
+    }
+
+    /// Registers the descriptor with mio and enters `mode`, or else enters [`Mode::Unpollable`].
+    #[cold]
+    fn register(&mut self, mode: Mode, registry: &Registry) {
         // epoll rejects regular files, and kqueue never reports end-of-file for them. Both reject some devices.
         let pollable = self.file_type != FileType::RegularFile
             && registry.register(&mut SourceFd(&self.fd.as_raw_fd()), INPUT, Interest::READABLE).is_ok();
         if pollable {
-            self.flags.set()?;
-            self.mode = Mode::Polled;
+            self.mode = mode;
             // mio reports input that was already available at registration, so none is missed.
             self.ready = false;
         } else {
             self.mode = Mode::Unpollable;
             self.ready = true;
         }
-        Ok(())
     }
 
-    /// Switches back to blocking reads, unless the descriptor is non-blocking for another reason: it may share its open
-    /// file with stdout, or another process may have set the flag.
+    /// Switches back to blocking reads, unless another process has made the descriptor non-blocking.
     pub(super) fn resume_blocking(&mut self, registry: &Registry) -> io::Result<()> {
-        if self.mode == Mode::Polled && self.flags.was_set() {
+        if self.mode == Mode::Polled {
             registry.deregister(&mut SourceFd(&self.fd.as_raw_fd()))?;
-            self.flags.restore()?;
             self.mode = Mode::Blocking;
             self.ready = true;
         }
@@ -145,12 +150,15 @@ impl<'fd> Input<'fd> {
             return Ok(());
         }
         self.reserve();
+        let blocks = self.blocks();
         let limit = self.buffer.len() - PADDING;
         let free_space = &mut self.buffer[self.end..limit];
-        match rustix::io::read(self.fd, &mut *free_space) {
+        let result =
+            if blocks { rustix::io::read(self.fd, &mut *free_space) } else { self.nonblocking.read(free_space) };
+        match result {
             Ok(0) => self.finish(),
             Ok(length) => {
-                if self.mode == Mode::Polled {
+                if !blocks {
                     // A terminal returns one line per read, so a short read does not mean that it is drained.
                     let stream = matches!(self.file_type, FileType::Fifo | FileType::Socket);
                     self.ready = length == free_space.len() || self.closed || !stream;
@@ -158,12 +166,8 @@ impl<'fd> Input<'fd> {
                 self.append(length);
             }
             Err(Errno::INTR) => {}
-            // This can also happen in blocking mode, if `O_NONBLOCK` was set via the terminal's stdout or by another
-            // process.
-            Err(Errno::AGAIN) if self.mode != Mode::Unpollable => {
-                self.ready = false;
-                self.stop_blocking(registry)?;
-            }
+            Err(Errno::AGAIN) if !blocks => self.ready = false,
+            Err(Errno::AGAIN) if self.mode == Mode::Blocking => self.register(Mode::AlwaysPolled, registry),
             // The terminal has hung up.
             Err(Errno::IO) if self.file_type == FileType::CharacterDevice => self.finish(),
             Err(error) => return Err(error.into()),

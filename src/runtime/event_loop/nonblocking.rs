@@ -1,51 +1,155 @@
-//! Sets `O_NONBLOCK` and later restores the original mode, because other processes may share the open file and its
-//! flags.
+//! Reads and writes an inherited descriptor without blocking, and without changing its flags.
+//!
+//! `O_NONBLOCK` belongs to the open file, which stdin and stdout may share with stderr, the shell and other programs.
+//! Setting it would make their reads and writes fail, even after this process has been killed.
 
-use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
-use std::io;
-use std::os::fd::BorrowedFd;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{FileType, Mode, OFlags, Stat, fcntl_getfl, fstat, major};
+use rustix::io::{Errno, Result, read, write};
+use rustix::net::{RecvFlags, SendFlags, recv, send};
+use std::io::IsTerminal as _;
+use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 
-/// A guard that restores the blocking mode of a descriptor when it is dropped.
+const IS_LINUX: bool = cfg!(target_os = "linux");
+/// The number of bytes that a pipe accepts without blocking once `poll` has reported it as writable.
+const PIPE_BUF: usize = if IS_LINUX { 4096 } else { 512 };
+/// Linux's major device number of `/dev/tty`, `/dev/console` and `/dev/ptmx`. Opening one of these again may give a
+/// different terminal.
+const TERMINAL_ALIASES: u32 = 5;
+
+/// A way to read or write a descriptor that fails with [`Errno::AGAIN`] instead of waiting for the other end.
 #[derive(Debug)]
-pub(super) struct NonBlocking<'fd> {
-    fd: BorrowedFd<'fd>,
-    /// Whether this guard set the flag and must therefore clear it.
-    was_set: bool,
+pub(super) enum NonBlocking<'fd> {
+    /// The same pipe or terminal, opened again with `O_NONBLOCK`. Nothing else uses this open file.
+    Reopened(OwnedFd),
+    Shared(Shared<'fd>),
+}
+
+/// A way to avoid blocking on a descriptor that cannot be opened again.
+#[derive(Debug)]
+pub(super) enum Shared<'fd> {
+    /// A socket, which accepts `MSG_DONTWAIT` with each call.
+    Socket(BorrowedFd<'fd>),
+    /// The portable fallback, which calls `poll` before each read or write. It can still block if another process gets
+    /// in between the two calls, or if a terminal has room for only a part of a write.
+    PollFirst(BorrowedFd<'fd>),
 }
 
 impl<'fd> NonBlocking<'fd> {
-    /// Creates a guard without changing the descriptor.
-    pub(super) fn unchanged(fd: BorrowedFd<'fd>) -> Self {
-        Self { fd, was_set: false }
-    }
-
-    /// Sets `O_NONBLOCK` if it is not already set.
-    pub(super) fn set(&mut self) -> io::Result<()> {
-        let flags = fcntl_getfl(self.fd)?;
-        if !flags.contains(OFlags::NONBLOCK) {
-            fcntl_setfl(self.fd, flags | OFlags::NONBLOCK)?;
-            self.was_set = true;
+    /// Chooses the cheapest way to use `fd` for `access`, which is `RDONLY` or `WRONLY`. Returns `None` if a plain call
+    /// has no other end to wait for: `fd` is not a pipe, a socket or a terminal, or is not open for `access`.
+    pub(super) fn open(fd: BorrowedFd<'fd>, access: OFlags) -> Result<Option<Self>> {
+        if ![access, OFlags::RDWR].contains(&(fcntl_getfl(fd)? & OFlags::RWMODE)) {
+            return Ok(None);
         }
-        Ok(())
+        let file = fstat(fd)?;
+        let file_type = FileType::from_raw_mode(file.st_mode);
+        Ok(if file_type == FileType::Socket {
+            // On macOS, `send` may block despite `MSG_DONTWAIT`.
+            Some(Self::Shared(if IS_LINUX { Shared::Socket(fd) } else { Shared::PollFirst(fd) }))
+        } else if file_type == FileType::Fifo || fd.is_terminal() {
+            Some(reopen(fd, &file, access).map_or(Self::Shared(Shared::PollFirst(fd)), Self::Reopened))
+        } else {
+            None
+        })
     }
 
-    /// Returns whether this guard has set `O_NONBLOCK`.
-    pub(super) const fn was_set(&self) -> bool {
-        self.was_set
-    }
-
-    /// Clears `O_NONBLOCK` if this guard has set it.
-    pub(super) fn restore(&mut self) -> io::Result<()> {
-        if std::mem::take(&mut self.was_set) {
-            fcntl_setfl(self.fd, fcntl_getfl(self.fd)? - OFlags::NONBLOCK)?;
+    pub(super) fn read(&self, buffer: &mut [u8]) -> Result<usize> {
+        match self {
+            Self::Reopened(fd) => read(fd, buffer),
+            Self::Shared(shared) => shared.read(buffer),
         }
-        Ok(())
+    }
+
+    #[inline]
+    pub(super) fn write(&self, bytes: &[u8]) -> Result<usize> {
+        match self {
+            Self::Reopened(fd) => write(fd, bytes),
+            Self::Shared(shared) => shared.write(bytes),
+        }
     }
 }
 
-impl Drop for NonBlocking<'_> {
-    fn drop(&mut self) {
-        // `drop` cannot report an error.
-        let _ = self.restore();
+// These methods are not inlined, to keep the path for Maelstrom's pipes short.
+impl Shared<'_> {
+    #[cold]
+    #[inline(never)]
+    fn read(&self, buffer: &mut [u8]) -> Result<usize> {
+        match self {
+            Self::Socket(fd) => recv(fd, buffer, RecvFlags::DONTWAIT).map(|(length, _)| length),
+            Self::PollFirst(fd) => check_ready(*fd, PollFlags::IN).and_then(|()| read(fd, buffer)),
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn write(&self, bytes: &[u8]) -> Result<usize> {
+        match self {
+            Self::Socket(fd) => send(fd, bytes, SendFlags::DONTWAIT),
+            Self::PollFirst(fd) => {
+                check_ready(*fd, PollFlags::OUT)?;
+                write(fd, &bytes[..bytes.len().min(PIPE_BUF)])
+            }
+        }
+    }
+}
+
+/// Opens a pipe or a terminal again. This needs Linux, `/proc` and permission: another user's pipe is refused.
+fn reopen(fd: BorrowedFd<'_>, file: &Stat, access: OFlags) -> Option<OwnedFd> {
+    if !IS_LINUX || major(file.st_rdev) == TERMINAL_ALIASES {
+        return None;
+    }
+    let flags = access | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+    rustix::fs::open(format!("/proc/self/fd/{}", fd.as_raw_fd()), flags, Mode::empty()).ok()
+}
+
+/// Fails with [`Errno::AGAIN`] unless `fd` is ready for `event`, or has an error that the next call will report.
+fn check_ready(fd: BorrowedFd<'_>, event: PollFlags) -> Result<()> {
+    match poll(&mut [PollFd::from_borrowed_fd(fd, event)], Some(&Timespec::default()))? {
+        0 => Err(Errno::AGAIN),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::fd::AsFd;
+    use std::os::unix::net::UnixStream;
+
+    /// Repeats `transfer` until it would block, and returns the number of bytes transferred.
+    fn until_blocked(transfer: impl FnMut() -> Result<usize>) -> usize {
+        let results = std::iter::repeat_with(transfer).take_while(|result| *result != Err(Errno::AGAIN));
+        results.map(|result| result.expect("the other end is open")).sum()
+    }
+
+    fn streams() -> [(OwnedFd, OwnedFd); 2] {
+        let pipe = std::io::pipe().expect("a pipe is available");
+        let sockets = UnixStream::pair().expect("create a socket pair");
+        [(pipe.0.into(), pipe.1.into()), (sockets.0.into(), sockets.1.into())]
+    }
+
+    #[test]
+    fn the_fallback_fills_and_drains_a_stream_without_blocking() {
+        for (from, to) in streams() {
+            let (reader, mut buffer) = (Shared::PollFirst(from.as_fd()), vec![0; 1 << 22]);
+            let written = until_blocked(|| Shared::PollFirst(to.as_fd()).write(&buffer));
+            assert!(written > 0);
+            assert_eq!(until_blocked(|| reader.read(&mut buffer)), written);
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn pipes_and_sockets_need_no_extra_system_call_on_linux() {
+        for (from, to) in streams() {
+            for (fd, access) in [(from, OFlags::RDONLY), (to, OFlags::WRONLY)] {
+                let chosen = NonBlocking::open(fd.as_fd(), access);
+                assert!(
+                    matches!(chosen, Ok(Some(NonBlocking::Reopened(_) | NonBlocking::Shared(Shared::Socket(_))))),
+                    "{chosen:?}"
+                );
+            }
+        }
     }
 }

@@ -4,7 +4,7 @@ use super::nonblocking::NonBlocking;
 use super::{OUTPUT, PENDING_LIMIT};
 use mio::unix::SourceFd;
 use mio::{Interest, Registry};
-use rustix::fs::FileType;
+use rustix::fs::{OFlags, fstat};
 use rustix::io::Errno;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
@@ -19,8 +19,8 @@ const MAX_RETAINED_WHILE_BUSY: usize = 4 * PENDING_LIMIT;
 #[derive(Debug)]
 pub(super) struct Output<'fd> {
     fd: BorrowedFd<'fd>,
-    /// Restores the blocking mode when it is dropped.
-    _flags: NonBlocking<'fd>,
+    /// Writes to `fd`. If it is `None`, writes are plain and may block.
+    nonblocking: Option<NonBlocking<'fd>>,
     /// Number of bytes at the front of the output buffer that have been written but not yet removed.
     written: usize,
     /// Whether the last write would have blocked and mio has not reported the descriptor as writable since.
@@ -31,11 +31,10 @@ pub(super) struct Output<'fd> {
 
 impl<'fd> Output<'fd> {
     pub(super) fn open(fd: BorrowedFd<'fd>) -> io::Result<Self> {
-        let mut flags = NonBlocking::unchanged(fd);
-        if FileType::from_raw_mode(rustix::fs::fstat(fd)?.st_mode) != FileType::RegularFile {
-            flags.set()?;
-        }
-        Ok(Self { fd, _flags: flags, written: 0, blocked: false, registered: false })
+        // After a partial write, the next log line would land in the middle of a message. Blocking prevents that, and
+        // a log line would wait for the same reader anyway.
+        let nonblocking = if is_shared_with_stderr(fd) { None } else { NonBlocking::open(fd, OFlags::WRONLY)? };
+        Ok(Self { fd, nonblocking, written: 0, blocked: false, registered: false })
     }
 
     /// Returns whether output is waiting for the descriptor to become writable.
@@ -48,9 +47,16 @@ impl<'fd> Output<'fd> {
     }
 
     /// Writes and removes as much of `pending` as the descriptor accepts.
+    #[expect(clippy::inline_always, reason = "inlining saves about 30 instructions per wake-up")]
+    #[inline(always)]
     pub(super) fn write(&mut self, pending: &mut Vec<u8>, registry: &Registry) -> io::Result<()> {
         while !self.blocked && self.written < pending.len() {
-            match rustix::io::write(self.fd, &pending[self.written..]) {
+            let bytes = &pending[self.written..];
+            let result = match &self.nonblocking {
+                Some(nonblocking) => nonblocking.write(bytes),
+                None => rustix::io::write(self.fd, bytes),
+            };
+            match result {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(length) => self.written += length,
                 Err(Errno::INTR) => {}
@@ -71,6 +77,7 @@ impl<'fd> Output<'fd> {
         Ok(())
     }
 
+    #[cold]
     fn register(&mut self, registry: &Registry) -> io::Result<()> {
         self.blocked = true;
         if !self.registered {
@@ -79,4 +86,11 @@ impl<'fd> Output<'fd> {
         }
         Ok(())
     }
+}
+
+/// Returns whether `fd` and stderr lead to the same place, as they do on a terminal or after `2>&1`.
+fn is_shared_with_stderr(fd: BorrowedFd<'_>) -> bool {
+    // Some systems give every socket the inode number zero.
+    let identity = |fd| fstat(fd).ok().filter(|file| file.st_ino != 0).map(|file| (file.st_dev, file.st_ino));
+    identity(fd).is_some_and(|file| identity(rustix::stdio::stderr()) == Some(file))
 }

@@ -1,8 +1,8 @@
 //! Tests the event loop in a child process, on its real stdin and stdout.
 
-use crate::event_loop::echo::Echo;
+use crate::event_loop::echo::{Echo, assert_same, numbered_lines, write_all};
+use crate::event_loop::flags::is_blocking;
 use crate::patience::poll_until;
-use rustix::fs::{OFlags, fcntl_getfl};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -12,6 +12,8 @@ const PREAMBLE: &[u8] = b"\nrunning 1 test\n";
 
 /// The environment variable that makes [`the_node_itself`] act as a node.
 const AS_NODE: &str = "GLOOMERS_TEST_AS_NODE";
+/// The value of [`AS_NODE`] for a node that has a timer and logs each line.
+const BUSY: &str = "busy";
 
 /// Returns a command that runs this test binary as an echo node.
 fn node() -> Command {
@@ -25,8 +27,10 @@ fn node() -> Command {
 #[ignore = "not a test: other tests run it as a child process"]
 fn the_node_itself() {
     // `cargo test -- --ignored` gets here too, and must neither read stdin nor exit.
-    if std::env::var_os(AS_NODE).is_some() {
-        let served = gossip_gloomers::event_loop::run(&mut Echo::default());
+    if let Some(kind) = std::env::var_os(AS_NODE) {
+        let mut echo = if kind == BUSY { Echo::ticking(1) } else { Echo::default() };
+        echo.logs = kind == BUSY;
+        let served = gossip_gloomers::event_loop::run(&mut echo);
         std::process::exit(i32::from(served.is_err()));
     }
 }
@@ -37,16 +41,48 @@ fn exit(mut child: Child) -> ExitStatus {
 }
 
 #[test]
-fn the_process_exits_successfully_at_eof_and_restores_blocking_mode() {
+fn the_process_exits_successfully_at_eof() {
     let (input, mut to) = io::pipe().expect("a pipe is available");
-    let held = input.try_clone().expect("duplicate the descriptor");
     let child = node().stdin(input).stdout(Stdio::piped()).spawn().expect("run the child process");
     to.write_all(b"line\nlast").expect("write to the event loop");
     drop(to);
     let done = child.wait_with_output().expect("run the child process");
     assert_eq!(done.stdout.strip_prefix(PREAMBLE).expect("the harness prints first"), b"line\nlast\n");
     assert!(done.status.success());
-    assert!(!fcntl_getfl(held).expect("the descriptor is open").contains(OFlags::NONBLOCK));
+}
+
+#[test]
+fn a_killed_process_leaves_stdin_and_stdout_blocking() {
+    let (input, mut to) = io::pipe().expect("a pipe is available");
+    let (from, output) = io::pipe().expect("a pipe is available");
+    let mut child = node()
+        .env(AS_NODE, BUSY)
+        .stdin(input.try_clone().expect("duplicate the descriptor"))
+        .stdout(output.try_clone().expect("duplicate the descriptor"))
+        .stderr(Stdio::null())
+        .spawn()
+        .expect("run the child process");
+    to.write_all(b"line\n").expect("write to the event loop");
+    assert!(BufReader::new(from).lines().any(|line| line.expect("the read succeeds") == "line"));
+    child.kill().expect("kill the child process");
+    exit(child);
+    assert!(is_blocking(input) && is_blocking(output));
+}
+
+#[test]
+fn logging_to_the_same_pipe_as_stdout_neither_panics_nor_splits_a_line() {
+    const LINES: usize = 5_000;
+    let (input, to) = io::pipe().expect("a pipe is available");
+    let (from, output) = io::pipe().expect("a pipe is available");
+    let stderr = output.try_clone().expect("duplicate the descriptor");
+    let child = node().env(AS_NODE, BUSY).stdin(input).stdout(output).stderr(stderr).spawn();
+    write_all(to, numbered_lines(LINES));
+    // Tiny reads keep the pipe full.
+    let lines = BufReader::with_capacity(4, from).lines().map(|line| line.expect("the read succeeds") + "\n");
+    let (logged, echoed): (Vec<_>, Vec<_>) = lines.partition(|line| line == "received\n");
+    assert!(exit(child.expect("run the child process")).success());
+    assert_eq!(logged.len(), LINES);
+    assert_same(echoed.concat().as_bytes(), &[PREAMBLE, &numbered_lines(LINES)].concat());
 }
 
 #[test]

@@ -104,7 +104,7 @@ fn input_and_output_can_be_dev_null() {
 }
 
 /// Opens a pseudoterminal and returns the user's end and the program's end, unless the system has none.
-fn terminal() -> Option<(File, File)> {
+pub(super) fn terminal() -> Option<(File, File)> {
     let ours = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY);
     let ours = ours.inspect_err(|_| skip("the event loop on a terminal", "pseudoterminals")).ok()?;
     grantpt(&ours).expect("grant access to the terminal");
@@ -136,6 +136,17 @@ fn a_line_buffered_terminal_can_be_both_input_and_output() {
         assert_eq!(replies, ["one", "two", "three"]);
         served.finish();
     }
+}
+
+/// Opening the master again would create another terminal.
+#[test]
+fn output_to_the_master_of_a_pseudoterminal_reaches_its_other_end() {
+    let Some((master, other_end)) = terminal() else { return };
+    let (input, to) = pipe();
+    write_all(to, b"line\n".to_vec());
+    serve(input, master.try_clone().expect("duplicate the descriptor"), Echo::default()).finish();
+    (&master).write_all(b"later\n").expect("write to the terminal");
+    assert_eq!(BufReader::new(other_end).lines().next().and_then(Result::ok).as_deref(), Some("line"));
 }
 
 #[test]

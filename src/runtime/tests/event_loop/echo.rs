@@ -34,6 +34,8 @@ pub(crate) struct Echo {
     output: Vec<u8>,
     /// A prefix for each output line.
     pub(crate) prompt: &'static str,
+    /// Whether each line is also reported with `eprintln!`, as `received`.
+    pub(crate) logs: bool,
     /// The interval between deadlines, or `None` for no deadlines.
     period: Option<Duration>,
     next: Time,
@@ -72,6 +74,9 @@ impl StateMachine for Echo {
             let line = &buffer[std::mem::replace(&mut start, newline + 1)..=newline];
             self.output.extend_from_slice(self.prompt.as_bytes());
             self.output.extend_from_slice(line);
+            if self.logs {
+                eprintln!("received");
+            }
             if line.starts_with(Self::ARM_TIMER.as_bytes()) {
                 self.armed = Some(now + HANG_LIMIT);
             } else {
