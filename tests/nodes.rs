@@ -10,6 +10,7 @@ mod handler_allocations;
 #[path = "../src/runtime/tests/host.rs"]
 mod host;
 mod hostile_input;
+mod node_help;
 #[path = "../src/runtime/tests/protocol.rs"]
 mod protocol;
 mod served;

@@ -39,9 +39,18 @@ fn a_handler_serves_requests_until_stdin_is_closed() {
 }
 
 #[test]
+fn a_handler_has_help_but_does_not_claim_the_version_of_the_runtime() {
+    let (Some(help), Some(version)) = (run(&["--help"], ""), run(&["--version"], "")) else { return };
+    let text = String::from_utf8_lossy(&help.stdout);
+    assert!(help.status.success() && text.contains("Usage: first_node ") && text.contains("RUST_LOG"), "{text}");
+    assert!(!text.contains("--version") && !text.contains("--data-dir"), "{text}");
+    assert_eq!((version.status.code(), &*version.stdout), (Some(1), &b""[..]));
+}
+
+#[test]
 fn a_handler_rejects_command_line_arguments() {
     for (arguments, expected) in [
-        (&["--fast"][..], "error: unexpected argument \"--fast\": this node takes none\n"),
+        (&["--fast"][..], "error: unexpected argument \"--fast\" (see --help)\n"),
         (&["--data-dir", "/nowhere"], "error: --data-dir has no effect: this node stores nothing\n"),
     ] {
         let Some(run) = run(arguments, "") else { return };

@@ -23,9 +23,11 @@ mod input;
 mod nonblocking;
 mod output;
 mod process;
+mod usage;
 
 pub(crate) use process::main_with_setup;
 pub use process::{main, main_with};
+pub(crate) use usage::Usage;
 
 use crate::engine::StateMachine;
 use crate::outbox::REPLY_WITHIN;

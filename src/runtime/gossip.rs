@@ -67,6 +67,13 @@ pub struct Settings {
 }
 
 impl Options for Settings {
+    const HELP: Option<&'static str> = Some(concat!(
+        "--max-staleness DURATION\n",
+        "    How long an update may take to reach every node, such as 500ms or 1.7s.\n",
+        "    A longer time saves messages. The maximum is 1h. By default, the time\n",
+        "    follows the measured latency.",
+    ));
+
     fn parse(arguments: &mut dyn Iterator<Item = String>) -> Result<Self, String> {
         Ok(Self { max_staleness: parse_duration_option("--max-staleness", MAX_STALENESS, arguments)? })
     }

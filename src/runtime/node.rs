@@ -98,6 +98,8 @@ const fn is_empty<T>() -> bool {
 /// struct Greeting(String);
 ///
 /// impl Options for Greeting {
+///     const HELP: Option<&'static str> = Some("--greeting TEXT\n    Greet with TEXT. The default is hello.");
+///
 ///     fn parse(arguments: &mut dyn Iterator<Item = String>) -> Result<Self, String> {
 ///         match (arguments.next().as_deref(), arguments.next()) {
 ///             (None, _) => Ok(Self("hello".to_owned())),
@@ -111,6 +113,12 @@ const fn is_empty<T>() -> bool {
 /// assert_eq!(greeting.map(|greeting| greeting.0), Ok("hi".to_owned()));
 /// ```
 pub trait Options: Sized {
+    /// The lines that describe these options in `--help`.
+    ///
+    /// If it is `Some`, the runtime answers `--help` and `-h` anywhere on the command line, and adds the options that
+    /// it handles itself, such as `--data-dir`. If it is `None`, both arguments are passed to [`parse`](Self::parse).
+    const HELP: Option<&'static str> = None;
+
     /// Parses the arguments that follow the program name.
     ///
     /// # Errors
@@ -120,10 +128,12 @@ pub trait Options: Sized {
 }
 
 impl Options for () {
+    const HELP: Option<&'static str> = Some("");
+
     fn parse(arguments: &mut dyn Iterator<Item = String>) -> Result<Self, String> {
         match arguments.next() {
             None => Ok(()),
-            Some(argument) => Err(format!("unexpected argument {}: this node takes none", Quote::of(&argument))),
+            Some(argument) => Err(format!("unexpected argument {}", Quote::of(&argument))),
         }
     }
 }

@@ -169,6 +169,8 @@ impl<F> Handler<F> {
 }
 
 impl<F> Options for Handler<F> {
+    const HELP: Option<&'static str> = <()>::HELP;
+
     fn parse(arguments: &mut dyn Iterator<Item = String>) -> Result<Self, String> {
         <()>::parse(arguments).map(|()| Self(RefCell::new(None)))
     }

@@ -10,7 +10,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use log::{Level, LevelFilter, Log, Metadata, Record};
 
-use super::{host, host_durable};
+use super::{Usage, host, host_durable};
 use crate::engine::{Engine, EngineConfig};
 use crate::node::{Node, Options};
 use crate::storage::{Storage, StorageError};
@@ -52,7 +52,10 @@ pub(crate) fn main_with_setup<N: Node>(
 #[derive(Debug)]
 enum StartError {
     /// [`Options::parse`] rejected the arguments with this message.
-    InvalidOptions(String),
+    InvalidOptions {
+        message: String,
+        has_help: bool,
+    },
     MissingDataDir,
     StorageUnsupported,
     Storage(StorageError),
@@ -61,7 +64,8 @@ enum StartError {
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::InvalidOptions(message) => f.write_str(message),
+            Self::InvalidOptions { message, has_help: true } => write!(f, "{message} (see --help)"),
+            Self::InvalidOptions { message, has_help: false } => f.write_str(message),
             Self::MissingDataDir => write!(f, "{DATA_DIR} needs a directory, which is created if it does not exist"),
             Self::StorageUnsupported => write!(f, "{DATA_DIR} has no effect: this node stores nothing"),
             Self::Storage(error) => error.fmt(f),
@@ -70,8 +74,15 @@ impl fmt::Display for StartError {
 }
 
 fn run<N: Node>(mut arguments: Vec<String>, complete: impl FnOnce(&mut N::Options)) -> Result<ExitCode, StartError> {
+    if let Some(options) = N::Options::HELP
+        && let Some(code) =
+            (Usage { name: &program_name(), version: None, options, stores: N::STORES }).answer(&arguments)
+    {
+        return Ok(code);
+    }
     let directory = take_data_dir(&mut arguments)?;
-    let mut options = N::Options::parse(&mut arguments.into_iter()).map_err(StartError::InvalidOptions)?;
+    let mut options = N::Options::parse(&mut arguments.into_iter())
+        .map_err(|message| StartError::InvalidOptions { message, has_help: N::Options::HELP.is_some() })?;
     complete(&mut options);
     let Some(directory) = directory else { return Ok(host(&mut Engine::<N>::new(config(options)))) };
     if !N::STORES {
@@ -79,6 +90,12 @@ fn run<N: Node>(mut arguments: Vec<String>, complete: impl FnOnce(&mut N::Option
     }
     let (storage, stored) = Storage::open(Path::new(&directory)).map_err(StartError::Storage)?;
     Ok(host_durable(&mut Engine::<N>::durable(config(options), stored), storage))
+}
+
+/// Returns the file name by which this program was started.
+fn program_name() -> String {
+    let path = std::env::args_os().next().unwrap_or_default();
+    Path::new(&path).file_name().map_or("node".into(), |name| name.to_string_lossy()).into_owned()
 }
 
 /// The option that enables durable storage, for every node that supports it.
@@ -131,4 +148,43 @@ impl Log for Stderr {
     }
 
     fn flush(&self) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::{NodeContext, ReplyTo};
+    use crate::outbox::Outbox;
+    use std::convert::Infallible;
+
+    /// A node that has no [`Options::HELP`], and returns its arguments as an error.
+    #[derive(Debug)]
+    struct OwnParser;
+
+    impl Options for OwnParser {
+        fn parse(arguments: &mut dyn Iterator<Item = String>) -> Result<Self, String> {
+            Err(arguments.collect())
+        }
+    }
+
+    impl Node for OwnParser {
+        type Request<'a> = <crate::nodes::Echo as Node>::Request<'a>;
+        type Timer = Infallible;
+        type Call = Infallible;
+        type Options = Self;
+
+        fn start(_: &NodeContext<'_, Self>, _: &mut Outbox<Self>) -> Self {
+            Self
+        }
+
+        fn on_request(&mut self, _: ReplyTo, _: Self::Request<'_>, _: &mut Outbox<Self>) {}
+    }
+
+    #[test]
+    fn options_without_a_help_text_handle_help_and_version_themselves() {
+        for argument in ["--help", "-h", "--version", "-V"] {
+            let error = run::<OwnParser>(vec![argument.to_owned()], |_| {}).expect_err("`parse` always fails");
+            assert_eq!(error.to_string(), argument);
+        }
+    }
 }

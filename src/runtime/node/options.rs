@@ -1,4 +1,4 @@
-//! Parses the command line of a node whose only option is a duration.
+//! Parses [`Options`](super::Options) that consist of one duration.
 
 use crate::time::Duration;
 use crate::wire::Quote;
@@ -21,7 +21,7 @@ pub(crate) fn parse_duration_option(
             None => (&*argument, None),
         };
         if given != name {
-            return Err(format!("unknown argument {}: the only option is {name} DURATION", Quote::of(given)));
+            return Err(format!("unknown argument {}: expected an option such as {name} DURATION", Quote::of(given)));
         }
         let value = value.or_else(|| arguments.next());
         let value = value.ok_or_else(|| format!("{name} needs a duration, such as 20ms, 1.7s or 0"))?;
@@ -77,7 +77,7 @@ mod tests {
             (&["--delay", "-1s"], "\"-1s\" is not a duration"),
             (&["--delay", "1e300s"], "\"1e300s\" is not a duration"),
             (&["--delay=2.001s"], "\"2.001s\" is longer than the maximum, 2000 ms"),
-            (&["--fast"], "unknown argument \"--fast\": the only option is --delay DURATION"),
+            (&["--fast"], "unknown argument \"--fast\": expected an option such as --delay DURATION"),
         ] {
             let error = parse(arguments).expect_err(why);
             assert!(error.contains(why), "{error}");

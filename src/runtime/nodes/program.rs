@@ -5,7 +5,7 @@
 
 use std::process::ExitCode;
 
-use crate::event_loop::main_with;
+use crate::event_loop::{Usage, main_with};
 use crate::node::{Node, Options as _};
 #[cfg(feature = "simulation")]
 use crate::{
@@ -15,6 +15,9 @@ use crate::{
 };
 
 use super::{Broadcast, Echo, GCounter, GSet, Kafka, LinKv, ListAppend, PnCounter, Txn, UniqueIds};
+
+/// The text that `--version` prints after the name of the node.
+const VERSION: &str = concat!("(gossip-gloomers) ", env!("CARGO_PKG_VERSION"));
 
 /// A function that creates an engine. See [`Program::engine`].
 #[cfg(feature = "simulation")]
@@ -26,30 +29,35 @@ type EngineFactory =
 pub struct Program {
     main: fn(&mut dyn Iterator<Item = String>) -> ExitCode,
     check: fn(&[String]) -> Result<(), String>,
-    stores: bool,
+    usage: Usage<'static>,
     #[cfg(feature = "simulation")]
     engine: EngineFactory,
 }
 
 impl Program {
-    const fn of<N: Node + 'static>() -> Self {
+    const fn of<N: Node + 'static>(name: &'static str) -> Self {
         Self {
             main: main_with::<N>,
             check: |arguments| N::Options::parse(&mut arguments.iter().cloned()).map(drop),
-            stores: N::STORES,
+            usage: Usage {
+                name,
+                version: Some(VERSION),
+                options: N::Options::HELP.expect("a built-in node describes its options"),
+                stores: N::STORES,
+            },
             #[cfg(feature = "simulation")]
             engine: |arguments, config, stored, _| Ok(Box::new(engine::<N>(arguments, config, stored)?)),
         }
     }
 
     /// Wraps a Raft-based node. The simulation checks its safety properties after every step.
-    const fn replica<N: Node + crate::raft::Replica + 'static>() -> Self {
+    const fn replica<N: Node + crate::raft::Replica + 'static>(name: &'static str) -> Self {
         Self {
             #[cfg(feature = "simulation")]
             engine: |arguments, config, stored, shown| {
                 Ok(Box::new(Checked::new(engine::<N>(arguments, config, stored)?, shown.clone())))
             },
-            ..Self::of::<N>()
+            ..Self::of::<N>(name)
         }
     }
 
@@ -61,7 +69,8 @@ impl Program {
 
     /// Like [`run`](Self::run), but with the given arguments.
     pub fn run_with(&self, arguments: &mut dyn Iterator<Item = String>) -> ExitCode {
-        (self.main)(arguments)
+        let arguments: Vec<_> = arguments.collect();
+        self.usage.answer(&arguments).unwrap_or_else(|| (self.main)(&mut arguments.into_iter()))
     }
 
     /// Validates command-line arguments without running the node.
@@ -75,7 +84,7 @@ impl Program {
     /// Returns whether the node supports durable storage.
     #[must_use]
     pub const fn stores(&self) -> bool {
-        self.stores
+        self.usage.stores
     }
 
     /// Creates an engine for the node. The engine has storage if `stored` is `Some`, even if it is empty. All nodes in
@@ -110,22 +119,22 @@ fn engine<N: Node>(
 }
 
 /// The [`Broadcast`] node.
-pub static BROADCAST: Program = Program::of::<Broadcast>();
+pub static BROADCAST: Program = Program::of::<Broadcast>("broadcast");
 /// The [`Echo`] node.
-pub static ECHO: Program = Program::of::<Echo>();
+pub static ECHO: Program = Program::of::<Echo>("echo");
 /// The [`GCounter`] node.
-pub static G_COUNTER: Program = Program::of::<GCounter>();
+pub static G_COUNTER: Program = Program::of::<GCounter>("g-counter");
 /// The [`GSet`] node.
-pub static G_SET: Program = Program::of::<GSet>();
+pub static G_SET: Program = Program::of::<GSet>("g-set");
 /// The [`Kafka`] node.
-pub static KAFKA: Program = Program::of::<Kafka>();
+pub static KAFKA: Program = Program::of::<Kafka>("kafka");
 /// The [`LinKv`] node.
-pub static LIN_KV: Program = Program::replica::<LinKv>();
+pub static LIN_KV: Program = Program::replica::<LinKv>("lin-kv");
 /// The [`ListAppend`] node.
-pub static LIST_APPEND: Program = Program::replica::<ListAppend>();
+pub static LIST_APPEND: Program = Program::replica::<ListAppend>("txn-list-append");
 /// The [`PnCounter`] node.
-pub static PN_COUNTER: Program = Program::of::<PnCounter>();
+pub static PN_COUNTER: Program = Program::of::<PnCounter>("pn-counter");
 /// The [`Txn`] node.
-pub static TXN: Program = Program::of::<Txn>();
+pub static TXN: Program = Program::of::<Txn>("txn");
 /// The [`UniqueIds`] node.
-pub static UNIQUE_IDS: Program = Program::of::<UniqueIds>();
+pub static UNIQUE_IDS: Program = Program::of::<UniqueIds>("unique-ids");

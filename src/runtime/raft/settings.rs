@@ -16,6 +16,12 @@ pub struct Settings {
 }
 
 impl Options for Settings {
+    const HELP: Option<&'static str> = Some(concat!(
+        "--max-delay DURATION\n",
+        "    How long a request may wait to be batched with others, such as 20ms.\n",
+        "    A longer time saves messages. The maximum is 200ms. The default is 0.",
+    ));
+
     fn parse(arguments: &mut dyn Iterator<Item = String>) -> Result<Self, String> {
         Ok(Self { max_delay: parse_duration_option("--max-delay", MAX_DELAY, arguments)?.unwrap_or_default() })
     }
