@@ -5,6 +5,7 @@
 #![cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 
 mod assertions;
+mod async_nodes;
 mod building;
 mod challenges;
 mod client_programs;

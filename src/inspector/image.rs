@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::cell::{OnceCell, RefCell};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io::{self, Read as _};
 use std::rc::Rc;
 
@@ -32,6 +32,7 @@ pub(crate) struct Image {
     unwind_tables: OnceCell<UnwindTables>,
     debug_info: OnceCell<Option<DebugInfo>>,
     has_own_code: OnceCell<bool>,
+    full_paths: RefCell<HashMap<String, Rc<str>>>,
     frames: RefCell<HashMap<u64, Rc<[Frame]>>>,
     /// The layout of the language runtime's structures, which the module for that language reads once.
     pub(crate) runtime_layout: OnceCell<Box<dyn Any>>,
@@ -55,6 +56,7 @@ impl Image {
             unwind_tables: OnceCell::new(),
             debug_info: OnceCell::new(),
             has_own_code: OnceCell::new(),
+            full_paths: RefCell::default(),
             frames: RefCell::default(),
             runtime_layout: OnceCell::new(),
         })
@@ -106,6 +108,23 @@ impl Image {
             let locations = self.debug_info().and_then(|info| info.lines.find_location_range(0, u64::MAX).ok());
             locations.into_iter().flatten().any(|(_, _, location)| location.file.is_some_and(is_own))
         })
+    }
+
+    /// Completes the path of a source file that is relative to the compiler's working directory. The path is unchanged
+    /// unless exactly one such directory in the debug information has the file and is accepted by `is_own`.
+    pub(crate) fn full_path(&self, path: &str, is_own: fn(&str) -> bool) -> Rc<str> {
+        let find = || {
+            let DebugInfo { dwarf, .. } = self.debug_info().filter(|_| !path.starts_with('/'))?;
+            let (mut headers, mut found) = (dwarf.units(), BTreeSet::new());
+            while let Some(header) = headers.next().ok()? {
+                let Some(folder) = dwarf.unit(header).ok()?.comp_dir else { continue };
+                found.insert(format!("{}/{path}", String::from_utf8_lossy(&folder)));
+            }
+            found.retain(|full| is_own(full) && std::path::Path::new(full).is_file());
+            found.pop_first().filter(|_| found.is_empty())
+        };
+        let mut known = self.full_paths.borrow_mut();
+        Rc::clone(known.entry(path.to_owned()).or_insert_with(|| find().as_deref().unwrap_or(path).into()))
     }
 
     /// Returns the calls at a linked address, innermost first. There are several if functions were inlined.
@@ -161,10 +180,21 @@ impl Loaded {
 
     /// Returns the address of a symbol in the process.
     pub(crate) fn symbol(&self, name: &'static str) -> Option<u64> {
+        self.find_symbol(name, |symbol| symbol == name)
+    }
+
+    /// Like [`symbol`](Self::symbol), for a Rust item, whose symbol also has its path and a hash.
+    pub(crate) fn rust_symbol(&self, name: &'static str) -> Option<u64> {
+        self.find_symbol(name, |symbol| symbol.contains(name))
+    }
+
+    fn find_symbol(&self, name: &'static str, is_match: impl Fn(&str) -> bool) -> Option<u64> {
         let find = || {
             let elf = self.image.elf();
             let mut symbols = elf.dynamic_symbols().chain(elf.symbols());
-            symbols.find(|symbol| symbol.is_definition() && symbol.name() == Ok(name)).map(|symbol| symbol.address())
+            symbols
+                .find(|symbol| symbol.is_definition() && symbol.name().is_ok_and(&is_match))
+                .map(|symbol| symbol.address())
         };
         let linked = *self.image.symbols.borrow_mut().entry(name).or_insert_with(find);
         linked.map(|address| address.wrapping_add(self.bias))

@@ -15,6 +15,7 @@ mod native;
 mod process;
 mod python;
 mod registers;
+mod send_sites;
 mod unwind;
 mod unwind_tables;
 
@@ -28,6 +29,7 @@ use image::Images;
 use process::Process;
 use python::Python;
 use registers::Registers;
+pub use send_sites::SendSites;
 
 /// The maximum number of frames that are read from one stack. The limit also ends the walk of a corrupted stack.
 const MAX_FRAMES: usize = 256;
@@ -126,6 +128,14 @@ impl Inspector {
             Runtime::Python(python) => python.stack(&process, registers.stack_pointer())?,
             Runtime::Native => native::stack(&process, &mut self.images, &registers),
         })
+    }
+
+    /// Returns the source lines of the latest messages of a node on our runtime, or `None` for another program. This
+    /// needs the program's symbols, but no debug information.
+    pub fn send_sites(&mut self, pid: i32) -> Option<SendSites> {
+        let process = Process::open(pid).ok()?;
+        let program = self.images.load(&process, process.executable().ok()?).ok()?;
+        SendSites::read(&process, &program).ok()?
     }
 
     /// Returns how a stopped thread passes work to the thread that it is waking, and its stack. Returns `None` if it

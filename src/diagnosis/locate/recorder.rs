@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gossip_gloomers_inspector::{Handover, Inspector, Missing, Stack, TaskKind};
+use gossip_gloomers_inspector::{Handover, Inspector, Missing, SendSites, Stack, TaskKind};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::cluster::probe::{Observer, Probe, Stop, StoppedThread, Threads};
 
@@ -44,6 +44,8 @@ pub(super) struct Recorder {
     lines: BTreeMap<Moment, (usize, Vec<Option<Write>>)>,
     /// For each node, the writes since its output was last read, each with its offset in that output.
     writes: BTreeMap<usize, Vec<(usize, Write)>>,
+    /// For each node on our runtime, the places of its messages at the last of those writes.
+    send_sites: BTreeMap<usize, SendSites>,
     handovers: BTreeMap<usize, Handovers>,
     /// For each node, the waker of a thread that has written only a part of its line.
     unfinished: BTreeMap<usize, Stack>,
@@ -145,6 +147,10 @@ impl Observer for Recorder {
             Some((Handover::Queue, waker)) => (stack, waker),
             Some((Handover::Stdout, _)) | None => (stack, Stack::new()),
         };
+        if is_wanted && let Some(sites) = self.inspector.send_sites(thread.pid) {
+            self.send_sites.insert(*node, sites);
+            self.has_read_any = true;
+        }
         let write = Write { ordinal: ordinal.unwrap_or_default(), stack, waker };
         self.writes.entry(*node).or_default().push((unread, write));
     }
@@ -188,8 +194,13 @@ impl Probe for Recorder {
     fn on_output(&mut self, node: usize, now: Time, bytes: &[u8]) {
         let mut writes = self.writes.remove(&node).unwrap_or_default();
         carry_wakers(&mut writes, bytes, self.unfinished.entry(node).or_default());
+        let sites = self.send_sites.remove(&node);
         if let Some((_, lines)) = self.lines.get_mut(&(now, node)) {
+            let start = lines.len();
             lines.extend(writers(&writes, bytes));
+            if let Some(sites) = sites {
+                use_send_sites(&mut lines[start..], bytes, &sites);
+            }
         }
     }
 
@@ -209,6 +220,16 @@ impl Probe for Recorder {
     fn on_drop(&mut self, now: Time, threads: Threads<'_>) {
         if let Some(node) = self.last_node {
             self.take_snapshot((now, node), threads);
+        }
+    }
+}
+
+/// Replaces the stack of each message in `bytes` with the place that the runtime has recorded. Other lines come from
+/// the program's own `println!`, and keep their stacks.
+fn use_send_sites(writes: &mut [Option<Write>], bytes: &[u8], sites: &SendSites) {
+    for (write, line) in writes.iter_mut().zip(bytes.split_inclusive(|byte| *byte == b'\n')) {
+        if let Some(write) = write.as_mut().filter(|_| line.ends_with(b"}}\n")) {
+            write.stack = sites.of(line).ok_or(NoOrigin::Uninspected);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Parses the stack frames of many language runtimes, and distinguishes user code from library code.
 
 /// Path fragments that identify library code: standard libraries, third-party packages and system libraries.
-const LIBRARY_PATHS: [&str; 18] = [
+const LIBRARY_PATHS: [&str; 19] = [
     "/go/pkg/mod/",
     "/vendor/",
     "/usr/lib/",
@@ -13,7 +13,8 @@ const LIBRARY_PATHS: [&str; 18] = [
     "/node_modules/",
     "/rustc/",
     "/rustlib/",
-    "/.cargo/registry/",
+    "/registry/src/",
+    "/git/checkouts/",
     "/libsanitizer/",
     "/compiler-rt/",
     "/sysdeps/",

@@ -1,0 +1,35 @@
+//! Tests programs on our own runtime: the examples of its guide, and the source lines of their bugs.
+
+use std::path::Path;
+
+use super::{can_trace, example, run, run_without_search};
+
+#[test]
+fn the_examples_of_the_guide_are_valid_and_deterministic() {
+    for (name, options) in [
+        ("async_echo", "-w echo --node-count 1"),
+        ("reliable_broadcast", "-w broadcast --node-count 5"),
+        ("counter_on_seq_kv", "-w g-counter --node-count 3"),
+        ("counter_with_callbacks", "-w g-counter --node-count 3"),
+        ("kafka_on_lin_kv", "-w kafka --node-count 2 --concurrency 2n"),
+        ("quorum_set", "-w g-set --node-count 5"),
+    ] {
+        let Some(program) = example(name).filter(|_| can_trace()) else { return };
+        let faults = "--rate 30 --time-limit 6 --nemesis partition --nemesis-interval 1 --check-determinism";
+        let run = run(&program, 1, &format!("{options} {faults}"), &[]);
+        assert!(run.status == 0 && run.is_deterministic(), "{name}: {}", run.stdout);
+    }
+}
+
+#[test]
+fn a_bug_leads_to_the_line_of_the_user_and_to_no_other() {
+    let Some(program) = example("node_with_bugs").filter(|_| can_trace()) else { return };
+    for bug in ["lies", "fails", "crashes", "nests", "callback"] {
+        let mut lines = include_str!("node_with_bugs.rs").lines();
+        let line = lines.position(|line| line.ends_with(&format!("// {bug}"))).expect(bug) + 1;
+        let run = run_without_search(&program, 1, "-w echo --node-count 1 --time-limit 20", &[Path::new(bug)]);
+        let place = format!("node_with_bugs.rs:{line}");
+        let places: Vec<_> = run.stdout.split_whitespace().filter(|word| word.contains(".rs:")).collect();
+        assert!(!places.is_empty() && places.iter().all(|word| word.contains(&place)), "{place}: {}", run.stdout);
+    }
+}
