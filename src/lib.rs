@@ -2,28 +2,46 @@
 //! tests them. Here is a complete echo node:
 //!
 //! ```no_run
-//! use std::process::ExitCode;
+//! use gossip_gloomers::tasks::{self, AsyncNode, Context, Result};
 //!
-//! use gossip_gloomers::{Json, requests, serve};
+//! #[derive(serde::Deserialize)]
+//! #[serde(rename_all = "snake_case")]
+//! enum Request {
+//!     Echo { echo: String },
+//! }
 //!
-//! requests! { enum Request<'a> { "echo" => Echo { echo: Json<'a> } } }
+//! #[derive(serde::Serialize)]
+//! #[serde(rename_all = "snake_case")]
+//! enum Reply {
+//!     EchoOk { echo: String },
+//! }
 //!
-//! fn main() -> ExitCode {
-//!     serve::<Request>(|request, node| match request {
-//!         Request::Echo { echo } => node.reply("echo_ok").field("echo", echo).end(),
-//!     })
+//! #[derive(Default)]
+//! struct Echo;
+//!
+//! impl AsyncNode for Echo {
+//!     type Request = Request;
+//!
+//!     async fn handle(node: &Context<Self>, request: Request) -> Result {
+//!         match request {
+//!             Request::Echo { echo } => node.reply(Reply::EchoOk { echo }),
+//!         }
+//!     }
+//! }
+//!
+//! fn main() -> std::process::ExitCode {
+//!     tasks::main::<Echo>()
 //! }
 //! ```
 //!
-//! [`requests!`] declares the requests that a node handles. Each variant is labeled with its message `type`. A field
-//! can have any type that serde can deserialize, and can borrow from the input line. Unknown or malformed requests get
-//! an error reply and never reach the node. [`serve`] runs the program, and its documentation shows a stateful node
-//! that sends messages to its peers. The only other type you need is [`Handle`].
+//! The handler can keep state, call other nodes and services, sleep, and start further tasks. Read [`tasks`] next, or
+//! the guide in `docs/runtime.md`.
 //!
-//! # Timers, calls, storage and a command line
+//! # Full control
 //!
-//! For these features, implement [`Node`](node::Node): a state machine that has a handler for each kind of event and
-//! sends all messages through an [`Outbox`](outbox::Outbox). The echo node below replies after 50 ms. A
+//! Tasks are built on [`Node`](node::Node): a state machine that has a handler for each kind of event and sends all
+//! messages through an [`Outbox`](outbox::Outbox). [`requests!`] declares requests that borrow from the input line, and
+//! [`serve`] makes a node from one closure. The echo node below replies after 50 ms. A
 //! [`ReplyTo`](node::ReplyTo) is the address for a reply, which you can copy and store until you are ready to reply. A
 //! timer is a value of a type you define, and is passed back to the node when it fires.
 //!
@@ -88,8 +106,8 @@
 //!
 //! [`Outbox::call`](outbox::Outbox::call) sends a request to a [`Peer`](node::Peer) or to a Maelstrom
 //! [`Service`](node::Service). It takes a timeout and a value of a type you define, which identifies the call. Each
-//! call gets exactly one [`Response`](node::Response): a reply, an error or a timeout. Nothing blocks, and there are no
-//! callbacks. [`kv`] provides typed clients for the services. They retry requests when it is safe to do so, and
+//! call gets exactly one [`Response`](node::Response): a reply, an error or a timeout. Nothing blocks.
+//! [`kv`] provides typed clients for the services. They retry requests when it is safe to do so, and
 //! distinguish definite errors from indefinite ones.
 //!
 //! ```
@@ -151,7 +169,8 @@
 //!
 //! With the `simulation` feature, which is on by default, `simulation::Simulation` runs any node in virtual time, using
 //! the workloads, networks, faults and checkers of `gloomers test`. A simulated minute takes a fraction of a second.
-//! Every run can be reproduced from its seed, and the report prints the builder calls that do so.
+//! The report prints the seed and the builder calls. They reproduce the run if the node is deterministic, which a node
+//! that iterates over a `HashMap` or `HashSet` is not.
 //!
 #![cfg_attr(feature = "simulation", doc = "```")]
 #![cfg_attr(not(feature = "simulation"), doc = "```ignore")]
@@ -168,9 +187,9 @@
 //! }
 //! ```
 //!
-//! The `examples` folder contains complete programs with tests: `broadcast` is the node shown under [`serve`],
-//! `my_gossip` adds timers and calls so that no value is lost, `counter_on_seq_kv` uses a service, and `removable_set`
-//! is a CRDT on the replicated log. After those, read the built-in [`nodes`]. `ARCHITECTURE.md` gives an overview of
+//! The `examples` folder contains complete programs: `reliable_broadcast`, `counter_on_seq_kv` and `kafka_on_lin_kv`
+//! solve challenges with tasks, `counter_with_callbacks` is a `Node`, and `removable_set` is a CRDT on the replicated
+//! log. After those, read the built-in [`nodes`]. `ARCHITECTURE.md` gives an overview of
 //! the repository. Citations such as `protocol §8.3` refer to sections of `docs/protocol.md`, which documents
 //! Maelstrom's behavior.
 

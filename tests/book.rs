@@ -68,12 +68,16 @@ fn every_link_resolves() {
 fn rust_nodes_in_the_docs_match_the_tested_examples() {
     let read = |path: &str| fs::read_to_string(Path::new(ROOT).join(path)).expect("a file");
     let page = read("docs/runtime.md");
-    let (basic, advanced) = (read("examples/broadcast.rs"), read("examples/my_gossip.rs"));
+    let unindented = |code: &str| code.lines().map(str::trim_start).collect::<Vec<_>>().join("\n");
+    let names = ["async_echo", "reliable_broadcast", "counter_on_seq_kv", "kafka_on_lin_kv", "durable_set"];
+    let examples = names.map(|name| read(&format!("examples/{name}.rs"))).concat();
     // The page omits the `workbench` feature, which a user's crate does not have.
-    let basic = basic.replace("#[cfg(all(test, feature = \"workbench\"))]", "#[cfg(test)]");
-    for file in [&*basic, advanced.split_once("\n#[cfg(all(test").expect("tests").0] {
-        let (_, code) = file.split_once("\n\n").expect("a header");
-        assert!(page.contains(&format!("```rust\n{code}```\n")), "docs/runtime.md must show:\n{code}");
+    let examples = unindented(&examples).replace("#[cfg(all(test, feature = \"workbench\"))]", "#[cfg(test)]");
+    let blocks = page.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let complete: Vec<_> = blocks.filter(|code| !code.contains('…')).collect();
+    assert!(complete.len() >= names.len());
+    for code in complete {
+        assert!(examples.contains(&unindented(code)), "no example has this code from docs/runtime.md:\n{code}");
     }
 }
 

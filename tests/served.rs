@@ -58,3 +58,15 @@ fn a_handler_rejects_command_line_arguments() {
         assert_eq!(String::from_utf8_lossy(&run.stderr), expected);
     }
 }
+
+#[test]
+fn a_request_before_init_gets_one_warning_with_an_init_line_that_works() {
+    let request = |src| format!(r#"{{"src":"{src}","dest":"n3","body":{{"type":"echo","msg_id":2,"echo":1}}}}"#) + "\n";
+    let Some(early) = run(&[], &request("c1").repeat(2)) else { return };
+    let warning = String::from_utf8_lossy(&early.stderr);
+    let (text, init) = warning.split_once(", such as ").expect(&warning);
+    assert_eq!((text, init.lines().count()), ("warning: the \"echo\" request is waiting for an init message", 1));
+    let served = run(&[], &(request("c1") + init)).expect("the example is built");
+    assert!(String::from_utf8_lossy(&served.stdout).contains("echo_ok"));
+    assert_eq!(run(&[], &request("n1")).expect("the example is built").stderr, b"", "peers may start earlier");
+}

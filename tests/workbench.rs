@@ -3,6 +3,7 @@
 mod binary;
 mod challenges;
 mod command_line;
+mod earlier_examples;
 mod executables;
 mod explain;
 mod golden;

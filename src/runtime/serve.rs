@@ -49,9 +49,9 @@ use crate::wire::{ErrorCode, Line, Requests};
 /// }
 /// ```
 ///
-/// The program takes no arguments. `RUST_LOG` sets the level of logging to stderr: `error`, `warn` (the default),
-/// `info`, `debug`, `trace` or `off`. Implement [`Node`] instead if you need timers, calls, storage or command-line
-/// options.
+/// The program takes no arguments other than `--help`. `RUST_LOG` sets the level of logging to stderr: `error`, `warn`
+/// (the default), `info`, `debug`, `trace` or `off`. Implement [`AsyncNode`](crate::tasks::AsyncNode) instead if you
+/// need timers, calls or storage.
 #[must_use]
 pub fn serve<R: Requests>(handler: impl FnMut(R::Of<'_>, &mut Handle<'_>)) -> ExitCode {
     let arguments = &mut std::env::args().skip(1);

@@ -4,7 +4,7 @@ use gossip_gloomers::requests;
 
 requests! {
     enum Request {
-        "add" => Add { element: i64 },
+        "add" => Add { element: &'a str },
     }
 }
 
