@@ -16,6 +16,7 @@ enum Request {
 
 #[derive(serde::Serialize)]
 #[serde(rename_all = "snake_case")]
+#[expect(clippy::enum_variant_names, reason = "the protocol names the replies")]
 enum Reply {
     SendOk { offset: usize },
     PollOk { msgs: BTreeMap<String, Vec<(usize, i64)>> },

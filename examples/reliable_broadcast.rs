@@ -15,6 +15,7 @@ enum Request {
 
 #[derive(serde::Serialize)]
 #[serde(rename_all = "snake_case")]
+#[expect(clippy::enum_variant_names, reason = "the protocol names the replies")]
 enum Reply<'a> {
     BroadcastOk,
     ReadOk { messages: &'a BTreeSet<i64> },
@@ -35,7 +36,9 @@ impl AsyncNode for Seen {
                     for peer in node.others() {
                         node.spawn(async move |node| {
                             let copy = Request::Broadcast { message };
-                            while node.call::<()>(peer, Duration::from_secs(1), &copy).await.is_err() {}
+                            while node.call::<()>(peer, Duration::from_secs(1), &copy).await.is_err() {
+                                node.sleep(Duration::from_millis(100)).await;
+                            }
                             Ok(())
                         })?;
                     }

@@ -41,8 +41,24 @@
 //!
 //! Tasks are built on [`Node`](node::Node): a state machine that has a handler for each kind of event and sends all
 //! messages through an [`Outbox`](outbox::Outbox). [`requests!`] declares requests that borrow from the input line, and
-//! [`serve`] makes a node from one closure. The echo node below replies after 50 ms. A
-//! [`ReplyTo`](node::ReplyTo) is the address for a reply, which you can copy and store until you are ready to reply. A
+//! [`serve`] makes a node from one closure:
+//!
+//! ```no_run
+//! use std::process::ExitCode;
+//!
+//! use gossip_gloomers::{Json, requests, serve};
+//!
+//! requests! { enum Request<'a> { "echo" => Echo { echo: Json<'a> } } }
+//!
+//! fn main() -> ExitCode {
+//!     serve::<Request>(|request, node| match request {
+//!         Request::Echo { echo } => node.reply("echo_ok").field("echo", echo).end(),
+//!     })
+//! }
+//! ```
+//!
+//! The echo node below implements `Node` itself, and replies after 50 ms.
+//! A [`ReplyTo`](node::ReplyTo) is the address for a reply, which you can copy and store until you are ready to reply. A
 //! timer is a value of a type you define, and is passed back to the node when it fires.
 //!
 //! ```no_run

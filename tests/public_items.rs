@@ -44,7 +44,7 @@ fn read(path: &Path) -> String {
 
 /// Joins a signature that spans several lines into one line, skipping comments.
 fn signature(first: &str, lines: &mut dyn Iterator<Item = &str>) -> String {
-    let mut signature = first.trim().to_owned();
+    let mut signature = first.split(" // ").next().unwrap_or_default().trim().to_owned();
     // rustfmt may put each parameter on its own line, so a comma ends a signature only outside parentheses.
     let is_complete = |signature: &str| {
         let is_balanced = signature.matches('(').count() == signature.matches(')').count();

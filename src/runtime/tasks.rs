@@ -43,8 +43,9 @@
 //! # Scheduling
 //!
 //! Each request starts a task, which runs until it has to wait. Tasks run on one thread, in the order in which they
-//! were started or woken, so the same input gives the same output. A task that keeps waking itself is paused for a
-//! millisecond after 64 polls, so that input, output and timers go on. A loop that never waits does stop the node.
+//! were started or woken, so the same input gives the same output. A task that is polled 64 times at one instant
+//! without a new request or reply is paused for a millisecond, so that input, output and timers go on.
+//! A loop that never waits does stop the node.
 //!
 //! # Other libraries
 //!

@@ -9,6 +9,7 @@ mod deserialize;
 mod from_body;
 mod json;
 mod malformed;
+mod one_line;
 mod quote;
 mod reader;
 mod requests;

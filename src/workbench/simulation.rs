@@ -87,6 +87,7 @@ pub struct Simulation {
 /// Rewrites a type name to the path that users import it by, through the crate that re-exports the runtime.
 fn as_imported(name: &str) -> String {
     name.replace("gossip_gloomers_runtime::", "gossip_gloomers::")
+        .replace("::tasks::adapter::Async<", "::tasks::Async<")
 }
 
 impl Simulation {

@@ -21,15 +21,27 @@ fn the_examples_of_the_guide_are_valid_and_deterministic() {
     }
 }
 
+fn place_of(bug: &str) -> String {
+    let index = include_str!("node_with_bugs.rs").lines().position(|line| line.ends_with(&format!("// {bug}")));
+    format!("node_with_bugs.rs:{}", index.expect(bug) + 1)
+}
+
+#[test]
+fn the_minimal_test_of_a_missing_or_immediate_reply_leads_to_its_line() {
+    let Some(program) = example("node_with_bugs").filter(|_| can_trace()) else { return };
+    for bug in ["hangs", "forgets", "refuses"] {
+        let run = run(&program, 1, "-w echo --node-count 1 --time-limit 3", &[Path::new(bug)]);
+        assert!(run.reports(&place_of(bug)), "{bug}: {}", run.stdout);
+    }
+}
+
 #[test]
 fn a_bug_leads_to_the_line_of_the_user_and_to_no_other() {
     let Some(program) = example("node_with_bugs").filter(|_| can_trace()) else { return };
     for bug in ["lies", "fails", "crashes", "nests", "callback"] {
-        let mut lines = include_str!("node_with_bugs.rs").lines();
-        let line = lines.position(|line| line.ends_with(&format!("// {bug}"))).expect(bug) + 1;
         let run = run_without_search(&program, 1, "-w echo --node-count 1 --time-limit 20", &[Path::new(bug)]);
-        let place = format!("node_with_bugs.rs:{line}");
-        let places: Vec<_> = run.stdout.split_whitespace().filter(|word| word.contains(".rs:")).collect();
-        assert!(!places.is_empty() && places.iter().all(|word| word.contains(&place)), "{place}: {}", run.stdout);
+        let place = place_of(bug);
+        let places: Vec<_> = run.stdout.lines().filter(|it| it.contains(".rs:") && !it.contains("`note`")).collect();
+        assert!(!places.is_empty() && places.iter().all(|line| line.contains(&place)), "{place}: {}", run.stdout);
     }
 }

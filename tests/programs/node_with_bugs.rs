@@ -6,6 +6,7 @@ use std::time::Duration;
 use gossip_gloomers::node::{Node, NodeContext, ReplyTo};
 use gossip_gloomers::outbox::Outbox;
 use gossip_gloomers::tasks::{Async, AsyncNode, Context, Result};
+use gossip_gloomers::wire::ErrorCode;
 use gossip_gloomers::{event_loop, requests};
 use serde_json::json;
 
@@ -23,6 +24,9 @@ impl AsyncNode for Echo {
 
     async fn handle(node: &Context<Self>, request: Request) -> Result {
         let Request::Echo { echo } = request else { return Ok(()) };
+        if has("refuses") {
+            return node.reply_error(ErrorCode::ABORT, "no echo"); // refuses
+        }
         node.sleep(Duration::from_millis(1)).await;
         // This message is in the same write as the reply.
         node.send(node.me(), json!({"type": "note"}));
@@ -32,6 +36,12 @@ impl AsyncNode for Echo {
         }
         if has("fails") {
             echo.parse::<u32>()?; // fails
+        }
+        if has("hangs") {
+            node.state(|_| std::future::pending::<()>()).await; // hangs
+        }
+        if has("forgets") {
+            return node.state(|_| Ok(())); // forgets
         }
         if has("lies") {
             return node.reply(json!({"type": "echo_ok", "echo": "?"})); // lies

@@ -126,5 +126,13 @@ pub(super) fn write_of<'a>(
 ) -> Option<&'a Write> {
     let (ids, lines) =
         (sent_at_once(evidence, record.sent, &record.src)?, recorder.lines_at(moment(evidence, record)?));
-    lines.get(ids.iter().position(|id| *id == record.id)?)?.as_ref().filter(|_| ids.len() == lines.len())
+    let is_aligned = ids.len() == lines.len() || ids.len() < lines.len() && is_last_sender(evidence, record);
+    lines.get(ids.iter().position(|id| *id == record.id)?)?.as_ref().filter(|_| is_aligned)
+}
+
+/// Returns whether only this message's node sent anything at the journal's last instant. Its further lines then belong
+/// to the checks that follow the history, which the journal omits.
+fn is_last_sender(evidence: &Evidence<'_>, record: &MessageRecord) -> bool {
+    let mut since = evidence.journal.records().iter().rev().take_while(|it| it.sent >= record.sent);
+    since.all(|it| it.sent == record.sent && (it.src == record.src || moment(evidence, it).is_none()))
 }

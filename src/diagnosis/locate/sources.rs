@@ -60,8 +60,12 @@ impl Sources {
     }
 }
 
-/// Shortens the name of a function by leaving out the path of a Go package.
+/// Shortens the name of a function by leaving out the path of a Go package, or the trait of a Rust method.
 fn short_name(function: &str) -> String {
+    let of_trait = || Some((function.strip_prefix('<')?.split_once(" as ")?.0, function.rsplit_once(">::")?.1));
+    if let Some((owner, method)) = of_trait() {
+        return truncate_chars(&format!("{owner}::{method}"), MAX_FUNCTION_CHARS);
+    }
     let name = function.rsplit_once('/').map_or(function, |(_, name)| name);
     truncate_chars(name.strip_prefix("main.").unwrap_or(name), MAX_FUNCTION_CHARS)
 }

@@ -58,11 +58,14 @@ pub struct Async<A> {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub enum Timer {
+pub struct Timer(Event);
+
+#[derive(Debug, Clone, Copy)]
+enum Event {
     Sleep(Ticket),
     /// Ends a [`PAUSE`].
     Resume,
-    /// Fires regularly while there are tasks, to run those that another thread has woken.
+    /// Fires regularly while there are tasks, to run those that another thread has woken and to find stuck ones.
     Heartbeat,
 }
 
@@ -105,7 +108,8 @@ impl<A: AsyncNode> Node for Async<A> {
         }
         self.shared.now.set(out.now());
         let context = Context::open(&self.shared, Some(from));
-        self.shared.executor.start(out.now(), || async move {
+        self.shared.executor.next_round();
+        self.shared.executor.start(|| async move {
             if let Err(error) = A::handle(&context, request).await {
                 context.fail(&error);
             }
@@ -115,18 +119,25 @@ impl<A: AsyncNode> Node for Async<A> {
     }
 
     fn on_response(&mut self, ticket: Ticket, response: Response<'_>, out: &mut Outbox<Self>) {
+        // A call can fail without any input, so only a reply starts a round.
+        if matches!(response, Response::Reply { .. }) {
+            self.shared.executor.next_round();
+        }
         self.shared.slots.complete(ticket, response);
         self.run(out);
     }
 
-    fn on_timer(&mut self, timer: Timer, out: &mut Outbox<Self>) {
-        match timer {
-            Timer::Sleep(ticket) => self.shared.slots.complete(ticket, Response::Expired),
-            Timer::Resume => {
+    fn on_timer(&mut self, Timer(event): Timer, out: &mut Outbox<Self>) {
+        match event {
+            Event::Sleep(ticket) => self.shared.slots.complete(ticket, Response::Expired),
+            Event::Resume => {
                 self.is_resume_armed = false;
                 self.shared.executor.resume();
             }
-            Timer::Heartbeat => self.is_heartbeat_armed = false,
+            Event::Heartbeat => {
+                self.is_heartbeat_armed = false;
+                self.shared.requests.report_overdue(out.now());
+            }
         }
         self.run(out);
     }
@@ -136,8 +147,10 @@ impl<A: AsyncNode> Async<A> {
     /// Runs the tasks that are ready, and carries out their commands.
     fn run(&mut self, out: &mut Outbox<Self>) {
         let Shared { now, executor, slots, commands, .. } = &*self.shared;
-        now.set(out.now());
-        executor.run(out.now());
+        if now.replace(out.now()) != out.now() {
+            executor.next_round();
+        }
+        executor.run();
         while let Some(call) = slots.next_dropped_call() {
             out.cancel(call);
         }
@@ -148,13 +161,13 @@ impl<A: AsyncNode> Async<A> {
         list.clear();
         bytes.clear();
         if out.deadline_count() >= MIN_SWEEP + 4 * slots.len() {
-            out.sweep(|timer| !matches!(timer, Timer::Sleep(ticket) if !slots.is_open(ticket)));
+            out.sweep(|Timer(event)| !matches!(event, Event::Sleep(ticket) if !slots.is_open(ticket)));
         }
         if executor.has_paused_tasks() && !std::mem::replace(&mut self.is_resume_armed, true) {
-            out.arm(PAUSE, Timer::Resume);
+            out.arm(PAUSE, Timer(Event::Resume));
         }
         if executor.len() > 0 && !std::mem::replace(&mut self.is_heartbeat_armed, true) {
-            out.arm(MAX_WAIT, Timer::Heartbeat);
+            out.arm(MAX_WAIT, Timer(Event::Heartbeat));
         }
     }
 
@@ -183,7 +196,7 @@ impl<A: AsyncNode> Async<A> {
                     out.cancel(out.last_call());
                 }
             }
-            Command::Sleep(delay, ticket) => out.arm(delay, Timer::Sleep(ticket)),
+            Command::Sleep(delay, ticket) => out.arm(delay, Timer(Event::Sleep(ticket))),
             Command::Persist(ref record) => out.persist(&bytes[record.clone()]),
             Command::PersistSnapshot(ref state) => out.persist_snapshot(bytes[state.clone()].to_vec()),
             Command::Fact(ref text, site) => out.fact_at(site, &String::from_utf8_lossy(&bytes[text.clone()])),

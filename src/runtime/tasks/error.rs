@@ -5,7 +5,6 @@ use std::fmt;
 use std::panic::Location;
 
 use crate::kv::CallError;
-use crate::logging as log;
 use crate::wire::sites::Site;
 use crate::wire::{ErrorCode, ErrorText};
 
@@ -43,10 +42,6 @@ impl Error {
     #[track_caller]
     pub(super) const fn too_many_tasks() -> Self {
         Self { cause: Cause::TooManyTasks, site: Location::caller() }
-    }
-
-    pub(super) fn log(&self) {
-        log::warn!("a task ended with the error {self:?}");
     }
 
     /// Returns the code of the reply to a request that ends with this error.

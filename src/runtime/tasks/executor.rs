@@ -10,14 +10,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Wake, Waker};
 
 use super::pool::Pool;
-use crate::time::Time;
 
 /// Maximum number of unfinished tasks. A further request gets the error "temporarily unavailable", and
 /// [`spawn`](super::Context::spawn) fails. The limit lets each task have one of the
 /// [`MAX_CALLS`](crate::outbox::MAX_CALLS).
 pub const MAX_TASKS: usize = 1 << 16;
 
-/// Maximum number of polls of a task at one instant, after which the task is paused. A task inherits the count of the
+/// Maximum number of polls of a task in one round, after which the task is paused. A task inherits the count of the
 /// task that started it, so an endless chain of tasks is paused too.
 const MAX_POLLS: u32 = 64;
 
@@ -67,10 +66,10 @@ impl Wake for Signal {
     }
 }
 
-/// The number of polls of a task at an instant.
+/// The number of polls of a task in a round.
 #[derive(Debug, Clone, Copy, Default)]
 struct Polls {
-    at: Time,
+    round: u64,
     count: u32,
 }
 
@@ -102,14 +101,14 @@ impl<F: Future<Output = ()> + 'static> AnyPlace for Place<F> {
     }
 }
 
-/// The tasks of one node. No cell is borrowed while a task runs.
+/// The tasks of one node. A running task can start another, so these cells are not borrowed during a poll.
 #[derive(Default)]
 pub(super) struct Executor {
     tasks: RefCell<Pool<Task<dyn AnyPlace>>>,
     ready: Arc<ReadyQueue>,
     /// The tasks that have reached [`MAX_POLLS`].
     paused: RefCell<Vec<usize>>,
-    /// The polls of the task that is running.
+    /// The current round, and the polls of the task that is running.
     polls: Cell<Polls>,
 }
 
@@ -117,6 +116,12 @@ impl Executor {
     /// Returns the number of unfinished tasks.
     pub(super) fn len(&self) -> usize {
         self.tasks.borrow().in_use()
+    }
+
+    /// Gives every task a new allowance of polls. Call this when input has arrived or time has passed.
+    #[inline]
+    pub(super) fn next_round(&self) {
+        self.polls.set(Polls { round: self.polls.get().round + 1, count: 0 });
     }
 
     /// Starts a task, which runs after those that are ready.
@@ -128,8 +133,8 @@ impl Executor {
 
     /// Starts a task and polls it at once. Taking a function lets the compiler build the future in its place.
     #[inline]
-    pub(super) fn start<F: Future<Output = ()> + 'static>(&self, now: Time, future: impl FnOnce() -> F) {
-        self.poll(&self.store(future), Polls { at: now, count: 1 });
+    pub(super) fn start<F: Future<Output = ()> + 'static>(&self, future: impl FnOnce() -> F) {
+        self.poll(&self.store(future), Polls { count: 1, ..self.polls.get() });
     }
 
     #[inline]
@@ -156,22 +161,22 @@ impl Executor {
 
     /// Polls tasks until none is ready.
     #[inline]
-    pub(super) fn run(&self, now: Time) {
+    pub(super) fn run(&self) {
         while self.ready.has_any.load(Ordering::Relaxed) {
-            self.run_next(now);
+            self.run_next();
         }
     }
 
-    fn run_next(&self, now: Time) {
+    fn run_next(&self) {
         let index = self.ready.pop();
         let task = Rc::clone(self.tasks.borrow().get(index));
-        let Polls { at, count } = task.polls.get();
-        let count = if at == now { count } else { 0 };
+        let (before, round) = (task.polls.get(), self.polls.get().round);
+        let count = if before.round == round { before.count } else { 0 };
         if count == MAX_POLLS {
             self.paused.borrow_mut().push(index);
         } else {
             assert!(task.signal.is_woken.swap(false, Ordering::AcqRel), "a task is in the queue at most once");
-            self.poll(&task, Polls { at: now, count: count + 1 });
+            self.poll(&task, Polls { round, count: count + 1 });
         }
     }
 

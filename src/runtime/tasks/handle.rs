@@ -14,7 +14,7 @@ use super::commands::{Attempts, Command, Commands};
 use super::error::{Error, Result};
 use super::executor::{Executor, MAX_TASKS};
 use super::pending::{Decoder, Pending, Slots};
-use super::request::{Request, SpareRequests};
+use super::request::{Request, Requests};
 use crate::kv::{self, CallError, KvClient, Policy, Repetition, Swap};
 use crate::logging as log;
 use crate::node::{NodeContext, Peer, ReplyTo, Response, Target};
@@ -28,7 +28,7 @@ pub(super) struct Shared<A> {
     me: Peer,
     ids: Box<[Box<str>]>,
     nodes: Box<[Peer]>,
-    requests: SpareRequests,
+    pub(super) requests: Requests,
     pub(super) now: Cell<Time>,
     pub(super) executor: Executor,
     pub(super) slots: Rc<Slots>,
@@ -42,7 +42,7 @@ impl<A: Default> Shared<A> {
             me: init.me,
             ids: init.nodes.into(),
             nodes: (0..init.nodes.len()).map(Peer::at).collect(),
-            requests: SpareRequests::default(),
+            requests: Requests::default(),
             now: Cell::new(now),
             executor: Executor::default(),
             slots: Rc::default(),
@@ -94,7 +94,7 @@ impl<A: 'static> Context<A> {
     /// Returns the node that sent the request, or `None` if a client sent it or the task has no request.
     #[must_use]
     pub fn sender(&self) -> Option<Peer> {
-        self.request.from?.peer()
+        self.request.from.get()?.peer()
     }
 
     /// Returns the node's time, which stands still while a task runs.
@@ -110,7 +110,7 @@ impl<A: 'static> Context<A> {
     /// Panics if the closure calls `state` again. Pass the state on to the functions that need it.
     #[track_caller]
     pub fn state<R>(&self, access: impl FnOnce(&mut A) -> R) -> R {
-        self.request.add_effect();
+        self.request.add_effect(Location::caller());
         let Ok(mut state) = self.node.state.try_borrow_mut() else {
             panic!("`state` was called within the closure of `state`; use that closure's argument instead");
         };
@@ -141,7 +141,7 @@ impl<A: 'static> Context<A> {
     #[track_caller]
     pub fn send(&self, to: Peer, body: impl Serialize) {
         self.assert_exists(to);
-        self.request.add_effect();
+        self.request.add_effect(Location::caller());
         let (commands, site) = (&mut *self.node.commands.borrow_mut(), Location::caller());
         match Body::write(&body, &mut commands.bytes) {
             Ok(body) => commands.list.push(Command::Send(to, body, site)),
@@ -217,6 +217,7 @@ impl<A: 'static> Context<A> {
     /// Returns a future that is ready after `delay`.
     #[track_caller]
     pub fn sleep(&self, delay: Duration) -> Pending<()> {
+        self.request.last_step.set(Some(Location::caller()));
         let (pending, ticket) = self.node.slots.open(|_, _| (), Location::caller(), None);
         self.node.commands.borrow_mut().list.push(Command::Sleep(delay, ticket));
         pending
@@ -234,13 +235,14 @@ impl<A: 'static> Context<A> {
         if self.node.executor.len() >= MAX_TASKS {
             return Err(Error::too_many_tasks());
         }
-        self.request.add_effect();
+        self.request.add_effect(Location::caller());
         self.request.tasks.update(|count| count + 1);
         let context = Self { node: Rc::clone(&self.node), request: Rc::clone(&self.request) };
+        let site = Location::caller();
         self.node.executor.spawn(async move {
             match task(&context).await {
-                Err(error) if context.request.tasks.get() > 1 => error.log(),
-                Err(error) => context.fail(&error),
+                Err(error) if context.request.tasks.get() == 1 && context.request.is_open() => context.fail(&error),
+                Err(error) => log::warn!("the task that was spawned at {site} ended with the error {error:?}"),
                 Ok(()) => {}
             }
             context.close();
@@ -250,16 +252,18 @@ impl<A: 'static> Context<A> {
 
     /// Appends a record to the write-ahead log, if the node has [storage](super::AsyncNode::STORES). The record is
     /// durable before any later message leaves. See [`Outbox::persist`](crate::outbox::Outbox::persist).
+    #[track_caller]
     pub fn persist(&self, record: &[u8]) {
-        self.request.add_effect();
+        self.request.add_effect(Location::caller());
         let commands = &mut *self.node.commands.borrow_mut();
         let record = commands.store(|bytes| bytes.extend_from_slice(record));
         commands.list.push(Command::Persist(record));
     }
 
     /// Replaces all stored data with a snapshot of the node's state, if the node has storage.
+    #[track_caller]
     pub fn persist_snapshot(&self, state: &[u8]) {
-        self.request.add_effect();
+        self.request.add_effect(Location::caller());
         let commands = &mut *self.node.commands.borrow_mut();
         let state = commands.store(|bytes| bytes.extend_from_slice(state));
         commands.list.push(Command::PersistSnapshot(state));
@@ -282,13 +286,13 @@ impl<A: 'static> Context<A> {
     /// Replies with the error that ended a task, or logs it.
     #[cold]
     pub(super) fn fail(&self, error: &Error) {
-        let is_waiting = self.request.waiting_sender().is_some();
+        let is_waiting = self.request.is_open();
         if is_waiting {
             let code = error.code(self.request.effects.get() > 0);
             self.answer(error.site, |bytes| error_body(code, error, bytes)).expect("the sender is waiting");
         }
         if !is_waiting || !error.is_routine() {
-            error.log();
+            log::warn!("a handler ended with the error {error:?}");
         }
     }
 
@@ -297,8 +301,8 @@ impl<A: 'static> Context<A> {
     pub(super) fn close(self) {
         let Self { node, request } = self;
         request.tasks.update(|count| count - 1);
-        if request.tasks.get() == 0 && request.waiting_sender().is_some_and(|from| from.peer().is_none()) {
-            log::warn!("a handler ended without replying to its client");
+        if request.tasks.get() == 0 && request.is_open() {
+            request.report("ended without a reply");
         }
         node.requests.recycle(request);
     }
@@ -306,7 +310,7 @@ impl<A: 'static> Context<A> {
     #[track_caller]
     #[inline]
     fn answer(&self, site: Site, write: impl FnOnce(&mut Vec<u8>) -> Result<Body, Unwritable>) -> Result {
-        let to = self.request.from.ok_or("this task has no request to reply to")?;
+        let to = self.request.from.get().ok_or("this task has no request to reply to")?;
         if self.request.is_answered.get() {
             return Err(Error::from("the request already has a reply"));
         }
@@ -327,11 +331,12 @@ impl<A: 'static> Context<A> {
         decode: Decoder<T>,
         write: impl FnOnce(&mut Vec<u8>) -> Result<Body, Unwritable>,
     ) -> Pending<T> {
+        let (commands, site) = (&mut *self.node.commands.borrow_mut(), Location::caller());
+        self.request.last_step.set(Some(site));
         let effect_of = (access == Access::MayWrite).then(|| {
-            self.request.add_effect();
+            self.request.add_effect(site);
             Rc::clone(&self.request)
         });
-        let (commands, site) = (&mut *self.node.commands.borrow_mut(), Location::caller());
         let (pending, ticket) = self.node.slots.open(decode, site, effect_of);
         let body = write(&mut commands.bytes).inspect_err(|why| why.log(site)).ok();
         commands.list.push(Command::Call(to, attempts, ticket, body, site));

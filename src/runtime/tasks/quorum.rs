@@ -1,7 +1,7 @@
 //! Waits for several calls without allocating, which `join_all` and `FuturesUnordered` cannot do.
 
 use std::future::poll_fn;
-use std::task::{Poll, Waker};
+use std::task::{Poll, Waker, ready};
 
 use smallvec::SmallVec;
 
@@ -22,15 +22,17 @@ type Call<T> = Pending<Result<T, CallError>>;
 ///
 /// # Errors
 /// Fails as soon as too few calls are left. The error is definite only if no call can have taken effect.
-pub async fn quorum<T>(
+pub fn quorum<T, I: IntoIterator<Item = Pending<Result<T, CallError>>>>(
     count: usize,
-    calls: impl IntoIterator<Item = Pending<Result<T, CallError>>>,
-) -> Result<Replies<T>, CallError> {
+    calls: I,
+) -> impl Future<Output = Result<Replies<T>, CallError>> {
     let mut calls: SmallVec<[Call<T>; INLINE_CALLS]> = calls.into_iter().collect();
-    poll_fn(|context| tally(count, &calls, context.waker())).await?;
-    calls.retain(|call| outcome(call, Waker::noop()) == Poll::Ready(Ok(())));
-    calls.truncate(count);
-    Ok(Replies(calls.into_iter()))
+    poll_fn(move |context| {
+        ready!(tally(count, &calls, context.waker()))?;
+        calls.retain(|call| outcome(call, context.waker()) == Poll::Ready(Ok(())));
+        calls.truncate(count);
+        Poll::Ready(Ok(Replies(std::mem::take(&mut calls).into_iter())))
+    })
 }
 
 /// An iterator over the replies of a [`quorum`].
@@ -51,13 +53,14 @@ fn outcome<T>(call: &Call<T>, waker: &Waker) -> Poll<Result<(), CallError>> {
 
 fn tally<T>(count: usize, calls: &[Call<T>], waker: &Waker) -> Poll<Result<(), CallError>> {
     let (mut succeeded, mut pending, mut refused) = (0, 0, 0);
-    let mut refusal = ErrorCode::TEMPORARILY_UNAVAILABLE;
+    let (mut refusal, mut failure) = (ErrorCode::TEMPORARILY_UNAVAILABLE, CallError::Indefinite);
     for call in calls {
         match outcome(call, waker) {
             Poll::Pending => pending += 1,
             Poll::Ready(Ok(())) => succeeded += 1,
             Poll::Ready(Err(CallError::Definite(code))) => (refused, refusal) = (refused + 1, code),
-            Poll::Ready(Err(CallError::Indefinite | CallError::Unexpected)) => {}
+            Poll::Ready(Err(CallError::Unexpected)) => failure = CallError::Unexpected,
+            Poll::Ready(Err(CallError::Indefinite)) => {}
         }
     }
     if succeeded >= count {
@@ -67,6 +70,6 @@ fn tally<T>(count: usize, calls: &[Call<T>], waker: &Waker) -> Poll<Result<(), C
     } else if refused == calls.len() {
         Poll::Ready(Err(CallError::Definite(refusal)))
     } else {
-        Poll::Ready(Err(CallError::Indefinite))
+        Poll::Ready(Err(failure))
     }
 }

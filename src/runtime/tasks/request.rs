@@ -1,44 +1,82 @@
 //! The progress of a request, which its handler shares with the tasks and calls that it starts.
 
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
+use crate::logging as log;
 use crate::node::ReplyTo;
+use crate::outbox::REPLY_WITHIN;
+use crate::time::Time;
+use crate::wire::sites::Site;
 
 #[derive(Default)]
 pub(super) struct Request {
     /// The address for the reply, or `None` for the tasks that start with the node.
-    pub(super) from: Option<ReplyTo>,
+    pub(super) from: Cell<Option<ReplyTo>>,
     pub(super) is_answered: Cell<bool>,
     /// The number of unfinished tasks.
     pub(super) tasks: Cell<usize>,
     /// The number of actions that may have had an effect. A call stops counting when it fails with a definite error.
     pub(super) effects: Cell<u64>,
+    /// The place at which a task last used the state, sent something, or started a sleep or a task.
+    pub(super) last_step: Cell<Option<Site>>,
+    /// Whether the log says that the reply is missing.
+    is_reported: Cell<bool>,
 }
 
 impl Request {
-    /// Returns the address of a sender that is still waiting for a reply.
-    pub(super) fn waiting_sender(&self) -> Option<ReplyTo> {
-        self.from.filter(|from| !self.is_answered.get() && from.expects_reply())
+    /// Returns whether the sender still expects a reply.
+    #[inline]
+    pub(super) fn is_open(&self) -> bool {
+        !self.is_answered.get() && self.from.get().is_some_and(|from| from.expects_reply())
     }
 
     #[inline]
-    pub(super) fn add_effect(&self) {
+    pub(super) fn add_effect(&self, site: Site) {
         self.effects.update(|count| count + 1);
+        self.last_step.set(Some(site));
+    }
+
+    /// Warns that the reply is missing. A waiting task is on no stack, so this is the only lead to its source line.
+    #[cold]
+    pub(super) fn report(&self, problem: &str) {
+        if !self.is_reported.replace(true) {
+            let place = self.last_step.get().map(|site| format!("; its last step was at {site}"));
+            log::warn!("a handler {problem}{}", place.unwrap_or_default());
+        }
     }
 }
 
-/// The records of finished requests, which are reused so that a request allocates nothing.
+/// The records of a node's requests.
 #[derive(Default)]
-pub(super) struct SpareRequests(RefCell<Vec<Rc<Request>>>);
+pub(super) struct Requests {
+    all: RefCell<Vec<Weak<Request>>>,
+    /// The records of finished requests, which are reused so that a request allocates nothing.
+    spare: RefCell<Vec<Rc<Request>>>,
+}
 
-impl SpareRequests {
+impl Requests {
     /// Returns the record for a request with one task.
     #[inline]
-    pub(super) fn open(&self, from: Option<ReplyTo>) -> Rc<Request> {
-        let mut request = self.0.borrow_mut().pop().unwrap_or_default();
-        let record = Rc::get_mut(&mut request).expect("only unshared records are kept");
-        *record = Request { from, tasks: Cell::new(1), ..Request::default() };
+    pub(super) fn open(&self, address: Option<ReplyTo>) -> Rc<Request> {
+        let request = self.spare.borrow_mut().pop().unwrap_or_else(|| self.allocate());
+        let Request { from, is_answered, tasks, effects, last_step, is_reported } = &*request;
+        from.set(address);
+        is_answered.set(false);
+        tasks.set(1);
+        effects.set(0);
+        last_step.set(None);
+        is_reported.set(false);
+        request
+    }
+
+    #[cold]
+    fn allocate(&self) -> Rc<Request> {
+        let (mut all, request) = (self.all.borrow_mut(), Rc::default());
+        if all.len() == all.capacity() {
+            all.retain(|request| request.strong_count() > 0);
+        }
+        all.push(Rc::downgrade(&request));
         request
     }
 
@@ -46,7 +84,17 @@ impl SpareRequests {
     #[inline]
     pub(super) fn recycle(&self, request: Rc<Request>) {
         if Rc::strong_count(&request) == 1 {
-            self.0.borrow_mut().push(request);
+            self.spare.borrow_mut().push(request);
+        }
+    }
+
+    /// Warns of each handler that is still running although it is too late to reply to its client.
+    pub(super) fn report_overdue(&self, now: Time) {
+        let is_late = |from: ReplyTo| from.peer().is_none() && now > from.received() + REPLY_WITHIN;
+        for request in self.all.borrow().iter().filter_map(Weak::upgrade) {
+            if request.is_open() && request.from.get().is_some_and(is_late) {
+                request.report("has not replied in time");
+            }
         }
     }
 }

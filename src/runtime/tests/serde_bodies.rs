@@ -99,11 +99,11 @@ struct Flattened {
 }
 
 requests! {
-    #[derive(Serialize)]
-    #[serde(rename_all = "snake_case")]
+    /// The names differ from those on the wire.
+    #[derive(serde::Serialize)]
     enum Declared {
-        "read" => Read {},
-        "paint" => Paint { color: Color },
+        "read" => Look {},
+        "paint" => Dye { "color" as hue: Color },
     }
 }
 
@@ -160,7 +160,7 @@ enum Borrowed<'a> {
     Relayed { is_ok: bool },
 }
 
-/// A `Node` that sends a request to all peers and calls one of them. If there is no such peer, it makes an invalid call.
+/// A `Node` that sends a request to all peers and calls one of them. For an unknown peer, it makes an invalid call.
 #[derive(Debug)]
 struct Relay;
 
@@ -209,5 +209,5 @@ fn declared_requests_can_be_serialized_and_matched_by_reference() {
     requests! { #![exhaustive] enum Borrowing<'a> { "echo" => Echo { echo: &'a str } } }
 
     let (Owned::Add { delta }, Borrowing::Echo { echo }) = (&Owned::Add { delta: 1 }, &Borrowing::Echo { echo: "a" });
-    assert_eq!(json!([Unused::Add { delta: *delta }, echo]), json!([{"Add": {"delta": 1}}, "a"]));
+    assert_eq!(json!([Unused::Add { delta: *delta }, echo]), json!([{"add": {"delta": 1}}, "a"]));
 }

@@ -6,6 +6,8 @@ use serde::de::{self, Deserialize, DeserializeOwned, Visitor};
 use super::decode::{Decode, DecodeError};
 use super::json::{Entries, Json};
 use super::malformed::{Malformed, Unknown};
+use super::quote::Quote;
+use crate::logging as log;
 
 /// Makes a serde type the [`Request`](crate::node::Node::Request) of a [`Node`](crate::node::Node).
 ///
@@ -25,11 +27,23 @@ impl<'a, T: Deserialize<'a>> Decode<'a> for Serde<T> {
         };
         // A tagged enum does not tell its fields in advance, so `deny_unknown_fields` shows only in the error.
         let has_refused_id = matches!(why.unknown(), Some(Unknown::Field(key)) if HEADERS.contains(&&**key));
-        match if has_refused_id { attempt(&["type"]) } else { Err(why) } {
-            Ok(value) => Ok(Self(value)),
-            Err(why) if why.unknown() == Some(&Unknown::Variant(kind.to_owned())) => Err(DecodeError::UnknownType),
-            Err(why) => Err(DecodeError::Malformed(why.to_string())),
+        if has_refused_id { attempt(&["type"]) } else { Err(why) }.map(Self).map_err(|why| classify(kind, &why))
+    }
+}
+
+/// Tells an unknown type from invalid fields.
+#[cold]
+fn classify(kind: &str, why: &Malformed) -> DecodeError {
+    match why.unknown() {
+        Some(Unknown::Variant(name, known)) if name == kind => {
+            let letters = kind.replace('_', "");
+            if let Some(variant) = known.iter().find(|variant| variant.eq_ignore_ascii_case(&letters)) {
+                let kind = Quote::of(kind);
+                log::warn!(r#"the type {kind} is not "{variant}"; is #[serde(rename_all = "snake_case")] missing?"#);
+            }
+            DecodeError::UnknownType
         }
+        Some(_) | None => DecodeError::Malformed(why.to_string()),
     }
 }
 
@@ -41,10 +55,7 @@ impl<'a, T: Deserialize<'a>> Decode<'a> for Serde<T> {
     note = "a task outlives the input line, so use `String` for `&str` and `serde_json::Value` for `Json`"
 )]
 pub trait DecodeOwned: Sized + 'static {
-    /// Decodes a body of type `kind`.
-    ///
-    /// # Errors
-    /// Fails if the type is unknown or the body is not valid for it.
+    #[doc(hidden)]
     fn decode_owned(kind: &str, body: Json<'_>) -> Result<Self, DecodeError>;
 }
 

@@ -13,7 +13,8 @@ pub struct Malformed(Box<str>, Option<Box<Unknown>>);
 /// A name that the expected type does not have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Unknown {
-    Variant(String),
+    /// A variant, and the names of the known ones.
+    Variant(String, &'static [&'static str]),
     Field(String),
 }
 
@@ -47,7 +48,7 @@ impl de::Error for Malformed {
 
     fn unknown_variant(variant: &str, expected: &'static [&'static str]) -> Self {
         let text = format!("unknown variant {}, expected one of {expected:?}", Quote::of(variant));
-        Self(text.into(), Some(Box::new(Unknown::Variant(variant.to_owned()))))
+        Self(text.into(), Some(Box::new(Unknown::Variant(variant.to_owned(), expected))))
     }
 
     fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {

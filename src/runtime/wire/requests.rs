@@ -10,6 +10,9 @@
 /// An enum with a lifetime gets a hidden variant without values, so that the lifetime may be unused. `match &request`
 /// would need a `_` arm for that variant. To omit the variant, write `#![exhaustive]` before the enum.
 ///
+/// With `#[derive(Serialize)]`, a variant can be sent as a body, with the declared type and keys. Do not derive
+/// `Deserialize`, because the macro generates its own decoder.
+///
 /// ```
 /// # use gossip_gloomers_runtime as gossip_gloomers;
 /// use gossip_gloomers::{requests, wire::Json};
@@ -26,17 +29,20 @@
 /// ```
 #[macro_export]
 macro_rules! requests {
-    (#![exhaustive] $(#[$outer:meta])* $vis:vis enum $name:ident<$context:lifetime> { $($variants:tt)* }) => {
-        $crate::__requests!(@declare [$(#[$outer])* $vis enum] $name [<$context>] $context [] { $($variants)* });
+    (#![exhaustive] $(#$outer:tt)* $vis:vis enum $name:ident<$context:lifetime> $variants:tt) => {
+        $crate::__requests!(@attributes [$($outer)*] [$(#$outer)* $vis enum] $name [<$context>] $context [] $variants);
     };
-    ($(#[$outer:meta])* $vis:vis enum $name:ident<$context:lifetime> { $($variants:tt)* }) => {
-        $crate::__requests!(@declare [$(#[$outer])* $vis enum] $name [<$context>] $context [
+    (#![exhaustive] $($declaration:tt)*) => {
+        $crate::requests!($($declaration)*);
+    };
+    ($(#$outer:tt)* $vis:vis enum $name:ident<$context:lifetime> $variants:tt) => {
+        $crate::__requests!(@attributes [$($outer)*] [$(#$outer)* $vis enum] $name [<$context>] $context [
             #[doc(hidden)]
             __Lifetime($crate::wire::Never, ::std::marker::PhantomData<&$context ()>),
-        ] { $($variants)* });
+        ] $variants);
     };
-    ($(#![exhaustive])? $(#[$outer:meta])* $vis:vis enum $name:ident { $($variants:tt)* }) => {
-        $crate::__requests!(@declare [$(#[$outer])* $vis enum] $name [] 'line [] { $($variants)* });
+    ($(#$outer:tt)* $vis:vis enum $name:ident $variants:tt) => {
+        $crate::__requests!(@attributes [$($outer)*] [$(#$outer)* $vis enum] $name [] 'line [] $variants);
     };
     ($($declaration:tt)*) => {
         $crate::__requests!(@enum $($declaration)*);
@@ -52,8 +58,17 @@ pub enum Never {}
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __requests {
+    // Looks for `Serialize` in the attributes, and makes a condition for `cfg_attr`: `all()` is true, `any()` false.
+    (@attributes [$([$($path:ident)::+ $(($($argument:tt)*))? $(= $value:expr)?])*] $($rest:tt)*) => {
+        $crate::__requests!(@derives [$($($($argument)*)?)*] $($rest)*);
+    };
+    (@attributes $other:tt $($rest:tt)*) => { $crate::__requests!(@declare any $($rest)*); };
+    (@derives [Serialize $($later:tt)*] $($rest:tt)*) => { $crate::__requests!(@declare all $($rest)*); };
+    (@derives [$first:tt $($later:tt)*] $($rest:tt)*) => { $crate::__requests!(@derives [$($later)*] $($rest)*); };
+    (@derives [] $($rest:tt)*) => { $crate::__requests!(@declare any $($rest)*); };
+
     (
-        @declare [$($head:tt)*] $name:ident [$($generics:tt)*] $context:lifetime [$($hidden:tt)*] {
+        @declare $serializes:ident [$($head:tt)*] $name:ident [$($generics:tt)*] $context:lifetime [$($hidden:tt)*] {
             $( $(#[$inner:meta])* $kind:literal => $variant:ident
                 $( { $($($key:literal as)? $field:ident: $type:ty),* $(,)? } )?
                 $( ( $whole:ty ) )?
@@ -63,10 +78,12 @@ macro_rules! __requests {
         $($head)* $name $($generics)* {
             $(
                 $(#[$inner])*
+                #[cfg_attr($serializes(), serde(rename = $kind))]
                 $variant
                 $( {
                     $(
                         #[doc = concat!("The field `", $crate::__requests!(@key $($key)? $field), "` of the body.")]
+                        $(#[cfg_attr($serializes(), serde(rename = $key))])?
                         $field: $type,
                     )*
                 } )?
@@ -96,7 +113,7 @@ macro_rules! __requests {
 
         $crate::__requests!(@traits $name $($generics)*);
     };
-    (@declare $head:tt $name:ident $generics:tt $context:lifetime $hidden:tt { $($variants:tt)* }) => {
+    (@declare $serializes:tt $head:tt $name:tt $generics:tt $context:tt $hidden:tt { $($variants:tt)* }) => {
         $crate::__requests!(@variant $($variants)*);
     };
 

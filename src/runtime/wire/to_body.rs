@@ -68,7 +68,7 @@ fn no_type() -> Unwritable {
 
 #[cold]
 fn two_types() -> Unwritable {
-    Unwritable::custom("a body has two types; an enum that only wraps other messages needs `#[serde(untagged)]`")
+    Unwritable::custom("a body has two types; give an outer enum `untagged`, and inner ones `tag = \"type\"`")
 }
 
 struct Writer<'a> {

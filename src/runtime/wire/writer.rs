@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::ErrorCode;
 use super::bound::MAX_LINE;
 use super::json::Json;
+use super::one_line::OneLine;
 use super::quote::{ErrorText, Quote};
 use super::scalars::{first_escaped, write_signed, write_text};
 use super::sites::{self, Site};
@@ -53,7 +54,7 @@ impl Unwritable {
 
 impl<T: Serialize + ?Sized> Encode for T {
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), Unwritable> {
-        serde_json::to_writer(out, self).map_err(serde::ser::Error::custom)
+        self.serialize(&mut serde_json::Serializer::with_formatter(out, OneLine)).map_err(serde::ser::Error::custom)
     }
 }
 
@@ -292,6 +293,12 @@ mod tests {
                 assert_eq!(text(&plain), theirs, "byte {byte} at {at}");
             }
         }
+    }
+
+    #[test]
+    fn a_raw_value_stays_on_one_line() {
+        let raw = serde_json::value::RawValue::from_string("[1,\r\n\"\\n\"]".to_owned()).expect("valid JSON");
+        assert_eq!(text(&[raw]), r#"[[1,"\n"]]"#);
     }
 
     #[test]

@@ -62,6 +62,7 @@ fn a_quorum_ends_as_soon_as_its_outcome_is_known() {
         (2, vec![(0, failure(22)), (1, failure(22))], "Err(Indefinite)"),
         (2, vec![(0, success(0)), (1, failure(22)), (2, failure(22))], "Err(Indefinite)"),
         (1, vec![(0, failure(22)), (1, failure(22)), (2, failure(22))], "Err(Definite(ErrorCode(22)))"),
+        (3, vec![(0, success("no number"))], "Err(Unexpected)"),
         (4, vec![], "Err(Indefinite)"),
     ] {
         let (mut host, calls) = run(async move |node| {

@@ -71,7 +71,7 @@ fn the_combinators_of_futures_work() {
 #[test]
 fn a_future_that_moves_to_another_task_wakes_that_task() {
     let (mut host, _) = run(async |node| {
-        let (_, rest) = select(node.sleep(SECOND), node.sleep(MILLISECOND)).await.factor_first();
+        let ((), rest) = select(node.sleep(SECOND), node.sleep(MILLISECOND)).await.factor_first();
         node.spawn(async move |node| {
             rest.await;
             node.reply(done(1))
@@ -87,6 +87,18 @@ fn a_task_that_another_thread_wakes_runs_without_further_input() {
     host.advance(2 * SECOND);
     std::thread::scope(|scope| drop(scope.spawn(|| sender.send(5))));
     assert_eq!(value(&host.advance(MAX_WAIT)), 5);
+}
+
+#[test]
+fn a_task_that_each_of_many_requests_wakes_is_not_paused() {
+    let (sender, receiver) = mpsc::unbounded();
+    let (mut host, _) = run(async |node| {
+        receiver.for_each(async |()| node.send(n1(), Message::Ping)).await;
+        Ok(())
+    });
+    for sender in std::iter::repeat_n(sender, 200) {
+        assert_eq!(host.run(async move |_| Ok(sender.unbounded_send(())?)).len(), 1);
+    }
 }
 
 fn count(node: &Context<Scripted>) {
@@ -121,6 +133,7 @@ fn a_task_that_never_rests_gets_64_polls_per_millisecond_and_starves_nothing() {
         }
     });
     for (mut host, _) in [wakes_itself, sleeps_no_time, fails_at_once, run(async |node| spawn_forever(node))] {
+        host.advance(Duration::ZERO);
         host.run(async |node| {
             node.sleep(MILLISECOND * 5 / 2).await;
             node.reply(done(node.state(|state| state.0.len())))
