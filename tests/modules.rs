@@ -239,7 +239,7 @@ fn a_cycle_is_found_however_its_imports_are_written() {
 fn only_descriptors_match_on_the_workload() {
     // Exceptions: the default for `--workload`, and the workload of challenge 3d. `Custom` stands for the absence
     // of a workload.
-    const EXCEPTIONS: [(&str, &str); 2] = [("runner/config", "LinKv"), ("report/challenges", "Broadcast")];
+    const EXCEPTIONS: [(&str, &str); 2] = [("simulator/config", "LinKv"), ("report/challenges", "Broadcast")];
     for (module, Module { code, .. }) in Sources::read().0 {
         // The test kit has a frozen list of its own, which it converts.
         let is_list = module.starts_with("simulator/workload") || module == "workbench/simulation/workload";

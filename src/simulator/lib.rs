@@ -24,6 +24,10 @@ pub mod generator;
 pub mod scenario;
 pub mod workload;
 
+pub mod config;
+mod testbed;
+
+mod faults;
 pub mod runner;
 
 pub mod judge;

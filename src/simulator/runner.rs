@@ -17,76 +17,48 @@ mod aimed_faults;
 mod assertions;
 mod breakpoint;
 mod client;
-mod client_faults;
-mod client_kind;
-mod config;
 mod convergence;
-mod damage;
-mod disks;
-mod echoes;
-mod error;
+pub(crate) mod echoes;
 mod facts;
 mod fault_free_period;
-mod fault_ledger;
-mod fault_summary;
-mod fault_timeline;
-mod faults;
-mod flood;
-mod guarantees;
-mod hosts;
-mod lateness;
-mod node_source;
-mod observer;
-mod operation_errors;
+pub(crate) mod flood;
 mod operation_queue;
-pub mod options;
 mod outcome;
-mod plan_problems;
-mod programs;
-mod recorder;
-mod recording;
-mod remark;
-mod request_log;
-mod router;
 mod scenario_player;
 mod slow_flood;
 mod staleness;
-mod startup;
 mod subject;
 mod teardown;
-mod testbed;
 mod throughput;
 
 use breakpoint::Breakpoint;
 use chacha20::ChaCha8Rng;
 use client::{Client, Completion};
 use echoes::Echoes;
-use fault_ledger::FaultLedger;
-use faults::Injector;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use scenario_player::ScenarioPlayer;
-use testbed::Testbed;
 
 use crate::cluster::Cluster;
+use crate::faults::Injector;
+use crate::faults::ledger::FaultLedger;
 use crate::generator::{FinalStep, Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, ReadBack, Threads};
 use crate::nemesis::{AimedNemesis, Fault, INSTANT, Nemesis, NemesisAction};
 use crate::network::jitter::{Delays, stream};
 use crate::scenario::ScenarioAction;
+use crate::testbed::Testbed;
 
-pub use config::{ConfigProblem, MAX_NODES, Rules, TestConfig};
+pub use crate::config::{ClientProgram, ConfigProblem, Guarantees, MAX_NODES, NodeSource, Rules, Server, TestConfig};
+pub use crate::testbed::Crash;
+pub use crate::testbed::error::{ClientFailure, TestError, client_failure, culprit, is_flood, is_requested};
+pub use crate::testbed::fault_summary::EffectiveFault;
+pub use crate::testbed::lateness::Lateness;
+pub use crate::testbed::observer::{Phase, Resume, TestSnapshot, Unwatched, Watch, phase_name};
+pub use crate::testbed::operation_errors::OperationErrors;
+pub use crate::testbed::recording::{PerformedStep, Recording};
+pub use crate::testbed::remark::{OverlapRemedy, Remark};
+pub use crate::testbed::request_log::{RequestLog, RequestRecord, RequestResult};
 pub use convergence::{Convergence, Divergence};
-pub use error::{ClientFailure, TestError, client_failure, culprit, is_flood, is_requested};
-pub use fault_summary::EffectiveFault;
-pub use guarantees::Guarantees;
-pub use lateness::Lateness;
-pub use node_source::NodeSource;
-pub use observer::{Phase, Resume, TestSnapshot, Unwatched, Watch, phase_name};
-pub use operation_errors::OperationErrors;
-pub use outcome::{Crash, ExtendedResults, Outcome};
-pub use programs::{ClientProgram, Server};
-pub use recording::{PerformedStep, Recording};
-pub use remark::{OverlapRemedy, Remark};
-pub use request_log::{RequestLog, RequestRecord, RequestResult};
+pub use outcome::{ExtendedResults, Outcome};
 pub use slow_flood::SlowFlood;
 pub use staleness::StaleReader;
 pub use subject::HostResources;
@@ -151,7 +123,7 @@ fn run_with_generator(
         testbed,
         generator,
         threads: Threads::new(config.concurrency),
-        client: (config.client_kind().client)(config),
+        client: client::create(config),
         nemesis: Nemesis::new(&config.nemesis, config.max_drift_ppm()),
         aimed: aimed_faults::nemesis(config),
         healed_at: None,

@@ -21,8 +21,8 @@ use std::sync::Mutex;
 
 use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::config::options::{self, Overrides};
 use gossip_gloomers_simulator::nemesis::Fault;
-use gossip_gloomers_simulator::runner::options::{self, Overrides};
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 

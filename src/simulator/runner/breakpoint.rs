@@ -2,10 +2,10 @@
 
 use gossip_gloomers_runtime::time::Duration;
 
-use super::testbed::Testbed;
 use super::{Resume, Test, TestError, TestSnapshot};
 use crate::cluster::{Halt, Status};
 use crate::services::Services;
+use crate::testbed::Testbed;
 
 /// The point at which a test is next suspended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

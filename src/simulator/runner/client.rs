@@ -9,14 +9,14 @@ mod programs;
 use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_runtime::time::Time;
 
-use super::TestError;
-use super::testbed::Testbed;
+use super::{TestConfig, TestError};
 use crate::generator::Invocation;
+use crate::testbed::Testbed;
 use crate::workload::ConvergenceProbe;
 use crate::workload::client::ClientReply;
 
-pub(super) use built_in::BuiltInClients;
-pub(super) use programs::ClientPrograms;
+use built_in::BuiltInClients;
+use programs::ClientPrograms;
 
 /// The end of an invocation, after which its thread is free.
 #[derive(Debug)]
@@ -65,5 +65,13 @@ pub(super) trait Client {
     /// Returns the probes that read every node's state after the test. All replicas must give the same replies.
     fn convergence_probes(&self, _history: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {
         Vec::new()
+    }
+}
+
+/// Creates the clients of a test.
+pub(super) fn create(config: &TestConfig) -> Box<dyn Client> {
+    match (config.client_kind().protocol)(config) {
+        Some(protocol) => Box::new(BuiltInClients::new(protocol, config.concurrency)),
+        None => Box::new(ClientPrograms::default()),
     }
 }

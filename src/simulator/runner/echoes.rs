@@ -54,7 +54,7 @@ struct Census {
 
 /// The chains of one test.
 #[derive(Debug)]
-pub(super) struct Echoes {
+pub(crate) struct Echoes {
     nodes: usize,
     /// The chains whose latest message is in flight, by the ID of that message.
     in_flight: HashMap<u64, Chain>,
@@ -64,12 +64,12 @@ pub(super) struct Echoes {
 }
 
 impl Echoes {
-    pub(super) fn new(nodes: usize) -> Self {
+    pub(crate) fn new(nodes: usize) -> Self {
         Self { nodes, in_flight: HashMap::new(), arrived: HashMap::new(), census: Census::default() }
     }
 
     /// Records that a node sent the message `id`, whose content has the given hash.
-    pub(super) fn on_send(&mut self, node: usize, id: u64, content: u64, now: Time) {
+    pub(crate) fn on_send(&mut self, node: usize, id: u64, content: u64, now: Time) {
         let mut arrived = self.arrived.get_mut(&(node, content));
         let cause =
             std::iter::from_fn(|| arrived.as_mut()?.pop_front()).find(|it| now.since(it.latest) <= MAX_REACTION);
@@ -81,14 +81,14 @@ impl Echoes {
     }
 
     /// Records that a service handled a request. `refusal` is the ID of the reply, if the reply is an error.
-    pub(super) fn on_served(&mut self, request: u64, refusal: Option<u64>) {
+    pub(crate) fn on_served(&mut self, request: u64, refusal: Option<u64>) {
         if let Some((chain, reply)) = self.in_flight.remove(&request).zip(refusal) {
             self.in_flight.insert(reply, Chain { is_refused: true, ..chain });
         }
     }
 
     /// Records that the message `id` was delivered to a node.
-    pub(super) fn on_delivery(&mut self, node: usize, id: u64, now: Time) {
+    pub(crate) fn on_delivery(&mut self, node: usize, id: u64, now: Time) {
         if let Some(chain) = self.in_flight.remove(&id) {
             self.arrived.entry((node, chain.content)).or_default().push_back(Chain { latest: now, ..chain });
         }
@@ -97,7 +97,7 @@ impl Echoes {
     /// Counts the endless chains and forgets those that have ended, if that is due. `work` is the test's total.
     ///
     /// While a node is killed or paused, the others may be waiting for a lock that it holds, so every chain restarts.
-    pub(super) fn count(&mut self, now: Time, work: u64, is_any_node_stopped: impl FnOnce() -> bool) {
+    pub(crate) fn count(&mut self, now: Time, work: u64, is_any_node_stopped: impl FnOnce() -> bool) {
         let elapsed = now.since(self.census.at);
         if elapsed < COUNT_INTERVAL {
             return;
@@ -123,22 +123,22 @@ impl Echoes {
     }
 
     /// Returns whether any chain is endless.
-    pub(super) const fn has_endless_chain(&self) -> bool {
+    pub(crate) const fn has_endless_chain(&self) -> bool {
         self.census.circulating + self.census.refused > 0
     }
 
     /// Returns whether a request has been refused and sent again at once for longer than a client waits.
-    pub(super) const fn has_endless_refusal(&self) -> bool {
+    pub(crate) const fn has_endless_refusal(&self) -> bool {
         self.census.refused > 0
     }
 
     /// Returns whether more messages circulate than a protocol would pass around on purpose.
-    pub(super) const fn is_circulating(&self) -> bool {
+    pub(crate) const fn is_circulating(&self) -> bool {
         self.census.circulating > CHAINS_PER_NODE * self.nodes
     }
 
     /// Returns whether the chains are a flood that makes the test expensive.
-    pub(super) const fn is_expensive_flood(&self) -> bool {
+    pub(crate) const fn is_expensive_flood(&self) -> bool {
         self.census.is_expensive && (self.is_circulating() || self.has_endless_refusal())
     }
 }

@@ -4,11 +4,11 @@ use std::rc::Rc;
 
 use gossip_gloomers_runtime::time::Time;
 
-use super::testbed::Testbed;
 use super::{Outcome, Remark};
 use crate::cluster::OwnCluster;
 use crate::cluster::facts::Facts;
 use crate::scenario::{AimedFault, ScenarioAction};
+use crate::testbed::Testbed;
 
 impl Testbed<'_> {
     /// Returns the role that each node has now. A node has none while it is down, and until its process reports one.

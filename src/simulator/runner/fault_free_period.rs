@@ -10,8 +10,8 @@
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::error::{client_failure, is_requested};
 use super::{Convergence, Divergence, Outcome, RECOVERY, Test, TestError};
+use crate::testbed::error::{client_failure, is_requested};
 
 /// Operations are paced in rounds, and rounds are grouped into batches. This is the number of rounds in a batch, chosen
 /// so that a batch outlasts the default client timeout of 5 s.

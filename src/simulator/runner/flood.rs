@@ -46,14 +46,14 @@ const MESSAGES_PER_PAIR: u64 = 2;
 
 /// The evidence of a flood: a number of messages, and the virtual time in which they were sent.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Flood {
+pub(crate) struct Flood {
     count: u64,
     are_repeats: bool,
     duration: Duration,
 }
 
 impl Flood {
-    pub(super) fn into_error(self) -> io::Error {
+    pub(crate) fn into_error(self) -> io::Error {
         let Self { count, are_repeats, duration } = self;
         let (ms, messages) =
             (duration.as_millis() + 1, if are_repeats { "repeats of earlier messages" } else { "messages" });
@@ -76,9 +76,9 @@ struct Excess {
 
 /// The traffic in a period of time.
 #[derive(Debug)]
-pub(super) struct Tally {
+pub(crate) struct Tally {
     /// The number of messages between nodes, without replies.
-    pub(super) messages: u32,
+    pub(crate) messages: u32,
     /// For each node, the number of its requests that services refused, without reads.
     refusals: Vec<u32>,
     /// The number of refused reads, by node and content.
@@ -88,7 +88,7 @@ pub(super) struct Tally {
 impl Tally {
     /// Returns the number of a node's refused requests. A node may poll many missing keys on a timer, so only the most
     /// frequent read counts, unless `counts_all_reads`.
-    pub(super) fn refusals(&self, node: usize, counts_all_reads: bool) -> u32 {
+    pub(crate) fn refusals(&self, node: usize, counts_all_reads: bool) -> u32 {
         let reads = self.refused_reads.iter().filter(|((reader, _), _)| *reader == node).map(|(_, count)| *count);
         self.refusals[node] + if counts_all_reads { reads.sum() } else { reads.max().unwrap_or(0) }
     }
@@ -96,7 +96,7 @@ impl Tally {
 
 /// Watches one test for a flood.
 #[derive(Debug)]
-pub(super) struct FloodDetector {
+pub(crate) struct FloodDetector {
     nodes: u64,
     /// The number of requests that clients have sent.
     requests: u64,
@@ -114,11 +114,11 @@ pub(super) struct FloodDetector {
     /// When a service last refused a request.
     last_refusal: Option<Time>,
     /// Present only for programs with jitter.
-    pub(super) echoes: Option<Echoes>,
+    pub(crate) echoes: Option<Echoes>,
 }
 
 impl FloodDetector {
-    pub(super) fn new(nodes: usize) -> Self {
+    pub(crate) fn new(nodes: usize) -> Self {
         let (links, last_unanswerable, attempts) = Default::default();
         let (excess, tally, last_refusal, echoes) = (None, None, None, None);
         Self {
@@ -136,23 +136,23 @@ impl FloodDetector {
     }
 
     /// Starts to measure the traffic of this many nodes.
-    pub(super) fn begin_tally(&mut self, nodes: usize) {
+    pub(crate) fn begin_tally(&mut self, nodes: usize) {
         self.tally = Some(Tally { messages: 0, refusals: vec![0; nodes], refused_reads: HashMap::new() });
     }
 
     /// Returns the traffic since [`Self::begin_tally`].
-    pub(super) fn take_tally(&mut self) -> Tally {
+    pub(crate) fn take_tally(&mut self) -> Tally {
         self.tally.take().expect("the traffic is being measured")
     }
 
     /// Returns whether the last `period` had an excess or a refusal. Heartbeats cause neither.
-    pub(super) fn has_dense_traffic(&self, now: Time, period: Duration) -> bool {
+    pub(crate) fn has_dense_traffic(&self, now: Time, period: Duration) -> bool {
         let latest = self.excess.as_ref().map(|excess| excess.last).max(self.last_refusal);
         latest.is_some_and(|latest| now.since(latest) <= period)
     }
 
     /// Follows a message that a node sent to a node or a service, in case it is an echo.
-    pub(super) fn follow(&mut self, node: usize, sent: &Message, now: Time) {
+    pub(crate) fn follow(&mut self, node: usize, sent: &Message, now: Time) {
         if let Some(echoes) = &mut self.echoes
             && !is_reply(&sent.body)
             && let Some(content) = content_hash(&sent.body, &sent.src)
@@ -162,7 +162,7 @@ impl FloodDetector {
     }
 
     /// Counts a request that a service has handled. `refusal` is the reply, if that is an error.
-    pub(super) fn on_served(&mut self, request: &Message, refusal: Option<&Message>, now: Time) {
+    pub(crate) fn on_served(&mut self, request: &Message, refusal: Option<&Message>, now: Time) {
         if let Some(node) = refusal.and_then(|refusal| refusal.receiver).filter(|node| (*node as u64) < self.nodes) {
             self.last_refusal = Some(now);
             if let Some(tally) = &mut self.tally {
@@ -178,17 +178,17 @@ impl FloodDetector {
     }
 
     /// Counts a client's request.
-    pub(super) const fn on_request(&mut self) {
+    pub(crate) const fn on_request(&mut self) {
         self.requests += 1;
     }
 
     /// Allows one answer to each of the messages that a held link has just released.
-    pub(super) const fn on_release(&mut self, messages: usize) {
+    pub(crate) const fn on_release(&mut self, messages: usize) {
         self.excused += messages;
     }
 
     /// Counts a message that a fault keeps from being answered, but only if it is a retry without a pause.
-    pub(super) fn on_unanswerable_message(&mut self, link: [usize; 2], body: &str, now: Time) {
+    pub(crate) fn on_unanswerable_message(&mut self, link: [usize; 2], body: &str, now: Time) {
         let is_recent = |last: Option<Time>| last.is_some_and(|last| now.since(last) <= MIN_RETRY_INTERVAL);
         if !is_recent(self.last_unanswerable.insert(link, now)) {
             return;
@@ -202,7 +202,7 @@ impl FloodDetector {
     }
 
     /// Counts a message between two nodes that can reach each other.
-    pub(super) fn on_message(&mut self, link: [usize; 2], body: &str, now: Time) {
+    pub(crate) fn on_message(&mut self, link: [usize; 2], body: &str, now: Time) {
         if is_reply(body) {
             return;
         }
@@ -233,7 +233,7 @@ impl FloodDetector {
     }
 
     /// Fails if the messages so far are a flood. `work` is the test's total, without the starts of programs.
-    pub(super) fn check(&mut self, now: Time, work: u64) -> Result<(), Flood> {
+    pub(crate) fn check(&mut self, now: Time, work: u64) -> Result<(), Flood> {
         self.excess.take_if(|excess| now.since(excess.last) > MAX_PAUSE);
         let Some(excess) = &mut self.excess else { return Ok(()) };
         let is_expensive = work - *excess.work_before.get_or_insert(work) >= MAX_WORK;
@@ -258,7 +258,7 @@ impl FloodDetector {
 }
 
 /// Returns whether a body is that of a reply.
-pub(super) fn is_reply(body: &str) -> bool {
+pub(crate) fn is_reply(body: &str) -> bool {
     body.contains("\"in_reply_to\"")
 }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use gossip_gloomers_runtime::time::Duration;
 
-use super::config::TestConfig;
+use crate::config::TestConfig;
 use crate::generator::{Invocation, Threads};
 use crate::scenario::ScenarioAction;
 use crate::workload::Turns;

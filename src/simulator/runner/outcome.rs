@@ -5,27 +5,14 @@ use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::{
-    Convergence, EffectiveFault, Guarantees, Lateness, OperationErrors, Recording, Remark, RequestLog, SlowFlood,
-    StaleReader, TestError, Throughput,
+    Convergence, Crash, EffectiveFault, Guarantees, Lateness, OperationErrors, Recording, Remark, RequestLog,
+    SlowFlood, StaleReader, TestError, Throughput,
 };
+use crate::cluster::Threads;
 use crate::cluster::assertions::Assertions;
 use crate::cluster::crash_output::DataRace;
 use crate::cluster::facts::Facts;
-use crate::cluster::{OutputTail, Threads};
 use crate::network::{Counts, Delivery, Journal, Muted, TrailingText};
-
-/// A node that exited or crashed before the end of the test.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Crash {
-    /// The node's ID.
-    pub node: String,
-    /// A description of the exit status.
-    pub status: String,
-    /// When the crash was detected, measured from the start of the history.
-    pub after: Duration,
-    /// The last lines of the node's output.
-    pub output_tail: OutputTail,
-}
 
 /// The data recorded by a test that ran to completion or was aborted midway.
 #[derive(Debug, Default)]

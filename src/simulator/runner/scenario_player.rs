@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 
 use gossip_gloomers_runtime::time::Duration;
 
-use super::config::TestConfig;
 use super::operation_queue::OperationQueue;
 use super::{Phase, Test, TestError};
+use crate::config::TestConfig;
 use crate::nemesis::{Fault, FaultTransition};
 use crate::network::Selection;
 use crate::scenario::{MessageChoice, ScenarioAction, ScenarioStep};

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use super::node_source::{ClusterFactory, NodeSource};
 use super::{TestConfig, TestError};
 use crate::cluster::builtin::engines;
 use crate::cluster::probe::SharedProbe;
@@ -12,9 +11,9 @@ use crate::cluster::program::{ClientLaunch, Folders, Launch, executable};
 use crate::cluster::simulated::SimulatedCluster;
 use crate::cluster::traced::TracedCluster;
 use crate::cluster::{Halt, OwnCluster, can_trace};
+use crate::config::node_source::{ClusterFactory, NodeSource};
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
-use crate::workload::client::Request;
 
 /// The operating system resources that a test may use. With the defaults, a test leaves no files behind and can run
 /// only in virtual time.
@@ -60,13 +59,6 @@ impl TestConfig {
     /// take no virtual time, so they never overlap and no race can occur.
     pub const fn default_jitter(&self) -> Jitter {
         if self.virtual_time && self.has_programs() { Jitter::Quiet } else { Jitter::None }
-    }
-
-    /// Returns the request, if any, that every node must reply to before the first operation. A server cannot.
-    pub(super) fn set_up_request(&self) -> Option<Request> {
-        let built_in =
-            self.workload.descriptor().built_in.as_ref().filter(|_| !matches!(self.subject, NodeSource::Server(_)))?;
-        (built_in.set_up)(&self.workload_options(), &self.nodes)
     }
 
     /// Builds the cluster for this test without starting any node. Dropping the cluster kills its processes.

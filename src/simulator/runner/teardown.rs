@@ -2,12 +2,12 @@
 
 use std::rc::Rc;
 
-use super::error::is_reproducible;
-use super::fault_ledger::Ending;
-use super::router::Router;
 use super::{Crash, ExtendedResults, Outcome, Phase, Remark, StaleReader, Test, TestError};
 use crate::cluster::crash_output::{data_races, excerpt};
+use crate::faults::ledger::Ending;
 use crate::network::CrashRecord;
+use crate::testbed::error::is_reproducible;
+use crate::testbed::router::Router;
 
 impl Test<'_> {
     /// Collects the outcome and closes the history. Later events do not appear in the history, the journal or the

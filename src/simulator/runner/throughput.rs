@@ -2,7 +2,7 @@
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::config::TestConfig;
+use crate::config::TestConfig;
 
 /// The fraction of the requested operations that must be invoked for the test to count as having reached its rate.
 const MIN_FRACTION: f64 = 0.8;

@@ -17,10 +17,10 @@ use gossip_gloomers_diagnosis::explain::{Evidence, ReportLine, RunInfo};
 use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::locate::Locations;
 use gossip_gloomers_simulator::cluster::program::executable;
+use gossip_gloomers_simulator::config::options::{Command, Group};
 use gossip_gloomers_simulator::judge::{Assessment, Note, StoredJudgement, StoredRules, judge_stored};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::runner::activity::Activity;
-use gossip_gloomers_simulator::runner::options::{Command, Group};
 use gossip_gloomers_simulator::workload::{Data, WorkloadKind, shape};
 use recorded::RecordedRun;
 

@@ -4,8 +4,8 @@ use std::io;
 
 use clap::{Arg, Args, CommandFactory as _, ValueHint};
 use clap_complete::Shell;
+use gossip_gloomers_simulator::config::options;
 use gossip_gloomers_simulator::nemesis::Fault;
-use gossip_gloomers_simulator::runner::options;
 
 use super::{Gloomers, Output};
 use crate::exit_status::VALID;

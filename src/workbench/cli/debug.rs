@@ -11,9 +11,9 @@ use gossip_gloomers_diagnosis::locate::cores::{self, CoreError, CoreFile, Instan
 use gossip_gloomers_inspector::Language;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::program::file_name;
+use gossip_gloomers_simulator::config::options::BareNumber;
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::runner::activity::Activity;
-use gossip_gloomers_simulator::runner::options::BareNumber;
 
 use super::check::{HistoryError, file, history};
 use super::options::{CommonArguments, OptionReader, StoreConfigFile};

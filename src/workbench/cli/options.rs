@@ -1,6 +1,6 @@
 //! The options of all commands: Maelstrom's options (protocol §4) and our additions.
 //!
-//! An option that describes a test is a row in [`gossip_gloomers_simulator::runner::options`]. Any other option is a
+//! An option that describes a test is a row in [`gossip_gloomers_simulator::config::options`]. Any other option is a
 //! field in the arguments of its command, or in `groups.rs` if several commands have it.
 
 mod arguments;

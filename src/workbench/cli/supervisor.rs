@@ -19,8 +19,8 @@ use gossip_gloomers_checker::terminal::Filter;
 use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
+use gossip_gloomers_simulator::config::options::{BareNumber, duration};
 use gossip_gloomers_simulator::runner::activity;
-use gossip_gloomers_simulator::runner::options::{BareNumber, duration};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::output::warn;

@@ -14,7 +14,7 @@ use clap::{Arg, Args, Subcommand};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
-use gossip_gloomers_simulator::runner::options::{self, BareNumber, Command, Group, Overrides};
+use gossip_gloomers_simulator::config::options::{self, BareNumber, Command, Group, Overrides};
 use gossip_gloomers_simulator::runner::{HostResources, MAX_NODES, NodeSource, TestConfig, TestError};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 use progress::SwarmProgress;

@@ -10,8 +10,8 @@ use gossip_gloomers_diagnosis::explain::words::list;
 use gossip_gloomers_diagnosis::locate::Locations;
 use gossip_gloomers_diagnosis::trace::{self, Filter};
 use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::config::options::BareNumber;
 use gossip_gloomers_simulator::runner::activity::Activity;
-use gossip_gloomers_simulator::runner::options::BareNumber;
 
 use super::check::{HistoryError, file, history};
 use super::options::{CommonArguments, OptionReader, StoreConfigFile};

@@ -8,8 +8,8 @@ use gossip_gloomers_diagnosis::explain::{ReportLine, summarize_crashes};
 use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::shrink::Shrunk;
 use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::config::options::with_store;
 use gossip_gloomers_simulator::judge::{AssertionsReport, FactsReport, Failure, Judgement};
-use gossip_gloomers_simulator::runner::options::with_store;
 use gossip_gloomers_simulator::runner::{ClientFailure, Outcome, TestConfig, client_failure};
 
 use super::cause;

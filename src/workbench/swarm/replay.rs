@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use gossip_gloomers_simulator::config::options::with_store;
 use gossip_gloomers_simulator::runner::TestConfig;
-use gossip_gloomers_simulator::runner::options::with_store;
 
 use crate::report::cause::PLAN;
 use crate::report::store::{ROOT, shared_path};

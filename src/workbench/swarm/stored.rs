@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use gossip_gloomers_simulator::runner::options::{self, Group, Overrides, TestOption};
+use gossip_gloomers_simulator::config::options::{self, Group, Overrides, TestOption};
 use gossip_gloomers_simulator::runner::{ConfigProblem, TestConfig};
 use gossip_gloomers_simulator::scenario::Scenario;
 use serde::{Deserialize, Serialize};

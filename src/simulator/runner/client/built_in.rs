@@ -6,9 +6,9 @@ use gossip_gloomers_runtime::time::Duration;
 
 use super::{Client, Completion};
 use crate::generator::Invocation;
-use crate::runner::recorder::op;
-use crate::runner::testbed::Testbed;
 use crate::runner::{RequestRecord, RequestResult};
+use crate::testbed::Testbed;
+use crate::testbed::recorder::op;
 use crate::workload::client::{ClientReply, Schema};
 use crate::workload::{ClientAction, ConvergenceProbe, Protocol};
 

@@ -18,9 +18,9 @@ use super::{Client, Completion};
 use crate::cluster::Status;
 use crate::generator::Invocation;
 use crate::network::client_name;
-use crate::runner::router::{ClientCondition, ClientEvent};
-use crate::runner::testbed::Testbed;
 use crate::runner::{ClientFailure, RequestRecord, RequestResult, TestError};
+use crate::testbed::Testbed;
+use crate::testbed::router::{ClientCondition, ClientEvent};
 use crate::workload::Turns;
 use crate::workload::client::ClientReply;
 

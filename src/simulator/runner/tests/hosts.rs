@@ -6,9 +6,9 @@ use gossip_gloomers_checker::history::History;
 
 use super::*;
 use crate::cluster::{DiskFault, Skew};
+use crate::faults::disks::{MAX_REMARKED, MAX_UNDONE, MAX_UNDONE_CHARS};
 use crate::judge::judge;
 use crate::nemesis::UNDONE;
-use crate::runner::disks::{MAX_REMARKED, MAX_UNDONE, MAX_UNDONE_CHARS};
 use crate::scenario::{Scenario, ScenarioAction, ScenarioStep};
 
 /// Echo nodes that record the faults of their hosts. A node exits on its first request after a disk error.

@@ -9,8 +9,8 @@ use gossip_gloomers_checker::check::{SearchBudget, Verdict};
 use gossip_gloomers_checker::quote::shell_word;
 use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
 use gossip_gloomers_simulator::cluster::{Halt, Threads};
+use gossip_gloomers_simulator::config::options::with_store;
 use gossip_gloomers_simulator::judge::{Judgement, judge};
-use gossip_gloomers_simulator::runner::options::with_store;
 use gossip_gloomers_simulator::runner::{HostResources, Remark, TestConfig, TestError, Unwatched, execute};
 
 use super::programs::{Program, Programs};

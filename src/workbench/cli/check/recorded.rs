@@ -6,9 +6,9 @@ use gossip_gloomers_checker::check::txn::DEFAULT_MODEL;
 use gossip_gloomers_checker::check::{Availability, CheckerOptions, Verdict};
 use gossip_gloomers_checker::{edn, text_file};
 use gossip_gloomers_diagnosis::explain::RunInfo;
+use gossip_gloomers_simulator::config::options::Overrides;
 use gossip_gloomers_simulator::judge::{Check, Note, RunFinding, StoredRules};
 use gossip_gloomers_simulator::runner::TestConfig;
-use gossip_gloomers_simulator::runner::options::Overrides;
 use serde_json::Value as Json;
 
 use crate::cli::stored_run;

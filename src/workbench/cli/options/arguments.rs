@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser};
-use gossip_gloomers_simulator::runner::options::{Command, Group};
+use gossip_gloomers_simulator::config::options::{Command, Group};
 
 use super::groups::{CheckTimeout, CommonArguments, ConfigFile, OUTPUT, Printing, ReportFiles};
 use super::help::{DURATIONS, workload_names, workloads};

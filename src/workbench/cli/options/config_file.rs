@@ -12,7 +12,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use gossip_gloomers_checker::quote::{one_line, shell_word};
 use gossip_gloomers_checker::text_file;
-use gossip_gloomers_simulator::runner::options;
+use gossip_gloomers_simulator::config::options;
 use toml::de::{DeTable, DeValue};
 
 use super::error::Rejection;

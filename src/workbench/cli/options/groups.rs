@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, Args};
-use gossip_gloomers_simulator::runner::options::Group;
+use gossip_gloomers_simulator::config::options::Group;
 
 use super::config_file::Origin;
 

@@ -5,8 +5,8 @@ use std::path::Path;
 use gossip_gloomers_diagnosis::limits::MAX_RUNS;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::can_trace;
+use gossip_gloomers_simulator::config::options::{BareNumber, Overrides};
 use gossip_gloomers_simulator::nemesis::Fault;
-use gossip_gloomers_simulator::runner::options::{BareNumber, Overrides};
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::str::FromStr;
 
 use gossip_gloomers_runtime::time::Duration;
-use gossip_gloomers_simulator::runner::options::{BareNumber, InvalidValue, Overrides, Refusal, duration};
+use gossip_gloomers_simulator::config::options::{BareNumber, InvalidValue, Overrides, Refusal, duration};
 use gossip_gloomers_simulator::runner::{ConfigProblem, TestConfig};
 
 use super::config_file::Origin;

@@ -3,10 +3,10 @@
 use gossip_gloomers_checker::check::{Availability, txn};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::can_trace;
+use gossip_gloomers_simulator::config::options::{self, TestOption};
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::network::{Delivery, Latency, Shape};
-use gossip_gloomers_simulator::runner::options::{self, TestOption};
 use gossip_gloomers_simulator::runner::{ClientProgram, NodeSource, Rules, Server, TestConfig};
 use gossip_gloomers_simulator::scenario::Scenario;
 use gossip_gloomers_simulator::workload::WorkloadKind;

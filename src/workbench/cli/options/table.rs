@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::builder::ArgPredicate;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
-use gossip_gloomers_simulator::runner::options::{self, Command, TestOption};
+use gossip_gloomers_simulator::config::options::{self, Command, TestOption};
 
 /// The options of the table that a command accepts, with their values as the user wrote them. `COMMAND` is a
 /// [`Command`].

@@ -3,12 +3,12 @@
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::quote::{one_line, truncate_chars};
 
-use super::TestError;
 use super::disks::{Events, MAX_UNDONE_CHARS};
-use super::remark::{NodeEvent, Remark};
-use super::testbed::Testbed;
 use crate::cluster::{Damage, Halt};
 use crate::nemesis::DAMAGED;
+use crate::testbed::Testbed;
+use crate::testbed::error::TestError;
+use crate::testbed::remark::{NodeEvent, Remark};
 
 /// The damage that a test has done to files.
 #[derive(Debug, Default)]

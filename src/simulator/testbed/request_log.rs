@@ -29,7 +29,7 @@ pub struct RequestLog {
 
 impl RequestLog {
     /// Returns the result of each node's last request for each operation type.
-    pub(super) fn last_results(&self) -> impl Iterator<Item = RequestResult> {
+    pub(crate) fn last_results(&self) -> impl Iterator<Item = RequestResult> {
         let mut seen = BTreeSet::new();
         self.requests.iter().rev().filter(move |it| seen.insert((it.node, it.f))).map(|request| request.result)
     }
@@ -68,7 +68,7 @@ pub enum RequestResult {
 
 impl RequestResult {
     /// Classifies a failed request. `is_regular` returns whether an error code is an expected result of the operation.
-    pub(super) fn of_failure(reason: &FailureReason, is_regular: impl Fn(i64) -> bool) -> Self {
+    pub(crate) fn of_failure(reason: &FailureReason, is_regular: impl Fn(i64) -> bool) -> Self {
         match reason {
             FailureReason::Timeout(_) => Self::Timeout,
             FailureReason::Error { code: Some(code), .. } if is_regular(*code) => Self::Declined,

@@ -72,7 +72,7 @@ const MAX_WITHOUT_EFFECT: usize = 20;
 
 impl Remark {
     /// Returns the remarks on the faults that had no effect. Those that a plan requires come first.
-    pub(super) fn of_ineffective(mut faults: Vec<IneffectiveFault>) -> impl Iterator<Item = Self> {
+    pub(crate) fn of_ineffective(mut faults: Vec<IneffectiveFault>) -> impl Iterator<Item = Self> {
         faults.sort_by_key(|fault| !fault.is_required);
         let more = faults.len().saturating_sub(MAX_WITHOUT_EFFECT);
         let named = faults.into_iter().take(MAX_WITHOUT_EFFECT).map(Self::NoEffect);

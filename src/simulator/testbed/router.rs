@@ -6,12 +6,13 @@ use gossip_gloomers_checker::json;
 use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::echoes::Echoes;
-use super::flood::{Flood, FloodDetector};
-use super::{Lateness, Watch};
+use super::lateness::Lateness;
+use super::observer::Watch;
 use crate::cluster::{Cluster, Halt, Status};
 use crate::nemesis::{Recipient, Sent};
 use crate::network::{BadLine, MAX_LINE_BYTES, Message, MessageFault, Network, client_id, client_name, kind_of};
+use crate::runner::echoes::Echoes;
+use crate::runner::flood::{Flood, FloodDetector};
 use crate::services::Services;
 use crate::workload::client::{Client, ClientReply, PartialLine, Request, StrayMessage};
 
@@ -26,11 +27,11 @@ const WORK_PER_LINE: u64 = 8_000;
 const WORK_PER_BYTE: u64 = 15;
 
 /// The exit status with which a node can leave a test that has `--allow-exit`.
-pub(super) const CLEAN_EXIT: &str = "exit status: 0";
+pub(crate) const CLEAN_EXIT: &str = "exit status: 0";
 
 /// Something that a client program did, or that a fault did to it.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum ClientEvent {
+pub(crate) enum ClientEvent {
     Line(Vec<u8>),
     Exit,
     Killed,
@@ -39,40 +40,40 @@ pub(super) enum ClientEvent {
 
 /// The fault that a client program currently has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ClientCondition {
+pub(crate) enum ClientCondition {
     Running,
     Paused,
     Killed,
 }
 
 /// The event loop of a test. Each iteration, or turn, delivers the messages that are due and waits for more.
-pub(super) struct Router<'a> {
-    pub(super) network: Network,
-    pub(super) services: Services,
-    pub(super) cluster: &'a mut dyn Cluster,
-    pub(super) watch: &'a mut dyn Watch,
-    pub(super) lateness: Lateness,
+pub(crate) struct Router<'a> {
+    pub(crate) network: Network,
+    pub(crate) services: Services,
+    pub(crate) cluster: &'a mut dyn Cluster,
+    pub(crate) watch: &'a mut dyn Watch,
+    pub(crate) lateness: Lateness,
     /// For each node, whether the nemesis has killed it or it has exited after an injected disk error. Nothing is
     /// delivered to such a node.
-    pub(super) down: Vec<bool>,
+    pub(crate) down: Vec<bool>,
     /// The exits after an injected disk error that are not in the history yet, each with its node and its exit status.
-    pub(super) fail_stops: Vec<(usize, String)>,
+    pub(crate) fail_stops: Vec<(usize, String)>,
     /// For each node, whether the nemesis has paused it.
-    pub(super) paused: Vec<bool>,
+    pub(crate) paused: Vec<bool>,
     /// For each node, when its crash was detected.
-    pub(super) crashed_at: Vec<Option<Time>>,
+    pub(crate) crashed_at: Vec<Option<Time>>,
     /// Whether a node that exits with status 0 has left the test, instead of having crashed.
-    pub(super) allows_exit: bool,
+    pub(crate) allows_exit: bool,
     /// The nodes that have left the test, in order.
-    pub(super) departed: Vec<usize>,
+    pub(crate) departed: Vec<usize>,
     /// The condition of each client program.
-    pub(super) client_conditions: Vec<ClientCondition>,
+    pub(crate) client_conditions: Vec<ClientCondition>,
     /// All clients, including closed ones, indexed by client ID.
     clients: Vec<Client>,
     /// The number of client programs. They have the first client IDs, and their hosts follow the nodes in the cluster.
     programs: usize,
     /// The events that have not been handled yet, each with the ID of its client program.
-    pub(super) client_events: VecDeque<(usize, ClientEvent)>,
+    pub(crate) client_events: VecDeque<(usize, ClientEvent)>,
     /// The IDs of the clients that are waiting for a reply.
     waiting: Vec<usize>,
     /// The completed requests that have not been handled yet, each with its client ID.
@@ -84,17 +85,17 @@ pub(super) struct Router<'a> {
     /// The estimated cost of routing so far, in nanoseconds.
     work_ns: u64,
     /// Present only in virtual time. A test in real time ends on time even if its nodes flood the network.
-    pub(super) flood: Option<FloodDetector>,
+    pub(crate) flood: Option<FloodDetector>,
     /// Whether messages stay queued instead of being delivered to the nodes.
-    pub(super) is_holding_messages: bool,
+    pub(crate) is_holding_messages: bool,
     /// The staleness of seq-kv for the requests that no step selects, or `None` if it is random.
-    pub(super) default_staleness: Option<u64>,
+    pub(crate) default_staleness: Option<u64>,
     /// The nodes' messages that the aimed nemesis has not seen yet. `None` while no such nemesis is watching.
-    pub(super) sent: Option<Vec<Sent>>,
+    pub(crate) sent: Option<Vec<Sent>>,
 }
 
 impl<'a> Router<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         mut network: Network,
         services: Services,
         nodes: &[String],
@@ -132,12 +133,12 @@ impl<'a> Router<'a> {
         }
     }
 
-    pub(super) fn nodes(&self) -> usize {
+    pub(crate) fn nodes(&self) -> usize {
         self.down.len()
     }
 
     /// Removes and returns the messages that the aimed nemesis has not seen yet. Packets count as sent now.
-    pub(super) fn take_sent(&mut self, keeps_watching: bool) -> Vec<Sent> {
+    pub(crate) fn take_sent(&mut self, keeps_watching: bool) -> Vec<Sent> {
         let mut sent = std::mem::replace(&mut self.sent, keeps_watching.then(Vec::new)).unwrap_or_default();
         let (links, nodes, at) = (self.network.socket_links(), self.nodes(), self.cluster.now());
         for [from, to] in links.take_watched(keeps_watching).into_iter().filter(|[from, _]| *from < nodes) {
@@ -149,29 +150,29 @@ impl<'a> Router<'a> {
     }
 
     /// Returns the chains of echoes, if they are followed in this test.
-    pub(super) fn echoes(&self) -> Option<&Echoes> {
+    pub(crate) fn echoes(&self) -> Option<&Echoes> {
         self.flood.as_ref()?.echoes.as_ref()
     }
 
     /// Returns whether endless chains of echoes make the test expensive.
-    pub(super) fn has_expensive_flood(&self) -> bool {
+    pub(crate) fn has_expensive_flood(&self) -> bool {
         self.echoes().is_some_and(Echoes::is_expensive_flood)
     }
 
     /// Returns the cost of the test so far, in approximate microseconds on an idle machine. The cost is estimated from
     /// event counts, not measured.
-    pub(super) fn work(&self) -> u64 {
+    pub(crate) fn work(&self) -> u64 {
         self.work_ns / 1_000 + self.cluster.work()
     }
 
-    pub(super) fn open_client(&mut self, owner: usize, node: usize) -> usize {
+    pub(crate) fn open_client(&mut self, owner: usize, node: usize) -> usize {
         let id = self.network.open_client();
         self.clients.push(Client::new(owner, node, &client_name(id)));
         id
     }
 
     /// Registers the client programs with the network, so that each client has the name of its host.
-    pub(super) fn open_client_programs(&mut self, count: usize) {
+    pub(crate) fn open_client_programs(&mut self, count: usize) {
         assert!(self.clients.is_empty(), "the client programs are the first clients");
         self.programs = count;
         self.client_conditions = vec![ClientCondition::Running; count];
@@ -182,35 +183,35 @@ impl<'a> Router<'a> {
     }
 
     /// Returns the IDs of the client programs that are in this condition.
-    pub(super) fn clients_in(&self, condition: ClientCondition) -> Vec<usize> {
+    pub(crate) fn clients_in(&self, condition: ClientCondition) -> Vec<usize> {
         (0..self.programs).filter(|client| self.client_conditions[*client] == condition).collect()
     }
 
     /// Returns whether a node or a client program is down until it is restarted. A host that does not exist is down.
-    pub(super) fn is_down(&self, host: usize) -> bool {
+    pub(crate) fn is_down(&self, host: usize) -> bool {
         let of_client =
             || self.client_conditions.get(host - self.nodes()).is_none_or(|it| *it == ClientCondition::Killed);
         self.down.get(host).copied().unwrap_or_else(of_client)
     }
 
     /// Returns whether a node or a client program is paused.
-    pub(super) fn is_paused(&self, host: usize) -> bool {
+    pub(crate) fn is_paused(&self, host: usize) -> bool {
         let of_client = || self.client_conditions.get(host - self.nodes()) == Some(&ClientCondition::Paused);
         self.paused.get(host).copied().unwrap_or_else(of_client)
     }
 
     /// Writes a line to the stdin of a client program.
-    pub(super) fn tell_client(&mut self, id: usize, line: &str) {
+    pub(crate) fn tell_client(&mut self, id: usize, line: &str) {
         self.cluster.deliver(self.nodes() + id, &[line.as_bytes(), b"\n"].concat());
     }
 
     /// Sends a message that a client program printed.
-    pub(super) fn send_for_client(&mut self, id: usize, line: &str) -> Result<(), BadLine> {
+    pub(crate) fn send_for_client(&mut self, id: usize, line: &str) -> Result<(), BadLine> {
         self.flood.iter_mut().for_each(FloodDetector::on_request);
         self.network.accept_from_client(id, line, self.cluster.now())
     }
 
-    pub(super) fn close_client(&mut self, id: usize) {
+    pub(crate) fn close_client(&mut self, id: usize) {
         self.network.close_client(id);
         self.waiting.retain(|waiting| *waiting != id);
         self.replies.retain(|(replied, _)| *replied != id);
@@ -218,7 +219,7 @@ impl<'a> Router<'a> {
     }
 
     /// Sends a request from a client. [`Router::next_reply`] later returns the result.
-    pub(super) fn send_request(&mut self, id: usize, request: &Request) {
+    pub(crate) fn send_request(&mut self, id: usize, request: &Request) {
         let now = self.cluster.now();
         let client = &mut self.clients[id];
         let body = client.start_request(request, now);
@@ -236,36 +237,36 @@ impl<'a> Router<'a> {
     }
 
     /// Returns an unexpected message that a client noticed while waiting for this node, if any.
-    pub(super) fn stray(&self, node: usize) -> Option<&StrayMessage> {
+    pub(crate) fn stray(&self, node: usize) -> Option<&StrayMessage> {
         let clients = self.waiting.iter().map(|id| &self.clients[*id]);
         clients.filter(|client| client.node == node).find_map(Client::stray)
     }
 
     /// Returns whether any completed request or any event of a client program is waiting to be handled.
-    pub(super) fn has_replies(&self) -> bool {
+    pub(crate) fn has_replies(&self) -> bool {
         !self.replies.is_empty() || !self.client_events.is_empty()
     }
 
     /// Returns the next completed request as the client's owner, the client's ID and the result.
-    pub(super) fn next_reply(&mut self) -> Option<(usize, usize, ClientReply)> {
+    pub(crate) fn next_reply(&mut self) -> Option<(usize, usize, ClientReply)> {
         let (id, reply) = self.replies.pop_front()?;
         Some((self.clients[id].owner, id, reply))
     }
 
     /// Holds the links to each node from the senders listed at its index, and releases all other links.
-    pub(super) fn hold(&mut self, links: &[Vec<usize>]) {
+    pub(crate) fn hold(&mut self, links: &[Vec<usize>]) {
         let released = self.network.hold(links, self.cluster.now());
         self.flood.iter_mut().for_each(|flood| flood.on_release(released));
     }
 
     /// Fails if the user has interrupted the test.
-    pub(super) fn check_interrupt(&self) -> Result<(), Halt> {
+    pub(crate) fn check_interrupt(&self) -> Result<(), Halt> {
         if self.watch.is_interrupted() { Err(Halt::Interrupted) } else { Ok(()) }
     }
 
     /// Delivers the messages that are due. Then, unless a completed request is waiting, waits until `until` or the next
     /// event. The nodes' output is read even if `until` has already passed.
-    pub(super) fn turn(&mut self, until: Option<Time>) -> Result<(), Halt> {
+    pub(crate) fn turn(&mut self, until: Option<Time>) -> Result<(), Halt> {
         self.check_interrupt()?;
         let (now, work) = (self.cluster.now(), self.work());
         self.flood.as_mut().map_or(Ok(()), |flood| flood.check(now, work)).map_err(Flood::into_error)?;
@@ -370,7 +371,7 @@ impl<'a> Router<'a> {
 
     /// Delivers every due message to the services, and to the nodes and client programs that can accept input. Services
     /// go first because their replies may be due immediately.
-    pub(super) fn deliver_due(&mut self) {
+    pub(crate) fn deliver_due(&mut self) {
         let now = self.cluster.now();
         for client in self.network.read_output(now) {
             self.read_mail(client, now);
@@ -426,7 +427,7 @@ impl<'a> Router<'a> {
     }
 
     /// Returns whether every node has crashed. Crashed nodes are never restarted.
-    pub(super) fn have_all_crashed(&self) -> bool {
+    pub(crate) fn have_all_crashed(&self) -> bool {
         self.crashed_at.iter().all(Option::is_some)
     }
 

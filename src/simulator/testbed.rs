@@ -1,47 +1,72 @@
 //! The part of a running test that its client and its nemesis share.
 
+pub(crate) mod error;
+pub(crate) mod fault_summary;
+pub(crate) mod fault_timeline;
+pub(crate) mod lateness;
+pub(crate) mod observer;
+pub(crate) mod operation_errors;
+pub(crate) mod recorder;
+pub(crate) mod recording;
+pub(crate) mod remark;
+pub(crate) mod request_log;
+pub(crate) mod router;
+mod startup;
+
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind, Process};
 use gossip_gloomers_runtime::time::Duration;
 
-use super::config::TestConfig;
-use super::echoes::Echoes;
-use super::flood::FloodDetector;
-use super::observer::Watch;
-use super::outcome::Crash;
-use super::recorder::{Recorder, op};
-use super::recording::PerformedStep;
-use super::request_log::RequestLog;
-use super::router::Router;
-use crate::cluster::{Cluster, Status};
+use crate::cluster::{Cluster, OutputTail, Status};
+use crate::config::TestConfig;
 use crate::network::Network;
 use crate::network::jitter::{Delays, Jitter, stream};
+use crate::runner::echoes::Echoes;
+use crate::runner::flood::FloodDetector;
 use crate::scenario::ScenarioAction;
 use crate::services::Services;
 use crate::workload::client::TIMEOUT;
+use observer::Watch;
+use recorder::{Recorder, op};
+use recording::PerformedStep;
+use request_log::RequestLog;
+use router::Router;
+
+/// A node that exited or crashed before the end of the test.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Crash {
+    /// The node's ID.
+    pub node: String,
+    /// A description of the exit status.
+    pub status: String,
+    /// When the crash was detected, measured from the start of the history.
+    pub after: Duration,
+    /// The last lines of the node's output.
+    pub output_tail: OutputTail,
+}
 
 /// The system under test with its network, and the records of the test.
-pub(super) struct Testbed<'a> {
-    pub(super) config: &'a TestConfig,
-    pub(super) router: Router<'a>,
-    pub(super) recorder: Recorder,
-    pub(super) log: RequestLog,
+pub(crate) struct Testbed<'a> {
+    pub(crate) config: &'a TestConfig,
+    pub(crate) router: Router<'a>,
+    pub(crate) recorder: Recorder,
+    pub(crate) log: RequestLog,
     /// The IDs of all nodes as a JSON array, which every `init` contains.
-    pub(super) node_ids: String,
+    pub(crate) node_ids: String,
     /// The simulated delays of the startup and setup phases.
-    pub(super) delays: Delays,
+    pub(crate) delays: Delays,
     /// Whether a client stays open after it is replaced, so that a late reply to it does not mute the node. Nodes are
     /// written for Maelstrom's timeouts, and cannot know that `--client-timeout` has changed them. Nor can a node that
     /// waits for a stalled disk withdraw the replies that it has already prepared, and a node that answers
     /// an old message cannot know its age.
-    pub(super) tolerates_late_replies: bool,
+    pub(crate) tolerates_late_replies: bool,
     /// The number of times that a node's files have been damaged.
-    pub(super) damage_count: u64,
+    pub(crate) damage_count: u64,
 }
 
 impl<'a> Testbed<'a> {
     /// Connects a cluster to a new network. No node is started yet.
-    pub(super) fn new(config: &'a TestConfig, cluster: &'a mut dyn Cluster, watch: &'a mut dyn Watch) -> Self {
+    pub(crate) fn new(config: &'a TestConfig, cluster: &'a mut dyn Cluster, watch: &'a mut dyn Watch) -> Self {
         let mut network = Network::new(config.conditions(), config.seed);
         let delays = |stream_id| Delays::new(config.jitter, config.seed, stream_id);
         network.delay(delays(4));
@@ -76,37 +101,37 @@ impl<'a> Testbed<'a> {
     }
 
     /// Returns the current time, measured from the start of the history.
-    pub(super) fn elapsed(&self) -> Duration {
+    pub(crate) fn elapsed(&self) -> Duration {
         self.router.cluster.now().since(self.recorder.zero)
     }
 
     /// Returns the timeout for the requests of client programs and scenarios.
-    pub(super) fn client_timeout(&self) -> Duration {
+    pub(crate) fn client_timeout(&self) -> Duration {
         self.config.client_timeout.unwrap_or(TIMEOUT)
     }
 
     /// Sets the fraction of messages between servers that the network drops from now on.
-    pub(super) fn set_message_loss(&mut self, share: f64) {
+    pub(crate) fn set_message_loss(&mut self, share: f64) {
         self.router.network.lose(share);
         let is_faulty = share > 0.0 || self.config.duplication > 0.0 || self.config.late > 0.0;
         self.log.fault_free.on_network(is_faulty, self.elapsed());
     }
 
     /// Counts the time in which the network keeps messages as a fault.
-    pub(super) fn note_kept_messages(&mut self) {
+    pub(crate) fn note_kept_messages(&mut self) {
         let (network, now) = (&self.router.network, self.elapsed());
         self.log.fault_free.on_kept_messages(network.keeps_messages(), now);
         self.tolerates_late_replies |= network.keeps_messages() || network.socket_links().has_been_late();
     }
 
     /// Returns whether the nemesis can act on a host. A crashed host is left alone, to be reported at the end.
-    pub(super) fn is_running(&mut self, host: usize) -> bool {
+    pub(crate) fn is_running(&mut self, host: usize) -> bool {
         !self.router.is_down(host) && self.router.cluster.status(host) == Status::Alive
     }
 
     /// Returns the hosts that are down although the nemesis neither killed them nor gave them a disk error,
     /// unless they were allowed to leave.
-    pub(super) fn crashes(&mut self) -> Vec<Crash> {
+    pub(crate) fn crashes(&mut self) -> Vec<Crash> {
         let mut crashes = Vec::new();
         for (node, name) in self.config.hosts().iter().enumerate() {
             if let Status::Dead(status) = self.router.cluster.status(node)
@@ -124,7 +149,7 @@ impl<'a> Testbed<'a> {
     }
 
     /// Records a step that is about to be performed. Returns its index in the recording.
-    pub(super) fn record_step(&mut self, action: ScenarioAction) -> usize {
+    pub(crate) fn record_step(&mut self, action: ScenarioAction) -> usize {
         let (at, history_length) = (self.elapsed(), self.recorder.history.ops().len());
         let steps = &mut self.recorder.recording.steps;
         steps.push(PerformedStep { at, history_length, action, is_idle: false });
@@ -132,17 +157,17 @@ impl<'a> Testbed<'a> {
     }
 
     /// Records a nemesis operation.
-    pub(super) fn record_nemesis(&mut self, f: &'static str, value: Value) {
+    pub(crate) fn record_nemesis(&mut self, f: &'static str, value: Value) {
         self.record_nemesis_with(f, value, Vec::new());
     }
 
     /// Records a nemesis operation with additional fields.
-    pub(super) fn record_nemesis_with(&mut self, f: &'static str, value: Value, extra: Vec<(Value, Value)>) {
+    pub(crate) fn record_nemesis_with(&mut self, f: &'static str, value: Value, extra: Vec<(Value, Value)>) {
         self.record(op(OpKind::Info, Process::Nemesis, f, value, extra));
     }
 
     /// Appends an operation to the history, setting its index and time.
-    pub(super) fn record(&mut self, op: Op) {
+    pub(crate) fn record(&mut self, op: Op) {
         let Recorder { zero, history, closed, .. } = &mut self.recorder;
         if !*closed {
             let time = self.router.cluster.now().since(*zero).as_nanos();

@@ -1,27 +1,26 @@
 //! The table of differences between the built-in clients and client programs. Other code consults the table instead of
-//! asking which kind a test has. Only `hosts.rs` and `subject.rs`, which validate and launch a test's programs, read
-//! the option itself.
+//! asking which kind a test has. Only `hosts.rs` and `runner/subject.rs`, which validate and launch a test's programs,
+//! read the option itself.
 
-use super::client::{BuiltInClients, Client, ClientPrograms};
-use super::config::TestConfig;
+use super::TestConfig;
 use super::guarantees::Guarantees;
 use crate::network::jitter::stream;
-use crate::workload::{BuiltIn, CreatedMix, SizeError, SwarmRules, Turns, WorkloadOptions};
+use crate::workload::{BuiltIn, CreatedMix, Protocol, SizeError, SwarmRules, Turns, WorkloadOptions};
 
 /// The ID of the random stream for the seeds of turns.
 const TURN_STREAM: u64 = 7;
 
 /// One kind of client.
-pub(super) struct ClientKind {
+pub(crate) struct ClientKind {
     guarantees: Guarantees,
     /// The default number of client threads is at least this.
     min_default_threads: usize,
     /// Adapts a workload's rules for swarms.
     swarm_rules: fn(SwarmRules) -> SwarmRules,
     /// Creates the mix of operations that the generator draws from.
-    pub(super) operations: fn(&TestConfig, &WorkloadOptions) -> CreatedMix,
-    /// Creates the clients.
-    pub(super) client: fn(&TestConfig) -> Box<dyn Client>,
+    pub(crate) operations: fn(&TestConfig, &WorkloadOptions) -> CreatedMix,
+    /// Creates the protocol in which the workbench performs the operations, unless programs perform them.
+    pub(crate) protocol: fn(&TestConfig) -> Option<Box<dyn Protocol>>,
 }
 
 const BUILT_IN: ClientKind = ClientKind {
@@ -29,10 +28,7 @@ const BUILT_IN: ClientKind = ClientKind {
     min_default_threads: 0,
     swarm_rules: |rules| rules,
     operations: |config, options| (built_in(config).operations)(options),
-    client: |config| {
-        let protocol = (built_in(config).protocol)(&config.workload_options());
-        Box::new(BuiltInClients::new(protocol, config.concurrency))
-    },
+    protocol: |config| Some((built_in(config).protocol)(&config.workload_options())),
 };
 
 const PROGRAMS: ClientKind = ClientKind {
@@ -41,7 +37,7 @@ const PROGRAMS: ClientKind = ClientKind {
     min_default_threads: 5,
     swarm_rules: |rules| SwarmRules { model: rules.model, ..SwarmRules::FOR_CLIENT_PROGRAMS },
     operations: |config, _| Ok(Box::new(Turns::new(stream(config.seed, TURN_STREAM)))),
-    client: |_| Box::new(ClientPrograms::default()),
+    protocol: |_| None,
 };
 
 fn built_in(config: &TestConfig) -> &'static BuiltIn {
@@ -49,7 +45,7 @@ fn built_in(config: &TestConfig) -> &'static BuiltIn {
 }
 
 impl TestConfig {
-    pub(super) const fn client_kind(&self) -> &'static ClientKind {
+    pub(crate) const fn client_kind(&self) -> &'static ClientKind {
         if self.client.is_some() { &PROGRAMS } else { &BUILT_IN }
     }
 

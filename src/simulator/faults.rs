@@ -1,20 +1,25 @@
 //! The nemesis's side of a test: injects faults and records them in the history (protocol §11).
 
+mod clients;
+mod damage;
+pub(crate) mod disks;
+pub(crate) mod ledger;
+
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::damage::DamageLog;
-use super::disks::{Disks, Events};
-use super::remark::{NodeEvent, Remark};
-use super::router::{CLEAN_EXIT, ClientCondition};
-use super::testbed::Testbed;
-use super::{TestError, client_faults};
 use crate::cluster::Skew;
 use crate::nemesis::{
     FaultEffect, LEAVE, NemesisAction, RESTART, back_value, host_name, isolated, lag_value, senders_by_node,
     skew_back_value, skew_value,
 };
+use crate::testbed::Testbed;
+use crate::testbed::error::TestError;
+use crate::testbed::remark::{NodeEvent, Remark};
+use crate::testbed::router::{CLEAN_EXIT, ClientCondition};
 use crate::workload::client::ClientReply;
+use damage::DamageLog;
+use disks::{Disks, Events};
 
 /// A restart in progress. The nemesis is busy until every restarted node has replied to `init`.
 #[derive(Debug, Default)]
@@ -36,7 +41,7 @@ struct NodeClock {
 
 /// Injects faults, whether they are random or come from a scenario, and holds the state of those that are active.
 #[derive(Debug)]
-pub(super) struct Injector {
+pub(crate) struct Injector {
     restart: PendingRestart,
     disks: Disks,
     clocks: Vec<NodeClock>,
@@ -47,7 +52,7 @@ pub(super) struct Injector {
 }
 
 impl Injector {
-    pub(super) fn new(nodes: usize) -> Self {
+    pub(crate) fn new(nodes: usize) -> Self {
         Self {
             restart: PendingRestart::default(),
             disks: Disks::new(nodes),
@@ -59,17 +64,17 @@ impl Injector {
     }
 
     /// Returns whether another fault can be injected, which is not the case while nodes are restarting.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.restart.awaited.is_empty()
     }
 
     /// Returns whether this client has sent `init` to a restarted node.
-    pub(super) fn awaits(&self, client: usize) -> bool {
+    pub(crate) fn awaits(&self, client: usize) -> bool {
         self.restart.awaited.iter().any(|(sender, _)| *sender == client)
     }
 
     /// Records the nodes that have just exited after a disk error, or have left the test.
-    pub(super) fn record_fail_stops(&mut self, testbed: &mut Testbed<'_>) {
+    pub(crate) fn record_fail_stops(&mut self, testbed: &mut Testbed<'_>) {
         self.disks.record_fail_stops(testbed);
         while let Some(&node) = testbed.router.departed.get(self.recorded_departures) {
             self.recorded_departures += 1;
@@ -92,17 +97,17 @@ impl Injector {
     }
 
     /// Returns the remarks on the consequences of the faults.
-    pub(super) fn remarks(&self) -> impl Iterator<Item = Remark> {
+    pub(crate) fn remarks(&self) -> impl Iterator<Item = Remark> {
         self.disks.remarks().chain(self.damage.remark()).chain(self.departures.remark(Remark::Departures))
     }
 
     /// Returns the number of power failures that had an effect that a plain kill does not have.
-    pub(super) const fn power_failures(&self) -> u64 {
+    pub(crate) const fn power_failures(&self) -> u64 {
         self.disks.power_failures()
     }
 
     /// Executes a nemesis operation. A restart completes later, once [`Self::on_restarted`] has seen every reply.
-    pub(super) fn inject(&mut self, testbed: &mut Testbed<'_>, action: NemesisAction) -> Result<(), TestError> {
+    pub(crate) fn inject(&mut self, testbed: &mut Testbed<'_>, action: NemesisAction) -> Result<(), TestError> {
         let NemesisAction { transition: turn, invocation_value: wanted, effect } = action;
         let f = turn.name();
         self.record_fail_stops(testbed);
@@ -198,7 +203,7 @@ impl Injector {
     }
 
     /// Restarts the nodes that exited after a disk error and whose disks work again, unless the nemesis is busy.
-    pub(super) fn restart_stopped_nodes(&mut self, testbed: &mut Testbed<'_>) -> Result<(), TestError> {
+    pub(crate) fn restart_stopped_nodes(&mut self, testbed: &mut Testbed<'_>) -> Result<(), TestError> {
         let nodes = self.disks.restartable();
         if !nodes.is_empty() && self.is_idle() {
             testbed.record_nemesis(RESTART, Value::Nil);
@@ -209,7 +214,7 @@ impl Injector {
     }
 
     /// Handles the result of a restarted node's `init`.
-    pub(super) fn on_restarted(
+    pub(crate) fn on_restarted(
         &mut self,
         testbed: &mut Testbed<'_>,
         client: usize,
@@ -263,7 +268,7 @@ impl Injector {
 
     fn kill(&mut self, testbed: &mut Testbed<'_>, node: usize) -> &'static str {
         if let Some(client) = node.checked_sub(testbed.router.nodes()) {
-            return client_faults::kill(testbed, client);
+            return clients::kill(testbed, client);
         }
         if !testbed.is_running(node) {
             return "not-running";
@@ -278,7 +283,7 @@ impl Injector {
 
     fn restart_node(&mut self, testbed: &mut Testbed<'_>, node: usize) -> Result<&'static str, TestError> {
         if let Some(client) = node.checked_sub(testbed.router.nodes()) {
-            return client_faults::restart(testbed, client);
+            return clients::restart(testbed, client);
         }
         if !testbed.router.down[node] {
             return Ok(if testbed.router.departed.contains(&node) { "not-running" } else { "already-running" });
@@ -331,7 +336,7 @@ fn slow(testbed: &mut Testbed<'_>, node: usize, lag: Duration) -> Value {
 
 fn pause(testbed: &mut Testbed<'_>, node: usize) -> &'static str {
     if let Some(client) = node.checked_sub(testbed.router.nodes()) {
-        return client_faults::pause(testbed, client);
+        return clients::pause(testbed, client);
     }
     if !testbed.is_running(node) {
         return "not-running";
@@ -343,7 +348,7 @@ fn pause(testbed: &mut Testbed<'_>, node: usize) -> &'static str {
 
 fn resume(testbed: &mut Testbed<'_>, node: usize) -> &'static str {
     if let Some(client) = node.checked_sub(testbed.router.nodes()) {
-        return client_faults::resume(testbed, client);
+        return clients::resume(testbed, client);
     }
     if !testbed.is_running(node) {
         return "not-running";

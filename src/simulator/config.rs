@@ -3,21 +3,32 @@
 //! The command line, the test kit, the swarm and the challenges all build a [`TestConfig`]. This module is the only
 //! place where a configuration is validated. The range of each single value comes from the table of options.
 
+mod client_kind;
+mod guarantees;
+mod hosts;
+pub(crate) mod node_source;
+pub mod options;
+mod plan_problems;
+mod programs;
+
 use std::collections::HashSet;
 use std::path::PathBuf;
 
 use gossip_gloomers_checker::check::{Availability, txn};
 use gossip_gloomers_runtime::time::Duration;
 
-use super::{ClientProgram, NodeSource};
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
 use crate::network::{Conditions, Delivery, Latency, Shape};
 use crate::scenario::Scenario;
 use crate::services::Services;
-use crate::workload::client::INIT_TIMEOUT;
+use crate::workload::client::{INIT_TIMEOUT, Request};
 use crate::workload::topology::Topology;
 use crate::workload::{WorkloadKind, WorkloadOptions};
+
+pub use guarantees::Guarantees;
+pub use node_source::NodeSource;
+pub use programs::{ClientProgram, Server};
 
 /// The maximum number of nodes in a test, which bounds memory use.
 pub const MAX_NODES: usize = 10_000;
@@ -207,7 +218,7 @@ impl TestConfig {
     }
 
     #[expect(clippy::cast_possible_truncation, reason = "the drift is at most one half")]
-    pub(super) fn max_drift_ppm(&self) -> i32 {
+    pub(crate) fn max_drift_ppm(&self) -> i32 {
         (self.max_clock_drift * 1e6).round() as i32
     }
 
@@ -244,12 +255,19 @@ impl TestConfig {
 
     /// Returns the timeout of a request that the workbench makes for itself, such as `topology`, given its `default`.
     /// `--client-timeout` can only lengthen it, because a timeout of such a request ends or fails the test.
-    pub(super) fn own_request_timeout(&self, default: Duration) -> Duration {
+    pub(crate) fn own_request_timeout(&self, default: Duration) -> Duration {
         default.max(self.client_timeout.unwrap_or_default())
     }
 
+    /// Returns the request, if any, that every node must reply to before the first operation. A server cannot.
+    pub(crate) fn set_up_request(&self) -> Option<Request> {
+        let built_in =
+            self.workload.descriptor().built_in.as_ref().filter(|_| !matches!(self.subject, NodeSource::Server(_)))?;
+        (built_in.set_up)(&self.workload_options(), &self.nodes)
+    }
+
     /// Returns the settings of the simulated network.
-    pub(super) const fn conditions(&self) -> Conditions {
+    pub(crate) const fn conditions(&self) -> Conditions {
         let Self { latency, delivery, loss, duplication, .. } = *self;
         Conditions { latency, delivery, loss, duplication }
     }

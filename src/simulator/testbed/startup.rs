@@ -2,9 +2,11 @@
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::testbed::Testbed;
-use super::{NodeSource, Phase, TestError};
+use super::Testbed;
+use super::error::TestError;
+use super::observer::Phase;
 use crate::cluster::Status;
+use crate::config::NodeSource;
 use crate::workload::client::{ClientReply, Request, Schema, TimeoutHints};
 
 /// How often to check whether a node has exited while its reply to `init` is outstanding.
@@ -59,7 +61,7 @@ impl RequestRound {
 
 impl Testbed<'_> {
     /// Starts all nodes and waits until each has replied to `init`. Time zero of the history is set at that point.
-    pub(super) fn start(&mut self) -> Result<(), TestError> {
+    pub(crate) fn start(&mut self) -> Result<(), TestError> {
         self.router.watch.on_phase(Phase::Starting);
         let start = self.router.cluster.now();
         let mut round = RequestRound::new(self.config.nodes.len(), start, || self.delays.starting());
@@ -86,7 +88,7 @@ impl Testbed<'_> {
     }
 
     /// Starts a node and sends it `init` from a new client. Returns the ID of the client.
-    pub(super) fn launch(&mut self, node: usize) -> Result<usize, TestError> {
+    pub(crate) fn launch(&mut self, node: usize) -> Result<usize, TestError> {
         let name = &self.config.nodes[node];
         self.router.cluster.start(node).map_err(|source| TestError::Start { node: name.clone(), source })?;
         let (id, ids) = (serde_json::Value::from(name.as_str()), &self.node_ids);
@@ -97,7 +99,7 @@ impl Testbed<'_> {
     }
 
     /// Opens another client for each node and sends the workload's setup request from it.
-    pub(super) fn set_up(&mut self) -> Result<(), TestError> {
+    pub(crate) fn set_up(&mut self) -> Result<(), TestError> {
         self.router.watch.on_phase(Phase::SettingUp);
         let clients: Vec<usize> =
             (0..self.config.nodes.len()).map(|node| self.router.open_client(node, node)).collect();
@@ -144,7 +146,7 @@ impl Testbed<'_> {
 
     /// Checks the reply to `init`, of which only the type matters (protocol §1.6). Returns a description of the
     /// problem, worded to follow the node's name.
-    pub(super) fn init_problem(&self, node: usize, reply: ClientReply) -> Option<String> {
+    pub(crate) fn init_problem(&self, node: usize, reply: ClientReply) -> Option<String> {
         let has_no_hints = |silence: &TimeoutHints| silence.stray.is_none() && silence.unfinished.is_none();
         let is_silent = matches!(&reply, ClientReply::TimedOut(silence) if has_no_hints(silence));
         if is_silent && matches!(self.config.subject, NodeSource::Server(_)) {
@@ -168,7 +170,7 @@ impl Testbed<'_> {
     }
 
     /// Builds the error for a node that failed to initialize, adding its exit status if it has exited.
-    pub(super) fn startup_error(&mut self, node: usize, mut what: String) -> TestError {
+    pub(crate) fn startup_error(&mut self, node: usize, mut what: String) -> TestError {
         if let Status::Dead(status) = self.router.cluster.status(node) {
             what = format!("{what}; it has exited ({status})");
         }

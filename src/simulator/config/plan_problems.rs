@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use gossip_gloomers_runtime::time::Duration;
 
-use super::config::TestConfig;
+use super::TestConfig;
 use crate::nemesis::Fault;
 use crate::scenario::{ScenarioAction, ScenarioStep, format_duration};
 

@@ -27,8 +27,8 @@ pub struct IneffectiveFault {
     /// Whether the fault is a step of a plan, which must not pass without it.
     pub(crate) is_required: bool,
     /// Whether the fault may have had effects, but none on files.
-    pub(super) is_only_of_files: bool,
-    pub(super) reason: String,
+    pub(crate) is_only_of_files: bool,
+    pub(crate) reason: String,
 }
 
 impl fmt::Display for IneffectiveFault {

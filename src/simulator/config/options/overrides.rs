@@ -10,7 +10,7 @@ use super::definition::TestOption;
 use super::load::NODE_OPTIONS;
 use super::table::{all, named};
 use super::values::Refusal;
-use crate::runner::TestConfig;
+use crate::config::TestConfig;
 
 /// A value that an option refuses.
 #[derive(Debug)]

@@ -3,8 +3,8 @@
 use super::definition::Command::{Check, Swarm, Test};
 use super::definition::{Group, OPTION, Printed, TestOption};
 use super::values::{Refusal, each, one, parsed, set};
+use crate::config::{ClientProgram, NodeSource, Server, TestConfig};
 use crate::nemesis::Fault;
-use crate::runner::{ClientProgram, NodeSource, Server, TestConfig};
 use crate::scenario::Scenario;
 
 pub(super) const OPTIONS: &[TestOption] = &[

@@ -6,7 +6,7 @@ use gossip_gloomers_checker::quote::shell_word;
 
 use super::definition::{Printed, TestOption};
 use super::{checks, faults, load, network, programs};
-use crate::runner::{ConfigProblem, TestConfig};
+use crate::config::{ConfigProblem, TestConfig};
 
 /// Returns every option, in the order in which options are read and printed.
 pub fn all() -> impl Iterator<Item = &'static TestOption> {

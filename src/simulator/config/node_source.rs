@@ -23,7 +23,7 @@ pub enum NodeSource {
 
 /// Creates a simulated cluster from the node count, the seed and the nodes' arguments.
 #[derive(Clone)]
-pub struct ClusterFactory(pub(super) Arc<CreateCluster>);
+pub struct ClusterFactory(pub(crate) Arc<CreateCluster>);
 
 type CreateCluster = dyn Fn(usize, u64, &[String]) -> Result<SimulatedCluster, String> + Send + Sync;
 

@@ -4,21 +4,21 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, Op, OpKind, Process};
 use gossip_gloomers_runtime::time::Time;
 
-use super::OperationErrors;
+use super::operation_errors::OperationErrors;
 use super::recording::Recording;
 
 /// Records the history, with times relative to `zero`.
 #[derive(Debug, Default)]
-pub(super) struct Recorder {
-    pub(super) zero: Time,
-    pub(super) history: History,
-    pub(super) errors: OperationErrors,
-    pub(super) recording: Recording,
+pub(crate) struct Recorder {
+    pub(crate) zero: Time,
+    pub(crate) history: History,
+    pub(crate) errors: OperationErrors,
+    pub(crate) recording: Recording,
     /// Whether the history is complete, after which nothing more is recorded.
-    pub(super) closed: bool,
+    pub(crate) closed: bool,
 }
 
 /// Builds an operation whose index and time are filled in when it is recorded.
-pub(super) fn op(kind: OpKind, process: Process, f: &'static str, value: Value, extra: Vec<(Value, Value)>) -> Op {
+pub(crate) fn op(kind: OpKind, process: Process, f: &'static str, value: Value, extra: Vec<(Value, Value)>) -> Op {
     Op { index: 0, time: 0, kind, process, f: f.into(), value, error: None, extra }
 }

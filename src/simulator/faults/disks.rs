@@ -7,20 +7,20 @@
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::quote::{one_line, truncate_chars};
 
-use super::remark::{NodeEvent, Remark};
-use super::testbed::Testbed;
 use crate::cluster::DiskFault;
 use crate::nemesis::{FAIL_STOP, UNDONE};
+use crate::testbed::Testbed;
+use crate::testbed::remark::{NodeEvent, Remark};
 
 /// The maximum number of undone changes that are recorded for one power failure. The rest are only counted, because a
 /// database may have thousands of unsynced files.
-pub(super) const MAX_UNDONE: usize = 8;
+pub(crate) const MAX_UNDONE: usize = 8;
 
 /// The maximum length of the description of one undone change, in characters. It contains the node's file names.
-pub(super) const MAX_UNDONE_CHARS: usize = 200;
+pub(crate) const MAX_UNDONE_CHARS: usize = 200;
 
 /// The maximum number of events that one remark describes. The history has all of them.
-pub(super) const MAX_REMARKED: usize = 3;
+pub(crate) const MAX_REMARKED: usize = 3;
 
 /// The state of the nodes' disks, and the events that their faults have caused.
 #[derive(Debug)]

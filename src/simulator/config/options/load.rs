@@ -8,7 +8,7 @@ use super::values::{
     BareNumber, MAX_DURATION, Refusal, be_an_interval, be_positive, duration, each, is_interval, list, number, one,
     parsed, seconds, set,
 };
-use crate::runner::{MAX_NODES, TestConfig};
+use crate::config::{MAX_NODES, TestConfig};
 use crate::scenario::format_duration;
 use crate::workload::WorkloadKind;
 

@@ -1,7 +1,7 @@
 //! The type of a row in the table of options.
 
 use super::values::Refusal;
-use crate::runner::TestConfig;
+use crate::config::TestConfig;
 
 /// A command that takes options from the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! Pauses, kills and restarts client programs. Each function returns the outcome for the history.
 
-use super::TestError;
-use super::router::{ClientCondition, ClientEvent};
-use super::testbed::Testbed;
 use crate::network::client_name;
+use crate::testbed::Testbed;
+use crate::testbed::error::TestError;
+use crate::testbed::router::{ClientCondition, ClientEvent};
 
 pub(super) fn pause(testbed: &mut Testbed<'_>, client: usize) -> &'static str {
     let host = testbed.router.nodes() + client;

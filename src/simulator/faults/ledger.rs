@@ -8,15 +8,15 @@ use std::collections::{BTreeMap, HashSet};
 
 use gossip_gloomers_runtime::time::Time;
 
-use super::config::TestConfig;
-use super::fault_summary::{EffectiveFault, IneffectiveFault};
-use super::recording::Recording;
-use super::router::ClientCondition;
-use super::testbed::Testbed;
 use crate::cluster::{Skew, Switch};
+use crate::config::TestConfig;
 use crate::nemesis::{Fault, FaultEffect, FaultTransition, NemesisAction};
 use crate::network::{MessageFault, MessagePosition};
 use crate::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
+use crate::testbed::Testbed;
+use crate::testbed::fault_summary::{EffectiveFault, IneffectiveFault};
+use crate::testbed::recording::Recording;
+use crate::testbed::router::ClientCondition;
 
 /// A kind of fault that a user can ask for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,7 +77,7 @@ impl Source {
 
 /// The faults of one test.
 #[derive(Debug, Default)]
-pub(super) struct FaultLedger {
+pub(crate) struct FaultLedger {
     entries: Vec<Entry>,
     /// For each counter, the index of the entry that its increases belong to, and its value when that entry took over.
     owners: BTreeMap<Counter, (usize, u64)>,
@@ -89,13 +89,13 @@ pub(super) struct FaultLedger {
 
 /// The facts about a finished test that the ledger cannot observe itself.
 #[derive(Debug)]
-pub(super) struct Ending<'a> {
+pub(crate) struct Ending<'a> {
     /// The steps of the scenario that were not executed.
-    pub(super) remaining_steps: Vec<&'a ScenarioStep>,
+    pub(crate) remaining_steps: Vec<&'a ScenarioStep>,
     /// The number of power failures that had an effect that a plain kill does not have.
-    pub(super) power_failures: u64,
+    pub(crate) power_failures: u64,
     /// Whether any program sent data over a socket.
-    pub(super) has_sockets: bool,
+    pub(crate) has_sockets: bool,
 }
 
 impl Kind {
@@ -142,7 +142,7 @@ impl Counter {
 
 impl FaultLedger {
     /// Creates a ledger with an entry for each fault that the test's options ask for.
-    pub(super) fn new(testbed: &Testbed<'_>) -> Self {
+    pub(crate) fn new(testbed: &Testbed<'_>) -> Self {
         let (config, mut ledger) = (testbed.config, Self::default());
         for fault in &config.nemesis {
             ledger.add(Kind::Nemesis(*fault), Source::Option(format!("--nemesis {}", fault.name())), None);
@@ -156,7 +156,7 @@ impl FaultLedger {
     }
 
     /// Records an action of the nemesis. Call this before the action is injected.
-    pub(super) fn on_nemesis_action(&mut self, recorded: usize, action: &NemesisAction, testbed: &mut Testbed<'_>) {
+    pub(crate) fn on_nemesis_action(&mut self, recorded: usize, action: &NemesisAction, testbed: &mut Testbed<'_>) {
         if let FaultTransition::Begins(fault) = action.transition {
             let entry = self.add(Kind::Nemesis(fault), Source::Nemesis, Some(recorded));
             self.inject(entry, action, testbed);
@@ -164,7 +164,7 @@ impl FaultLedger {
     }
 
     /// Records a step that starts or ends a fault. Call this before the action is injected.
-    pub(super) fn on_fault_step(
+    pub(crate) fn on_fault_step(
         &mut self,
         step: &ScenarioStep,
         recorded: usize,
@@ -176,13 +176,13 @@ impl FaultLedger {
     }
 
     /// Records a step that was skipped for this reason.
-    pub(super) fn on_skipped_step(&mut self, step: &ScenarioStep, reason: String, config: &TestConfig) {
+    pub(crate) fn on_skipped_step(&mut self, step: &ScenarioStep, reason: String, config: &TestConfig) {
         let is_required = config.scenario.plan().is_some() && !step.is_optional;
         self.skipped.push(IneffectiveFault { request: step.describe(), is_required, is_only_of_files: false, reason });
     }
 
     /// Records a step that has planned a fault for the message at `position`.
-    pub(super) fn on_message_step(
+    pub(crate) fn on_message_step(
         &mut self,
         step: &ScenarioStep,
         recorded: Option<usize>,
@@ -193,17 +193,17 @@ impl FaultLedger {
     }
 
     /// Records a step that has become the network's selection with this number.
-    pub(super) fn on_selection_step(&mut self, step: &ScenarioStep, number: usize, fault: MessageFault) {
+    pub(crate) fn on_selection_step(&mut self, step: &ScenarioStep, number: usize, fault: MessageFault) {
         self.add_injected(Kind::Selection(number, fault), Source::of(step), None);
     }
 
     /// Records a step that asks for the suspension of a thread.
-    pub(super) fn on_switch_step(&mut self, step: &ScenarioStep, recorded: usize, switch: (Time, usize, Switch)) {
+    pub(crate) fn on_switch_step(&mut self, step: &ScenarioStep, recorded: usize, switch: (Time, usize, Switch)) {
         self.add_injected(Kind::Switch(switch), Source::of(step), Some(recorded));
     }
 
     /// Records a step that sets the share of lost messages.
-    pub(super) fn on_loss_step(&mut self, step: &ScenarioStep, recorded: usize, share: f64, testbed: &Testbed<'_>) {
+    pub(crate) fn on_loss_step(&mut self, step: &ScenarioStep, recorded: usize, share: f64, testbed: &Testbed<'_>) {
         if share > 0.0 {
             let entry = self.add_injected(Kind::Loss, Source::of(step), Some(recorded));
             self.hand_over(Counter::Lost, entry, testbed);
@@ -275,7 +275,7 @@ impl FaultLedger {
 
     /// Returns the kinds of fault that took effect, and the options and steps that did not. Marks the
     /// steps without an effect in the `recording`.
-    pub(super) fn close(
+    pub(crate) fn close(
         mut self,
         testbed: &Testbed<'_>,
         ending: &Ending<'_>,

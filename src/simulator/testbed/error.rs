@@ -80,6 +80,6 @@ pub fn is_flood(error: &TestError) -> bool {
 }
 
 /// Returns whether the programs caused the error, so that it ends every run of the same test at the same point.
-pub(super) fn is_reproducible(error: &TestError) -> bool {
+pub(crate) fn is_reproducible(error: &TestError) -> bool {
     is_flood(error) || matches!(error, TestError::Client(..) | TestError::Unready { .. })
 }
