@@ -10,7 +10,7 @@ use gossip_gloomers_runtime::time::Duration;
 
 use crate::cluster::Skew;
 use crate::nemesis::{
-    FaultEffect, LEAVE, NemesisAction, RESTART, back_value, host_name, isolated, lag_value, senders_by_node,
+    Family, FaultEffect, LEAVE, NemesisAction, RESTART, back_value, host_name, isolated, lag_value, senders_by_node,
     skew_back_value, skew_value,
 };
 use crate::testbed::Testbed;
@@ -113,12 +113,11 @@ impl Injector {
         self.record_fail_stops(testbed);
         testbed.record_nemesis(f, wanted);
         testbed.log.fault_free.on_transition(turn, testbed.elapsed());
-        let everyone = 0..testbed.config.nodes.len();
         let mut extra = Vec::new();
         let done = match effect {
             FaultEffect::Partition(mut grudges) => {
                 // A step from the prompt may name a client program that the test does not have.
-                let hosts = everyone.end + testbed.router.client_conditions.len();
+                let hosts = testbed.router.nodes() + testbed.router.client_conditions.len();
                 grudges.truncate(hosts);
                 for senders in &mut grudges {
                     senders.retain(|sender| *sender < hosts);
@@ -126,15 +125,7 @@ impl Injector {
                 testbed.router.network.cut_hosts(&grudges);
                 isolated(&grudges, &testbed.config.nodes)
             }
-            FaultEffect::Heal => {
-                testbed.router.network.cut(&[]);
-                Value::keyword("network-healed")
-            }
             FaultEffect::Pause(victims) => per_node(testbed, victims, |testbed, node| Ok(pause(testbed, node)))?,
-            FaultEffect::Resume => {
-                let hosts = nodes_and_clients(testbed, ClientCondition::Paused);
-                per_node(testbed, hosts, |testbed, host| Ok(resume(testbed, host)))?
-            }
             FaultEffect::Kill(victims) => {
                 let done = per_node(testbed, victims, |testbed, node| Ok(self.kill(testbed, node)))?;
                 extra.extend(self.disks.take_undone());
@@ -146,17 +137,8 @@ impl Injector {
                 extra.extend(self.damage.damage(testbed, &damage, &victims)?);
                 done
             }
-            FaultEffect::Restart => {
-                let hosts = nodes_and_clients(testbed, ClientCondition::Killed);
-                per_node(testbed, hosts, |testbed, host| self.restart_node(testbed, host))?
-            }
             FaultEffect::Slow(lags) => per_argument(testbed, lags, slow),
-            FaultEffect::EndSlow => per_argument(testbed, everyone.map(|node| (node, Duration::ZERO)), slow),
             FaultEffect::Skew(skews) => {
-                per_argument(testbed, skews, |testbed, node, skew| self.skew(testbed, node, skew))
-            }
-            FaultEffect::EndSkew => {
-                let skews = everyone.map(|node| (node, Skew::default()));
                 per_argument(testbed, skews, |testbed, node, skew| self.skew(testbed, node, skew))
             }
             FaultEffect::SkewBack { node, faster_ppm, back } => {
@@ -167,32 +149,19 @@ impl Injector {
             FaultEffect::ClockBack(jumps) => {
                 per_argument(testbed, jumps, |testbed, node, back| self.set_clock_back(testbed, node, back))
             }
-            FaultEffect::EndClockBack => {
-                per_node(testbed, everyone, |testbed, node| Ok(self.restore_clock(testbed, node)))?
-            }
             FaultEffect::Disk(fault, victims) => {
                 per_node(testbed, victims, |testbed, node| Ok(self.disks.break_disk(testbed, node, fault)))?
-            }
-            FaultEffect::EndDisk(fault) => {
-                per_node(testbed, everyone, |testbed, node| Ok(self.disks.repair_disk(testbed, node, fault)))?
             }
             FaultEffect::Hold(links) => {
                 testbed.router.hold(&links);
                 Value::Vector(vec![Value::keyword("held"), senders_by_node(&links, &testbed.config.nodes)])
-            }
-            FaultEffect::Release => {
-                testbed.router.hold(&[]);
-                Value::keyword("released")
             }
             FaultEffect::Lag(links, lag) => {
                 testbed.router.network.lag(&links, lag);
                 let links = senders_by_node(&links, &testbed.config.nodes);
                 Value::Vector(vec![Value::keyword("lagging"), links, lag_value(lag)])
             }
-            FaultEffect::EndLag => {
-                testbed.router.network.lag(&[], Duration::ZERO);
-                Value::keyword("lag-ended")
-            }
+            FaultEffect::End => self.end(testbed, turn.fault().family())?,
         };
         if self.is_idle() {
             testbed.record_nemesis_with(f, done, extra);
@@ -200,6 +169,42 @@ impl Injector {
             self.restart.done = (f, done);
         }
         self.restart_stopped_nodes(testbed)
+    }
+
+    /// Ends the faults of a family. Returns the outcome for the history.
+    fn end(&mut self, testbed: &mut Testbed<'_>, family: Family) -> Result<Value, TestError> {
+        let everyone = 0..testbed.config.nodes.len();
+        Ok(match family {
+            Family::Partition => {
+                testbed.router.network.cut(&[]);
+                Value::keyword("network-healed")
+            }
+            Family::Hold => {
+                testbed.router.hold(&[]);
+                Value::keyword("released")
+            }
+            Family::Lag => {
+                testbed.router.network.lag(&[], Duration::ZERO);
+                Value::keyword("lag-ended")
+            }
+            Family::Pause => {
+                let hosts = nodes_and_clients(testbed, ClientCondition::Paused);
+                per_node(testbed, hosts, |testbed, host| Ok(resume(testbed, host)))?
+            }
+            Family::Kill => {
+                let hosts = nodes_and_clients(testbed, ClientCondition::Killed);
+                per_node(testbed, hosts, |testbed, host| self.restart_node(testbed, host))?
+            }
+            Family::Slow => per_argument(testbed, everyone.map(|node| (node, Duration::ZERO)), slow),
+            Family::Skew => {
+                let skews = everyone.map(|node| (node, Skew::default()));
+                per_argument(testbed, skews, |testbed, node, skew| self.skew(testbed, node, skew))
+            }
+            Family::ClockBack => per_node(testbed, everyone, |testbed, node| Ok(self.restore_clock(testbed, node)))?,
+            Family::Disk(fault) => {
+                per_node(testbed, everyone, |testbed, node| Ok(self.disks.repair_disk(testbed, node, fault)))?
+            }
+        })
     }
 
     /// Restarts the nodes that exited after a disk error and whose disks work again, unless the nemesis is busy.

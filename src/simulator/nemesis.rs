@@ -2,12 +2,14 @@
 //!
 //! Each kind of fault is a stream of operations that alternately start and stop it. Kills and pauses share one stream,
 //! which picks one of the two at random each time, and so do the two kinds of partition and the disk faults. The
-//! nemesis only makes decisions: the runner applies each [`FaultEffect`] and records the result.
+//! nemesis only makes decisions: the injector applies each [`FaultEffect`] and records the result.
 
 mod aimed;
+mod draw;
+mod effect;
 mod links;
-mod named;
 mod partition;
+mod table;
 mod target;
 mod timing_faults;
 
@@ -15,14 +17,15 @@ use std::collections::BTreeSet;
 
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_runtime::time::Duration;
 use rand::RngExt as _;
 
-use crate::cluster::{Damage, DamageKind, DiskFault, Skew};
+use draw::Draw;
 
 pub use aimed::{AimedNemesis, INSTANT, Recipient, Scale, Sent};
-pub use named::{Hosts, host_name};
+pub use draw::{Hosts, host_name};
+pub use effect::{Family, FaultEffect};
 pub use partition::{Grudges, Partition};
+pub use table::{Fault, FaultSpec, Prerequisite};
 pub use target::Target;
 pub(super) use timing_faults::{back_value, lag_value, skew_back_value, skew_value};
 
@@ -37,62 +40,6 @@ pub const DAMAGED: &str = "damaged";
 /// The name in the history of the event in which a node exits as `--allow-exit` permits.
 pub const LEAVE: &str = "leave";
 
-/// The effect of a nemesis operation on the cluster. Partitions, pauses and kills can also affect client programs,
-/// whose indices follow those of the nodes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum FaultEffect {
-    /// The network is partitioned: each node drops messages from the senders listed at its index.
-    Partition(Grudges),
-    /// All partitions are healed.
-    Heal,
-    /// These nodes are paused.
-    Pause(Vec<usize>),
-    /// All paused nodes are resumed.
-    Resume,
-    /// These nodes are killed.
-    Kill(Vec<usize>),
-    /// All killed nodes are restarted.
-    Restart,
-    /// Each of these nodes handles its input and timers with the given lag.
-    Slow(Vec<(usize, Duration)>),
-    /// All nodes return to normal speed.
-    EndSlow,
-    /// These nodes' clocks are changed.
-    Skew(Vec<(usize, Skew)>),
-    /// All clocks return to their true rate. No clock is set back.
-    EndSkew,
-    /// One node's clock changes its rate, and its wall clock is set back for good. Only a scenario has this effect.
-    SkewBack { node: usize, faster_ppm: i32, back: Duration },
-    /// These nodes' wall clocks are set back, each by the given time.
-    ClockBack(Vec<(usize, Duration)>),
-    /// The wall clocks that [`FaultEffect::ClockBack`] set back jump forward by the same time.
-    EndClockBack,
-    /// These nodes' disks fail in this way, in place of any earlier disk fault.
-    Disk(DiskFault, Vec<usize>),
-    /// The disks that fail in this way work again.
-    EndDisk(DiskFault),
-    /// Messages to each node from the senders listed at its index are kept. All other links are released.
-    Hold(Grudges),
-    /// All held messages enter the network.
-    Release,
-    /// Messages to each node from the senders listed at its index take this much longer, in place of any earlier lag.
-    Lag(Grudges, Duration),
-    /// All links return to their normal latency.
-    EndLag,
-    /// These nodes are killed if they are running, and their files are damaged.
-    Damage(Damage, Vec<usize>),
-}
-
-impl FaultEffect {
-    /// Returns the number of client programs that a test with this many nodes needs for the effect.
-    pub fn needed_clients(&self, nodes: usize) -> usize {
-        if let Self::Kill(victims) | Self::Pause(victims) = self {
-            return victims.iter().max().map_or(0, |last| (last + 1).saturating_sub(nodes));
-        }
-        if let Self::Partition(grudges) = self { grudges.len().saturating_sub(nodes) } else { 0 }
-    }
-}
-
 /// One nemesis operation.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NemesisAction {
@@ -104,183 +51,79 @@ pub struct NemesisAction {
     pub effect: FaultEffect,
 }
 
-/// A kind of fault that the nemesis can inject.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fault {
-    /// The network is partitioned.
-    Partition,
-    /// Messages from some nodes to others are dropped, but not those in the other direction.
-    OneWay,
-    /// Nodes are paused and resumed.
-    Pause,
-    /// Nodes are killed and restarted.
-    Kill,
-    /// Nodes handle input and timers late.
-    Slow,
-    /// Clocks run at a wrong rate, or wall clocks jump forward.
-    Skew,
-    /// Wall clocks jump back, and forward again when the fault ends.
-    ClockBack,
-    /// Disks fail.
-    Disk(DiskFault),
-    /// Messages on some links are kept, and delivered when the fault ends.
-    Hold,
-    /// Messages on some links take longer.
-    Lag,
-    /// Nodes are killed, and restarted with damaged files.
-    Damage(DamageKind),
-    /// Client programs are cut off from nodes.
-    ClientPartition,
-    /// Client programs are paused and resumed.
-    ClientPause,
-    /// Client programs are killed and restarted.
-    ClientKill,
-}
-
 impl Fault {
     /// Formats faults as the value of `--nemesis`.
     pub fn list(faults: &[Self]) -> String {
         faults.iter().map(|fault| fault.name()).collect::<Vec<_>>().join(",")
     }
 
-    /// All kinds of fault, in the order in which they are healed at the end of a test.
-    pub const ALL: [Self; 19] = {
-        let [partition, one_way, pause, kill, slow, skew] = Self::STANDARD;
-        let [error, full, sync_error, stall] = Self::OF_DISKS;
-        let [bit_flip, truncate, wipe] = Self::OF_FILES;
-        let [client_partition, client_pause, client_kill] = Self::OF_CLIENTS;
-        [
-            partition,
-            one_way,
-            pause,
-            kill,
-            slow,
-            skew,
-            Self::ClockBack,
-            error,
-            full,
-            sync_error,
-            stall,
-            Self::Hold,
-            Self::Lag,
-            bit_flip,
-            truncate,
-            wipe,
-            client_partition,
-            client_pause,
-            client_kill,
-        ]
-    };
-
     /// The faults that a swarm draws even if `--nemesis` does not name them. Stored seeds depend on this list.
     pub const STANDARD: [Self; 6] = [Self::Partition, Self::OneWay, Self::Pause, Self::Kill, Self::Slow, Self::Skew];
-
-    /// The disk faults.
-    pub const OF_DISKS: [Self; 4] = [
-        Self::Disk(DiskFault::Error),
-        Self::Disk(DiskFault::Full),
-        Self::Disk(DiskFault::SyncError),
-        Self::Disk(DiskFault::Stall),
-    ];
-
-    /// The faults that damage files.
-    pub const OF_FILES: [Self; 3] =
-        [Self::Damage(DamageKind::BitFlip), Self::Damage(DamageKind::Truncate), Self::Damage(DamageKind::Wipe)];
-
-    /// The faults of client programs.
-    pub const OF_CLIENTS: [Self; 3] = [Self::ClientPartition, Self::ClientPause, Self::ClientKill];
 
     /// Looks up a fault by its name on the command line.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|fault| fault.name() == name)
     }
 
+    /// Returns the first fault that a step with this command starts, preferring one that suits the step's victims.
+    pub fn of_command(command: &str, are_clients: bool) -> Option<Self> {
+        let faults = Self::ALL.into_iter().filter(|fault| fault.spec().commands.0 == command);
+        faults.min_by_key(|fault| fault.is_of_clients() != are_clients)
+    }
+
     /// Returns the name used on the command line.
-    #[must_use]
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Partition => "partition",
-            Self::OneWay => "one-way",
-            Self::Pause => "pause",
-            Self::Kill => "kill",
-            Self::Slow => "slow",
-            Self::Skew => "skew",
-            Self::ClockBack => "clock-back",
-            Self::Disk(DiskFault::Error) => "disk-error",
-            Self::Disk(DiskFault::Full) => "disk-full",
-            Self::Disk(DiskFault::SyncError) => "fsync-error",
-            Self::Disk(DiskFault::Stall) => "disk-stall",
-            Self::Hold => "hold",
-            Self::Lag => "lag",
-            Self::Damage(DamageKind::BitFlip) => "bit-flip",
-            Self::Damage(DamageKind::Truncate) => "truncate",
-            Self::Damage(DamageKind::Wipe) => "wipe",
-            Self::ClientPartition => "client-partition",
-            Self::ClientPause => "client-pause",
-            Self::ClientKill => "client-kill",
-        }
+        self.spec().name
     }
 
     /// Returns the names in the history of the operations that start and stop this fault.
-    #[must_use]
     pub const fn operations(self) -> (&'static str, &'static str) {
-        match self {
-            Self::Partition => ("start-partition", "stop-partition"),
-            Self::OneWay => ("start-one-way", "stop-one-way"),
-            Self::Pause => ("pause", "resume"),
-            Self::Kill => ("kill", "start"),
-            Self::Slow => ("start-slow", "stop-slow"),
-            Self::Skew => ("start-skew", "stop-skew"),
-            Self::ClockBack => ("start-clock-back", "stop-clock-back"),
-            Self::Disk(DiskFault::Error) => ("start-disk-error", "stop-disk-error"),
-            Self::Disk(DiskFault::Full) => ("start-disk-full", "stop-disk-full"),
-            Self::Disk(DiskFault::SyncError) => ("start-fsync-error", "stop-fsync-error"),
-            Self::Disk(DiskFault::Stall) => ("start-disk-stall", "stop-disk-stall"),
-            Self::Hold => ("start-hold", "stop-hold"),
-            Self::Lag => ("start-lag", "stop-lag"),
-            Self::Damage(_) | Self::ClientKill => (self.name(), "start"),
-            Self::ClientPartition => ("start-client-partition", "stop-partition"),
-            Self::ClientPause => (self.name(), "resume"),
-        }
+        self.spec().operations
     }
 
-    /// Returns the fault whose end also ends this one. For example, one restart ends all kinds of kill.
-    #[must_use]
-    pub const fn family(self) -> Self {
-        match self {
-            Self::Partition | Self::OneWay | Self::ClientPartition => Self::Partition,
-            Self::Pause | Self::ClientPause => Self::Pause,
-            Self::Kill | Self::Damage(_) | Self::ClientKill => Self::Kill,
-            Self::Slow | Self::Skew | Self::ClockBack | Self::Disk(_) | Self::Hold | Self::Lag => self,
-        }
+    pub const fn family(self) -> Family {
+        self.spec().family
     }
 
     /// Returns whether this fault applies only to the user's programs: to their files, or to client programs.
     pub const fn needs_programs(self) -> bool {
-        matches!(self, Self::Damage(_) | Self::ClientPartition | Self::ClientPause | Self::ClientKill)
+        self.is_of_files() || self.is_of_clients()
     }
 
     /// Returns whether this fault requires virtual time.
-    #[must_use]
     pub const fn is_virtual(self) -> bool {
-        matches!(self, Self::Slow | Self::Skew | Self::ClockBack | Self::Disk(_) | Self::Damage(_))
+        matches!(self.spec().needs, Prerequisite::VirtualTime | Prerequisite::Disks | Prerequisite::Files)
     }
 
-    /// Returns whether this fault makes disks fail.
     pub const fn is_of_disks(self) -> bool {
-        matches!(self, Self::Disk(_))
+        matches!(self.spec().needs, Prerequisite::Disks)
     }
 
-    /// Returns whether this fault partitions the network. Only one partition is active at a time, since a new partition
-    /// would replace the previous one.
-    #[must_use]
+    pub const fn is_of_files(self) -> bool {
+        matches!(self.spec().needs, Prerequisite::Files)
+    }
+
+    pub const fn is_of_clients(self) -> bool {
+        matches!(self.spec().needs, Prerequisite::ClientPrograms)
+    }
+
+    /// Returns whether this fault partitions the network.
     pub const fn cuts(self) -> bool {
-        matches!(self.family(), Self::Partition)
+        matches!(self.family(), Family::Partition)
     }
 
-    /// Returns whether this fault makes the messages on some links late.
-    pub const fn delays_links(self) -> bool {
-        matches!(self, Self::Hold | Self::Lag)
+    fn begin(self, draw: &mut Draw<'_>) -> NemesisAction {
+        let (invocation_value, effect) = (self.spec().draw)(draw);
+        NemesisAction { transition: FaultTransition::Begins(self), invocation_value, effect }
+    }
+
+    /// Returns the operation that heals this fault on all nodes.
+    pub fn end(self) -> NemesisAction {
+        NemesisAction {
+            transition: FaultTransition::of(self.operations().1).expect("the name comes from the table"),
+            invocation_value: if self.family().is_of_links() { Value::Nil } else { Value::keyword("all") },
+            effect: FaultEffect::End,
+        }
     }
 }
 
@@ -333,23 +176,11 @@ struct FaultState {
 impl Nemesis {
     /// Creates a nemesis that injects the given kinds of fault. With an empty list, it does nothing.
     pub fn new(faults: &[Fault], max_drift_ppm: i32) -> Self {
-        let stream = |shared: &[Fault]| -> Vec<FaultState> {
-            let wanted = shared.iter().filter(|fault| faults.contains(fault));
-            wanted.map(|fault| FaultState { fault: *fault, active: false }).collect()
+        let stream = |first: Fault| -> Vec<FaultState> {
+            let wanted = Fault::ALL.into_iter().filter(|fault| fault.spec().stream == first && faults.contains(fault));
+            wanted.map(|fault| FaultState { fault, active: false }).collect()
         };
-        let shared: [&[Fault]; 10] = [
-            &[Fault::Partition, Fault::OneWay, Fault::ClientPartition],
-            &[Fault::Pause, Fault::Kill],
-            &[Fault::Slow],
-            &[Fault::Skew],
-            &[Fault::ClockBack],
-            &Fault::OF_DISKS,
-            &[Fault::Hold],
-            &[Fault::Lag],
-            &Fault::OF_FILES,
-            &[Fault::ClientPause, Fault::ClientKill],
-        ];
-        let mut streams = shared.map(stream).to_vec();
+        let mut streams = Fault::ALL.map(stream).to_vec();
         streams.retain(|states| !states.is_empty());
         Self { streams, max_drift_ppm }
     }
@@ -363,106 +194,16 @@ impl Nemesis {
     pub fn next_action(&mut self, stream: usize, hosts: Hosts, rng: &mut ChaCha8Rng) -> NemesisAction {
         let states = &mut self.streams[stream];
         let chosen = rng.random_range(0..states.len());
-        // A new partition or disk fault would replace the active one, so the active one ends first. Damage is followed
-        // by a restart, because nodes must run to meet it.
-        let is_exclusive = |fault: Fault| fault.cuts() || matches!(fault, Fault::Disk(_) | Fault::Damage(_));
-        let must_end = |state: &FaultState| state.active && is_exclusive(state.fault);
+        let must_end = |state: &FaultState| state.active && state.fault.spec().is_exclusive;
         let chosen = states.iter().position(must_end).unwrap_or(chosen);
         let FaultState { fault, active } = &mut states[chosen];
         *active = !*active;
-        if *active { fault.begin(hosts, self.max_drift_ppm, rng) } else { fault.end() }
+        if *active { fault.begin(&mut Draw { hosts, max_drift_ppm: self.max_drift_ppm, rng }) } else { fault.end() }
     }
 
     /// Returns whether the nemesis injects this kind of fault.
     pub fn has(&self, fault: Fault) -> bool {
         self.streams.iter().flatten().any(|state| state.fault == fault)
-    }
-}
-
-impl Fault {
-    fn begin(self, hosts: Hosts, max_drift_ppm: i32, rng: &mut ChaCha8Rng) -> NemesisAction {
-        let (turn, count) = (FaultTransition::Begins(self), hosts.nodes);
-        if let Some((invocation_value, effect)) = self.draw_for_programs(hosts, rng) {
-            return NemesisAction { transition: turn, invocation_value, effect };
-        }
-        if self.cuts() {
-            let partition = if self == Self::OneWay { Partition::random_one_way(rng) } else { Partition::random(rng) };
-            let wanted = Value::keyword(partition.name());
-            return NemesisAction {
-                transition: turn,
-                invocation_value: wanted,
-                effect: FaultEffect::Partition(partition.grudges(count, rng)),
-            };
-        }
-        if self.delays_links() {
-            let (shape, links) = links::random_links(count, rng);
-            let effect = if self == Self::Hold {
-                FaultEffect::Hold(links)
-            } else {
-                FaultEffect::Lag(links, links::random_lag(rng))
-            };
-            return NemesisAction { transition: turn, invocation_value: shape, effect };
-        }
-        let target = Target::random(rng);
-        let victims = target.victims(count, rng);
-        let effect = match self {
-            Self::Slow => FaultEffect::Slow(timing_faults::lags(victims, rng)),
-            Self::Skew => FaultEffect::Skew(timing_faults::skews(victims, max_drift_ppm, rng)),
-            Self::ClockBack => FaultEffect::ClockBack(timing_faults::jumps_back(victims, rng)),
-            Self::Disk(fault) => FaultEffect::Disk(fault, victims),
-            Self::Kill => FaultEffect::Kill(victims),
-            Self::Pause => FaultEffect::Pause(victims),
-            Self::Partition
-            | Self::OneWay
-            | Self::Hold
-            | Self::Lag
-            | Self::Damage(_)
-            | Self::ClientPartition
-            | Self::ClientPause
-            | Self::ClientKill => unreachable!("these faults are handled above"),
-        };
-        NemesisAction { transition: turn, invocation_value: target.to_value(), effect }
-    }
-
-    /// Draws the value for the history and the effect, if this fault damages files or affects client programs.
-    fn draw_for_programs(self, hosts: Hosts, rng: &mut ChaCha8Rng) -> Option<(Value, FaultEffect)> {
-        // The only node of a cluster can be separated from nothing but its clients.
-        if self == Self::ClientPartition || self == Self::Partition && hosts.nodes == 1 && hosts.clients > 0 {
-            let (value, grudges) = hosts.draw_client_partition(rng);
-            return Some((value, FaultEffect::Partition(grudges)));
-        }
-        if let Self::Damage(kind) = self {
-            let (value, victims) = hosts.draw_damaged(rng);
-            let seed = if kind == DamageKind::Wipe { 0 } else { rng.random() };
-            return Some((value, FaultEffect::Damage(Damage { kind, seed, path: None }, victims)));
-        }
-        let (value, victims) = matches!(self, Self::ClientPause | Self::ClientKill).then(|| hosts.draw_clients(rng))?;
-        Some((value, if self == Self::ClientKill { FaultEffect::Kill(victims) } else { FaultEffect::Pause(victims) }))
-    }
-
-    /// Returns the operation that heals this fault on all nodes.
-    #[must_use]
-    pub fn end(self) -> NemesisAction {
-        let turn = FaultTransition::Ends(self);
-        let effect = match self {
-            Self::Partition | Self::OneWay => FaultEffect::Heal,
-            Self::Pause => FaultEffect::Resume,
-            Self::Kill => FaultEffect::Restart,
-            Self::Slow => FaultEffect::EndSlow,
-            Self::Skew => FaultEffect::EndSkew,
-            Self::ClockBack => FaultEffect::EndClockBack,
-            Self::Disk(fault) => FaultEffect::EndDisk(fault),
-            Self::Hold => FaultEffect::Release,
-            Self::Lag => FaultEffect::EndLag,
-            Self::Damage(_) | Self::ClientPartition | Self::ClientPause | Self::ClientKill => {
-                return self.family().end();
-            }
-        };
-        NemesisAction {
-            transition: turn,
-            invocation_value: if self.cuts() || self.delays_links() { Value::Nil } else { Value::keyword("all") },
-            effect,
-        }
     }
 }
 
@@ -504,7 +245,9 @@ mod tests {
         let mut rng = ChaCha8Rng::seed_from_u64(5);
         for fault in Fault::ALL {
             assert_eq!(
-                FaultTransition::of(fault.begin(HOSTS, 0, &mut rng).transition.name()),
+                FaultTransition::of(
+                    fault.begin(&mut Draw { hosts: HOSTS, max_drift_ppm: 0, rng: &mut rng }).transition.name()
+                ),
                 Some(FaultTransition::Begins(fault))
             );
             assert_eq!(FaultTransition::of(fault.operations().1), Some(fault.end().transition));
@@ -520,14 +263,11 @@ mod tests {
                 (&action[0].invocation_value, &action[0].effect),
                 (Value::Keyword(_), FaultEffect::Partition(_))
             ));
-            assert_eq!((&action[1].invocation_value, &action[1].effect), (&Value::Nil, &FaultEffect::Heal));
+            assert_eq!((&action[1].invocation_value, &action[1].effect), (&Value::Nil, &FaultEffect::End));
         }
         for action in actions(&[Fault::Kill], 0).chunks(2) {
             assert_eq!(names(action), ["kill", "start"]);
-            assert_eq!(
-                (&action[1].invocation_value, &action[1].effect),
-                (&Value::keyword("all"), &FaultEffect::Restart)
-            );
+            assert_eq!((&action[1].invocation_value, &action[1].effect), (&Value::keyword("all"), &FaultEffect::End));
         }
     }
 
@@ -545,7 +285,7 @@ mod tests {
         let actions = actions(&[Fault::OneWay, Fault::Partition], 0);
         for action in actions.chunks(2) {
             assert!(
-                matches!((&action[0].effect, &action[1].effect), (FaultEffect::Partition(_), FaultEffect::Heal)),
+                matches!((&action[0].effect, &action[1].effect), (FaultEffect::Partition(_), FaultEffect::End)),
                 "{action:?}"
             );
             assert_eq!(
@@ -558,22 +298,23 @@ mod tests {
 
     #[test]
     fn only_one_disk_fault_is_active_at_a_time() {
-        let actions = actions(&Fault::OF_DISKS, 0);
+        let faults: Vec<_> = Fault::ALL.into_iter().filter(|fault| fault.is_of_disks()).collect();
+        let actions = actions(&faults, 0);
         for action in actions.chunks(2) {
             assert_eq!(action[1].transition, FaultTransition::Ends(action[0].transition.fault()));
         }
-        assert!(Fault::OF_DISKS.iter().all(|fault| names(&actions).contains(&fault.operations().0)));
+        assert!(faults.iter().all(|fault| names(&actions).contains(&fault.operations().0)));
     }
 
     #[test]
     fn slow_and_skew_faults_have_separate_streams() {
         for action in actions(&[Fault::Slow, Fault::Pause], 1).chunks(2) {
             assert_eq!(names(action), ["start-slow", "stop-slow"]);
-            assert!(matches!((&action[0].effect, &action[1].effect), (FaultEffect::Slow(_), FaultEffect::EndSlow)));
+            assert!(matches!((&action[0].effect, &action[1].effect), (FaultEffect::Slow(_), FaultEffect::End)));
         }
         for action in actions(&Fault::ALL, 3).chunks(2) {
             assert_eq!(names(action), ["start-skew", "stop-skew"]);
-            assert!(matches!((&action[0].effect, &action[1].effect), (FaultEffect::Skew(_), FaultEffect::EndSkew)));
+            assert!(matches!((&action[0].effect, &action[1].effect), (FaultEffect::Skew(_), FaultEffect::End)));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gossip_gloomers_simulator::nemesis::{FaultEffect, NemesisAction};
+use gossip_gloomers_simulator::nemesis::NemesisAction;
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{ScenarioAction, ScenarioStep};
 
@@ -49,7 +49,7 @@ fn with_nodes(test: &TestConfig, kept: &[usize]) -> TestConfig {
     let mut smaller = map_actions(test, &test.nodes[..new], |action| {
         let mut action = action.clone();
         match &mut action {
-            ScenarioAction::Fault(action) => action.effect = renumbered(&action.effect, new, &index)?,
+            ScenarioAction::Fault(action) => action.effect = action.effect.renumbered(new, &index)?,
             ScenarioAction::Message { ends, .. } => *ends = [index(ends[0])?, index(ends[1])?],
             ScenarioAction::Invoke { node, .. }
             | ScenarioAction::Send { node, .. }
@@ -63,48 +63,6 @@ fn with_nodes(test: &TestConfig, kept: &[usize]) -> TestConfig {
         smaller.concurrency = test.concurrency.div_ceil(old) * new;
     }
     smaller
-}
-
-/// Returns the effect on a cluster of `count` nodes whose indices `index` gives, or `None` if no victim is left.
-fn renumbered(effect: &FaultEffect, count: usize, index: &dyn Fn(usize) -> Option<usize>) -> Option<FaultEffect> {
-    fn pairs<T: Copy>(pairs: &[(usize, T)], index: &dyn Fn(usize) -> Option<usize>) -> Option<Vec<(usize, T)>> {
-        let left: Vec<_> = pairs.iter().filter_map(|(node, value)| Some((index(*node)?, *value))).collect();
-        (!left.is_empty()).then_some(left)
-    }
-    let all = |nodes: &[usize]| nodes.iter().filter_map(|node| index(*node)).collect::<Vec<_>>();
-    let some = |nodes: &[usize]| Some(all(nodes)).filter(|left| !left.is_empty());
-    let links = |grudges: &[Vec<usize>]| {
-        let mut left = vec![Vec::new(); count];
-        for (node, senders) in grudges.iter().enumerate().filter_map(|(node, it)| Some((index(node)?, it))) {
-            left.resize(left.len().max(node + 1), Vec::new());
-            left[node] = all(senders);
-        }
-        left.iter().any(|senders| !senders.is_empty()).then_some(left)
-    };
-    Some(match effect {
-        FaultEffect::Partition(grudges) => FaultEffect::Partition(links(grudges)?),
-        FaultEffect::Hold(grudges) => FaultEffect::Hold(links(grudges)?),
-        FaultEffect::Lag(grudges, lag) => FaultEffect::Lag(links(grudges)?, *lag),
-        FaultEffect::Pause(victims) => FaultEffect::Pause(some(victims)?),
-        FaultEffect::Kill(victims) => FaultEffect::Kill(some(victims)?),
-        FaultEffect::Disk(fault, victims) => FaultEffect::Disk(*fault, some(victims)?),
-        FaultEffect::Damage(damage, victims) => FaultEffect::Damage(damage.clone(), some(victims)?),
-        FaultEffect::Slow(lags) => FaultEffect::Slow(pairs(lags, index)?),
-        FaultEffect::Skew(skews) => FaultEffect::Skew(pairs(skews, index)?),
-        FaultEffect::ClockBack(jumps) => FaultEffect::ClockBack(pairs(jumps, index)?),
-        &FaultEffect::SkewBack { node, faster_ppm, back } => {
-            FaultEffect::SkewBack { node: index(node)?, faster_ppm, back }
-        }
-        FaultEffect::Heal
-        | FaultEffect::Release
-        | FaultEffect::EndLag
-        | FaultEffect::Resume
-        | FaultEffect::Restart
-        | FaultEffect::EndSlow
-        | FaultEffect::EndSkew
-        | FaultEffect::EndClockBack
-        | FaultEffect::EndDisk(_) => effect.clone(),
-    })
 }
 
 /// Returns the variants in which one node of a small cluster receives all operations, unless that is already so.
@@ -135,7 +93,7 @@ pub(super) fn with_fewer_victims(test: &TestConfig) -> impl Iterator<Item = Test
     let choices = steps.flat_map(move |step| (0..hosts).rev().map(move |spared| (&step.action, spared)));
     choices.filter_map(move |(old, spared)| {
         let ScenarioAction::Fault(action) = old else { return None };
-        let effect = renumbered(&action.effect, count, &|node| (node != spared).then_some(node))?;
+        let effect = action.effect.renumbered(count, &|node| (node != spared).then_some(node))?;
         let new = ScenarioAction::Fault(NemesisAction { effect, ..action.clone() });
         let replace = |it: &ScenarioAction| Some(if std::ptr::eq(it, old) { &new } else { it }.clone());
         (new != *old && !action.transition.fault().cuts()).then(|| map_actions(test, &test.nodes, replace))
@@ -176,7 +134,7 @@ fn reassigned(test: &TestConfig, mut choose: impl FnMut(usize, usize) -> usize) 
 
 /// Returns the test in which the faults of each client program apply to the one that `programs` maps it to.
 fn with_faults_moved(test: &TestConfig, programs: &BTreeMap<usize, usize>) -> TestConfig {
-    if test.client.is_none() {
+    if test.client_hosts().is_empty() {
         return test.clone();
     }
     // Clients that were merged could be on two sides of a partition, so only the first one passes on its faults.
@@ -189,7 +147,7 @@ fn with_faults_moved(test: &TestConfig, programs: &BTreeMap<usize, usize>) -> Te
     map_actions(test, &test.nodes, |action| {
         let mut action = action.clone();
         if let ScenarioAction::Fault(action) = &mut action {
-            action.effect = renumbered(&action.effect, count, &index)?;
+            action.effect = action.effect.renumbered(count, &index)?;
         }
         Some(action)
     })

@@ -2,7 +2,7 @@
 
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::Op;
-use gossip_gloomers_simulator::nemesis::{DAMAGED, Fault, FaultTransition, UNDONE};
+use gossip_gloomers_simulator::nemesis::{DAMAGED, Family, Fault, FaultTransition, UNDONE};
 use gossip_gloomers_simulator::network::{client_id, client_name};
 
 use super::event::EventKind;
@@ -36,7 +36,7 @@ impl<'a, 'b> FaultReader<'a, 'b> {
         let Some(done) = ops[position + 1..].iter().find(|op| !op.is_client() && op.f == name) else {
             return vec![incident(&[], format_args!("`{name}` begins, and never completes"))];
         };
-        match FaultTransition::of(name).filter(|turn| !matches!(turn.fault().family(), Fault::Kill | Fault::Pause)) {
+        match FaultTransition::of(name).filter(|turn| !matches!(turn.fault().family(), Family::Kill | Family::Pause)) {
             Some(FaultTransition::Begins(fault)) => self.begin(fault, done),
             Some(FaultTransition::Ends(fault)) => self.end(fault).into_iter().collect(),
             None => {
@@ -54,7 +54,7 @@ impl<'a, 'b> FaultReader<'a, 'b> {
             let name = name.as_deref().unwrap_or("a partition that separates no nodes");
             return vec![incident(&[], format_args!("{name} starts"))];
         }
-        if fault.delays_links() {
+        if fault.family().is_of_links() {
             return vec![incident(&[], format_args!("`{}` starts on {}", fault.name(), links(&done.value)))];
         }
         let affected = outcomes(done).filter(|(_, outcome)| outcome.as_keyword() != Some("not-running"));

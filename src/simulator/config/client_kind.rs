@@ -1,6 +1,5 @@
-//! The table of differences between the built-in clients and client programs. Other code consults the table instead of
-//! asking which kind a test has. Only `hosts.rs` and `runner/subject.rs`, which validate and launch a test's programs,
-//! read the option itself.
+//! The table of differences between the built-in clients and client programs. The runner, the judge and the reports
+//! consult the table instead of asking which kind a test has.
 
 use super::TestConfig;
 use super::guarantees::Guarantees;

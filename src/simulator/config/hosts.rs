@@ -50,8 +50,8 @@ impl TestConfig {
         let is_bad_check = |ready: &str| {
             ready.trim().bytes().all(|byte| byte.is_ascii_digit()) && ready.parse::<NonZeroU16>().is_err()
         };
-        let of_clients = self.nemesis.iter().find(|fault| Fault::OF_CLIENTS.contains(fault)).map(|fault| fault.name());
-        let of_files = self.planned_faults().find(|fault| Fault::OF_FILES.contains(fault)).map(Fault::name);
+        let of_clients = self.nemesis.iter().find(|fault| fault.is_of_clients()).map(|fault| fault.name());
+        let of_files = self.planned_faults().find(|fault| fault.is_of_files()).map(Fault::name);
         let conflicts = [
             (
                 of_clients.is_some() && !has_client,

@@ -10,7 +10,7 @@ use gossip_gloomers_runtime::time::Time;
 
 use crate::cluster::{Skew, Switch};
 use crate::config::TestConfig;
-use crate::nemesis::{Fault, FaultEffect, FaultTransition, NemesisAction};
+use crate::nemesis::{Family, Fault, FaultEffect, FaultTransition, NemesisAction};
 use crate::network::{MessageFault, MessagePosition};
 use crate::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
 use crate::testbed::Testbed;
@@ -114,14 +114,9 @@ impl Kind {
 
     const fn unit(self) -> &'static str {
         match self {
-            Self::Nemesis(Fault::Partition | Fault::OneWay | Fault::ClientPartition | Fault::Hold | Fault::Lag)
-            | Self::Late
-            | Self::Message(..)
-            | Self::Selection(..)
-            | Self::Loss
-            | Self::Duplication => "message",
-            Self::Nemesis(Fault::Disk(_)) => "disk operation",
-            Self::Nemesis(_) | Self::Switch(_) | Self::Ending | Self::PowerLoss => "time",
+            Self::Nemesis(fault) => fault.spec().unit,
+            Self::Late | Self::Message(..) | Self::Selection(..) | Self::Loss | Self::Duplication => "message",
+            Self::Switch(_) | Self::Ending | Self::PowerLoss => "time",
         }
     }
 }
@@ -230,7 +225,7 @@ impl FaultLedger {
         let takes_effect_now = match &action.effect {
             FaultEffect::Partition(_) => return self.hand_over(Counter::Partitioned, entry, testbed),
             FaultEffect::Hold(_) | FaultEffect::Lag(..) => {
-                let is_hold = action.transition.fault() == Fault::Hold;
+                let is_hold = matches!(action.effect, FaultEffect::Hold(_));
                 self.hand_over(if is_hold { Counter::Held } else { Counter::Lagged }, entry, testbed);
                 // The fault may end an earlier one.
                 is_active
@@ -248,18 +243,11 @@ impl FaultLedger {
             FaultEffect::Skew(skews) => is_active || skews.iter().any(|(_, skew)| *skew != Skew::default()),
             FaultEffect::SkewBack { faster_ppm, back, .. } => is_active || *faster_ppm != 0 || !back.is_zero(),
             FaultEffect::ClockBack(jumps) => jumps.iter().any(|(_, back)| !back.is_zero()),
-            FaultEffect::Restart => {
+            FaultEffect::End if action.transition.fault().family() == Family::Kill => {
                 testbed.router.down.contains(&true)
                     || testbed.router.client_conditions.contains(&ClientCondition::Killed)
             }
-            FaultEffect::Heal
-            | FaultEffect::Release
-            | FaultEffect::EndLag
-            | FaultEffect::Resume
-            | FaultEffect::EndSlow
-            | FaultEffect::EndSkew
-            | FaultEffect::EndClockBack
-            | FaultEffect::EndDisk(_) => is_active,
+            FaultEffect::End => is_active,
         };
         self.entries[entry].effects += u64::from(takes_effect_now);
     }
@@ -300,9 +288,11 @@ impl FaultLedger {
                 None => effective.push(EffectiveFault { name, count: *effects, unit: kind.unit() }),
             }
         }
-        let is_damage = |entry: &Entry| entry.was_injected && matches!(entry.kind, Kind::Nemesis(Fault::Damage(_)));
-        let has_kills =
-            effective.iter().any(|fault| fault.name == Fault::Kill.name()) || self.entries.iter().any(is_damage);
+        let has_kills = self.entries.iter().any(|entry| {
+            let Kind::Nemesis(fault) = entry.kind else { return false };
+            let kills_nodes = fault.family() == Family::Kill && !fault.is_of_clients();
+            kills_nodes && (entry.effects > 0 || entry.was_injected && fault.is_of_files())
+        });
         let is_plan = testbed.config.scenario.plan().is_some();
         let explain = |entry: &Entry| {
             let (request, is_required) = match &entry.source {
@@ -386,28 +376,19 @@ fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_kills: 
             ("the nemesis never injected it", "; try a longer test or a shorter --nemesis-interval")
         }
         _ if !entry.was_injected => ("the test ended before the step was executed", ""),
-        Kind::Nemesis(Fault::Partition | Fault::OneWay | Fault::ClientPartition) => (
-            "it dropped no message",
-            if config.nodes.len() == 1 && config.client.is_none() {
+        Kind::Nemesis(fault) => {
+            let has_no_minority = config.damages_minority && config.nodes.len() < 3 && entry.recorded.is_none();
+            let detail = if fault.cuts() && config.hosts().len() == 1 {
                 ", because there is only one node and the built-in clients are never cut off"
+            } else if fault.is_of_files() && has_no_minority {
+                ", because --damage-minority needs at least three nodes"
+            } else if fault.is_of_files() {
+                "; it applies only to data in $GLOOMERS_NODE_DIR"
             } else {
                 ""
-            },
-        ),
-        Kind::Nemesis(Fault::Hold) => ("it held no message", ""),
-        Kind::Nemesis(Fault::Lag) => ("it delayed no message", ""),
-        Kind::Nemesis(Fault::ClientPause) => ("its clients were down or already paused", ""),
-        Kind::Nemesis(Fault::ClientKill) => ("its clients were down", ""),
-        Kind::Nemesis(Fault::Damage(_))
-            if config.damages_minority && config.nodes.len() < 3 && entry.recorded.is_none() =>
-        {
-            ("it damaged no file", ", because --damage-minority needs at least three nodes")
+            };
+            (fault.spec().why_idle, detail)
         }
-        Kind::Nemesis(Fault::Damage(_)) => ("it damaged no file", "; it applies only to data in $GLOOMERS_NODE_DIR"),
-        Kind::Nemesis(Fault::Disk(_)) => ("it failed or blocked no disk operation", ""),
-        Kind::Nemesis(Fault::Pause) => ("its nodes were down or already paused", ""),
-        Kind::Nemesis(Fault::Kill) => ("its nodes were down", ""),
-        Kind::Nemesis(_) => ("it left the speed and the clocks of the nodes as they were", ""),
         Kind::Ending => ("no such fault was active", ""),
         Kind::Message(position, fault) if testbed.router.network.was_refused_by_tcp(position, fault) => {
             ("it met a TCP segment, and TCP discards a second copy", "")

@@ -105,7 +105,7 @@ impl AimedNemesis {
         assert!(!faults.is_empty(), "a nemesis has a fault to inject");
         let mut listed = Vec::new();
         for fault in Fault::ALL.into_iter().filter(|fault| faults.contains(fault)) {
-            listed.extend(std::iter::repeat_n(fault, strike::weight(fault) * rng.random_range(1..=3)));
+            listed.extend(std::iter::repeat_n(fault, fault.spec().weight * rng.random_range(1..=3)));
         }
         let mut triggers = vec![Trigger::Timer];
         for (trigger, most) in [(Trigger::Timer, 3), (Trigger::Change, 8), (Trigger::Send, 2), (Trigger::Reply, 2)] {

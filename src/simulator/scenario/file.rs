@@ -66,15 +66,15 @@ impl FileStep {
     }
 }
 
-/// Gives a fault the name and the value in `label`, such as `start-partition majority`. Only the two kinds of partition
-/// can stand for each other.
+/// Gives a fault the name and the value in `label`, such as `start-partition majority`. Only faults with the same
+/// commands can stand for each other.
 fn relabel(action: &mut ScenarioAction, label: &str) -> Option<()> {
     let ScenarioAction::Fault(action) = action else { return None };
     let (name, value) = label.split_once(' ').unwrap_or((label, ""));
     let (own, given) = (action.transition, FaultTransition::of(name)?);
     let is_same_direction = matches!(own, FaultTransition::Begins(_)) == matches!(given, FaultTransition::Begins(_));
     let is_keyword = value.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
-    (is_keyword && (own == given || is_same_direction && own.fault().cuts() && given.fault().cuts())).then(|| {
+    (is_keyword && is_same_direction && own.fault().spec().commands == given.fault().spec().commands).then(|| {
         action.transition = given;
         action.invocation_value = if value.is_empty() { Value::Nil } else { Value::Keyword(value.to_owned().into()) };
     })
@@ -83,14 +83,15 @@ fn relabel(action: &mut ScenarioAction, label: &str) -> Option<()> {
 /// Returns the label of a fault whose operation in the history does not follow from its text.
 fn label(step: &ScenarioStep) -> Option<String> {
     let ScenarioAction::Fault(NemesisAction { transition, invocation_value, .. }) = &step.action else { return None };
-    let is_one_way = step.text.contains('>');
-    let value = match *transition {
-        FaultTransition::Begins(fault) if fault.cuts() && is_one_way != (fault == Fault::OneWay) => invocation_value,
-        FaultTransition::Begins(_) if !invocation_value.is_nil() => invocation_value,
-        FaultTransition::Ends(Fault::OneWay) => invocation_value,
-        FaultTransition::Begins(_) | FaultTransition::Ends(_) => return None,
+    let fault = transition.fault();
+    let implied = if fault.cuts() && step.text.contains('>') {
+        Fault::OneWay
+    } else {
+        Fault::of_command(fault.spec().commands.0, fault.is_of_clients() && !fault.cuts())?
     };
-    Some(format!("{} {}", transition.name(), value.as_keyword().unwrap_or_default()).trim_end().to_owned())
+    let has_target = *transition == FaultTransition::Begins(fault) && !invocation_value.is_nil();
+    let label = format!("{} {}", transition.name(), invocation_value.as_keyword().unwrap_or_default());
+    (has_target || fault != implied).then(|| label.trim_end().to_owned())
 }
 
 impl Scenario {

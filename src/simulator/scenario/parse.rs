@@ -10,7 +10,7 @@ use super::damage;
 use super::duration::parse_duration;
 use super::error::ActionError;
 use crate::cluster::{Skew, Switch};
-use crate::nemesis::{Fault, FaultEffect, FaultTransition, Grudges, NemesisAction, host_name};
+use crate::nemesis::{Family, Fault, FaultEffect, FaultTransition, Grudges, NemesisAction, host_name};
 use crate::network::{MAX_CLIENT_PROGRAMS, MessageFault, client_id, client_name};
 use crate::services::Services;
 
@@ -81,10 +81,14 @@ fn is_time(text: &str) -> bool {
 
 /// Parses an action that starts or ends a fault.
 fn fault(word: &str, rest: &str, nodes: &[String]) -> Result<NemesisAction, ActionError> {
-    let damage =
-        if let Some(Fault::Damage(kind)) = Fault::named(word) { Some(damage::parse(kind, rest)?) } else { None };
+    if let Some(fault) = Fault::ALL.into_iter().find(|fault| fault.spec().commands.1 == word) {
+        return if rest.is_empty() { Ok(fault.end()) } else { Err(ActionError::UnexpectedArguments(word.to_owned())) };
+    }
+    let mut fault = Fault::of_command(word, false).ok_or_else(|| ActionError::UnknownCommand(word.to_owned()))?;
+    let of_clients = Fault::of_command(word, true).filter(|fault| fault.is_of_clients());
+    let damage = if let Fault::Damage(kind) = fault { Some(damage::parse(kind, rest)?) } else { None };
     let rest = damage.as_ref().map_or(rest, |(names, _)| names);
-    let resolve = if matches!(word, "kill" | "pause") { named_hosts } else { named };
+    let resolve = if of_clients.is_some() { named_hosts } else { named };
     // A nemesis may choose no victim, and a recorded plan repeats that.
     let has_victims = rest != "none" || nodes.iter().any(|node| node == rest);
     let some = || match has_victims.then(|| resolve(rest, nodes)).transpose()? {
@@ -96,41 +100,31 @@ fn fault(word: &str, rest: &str, nodes: &[String]) -> Result<NemesisAction, Acti
     let times = |example, parse: fn(&str) -> Result<Duration, ActionError>| {
         each(example).map(|part| part.and_then(|(node, time)| Ok((node, parse(time)?)))).collect::<Result<_, _>>()
     };
-    let ends = |fault: Fault| {
-        if rest.is_empty() { Ok(fault.end()) } else { Err(ActionError::UnexpectedArguments(word.to_owned())) }
-    };
-    let are_clients = |victims: Vec<usize>| victims.first().is_some_and(|first| *first >= nodes.len());
-    let (fault, effect) = match word {
-        "hold" => (Fault::Hold, FaultEffect::Hold(links(word, rest, nodes)?)),
-        "lag" => {
+    let effect = match fault.family() {
+        Family::Partition if !has_victims => FaultEffect::Partition(vec![Vec::new(); nodes.len()]),
+        Family::Partition => {
+            let grudges;
+            (fault, grudges) = cut(rest, nodes)?;
+            FaultEffect::Partition(grudges)
+        }
+        Family::Hold => FaultEffect::Hold(links(word, rest, nodes)?),
+        Family::Lag => {
             let usage = || ActionError::usage("links and a time", "lag n0 > n1 n2 by 200ms");
             let (which, time) = rest.rsplit_once(" by ").ok_or_else(usage)?;
-            (Fault::Lag, FaultEffect::Lag(links(word, which, nodes)?, parse_duration(time)?))
+            FaultEffect::Lag(links(word, which, nodes)?, parse_duration(time)?)
         }
-        "release" => return ends(Fault::Hold),
-        "end-lag" => return ends(Fault::Lag),
-        "kill" if are_clients(some()?) => (Fault::ClientKill, FaultEffect::Kill(some()?)),
-        "pause" if are_clients(some()?) => (Fault::ClientPause, FaultEffect::Pause(some()?)),
-        "cut" if !has_victims => (Fault::Partition, FaultEffect::Partition(vec![Vec::new(); nodes.len()])),
-        "cut" => cut(rest, nodes).map(|(fault, grudges)| (fault, FaultEffect::Partition(grudges)))?,
-        "kill" => (Fault::Kill, FaultEffect::Kill(some()?)),
-        "pause" => (Fault::Pause, FaultEffect::Pause(some()?)),
-        "slow" => (Fault::Slow, FaultEffect::Slow(times("200ms", parse_duration)?)),
-        "skew" => (Fault::Skew, skews(&each("1.05").collect::<Result<Vec<_>, _>>()?)?),
-        "clock-back" => (Fault::ClockBack, FaultEffect::ClockBack(times("1s", jump_back)?)),
-        "heal" => return ends(Fault::Partition),
-        "start" => return ends(Fault::Kill),
-        "resume" => return ends(Fault::Pause),
-        "end-slow" => return ends(Fault::Slow),
-        "end-skew" => return ends(Fault::Skew),
-        "end-clock-back" => return ends(Fault::ClockBack),
-        _ => match (Fault::named(word), word.strip_prefix("end-").and_then(Fault::named), damage) {
-            (Some(fault), _, Some((_, damage))) => (fault, FaultEffect::Damage(damage, some()?)),
-            (Some(fault @ Fault::Disk(disk)), ..) => (fault, FaultEffect::Disk(disk, some()?)),
-            (_, Some(fault @ Fault::Disk(_)), _) => return ends(fault),
-            _ => return Err(ActionError::UnknownCommand(word.to_owned())),
+        Family::Kill => match damage {
+            Some((_, damage)) => FaultEffect::Damage(damage, some()?),
+            None => FaultEffect::Kill(some()?),
         },
+        Family::Pause => FaultEffect::Pause(some()?),
+        Family::Slow => FaultEffect::Slow(times("200ms", parse_duration)?),
+        Family::Skew => skews(&each("1.05").collect::<Result<Vec<_>, _>>()?)?,
+        Family::ClockBack => FaultEffect::ClockBack(times("1s", jump_back)?),
+        Family::Disk(disk) => FaultEffect::Disk(disk, some()?),
     };
+    let are_clients = effect.hosts().first().is_some_and(|first| *first >= nodes.len());
+    let fault = of_clients.filter(|_| are_clients).unwrap_or(fault);
     Ok(NemesisAction { transition: FaultTransition::Begins(fault), invocation_value: Value::Nil, effect })
 }
 

@@ -49,17 +49,17 @@ fn a_one_way_partition_drops_messages_to_the_right_hand_side() {
 #[test]
 fn every_fault_can_be_started_and_ended() {
     for (line, turn, expected) in [
-        ("heal", FaultTransition::Ends(Fault::Partition), FaultEffect::Heal),
+        ("heal", FaultTransition::Ends(Fault::Partition), FaultEffect::End),
         ("kill n2 n1 n2", FaultTransition::Begins(Fault::Kill), FaultEffect::Kill(vec![1, 2])),
-        ("start", FaultTransition::Ends(Fault::Kill), FaultEffect::Restart),
+        ("start", FaultTransition::Ends(Fault::Kill), FaultEffect::End),
         ("pause n0", FaultTransition::Begins(Fault::Pause), FaultEffect::Pause(vec![0])),
-        ("resume", FaultTransition::Ends(Fault::Pause), FaultEffect::Resume),
+        ("resume", FaultTransition::Ends(Fault::Pause), FaultEffect::End),
         (
             "slow n1 200ms",
             FaultTransition::Begins(Fault::Slow),
             FaultEffect::Slow(vec![(1, Duration::from_millis(200))]),
         ),
-        ("end-slow", FaultTransition::Ends(Fault::Slow), FaultEffect::EndSlow),
+        ("end-slow", FaultTransition::Ends(Fault::Slow), FaultEffect::End),
         (
             " skew n3  0.95 ",
             FaultTransition::Begins(Fault::Skew),
@@ -75,7 +75,7 @@ fn every_fault_can_be_started_and_ended() {
             FaultTransition::Begins(Fault::ClockBack),
             FaultEffect::ClockBack(vec![(1, MAX_BACK)]),
         ),
-        ("end-skew", FaultTransition::Ends(Fault::Skew), FaultEffect::EndSkew),
+        ("end-skew", FaultTransition::Ends(Fault::Skew), FaultEffect::End),
     ] {
         assert_eq!(effect(line), (turn, expected), "{line}");
     }

@@ -6,7 +6,7 @@ use super::action::{MessageChoice, ScenarioAction};
 use super::damage;
 use super::duration::format_duration;
 use crate::cluster::{Skew, Switch};
-use crate::nemesis::{Fault, FaultEffect, Grudges, host_name};
+use crate::nemesis::{FaultEffect, Grudges, NemesisAction, host_name};
 use crate::network::{MessageFault, client_name};
 use crate::services::Services;
 
@@ -14,7 +14,7 @@ impl ScenarioAction {
     /// Returns the action's text for a test with these nodes.
     pub fn to_text(&self, nodes: &[String]) -> String {
         match self {
-            Self::Fault(action) => fault(&action.effect, nodes),
+            Self::Fault(action) => fault(action, nodes),
             Self::Aimed(aimed) => aimed.text(),
             Self::Message { ends, choice, message_fault } => {
                 let [from, to] =
@@ -59,46 +59,30 @@ fn message(choice: &MessageChoice) -> String {
     }
 }
 
-fn fault(effect: &FaultEffect, nodes: &[String]) -> String {
+fn fault(action: &NemesisAction, nodes: &[String]) -> String {
     let names = |indices: &[usize]| indices.iter().map(|index| host_name(nodes, *index)).collect::<Vec<_>>().join(" ");
     let times = |times: &[(usize, Duration)]| {
         times.iter().map(|(node, time)| format!("{} {}", nodes[*node], format_duration(*time))).collect::<Vec<_>>()
     };
-    let (word, victims) = match effect {
-        FaultEffect::Partition(grudges) => ("cut", cut(grudges, names)),
-        FaultEffect::Hold(links) => ("hold", cut(links, names)),
-        FaultEffect::Lag(links, lag) => {
-            let links = Some(cut(links, names)).filter(|links| !links.is_empty());
-            ("lag", format!("{} by {}", links.as_deref().unwrap_or("none"), format_duration(*lag)))
-        }
-        FaultEffect::Release => return "release".to_owned(),
-        FaultEffect::EndLag => return "end-lag".to_owned(),
-        FaultEffect::Kill(victims) => ("kill", names(victims)),
-        FaultEffect::Pause(victims) => ("pause", names(victims)),
-        FaultEffect::Slow(lags) => ("slow", times(lags).join(", ")),
+    let or_none = |victims: String| if victims.is_empty() { "none".to_owned() } else { victims };
+    let (start, end) = action.transition.fault().spec().commands;
+    let arguments = match &action.effect {
+        FaultEffect::Partition(links) | FaultEffect::Hold(links) => cut(links, names),
+        FaultEffect::Lag(links, lag) => format!("{} by {}", or_none(cut(links, names)), format_duration(*lag)),
+        FaultEffect::Kill(victims) | FaultEffect::Pause(victims) | FaultEffect::Disk(_, victims) => names(victims),
+        FaultEffect::Slow(each) | FaultEffect::ClockBack(each) => times(each).join(", "),
         FaultEffect::Skew(skews) => {
             let each = skews.iter().map(|(node, skew)| format!("{} {}", nodes[*node], rate(*skew)));
-            ("skew", each.collect::<Vec<_>>().join(", "))
+            each.collect::<Vec<_>>().join(", ")
         }
         FaultEffect::SkewBack { node, faster_ppm, back } => {
             let rate = rate(Skew { faster_ppm: *faster_ppm, ..Skew::default() });
-            ("skew", format!("{} {rate} -{}", nodes[*node], format_duration(*back)))
+            format!("{} {rate} -{}", nodes[*node], format_duration(*back))
         }
-        FaultEffect::ClockBack(jumps) => ("clock-back", times(jumps).join(", ")),
-        FaultEffect::Disk(fault, victims) => (Fault::Disk(*fault).name(), names(victims)),
-        FaultEffect::Damage(how, victims) => {
-            let victims = if victims.is_empty() { "none".to_owned() } else { names(victims) };
-            (Fault::Damage(how.kind).name(), victims + &damage::format(how))
-        }
-        FaultEffect::Heal => return "heal".to_owned(),
-        FaultEffect::Restart => return "start".to_owned(),
-        FaultEffect::Resume => return "resume".to_owned(),
-        FaultEffect::EndSlow => return "end-slow".to_owned(),
-        FaultEffect::EndSkew => return "end-skew".to_owned(),
-        FaultEffect::EndClockBack => return "end-clock-back".to_owned(),
-        FaultEffect::EndDisk(fault) => return format!("end-{}", Fault::Disk(*fault).name()),
+        FaultEffect::Damage(how, victims) => or_none(names(victims)) + &damage::format(how),
+        FaultEffect::End => return end.to_owned(),
     };
-    format!("{word} {}", if victims.is_empty() { "none" } else { &victims })
+    format!("{start} {}", or_none(arguments))
 }
 
 /// Formats a clock skew, for example `1.05 +3600s`.

@@ -4,12 +4,12 @@ use std::ops::Range;
 
 use gossip_gloomers_runtime::time::Duration;
 
-use crate::nemesis::{Fault, FaultTransition};
+use crate::nemesis::{Family, Fault, FaultTransition};
 
 /// A source of faults that can be switched on and off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FaultSource {
-    Nemesis(Fault),
+    Nemesis(Family),
     /// Random loss, duplication or lateness.
     Network,
     /// Messages that have been sent and have yet to enter the network.

@@ -76,6 +76,8 @@ pub struct TestOption {
     pub group: Group,
     /// The text in `--help`.
     pub help: &'static str,
+    /// Returns the end of that text, if it comes from another table.
+    pub help_suffix: fn() -> String,
     /// The text in `-h`, or `None` if `-h` omits the option.
     pub brief: Option<&'static str>,
     /// The default, in words.
@@ -117,6 +119,7 @@ pub(super) const OPTION: TestOption = TestOption {
     opposite: None,
     group: Group::Subject,
     help: "",
+    help_suffix: String::new,
     brief: None,
     default: None,
     other_defaults: &[],

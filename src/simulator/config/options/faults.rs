@@ -6,7 +6,7 @@ use super::values::{
     MAX_DURATION, Refusal, be_an_interval, be_positive, choice, is_interval, is_probability, list, number, one, parsed,
     seconds, set,
 };
-use crate::nemesis::Fault;
+use crate::nemesis::{Fault, Prerequisite};
 use crate::network::jitter::Jitter;
 
 /// The maximum number of CPUs that a program can see: the number of bits in one word of an affinity mask.
@@ -14,6 +14,21 @@ const MAX_PROCESSORS: u32 = 64;
 
 /// The largest drift of a clock, which is also the limit in a scenario.
 const MAX_DRIFT: f64 = 0.5;
+
+fn names_by_prerequisite() -> String {
+    let [always, timing, disks, files, clients] = [
+        Prerequisite::Nothing,
+        Prerequisite::VirtualTime,
+        Prerequisite::Disks,
+        Prerequisite::Files,
+        Prerequisite::ClientPrograms,
+    ]
+    .map(|needs| {
+        let faults = Fault::ALL.into_iter().filter(|fault| fault.spec().needs == needs);
+        faults.map(Fault::name).collect::<Vec<_>>().join(", ")
+    });
+    format!("{always}; in virtual time also {timing}, {disks}, and for files {files}; with --client also {clients}")
+}
 
 pub(super) const OPTIONS: &[TestOption] = &[
     TestOption {
@@ -65,9 +80,8 @@ pub(super) const OPTIONS: &[TestOption] = &[
         name: "nemesis",
         value: Some("F,..."),
         group: Group::Faults,
-        help: "Faults to inject, or none: partition, one-way, hold and lag (links), kill, pause; in virtual time also \
-               slow (nodes), skew and clock-back (clocks), disk-error, disk-full, fsync-error and disk-stall (disks), \
-               bit-flip, truncate and wipe (files); with --client also client-partition, client-pause and client-kill",
+        help: "Faults to inject, or none: ",
+        help_suffix: names_by_prerequisite,
         brief: Some("Faults such as partition"),
         default: Some("none"),
         other_defaults: &[(

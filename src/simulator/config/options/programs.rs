@@ -4,7 +4,6 @@ use super::definition::Command::{Check, Swarm, Test};
 use super::definition::{Group, OPTION, Printed, TestOption};
 use super::values::{Refusal, each, one, parsed, set};
 use crate::config::{ClientProgram, NodeSource, Server, TestConfig};
-use crate::nemesis::Fault;
 use crate::scenario::Scenario;
 
 pub(super) const OPTIONS: &[TestOption] = &[
@@ -130,7 +129,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
         help: "Limit the nemesis's bit-flip, truncate and wipe to one minority of the nodes for the whole test",
         read: |test, text| set(&mut test.damages_minority, parsed(text)),
         note: |test, _| {
-            let has_damage = test.nemesis.iter().any(|fault| Fault::OF_FILES.contains(fault));
+            let has_damage = test.nemesis.iter().any(|fault| fault.is_of_files());
             let note = "--damage-minority has no effect without bit-flip, truncate or wipe in --nemesis";
             (test.damages_minority && !has_damage).then(|| note.to_owned())
         },

@@ -4,11 +4,12 @@ use chacha20::ChaCha8Rng;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::time::Duration;
 use rand::RngExt as _;
-use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand::seq::IndexedRandom as _;
 
 use super::Scale;
 use crate::cluster::DiskFault;
-use crate::nemesis::{Fault, FaultEffect, FaultTransition, Grudges, Hosts, NemesisAction, links, timing_faults};
+use crate::nemesis::draw::Draw;
+use crate::nemesis::{Fault, FaultEffect, FaultTransition, NemesisAction};
 
 /// The maximum number of faults that are drawn for one strike.
 const MAX_FAULTS: usize = 3;
@@ -27,26 +28,6 @@ pub(super) struct Focus {
     pub(super) peer: Option<usize>,
     /// The busiest node, or one that has reported a role.
     pub(super) central: usize,
-}
-
-/// Returns how often a fault is drawn, relative to the others. Most deep bugs need several changes of leader.
-pub(super) fn weight(fault: Fault) -> usize {
-    match fault {
-        Fault::Partition => 5,
-        Fault::Kill => 3,
-        Fault::OneWay => 2,
-        Fault::Pause
-        | Fault::Slow
-        | Fault::Skew
-        | Fault::ClockBack
-        | Fault::Disk(_)
-        | Fault::Hold
-        | Fault::Lag
-        | Fault::Damage(_)
-        | Fault::ClientPartition
-        | Fault::ClientPause
-        | Fault::ClientKill => 1,
-    }
 }
 
 pub(super) struct Strike<'a> {
@@ -96,37 +77,22 @@ impl<'a> Strike<'a> {
 
     fn add(&mut self, fault: Fault, victim: usize, at: Duration) {
         let mut length = self.length();
-        let effect = match fault {
+        let effect = match fault.spec().aim {
+            _ if fault == Fault::Kill && !self.scale.is_durable => FaultEffect::Kill(vec![victim]),
             // With a single node, a partition cuts off the client programs.
-            Fault::Partition | Fault::OneWay if self.scale.hosts.nodes == 1 => self.random_effect(fault),
-            Fault::Hold => FaultEffect::Hold(self.links(victim, false)),
-            Fault::Lag => FaultEffect::Lag(self.links(victim, false), links::random_lag(self.rng)),
-            Fault::Partition => FaultEffect::Partition(self.links(victim, true)),
-            Fault::OneWay => FaultEffect::Partition(self.links(victim, false)),
-            Fault::Kill => {
-                let victims = if self.scale.is_durable { self.group(victim) } else { vec![victim] };
-                return self.kill(victims, at);
-            }
-            Fault::Pause => FaultEffect::Pause(self.group(victim)),
-            Fault::Slow => FaultEffect::Slow(timing_faults::lags(vec![victim], self.rng)),
-            Fault::Skew => {
-                length += self.scale.interval;
-                let Scale { hosts: Hosts { nodes, .. }, max_drift_ppm, .. } = *self.scale;
-                FaultEffect::Skew(timing_faults::opposed_skews(victim, nodes, max_drift_ppm, self.rng))
-            }
-            STALL => FaultEffect::Disk(DiskFault::Stall, self.group(victim)),
-            Fault::ClockBack
-            | Fault::Disk(_)
-            | Fault::Damage(_)
-            | Fault::ClientPartition
-            | Fault::ClientPause
-            | Fault::ClientKill => self.random_effect(fault),
+            Some(aim) if !fault.cuts() || self.scale.hosts.nodes > 1 => aim(&mut self.choices(), victim),
+            Some(_) | None => fault.begin(&mut self.choices()).effect,
         };
+        if fault == Fault::Kill {
+            length = self.downtime();
+        } else if fault == Fault::Skew {
+            length += self.scale.interval;
+        }
         self.inject(fault, effect, at, length);
     }
 
-    fn random_effect(&mut self, fault: Fault) -> FaultEffect {
-        fault.begin(self.scale.hosts, self.scale.max_drift_ppm, self.rng).effect
+    fn choices(&mut self) -> Draw<'_> {
+        Draw { hosts: self.scale.hosts, max_drift_ppm: self.scale.max_drift_ppm, rng: self.rng }
     }
 
     fn allows(&self, fault: Fault) -> bool {
@@ -138,7 +104,7 @@ impl<'a> Strike<'a> {
         let is_mute = self.allows(Fault::OneWay) && (is_mute || !self.allows(Fault::Partition));
         let fault = if is_mute { Fault::OneWay } else { Fault::Partition };
         let mut grudges = vec![vec![node]; self.scale.hosts.nodes];
-        grudges[node] = if is_mute { Vec::new() } else { self.others(node) };
+        grudges[node] = if is_mute { Vec::new() } else { self.choices().others(node) };
         if self.allows(fault) {
             let length = self.scale.interval.mul_f64(self.rng.random_range(1.0..3.0));
             self.inject(fault, FaultEffect::Partition(grudges), at, length);
@@ -176,21 +142,20 @@ impl<'a> Strike<'a> {
     }
 
     /// Most nodes are back at once, while the others still act on what those nodes have said.
-    fn kill(&mut self, victims: Vec<usize>, at: Duration) {
-        let length = match self.rng.random_range(0..4) {
+    fn downtime(&mut self) -> Duration {
+        match self.rng.random_range(0..4) {
             0 => self.length(),
             1 => self.scale.short(self.rng),
             _ => RESTART_DELAY,
-        };
-        self.inject(Fault::Kill, FaultEffect::Kill(victims), at, length);
+        }
     }
 
     /// A sync takes too little time to be hit by chance, so the disks stall until the nodes are killed.
     fn kill_during_sync(&mut self, victim: usize) {
         let stalled = if self.scale.hosts.nodes > 1 && self.rng.random_ratio(3, 4) {
-            self.others(victim)
+            self.choices().others(victim)
         } else {
-            self.group(victim)
+            self.choices().group_around(victim)
         };
         let length = self.scale.interval.mul_f64(self.rng.random_range(0.0..0.5)) + self.scale.round_trips(self.rng);
         let everyone = self.scale.is_durable && self.rng.random_ratio(1, 3);
@@ -199,52 +164,9 @@ impl<'a> Strike<'a> {
             self.isolate(victim, false, length);
         }
         let killed = if everyone { (0..self.scale.hosts.nodes).collect() } else { stalled.clone() };
-        self.kill(killed, length);
+        let downtime = self.downtime();
+        self.inject(Fault::Kill, FaultEffect::Kill(killed), length, downtime);
         self.inject(STALL, FaultEffect::Disk(DiskFault::Stall, stalled), Duration::ZERO, length);
         self.undisturbed = length + self.scale.interval / 2;
-    }
-
-    fn others(&self, victim: usize) -> Vec<usize> {
-        (0..self.scale.hosts.nodes).filter(|node| *node != victim).collect()
-    }
-
-    /// Draws the victims of a process fault, in ascending order: mostly the victim alone.
-    fn group(&mut self, victim: usize) -> Vec<usize> {
-        match self.rng.random_range(0..10) {
-            0 => (0..self.scale.hosts.nodes).collect(),
-            1 if self.scale.hosts.nodes > 1 => self.others(victim),
-            2 => self.minority(victim),
-            _ => vec![victim],
-        }
-    }
-
-    /// Returns the victim and as many other nodes as make the largest minority, in ascending order.
-    fn minority(&mut self, victim: usize) -> Vec<usize> {
-        let mut nodes = self.others(victim);
-        nodes.shuffle(self.rng);
-        nodes.truncate((self.scale.hosts.nodes / 2).saturating_sub(1));
-        nodes.push(victim);
-        nodes.sort_unstable();
-        nodes
-    }
-
-    /// Draws the links between the victim's side and some or all of the other nodes.
-    fn links(&mut self, victim: usize, is_symmetric: bool) -> Grudges {
-        let side = if self.rng.random() { self.minority(victim) } else { vec![victim] };
-        let mut others: Vec<_> = (0..self.scale.hosts.nodes).filter(|node| !side.contains(node)).collect();
-        if others.len() > 1 && self.rng.random_ratio(1, 3) {
-            // The nodes that are left out bridge the two sides.
-            others.shuffle(self.rng);
-            others.truncate(self.rng.random_range(1..others.len()));
-            others.sort_unstable();
-        }
-        let is_outgoing = self.rng.random_ratio(2, 3);
-        let mut grudges = vec![Vec::new(); self.scale.hosts.nodes];
-        for (senders, receivers, is_affected) in [(&side, &others, is_outgoing), (&others, &side, !is_outgoing)] {
-            for receiver in receivers.iter().filter(|_| is_affected || is_symmetric) {
-                grudges[*receiver].clone_from(senders);
-            }
-        }
-        grudges
     }
 }

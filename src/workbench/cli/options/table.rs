@@ -78,7 +78,7 @@ fn argument(option: &TestOption, command: Command) -> Arg {
     let with_default =
         |text: &str, default: Option<&str>| default.map_or(text.to_owned(), |it| format!("{text} [default: {it}]"));
     let default = option.default_in(command);
-    let help = with_default(option.help, default);
+    let help = with_default(&[option.help, &(option.help_suffix)()].concat(), default);
     let argument = Arg::new(option.name)
         .long(option.name)
         .short(option.short)

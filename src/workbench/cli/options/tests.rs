@@ -438,7 +438,7 @@ fn a_missing_command_is_suggested() {
 
 #[test]
 fn the_help_of_nemesis_names_every_fault() {
-    let help = gossip_gloomers_simulator::config::options::named("nemesis").expect("an option").help;
+    let help = (gossip_gloomers_simulator::config::options::named("nemesis").expect("an option").help_suffix)();
     for name in Fault::ALL.map(Fault::name) {
         assert!(help.split([' ', ',', ';']).any(|word| word == name), "{name} is missing from {help}");
     }

@@ -2,6 +2,7 @@
 //!
 //! The numbers in this file were chosen by their score on `benches/raft-mistakes`.
 
+use chacha20::ChaCha8Rng;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::DiskFault;
 use gossip_gloomers_simulator::nemesis::Fault;
@@ -29,6 +30,9 @@ const LATENCIES_MS: [u64; 7] = [0, 0, 1, 5, 10, 20, 50];
 const LATE_SHARES: [f64; 4] = [0.0, 0.0, 0.02, 0.1];
 const INTERVALS_MS: [u64; 4] = [400, 600, 900, 1500];
 
+/// The number of faults that are drawn before `--late`. Further faults are drawn last, so they change no stored seed.
+const FAULTS_BEFORE_LATE: usize = 19;
+
 impl Swarm {
     /// Changes a test of the classic generator, before the user's options are applied to it.
     pub(super) fn aim(&self, config: &mut TestConfig) {
@@ -53,23 +57,17 @@ impl Swarm {
         }
         config.delivery = if rng.random_ratio(1, 4) { Delivery::Held } else { Delivery::Free };
         config.nemesis_interval = Duration::from_millis(one_of(&INTERVALS_MS, rng));
-        let mut is_drawn = |fault: Fault| {
-            let fifths = if matches!(fault, Fault::Partition | Fault::Kill) {
-                4
-            } else if self.faults.is_some()
-                || matches!(fault, Fault::OneWay | Fault::Skew | Fault::Disk(DiskFault::Stall))
-            {
-                3
-            } else {
-                1
-            };
-            rng.random_ratio(fifths, 5) && candidates.contains(&fault)
+        let min_fifths = if self.faults.is_some() { 3 } else { 0 };
+        let is_drawn = |fault: &Fault, rng: &mut ChaCha8Rng| {
+            rng.random_ratio(fault.spec().swarm_fifths.max(min_fifths), 5) && candidates.contains(fault)
         };
-        config.nemesis = Fault::ALL.into_iter().filter(|fault| is_drawn(*fault)).collect();
+        let mut faults = Fault::ALL.into_iter();
+        config.nemesis = faults.by_ref().take(FAULTS_BEFORE_LATE).filter(|fault| is_drawn(fault, rng)).collect();
+        let late = one_of(&LATE_SHARES, rng);
+        config.nemesis.extend(faults.filter(|fault| is_drawn(fault, rng)));
         if config.nemesis.is_empty() {
             config.nemesis.extend(candidates.first());
         }
-        let late = one_of(&LATE_SHARES, rng);
         // A swarm that names its faults gets no others.
         config.late = if self.faults.is_none() { late } else { 0.0 };
         config.aims_faults = true;

@@ -1,0 +1,112 @@
+//! The mechanisms that faults are made of.
+
+use gossip_gloomers_runtime::time::Duration;
+
+use super::partition::Grudges;
+use crate::cluster::{Damage, DiskFault, Skew};
+
+/// The faults that share a mechanism, and therefore end in the same way. For example, a restart ends any kind of kill.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Family {
+    Partition,
+    Hold,
+    Lag,
+    Pause,
+    Kill,
+    Slow,
+    Skew,
+    ClockBack,
+    Disk(DiskFault),
+}
+
+impl Family {
+    /// Returns whether the faults affect links instead of hosts. Such a fault replaces the previous one of its family.
+    pub const fn is_of_links(self) -> bool {
+        matches!(self, Self::Partition | Self::Hold | Self::Lag)
+    }
+}
+
+/// The effect of a nemesis operation on the cluster. Partitions, pauses and kills can also affect client programs,
+/// whose indices follow those of the nodes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum FaultEffect {
+    /// The network is partitioned: each node drops messages from the senders listed at its index.
+    Partition(Grudges),
+    /// These nodes are paused.
+    Pause(Vec<usize>),
+    /// These nodes are killed.
+    Kill(Vec<usize>),
+    /// Each of these nodes handles its input and timers with the given lag.
+    Slow(Vec<(usize, Duration)>),
+    /// These nodes' clocks are changed.
+    Skew(Vec<(usize, Skew)>),
+    /// One node's clock changes its rate, and its wall clock is set back for good. Only a scenario has this effect.
+    SkewBack { node: usize, faster_ppm: i32, back: Duration },
+    /// These nodes' wall clocks are set back, each by the given time.
+    ClockBack(Vec<(usize, Duration)>),
+    /// These nodes' disks fail in this way, in place of any earlier disk fault.
+    Disk(DiskFault, Vec<usize>),
+    /// Messages to each node from the senders listed at its index are kept. All other links are released.
+    Hold(Grudges),
+    /// Messages to each node from the senders listed at its index take this much longer, in place of any earlier lag.
+    Lag(Grudges, Duration),
+    /// These nodes are killed if they are running, and their files are damaged.
+    Damage(Damage, Vec<usize>),
+    /// All faults of the operation's [`Family`] end.
+    End,
+}
+
+impl FaultEffect {
+    /// Returns the hosts that the effect names. An effect on links names none.
+    pub fn hosts(&self) -> Vec<usize> {
+        match self {
+            Self::Pause(hosts) | Self::Kill(hosts) | Self::Disk(_, hosts) | Self::Damage(_, hosts) => hosts.clone(),
+            Self::Slow(times) | Self::ClockBack(times) => times.iter().map(|(node, _)| *node).collect(),
+            Self::Skew(skews) => skews.iter().map(|(node, _)| *node).collect(),
+            Self::SkewBack { node, .. } => vec![*node],
+            Self::Partition(_) | Self::Hold(_) | Self::Lag(..) | Self::End => Vec::new(),
+        }
+    }
+
+    /// Returns the number of client programs that a test with this many nodes needs for the effect.
+    pub fn needed_clients(&self, nodes: usize) -> usize {
+        let last = if let Self::Partition(grudges) = self {
+            grudges.len().checked_sub(1)
+        } else {
+            self.hosts().into_iter().max()
+        };
+        last.map_or(0, |last| (last + 1).saturating_sub(nodes))
+    }
+
+    /// Returns the effect on a cluster of `count` nodes whose indices `index` gives, or `None` if no victim is left.
+    pub fn renumbered(&self, count: usize, index: &dyn Fn(usize) -> Option<usize>) -> Option<Self> {
+        fn pairs<T: Copy>(pairs: &[(usize, T)], index: &dyn Fn(usize) -> Option<usize>) -> Option<Vec<(usize, T)>> {
+            let left: Vec<_> = pairs.iter().filter_map(|(node, value)| Some((index(*node)?, *value))).collect();
+            (!left.is_empty()).then_some(left)
+        }
+        let all = |nodes: &[usize]| nodes.iter().filter_map(|node| index(*node)).collect::<Vec<_>>();
+        let some = |nodes: &[usize]| Some(all(nodes)).filter(|left| !left.is_empty());
+        let links = |grudges: &[Vec<usize>]| {
+            let mut left = vec![Vec::new(); count];
+            for (node, senders) in grudges.iter().enumerate().filter_map(|(node, it)| Some((index(node)?, it))) {
+                left.resize(left.len().max(node + 1), Vec::new());
+                left[node] = all(senders);
+            }
+            left.iter().any(|senders| !senders.is_empty()).then_some(left)
+        };
+        Some(match self {
+            Self::Partition(grudges) => Self::Partition(links(grudges)?),
+            Self::Hold(grudges) => Self::Hold(links(grudges)?),
+            Self::Lag(grudges, lag) => Self::Lag(links(grudges)?, *lag),
+            Self::Pause(victims) => Self::Pause(some(victims)?),
+            Self::Kill(victims) => Self::Kill(some(victims)?),
+            Self::Disk(fault, victims) => Self::Disk(*fault, some(victims)?),
+            Self::Damage(damage, victims) => Self::Damage(damage.clone(), some(victims)?),
+            Self::Slow(lags) => Self::Slow(pairs(lags, index)?),
+            Self::Skew(skews) => Self::Skew(pairs(skews, index)?),
+            Self::ClockBack(jumps) => Self::ClockBack(pairs(jumps, index)?),
+            &Self::SkewBack { node, faster_ppm, back } => Self::SkewBack { node: index(node)?, faster_ppm, back },
+            Self::End => Self::End,
+        })
+    }
+}
