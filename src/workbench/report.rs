@@ -9,7 +9,6 @@ pub mod cause;
 pub mod challenges;
 pub mod computing;
 pub mod escape;
-mod faults;
 pub mod json_lines;
 pub mod junit;
 pub mod markdown;

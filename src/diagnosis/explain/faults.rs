@@ -1,9 +1,7 @@
-//! Reconstructs the partitions, outages, disk faults and clock jumps of a run from its history.
+//! Presents the fault spans of a run as the partitions and outages that explanations cite and reports store.
 
-use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::history::{History, Op, Process};
-use gossip_gloomers_simulator::cluster::DiskFault;
-use gossip_gloomers_simulator::nemesis::{FAIL_STOP, Fault, FaultTransition, RESTART, UNDONE};
+use gossip_gloomers_checker::history::History;
+use gossip_gloomers_simulator::nemesis::{Family, FaultSpan, FaultSpans, HistoryPoint, SpanKind};
 use serde::Serialize;
 
 use crate::explain::words::seconds;
@@ -20,6 +18,10 @@ pub struct PartitionSpan {
 }
 
 impl PartitionSpan {
+    pub(crate) fn of(span: &FaultSpan) -> Self {
+        Self { from_us: span.start.us(), to_us: span.over().map(HistoryPoint::us), refused: span.links.clone() }
+    }
+
     /// Returns whether the partition separates no nodes, which can happen in a small cluster.
     pub fn is_empty(&self) -> bool {
         self.refused.iter().all(|(_, senders)| senders.is_empty())
@@ -111,6 +113,18 @@ pub struct Outage {
 }
 
 impl Outage {
+    fn of(span: &FaultSpan) -> Option<Self> {
+        let pause = (span.kind.family() == Family::Pause).then_some(OutageKind::Paused);
+        Some(Self {
+            node: span.host.clone()?,
+            stop: if span.is_kill { OutageKind::Killed } else { pause? },
+            from_us: span.start.us(),
+            to_us: span.over().map(HistoryPoint::us),
+            is_fail_stop: span.kind == SpanKind::FailStop,
+            undone: span.undone.clone(),
+        })
+    }
+
     /// Creates an outage that has not ended.
     #[must_use]
     pub fn new(node: &str, stop: OutageKind, from_us: i64) -> Self {
@@ -144,30 +158,6 @@ impl Outage {
     }
 }
 
-/// An interval during which a node's disk failed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DiskSpan {
-    /// The affected node.
-    pub node: String,
-    /// The way in which the disk failed.
-    pub fault: DiskFault,
-    /// The start time, in microseconds since the start of the history.
-    pub from_us: i64,
-    /// The time at which the disk worked again, if it did.
-    pub to_us: Option<i64>,
-}
-
-/// A backward jump of a node's wall clock.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClockJump {
-    /// The affected node.
-    pub node: String,
-    /// The time of the jump, in microseconds since the start of the history.
-    pub at_us: i64,
-    /// The length of the jump, in microseconds.
-    pub back_us: i64,
-}
-
 /// The faults that explanations take into account.
 #[derive(Debug, Clone, Default)]
 pub struct Faults {
@@ -175,133 +165,21 @@ pub struct Faults {
     pub partitions: Vec<PartitionSpan>,
     /// The kills and pauses, ordered by start time.
     pub outages: Vec<Outage>,
-    /// The disk faults, ordered by start time.
-    pub disks: Vec<DiskSpan>,
-    /// The backward jumps of wall clocks, in time order.
-    pub jumps: Vec<ClockJump>,
+    /// The faults of all kinds.
+    pub spans: FaultSpans,
 }
 
 impl Faults {
-    /// Extracts the faults from a history. A fault starts or ends when its nemesis operation completes.
+    /// Extracts the faults from a history.
     #[must_use]
     pub fn of(history: &History) -> Self {
-        let mut faults = Self::default();
-        for op in history.ops().iter().filter(|op| op.process == Process::Nemesis) {
-            let us = op.time / 1_000;
-            match FaultTransition::of(&op.f) {
-                Some(FaultTransition::Begins(fault)) if fault.cuts() => faults.cut(&op.value, us),
-                Some(FaultTransition::Ends(Fault::Partition | Fault::OneWay))
-                    if op.value.as_keyword() == Some("network-healed") =>
-                {
-                    faults.heal(us);
-                }
-                Some(turn) => match turn.fault() {
-                    Fault::Kill | Fault::Pause | Fault::Damage(_) | Fault::ClientKill | Fault::ClientPause => {
-                        faults.stop_or_start(op, us);
-                    }
-                    Fault::Disk(fault) => faults.change_disks(&op.value, fault, us),
-                    Fault::Skew | Fault::ClockBack => faults.jump(&op.value, us),
-                    Fault::Partition
-                    | Fault::OneWay
-                    | Fault::ClientPartition
-                    | Fault::Slow
-                    | Fault::Hold
-                    | Fault::Lag => {}
-                },
-                None if op.f == FAIL_STOP || op.f == RESTART => faults.stop_or_start(op, us),
-                None => {}
-            }
+        let spans = FaultSpans::of(history);
+        let cuts = spans.all().iter().filter(|span| span.kind.family() == Family::Partition);
+        Self {
+            partitions: cuts.map(PartitionSpan::of).collect(),
+            outages: spans.all().iter().filter_map(Outage::of).collect(),
+            spans,
         }
-        faults
-    }
-
-    fn cut(&mut self, value: &Value, us: i64) {
-        let items: Vec<_> = value.items().into_iter().flatten().collect();
-        let Some(grudges) = items.get(1).and_then(|grudges| grudges.entries()) else { return };
-        self.heal(us);
-        let named = |(node, senders): &(Value, Value)| {
-            let senders = senders.items()?.filter_map(|sender| sender.as_str().map(str::to_owned)).collect();
-            Some((node.as_str()?.to_owned(), senders))
-        };
-        self.partitions.push(PartitionSpan {
-            from_us: us,
-            to_us: None,
-            refused: grudges.iter().filter_map(named).collect(),
-        });
-    }
-
-    fn heal(&mut self, us: i64) {
-        if let Some(last) = self.partitions.last_mut().filter(|cut| cut.to_us.is_none()) {
-            last.to_us = Some(us);
-        }
-    }
-
-    fn stop(&mut self, node: &str, stop: OutageKind, us: i64) {
-        if stop == OutageKind::Killed {
-            // Killing a paused process ends the pause.
-            self.resume(node, OutageKind::Paused, us);
-        }
-        if self.open(node, stop).is_none() {
-            self.outages.push(Outage::new(node, stop, us));
-        }
-    }
-
-    /// Records the outcome of an operation that stops or starts nodes.
-    fn stop_or_start(&mut self, op: &Op, us: i64) {
-        for (node, what) in by_node(&op.value) {
-            match what.as_keyword() {
-                Some(how @ ("killed" | "exited")) => {
-                    self.stop(node, OutageKind::Killed, us);
-                    let outage = self.open(node, OutageKind::Killed).expect("the node has just stopped");
-                    (outage.is_fail_stop, outage.undone) = (how == "exited", undone(op, node));
-                }
-                Some("paused") => self.stop(node, OutageKind::Paused, us),
-                Some("started") => {
-                    self.resume(node, OutageKind::Killed, us);
-                    self.repair(node, us);
-                }
-                Some("resumed") => self.resume(node, OutageKind::Paused, us),
-                _ => {}
-            }
-        }
-    }
-
-    /// Records the outcome of an operation that starts or ends a disk fault.
-    fn change_disks(&mut self, value: &Value, fault: DiskFault, us: i64) {
-        for (node, what) in by_node(value) {
-            if matches!(what.as_keyword(), Some("failing" | "restored")) {
-                self.repair(node, us);
-            }
-            if what.as_keyword() == Some("failing") {
-                self.disks.push(DiskSpan { node: node.to_owned(), fault, from_us: us, to_us: None });
-            }
-        }
-    }
-
-    fn repair(&mut self, node: &str, us: i64) {
-        if let Some(span) = self.disks.iter_mut().rfind(|span| span.node == node) {
-            span.to_us.get_or_insert(us);
-        }
-    }
-
-    /// Records the backward jumps in the outcome of an operation that changes clocks.
-    fn jump(&mut self, value: &Value, at_us: i64) {
-        for (node, change) in by_node(value) {
-            if let Some(&Value::Int(back_us)) = field(change.entries().unwrap_or_default(), "back-us") {
-                self.jumps.push(ClockJump { node: node.to_owned(), at_us, back_us });
-            }
-        }
-    }
-
-    fn resume(&mut self, node: &str, stop: OutageKind, us: i64) {
-        if let Some(outage) = self.open(node, stop) {
-            outage.to_us = Some(us);
-        }
-    }
-
-    fn open(&mut self, node: &str, stop: OutageKind) -> Option<&mut Outage> {
-        let same = |outage: &&mut Outage| outage.node == node && outage.stop == stop && outage.to_us.is_none();
-        self.outages.iter_mut().find(same)
     }
 
     /// Returns the partition that dropped messages from `src` to `dest` at this time.
@@ -321,22 +199,6 @@ impl Faults {
         self.outages_of(node, from_us, to_us)
             .find(|outage| outage.stop == OutageKind::Killed && outage.from_us >= from_us)
     }
-}
-
-/// Returns the entries of a map from node IDs to values.
-fn by_node(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
-    value.entries().unwrap_or_default().iter().filter_map(|(node, what)| Some((node.as_str()?, what)))
-}
-
-fn field<'a>(entries: &'a [(Value, Value)], name: &str) -> Option<&'a Value> {
-    entries.iter().find(|(key, _)| key.as_keyword() == Some(name)).map(|(_, value)| value)
-}
-
-/// Returns the changes that a kill undid on a node.
-fn undone(kill: &Op, node: &str) -> Vec<String> {
-    let lists = field(&kill.extra, UNDONE).into_iter().flat_map(by_node).filter(|(name, _)| *name == node);
-    let changes = lists.flat_map(|(_, changes)| changes.items().into_iter().flatten());
-    changes.filter_map(|change| change.as_str().map(str::to_owned)).collect()
 }
 
 #[cfg(test)]
@@ -381,7 +243,7 @@ mod tests {
     #[test]
     fn a_node_is_down_from_its_kill_to_its_restart() {
         let faults = faults(&[
-            (1, "kill", ":one"),
+            (1_000, "kill", ":one"),
             (1_000, "kill", "{\"n1\" :killed}"),
             (2_000, "pause", "{\"n2\" :paused, \"n1\" :not-running}"),
             (3_000, "start", "{\"n0\" :already-running, \"n1\" :started}"),

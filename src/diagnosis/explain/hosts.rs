@@ -2,8 +2,9 @@
 
 use std::ops::RangeInclusive;
 
+use gossip_gloomers_simulator::nemesis::{Family, FaultSpan, HistoryPoint};
+
 use crate::explain::evidence::Evidence;
-use crate::explain::faults::{ClockJump, DiskSpan};
 use crate::explain::{ExplanationStep, Remark};
 
 /// The maximum number of faults that are added to one explanation, so that they do not bury its other steps.
@@ -16,19 +17,17 @@ pub(super) fn steps(
     is_selected: impl Fn(&str) -> bool,
     during: RangeInclusive<i64>,
 ) -> Vec<ExplanationStep> {
-    let faults = evidence.faults();
-    let overlaps = |span: &&DiskSpan| {
-        is_selected(&span.node) && span.from_us <= *during.end() && span.to_us.is_none_or(|to| to >= *during.start())
+    let step = |span: &FaultSpan| {
+        let node = span.host.as_ref().filter(|host| is_selected(host))?;
+        let (from_us, until_us) = (span.start.us(), span.over().map(HistoryPoint::us));
+        let (fact, last_us) = if let Family::Disk(fault) = span.kind.family() {
+            (Remark::DiskFault { node: node.clone(), fault, until_us }, until_us.unwrap_or(i64::MAX))
+        } else {
+            (Remark::ClockBack { node: node.clone(), back_us: span.back_us()? }, from_us)
+        };
+        (from_us <= *during.end() && last_us >= *during.start()).then(|| fact.step().at(from_us).on(node))
     };
-    let disks = faults.disks.iter().filter(overlaps).map(|DiskSpan { node, fault, from_us, to_us }| {
-        let fact = Remark::DiskFault { node: node.clone(), fault: *fault, until_us: *to_us };
-        fact.step().at(*from_us).on(node)
-    });
-    let jumps = faults.jumps.iter().filter(|jump| is_selected(&jump.node) && during.contains(&jump.at_us));
-    let jumps = jumps.map(|ClockJump { node, at_us, back_us }| {
-        Remark::ClockBack { node: node.clone(), back_us: *back_us }.step().at(*at_us).on(node)
-    });
-    let mut steps: Vec<_> = disks.chain(jumps).collect();
+    let mut steps: Vec<_> = evidence.faults().spans.all().iter().filter_map(step).collect();
     steps.sort_by_key(ExplanationStep::order);
     steps
 }

@@ -14,7 +14,7 @@ use gossip_gloomers_simulator::network::{Fate, MessageRecord, Stderr};
 
 use super::echoes::Echoes;
 use super::event::{Event, EventKind};
-use super::faults::FaultReader;
+use super::faults;
 use crate::explain::Evidence;
 use crate::explain::words::counted;
 
@@ -99,13 +99,13 @@ fn time_of(evidence: &Evidence<'_>, op: &Op) -> Time {
 /// Returns the faults, the operations of client programs, and the failures that no reply shows, in history order.
 fn of_history<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<Slotted<'a>> {
     let ops = evidence.history.ops();
-    let mut faults = FaultReader::new(evidence);
+    let mut faults = faults::rows(evidence);
     let (mut events, mut slot) = (Vec::new(), 0);
     for (position, op) in ops.iter().enumerate() {
         let at = time_of(evidence, op);
         slot = wire.instant(at).start.max(slot);
         if !op.is_client() {
-            events.extend(faults.describe(position).into_iter().map(|kind| (slot, Event { at, kind })));
+            events.extend(faults.remove(&position).into_iter().flatten().map(|kind| (slot, Event { at, kind })));
             continue;
         }
         let Some((begin, end)) = evidence.pair(op.index) else { continue };

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, Op, OpKind, Process};
 
-use crate::nemesis::{FAIL_STOP, Fault, FaultTransition};
+use crate::nemesis::{Fault, FaultSpans, SpanKind};
 use crate::runner::TestConfig;
 
 /// The nodes and the number of client threads, which together determine the node that an operation was sent to.
@@ -42,12 +42,12 @@ impl<'a> Layout<'a> {
 
 /// Returns whether the nemesis killed any node.
 pub(super) fn has_kills(history: &History) -> bool {
-    history.ops().iter().any(|op| victims(op).next().is_some())
+    !kills(history).is_empty()
 }
 
 /// Returns a copy of the history in which successful operations on nodes that were later killed are indeterminate.
 pub(super) fn discounted(history: &History, layout: Layout<'_>) -> History {
-    let killed = last_kills(history);
+    let killed: BTreeMap<_, _> = kills(history).into_iter().collect();
     let discount = |(position, op): (usize, &Op)| {
         let last_kill = layout.node_of(op).and_then(|node| killed.get(layout.nodes[node].as_str()));
         match history.partner(position) {
@@ -67,12 +67,14 @@ pub(super) fn discounted(history: &History, layout: Layout<'_>) -> History {
 /// holds a write. A killed node counts as recovered once it has completed a request that it received after its restart.
 fn state_loss(history: &History, layout: Layout<'_>) -> impl Iterator<Item = (usize, bool)> {
     let (mut has_replied, mut last_kill) = (vec![false; layout.nodes.len()], vec![None; layout.nodes.len()]);
+    let mut kills = kills(history).into_iter().peekable();
     history.ops().iter().enumerate().map(move |(position, op)| {
         let invocation = history.partner(position);
         if let Some(node) = layout.node_of(op).filter(|node| op.kind == OpKind::Ok && invocation >= last_kill[*node]) {
             has_replied[node] = true;
         }
-        for node in victims(op).filter_map(|name| layout.nodes.iter().position(|node| node == name)) {
+        let victims = std::iter::from_fn(|| kills.next_if(|(_, killed_at)| *killed_at <= position));
+        for node in victims.filter_map(|(name, _)| layout.nodes.iter().position(|node| *node == name)) {
             (has_replied[node], last_kill[node]) = (false, Some(position));
         }
         let without_state =
@@ -102,23 +104,11 @@ pub(super) fn until_total_state_loss(history: &History, layout: Layout<'_>) -> H
     history.ops().iter().enumerate().filter_map(truncate).collect()
 }
 
-/// Returns the nodes that a nemesis operation killed. A node that exited after a disk error counts as killed.
-fn victims(op: &Op) -> impl Iterator<Item = &str> {
-    let is_kill = op.process == Process::Nemesis
-        && (op.f == FAIL_STOP
-            || matches!(FaultTransition::of(&op.f), Some(FaultTransition::Begins(Fault::Kill | Fault::Damage(_)))));
-    let nodes = op.value.entries().filter(|_| is_kill).unwrap_or_default();
-    let is_down = |outcome: &Value| matches!(outcome.as_keyword(), Some("killed" | "exited"));
-    nodes.iter().filter_map(move |(node, outcome)| node.as_str().filter(|_| is_down(outcome)))
-}
-
-/// Maps each killed node to the history position of its last kill.
-fn last_kills(history: &History) -> BTreeMap<&str, usize> {
-    let mut last = BTreeMap::new();
-    for (position, op) in history.ops().iter().enumerate() {
-        last.extend(victims(op).map(|node| (node, position)));
-    }
-    last
+/// Returns each kill of a node with its position in the history, in order. An exit after a disk error counts as a kill.
+fn kills(history: &History) -> Vec<(String, usize)> {
+    let spans = FaultSpans::of(history);
+    let kills = spans.all().iter().filter(|span| span.is_kill && span.kind != SpanKind::Injected(Fault::ClientKill));
+    kills.filter_map(|span| Some((span.host.clone()?, span.start.position))).collect()
 }
 
 #[cfg(test)]

@@ -20,9 +20,19 @@ pub enum Family {
 }
 
 impl Family {
-    /// Returns whether the faults affect links instead of hosts. Such a fault replaces the previous one of its family.
+    /// Returns whether the faults affect links instead of hosts.
     pub const fn is_of_links(self) -> bool {
         matches!(self, Self::Partition | Self::Hold | Self::Lag)
+    }
+
+    /// Returns whether a fault of this family ends an `earlier` one on the same host, or on any links.
+    pub fn replaces(self, earlier: Self) -> bool {
+        match self {
+            Self::Partition | Self::Hold | Self::Lag | Self::Slow | Self::Skew => earlier == self,
+            Self::Disk(_) => matches!(earlier, Self::Disk(_)),
+            Self::Kill => earlier == Self::Pause,
+            Self::Pause | Self::ClockBack => false,
+        }
     }
 }
 

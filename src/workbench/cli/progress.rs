@@ -3,12 +3,12 @@
 
 #![expect(clippy::disallowed_methods, reason = "progress updates use the real clock, even in virtual time")]
 
+use std::collections::BTreeSet;
 use std::io::{self, BufReader, IsTerminal as _, Read};
 use std::sync::Once;
 use std::time::Instant;
 
-use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::history::{Op, OpKind, Process};
+use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::terminal;
 use gossip_gloomers_runtime::time::Duration;
@@ -16,7 +16,7 @@ use gossip_gloomers_simulator::cluster::OutputTail;
 use gossip_gloomers_simulator::cluster::crash_output::{cause, cause_signature};
 use gossip_gloomers_simulator::cluster::processes::{SignalGuard, interrupts};
 use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
-use gossip_gloomers_simulator::nemesis::{Fault, FaultTransition};
+use gossip_gloomers_simulator::nemesis::FaultSpans;
 use gossip_gloomers_simulator::network::Muted;
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{Phase, Resume, TestConfig, TestSnapshot, Watch, phase_name};
@@ -51,9 +51,7 @@ pub struct TestProgress<'a> {
     /// The real time until all nodes had replied to `init`.
     start_time: Option<Duration>,
     invoked: u64,
-    faults: u64,
-    /// The names of the currently active faults.
-    active: Vec<&'static str>,
+    faults: FaultSpans,
     next_update: NextUpdate,
     /// The kinds of crash that were already reported.
     crash_kinds: Vec<String>,
@@ -110,8 +108,7 @@ impl<'a> TestProgress<'a> {
             began: Instant::now(),
             start_time: None,
             invoked: 0,
-            faults: 0,
-            active: Vec::new(),
+            faults: FaultSpans::default(),
             next_update: NextUpdate::AtTestTime(0),
             crash_kinds: Vec::new(),
             stop: options.until.map(|at| (at, Prompt::new(&options.config, options.interactive))),
@@ -207,24 +204,12 @@ impl<'a> TestProgress<'a> {
         });
     }
 
-    fn on_fault(&mut self, op: &Op) {
-        let Some(turn) = FaultTransition::of(&op.f) else { return };
-        let (fault, begins) = (turn.fault().name(), matches!(turn, FaultTransition::Begins(_)));
-        // Each nemesis operation appears twice in the history. Only the completion has the outcome as its value.
-        let is_completion = matches!(op.value, Value::Vector(_) | Value::Map(_));
-        self.faults += u64::from(begins && !is_completion);
-        let is_ended = |active: &str| !begins && Fault::named(active).map(Fault::family) == Some(turn.fault().family());
-        self.active.retain(|active| *active != fault && !is_ended(active));
-        if begins {
-            self.active.push(fault);
-        }
-    }
-
     #[expect(clippy::cast_precision_loss, reason = "the rate is only displayed")]
     fn state(&self, time_ns: i64) -> String {
         let rate = self.invoked as f64 / (time_ns as f64 / 1e9).max(0.001);
-        let active = if self.active.is_empty() { "none".to_owned() } else { self.active.join(", ") };
-        let faults = match self.faults {
+        let names: BTreeSet<_> = self.faults.active().map(|span| span.kind.name()).collect();
+        let active = if names.is_empty() { "none".to_owned() } else { Vec::from_iter(names).join(", ") };
+        let faults = match self.faults.injections().count() {
             0 => String::new(),
             1 => format!(", 1 fault (active: {active})"),
             count => format!(", {count} faults (active: {active})"),
@@ -260,11 +245,8 @@ impl Watch for TestProgress<'_> {
     }
 
     fn on_op(&mut self, op: &Op) {
-        if op.process == Process::Nemesis {
-            self.on_fault(op);
-        } else if op.kind == OpKind::Invoke {
-            self.invoked += 1;
-        }
+        self.faults.push(op);
+        self.invoked += u64::from(op.is_client() && op.kind == OpKind::Invoke);
         if self.quiet || self.phase != Phase::Main || !self.is_due(op.time) {
             return;
         }
@@ -331,7 +313,8 @@ impl Watch for TestProgress<'_> {
 
 #[cfg(test)]
 mod tests {
-    use gossip_gloomers_simulator::nemesis::Fault;
+    use gossip_gloomers_checker::edn::Value;
+    use gossip_gloomers_checker::history::Process;
 
     use super::*;
 
@@ -355,19 +338,18 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_is_counted_when_it_begins_and_inactive_when_it_ends() {
+    fn a_fault_is_counted_when_it_begins_and_inactive_when_it_ends() {
         let mut progress = TestProgress::new(&options("-w echo --quiet"));
         let mut record = |f: &'static str, value: Value| {
             let (kind, process) = (OpKind::Info, Process::Nemesis);
             let op = Op { index: 0, time: 0, kind, process, f: f.into(), value, error: None, extra: Vec::new() };
             progress.on_op(&op);
-            (progress.faults, progress.active.clone())
+            progress.state(0)
         };
-        for (count, fault) in (1_u64..).zip(Fault::ALL) {
-            let (begins, ends) = fault.operations();
-            assert_eq!(record(begins, Value::keyword("all")), (count, vec![fault.name()]));
-            assert_eq!(record(begins, Value::Map(Vec::new())), (count, vec![fault.name()]));
-            assert_eq!(record(ends, Value::keyword("all")), (count, Vec::new()));
+        for (f, outcome, active) in [("kill", "killed", "kill"), ("start", "started", "none")] {
+            record(f, Value::keyword("all"));
+            let outcomes = ["n0", "n1"].map(|node| (Value::str(node), Value::keyword(outcome)));
+            assert_eq!(record(f, Value::Map(outcomes.into())), format!("0 ops, 0.0/s, 1 fault (active: {active})"));
         }
     }
 }

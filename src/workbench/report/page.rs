@@ -17,14 +17,13 @@ use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_diagnosis::explain::{Explanation, Faults, Outage, OutageKind, PartitionSpan, Topic};
 use gossip_gloomers_simulator::judge::Assessment;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
-use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::nemesis::{Fault, FaultSpan, HistoryPoint};
 use gossip_gloomers_simulator::network::{CrashRecord, Delivery, Endpoint, Journal, Shape, Stderr};
 use gossip_gloomers_simulator::services::Services;
 use messages::Messages;
 use serde::Serialize;
 
 use super::Run;
-use super::faults::{FaultSpan, faults};
 use super::operations::{OUTCOMES, Operations, QUANTILES, Windows};
 use crate::report::challenges::Challenge;
 
@@ -206,6 +205,11 @@ pub(super) fn write(
     let operations = Operations::of(&outcome.history);
     let lanes = lanes(run);
     let faults_by_node = Faults::of(&outcome.history);
+    let last_us = outcome.history.ops().last().map_or(0, |op| op.time / 1000);
+    let band = |(fault, spans): (Fault, &[FaultSpan])| {
+        let to_us = spans.iter().map(|span| span.over().map_or(last_us, HistoryPoint::us)).fold(0, i64::max);
+        (fault.name(), spans[0].target.clone(), spans[0].start.us(), to_us)
+    };
     let (staleness_ms, stale_values) = staleness(run);
     let page = Page {
         workload: config.workload.name(),
@@ -227,7 +231,7 @@ pub(super) fn write(
         operations: drawn(&operations),
         quantiles: Quantiles { levels: QUANTILES, windows: operations.quantiles() },
         rates: operations.rates(),
-        faults: faults(&outcome.history).into_iter().map(FaultSpan::into_columns).collect(),
+        faults: faults_by_node.spans.injections().map(band).collect(),
         cuts: faults_by_node.partitions.iter().map(|cut| NamedPartition { name: cut.name(), cut }).collect(),
         outages: faults_by_node.outages.iter().cloned().chain(deaths(&outcome.journal)).collect(),
         staleness_ms,
