@@ -10,8 +10,8 @@ use gossip_gloomers_runtime::time::Duration;
 
 use crate::cluster::Skew;
 use crate::nemesis::{
-    Family, FaultEffect, LEAVE, NemesisAction, RESTART, back_value, host_name, isolated, lag_value, senders_by_node,
-    skew_back_value, skew_value,
+    Family, FaultEffect, FaultTransition, LEAVE, NemesisAction, RESTART, back_value, host_name, isolated, lag_value,
+    senders_by_node, skew_back_value, skew_value,
 };
 use crate::testbed::Testbed;
 use crate::testbed::error::TestError;
@@ -108,11 +108,15 @@ impl Injector {
 
     /// Executes a nemesis operation. A restart completes later, once [`Self::on_restarted`] has seen every reply.
     pub(crate) fn inject(&mut self, testbed: &mut Testbed<'_>, action: NemesisAction) -> Result<(), TestError> {
+        testbed.active_faults.apply(&action);
         let NemesisAction { transition: turn, invocation_value: wanted, effect } = action;
         let f = turn.name();
         self.record_fail_stops(testbed);
         testbed.record_nemesis(f, wanted);
-        testbed.log.fault_free.on_transition(turn, testbed.elapsed());
+        let family = turn.fault().family();
+        if matches!(turn, FaultTransition::Begins(_)) || !testbed.active_faults.has(family) {
+            testbed.log.fault_free.on_transition(turn, testbed.elapsed());
+        }
         let mut extra = Vec::new();
         let done = match effect {
             FaultEffect::Partition(mut grudges) => {
@@ -161,7 +165,7 @@ impl Injector {
                 let links = senders_by_node(&links, &testbed.config.nodes);
                 Value::Vector(vec![Value::keyword("lagging"), links, lag_value(lag)])
             }
-            FaultEffect::End => self.end(testbed, turn.fault().family())?,
+            FaultEffect::End | FaultEffect::EndOn(_) => self.end(testbed, family, &effect)?,
         };
         if self.is_idle() {
             testbed.record_nemesis_with(f, done, extra);
@@ -172,8 +176,9 @@ impl Injector {
     }
 
     /// Ends the faults of a family. Returns the outcome for the history.
-    fn end(&mut self, testbed: &mut Testbed<'_>, family: Family) -> Result<Value, TestError> {
-        let everyone = 0..testbed.config.nodes.len();
+    fn end(&mut self, testbed: &mut Testbed<'_>, family: Family, end: &FaultEffect) -> Result<Value, TestError> {
+        let is_chosen = |host: &usize| end.ends_on(*host);
+        let nodes = (0..testbed.config.nodes.len()).filter(is_chosen);
         Ok(match family {
             Family::Partition => {
                 testbed.router.network.cut(&[]);
@@ -189,20 +194,22 @@ impl Injector {
             }
             Family::Pause => {
                 let hosts = nodes_and_clients(testbed, ClientCondition::Paused);
-                per_node(testbed, hosts, |testbed, host| Ok(resume(testbed, host)))?
+                per_node(testbed, hosts.into_iter().filter(is_chosen), |testbed, host| Ok(resume(testbed, host)))?
             }
             Family::Kill => {
                 let hosts = nodes_and_clients(testbed, ClientCondition::Killed);
-                per_node(testbed, hosts, |testbed, host| self.restart_node(testbed, host))?
+                per_node(testbed, hosts.into_iter().filter(is_chosen), |testbed, host| {
+                    self.restart_node(testbed, host)
+                })?
             }
-            Family::Slow => per_argument(testbed, everyone.map(|node| (node, Duration::ZERO)), slow),
+            Family::Slow => per_argument(testbed, nodes.map(|node| (node, Duration::ZERO)), slow),
             Family::Skew => {
-                let skews = everyone.map(|node| (node, Skew::default()));
+                let skews = nodes.map(|node| (node, Skew::default()));
                 per_argument(testbed, skews, |testbed, node, skew| self.skew(testbed, node, skew))
             }
-            Family::ClockBack => per_node(testbed, everyone, |testbed, node| Ok(self.restore_clock(testbed, node)))?,
+            Family::ClockBack => per_node(testbed, nodes, |testbed, node| Ok(self.restore_clock(testbed, node)))?,
             Family::Disk(fault) => {
-                per_node(testbed, everyone, |testbed, node| Ok(self.disks.repair_disk(testbed, node, fault)))?
+                per_node(testbed, nodes, |testbed, node| Ok(self.disks.repair_disk(testbed, node, fault)))?
             }
         })
     }

@@ -4,6 +4,7 @@
 //! which picks one of the two at random each time, and so do the two kinds of partition and the disk faults. The
 //! nemesis only makes decisions: the injector applies each [`FaultEffect`] and records the result.
 
+mod active;
 mod aimed;
 mod draw;
 mod effect;
@@ -22,6 +23,7 @@ use rand::RngExt as _;
 
 use draw::Draw;
 
+pub use active::ActiveFaults;
 pub use aimed::{AimedNemesis, INSTANT, Recipient, Scale, Sent};
 pub use draw::{Hosts, host_name};
 pub use effect::{Family, FaultEffect};
@@ -127,6 +129,11 @@ impl Fault {
             effect: FaultEffect::End,
         }
     }
+
+    /// Returns the operation that heals this fault on some hosts.
+    pub fn end_on(self, hosts: Vec<usize>) -> NemesisAction {
+        NemesisAction { invocation_value: Value::Nil, effect: FaultEffect::EndOn(hosts), ..self.end() }
+    }
 }
 
 /// The start or the end of a fault.
@@ -172,7 +179,8 @@ pub struct Nemesis {
 #[derive(Debug, Clone)]
 struct FaultState {
     fault: Fault,
-    active: bool,
+    /// The hosts that the fault names, while it is active.
+    victims: Option<Vec<usize>>,
 }
 
 impl Nemesis {
@@ -180,7 +188,7 @@ impl Nemesis {
     pub fn new(faults: &[Fault], max_drift_ppm: i32) -> Self {
         let stream = |first: Fault| -> Vec<FaultState> {
             let wanted = Fault::ALL.into_iter().filter(|fault| fault.spec().stream == first && faults.contains(fault));
-            wanted.map(|fault| FaultState { fault, active: false }).collect()
+            wanted.map(|fault| FaultState { fault, victims: None }).collect()
         };
         let mut streams = Fault::ALL.map(stream).to_vec();
         streams.retain(|states| !states.is_empty());
@@ -196,11 +204,21 @@ impl Nemesis {
     pub fn next_action(&mut self, stream: usize, hosts: Hosts, rng: &mut ChaCha8Rng) -> NemesisAction {
         let states = &mut self.streams[stream];
         let chosen = rng.random_range(0..states.len());
-        let must_end = |state: &FaultState| state.active && state.fault.spec().is_exclusive;
+        let must_end = |state: &FaultState| state.victims.is_some() && state.fault.spec().is_exclusive;
         let chosen = states.iter().position(must_end).unwrap_or(chosen);
-        let FaultState { fault, active } = &mut states[chosen];
-        *active = !*active;
-        if *active { fault.begin(&mut Draw { hosts, max_drift_ppm: self.max_drift_ppm, rng }) } else { fault.end() }
+        let state = &mut states[chosen];
+        let fault = state.fault;
+        let Some(mut victims) = state.victims.take() else {
+            let action = fault.begin(&mut Draw { hosts, max_drift_ppm: self.max_drift_ppm, rng });
+            state.victims = Some(action.effect.hosts());
+            return action;
+        };
+        // Another stream may have an active fault of the same family, which has its own end.
+        let relatives = self.streams.iter().flatten().filter(|other| other.fault.family() == fault.family());
+        let spared: Vec<_> = relatives.filter_map(|other| other.victims.as_ref()).flatten().collect();
+        victims.retain(|victim| !spared.contains(&victim));
+        victims.sort_unstable();
+        if spared.is_empty() { fault.end() } else { fault.end_on(victims) }
     }
 
     /// Returns whether the nemesis injects this kind of fault.
@@ -280,6 +298,14 @@ mod tests {
             let ours: Vec<_> = names(&actions).into_iter().filter(|f| pair.contains(f)).collect();
             assert!(ours.len() > 10 && ours.iter().zip(pair.iter().cycle()).all(|(f, wanted)| f == wanted), "{ours:?}");
         }
+    }
+
+    #[test]
+    fn the_restart_of_client_programs_leaves_killed_nodes_down() {
+        let mut nemesis = Nemesis::new(&[Fault::Kill, Fault::ClientKill], 0);
+        let (hosts, rng) = (Hosts { clients: 2, ..HOSTS }, &mut ChaCha8Rng::seed_from_u64(5));
+        let [_, kill, first, last] = [0, 1, 1, 0].map(|stream| nemesis.next_action(stream, hosts, rng).effect);
+        assert_eq!([first, last], [FaultEffect::EndOn(kill.hosts()), FaultEffect::End]);
     }
 
     #[test]

@@ -19,6 +19,7 @@ use gossip_gloomers_runtime::time::Duration;
 
 use crate::cluster::{Cluster, OutputTail, Status};
 use crate::config::TestConfig;
+use crate::nemesis::ActiveFaults;
 use crate::network::Network;
 use crate::network::jitter::{Delays, Jitter, stream};
 use crate::runner::echoes::Echoes;
@@ -62,6 +63,7 @@ pub(crate) struct Testbed<'a> {
     pub(crate) tolerates_late_replies: bool,
     /// The number of times that a node's files have been damaged.
     pub(crate) damage_count: u64,
+    pub(crate) active_faults: ActiveFaults,
 }
 
 impl<'a> Testbed<'a> {
@@ -97,6 +99,7 @@ impl<'a> Testbed<'a> {
             delays: delays(6),
             tolerates_late_replies: config.client_timeout.is_some(),
             damage_count: 0,
+            active_faults: ActiveFaults::default(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Edits that remove steps from a plan. Every function returns a new test, and leaves it to the caller to run it.
 
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_simulator::nemesis::{Fault, FaultTransition};
+use gossip_gloomers_simulator::nemesis::{ActiveFaults, Fault, FaultTransition};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{PlanSettings, Scenario, ScenarioAction, ScenarioStep};
 
@@ -47,17 +47,16 @@ pub(super) fn operations(test: &TestConfig) -> impl Iterator<Item = &ScenarioSte
 pub(super) fn with_steps(test: &TestConfig, steps: impl IntoIterator<Item = ScenarioStep>) -> TestConfig {
     let sorted = Scenario::of(steps);
     let has_disk_faults = sorted.steps().iter().any(|step| step.action.fault().is_some_and(Fault::is_of_disks));
-    let mut active: Vec<Fault> = Vec::new();
+    let mut active = ActiveFaults::default();
     let matters = |step: &&ScenarioStep| {
         let ScenarioAction::Fault(action) = &step.action else { return true };
-        let fault = action.transition.fault();
-        if action.transition == FaultTransition::Begins(fault) {
-            active.push(fault);
-            return true;
+        let ends_a_fault = active.has_any_ended_by(action);
+        active.apply(action);
+        match action.transition {
+            FaultTransition::Begins(_) => true,
+            // A restart also starts the nodes that exited after a disk error.
+            FaultTransition::Ends(fault) => ends_a_fault || fault == Fault::Kill && has_disk_faults,
         }
-        // A restart also starts the nodes that exited after a disk error.
-        let ended = active.extract_if(.., |other| other.family() == fault.family()).count();
-        ended > 0 || fault == Fault::Kill && has_disk_faults
     };
     let has_fresh_reads = test.scenario.plan().is_some_and(|plan| plan.has_fresh_reads);
     let settings = PlanSettings { has_fresh_reads, ..PlanSettings::default() };

@@ -16,7 +16,6 @@ use crate::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
 use crate::testbed::Testbed;
 use crate::testbed::fault_summary::{EffectiveFault, IneffectiveFault};
 use crate::testbed::recording::Recording;
-use crate::testbed::router::ClientCondition;
 
 /// A kind of fault that a user can ask for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -221,7 +220,8 @@ impl FaultLedger {
 
     fn inject(&mut self, entry: usize, action: &NemesisAction, testbed: &mut Testbed<'_>) {
         self.entries[entry].was_injected = true;
-        let is_active = testbed.log.fault_free.is_active(action.transition.fault());
+        let family = action.transition.fault().family();
+        let is_active = testbed.active_faults.has(family);
         let takes_effect_now = match &action.effect {
             FaultEffect::Partition(_) => return self.hand_over(Counter::Partitioned, entry, testbed),
             FaultEffect::Hold(_) | FaultEffect::Lag(..) => {
@@ -243,11 +243,11 @@ impl FaultLedger {
             FaultEffect::Skew(skews) => is_active || skews.iter().any(|(_, skew)| *skew != Skew::default()),
             FaultEffect::SkewBack { faster_ppm, back, .. } => is_active || *faster_ppm != 0 || !back.is_zero(),
             FaultEffect::ClockBack(jumps) => jumps.iter().any(|(_, back)| !back.is_zero()),
-            FaultEffect::End if action.transition.fault().family() == Family::Kill => {
-                testbed.router.down.contains(&true)
-                    || testbed.router.client_conditions.contains(&ClientCondition::Killed)
+            FaultEffect::End | FaultEffect::EndOn(_) if family == Family::Kill => {
+                let mut hosts = 0..testbed.router.nodes() + testbed.router.client_conditions.len();
+                hosts.any(|host| testbed.router.is_down(host) && action.effect.ends_on(host))
             }
-            FaultEffect::End => is_active,
+            FaultEffect::End | FaultEffect::EndOn(_) => testbed.active_faults.has_any_ended_by(action),
         };
         self.entries[entry].effects += u64::from(takes_effect_now);
     }

@@ -4,6 +4,7 @@
 //! injects a few faults around that node. It knows nothing about the meaning of any message. Each test prefers its own
 //! moments and faults, so that a rare sequence, such as cutting off every new leader, gets a whole test.
 
+mod schedule;
 mod strike;
 mod traffic;
 
@@ -12,8 +13,9 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
-use super::{Fault, FaultEffect, FaultTransition, Hosts, NemesisAction};
+use super::{Fault, FaultEffect, Hosts, NemesisAction};
 use crate::network::log_uniform_ms;
+use schedule::Schedule;
 use strike::{Focus, Strike};
 use traffic::Traffic;
 
@@ -95,8 +97,8 @@ pub struct AimedNemesis {
     killed: Vec<usize>,
     /// `None` before the nemesis has started.
     ambush: Option<Ambush>,
-    /// The actions of earlier strikes that are still to come, in order.
-    scheduled: Vec<(Time, NemesisAction)>,
+    /// The actions of earlier strikes that are still to come.
+    scheduled: Schedule,
 }
 
 impl AimedNemesis {
@@ -148,7 +150,7 @@ impl AimedNemesis {
 
     /// Returns when the next action is due.
     pub fn due(&self) -> Option<Time> {
-        self.scheduled.first().map(|(at, _)| *at).into_iter().chain(self.ambush.as_ref().map(|it| it.at)).min()
+        self.scheduled.due().into_iter().chain(self.ambush.as_ref().map(|it| it.at)).min()
     }
 
     /// Returns the next action that is due by `now`. `roles` lists the nodes of each role that they have reported.
@@ -157,7 +159,7 @@ impl AimedNemesis {
             let undisturbed = self.strike(now, ambush.found, &roles());
             self.ambush = Some(self.draw_ambush(now + undisturbed, false));
         }
-        self.scheduled.first().is_some_and(|(at, _)| *at <= now).then(|| self.scheduled.remove(0).1)
+        self.scheduled.take(now)
     }
 
     fn draw_ambush(&mut self, now: Time, is_first: bool) -> Ambush {
@@ -198,23 +200,14 @@ impl AimedNemesis {
         let (subject, peer) = found.unwrap_or((central, None));
         let Strike { actions, undisturbed, .. } =
             Strike::draw(&self.faults, Focus { subject, peer, central }, scale, rng);
-        for (after, mut action) in actions {
+        for (after, mut action, length) in actions {
             if let FaultEffect::Kill(victims) = &mut action.effect {
                 victims.retain(|victim| self.may_kill(*victim));
                 if victims.is_empty() {
                     continue;
                 }
             }
-            // A fault that replaces the previous one of its kind lasts as long as it was drawn to.
-            if let FaultTransition::Begins(fault) = action.transition {
-                let is_replaced =
-                    |ended: Fault| ended.family() == fault.family() && (fault.cuts() || fault == Fault::Skew);
-                self.scheduled.retain(|(at, other)| {
-                    *at < now + after || !matches!(other.transition, FaultTransition::Ends(it) if is_replaced(it))
-                });
-            }
-            let position = self.scheduled.partition_point(|(at, _)| *at <= now + after);
-            self.scheduled.insert(position, (now + after, action));
+            self.scheduled.add(now + after, action, length);
         }
         undisturbed
     }

@@ -64,18 +64,29 @@ pub enum FaultEffect {
     Damage(Damage, Vec<usize>),
     /// All faults of the operation's [`Family`] end.
     End,
+    /// Those faults end on these hosts only.
+    EndOn(Vec<usize>),
 }
 
 impl FaultEffect {
     /// Returns the hosts that the effect names. An effect on links names none.
     pub fn hosts(&self) -> Vec<usize> {
         match self {
-            Self::Pause(hosts) | Self::Kill(hosts) | Self::Disk(_, hosts) | Self::Damage(_, hosts) => hosts.clone(),
+            Self::Pause(hosts)
+            | Self::Kill(hosts)
+            | Self::Disk(_, hosts)
+            | Self::Damage(_, hosts)
+            | Self::EndOn(hosts) => hosts.clone(),
             Self::Slow(times) | Self::ClockBack(times) => times.iter().map(|(node, _)| *node).collect(),
             Self::Skew(skews) => skews.iter().map(|(node, _)| *node).collect(),
             Self::SkewBack { node, .. } => vec![*node],
             Self::Partition(_) | Self::Hold(_) | Self::Lag(..) | Self::End => Vec::new(),
         }
+    }
+
+    /// Returns whether the effect is an end that applies to this host.
+    pub fn ends_on(&self, host: usize) -> bool {
+        *self == Self::End || matches!(self, Self::EndOn(hosts) if hosts.contains(&host))
     }
 
     /// Returns the number of client programs that a test with this many nodes needs for the effect.
@@ -117,6 +128,7 @@ impl FaultEffect {
             Self::ClockBack(jumps) => Self::ClockBack(pairs(jumps, index)?),
             &Self::SkewBack { node, faster_ppm, back } => Self::SkewBack { node: index(node)?, faster_ppm, back },
             Self::End => Self::End,
+            Self::EndOn(hosts) => Self::EndOn(some(hosts)?),
         })
     }
 }

@@ -4,6 +4,7 @@ mod calibration;
 mod fault_ledger;
 mod generators;
 mod hosts;
+mod restarts;
 mod swarm_options;
 
 use std::cell::Cell;

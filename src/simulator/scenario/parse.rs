@@ -81,11 +81,10 @@ fn is_time(text: &str) -> bool {
 
 /// Parses an action that starts or ends a fault.
 fn fault(word: &str, rest: &str, nodes: &[String]) -> Result<NemesisAction, ActionError> {
-    if let Some(fault) = Fault::ALL.into_iter().find(|fault| fault.spec().commands.1 == word) {
-        return if rest.is_empty() { Ok(fault.end()) } else { Err(ActionError::UnexpectedArguments(word.to_owned())) };
-    }
-    let mut fault = Fault::of_command(word, false).ok_or_else(|| ActionError::UnknownCommand(word.to_owned()))?;
-    let of_clients = Fault::of_command(word, true).filter(|fault| fault.is_of_clients());
+    let ended = Fault::ALL.into_iter().find(|fault| fault.spec().commands.1 == word);
+    let known = ended.or_else(|| Fault::of_command(word, false));
+    let mut fault = known.ok_or_else(|| ActionError::UnknownCommand(word.to_owned()))?;
+    let of_clients = Fault::of_command(fault.spec().commands.0, true).filter(|fault| fault.is_of_clients());
     let damage = if let Fault::Damage(kind) = fault { Some(damage::parse(kind, rest)?) } else { None };
     let rest = damage.as_ref().map_or(rest, |(names, _)| names);
     let resolve = if of_clients.is_some() { named_hosts } else { named };
@@ -95,6 +94,12 @@ fn fault(word: &str, rest: &str, nodes: &[String]) -> Result<NemesisAction, Acti
         Some(named) if named.is_empty() => Err(ActionError::usage("one or more nodes", format!("{word} {}", nodes[0]))),
         named => Ok(named.unwrap_or_default()),
     };
+    match ended {
+        Some(_) if rest.is_empty() => return Ok(fault.end()),
+        Some(_) if fault.family().is_of_links() => return Err(ActionError::UnexpectedArguments(word.to_owned())),
+        Some(_) => return Ok(fault.end_on(some()?)),
+        None => {}
+    }
     let each =
         |example| rest.split(',').filter(|_| has_victims).map(move |it| node_and(it.trim(), nodes, word, example));
     let times = |example, parse: fn(&str) -> Result<Duration, ActionError>| {

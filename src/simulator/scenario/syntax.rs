@@ -25,6 +25,7 @@ impl fmt::Display for ActionSyntax {
 
 /// The syntax that the table of faults does not have.
 const OTHER_ACTIONS: &str = "\
+start A B              restart only these nodes; likewise for the other ends, except heal, release and end-lag
 kill role:leader       kill the nodes that have reported this role; likewise pause, cut and the disk faults
 cut role:leader | rest partition those nodes from all the others
 lose A > B 59          drop the 59th message from A to B, or the next one if the number is omitted

@@ -81,6 +81,7 @@ fn fault(action: &NemesisAction, nodes: &[String]) -> String {
         }
         FaultEffect::Damage(how, victims) => or_none(names(victims)) + &damage::format(how),
         FaultEffect::End => return end.to_owned(),
+        FaultEffect::EndOn(hosts) => return format!("{end} {}", or_none(names(hosts))),
     };
     format!("{start} {}", or_none(arguments))
 }

@@ -41,11 +41,6 @@ impl FaultTimeline {
         self.set(FaultSource::of(turn.fault()), matches!(turn, FaultTransition::Begins(_)), now);
     }
 
-    /// Returns whether a fault has been injected and not healed.
-    pub fn is_active(&self, fault: Fault) -> bool {
-        self.active.contains(&FaultSource::of(fault))
-    }
-
     /// Records whether the network drops, duplicates or postpones messages at random from now on.
     pub fn on_network(&mut self, is_faulty: bool, now: Duration) {
         self.set(FaultSource::Network, is_faulty, now);

@@ -10,7 +10,7 @@ use gossip_gloomers_diagnosis::explain::{Explanation, ExplanationStep, ReportLin
 use gossip_gloomers_diagnosis::limits::EarlyStop;
 use gossip_gloomers_diagnosis::shrink::Shrunk;
 use gossip_gloomers_runtime::time::Duration;
-use gossip_gloomers_simulator::nemesis::{Fault, FaultTransition};
+use gossip_gloomers_simulator::nemesis::{ActiveFaults, FaultTransition};
 use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::network::{MessageFault, Shape};
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -53,22 +53,24 @@ struct PlannedFault<'a>(&'a ScenarioStep, Option<&'a ScenarioStep>);
 
 /// Returns the faults and the choices of a plan, in order.
 fn faults(scenario: &Scenario) -> Vec<PlannedFault<'_>> {
-    let transition = |step: &ScenarioStep| {
-        if let ScenarioAction::Fault(action) = &step.action { Some(action.transition) } else { None }
-    };
     let (steps, mut faults) = (scenario.steps(), Vec::new());
     for (index, step) in steps.iter().enumerate().filter(|(_, step)| step.action.is_fault()) {
-        let ends = |fault: Fault, later: &ScenarioStep| {
-            let Some(FaultTransition::Ends(ended)) = transition(later) else { return false };
-            ended.family() == fault.family()
+        let ScenarioAction::Fault(start) = &step.action else {
+            faults.push(PlannedFault(step, None));
+            continue;
         };
-        match transition(step) {
-            Some(FaultTransition::Begins(fault)) => {
-                faults.push(PlannedFault(step, steps[index..].iter().find(|it| ends(fault, it))));
+        let FaultTransition::Begins(fault) = start.transition else { continue };
+        let mut active = ActiveFaults::default();
+        active.apply(start);
+        let end = steps[index..].iter().find(|later| {
+            if let ScenarioAction::Fault(action) = &later.action
+                && active.has_any_ended_by(action)
+            {
+                active.apply(action);
             }
-            Some(FaultTransition::Ends(_)) => {}
-            None => faults.push(PlannedFault(step, None)),
-        }
+            !active.has(fault.family())
+        });
+        faults.push(PlannedFault(step, end));
     }
     faults
 }

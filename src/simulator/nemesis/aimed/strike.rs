@@ -34,8 +34,8 @@ pub(super) struct Strike<'a> {
     faults: &'a [Fault],
     scale: &'a Scale,
     rng: &'a mut ChaCha8Rng,
-    /// The actions, each with its time from the start of the strike. Every fault is followed by its end.
-    pub(super) actions: Vec<(Duration, NemesisAction)>,
+    /// The faults, each with its time from the start of the strike and its length.
+    pub(super) actions: Vec<(Duration, NemesisAction, Duration)>,
     /// The time for which no other strike may disturb this one.
     pub(super) undisturbed: Duration,
 }
@@ -128,8 +128,7 @@ impl<'a> Strike<'a> {
 
     fn inject(&mut self, fault: Fault, effect: FaultEffect, at: Duration, length: Duration) {
         let transition = FaultTransition::Begins(fault);
-        self.actions.push((at, NemesisAction { transition, invocation_value: Value::Nil, effect }));
-        self.actions.push((at + length, fault.end()));
+        self.actions.push((at, NemesisAction { transition, invocation_value: Value::Nil, effect }, length));
     }
 
     /// Draws the length of a fault. Most outlast the next strike, whose partition then replaces this one directly.

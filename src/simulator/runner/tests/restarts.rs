@@ -1,0 +1,30 @@
+//! Tests which nodes a restart starts, and what they receive first.
+
+use gossip_gloomers_runtime::time::Duration;
+
+use crate::nemesis::FaultSpans;
+use crate::runner::{HostResources, Outcome, TestConfig, Unwatched, execute};
+use crate::scenario::{Scenario, ScenarioAction, ScenarioStep};
+use crate::workload::WorkloadKind;
+
+/// Runs steps, each with its time in milliseconds, on two echo nodes.
+fn run(steps: &[(u64, &str)], config: TestConfig) -> Outcome {
+    let nodes = TestConfig::numbered_nodes(2);
+    let step = |(ms, text): &(u64, &str)| {
+        ScenarioStep::of(Duration::from_millis(*ms), ScenarioAction::parse(text, &nodes).expect("an action"), &nodes)
+    };
+    let (scenario, time_limit) = (Scenario::of(steps.iter().map(step)), Duration::from_secs(1));
+    let config = TestConfig { workload: WorkloadKind::Echo, virtual_time: true, nodes, scenario, time_limit, ..config };
+    execute(&config, &HostResources::default(), &mut Unwatched).expect("an outcome")
+}
+
+#[test]
+fn a_restart_that_names_a_node_leaves_the_other_down() {
+    let outcome = run(&[(100, "kill n0 n1"), (200, "start n1"), (500, "start n0")], TestConfig::default());
+    let spans: Vec<_> = FaultSpans::of(&outcome.history).all().iter().map(ToString::to_string).collect();
+    assert_eq!(spans, ["the kill of n0 from 0.10 s to 0.50 s", "the kill of n1 from 0.10 s to 0.20 s"]);
+    let is_free = |ms| {
+        outcome.requests.fault_free.covers(Duration::from_millis(ms)..Duration::from_millis(ms + 1), Duration::ZERO)
+    };
+    assert!(!is_free(300) && is_free(600));
+}
