@@ -90,9 +90,9 @@ impl Injector {
             let has_crashed = testbed.router.crashed_at[*node].is_some();
             testbed.router.departed.contains(node) || has_crashed && self.damage.has_damaged(*node)
         }) {
-            let (client, _) = self.restart.awaited.swap_remove(index);
+            let (client, node) = self.restart.awaited.swap_remove(index);
             testbed.router.close_client(client);
-            self.complete_restart(testbed);
+            self.complete_restart(testbed, node);
         }
     }
 
@@ -239,12 +239,13 @@ impl Injector {
             let why = if self.restart.done.0 == RESTART { "exited on a disk error and was" } else { "was killed and" };
             return Err(testbed.startup_error(node, format!("{what} (after it {why} restarted)")));
         }
-        self.complete_restart(testbed);
+        self.complete_restart(testbed, node);
         Ok(())
     }
 
-    /// Records the completion of the restart, unless it still waits for a node.
-    fn complete_restart(&mut self, testbed: &mut Testbed<'_>) {
+    /// Lets clients reach a node, and records the completion of the restart unless it still waits for another node.
+    fn complete_restart(&mut self, testbed: &mut Testbed<'_>, node: usize) {
+        testbed.router.network.admit_clients(node, testbed.router.cluster.now());
         if self.is_idle() {
             let (f, done) = std::mem::take(&mut self.restart.done);
             testbed.record_nemesis(f, done);
@@ -304,6 +305,7 @@ impl Injector {
         testbed.router.network.restart(node, testbed.router.cluster.now());
         testbed.router.down[node] = false;
         testbed.router.paused[node] = false;
+        testbed.router.network.expect_init(node);
         let client = testbed.launch(node)?;
         self.restart.awaited.push((client, node));
         Ok("started")

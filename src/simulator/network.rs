@@ -16,6 +16,7 @@ mod line;
 mod message_faults;
 mod output;
 mod packet_faults;
+mod restart;
 mod selection;
 mod socket_links;
 
@@ -482,14 +483,6 @@ impl Network {
         if let Some(journal) = &mut self.journal {
             journal.assign(client, thread);
         }
-    }
-
-    /// Resets a receiver whose node is restarting: discards its queue and unmutes it.
-    pub fn restart(&mut self, receiver: usize, now: Time) {
-        self.receivers[receiver].inbox.clear();
-        self.receivers[receiver].reader = OutputReader::default();
-        self.receivers[receiver].muted = None;
-        self.on_inbox_changed(receiver, now, Fate::Discarded);
     }
 
     /// Updates a receiver's cached due time, and records `fate` for the messages that its inbox has dropped.

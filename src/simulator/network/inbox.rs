@@ -5,7 +5,7 @@
 //! it (protocol §6.4). No other message reaches the node in the meantime. [`Delivery::Held`] models that thread,
 //! whereas [`Delivery::Free`] delivers each message at its own deadline.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
@@ -27,8 +27,31 @@ pub enum Delivery {
 /// into a sleep of 99 whole milliseconds, as observed in real runs (protocol §6.3).
 const WAKING: Duration = Duration::from_micros(50);
 
+/// The messages that a receiver may get. A restarted node passes through these stages in order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Admission {
+    /// Only `init`, which is the message with this ID.
+    Init(u64),
+    /// Messages from nodes and services, which the node may need to reply to `init`.
+    Servers,
+    Everyone,
+}
+
+impl Admission {
+    const fn admits(self, message: &Message) -> bool {
+        match self {
+            Self::Init(id) => message.id == id,
+            Self::Servers => message.from.is_some(),
+            Self::Everyone => true,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Inbox {
+    pub(super) admission: Admission,
+    /// The messages that arrived before they were admitted, with their times of arrival.
+    early: VecDeque<(Time, Message)>,
     delivery: Delivery,
     /// The queued messages, ordered by deadline and then by the order of sending.
     queue: BTreeMap<(Time, u64), Message>,
@@ -48,7 +71,8 @@ pub(super) struct Inbox {
 impl Inbox {
     pub(super) fn new(delivery: Delivery) -> Self {
         let (queue, blocked, dropped) = (BTreeMap::new(), Vec::new(), Vec::new());
-        Self { delivery, queue, pushed: 0, held: None, blocked, dropped, partitioned: 0 }
+        let (admission, early) = (Admission::Everyone, VecDeque::new());
+        Self { admission, early, delivery, queue, pushed: 0, held: None, blocked, dropped, partitioned: 0 }
     }
 
     /// Replaces the set of blocked senders.
@@ -58,8 +82,15 @@ impl Inbox {
 
     /// Drops every message.
     pub(super) fn clear(&mut self) {
+        self.retain_early(|_| false);
         let queued = std::mem::take(&mut self.queue).into_values();
         self.dropped.extend(queued.chain(self.held.take().map(|(_, held)| held)).filter_map(|message| message.slot));
+    }
+
+    /// Drops the messages that arrived too early and are no longer wanted.
+    pub(super) fn retain_early(&mut self, is_wanted: impl Fn(&Message) -> bool) {
+        self.dropped.extend(self.early.iter().filter(|(_, it)| !is_wanted(it)).filter_map(|(_, it)| it.slot));
+        self.early.retain(|(_, message)| is_wanted(message));
     }
 
     /// Returns the messages that were dropped since the last call.
@@ -79,6 +110,26 @@ impl Inbox {
 
     /// Removes the next message if it is due by `now`, and returns it with its due time.
     pub(super) fn take(&mut self, now: Time, delays: &mut Delays) -> Option<(Time, Message)> {
+        if let Some(index) = self.first_admitted() {
+            return self.early.remove(index).map(|(_, message)| (now, message));
+        }
+        loop {
+            let (due, message) = self.take_queued(now, delays)?;
+            if self.admission.admits(&message) {
+                if matches!(self.admission, Admission::Init(_)) {
+                    self.admission = Admission::Servers;
+                }
+                return Some((due, message));
+            }
+            self.early.push_back((due, message));
+        }
+    }
+
+    fn first_admitted(&self) -> Option<usize> {
+        self.early.iter().position(|(_, message)| self.admission.admits(message))
+    }
+
+    fn take_queued(&mut self, now: Time, delays: &mut Delays) -> Option<(Time, Message)> {
         match self.delivery {
             Delivery::Held => {
                 let taken = self.held.take_if(|(due, _)| *due <= now)?;
@@ -100,6 +151,9 @@ impl Inbox {
 
     /// Returns when [`Inbox::take`] will next deliver or drop a message.
     pub(super) fn due(&self) -> Option<Time> {
+        if let Some(index) = self.first_admitted() {
+            return Some(self.early[index].0);
+        }
         match self.delivery {
             Delivery::Held => self.held.as_ref().map(|(due, _)| *due),
             Delivery::Free => self.queue.first_key_value().map(|((deadline, _), _)| *deadline),
@@ -108,7 +162,7 @@ impl Inbox {
 
     /// Returns the undelivered messages with their due times, in order of delivery.
     pub(super) fn waiting(&self) -> impl Iterator<Item = (Time, &Message)> {
-        let held = self.held.iter().map(|(due, message)| (*due, message));
+        let held = self.early.iter().chain(&self.held).map(|(due, message)| (*due, message));
         held.chain(self.queue.iter().map(|((due, _), message)| (*due, message)))
     }
 

@@ -8,23 +8,38 @@ use crate::scenario::{Scenario, ScenarioAction, ScenarioStep};
 use crate::workload::WorkloadKind;
 
 /// Runs steps, each with its time in milliseconds, on two echo nodes.
-fn run(steps: &[(u64, &str)], config: TestConfig) -> Outcome {
+fn run(steps: &[(u64, &str)]) -> Outcome {
     let nodes = TestConfig::numbered_nodes(2);
     let step = |(ms, text): &(u64, &str)| {
         ScenarioStep::of(Duration::from_millis(*ms), ScenarioAction::parse(text, &nodes).expect("an action"), &nodes)
     };
     let (scenario, time_limit) = (Scenario::of(steps.iter().map(step)), Duration::from_secs(1));
-    let config = TestConfig { workload: WorkloadKind::Echo, virtual_time: true, nodes, scenario, time_limit, ..config };
+    let config = TestConfig {
+        workload: WorkloadKind::Echo,
+        virtual_time: true,
+        nodes,
+        scenario,
+        time_limit,
+        ..TestConfig::default()
+    };
     execute(&config, &HostResources::default(), &mut Unwatched).expect("an outcome")
 }
 
 #[test]
 fn a_restart_that_names_a_node_leaves_the_other_down() {
-    let outcome = run(&[(100, "kill n0 n1"), (200, "start n1"), (500, "start n0")], TestConfig::default());
+    let outcome = run(&[(100, "kill n0 n1"), (200, "start n1"), (500, "start n0")]);
     let spans: Vec<_> = FaultSpans::of(&outcome.history).all().iter().map(ToString::to_string).collect();
     assert_eq!(spans, ["the kill of n0 from 0.10 s to 0.50 s", "the kill of n1 from 0.10 s to 0.20 s"]);
     let is_free = |ms| {
         outcome.requests.fault_free.covers(Duration::from_millis(ms)..Duration::from_millis(ms + 1), Duration::ZERO)
     };
     assert!(!is_free(300) && is_free(600));
+}
+
+#[test]
+fn a_request_waits_until_the_restarted_node_has_replied_to_init() {
+    let request = r#"invoke n0 {"type": "echo", "echo": "a"}"#;
+    let outcome = run(&[(0, "slow n0 100ms"), (100, "kill n0"), (200, "start"), (210, request)]);
+    // The node takes 100 ms for `init`, and another 100 ms for the request.
+    assert_eq!(outcome.requests.requests[0].ended, Duration::from_millis(400));
 }
