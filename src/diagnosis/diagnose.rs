@@ -1,7 +1,7 @@
 //! Diagnoses a finished test: explains its findings, and replays it to find the source lines behind them.
 
 use gossip_gloomers_checker::check::{Availability, Verdict};
-use gossip_gloomers_simulator::judge::Judgement;
+use gossip_gloomers_simulator::judge::{Assessment, Judgement};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig, client_failure, is_flood, is_requested};
 
@@ -61,7 +61,7 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
     let FinishedTest { config, outcome, .. } = test;
     let activity = Activity::begin("explaining the result");
     let (evidence, assessment) = (test.evidence(), judgement.assessment());
-    let has_passed = assessment.is_some_and(|it| it.verdict == Verdict::True && it.caveat().is_none());
+    let has_passed = assessment.is_some_and(Assessment::is_valid);
     let mut findings = if has_passed { Findings::default() } else { explain(test, &evidence, judgement) };
     if has_passed || test.was_stopped() {
         return Diagnosis { has_failed: judgement.verdict() == Verdict::False, findings, ..Diagnosis::default() };

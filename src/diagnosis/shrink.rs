@@ -16,8 +16,7 @@ mod search;
 mod summaries;
 mod times;
 
-use gossip_gloomers_checker::check::Verdict;
-use gossip_gloomers_simulator::judge::Judgement;
+use gossip_gloomers_simulator::judge::{Assessment, Judgement};
 use gossip_gloomers_simulator::plan::{Messages, Run};
 use gossip_gloomers_simulator::runner::TestConfig;
 
@@ -100,7 +99,7 @@ fn try_variant(
     let cost = Cost { work: outcome.work, startup_work: outcome.startup_work };
     (settings.after_run)(cost);
     if !finding.fits(&judgement) || !outcome.extended.is_reproducible {
-        let is_valid = judgement.assessment().is_some_and(|it| it.verdict == Verdict::True && it.caveat().is_none());
+        let is_valid = judgement.assessment().is_some_and(Assessment::is_valid);
         return Ok((if is_valid { Trial::Valid } else { Trial::Other }, cost));
     }
     let test = FinishedTest::new(config, outcome);

@@ -8,7 +8,7 @@
 pub mod simulation;
 
 #[cfg(feature = "command")]
-mod exit_status;
+use gossip_gloomers_simulator::judge::exit_status;
 #[cfg(feature = "command")]
 mod time_limit;
 

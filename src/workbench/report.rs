@@ -53,4 +53,6 @@ impl<'a> Run<'a> {
 }
 
 #[cfg(test)]
+mod agreement;
+#[cfg(test)]
 mod tests;

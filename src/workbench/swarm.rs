@@ -157,6 +157,17 @@ impl Swarm {
         }
     }
 
+    /// Returns the shard's share of the stored tests.
+    fn stored_cases(&self) -> impl Iterator<Item = Case> {
+        (0..self.stored.len()).filter(|index| self.seeds.is_in_shard(self.stored[*index].seed)).map(Case::Stored)
+    }
+
+    /// Returns the shard's share of the corpus.
+    fn corpus_cases(&self) -> impl Iterator<Item = Case> {
+        let seeds = self.seeds.corpus.iter().copied().filter(|seed| self.seeds.is_in_shard(*seed));
+        self.stored_cases().chain(seeds.map(Case::Seed))
+    }
+
     /// Returns the notes about options that have no effect on any test.
     pub fn notes(&self) -> Vec<String> {
         let nemesis = self.faults.clone().unwrap_or_else(|| Fault::STANDARD.to_vec());
@@ -165,7 +176,7 @@ impl Swarm {
 
     /// Returns the number of tests in the shard, or `None` if its range of seeds is unlimited.
     pub fn test_count(&self) -> Option<u64> {
-        Some(self.seeds.len()? + self.stored.iter().filter(|test| self.seeds.is_in_shard(test.seed)).count() as u64)
+        Some(self.seeds.len()? + self.stored_cases().count() as u64)
     }
 
     /// Adds a seed of an earlier release's corpus, which stands for a test of the classic generator.
@@ -191,8 +202,7 @@ impl Swarm {
         let is_over = || should_stop(SwarmPhase::Tests) || is_canceled();
         // Coverage is summed up at once, because each test may have thousands of assertions.
         let coverage = Mutex::new(Coverage::default());
-        let stored = (0..self.stored.len()).filter(|index| self.seeds.is_in_shard(self.stored[*index].seed));
-        let cases = stored.map(Case::Stored).chain(self.seeds.iter().map(Case::Seed));
+        let cases = self.stored_cases().chain(self.seeds.iter().map(Case::Seed));
         let outcomes = parallel_map(self.jobs, cases, &is_over, |case| {
             let (config, replay) = self.test(case);
             let mut outcome = run_case(&config, &replay, self.check_timeout, is_canceled)?;

@@ -160,3 +160,32 @@ fn automatic_sharding_fails_without_a_job_index() {
     let (status, text) = swarm(folder.path(), "-w echo --shard auto/4", false);
     assert!(status == 254 && text.contains("JOB_COMPLETION_INDEX"), "{text}");
 }
+
+#[test]
+fn a_corpus_entry_whose_step_has_no_effect_is_named_and_does_not_pass() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let plan = r#"step = [{at = "1s", do = "lose n0 > n1 news"}, {at = "2s", do = 'invoke n0 {"type": "read"}'}]"#;
+    let entry = serde_json::json!({"options": {"node-count": ["2"], "seed": ["77"]}, "plan": plan});
+    fs::write(folder.path().join("seeds"), format!("g-set 77 {entry}\n")).expect("a corpus");
+    let options = "-w g-set --seeds 1 --nemesis none --time-limit 2 --quiet --corpus seeds --json all.json";
+    for line in [options, "merge all.json"] {
+        let (status, text) = swarm(folder.path(), &format!("{line} --junit junit.xml"), false);
+        let (_, entry) = text.split_once("seed 77").expect(&text);
+        assert!(status == 2 && mentions(entry, "lose n0 > n1 news") && mentions(entry, "had no effect"), "{text}");
+        let junit = fs::read_to_string(folder.path().join("junit.xml")).expect("a report");
+        assert!(junit.contains(r#"name="corpus seed 77"><error"#), "{junit}");
+        let command = entry.lines().find_map(|line| line.trim_start().strip_prefix("gloomers ")).expect(&text);
+        assert_eq!(gloomers(folder.path(), &command.split(' ').collect::<Vec<_>>()).0, Some(2));
+    }
+}
+
+#[test]
+fn a_consistency_model_without_a_checker_passes_only_a_plain_test() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let options = "-w txn-list-append --node-count 1 --time-limit 5 --rate 20 --consistency-models view-serializable";
+    for (command, expected) in [("test --virtual-time", 0), ("test --virtual-time --strict", 2), ("swarm --seeds 1", 2)]
+    {
+        let (status, text) = gloomers(folder.path(), &format!("{command} {options}").split(' ').collect::<Vec<_>>());
+        assert_eq!(status, Some(expected), "{text}");
+    }
+}

@@ -80,3 +80,17 @@ fn the_examples_meet_the_challenges_that_depend_on_timing() {
     let (status, table) = challenges(folder.path(), &options);
     assert!(status == 0 && table.contains("\n4 of 4 met"), "{table}");
 }
+
+#[test]
+fn a_slow_program_meets_a_challenge_that_has_no_limits() {
+    let Some((folder, _)) = program("node_asyncio.py") else { return };
+    let node = "import json, sys, time\n\
+                for request in map(json.loads, sys.stdin): \
+                time.sleep(2); body = request['body']; \
+                body.update(type=body['type'] + '_ok', in_reply_to=body.pop('msg_id')); \
+                print(json.dumps({'src': request['dest'], 'dest': request['src'], 'body': body}), flush=True)\n";
+    std::fs::write(folder.path().join("slow.py"), node).expect("write the program");
+    std::fs::write(folder.path().join("mine"), "1 = python3 slow.py\n").expect("write the manifest");
+    let (status, table) = challenges(folder.path(), &["--manifest", "mine"]);
+    assert_eq!((status, row(&table, "1")[1]), (0, "met"), "{table}");
+}

@@ -33,7 +33,7 @@ impl Finding {
     pub(super) fn of(first: &Explanation, judgement: &Judgement) -> Option<Self> {
         let consequence = if let Some(failure) = judgement.failure() {
             let checks = judgement.assessment().into_iter().flat_map(Assessment::not_passed);
-            let others = checks.filter(|it| it.verdict == Verdict::False && it.check != Check::Stats);
+            let others = checks.filter(|it| it.verdict() == Verdict::False && it.check != Check::Stats);
             let others = others.map(|it| Signature::new(it.check.name(), it.anomalies.iter().copied()));
             Consequence::Invalid(std::iter::once(failure.signature).chain(others).collect())
         } else {
@@ -54,7 +54,7 @@ impl Finding {
     pub(super) fn fits(&self, judgement: &Judgement) -> bool {
         let mut checks = judgement.assessment().into_iter().flat_map(|it| it.checks.iter().chain(&it.warnings));
         let mut has_failed =
-            |wanted: &[Check]| checks.any(|it| wanted.contains(&it.check) && it.verdict != Verdict::True);
+            |wanted: &[Check]| checks.any(|it| wanted.contains(&it.check) && it.verdict() != Verdict::True);
         match &self.consequence {
             // A flood that cuts a long test short may let a small one run to its end.
             _ if self.is_flood() => has_failed(&[Check::Completed, Check::Flood]),

@@ -1,10 +1,15 @@
-//! The checks of a run, and the outcome of each: a verdict, a reason, and the files that contain details.
+//! The checks of a run, and the outcome of each: a result, a reason, and the files that contain details.
+
+use std::fmt;
 
 use gossip_gloomers_checker::check::{Verdict, Violation};
 use gossip_gloomers_checker::edn::Value;
 
 /// The anomaly name used when the replicas could not be compared, for example because a node did not reply.
 pub(super) const NOT_COMPARED: &str = "not-compared";
+
+/// The anomaly name for a history in which no operation succeeded.
+pub(super) const NO_SUCCESS: &str = "no-operation-succeeded";
 
 /// The checks of a run. Maelstrom's checks come first, in the order of its results map, followed by the
 /// [added checks](Self::ADDED), the other checks that options turn on, and three checks for stored histories. The rest
@@ -144,13 +149,76 @@ impl Check {
     }
 }
 
+/// The result of one check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CheckResult {
+    Passed,
+    Failed,
+    /// The check could not be made or could not decide.
+    Undecided,
+    /// The check did not pass, but a correct program can have the same finding.
+    Excused(Excuse),
+}
+
+impl From<Verdict> for CheckResult {
+    fn from(verdict: Verdict) -> Self {
+        match verdict {
+            Verdict::True => Self::Passed,
+            Verdict::False => Self::Failed,
+            Verdict::Unknown => Self::Undecided,
+        }
+    }
+}
+
+/// The reason why a finding does not count against a program. A string describes the fault that explains the finding.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Excuse {
+    /// The nodes served the operations, and declined few enough for that to be chance.
+    Chance,
+    /// The rule is meant for long tests, and the test is a small plan.
+    SmallPlan,
+    /// The operations failed because of a fault, and the nodes served such operations later.
+    Recovered(String),
+    /// Killed nodes lost their state, which a node without a disk may do.
+    LostState(String),
+    /// A fault kept the test from checking the property.
+    Disturbed(String),
+    /// The test had too few successful operations to check the property.
+    TooShort,
+    /// The user stopped the test before its faults had healed, so a value that appears lost may only be delayed.
+    Stopped,
+}
+
+impl Excuse {
+    /// Returns what an excused check contributes to the verdict. A check that did not happen is unknown.
+    pub const fn verdict(&self) -> Verdict {
+        match self {
+            Self::Chance | Self::SmallPlan | Self::Recovered(_) | Self::LostState(_) => Verdict::True,
+            Self::Disturbed(_) | Self::TooShort | Self::Stopped => Verdict::Unknown,
+        }
+    }
+}
+
+impl fmt::Display for Excuse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Chance => f.write_str("that can be chance"),
+            Self::SmallPlan => f.write_str("a plan may be too small for this rule"),
+            Self::Recovered(fault) => write!(f, "excused by {fault}, after which the nodes recovered"),
+            Self::LostState(fault) => write!(f, "excused by {fault}, because the nodes have no disks"),
+            Self::Disturbed(fault) => write!(f, "excused by {fault}"),
+            Self::TooShort => f.write_str("the test may be too short"),
+            Self::Stopped => f.write_str("not counted, because the test was stopped"),
+        }
+    }
+}
+
 /// The outcome of one check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CheckOutcome {
     /// The check.
     pub check: Check,
-    /// The check's verdict.
-    pub verdict: Verdict,
+    pub result: CheckResult,
     /// The names of the anomalies that the check found.
     pub anomalies: Vec<&'static str>,
     /// The reason why the check did not pass; empty if it passed.
@@ -164,43 +232,47 @@ impl CheckOutcome {
     pub(super) fn of(check: Check, violations: &[Violation], look_at: &[&str]) -> Self {
         Self {
             check,
-            verdict: Verdict::from(violations.is_empty()),
+            result: Verdict::from(violations.is_empty()).into(),
             anomalies: violations.iter().map(|violation| violation.anomaly).collect(),
             why: violations.iter().map(|violation| &*violation.sentence).collect::<Vec<_>>().join("; "),
             look_at: look_at.iter().map(|name| (*name).to_owned()).collect(),
         }
     }
 
-    /// Returns the reason, shortened to a few words if the summary prints the details elsewhere.
-    pub fn brief(&self) -> &str {
-        match self.check {
-            Check::Muted => "a node was muted",
-            Check::Unread => "a node printed extra output after a message",
-            Check::Converged if self.anomalies == [NOT_COMPARED] => "the replicas could not be compared",
-            Check::Converged => "the replicas differ",
-            Check::Perf
-            | Check::Timeline
-            | Check::Exceptions
-            | Check::Stats
-            | Check::Availability
-            | Check::Net
-            | Check::Workload
-            | Check::Checker
-            | Check::Assertions
-            | Check::Facts
-            | Check::Threads
-            | Check::Plan
-            | Check::Reads
-            | Check::Coverage
-            | Check::Run
-            | Check::Gloomers
-            | Check::Races
-            | Check::Completed
-            | Check::Evidence
-            | Check::Flood
-            | Check::Progress
-            | Check::FinalReads => &self.why,
+    /// Returns the outcome of a check that could not be made.
+    pub(super) fn undecided(check: Check, anomaly: &'static str, why: String) -> Self {
+        Self { result: CheckResult::Undecided, ..Self::of(check, &[violation(anomaly, why)], &[]) }
+    }
+
+    /// Returns what the check contributes to the verdict.
+    pub const fn verdict(&self) -> Verdict {
+        match &self.result {
+            CheckResult::Passed => Verdict::True,
+            CheckResult::Failed => Verdict::False,
+            CheckResult::Undecided => Verdict::Unknown,
+            CheckResult::Excused(excuse) => excuse.verdict(),
         }
+    }
+
+    /// Returns the reason, followed by the excuse if there is one.
+    pub fn reason(&self) -> String {
+        self.with_excuse(&self.why)
+    }
+
+    /// Like [`reason`](Self::reason), but shortened to a few words if the summary prints the details elsewhere.
+    pub fn brief(&self) -> String {
+        self.with_excuse(match (self.check, &*self.anomalies) {
+            (Check::Muted, _) => "a node was muted",
+            (Check::Unread, _) => "a node printed extra output after a message",
+            (Check::Converged, [NOT_COMPARED]) => "the replicas could not be compared",
+            (Check::Converged, _) => "the replicas differ",
+            _ => &self.why,
+        })
+    }
+
+    fn with_excuse(&self, why: &str) -> String {
+        let CheckResult::Excused(excuse) = &self.result else { return why.to_owned() };
+        format!("{why} ({excuse})")
     }
 
     pub(super) fn to_edn(&self) -> Value {
@@ -208,7 +280,7 @@ impl CheckOutcome {
         Value::record([
             ("check", self.check.name().into()),
             ("anomalies", anomalies),
-            ("why", self.why.as_str().into()),
+            ("why", Value::str(self.reason())),
         ])
     }
 }

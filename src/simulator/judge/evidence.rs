@@ -2,15 +2,22 @@
 
 use gossip_gloomers_checker::check::{CheckReport, txn};
 
-use super::checks::violation;
+use super::checks::{NO_SUCCESS, violation};
 use super::failure::describe;
 use super::{Check, CheckOutcome, Results, progress};
 use crate::cluster::Threads;
 use crate::network::jitter::Jitter;
 use crate::runner::{Outcome, OverlapRemedy, Remark, RequestResult, TestConfig};
 
-/// The anomaly name for a history in which no operation succeeded.
-pub(super) const NO_SUCCESS: &str = "no-operation-succeeded";
+/// Returns an undecided check if a step that a plan requires had no effect.
+pub(super) fn plan_steps(outcome: &Outcome) -> Option<CheckOutcome> {
+    let step = outcome.extended.missed_step.as_ref()?;
+    let why = format!(
+        "{step} had no effect, so this run did not test what the plan describes; adapt the step, or give it \
+         `optional = true`"
+    );
+    Some(CheckOutcome::undecided(Check::Plan, "step-without-effect", why))
+}
 
 /// Fails if the test was cut short.
 pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {

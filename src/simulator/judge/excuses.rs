@@ -1,24 +1,31 @@
-//! Implements `--excuse-faults`, which ignores findings that the injected faults can cause even in a correct program.
+//! Decides which findings a correct program can have too, under `--excuse-faults` and in a plan.
 //!
-//! A swarm generates harsher faults than a user would choose, so it always uses this option.
+//! A swarm generates harsher faults than a user would choose, so it always uses that option. A plan has too few
+//! operations for the rules that Maelstrom applies to long tests.
 
 use std::borrow::Cow;
 
 use gossip_gloomers_checker::check::txn::Anomaly;
 use gossip_gloomers_checker::check::{CheckReport, CheckerOptions, Verdict};
 use gossip_gloomers_checker::history::History;
+use gossip_gloomers_runtime::time::Duration;
 
+use super::checks::{Check, CheckOutcome, CheckResult, Excuse, NO_SUCCESS};
 use super::discount::{discounted, has_kills, loses_quorum, until_total_state_loss};
 use super::muting::Muting;
 use super::results::report;
-use super::{Check, CheckOutcome, Layout, Results, evidence};
-use crate::runner::{Convergence, Outcome, RequestResult, TestConfig};
-use crate::workload::{LossOnKill, WorkloadKind};
+use super::{Layout, Results};
+use crate::nemesis::{FaultSpan, FaultSpans};
+use crate::runner::{Convergence, Outcome, RECOVERY, RequestRecord, RequestResult, TestConfig};
+use crate::workload::{Data, LossOnKill, WorkloadKind};
 
 /// The maximum number of declined requests, with no successes, that can be attributed to chance. A request is declined
 /// if it gets an expected error, such as a `cas` mismatch. One `cas` in five finds its expected value, so a correct
 /// register declines this many in a row with a probability of 2 in 100 million.
 const MAX_DECLINED: usize = 80;
+
+/// The same limit for a plan without `--excuse-faults`. Such a plan runs once, not with thousands of seeds.
+const MAX_DECLINED_IN_PLAN: usize = 9;
 
 /// The result of checking a history after discounting the data that killed nodes may have lost.
 pub struct Excused<'a> {
@@ -55,48 +62,147 @@ pub fn check_after_kills<'a>(
     Excused { report: report(workload, &judged, options), strict_report, history: judged }
 }
 
-/// Changes excusable findings to passes, or to unknown verdicts where nothing was checked.
-pub(super) fn apply(checks: &mut [CheckOutcome], outcome: &Outcome, config: &TestConfig, results: &Results) {
-    let muting = Muting::of(outcome, config);
-    for check in checks {
-        if check.verdict != Verdict::True && muting.as_ref().is_some_and(|muting| muting.excuses(check)) {
-            check.verdict = Verdict::Unknown;
-            continue;
-        }
-        match excuse(check, outcome, config, results) {
-            Some(Verdict::True) => *check = CheckOutcome::of(check.check, &[], &[]),
-            Some(verdict) => check.verdict = verdict,
-            None => {}
-        }
-    }
+/// The circumstances of a test that can excuse a finding.
+pub(super) struct Excuses<'a> {
+    outcome: &'a Outcome,
+    config: &'a TestConfig,
+    results: &'a Results,
+    is_plan: bool,
+    /// Whether the nodes stalled without an excuse.
+    has_stalled: bool,
+    /// What a killed node may lose.
+    loss: LossOnKill,
+    muting: Option<Muting<'a>>,
 }
 
-/// Returns a check's verdict after allowing for the faults, or `None` if the verdict is unchanged.
-fn excuse(check: &CheckOutcome, outcome: &Outcome, config: &TestConfig, results: &Results) -> Option<Verdict> {
-    let Outcome { history, extended, requests, .. } = outcome;
-    let operations = requests.requests.iter().filter(|request| request.f.is_some());
-    let count_declined =
-        |f| operations.clone().filter(|it| it.f == Some(f) && it.result == RequestResult::Declined).count();
-    let declined = || results.stats.never_succeeded().map(|(f, _)| count_declined(f));
-    let loss = if config.excuses_kills() { config.workload.descriptor().swarm.loss } else { LossOnKill::Nothing };
-    let may_stop = || loss == LossOnKill::Everything && loses_quorum(history, Layout::of(config));
-    match (check.check, check.verdict) {
-        (_, Verdict::True) => None,
-        // Discounting may have left the checker no writes to check, but the replica comparison still covered them.
-        (Check::Workload, Verdict::Unknown) => {
-            let is_undecidable = results.check_error().is_some();
-            let was_discounted = loss == LossOnKill::Values && has_kills(history) && !is_undecidable;
-            (was_discounted && extended.convergence == Some(Convergence::Equal)).then_some(Verdict::True)
+impl<'a> Excuses<'a> {
+    pub(super) fn of(
+        outcome: &'a Outcome,
+        config: &'a TestConfig,
+        results: &'a Results,
+        progress: &CheckOutcome,
+    ) -> Self {
+        let loss = if config.excuses_kills() { config.workload.descriptor().swarm.loss } else { LossOnKill::Nothing };
+        let muting = config.rules.excuses_faults.then(|| Muting::of(outcome, config)).flatten();
+        let is_plan = config.scenario.plan().is_some();
+        let excuses = Self { outcome, config, results, is_plan, has_stalled: false, loss, muting };
+        Self { has_stalled: excuses.review(progress.clone()).result == CheckResult::Failed, ..excuses }
+    }
+
+    /// Returns the outcome with its excuse, if it has one.
+    pub(super) fn review(&self, mut check: CheckOutcome) -> CheckOutcome {
+        if check.result == CheckResult::Passed || !(self.config.rules.excuses_faults || self.is_plan) {
+            return check;
         }
-        (Check::Workload, _) => (check.anomalies == [Anomaly::EmptyGraph.name()]).then_some(Verdict::Unknown),
-        (Check::Stats, _) if declined().any(|count| count > MAX_DECLINED) => None,
-        (Check::Stats, _) if declined().all(|count| count > 0) => Some(Verdict::True),
-        // The nodes may have been down throughout. If they still do not work afterwards, the progress check fails.
-        (Check::Stats, _) => Some(Verdict::Unknown),
-        (Check::Evidence, _) if check.anomalies == [evidence::NO_SUCCESS] => {
-            (operations.clone().any(|it| it.result == RequestResult::Success) || may_stop()).then_some(Verdict::Unknown)
+        let excuse = match &self.muting {
+            Some(muting) if muting.excuses(&mut check) => Some(Excuse::Disturbed(format!(
+                "the faults or the latency, which may have made {} reply late",
+                muting.node
+            ))),
+            Some(_) | None => self.excuse(&check),
+        };
+        CheckOutcome { result: excuse.map_or(check.result, CheckResult::Excused), ..check }
+    }
+
+    fn excuse(&self, check: &CheckOutcome) -> Option<Excuse> {
+        let Outcome { history, extended, .. } = self.outcome;
+        let has_empty_graph = check.anomalies == [Anomaly::EmptyGraph.name()];
+        let has_only_reads = || {
+            self.config.workload.descriptor().data == Data::Set && history.client_ops().all(|(_, op)| op.f == "read")
+        };
+        let lacks_writes = check.result == CheckResult::Undecided && self.results.check_error().is_none();
+        let has_converged = extended.convergence == Some(Convergence::Equal);
+        match (check.check, &*check.anomalies) {
+            (Check::Workload, _) if self.is_plan && (has_empty_graph || lacks_writes && has_only_reads()) => {
+                Some(Excuse::SmallPlan)
+            }
+            // Discounting may have left the checker no writes to check, but the replica comparison still covered them.
+            (Check::Workload, _) if lacks_writes && self.loss == LossOnKill::Values && has_converged => {
+                self.kills().map(Excuse::LostState)
+            }
+            (Check::Workload, _) if has_empty_graph => Some(Excuse::TooShort),
+            (Check::Evidence, [NO_SUCCESS]) if !self.is_plan && !self.has_result(|it| it == RequestResult::Success) => {
+                self.lost_quorum().map(Excuse::Disturbed)
+            }
+            (Check::Stats, _) | (Check::Evidence, [NO_SUCCESS]) => self.no_success(),
+            (Check::Progress, _) => self.lost_quorum().map(Excuse::LostState),
+            _ => None,
         }
-        (Check::Progress, _) => may_stop().then_some(Verdict::True),
-        _ => None,
+    }
+
+    /// Returns the weakest excuse among the types of operation that never succeeded, if each type has one.
+    fn no_success(&self) -> Option<Excuse> {
+        if self.has_stalled {
+            return None;
+        }
+        let excuses = self.results.stats.never_succeeded().map(|(f, counts)| self.no_success_of(f, counts.all()));
+        let weakest = excuses.collect::<Option<Vec<_>>>()?.into_iter().max_by_key(|it| it.verdict() != Verdict::True);
+        // A plan may consist of faults alone, for example to reproduce a crash.
+        let excuse = weakest.unwrap_or(Excuse::SmallPlan);
+        let has_evidence =
+            if self.is_plan { self.has_result(RequestResult::is_served) } else { self.results.stats.total.ok > 0 };
+        Some(if excuse.verdict() == Verdict::True && !has_evidence { Excuse::TooShort } else { excuse })
+    }
+
+    /// Returns whether any operation had such a result, also after the end of the history.
+    fn has_result(&self, is_wanted: fn(RequestResult) -> bool) -> bool {
+        self.outcome.requests.requests.iter().any(|request| request.f.is_some() && is_wanted(request.result))
+    }
+
+    /// Returns the excuse for a type of operation that failed in all of its `attempts`.
+    fn no_success_of(&self, f: &str, attempts: usize) -> Option<Excuse> {
+        let (log, is_lenient) = (&self.outcome.requests, self.config.rules.excuses_faults);
+        let limit = if is_lenient { MAX_DECLINED } else { MAX_DECLINED_IN_PLAN };
+        if !self.config.guarantees().obeys_generator {
+            // The requests of client programs have no type, and a client decides for itself what a failure means.
+            let is_small_plan = self.is_plan && attempts <= MAX_DECLINED_IN_PLAN;
+            return if is_small_plan { Some(Excuse::SmallPlan) } else { is_lenient.then_some(Excuse::TooShort) };
+        }
+        // The log goes on after the history, with the requests of the fault-free period.
+        let requests = || log.requests.iter().filter(|request| request.f == Some(f));
+        let end = Duration::from_nanos(self.outcome.history.ops().last()?.time.unsigned_abs());
+        let recorded = || requests().filter(|request| request.ended <= end);
+        let declined = recorded().filter(|request| request.result == RequestResult::Declined).count();
+        let failed: Vec<_> = recorded().filter(|request| !request.result.is_served()).collect();
+        if declined > limit {
+            return None;
+        }
+        if declined > 0 && (is_lenient || failed.is_empty()) {
+            return Some(Excuse::Chance);
+        }
+        let is_explained = |request: &&RequestRecord| !log.fault_free.covers(request.sent..request.ended, RECOVERY);
+        let Some(last) = failed.last().filter(|_| failed.iter().all(is_explained)) else {
+            return is_lenient.then_some(Excuse::TooShort);
+        };
+        let has_recovered = requests().any(|request| request.sent >= last.sent && request.result.is_served());
+        let fault = self.fault_of(failed[0]);
+        Some(if self.is_plan && has_recovered { Excuse::Recovered(fault) } else { Excuse::Disturbed(fault) })
+    }
+
+    /// Describes the kills if so many nodes lost their state that a strongly consistent cluster is right to stop.
+    fn lost_quorum(&self) -> Option<String> {
+        let is_lost =
+            self.loss == LossOnKill::Everything && loses_quorum(&self.outcome.history, Layout::of(self.config));
+        is_lost.then(|| self.kills()).flatten()
+    }
+
+    /// Describes the kills, if there were any.
+    fn kills(&self) -> Option<String> {
+        let spans = FaultSpans::of(&self.outcome.history);
+        let mut kills = spans.all().iter().filter(|span| span.is_kill);
+        Some(match (kills.next()?, kills.count()) {
+            (only, 0) => only.to_string(),
+            (first, more) => format!("{first} and {more} more"),
+        })
+    }
+
+    /// Describes a fault that was active during a request or shortly before it, preferably one of the request's node.
+    fn fault_of(&self, RequestRecord { node, sent, ended, .. }: &RequestRecord) -> String {
+        let spans = FaultSpans::of(&self.outcome.history);
+        let recent = spans.all().iter().filter(|span| span.overlaps(sent.saturating_sub(RECOVERY), *ended));
+        let is_on_node = |span: &FaultSpan| node.is_some_and(|node| span.hosts().contains(&&*self.config.nodes[node]));
+        let closest = recent.max_by_key(|span| (span.overlaps(*sent, *ended), is_on_node(span)));
+        // Faults of single messages have no span.
+        closest.map_or_else(|| "the injected message faults".to_owned(), ToString::to_string)
     }
 }

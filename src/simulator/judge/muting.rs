@@ -20,6 +20,8 @@ const MISSING_WRITES: [&str; 8] =
 pub(super) struct Muting<'a> {
     outcome: &'a Outcome,
     config: &'a TestConfig,
+    /// The first of those nodes.
+    pub(super) node: &'a str,
     /// The requests to the nodes that are not muted and do not depend on a muted node.
     independent: RequestLog,
 }
@@ -32,13 +34,11 @@ impl<'a> Muting<'a> {
         let late = outcome.extended.muted.iter().filter(|muted| muted.late_reply && may_reply_late && was_delayed);
         let muted: Vec<_> =
             late.filter_map(|muted| config.nodes.iter().position(|node| **node == *muted.node)).collect();
-        if muted.is_empty() {
-            return None;
-        }
+        let node = &config.nodes[*muted.first()?];
         let is_affected = connected(muted, &outcome.journal, config.nodes.len() + Services::NAMES.len());
         let mut independent = outcome.requests.clone();
         independent.requests.retain(|request| request.node.is_some_and(|node| !is_affected[node]));
-        Some(Self { outcome, config, independent })
+        Some(Self { outcome, config, node, independent })
     }
 
     /// Returns whether the muting explains all findings of a check that did not pass. If it explains only some stalls,
@@ -48,7 +48,7 @@ impl<'a> Muting<'a> {
             Check::Muted => self.outcome.extended.muted.iter().all(|muted| muted.late_reply),
             Check::Progress => {
                 let unexplained = progress::check(&self.independent, self.config);
-                let is_explained = unexplained.verdict == Verdict::True;
+                let is_explained = unexplained.verdict() == Verdict::True;
                 if !is_explained {
                     *check = unexplained;
                 }

@@ -28,7 +28,7 @@ fn of_report(check: Check, report: &dyn CheckReport, results: &Results) -> Check
         ["report.html", "history.txt", "results.edn"]
     };
     let mut outcome =
-        CheckOutcome { verdict: report.verdict(), ..CheckOutcome::of(check, &report.violations(), &look_at) };
+        CheckOutcome { result: report.verdict().into(), ..CheckOutcome::of(check, &report.violations(), &look_at) };
     let extended = results.extended.as_ref();
     if check == Check::Stats {
         outcome.why = with_reasons(&results.stats, extended);
@@ -54,6 +54,11 @@ fn with_reasons(stats: &StatsReport, extended: Option<&ExtendedResults>) -> Stri
 
 /// Returns the workload's strict check, which covers only violations that Maelstrom does not report.
 fn of_workload(report: &dyn CheckReport) -> Option<CheckOutcome> {
+    // If the workload's own check is undecided too, that outcome says why.
+    if (report.extended_verdict()?, report.verdict()) == (Verdict::Unknown, Verdict::True) {
+        let why = "the checks that go beyond Maelstrom's could not decide".to_owned();
+        return Some(CheckOutcome::undecided(Check::Gloomers, "undecided", why));
+    }
     let violations =
         if report.extended_verdict()? == Verdict::False { report.extended_violations() } else { Vec::new() };
     Some(CheckOutcome::of(Check::Gloomers, &violations, &["results.edn", "report.html"]))

@@ -33,6 +33,8 @@ pub struct Results {
     pub net: Option<NetReport>,
     /// The workload checker's report.
     pub workload: Box<dyn CheckReport>,
+    /// Whether that checker got a history without what killed nodes may have lost.
+    pub is_discounted: bool,
     /// The report to use for the strict checks, if it differs from [`Results::workload`].
     pub strict_workload: Option<Box<dyn CheckReport>>,
     /// The reports of the checks that options added to the test.
@@ -75,6 +77,7 @@ impl Results {
             availability: availability::check(history, options.availability),
             net: counts.map(|counts| net::check(counts, history.invocation_count())),
             workload,
+            is_discounted: false,
             strict_workload: None,
             added: Vec::new(),
             assertions: None,
@@ -117,7 +120,12 @@ impl Results {
         self.extended.as_ref().map_or_else(Guarantees::default, |extended| extended.clients)
     }
 
-    /// Returns Maelstrom's verdict on the run.
+    /// Returns the verdict that Maelstrom would give, unless its checkers did not get the whole history.
+    pub fn maelstrom_verdict(&self) -> Option<Verdict> {
+        (!self.is_discounted).then(|| self.verdict())
+    }
+
+    /// Returns the worst verdict of Maelstrom's checks.
     pub fn verdict(&self) -> Verdict {
         self.reports().map(|(_, report)| report.verdict()).fold(Verdict::True, Verdict::merge)
     }

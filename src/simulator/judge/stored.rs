@@ -25,7 +25,7 @@ use gossip_gloomers_checker::history::{History, Op, OpKind};
 use gossip_gloomers_checker::quote::{one_line, quote, shell_word};
 
 use super::checks::violation;
-use super::{Assessment, Check, CheckOutcome, Results, outcomes, results};
+use super::{Assessment, Check, CheckOutcome, Results, Standard, outcomes, results};
 use crate::workload::{Data, WorkloadKind, predicates, shape};
 
 /// The extra operation fields that are not reported as unused: a checker reads them, or Maelstrom records them without
@@ -75,7 +75,10 @@ pub struct RunFinding {
 impl RunFinding {
     fn outcome(&self) -> CheckOutcome {
         let sentence = format!("as recorded by the run's {} check: {}", quote(&self.check), one_line(&self.why));
-        CheckOutcome { verdict: self.verdict, ..CheckOutcome::of(Check::Run, &[violation("recorded", sentence)], &[]) }
+        CheckOutcome {
+            result: self.verdict.into(),
+            ..CheckOutcome::of(Check::Run, &[violation("recorded", sentence)], &[])
+        }
     }
 }
 
@@ -166,15 +169,15 @@ pub fn judge_stored(
         // violation was found.
         ignores_stats |= require_coverage(&mut checks, data, history, options, &results, rules.is_strict);
         ignores_stats |= results.workload_as::<QueueReport>().is_some_and(QueueReport::may_have_lost);
-    } else if checks.iter().all(|it| it.verdict != Verdict::False || it.check == Check::Stats && ignores_stats) {
+    } else if checks.iter().all(|it| it.verdict() != Verdict::False || it.check == Check::Stats && ignores_stats) {
         checks.extend(coverage(data, history, options, &results));
     }
     if ignores_stats {
         let stats = checks.extract_if(.., |outcome| outcome.check == Check::Stats);
-        notes.extend(stats.filter(|it| it.verdict == Verdict::False).map(|it| Note::StatsNotCounted(it.why)));
+        notes.extend(stats.filter(|it| it.verdict() == Verdict::False).map(|it| Note::StatsNotCounted(it.why)));
     }
     checks.extend(rules.run_findings.iter().map(RunFinding::outcome));
-    StoredJudgement { assessment: Assessment::new(results, checks, rules.is_strict), notes }
+    StoredJudgement { assessment: Assessment::new(results, checks, Standard::of(rules.is_strict), None), notes }
 }
 
 /// Adds an undecided check if no check refutes the history and the checker had nothing to check. Returns whether it
@@ -191,7 +194,8 @@ fn require_coverage(
     let checks_reads = |check| {
         matches!(check, Check::Workload | Check::Checker | Check::Reads) || is_strict && check == Check::Gloomers
     };
-    let is_refuted = checks.iter().any(|it| it.verdict == Verdict::False && checks_reads(it.check) && !is_vacuous(it));
+    let is_refuted =
+        checks.iter().any(|it| it.verdict() == Verdict::False && checks_reads(it.check) && !is_vacuous(it));
     let has_checked_guarantees = results.workload_as::<TxnReport>().is_some_and(|it| it.has_checked_guarantees);
     let coverage_gap = coverage_gap(data, history, options, results)
         .or_else(|| (checks.iter().any(is_vacuous) && !has_checked_guarantees).then_some(CoverageGap::NoDependency))
@@ -216,8 +220,16 @@ pub(super) fn coverage(
 }
 
 fn undecided(gap: &CoverageGap) -> CheckOutcome {
-    let outcome = CheckOutcome::of(Check::Coverage, &[violation(gap.name(), gap.to_string())], &[]);
-    CheckOutcome { verdict: Verdict::Unknown, ..outcome }
+    CheckOutcome::undecided(Check::Coverage, gap.name(), gap.to_string())
+}
+
+/// Returns an undecided check if none of the requested consistency models is checked.
+pub(super) fn model_coverage(options: &CheckerOptions, results: &Results) -> Option<CheckOutcome> {
+    let (caveats, models) = (results.workload.caveats(), &options.consistency_models);
+    let is_unchecked = |name: &String| {
+        caveats.iter().any(|it| matches!(it, Caveat::Model(model, ModelGap::Everything(_)) if model == name))
+    };
+    (!models.is_empty() && models.iter().all(is_unchecked)).then(|| undecided(&CoverageGap::NoModel))
 }
 
 impl StoredJudgement {
@@ -307,14 +319,7 @@ fn coverage_gap(data: Data, history: &History, options: &CheckerOptions, results
             }
             .map(CoverageGap::NoFinalRead)
         }
-        Data::Lists | Data::Versions => {
-            let caveats = results.workload.caveats();
-            let is_unchecked = |name: &String| {
-                caveats.iter().any(|it| matches!(it, Caveat::Model(model, ModelGap::Everything(_)) if model == name))
-            };
-            let models = &options.consistency_models;
-            (!models.is_empty() && models.iter().all(is_unchecked)).then_some(CoverageGap::NoModel)
-        }
+        Data::Lists | Data::Versions => model_coverage(options, results).map(|_| CoverageGap::NoModel),
         Data::Nothing | Data::Ids | Data::Set | Data::Logs | Data::Opaque => None,
     }
 }
@@ -367,7 +372,7 @@ fn notes(data: Data, history: &History, options: &CheckerOptions, results: &Resu
 impl CoverageGap {
     const fn name(&self) -> &'static str {
         match self {
-            Self::NoSuccess => super::evidence::NO_SUCCESS,
+            Self::NoSuccess => super::checks::NO_SUCCESS,
             Self::NoRead => "no-read",
             Self::OnlyNilReads => "only-nil-reads",
             Self::NoDependency => Anomaly::EmptyGraph.name(),

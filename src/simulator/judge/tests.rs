@@ -96,7 +96,7 @@ fn assessed(config: &TestConfig) -> Assessment {
 }
 
 fn failed(assessment: &Assessment) -> Vec<Check> {
-    assessment.checks.iter().filter(|it| it.verdict == Verdict::False).map(|it| it.check).collect()
+    assessment.checks.iter().filter(|it| it.verdict() == Verdict::False).map(|it| it.check).collect()
 }
 
 #[test]
@@ -128,7 +128,10 @@ fn a_cluster_that_still_reads_but_no_longer_writes_makes_no_progress() {
 fn without_strict_a_stall_adds_a_caveat_to_maelstroms_verdict() {
     let plain = assessed(&breaking(config(WorkloadKind::GSet, Rules::default()), Breakdown::Ignores, |_| true));
     assert_eq!((plain.verdict, plain.strict_verdict(), plain.failure()), (Verdict::True, Verdict::False, None));
-    assert_eq!((plain.caveat().map(|caveat| caveat.check), plain.word()), (Some(Check::Progress), "stalled"));
+    assert_eq!(
+        (plain.caveat().map(|caveat| caveat.check), plain.conclusion().word),
+        (Some(Check::Progress), "stalled")
+    );
     assert!(plain.warnings.iter().any(|warning| warning.anomalies == ["no-final-read"]), "{:?}", plain.warnings);
 }
 
@@ -161,7 +164,7 @@ fn a_register_that_declines_every_cas_is_excused_only_in_a_short_test() {
 #[test]
 fn a_test_without_operations_is_inconclusive() {
     let idle = assessed(&TestConfig { rate: 0.0, ..config(WorkloadKind::Echo, Rules::default()) });
-    assert_eq!((idle.verdict, idle.word()), (Verdict::True, "inconclusive"));
+    assert_eq!((idle.verdict, idle.conclusion().word), (Verdict::True, "inconclusive"));
 }
 
 #[test]
@@ -233,7 +236,7 @@ fn verdict_with_muted(workload: WorkloadKind, muted: &[(&str, bool)], check: Che
     outcome.extended.muted = muted.iter().map(mute).collect();
     // Only a program or a node with a disk has an excuse for a late reply.
     let assessment = assess(&outcome, &TestConfig { durable: true, ..config }, SearchBudget::Steps);
-    assessment.checks.iter().find(|it| it.check == check).expect("the check ran").verdict
+    assessment.checks.iter().find(|it| it.check == check).expect("the check ran").verdict()
 }
 
 #[test]
@@ -244,4 +247,60 @@ fn a_late_reply_excuses_only_its_node_and_the_nodes_that_exchange_messages_with_
     assert_eq!(verdict_with_muted(GSet, &[("n0", true)], Check::Progress), Verdict::Unknown);
     assert_eq!(verdict_with_muted(GSet, &[("n0", true)], Check::Muted), Verdict::Unknown);
     assert_eq!(verdict_with_muted(GSet, &[("n0", true), ("n1", false)], Check::Muted), Verdict::False);
+}
+
+/// Returns a test whose plan has these steps, each after its time in seconds.
+fn planned(workload: WorkloadKind, steps: &[(u32, &str)]) -> TestConfig {
+    let config = config(workload, Rules::default());
+    let steps: Vec<_> = steps.iter().map(|(at, step)| format!("{{ at = '{at}s', do = '{step}' }}")).collect();
+    let text = format!("plan = {{}}\nstep = [{}]", steps.join(", "));
+    TestConfig { scenario: Scenario::parse(&text, &config.nodes).expect("a plan").0, ..config }
+}
+
+#[test]
+fn nodes_that_serve_nothing_pass_no_plan() {
+    for (workload, request) in [
+        (WorkloadKind::UniqueIds, r#"invoke n0 {"type": "generate"}"#),
+        (WorkloadKind::Broadcast, r#"invoke n0 {"type": "broadcast", "message": 1}"#),
+        (WorkloadKind::LinKv, r#"invoke n0 {"type": "write", "key": 0, "value": 1}"#),
+        (WorkloadKind::TxnListAppend, r#"invoke n0 {"type": "txn", "txn": [["append", 0, 1]]}"#),
+    ] {
+        let (pause, resume) = ((4, "pause n1"), (6, "resume"));
+        for steps in [&[(5, request)][..], &[pause, (5, request), resume], &[pause, resume]] {
+            let healthy = assessed(&planned(workload, steps));
+            assert_eq!(healthy.conclusion().exit_status, 0, "{workload:?}, {steps:?}: {:?}", healthy.checks);
+            for how in [Breakdown::Ignores, Breakdown::Replies { code: 11 }, Breakdown::Replies { code: 13 }] {
+                let dead = assessed(&breaking(planned(workload, steps), how, |_| true));
+                assert_eq!(dead.conclusion().exit_status, 1, "{workload:?}, {steps:?}, {how:?}: {:?}", dead.checks);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_plan_excuses_a_failed_operation_only_if_a_fault_explains_it() {
+    let config =
+        planned(WorkloadKind::UniqueIds, &[(2, "kill n0"), (3, r#"invoke n0 {"type": "generate"}"#), (9, "start")]);
+    let mut outcome = execute(&config, &HostResources::default(), &mut Unwatched).expect("the test runs");
+    let stats = |outcome: &Outcome| {
+        let assessment = assess(outcome, &config, SearchBudget::Steps);
+        let stats = assessment.checks.iter().find(|it| it.check == Check::Stats).expect("the check ran");
+        (assessment.verdict, stats.reason())
+    };
+    let (verdict, reason) = stats(&outcome);
+    assert!(verdict == Verdict::True && reason.contains("excused by the kill of n0"), "{verdict:?}: {reason}");
+    outcome.requests.requests.truncate(1);
+    assert_eq!(stats(&outcome).0, Verdict::Unknown, "nothing shows that the node works");
+    let before_the_kill = &mut outcome.requests.requests[0];
+    (before_the_kill.sent, before_the_kill.ended) = (Duration::ZERO, Duration::from_secs(1));
+    assert_eq!(stats(&outcome).0, Verdict::False);
+}
+
+#[test]
+fn a_plan_may_have_nine_declined_operations_of_a_type_but_not_ten() {
+    let verdict = |count| {
+        let steps: Vec<_> = (5..).take(count).map(|at| (at, r#"invoke n0 {"type": "read", "key": 0}"#)).collect();
+        assessed(&planned(WorkloadKind::LinKv, &steps)).verdict
+    };
+    assert_eq!([verdict(9), verdict(10)], [Verdict::True, Verdict::False]);
 }

@@ -1,7 +1,7 @@
 //! The fault-free period at the end of a test, in which clients check that the cluster still makes progress.
 //!
 //! The period runs if `--check-progress` is given. In virtual time, it also runs if the last requests of the test
-//! failed.
+//! failed, or if a plan had no requests.
 //!
 //! New writes can repair the damage done by a fault: a node that forwards its whole state with each new value would
 //! never appear to lose a value. The period therefore comes after the final reads and the replica comparison, and is
@@ -123,7 +123,9 @@ impl Test<'_> {
     /// The history is already closed. A node that crashes now is not among the outcome's crashes, so the crash is
     /// recorded in the request log.
     pub(super) fn run_post_checks(&mut self, outcome: &mut Outcome, is_required: bool) {
-        let is_suspect = self.config.virtual_time && self.testbed.log.last_results().any(|result| !result.is_served());
+        let log = &self.testbed.log;
+        let is_untested_plan = self.config.scenario.plan().is_some() && log.requests.is_empty();
+        let is_suspect = self.config.virtual_time && (is_untested_plan || log.last_results().any(|it| !it.is_served()));
         if self.config.virtual_time {
             outcome.extended.convergence = self.compare(outcome.history.ops());
         }

@@ -84,6 +84,8 @@ pub struct ExtendedResults {
     pub slow_flood: Option<SlowFlood>,
     /// The kinds of fault that took effect. Those that did not are among the remarks.
     pub effective_faults: Vec<EffectiveFault>,
+    /// The first step that a plan requires and that had no effect.
+    pub missed_step: Option<String>,
     /// The reason why the test was aborted, if it was.
     pub abort_reason: Option<String>,
     /// Notes about the run that do not affect the verdict.

@@ -57,12 +57,14 @@ impl Test<'_> {
         recording.switches = self.testbed.router.cluster.switches().to_vec();
         let (effective_faults, ineffective_faults) =
             std::mem::take(&mut self.ledger).close(&self.testbed, &ending, &mut recording);
+        let missed_step = ineffective_faults.iter().find(|fault| fault.is_required).map(|fault| fault.request.clone());
         remarks.extend(Remark::of_ineffective(ineffective_faults));
         remarks.extend(self.is_shortened.then_some(Remark::Shortened));
         let extended = ExtendedResults {
             seed: self.config.seed,
             virtual_time: self.config.virtual_time,
             is_exact,
+            missed_step,
             is_reproducible: is_exact && cut_short.as_ref().is_none_or(is_reproducible) && self.scenario.is_unchanged(),
             delivery: self.config.delivery,
             clients: self.config.guarantees(),

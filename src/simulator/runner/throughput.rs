@@ -86,7 +86,7 @@ impl Throughput {
     /// Maelstrom, a small number of clients cannot reach 1,000 operations per second if each operation takes several
     /// milliseconds.
     #[expect(clippy::cast_precision_loss, reason = "counts of operations")]
-    pub fn has_prompt_replies(&self) -> bool {
+    fn has_prompt_replies(&self) -> bool {
         self.invoked as f64 >= self.threads as f64 * self.limit.div_duration_f64(MAX_PROMPT_LATENCY)
     }
 

@@ -319,8 +319,7 @@ impl<'a> CheckPlan<'a> {
         result: Result<&Assessment, &str>,
         explained: &[String],
     ) {
-        let checks = result.map_or(&[][..], |assessment| &assessment.checks);
-        self.suites.push(Suite::of_checks(name.to_owned(), checks, result.err(), explained));
+        self.suites.push(Suite::of_checks(name.to_owned(), result.ok(), result.err(), explained));
         let section = || markdown::section(&markdown::escape(name), result.ok(), result.err(), explained);
         self.write_errors.extend(json_lines::append(self.report.json_file.as_deref(), json));
         self.write_errors.extend(markdown::write(self.report.markdown.as_deref(), section));
@@ -347,7 +346,7 @@ impl<'a> CheckPlan<'a> {
     /// that the failure is not mistaken for a consistency violation.
     fn closing(&self, workload: WorkloadKind, judged: &StoredJudgement, screen: Screen) -> String {
         if !judged.fails_only_stats() {
-            return closing(&judged.assessment, None, false, screen);
+            return closing(&judged.assessment, false, screen);
         }
         let uses_registers = workload.descriptor().data == Data::Registers;
         let passes = match (self.rules.checker.is_some(), uses_registers) {

@@ -16,6 +16,8 @@ use super::options::{self, TestArguments, TestOptions};
 use super::output::warn;
 use super::{LABEL_WIDTH, Output, phases, print_tested, reject};
 use crate::exit_status::{BROKEN, INTERRUPTED, NONDETERMINISTIC, VALID};
+use crate::report::junit::{self, Suite};
+use crate::report::markdown::RunSummary;
 use crate::report::run_report::RunReport;
 use crate::report::screen::{Color, Screen};
 use crate::report::store::RunFolder;
@@ -115,7 +117,7 @@ fn check_determinism(
 ) -> io::Result<u8> {
     let mut again = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
     let mut repeated = options.clone();
-    repeated.report.json_file = None;
+    (repeated.report.json_file, repeated.report.junit, repeated.report.markdown) = (None, None, None);
     let TestRun { status: status_again, store: second, is_inexact } = run_test(&repeated, interrupts, &mut again)?;
     let Some(second) = second.filter(|_| status_again != INTERRUPTED) else { return Ok(status_again) };
     let activity = Activity::begin("comparing the two runs");
@@ -128,6 +130,16 @@ fn check_determinism(
             format!("a second run ({}){remark} differs in {difference}", second.folder().display())
         }
     };
+    if difference.is_some() && status == VALID {
+        // The files of the first run say that the test passed.
+        let suite = Suite::of_run(&options.config, None, None, Some(&message), &[]);
+        let markdown = RunSummary { config: &options.config, assessment: None, broken: Some(&message), explained: &[] };
+        let errors = [
+            junit::write(&[suite], options.report.junit.as_deref()),
+            markdown.write(options.report.markdown.as_deref()),
+        ];
+        errors.into_iter().flatten().for_each(warn);
+    }
     // With --json, stdout contains only results.
     let out: &mut dyn Write = if options.report.json { &mut terminal::Stderr::default() } else { output.writer };
     let mut lines = message.lines();

@@ -230,12 +230,8 @@ impl ChallengeResult {
         let caveat = cut_short.or(assessment.caveat()).cloned().map(Shortcoming::Caveat);
         let count =
             |of: fn(OutcomeCounts) -> usize| results.stats.expected_to_succeed().map(|(_, tally)| of(tally)).sum();
-        let is_short = results.extended.as_ref().is_some_and(|extended| {
-            // The challenges do not limit round trips, so a user's program may be slow as long as no request times out.
-            let is_excused =
-                !challenge.strict && extended.throughput.has_prompt_replies() && count(|tally| tally.info) == 0;
-            extended.throughput.shortfall().is_some() && !is_excused
-        });
+        // The challenges do not limit throughput, so only the built-in nodes have to keep up with the rate.
+        let is_short = challenge.strict && results.extended.iter().any(|it| it.throughput.shortfall().is_some());
         Self {
             verdict: if challenge.strict && caveat.is_none() {
                 assessment.strict_verdict()

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::quote::truncate_chars;
-use gossip_gloomers_simulator::judge::CheckOutcome;
+use gossip_gloomers_simulator::judge::Assessment;
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use crate::report::escape::Escaped;
@@ -71,25 +71,32 @@ impl Suite {
     pub fn of_run(
         config: &TestConfig,
         seconds: Option<f64>,
-        outcomes: &[CheckOutcome],
+        assessment: Option<&Assessment>,
         broken: Option<&str>,
         explained: &[String],
     ) -> Self {
         let name = format!("gloomers.{}", config.workload.name());
-        Self { seed: Some(config.seed), seconds, ..Self::of_checks(name, outcomes, broken, explained) }
+        Self { seed: Some(config.seed), seconds, ..Self::of_checks(name, assessment, broken, explained) }
     }
 
     /// Like [`Self::of_run`], but for a history without its test.
-    pub fn of_checks(name: String, outcomes: &[CheckOutcome], broken: Option<&str>, explained: &[String]) -> Self {
+    pub fn of_checks(
+        name: String,
+        assessment: Option<&Assessment>,
+        broken: Option<&str>,
+        explained: &[String],
+    ) -> Self {
         let mut explained = [&[String::new()], explained].concat().join("\n");
-        let checks = outcomes.iter().map(|outcome| {
-            let explained = if outcome.verdict == Verdict::True { String::new() } else { take(&mut explained) };
-            let text = format!("{}\nSee {}.{explained}", outcome.why, outcome.look_at.join(", "));
-            let reason = FailureDetails { message: outcome.why.clone(), text };
-            let result = match outcome.verdict {
-                Verdict::True => CaseResult::Passed,
-                Verdict::Unknown => CaseResult::Undecided(reason),
-                Verdict::False => CaseResult::Failed(reason),
+        let checks = assessment.into_iter().flat_map(|it| it.conclusion().cases).map(|(outcome, verdict)| {
+            let mut details = |message| {
+                let text = format!("{message}\nSee {}.{}", outcome.look_at.join(", "), take(&mut explained));
+                FailureDetails { message, text }
+            };
+            let result = match verdict {
+                Some(Verdict::True) => CaseResult::Passed,
+                Some(Verdict::Unknown) => CaseResult::Undecided(details(outcome.reason())),
+                Some(Verdict::False) => CaseResult::Failed(details(outcome.reason())),
+                None => CaseResult::Skipped(outcome.reason()),
             };
             Case { name: outcome.check.name().to_owned(), result }
         });
@@ -101,6 +108,15 @@ impl Suite {
         let is_attached = broken.is_some() || explained.is_empty();
         let output = if is_attached { Vec::new() } else { vec![explained] };
         Self { name, seed: None, seconds: None, cases, output }
+    }
+
+    /// Returns the verdict that a CI system reads from the suite.
+    pub fn verdict(&self) -> Verdict {
+        match self.counts() {
+            Counts { failures: 1.., .. } => Verdict::False,
+            Counts { errors: 1.., .. } => Verdict::Unknown,
+            Counts { .. } => Verdict::True,
+        }
     }
 
     /// Counts the suite's cases by result.
@@ -194,13 +210,20 @@ fn write_case(document: &mut String, class: &Escaped<'_>, Case { name, result }:
 
 #[cfg(test)]
 mod tests {
-    use gossip_gloomers_simulator::judge::Check;
+    use gossip_gloomers_simulator::judge::{Check, CheckOutcome, Standard};
     use gossip_gloomers_simulator::workload::WorkloadKind;
 
     use super::*;
+    use crate::report::tests::undecided_results;
 
     fn outcome(check: Check, verdict: Verdict, why: &str) -> CheckOutcome {
-        CheckOutcome { anomalies: Vec::new(), check, verdict, why: why.into(), look_at: vec!["report.html".into()] }
+        CheckOutcome {
+            anomalies: Vec::new(),
+            check,
+            result: verdict.into(),
+            why: why.into(),
+            look_at: vec!["report.html".into()],
+        }
     }
 
     #[test]
@@ -212,7 +235,8 @@ mod tests {
         ];
         let config = &TestConfig { workload: WorkloadKind::GSet, seed: 7, ..TestConfig::default() };
         let explained = ["n1 <died>".to_owned()];
-        let suite = Suite::of_run(config, Some(1.5), &outcomes, None, &explained);
+        let assessment = Assessment::new(undecided_results(), outcomes.into(), Standard::Maelstrom, None);
+        let suite = Suite::of_run(config, Some(1.5), Some(&assessment), None, &explained);
         let suite = Suite { output: vec!["5 × <x>".to_owned()], ..suite };
         let expected = "\
 <?xml version=\"1.0\" encoding=\"UTF-8\"?>
@@ -235,7 +259,7 @@ lost: &quot;&lt;a&gt;&quot; &amp; &#39;b&#39;\u{fffd}&#10;See report.html.&#10;n
     #[test]
     fn a_run_without_a_verdict_is_an_error() {
         let details = ["KeyError: 4".to_owned()];
-        let text = document(&[Suite::of_run(&TestConfig::default(), None, &[], Some("n1 crashed"), &details)]);
+        let text = document(&[Suite::of_run(&TestConfig::default(), None, None, Some("n1 crashed"), &details)]);
         assert!(text.contains("tests=\"1\" failures=\"0\" errors=\"1\""), "{text}");
         assert!(text.contains("name=\"run\"><error message=\"n1 crashed\">n1 crashed&#10;KeyError: 4<"), "{text}");
     }

@@ -9,7 +9,7 @@ use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::check::stats::OutcomeCounts;
 use gossip_gloomers_checker::quote::{one_line, truncate_chars};
 use gossip_gloomers_simulator::judge::metrics::Metrics;
-use gossip_gloomers_simulator::judge::{Assessment, CheckOutcome, Results};
+use gossip_gloomers_simulator::judge::{Assessment, Results};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 /// The maximum size of a step summary in bytes. GitHub does not display a larger file at all.
@@ -63,9 +63,9 @@ pub fn write(file: Option<&Path>, section: impl FnOnce() -> String) -> Option<St
 /// Formats the verdict on a history. `title` is Markdown, and the other arguments are those of a [`RunSummary`].
 pub fn section(title: &str, assessment: Option<&Assessment>, broken: Option<&str>, explained: &[String]) -> String {
     let failed = assessment.iter().flat_map(|assessment| assessment.not_passed().chain(&assessment.warnings));
-    let verdict = assessment.map_or("no verdict", Assessment::word);
+    let verdict = assessment.map_or("no verdict", |it| it.conclusion().word);
     let mark = match assessment.filter(|assessment| assessment.verdict == Verdict::True) {
-        Some(valid) if valid.caveat().is_none() => "✅",
+        Some(assessment) if assessment.is_valid() => "✅",
         Some(_) => "⚠️",
         None => "❌",
     };
@@ -76,7 +76,8 @@ pub fn section(title: &str, assessment: Option<&Assessment>, broken: Option<&str
     if let Some(assessment) = assessment {
         text.push_str(&table(&assessment.results));
     }
-    for CheckOutcome { check, why, .. } in failed {
+    for outcome in failed {
+        let (check, why) = (outcome.check, &outcome.reason());
         writeln!(text, "- **{}**: {}", check.name(), escape(&truncate_chars(why, MAX_LINE))).expect(INFALLIBLE);
     }
     if !explained.is_empty() {

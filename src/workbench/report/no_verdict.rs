@@ -23,7 +23,7 @@ pub fn report_broken(
     details: &[String],
     out: &mut dyn Write,
 ) -> io::Result<()> {
-    let suite = Suite::of_run(config, None, &[], Some(why), details);
+    let suite = Suite::of_run(config, None, None, Some(why), details);
     let markdown = RunSummary { config, assessment: None, broken: Some(why), explained: details };
     let json = error_to_edn(why, signature, None, None, None).to_json();
     let written = [

@@ -11,7 +11,7 @@ mod messages;
 use std::collections::HashMap;
 use std::io::{self, Write};
 
-use gossip_gloomers_checker::check::{Verdict, set_full};
+use gossip_gloomers_checker::check::set_full;
 use gossip_gloomers_checker::edn::{Value, abridged};
 use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_diagnosis::explain::{Explanation, Faults, Outage, OutageKind, PartitionSpan, Topic};
@@ -213,7 +213,7 @@ pub(super) fn write(
     let (staleness_ms, stale_values) = staleness(run);
     let page = Page {
         workload: config.workload.name(),
-        verdict: assessment.map_or("none", Assessment::word),
+        verdict: assessment.map_or("none", |it| it.conclusion().word),
         remarks,
         explanations: &findings.explanations,
         causes: findings.groups(),
@@ -283,7 +283,7 @@ fn data_elements(page: &str) -> Option<&str> {
 /// a finding, because it may have ended the thread that gossips.
 fn routine_exceptions(run: &Run<'_>) -> Vec<usize> {
     let all = &run.findings.explanations;
-    let is_valid = run.assessment.is_some_and(|it| it.verdict == Verdict::True && it.caveat().is_none());
+    let is_valid = run.assessment.is_some_and(Assessment::is_valid);
     let has_servers = !run.config.guarantees().speaks_maelstrom || !run.outcome.journal.transfers().is_empty();
     let has_other_finding = all.iter().any(|it| it.topic != Topic::Exception && !it.topic.is_cause());
     let are_routine = is_valid || has_servers && has_other_finding;

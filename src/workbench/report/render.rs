@@ -8,7 +8,7 @@ use gossip_gloomers_checker::terminal;
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::explain::words::counted;
 use gossip_gloomers_simulator::cluster::can_trace;
-use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Judgement};
+use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Conclusion, Judgement};
 use gossip_gloomers_simulator::network::{Muted, TrailingText};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig};
@@ -56,8 +56,7 @@ impl RunReport<'_> {
         }
         store.write_html_report(&Run { outcome, assessment, config, remarks: &self.html_remarks(), findings });
         let explained = &ReportLine::texts(&self.explained);
-        let checks = assessment.map_or(&[][..], |assessment| &assessment.checks);
-        let mut suite = Suite::of_run(config, assessment.map(|_| seconds(outcome)), checks, broken, explained);
+        let mut suite = Suite::of_run(config, assessment.map(|_| seconds(outcome)), assessment, broken, explained);
         suite.output.extend(assessment.into_iter().flat_map(|it| self.errors().chain(advisory_findings(it))));
         let markdown = RunSummary { config, assessment, broken, explained };
         let json = json_lines::append(options.json_file.as_deref(), || self.edn.to_json());
@@ -96,7 +95,7 @@ impl RunReport<'_> {
         (self.broken.iter().cloned().chain(short))
             .chain(extended.muted.iter().map(Muted::in_words))
             .chain(extended.trailing_text.iter().map(TrailingText::describe))
-            .chain(failed.map(|it| format!("{} check ({}): {}", it.check.name(), it.verdict.word(), it.why)))
+            .chain(failed.map(|it| format!("{} check ({}): {}", it.check.name(), it.verdict().word(), it.reason())))
             .chain(advisory_findings(assessment))
             .chain(self.errors())
             .chain(visible_remarks(&extended.remarks))
@@ -131,7 +130,7 @@ impl RunReport<'_> {
         let summary =
             remaining(summary(assessment, &SummaryContext { cut_short: self.broken.clone(), ..facts }, screen));
         let is_challenge = Challenge::measures(config) && !config.has_faults();
-        let closing = closing(assessment, outcome.aborted_by.as_ref(), is_challenge, screen);
+        let closing = closing(assessment, is_challenge, screen);
         print_report(out, screen, options.verbose.then_some(&self.edn), &explained, &summary, &closing)
     }
 }
@@ -156,7 +155,10 @@ fn crashed_nodes(config: &TestConfig, outcome: &Outcome) -> String {
 
 /// Returns one sentence for each finding that does not affect the verdict, starting with the caveat.
 fn advisory_findings(assessment: &Assessment) -> impl Iterator<Item = String> {
-    let caveat = assessment.caveat().map(|caveat| format!("Maelstrom's rules pass this run, but {}", caveat.why));
+    let caveat = assessment.caveat().map(|caveat| {
+        let Conclusion { word, qualifier, .. } = assessment.conclusion();
+        format!("{word}{qualifier}: {}", caveat.why)
+    });
     caveat.into_iter().chain(warnings(assessment))
 }
 

@@ -16,7 +16,7 @@ use super::cause;
 use super::no_verdict::error_to_edn;
 use super::options::{ReportOptions, RunPath};
 use super::store::RunFolder;
-use crate::exit_status::{BROKEN, status_of, status_of_error};
+use crate::exit_status::{BROKEN, status_of_error};
 
 /// The line that introduces a command that reproduces a failure exactly.
 pub const REPRODUCE: &str = "To reproduce the failure:";
@@ -120,8 +120,8 @@ impl<'a> RunReport<'a> {
 
     /// Returns the exit status for this test alone.
     pub fn status(&self) -> u8 {
-        let judged = self.judgement.assessment().map_or(BROKEN, |assessment| status_of(assessment.verdict));
-        self.outcome.aborted_by.as_ref().map_or(judged, status_of_error)
+        let crashed = || self.outcome.aborted_by.as_ref().map_or(BROKEN, status_of_error);
+        self.judgement.assessment().map_or_else(crashed, |assessment| assessment.conclusion().exit_status)
     }
 }
 

@@ -2,14 +2,13 @@
 
 use std::path::PathBuf;
 
+use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::check::stats::OutcomeCounts;
-use gossip_gloomers_checker::check::{CheckError, Verdict};
 use gossip_gloomers_checker::quote::one_line;
-use gossip_gloomers_simulator::cluster::Halt;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
-use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome};
+use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Conclusion, Standard};
 use gossip_gloomers_simulator::network::Muted;
-use gossip_gloomers_simulator::runner::{Convergence, EffectiveFault, TestError, Throughput};
+use gossip_gloomers_simulator::runner::{Convergence, EffectiveFault, Throughput};
 
 use crate::report::challenges::Challenge;
 use crate::report::screen::{Color, Screen};
@@ -63,6 +62,11 @@ pub fn summary(assessment: &Assessment, facts: &SummaryContext, screen: Screen) 
 
     let mut details = SummaryText::new(screen);
     details.figures(assessment, facts);
+    if assessment.verdict != Verdict::False {
+        for outcome in assessment.set_aside() {
+            details.line("set aside", &format!("{} check: {}", outcome.check.name(), outcome.brief()));
+        }
+    }
     details.notes_and_files(facts);
     let mut look_at: Vec<&str> = Vec::new();
     for file in assessment.not_passed().chain(assessment.caveat()).flat_map(|outcome| &outcome.look_at) {
@@ -109,10 +113,10 @@ pub fn warning_lines(assessment: &Assessment, screen: Screen) -> String {
 
 /// Formats the end of a report: the warnings, followed by the closing line. `is_challenge` is set if the test has the
 /// options of the efficiency challenges.
-pub fn closing(assessment: &Assessment, cut_short: Option<&TestError>, is_challenge: bool, screen: Screen) -> String {
+pub fn closing(assessment: &Assessment, is_challenge: bool, screen: Screen) -> String {
     // The report of a run that was cut short already starts with a warning that its findings are unreliable.
     let mut above = SummaryText::new(screen);
-    if cut_short.is_none() {
+    if assessment.early_end.is_none() {
         above.text = warning_lines(assessment, screen);
         let metrics = Metrics::of(&assessment.results);
         // The challenges share their options, so a solution to one of them may miss the other.
@@ -122,35 +126,7 @@ pub fn closing(assessment: &Assessment, cut_short: Option<&TestError>, is_challe
             above.painted("challenges", &screen.paint(Color::Red, &missed));
         }
     }
-    let line = match (cut_short, assessment.caveat().map(|caveat| caveat.check)) {
-        (Some(TestError::Halt(Halt::Interrupted)), _) => "Interrupted. All nodes have been stopped.",
-        (Some(TestError::Halt(Halt::Stopped)), _) => "The test was stopped as requested.",
-        (Some(_), _) => "The test did not run to completion.",
-        (None, Some(Check::Progress)) => "Maelstrom's rules pass this run, but it stalled.",
-        (None, Some(Check::Flood)) => "Maelstrom's rules pass this run, but the nodes flooded the network.",
-        (None, Some(_)) => "Maelstrom's rules pass this run, but it is inconclusive.",
-        // Maelstrom's line goes on to say that no anomalies were found. Scripts can still look for its start and end.
-        (None, None) if assessment.verdict == Verdict::Unknown && has_anomaly(assessment) => {
-            "Errors occurred during analysis; see the findings above. ಠ~ಠ"
-        }
-        (None, None) => closing_line(assessment.verdict),
-    };
-    above.text + line
-}
-
-/// Returns whether the report shows that a node did something wrong, whatever the verdict is.
-fn has_anomaly(assessment: &Assessment) -> bool {
-    assessment.results.check_error().is_some_and(CheckError::is_contradiction)
-        || assessment.warnings.iter().any(|warning| warning.check != Check::Evidence)
-}
-
-/// Returns Maelstrom's closing line, which scripts rely on (protocol §14.4).
-const fn closing_line(verdict: Verdict) -> &'static str {
-    match verdict {
-        Verdict::True => "Everything looks good! ヽ(‘ー`)ノ",
-        Verdict::Unknown => "Errors occurred during analysis, but no anomalies found. ಠ~ಠ",
-        Verdict::False => "Analysis invalid! (ﾉಥ益ಥ）ﾉ ┻━┻",
-    }
+    above.text + &assessment.conclusion().closing_line
 }
 
 struct SummaryText {
@@ -200,23 +176,14 @@ impl SummaryText {
             (Verdict::True | Verdict::Unknown, _) => Color::Yellow,
             (Verdict::False, _) => Color::Red,
         };
-        let maelstrom = assessment.results.verdict().word();
-        // If Maelstrom cannot run the test, its rules do not apply and the strict checks are always on.
-        let is_always_strict = !assessment.results.clients().speaks_maelstrom;
-        let qualifier = if is_always_strict {
-            facts.cut_short.as_ref().map(|_| " (the test was cut short)".to_owned()).unwrap_or_default()
-        } else if assessment.caveat().is_some() {
-            format!(" ({maelstrom} under Maelstrom's rules, but --strict would fail the test)")
-        } else if assessment.verdict != Verdict::True && assessment.not_passed().all(|it| it.check.is_strict()) {
-            format!(" with --strict ({maelstrom} under Maelstrom's rules)")
-        } else {
-            String::new()
-        };
-        self.painted("verdict", &format!("{}{qualifier}", self.screen.paint(color, assessment.word())));
+        let Conclusion { word, qualifier, .. } = assessment.conclusion();
+        self.painted("verdict", &format!("{}{qualifier}", self.screen.paint(color, word)));
+        let has_strict_option =
+            assessment.standard == Standard::Strict && assessment.results.clients().speaks_maelstrom;
         let is_new = |outcome: &&CheckOutcome| outcome.check != Check::Completed || facts.cut_short.is_none();
         for outcome in assessment.not_passed().filter(is_new) {
-            let finding = if outcome.why.is_empty() { outcome.verdict.word() } else { outcome.brief() };
-            let source = if outcome.check.is_strict() && !is_always_strict {
+            let finding = if outcome.why.is_empty() { outcome.verdict().word().to_owned() } else { outcome.brief() };
+            let source = if outcome.check.is_strict() && has_strict_option {
                 "--strict".to_owned()
             } else {
                 format!("{} check", outcome.check.name())
@@ -329,10 +296,10 @@ impl SummaryText {
             None => self.screen.paint(Color::Red, &format!("? < {limit}{unit}")),
         });
         let mut parts: Vec<_> = parts.collect();
-        let is_valid = assessment.verdict == Verdict::True && assessment.caveat().is_none();
+        let is_valid = assessment.is_valid();
         let met = is_valid && metrics.meet(&challenge.limits);
         if !is_valid && metrics.meet(&challenge.limits) {
-            parts.push(format!("but the verdict is {}", assessment.word()));
+            parts.push(format!("but the verdict is {}", assessment.conclusion().word));
         }
         let outcome =
             if met { self.screen.paint(Color::Green, "met") } else { self.screen.paint(Color::Red, "not met") };
@@ -407,8 +374,8 @@ results         store/here
         let above = |max_ms, is_challenge| {
             let latencies = Some(Quantiles::from([0, 232, 429, 447, max_ms]));
             let assessment = assess_results(results(FixedReport { latencies, ..FixedReport::default() }), false);
-            let text = closing(&assessment, None, is_challenge, Screen::Redirected);
-            text.strip_suffix(closing_line(Verdict::True)).expect("scripts look for this line").to_owned()
+            let text = closing(&assessment, is_challenge, Screen::Redirected);
+            text.strip_suffix("Everything looks good! ヽ(‘ー`)ノ").expect("scripts look for this line").to_owned()
         };
         assert_eq!(above(2000, true), "challenges      not met: this run meets the limits of neither 3d nor 3e\n");
         assert_eq!([above(1999, true), above(2000, false)], ["", ""]);
@@ -446,11 +413,5 @@ results         store/here
         let terminal = Screen::Terminal { colors: true, width: 80 };
         let colored = summary(&assess_results(results(FixedReport::default()), false), &facts(), terminal);
         assert!(colored.verdict.contains("\x1b[32mvalid\x1b[0m"));
-    }
-
-    #[test]
-    fn the_closing_line_matches_maelstrom() {
-        assert!(closing_line(Verdict::True).starts_with("Everything looks good!"));
-        assert!(closing_line(Verdict::False).starts_with("Analysis invalid!"));
     }
 }

@@ -107,7 +107,7 @@ fn outcomes(results: Results, is_strict: bool) -> Vec<CheckOutcome> {
 #[test]
 fn every_check_has_an_outcome_and_passed_checks_have_no_reason() {
     let outcomes = outcomes(results(FixedReport::default()), false);
-    let valid = outcomes.iter().filter(|outcome| outcome.verdict == Verdict::True && outcome.why.is_empty());
+    let valid = outcomes.iter().filter(|outcome| outcome.verdict() == Verdict::True && outcome.why.is_empty());
     let checks: Vec<_> = valid.map(|outcome| outcome.check.name()).collect();
     assert_eq!(checks, ["perf", "timeline", "exceptions", "stats", "availability", "net", "workload"]);
 }
@@ -116,7 +116,7 @@ fn every_check_has_an_outcome_and_passed_checks_have_no_reason() {
 fn a_failed_check_has_a_reason() {
     let why = |results: Results, check: Check| {
         let outcome = outcomes(results, false).into_iter().find(|outcome| outcome.check == check).expect("a check");
-        assert_ne!(outcome.verdict, Verdict::True);
+        assert_ne!(outcome.verdict(), Verdict::True);
         outcome.why
     };
     assert_eq!(why(undecided_results(), Check::Stats), undecided_results().stats.violations()[0].sentence);
@@ -144,7 +144,7 @@ fn a_valid_test_warns_about_findings_that_strict_would_count() {
         let extended_violations = found.into_iter().collect();
         results(FixedReport { extended_verdict, extended_violations, ..FixedReport::default() })
     };
-    let shown = |results, strict| summary::closing(&assess_results(results, strict), None, false, Screen::Redirected);
+    let shown = |results, strict| summary::closing(&assess_results(results, strict), false, Screen::Redirected);
     let note = "nobody had added 9; Maelstrom ignores this, but --strict would fail the test";
     assert!(shown(with(Some(Verdict::False)), false).contains(note));
     assert!(!shown(with(Some(Verdict::False)), true).contains(note), "with --strict it is a failure");
@@ -171,7 +171,7 @@ fn a_strict_test_has_more_checks() {
     let strict: Vec<_> = all.iter().filter(|outcome| outcome.check.is_strict()).collect();
     let checks: Vec<_> = strict.iter().map(|outcome| outcome.check.name()).collect();
     assert_eq!(checks, ["gloomers", "converged", "muted", "unread", "races"]);
-    assert!(strict.iter().all(|outcome| outcome.verdict == Verdict::False));
+    assert!(strict.iter().all(|outcome| outcome.verdict() == Verdict::False));
     assert_eq!(strict[0].why, "values that nobody had added (1): 9");
     assert_eq!(strict[1].why, expected_difference);
     assert!(strict[2].why.contains("n1") && strict[2].why.contains("hello"), "{}", strict[2].why);

@@ -50,12 +50,12 @@ impl<'a> Summary<'a> {
         }
         for outcome in checks.iter().take(MAX_CHECKS) {
             let is_first = self.lines.is_empty();
-            let label = match outcome.verdict {
+            let label = match outcome.verdict() {
                 _ if !is_first => "also",
                 Verdict::False if outcome.check.is_caveat() => outcome.check.caveat_word(),
-                Verdict::False | Verdict::Unknown | Verdict::True => outcome.verdict.word(),
+                Verdict::False | Verdict::Unknown | Verdict::True => outcome.verdict().word(),
             };
-            self.line(format_args!("{label}: {}", outcome.why));
+            self.line(format_args!("{label}: {}", outcome.reason()));
             if is_first && matches!(outcome.check, Check::Workload | Check::Gloomers) {
                 self.explanation(outcome, &assessment.results.workload.paragraphs());
             }
@@ -175,7 +175,7 @@ mod tests {
 
     fn failed(check: Check) -> CheckOutcome {
         let why = check.name().to_owned();
-        CheckOutcome { check, verdict: Verdict::False, anomalies: vec!["cycle"], why, look_at: Vec::new() }
+        CheckOutcome { check, result: Verdict::False.into(), anomalies: vec!["cycle"], why, look_at: Vec::new() }
     }
 
     #[test]

@@ -30,9 +30,7 @@ pub struct CaseOutcome {
     pub failure: Option<Failure>,
     /// The plan that replays the test, if it failed.
     pub plan: Option<StoredTest>,
-    /// Whether the verdict is unknown.
-    pub is_undecided: bool,
-    /// The reason for an unknown verdict, if it is due to the checker program or the assertions.
+    /// The reason why the verdict is unknown, if it is.
     pub undecided_case: Option<UndecidedCase>,
     /// Whether the run depended on the real clock, so that the same seed may produce a different run.
     pub is_inexact: bool,
@@ -81,7 +79,6 @@ pub fn run_case(
     Some(CaseOutcome {
         failure: judgement.failure(),
         plan: judgement.failure().map(|_| StoredTest::of(&Run { config, outcome: &outcome }.to_plan(Messages::Seeded))),
-        is_undecided: judgement.verdict() == Verdict::Unknown,
         undecided_case: judgement.assessment().and_then(|it| UndecidedCase::of(config, replay, it)),
         is_inexact: outcome.extended.virtual_time && !outcome.extended.is_exact,
         operations: outcome.history.invocation_count(),

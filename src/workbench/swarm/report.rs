@@ -127,9 +127,12 @@ pub struct SwarmReport {
     pub succeeded: Option<usize>,
     /// The number of tests whose verdict is unknown.
     pub undecided: usize,
-    /// One of the tests that the checker program or the assertions left undecided.
+    /// One of those tests, unless all of them are from the corpus.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undecided_case: Option<UndecidedCase>,
+    /// The tests of the corpus that are undecided or did not run. They no longer guard against their bugs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub undecided_corpus: Vec<UndecidedCase>,
     /// The number of tests that depended on the real clock and may not replay exactly.
     pub inexact: usize,
     /// The failures, sorted by seed.
@@ -166,6 +169,15 @@ impl SwarmReport {
             if is_complete { (vec![shard.number], vec![]) } else { (vec![], vec![shard.number]) };
         let is_in_range = |case: Case| matches!(case, Case::Seed(seed) if swarm.seeds.is_in_range(seed));
         let run = outcomes.iter().filter(|(case, _)| is_in_range(*case)).count() as u64;
+        let corpus: Vec<_> = swarm.corpus_cases().collect();
+        let generated = outcomes.iter().filter(|(case, _)| !corpus.contains(case));
+        let has_failed = outcomes.iter().any(|(_, outcome)| outcome.failure.is_some());
+        let undecided_entry = |entry: &Case| {
+            let (config, replay) = swarm.test(*entry);
+            let not_run = || UndecidedCase::new(&config, &replay, "the swarm ended before this test".to_owned());
+            let outcome = outcomes.iter().find(|(case, _)| case == entry);
+            outcome.map_or_else(|| (!has_failed).then(not_run), |(_, outcome)| outcome.undecided_case.clone())
+        };
         let mut report = Self {
             version: Version,
             workload: swarm.workload.name().to_owned(),
@@ -180,8 +192,9 @@ impl SwarmReport {
             skipped_seeds: swarm.seeds.share_of_range().map(|share| share - run).filter(|skipped| *skipped > 0),
             operations: outcomes.iter().map(|(_, outcome)| outcome.operations).sum(),
             succeeded: Some(outcomes.iter().map(|(_, outcome)| outcome.succeeded).sum()),
-            undecided: outcomes.iter().filter(|(_, outcome)| outcome.is_undecided).count(),
-            undecided_case: UndecidedCase::first(outcomes.iter().filter_map(|(_, it)| it.undecided_case.clone())),
+            undecided: outcomes.iter().filter(|(_, outcome)| outcome.undecided_case.is_some()).count(),
+            undecided_case: UndecidedCase::first(generated.filter_map(|(_, it)| it.undecided_case.clone())),
+            undecided_corpus: corpus.iter().filter_map(undecided_entry).collect(),
             inexact: outcomes.iter().filter(|(_, outcome)| outcome.is_inexact).count(),
             failures: Vec::new(),
             stalest: Vec::new(),
@@ -217,7 +230,8 @@ impl SwarmReport {
     /// Returns the text of each plan that a command of this report refers to.
     pub fn plans(&self) -> impl Iterator<Item = &str> {
         let shrunk = self.failures.iter().filter_map(|failed| failed.shrunk.as_ref()?.plan.as_deref());
-        shrunk.chain(self.failures.iter().filter_map(|failed| failed.plan.as_deref()))
+        let undecided = self.undecided_corpus.iter().filter_map(|case| case.plan.as_deref());
+        shrunk.chain(undecided).chain(self.failures.iter().filter_map(|failed| failed.plan.as_deref()))
     }
 
     /// Sorts all lists and keeps only the worst of the valid tests.
@@ -225,6 +239,7 @@ impl SwarmReport {
         self.done_shards.sort_unstable();
         self.interrupted_shards.sort_unstable();
         self.failures.sort_by_key(|failed| failed.case.seed);
+        self.undecided_corpus.sort_by_key(|entry| entry.case.seed);
         self.stalest.sort_by_key(|stale| (Reverse(stale.value), stale.case.seed));
         self.costliest.sort_by(|a, b| b.value.total_cmp(&a.value).then(a.case.seed.cmp(&b.case.seed)));
         self.stalest.truncate(MAX_WORST);
@@ -257,6 +272,7 @@ impl SwarmReport {
         self.undecided += other.undecided;
         let undecided = self.undecided_case.take().into_iter().chain(other.undecided_case);
         self.undecided_case = UndecidedCase::first(undecided);
+        self.undecided_corpus.extend(other.undecided_corpus);
         self.inexact += other.inexact;
         self.failures.extend(other.failures);
         self.stalest.extend(other.stalest);
@@ -279,18 +295,10 @@ impl SwarmReport {
         all.into_iter().filter(|shard| !self.done_shards.contains(shard)).collect()
     }
 
-    /// Returns the overall verdict: false if any test failed, otherwise unknown if a shard is incomplete, every test
-    /// was undecided, the checker program failed, or an assertion could not be read.
+    /// Returns the overall verdict, which is the worst result among the cases of the [suite](Self::to_suite).
     #[must_use]
     pub fn verdict(&self) -> Verdict {
-        let is_broken = self.undecided_case.as_ref().is_some_and(|it| it.is_broken);
-        if !self.failures.is_empty() {
-            Verdict::False
-        } else if is_broken || !self.incomplete_shards().is_empty() || self.undecided == self.tests && self.tests > 0 {
-            Verdict::Unknown
-        } else {
-            Verdict::True
-        }
+        self.to_suite().verdict()
     }
 
     /// Formats the report as Markdown: a summary table, then each failure with the command that reproduces it.
@@ -314,13 +322,13 @@ impl SwarmReport {
         if failures.len() > MAX_PRINTED {
             writeln!(text, "\nand {} more", failures.len() - MAX_PRINTED).expect(INFALLIBLE);
         }
-        text.extend(self.undecided_case.iter().map(UndecidedCase::to_markdown));
+        text.extend(self.undecided_case.iter().chain(self.printed_corpus()).map(UndecidedCase::to_markdown));
         text.extend(self.assertions.iter().map(Coverage::to_markdown));
         text
     }
 
     /// Converts the report to a test suite with one test case per failing seed. The other seeds are grouped by
-    /// verdict.
+    /// verdict. Undecided seeds are an error only if no seed was decided, or if the user's own checks are broken.
     #[must_use]
     pub fn to_suite(&self) -> Suite {
         let failed = self.failures.iter().map(|failed @ FailedCase { case, failure, .. }| {
@@ -328,26 +336,36 @@ impl SwarmReport {
             let reason = FailureDetails { message: failure.clone(), text: lines.join("\n") };
             junit::Case { name: format!("seed {}", case.seed), result: CaseResult::Failed(reason) }
         });
-        let undecided = (self.undecided > 0).then(|| junit::Case {
-            name: format!("undecided seeds ({})", self.undecided),
-            result: UndecidedCase::junit_result(self.undecided_case.as_ref()),
+        let case = |name: String, result| junit::Case { name, result };
+        let details = |message: String| FailureDetails { text: message.clone(), message };
+        let undecided = (self.undecided > 0).then(|| {
+            let first = self.undecided_case.as_ref().or(self.undecided_corpus.first());
+            let why = first.map_or_else(|| details("the verdict is unknown".to_owned()), UndecidedCase::details);
+            let is_error = self.undecided == self.tests || first.is_some_and(|first| first.is_broken);
+            let result = if is_error { CaseResult::Undecided(why) } else { CaseResult::Skipped(why.message) };
+            case(format!("undecided seeds ({})", self.undecided), result)
         });
-        let incomplete = self.incomplete().map(|what| junit::Case {
-            name: "all seeds".to_owned(),
-            result: CaseResult::Skipped(format!("incomplete: {what}")),
-        });
-        let valid = self.tests - self.failures.len() - self.undecided;
-        let valid = junit::Case { name: format!("valid seeds ({valid})"), result: CaseResult::Passed };
+        let corpus = self.undecided_corpus.iter();
+        let corpus =
+            corpus.map(|it| case(format!("corpus seed {}", it.case.seed), CaseResult::Undecided(it.details())));
+        let incomplete = self.incomplete().map(|what| details(format!("incomplete: {what}")));
+        let incomplete = incomplete.map(|why| case("all seeds".to_owned(), CaseResult::Undecided(why)));
+        let valid = self.tests.saturating_sub(self.failures.len() + self.undecided);
+        let valid = case(format!("valid seeds ({valid})"), CaseResult::Passed);
         Suite {
             name: format!("gloomers.swarm.{}", self.workload),
             seed: Some(self.first_seed),
             seconds: None,
-            cases: failed.chain(undecided).chain(incomplete).chain([valid]).collect(),
+            cases: failed.chain(corpus).chain(undecided).chain(incomplete).chain([valid]).collect(),
             output: self.assertions.iter().flat_map(Coverage::lines).collect(),
         }
     }
 
-    /// Describes the incomplete shards, or returns `None` if there are none.
+    fn printed_corpus(&self) -> impl Iterator<Item = &UndecidedCase> {
+        self.undecided_corpus.iter().take(MAX_PRINTED)
+    }
+
+    /// Describes the part of the swarm that did not run, if that leaves it without a verdict.
     fn incomplete(&self) -> Option<String> {
         let numbers: Vec<_> = self.incomplete_shards().iter().map(u64::to_string).collect();
         let shards = || match self.shards {
@@ -357,7 +375,8 @@ impl SwarmReport {
                 format!("{noun} {} of {all} (interrupted or missing)", numbers.join(", "))
             }
         };
-        (!numbers.is_empty()).then(shards)
+        let has_run_nothing = self.tests == 0 && (self.skipped_seeds.is_some() || self.seeds >= UNLIMITED);
+        (!numbers.is_empty()).then(shards).or_else(|| has_run_nothing.then(|| "no test ran".to_owned()))
     }
 
     /// Describes the seeds that were run: their count, their range and the shards.
@@ -429,10 +448,11 @@ impl fmt::Display for SwarmReport {
         if self.undecided > 0 {
             write_row(f, "undecided", self.undecided)?;
         }
-        if let Some(UndecidedCase { case, reason, .. }) = &self.undecided_case {
-            write_row(f, &format!("  seed {}", case.seed), reason)?;
-            write_command(f, &case.command)?;
+        self.undecided_case.iter().try_for_each(|case| case.write(f))?;
+        if !self.undecided_corpus.is_empty() {
+            write_row(f, "corpus", format_args!("{} had no verdict", counted(self.undecided_corpus.len(), "test")))?;
         }
+        self.printed_corpus().try_for_each(|case| case.write(f))?;
         self.assertions.iter().try_for_each(|coverage| coverage.fmt(f))?;
         if self.inexact > 0 {
             let reason = "depended on the real clock and may not replay exactly";

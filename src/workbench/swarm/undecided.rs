@@ -1,4 +1,6 @@
-//! The tests of a swarm that the user's client, checker, assertions or facts left undecided.
+//! The tests of a swarm whose verdict is unknown.
+
+use std::fmt;
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_simulator::judge::{AssertionsReport, Assessment, Check, FactsReport};
@@ -6,11 +8,12 @@ use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 
 use super::replay::Replay;
+use super::rows::{write_command, write_row};
 use super::seeds::SwarmCase;
-use crate::report::junit::{CaseResult, FailureDetails};
+use crate::report::junit::FailureDetails;
 use crate::report::markdown;
 
-/// An undecided test with client programs, or one whose checker program, assertions or facts gave no verdict.
+/// An undecided test.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UndecidedCase {
     #[serde(flatten)]
@@ -19,23 +22,26 @@ pub struct UndecidedCase {
     /// Whether the program gave no usable answer, or an assertion or a fact could not be read. That may hide the very
     /// failure that shows a bug, so the swarm does not pass.
     pub is_broken: bool,
+    /// The text of the plan that the command runs, if the test has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
 }
 
 impl UndecidedCase {
-    /// Describes a test if its verdict is unknown for one of these reasons.
+    pub(super) fn new(config: &TestConfig, replay: &Replay, reason: String) -> Self {
+        let plan = config.scenario.plan().map(|_| config.scenario.to_toml());
+        Self { case: SwarmCase::of(config, replay), reason, is_broken: false, plan }
+    }
+
+    /// Describes a test if its verdict is unknown.
     pub(super) fn of(config: &TestConfig, replay: &Replay, assessment: &Assessment) -> Option<Self> {
-        let added = assessment
-            .not_passed()
-            .find(|outcome| matches!(outcome.check, Check::Checker | Check::Assertions | Check::Facts));
-        // A client that picks its operations may never give the checker anything to check, which the user has to learn.
-        let outcome =
-            added.or_else(|| assessment.not_passed().next().filter(|_| !config.guarantees().obeys_generator))?;
+        let is_added = |check| matches!(check, Check::Checker | Check::Assertions | Check::Facts | Check::Plan);
+        let outcome = assessment.not_passed().min_by_key(|outcome| !is_added(outcome.check))?;
         (assessment.verdict == Verdict::Unknown).then(|| Self {
-            case: SwarmCase::of(config, replay),
-            reason: outcome.why.clone(),
             is_broken: assessment.results.has_broken_checker()
                 || assessment.results.assertions.as_ref().is_some_and(AssertionsReport::is_incomplete)
                 || assessment.results.facts.as_ref().is_some_and(FactsReport::is_incomplete),
+            ..Self::new(config, replay, outcome.reason())
         })
     }
 
@@ -49,18 +55,15 @@ impl UndecidedCase {
         format!("\n{}\n\n{}", markdown::escape(&self.describe()), markdown::code("console", &self.case.command))
     }
 
-    /// Returns the result of the `JUnit` case that stands for all undecided tests.
-    pub(super) fn junit_result(first: Option<&Self>) -> CaseResult {
-        match first {
-            Some(first) if first.is_broken => CaseResult::Undecided(FailureDetails {
-                message: first.describe(),
-                text: format!("{}\n{}", first.describe(), first.case.command),
-            }),
-            Some(first) => CaseResult::Skipped(first.describe()),
-            None => CaseResult::Skipped(
-                "too few operations succeeded between faults, or the checker's search took too long".to_owned(),
-            ),
-        }
+    /// Writes the rows of the printed report.
+    pub(super) fn write(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_row(f, &format!("  seed {}", self.case.seed), &self.reason)?;
+        write_command(f, &self.case.command)
+    }
+
+    /// Returns the reason and the command for `JUnit`.
+    pub(super) fn details(&self) -> FailureDetails {
+        FailureDetails { message: self.describe(), text: format!("{}\n{}", self.describe(), self.case.command) }
     }
 
     fn describe(&self) -> String {

@@ -148,7 +148,7 @@ impl ChallengeRunner {
             Err(NotRun::NoProgram | NotRun::Interrupted) => return Ok(second),
             Err(NotRun::Failed(why)) => why.clone(),
             Ok(ChallengeResult { verdict: Verdict::True, shortcoming, .. }) => match shortcoming {
-                None | Some(Shortcoming::TooFewOperations) => {
+                None => {
                     if second.threads == Threads::NotPreempted {
                         warn(format_args!("Challenge {}: {}.", challenge.name, Remark::NoPreemptionPoint));
                     }

@@ -1,5 +1,4 @@
-//! Checks what a challenge requires beyond Maelstrom's verdict: clients must perform about the requested number of
-//! operations, and nodes must store writes and replicate them.
+//! Checks what a challenge requires beyond Maelstrom's verdict: nodes must store writes and replicate them.
 //!
 //! Maelstrom accepts a transaction that reads nothing, because it could have been ordered before every write.
 
@@ -19,7 +18,7 @@ const MIN_READS: usize = 100;
 pub enum Shortcoming {
     /// The judge found that the run was inconclusive, or that nodes stalled or flooded the network.
     Caveat(CheckOutcome),
-    /// The main phase invoked far fewer operations than requested.
+    /// The built-in nodes served far fewer operations than requested.
     TooFewOperations,
     /// No transaction ever read another transaction's write.
     NothingStored,

@@ -8,8 +8,8 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use gossip_gloomers_simulator::judge::Results;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
-use gossip_gloomers_simulator::judge::{Assessment, Results};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::retry_on_intr;
 use serde::{Deserialize, Serialize};
@@ -45,7 +45,7 @@ impl Row {
             [total.ok, total.fail, total.info]
         };
         Self {
-            verdict: run.assessment.map_or("no verdict", Assessment::word).to_owned(),
+            verdict: run.assessment.map_or("no verdict", |it| it.conclusion().word).to_owned(),
             seed: run.config.seed,
             operations: run.results().map(counts),
             metrics: run.results().map(Metrics::of).unwrap_or_default(),

@@ -32,6 +32,7 @@ fn report(number: u64, total: u64, failing: impl IntoIterator<Item = u64>) -> Sw
         succeeded: None,
         undecided: 1,
         undecided_case: None,
+        undecided_corpus: Vec::new(),
         inexact: 0,
         failures: failing.into_iter().map(failed).collect(),
         stalest: vec![Measured { case: case(number), value: 7 }],

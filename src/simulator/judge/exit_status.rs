@@ -1,8 +1,9 @@
 //! The exit statuses of the `gloomers` command (protocol §4.7).
 
 use gossip_gloomers_checker::check::Verdict;
-use gossip_gloomers_simulator::cluster::Halt;
-use gossip_gloomers_simulator::runner::TestError;
+
+use super::assessment::EarlyEnd;
+use crate::runner::TestError;
 
 /// Every test was valid.
 pub const VALID: u8 = 0;
@@ -30,10 +31,13 @@ pub const fn status_of(verdict: Verdict) -> u8 {
 
 /// Returns the exit status of a test that `error` ended early.
 pub const fn status_of_error(error: &TestError) -> u8 {
-    let TestError::Halt(halt) = error else { return BROKEN };
-    match halt {
-        Halt::Interrupted => INTERRUPTED,
-        Halt::Stopped => UNKNOWN,
-        Halt::Io(_) => BROKEN,
+    status_of_early_end(EarlyEnd::of(error))
+}
+
+pub(super) const fn status_of_early_end(end: EarlyEnd) -> u8 {
+    match end {
+        EarlyEnd::Interrupted => INTERRUPTED,
+        EarlyEnd::Stopped => UNKNOWN,
+        EarlyEnd::Aborted => BROKEN,
     }
 }
