@@ -57,9 +57,9 @@
 //! }
 //! ```
 //!
-//! The echo node below implements `Node` itself, and replies after 50 ms.
-//! A [`ReplyTo`](node::ReplyTo) is the address for a reply, which you can copy and store until you are ready to reply. A
-//! timer is a value of a type you define, and is passed back to the node when it fires.
+//! The echo node below implements `Node` itself, and replies after 50 ms. A [`ReplyTo`](node::ReplyTo) is the address
+//! for a reply, which you can copy and store until you are ready to reply. A timer is a value of a type you define, and
+//! is passed back to the node when it fires.
 //!
 //! ```no_run
 //! use std::convert::Infallible;
@@ -122,9 +122,9 @@
 //!
 //! [`Outbox::call`](outbox::Outbox::call) sends a request to a [`Peer`](node::Peer) or to a Maelstrom
 //! [`Service`](node::Service). It takes a timeout and a value of a type you define, which identifies the call. Each
-//! call gets exactly one [`Response`](node::Response): a reply, an error or a timeout. Nothing blocks.
-//! [`kv`] provides typed clients for the services. They retry requests when it is safe to do so, and
-//! distinguish definite errors from indefinite ones.
+//! call gets exactly one [`Response`](node::Response): a reply, an error or a timeout. Nothing blocks. [`kv`] provides
+//! typed clients for the services. They retry requests when it is safe to do so, and distinguish definite errors from
+//! indefinite ones.
 //!
 //! ```
 //! use std::convert::Infallible;
@@ -205,9 +205,8 @@
 //!
 //! The `examples` folder contains complete programs: `reliable_broadcast`, `counter_on_seq_kv` and `kafka_on_lin_kv`
 //! solve challenges with tasks, `counter_with_callbacks` is a `Node`, and `removable_set` is a CRDT on the replicated
-//! log. After those, read the built-in [`nodes`]. `ARCHITECTURE.md` gives an overview of
-//! the repository. Citations such as `protocol §8.3` refer to sections of `docs/protocol.md`, which documents
-//! Maelstrom's behavior.
+//! log. After those, read the built-in [`nodes`]. `ARCHITECTURE.md` gives an overview of the repository. Citations such
+//! as `protocol §8.3` refer to sections of `docs/protocol.md`, which documents Maelstrom's behavior.
 
 #[doc(inline)]
 pub use gossip_gloomers_runtime::{
