@@ -3,10 +3,14 @@
 //! The list is derived from the rustfmt-formatted sources. Starting at `src/lib.rs`, the test follows modules and
 //! re-exports, and records each item's signature, public fields, variants and methods. To update the list, run
 //! `GOLDEN=write cargo test --test repository public_items`.
+//!
+//! Every line of a released list must remain. Some additions break programs too, so the list also has each item's
+//! *shape*: one line with all the members that a struct expression, a `match` or an `impl` has to name.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -16,10 +20,15 @@ const INTERNAL: [&str; 4] = ["checked", "invariants", "program", "MemoryLog"];
 /// Keywords that introduce a named item.
 const KINDS: [&str; 8] = ["fn", "struct", "enum", "trait", "type", "const", "static", "mod"];
 
+/// Separates the path of a trait from its members that have no default.
+const REQUIRES: &str = ": requires ";
+
 /// A top-level item: its signature joined into one line, and the source lines of its body.
 struct Item {
     signature: String,
     body: Vec<String>,
+    /// Whether the item lacks `#[non_exhaustive]`.
+    is_exhaustive: bool,
 }
 
 impl Item {
@@ -36,6 +45,48 @@ impl Item {
         };
         Some((kind?, words.next()?))
     }
+
+    /// Returns the item's entries in the list, without those of its `impl` blocks.
+    fn entries(&self) -> Vec<String> {
+        let kind = self.name().map(|(kind, _)| kind);
+        let mut entries = vec![without_private_fields(strip_syntax(&self.signature))];
+        entries.extend(members(&self.body, matches!(kind, Some("enum" | "trait"))));
+        entries.extend(self.shape());
+        if kind == Some("enum") {
+            entries.extend(variants_with_fields(&self.body));
+        }
+        entries
+    }
+
+    /// Returns the item's shape, unless programs cannot depend on it. The shape of an alias is its target.
+    fn shape(&self) -> Option<String> {
+        let members = declarations(&self.body);
+        let names = |members: &[String]| {
+            let names: BTreeSet<_> = members.iter().map(|member| member_name(member)).collect();
+            format!("{{{}}}", Vec::from_iter(names).join(", "))
+        };
+        match self.name()?.0 {
+            "struct" if self.is_exhaustive => {
+                let positional = split_parenthesized(&self.signature).map(|(_, fields, _)| fields).unwrap_or_default();
+                let mut fields = members.iter().map(String::as_str).chain(positional);
+                fields.all(|field| field.starts_with("pub ")).then(|| format!("has only {}", names(&members)))
+            }
+            "enum" if self.is_exhaustive => Some(format!("has only {}", names(&members))),
+            "trait" => {
+                let has_value = |member: &str| member.starts_with("const ") && member.contains(" = ");
+                let required: Vec<_> = members.into_iter().filter(|it| it.ends_with(';') && !has_value(it)).collect();
+                Some(format!("requires {}", names(&required)))
+            }
+            "type" => self.signature.rsplit_once(" = ").map(|(_, target)| format!("stands for {target}")),
+            _ => None,
+        }
+    }
+}
+
+/// Returns the name that a field, a variant or a member of a trait declares.
+fn member_name(declaration: &str) -> &str {
+    let mut words = declaration.split(|c: char| !c.is_alphanumeric() && c != '_');
+    words.find(|word| !KINDS.contains(word) && !["", "pub", "async", "unsafe"].contains(word)).unwrap_or_default()
 }
 
 fn read(path: &Path) -> String {
@@ -49,7 +100,8 @@ fn signature(first: &str, lines: &mut dyn Iterator<Item = &str>) -> String {
     let is_complete = |signature: &str| {
         let is_balanced = signature.matches('(').count() == signature.matches(')').count();
         let is_export = signature.starts_with("pub use ");
-        if is_export { signature.ends_with(';') } else { is_balanced && signature.ends_with(['{', ';', '}', ',']) }
+        let ends: &[char] = if signature.contains(" where ") { &['{', ';', '}'] } else { &['{', ';', '}', ','] };
+        if is_export { signature.ends_with(';') } else { is_balanced && signature.ends_with(ends) }
     };
     while !is_complete(&signature) {
         let Some(line) = lines.next() else { break };
@@ -71,7 +123,9 @@ fn strip_syntax(signature: &str) -> &str {
 /// Returns the top-level items of a file, excluding test code.
 fn items(text: &str) -> Vec<Item> {
     let (mut items, mut lines, mut is_test) = (Vec::new(), text.lines(), false);
+    let mut is_exhaustive = true;
     while let Some(line) = lines.next() {
+        is_exhaustive &= !line.starts_with("#[non_exhaustive]");
         is_test |= line.starts_with("#[cfg(") && line.contains("test");
         if line.is_empty() || line.starts_with([' ', '/', '#', '}', ')']) {
             continue;
@@ -82,23 +136,34 @@ fn items(text: &str) -> Vec<Item> {
             body.extend(lines.by_ref().take_while(|line| !line.starts_with('}')).map(str::to_owned));
         }
         if !std::mem::take(&mut is_test) {
-            items.push(Item { signature: signature.trim_end_matches(['{', ';', ' ']).to_owned(), body });
+            items.push(Item { signature: signature.trim_end_matches(['{', ';', ' ']).to_owned(), body, is_exhaustive });
         }
+        is_exhaustive = true;
     }
     items
 }
 
-/// Returns the members declared in `body`: every member if `all` is set (enums and traits), otherwise the public ones.
-fn members(body: &[String], all: bool) -> Vec<String> {
-    let mut members = Vec::new();
+/// Returns the declarations in the body of an item, each joined into one line.
+fn declarations(body: &[String]) -> Vec<String> {
+    let mut declarations = Vec::new();
     let mut lines = body.iter().map(String::as_str);
     while let Some(line) = lines.next() {
         let own = line.strip_prefix("    ").filter(|line| !line.starts_with([' ', '/', '#', '}', ')']));
-        let Some(own) = own.filter(|own| all || own.starts_with("pub ")) else { continue };
-        let signature = signature(own, &mut lines);
-        members.push(strip_syntax(&signature).to_owned());
+        declarations.extend(own.map(|own| signature(own, &mut lines)));
     }
-    members
+    declarations
+}
+
+/// Returns the members declared in `body`: every member if `all` is set (enums and traits), otherwise the public ones.
+fn members(body: &[String], all: bool) -> Vec<String> {
+    declarations(body).iter().filter(|it| all || it.starts_with("pub ")).map(|it| strip_syntax(it).to_owned()).collect()
+}
+
+/// Returns the variants whose named fields span several lines, each with those fields.
+fn variants_with_fields(body: &[String]) -> Vec<String> {
+    let unindented: Vec<_> = body.iter().filter_map(|line| line.strip_prefix("    ")).collect();
+    let variants = items(&unindented.join("\n")).into_iter().filter(|variant| !variant.body.is_empty());
+    variants.map(|it| format!("{} {{ {} }}", it.signature, members(&it.body, true).join(", "))).collect()
 }
 
 /// The crate's public API, one item per line.
@@ -146,7 +211,7 @@ impl Interface {
             let origin = module(from, file);
             if read(&origin).contains(&format!("pub mod {name};")) {
                 self.module(&format!("{path}::{renamed}"), &origin.with_file_name(format!("{name}.rs")));
-            } else if !macros().contains(name) && !INTERNAL.contains(&name) {
+            } else if !MACROS.contains(name) && !INTERNAL.contains(&name) {
                 let (item, origin) = find(from, name, file).unwrap_or_else(|| panic!("{exported}: {name} not found"));
                 self.item(path, Some(renamed), &item, &origin);
             }
@@ -157,10 +222,7 @@ impl Interface {
     fn item(&mut self, path: &str, renamed: Option<&str>, item: &Item, file: &Path) {
         let Some((kind, name)) = item.name() else { return };
         let full = format!("{path}::{}", renamed.unwrap_or(name));
-        self.lines.insert(format!("{full}: {}", without_private_fields(strip_syntax(&item.signature))));
-        for member in members(&item.body, matches!(kind, "enum" | "trait")) {
-            self.lines.insert(format!("{full}: {member}"));
-        }
+        self.lines.extend(item.entries().iter().map(|entry| format!("{full}: {entry}")));
         if !matches!(kind, "struct" | "enum") {
             return;
         }
@@ -200,8 +262,8 @@ fn files(file: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Returns the names of the exported macros, which live at the crate root.
-fn macros() -> BTreeSet<String> {
+/// The names of the exported macros, which live at the crate root.
+static MACROS: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
     let mut macros = BTreeSet::new();
     for file in files(&Path::new(ROOT).join("src/runtime.rs")).iter().skip(1) {
         let text = read(file);
@@ -209,7 +271,7 @@ fn macros() -> BTreeSet<String> {
         macros.extend(names.map(str::to_owned));
     }
     macros
-}
+});
 
 /// Resolves the module path `path`, as written in `file`, to a source file.
 fn module(path: &str, file: &Path) -> PathBuf {
@@ -296,6 +358,56 @@ fn normalize(line: &str) -> String {
     format!("{path}: {before}({}){after}", types.join(", "))
 }
 
+/// Returns the lines of the list `released` that do not hold for the list `present`.
+fn broken_promises<'a>(released: &'a str, present: &str) -> Vec<&'a str> {
+    fn required(line: &str) -> Option<(&str, BTreeSet<&str>)> {
+        let (path, names) = line.split_once(REQUIRES)?;
+        Some((path, names.trim_matches(['{', '}']).split_terminator(", ").collect()))
+    }
+    let traits: BTreeMap<_, _> = present.lines().filter_map(required).collect();
+    let lines: BTreeSet<_> = present.lines().map(normalize).collect();
+    let holds = |line: &str| match required(line) {
+        Some((path, before)) => traits.get(path).is_some_and(|now| now.is_subset(&before)),
+        None => lines.contains(&normalize(line)),
+    };
+    released.lines().filter(|line| !holds(line)).collect()
+}
+
+#[test]
+fn a_change_is_refused_only_if_it_can_break_a_program() {
+    // In these sources, `|` starts an indented line, and `@` is the place of the change.
+    let list = |source: &str| {
+        let entries = items(&source.replace('|', "\n    "))[0].entries();
+        entries.iter().map(|entry| format!("A: {entry}")).collect::<Vec<_>>().join("\n")
+    };
+    for (source, before, after, breaks) in [
+        ("pub struct A {|pub a: u8,@", "", "|pub b: u8,", true),
+        ("pub struct A {|pub a: u8,@", "", "|pub(crate) b: u8,", true),
+        ("pub struct A {|a: u8,@", "", "|pub b: u8,", false),
+        ("pub struct A {|pub a: @,", "u8", "u16", true),
+        ("pub struct A@;", "", "(u8)", true),
+        ("pub struct A(pub u8@);", "", ", pub u8", true),
+        ("@pub struct A {|pub a: u8,", "", "#[non_exhaustive]\n", true),
+        ("#[non_exhaustive]\npub struct A {|pub a: u8,@", "", "|pub b: u8,", false),
+        ("pub enum A {|B,@", "", "|C,", true),
+        ("#[non_exhaustive]\npub enum A {|B,@", "", "|C,", false),
+        ("#[non_exhaustive]\npub enum A {|B {|    a: u8,@|},", "", "|    b: u8,", true),
+        ("pub trait A {@", "", "|fn f();", true),
+        ("pub trait A {@", "", "|type B: C<D = u8>;", true),
+        ("pub trait A {@", "", "|fn f<T>()|where|    T: B,|    T: C;", true),
+        ("pub trait A {@", "", "|fn f() {}|const B: u8 = 0;", false),
+        ("pub trait A {|fn f()@", " {}", ";", true),
+        ("pub trait A {|fn f()@", ";", " {}", false),
+        ("pub fn f(@) {}", "a: u8", "a: u16", true),
+        ("pub fn f(@) {}", "a: u8", "b: u8", false),
+        ("pub fn f<T>()\nwhere|T: B,@\n{", "", "|T: C,", true),
+        ("pub type A = @;", "u8", "u16", true),
+    ] {
+        let [released, present] = [before, after].map(|part| list(&source.replace('@', part)));
+        assert_eq!(!broken_promises(&released, &present).is_empty(), breaks, "{released}\nbecame\n{present}");
+    }
+}
+
 #[test]
 fn comments_are_not_part_of_a_signature() {
     let items = items("pub struct A(\n    /// A comment (with a comma,\n    pub u8,\n    u16,\n);\n");
@@ -321,7 +433,7 @@ fn normalization_keeps_only_what_users_depend_on() {
 fn the_public_items_match_the_list() {
     let mut interface = Interface::default();
     interface.module("", &Path::new(ROOT).join("src/lib.rs"));
-    interface.lines.extend(macros().into_iter().map(|name| format!("{name}!: macro")));
+    interface.lines.extend(MACROS.iter().map(|name| format!("{name}!: macro")));
     let mut found = String::new();
     for line in &interface.lines {
         writeln!(found, "{}", line.trim_start_matches("::")).expect("writing to a String cannot fail");
@@ -340,14 +452,15 @@ fn the_public_items_match_the_list() {
 }
 
 #[test]
-fn every_public_item_of_an_earlier_release_still_exists() {
+fn every_public_item_of_an_earlier_release_keeps_its_signature_and_its_shape() {
     let list = |path: &str| read(&Path::new(ROOT).join("tests").join(path));
-    let present = list("public_items.txt");
-    let commits = ["37cb4ea", "dc6be48", "26c0c50"];
+    let commits = ["37cb4ea", "dc6be48", "26c0c50", "21ca1152"];
     let released = commits.map(|release| list(&format!("earlier/{release}/public_items.txt"))).concat();
+    // Those lists cut a `where` clause after its first bound. `shapes.txt` has the whole signatures.
+    let whole = released.split_inclusive('\n').filter(|line| !line.ends_with(" where N: Node + 'static\n"));
+    let released = whole.collect::<String>() + &list("earlier/21ca1152/shapes.txt");
     // These types appear in signatures but were never exported, so no program can refer to them by name.
     let released = released.replace("&Wires", "&SocketLinks").replace("&Moment", "&TestSnapshot");
-    let present: BTreeSet<_> = present.lines().map(normalize).collect();
-    let removed: Vec<_> = released.lines().filter(|line| !present.contains(&normalize(line))).collect();
-    assert!(removed.is_empty(), "released items are missing; restore them or add aliases:\n{}", removed.join("\n"));
+    let broken = broken_promises(&released, &list("public_items.txt"));
+    assert!(broken.is_empty(), "programs can depend on these released items, which changed:\n{}", broken.join("\n"));
 }
