@@ -10,6 +10,9 @@ use crate::binary::{can_trace, can_trace_python};
 
 const EARLIER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/earlier");
 
+/// The releases that have client programs, and whose whole run folders are kept.
+const WITH_CLIENTS: [&str; 2] = ["26c0c50", "21ca1152"];
+
 /// Runs each command line in a shell, all in one folder, and checks the exit status in front of it.
 fn assert_exit_codes(lines: &str) {
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -53,6 +56,7 @@ fn run_folders_from_earlier_releases_can_be_checked_and_explained() {
         ("dc6be48/run", 3, &["message 25", "the 2nd message from n2 to n0 (gossip) is lost", "/cause.toml"]),
         ("26c0c50/run", 0, &["[n0 | n1]", "the 1st message from n1 to n0 (news) is dropped", "in the minimal test"]),
         ("26c0c50/python", 0, &["`news` (message 11) was sent at broadcast_once.py:12 in broadcast"]),
+        ("21ca1152/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
     ] {
         let run = format!("{EARLIER}/{path}");
         let (status, results) = gloomers(folder.path(), &["check", &run, "-w", "broadcast", "--json"]);
@@ -74,6 +78,9 @@ fn run_folders_from_earlier_releases_can_be_traced() {
         ("26c0c50/run", "n1 stderr: started"),
         ("26c0c50/python", "broadcast_once.py:12"),
         ("26c0c50/clients", "c1 invoke: knock 1"),
+        ("21ca1152/run", "0.3000 s  fault: the partition [n0 | n1] starts"),
+        ("21ca1152/run/minimal", "n1 stderr: started"),
+        ("21ca1152/clients", "c1 invoke: knock 1"),
     ] {
         let (status, text) = gloomers(folder.path(), &["trace", &format!("{EARLIER}/{path}")]);
         assert!(status == Some(0) && text.contains(row), "{path}: {text}");
@@ -81,46 +88,54 @@ fn run_folders_from_earlier_releases_can_be_traced() {
 }
 
 #[test]
-fn a_run_of_26c0c50_with_client_programs_keeps_its_assertions_and_its_checkers_findings() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let (status, text) = gloomers(folder.path(), &["explain", &format!("{EARLIER}/26c0c50/clients")]);
-    let details = ["c1 violated always \"the door is shut\"", "client.sh:1", "a client knocked", "c1 invoked knock 1"];
-    assert!(status == Some(0) && details.iter().all(|detail| mentions(&text, detail)), "{text}");
+fn an_earlier_run_with_client_programs_keeps_its_assertions_and_its_checkers_findings() {
+    for release in WITH_CLIENTS {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let (status, text) = gloomers(folder.path(), &["explain", &format!("{EARLIER}/{release}/clients")]);
+        let details =
+            ["c1 violated always \"the door is shut\"", "client.sh:1", "a client knocked", "c1 invoked knock 1"];
+        assert!(status == Some(0) && details.iter().all(|detail| mentions(&text, detail)), "{release}: {text}");
+    }
 }
 
-/// Copies a run folder of 26c0c50 to `to`.
-fn copy_run(name: &str, to: &Path) {
-    let copied = crate::tools::command("cp").arg("-R").arg(format!("{EARLIER}/26c0c50/{name}")).arg(to).status();
+/// Copies a run folder of a release to `to`.
+fn copy_run(release: &str, name: &str, to: &Path) {
+    let copied = crate::tools::command("cp").arg("-R").arg(format!("{EARLIER}/{release}/{name}")).arg(to).status();
     assert!(copied.expect("cp starts").success());
 }
 
 #[test]
-fn the_runs_of_26c0c50_can_be_replayed() {
+fn earlier_runs_can_be_replayed() {
     if !can_trace("replays of earlier runs") {
         return;
     }
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    for (run, operation) in [("run", "5"), ("clients", "1")] {
-        copy_run(run, &folder.path().join(run));
-        let options = folder.path().join(run).join("test.json");
-        let programs = Value::from(format!("{EARLIER}/26c0c50/programs")).to_string();
-        let moved = fs::read_to_string(&options).expect("a test").replace("/tmp/example", programs.trim_matches('"'));
-        fs::write(options, moved).expect("the folder is writable");
-        let (status, text) = gloomers(folder.path(), &["debug", run, "--op", operation]);
-        assert!(status == Some(0) && mentions(&text, "The replay stopped at"), "{run}: {text}");
+    for release in WITH_CLIENTS {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        for (run, operation) in [("run", "5"), ("clients", "1")] {
+            copy_run(release, run, &folder.path().join(run));
+            let options = folder.path().join(run).join("test.json");
+            let programs = Value::from(format!("{EARLIER}/26c0c50/programs")).to_string();
+            let moved =
+                fs::read_to_string(&options).expect("a test").replace("/tmp/example", programs.trim_matches('"'));
+            fs::write(options, moved).expect("the folder is writable");
+            let (status, text) = gloomers(folder.path(), &["debug", run, "--op", operation]);
+            assert!(status == Some(0) && mentions(&text, "The replay stopped at"), "{release}/{run}: {text}");
+        }
     }
 }
 
 #[test]
-fn the_index_of_a_store_shows_the_figures_of_a_run_of_26c0c50() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let runs = folder.path().join("store/broadcast");
-    fs::create_dir_all(&runs).expect("the folder is writable");
-    copy_run("run", &runs.join("20260101T000000.000+0000"));
-    let (status, text) = gloomers(folder.path(), &["test", "-w", "echo", "--virtual-time", "--time-limit", "1"]);
-    assert_eq!(status, Some(0), "{text}");
-    let index = fs::read_to_string(folder.path().join("store/index.html")).expect("an index");
-    assert!(index.contains(">10227<"), "the stable latency is missing: {index}");
+fn the_index_of_a_store_shows_the_figures_of_an_earlier_run() {
+    for release in WITH_CLIENTS {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let runs = folder.path().join("store/broadcast");
+        fs::create_dir_all(&runs).expect("the folder is writable");
+        copy_run(release, "run", &runs.join("20260101T000000.000+0000"));
+        let (status, text) = gloomers(folder.path(), &["test", "-w", "echo", "--virtual-time", "--time-limit", "1"]);
+        assert_eq!(status, Some(0), "{release}: {text}");
+        let index = fs::read_to_string(folder.path().join("store/index.html")).expect("an index");
+        assert!(index.contains(">10227<"), "the stable latency is missing: {index}");
+    }
 }
 
 #[test]
@@ -155,21 +170,23 @@ fn the_scenarios_of_dc6be48_inject_their_faults() {
 #[test]
 fn shard_reports_from_earlier_releases_are_merged_with_all_their_failures() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    for release in ["dc6be48", "26c0c50"] {
+    for (release, seeds) in [("dc6be48", &[1, 3, 6][..]), ("26c0c50", &[1, 3, 6]), ("21ca1152", &[1, 2, 3, 4, 5, 6])] {
         let [first, second] = [1, 2].map(|shard| format!("{EARLIER}/{release}/shard-{shard}.json"));
         let (status, text) = gloomers(folder.path(), &["swarm", "merge", &first, &second, "--json", "all.json"]);
         assert_eq!(status, Some(1), "{release}: {text}");
-        assert_eq!(failed_seeds(&folder.path().join("all.json")), [1, 3, 6], "{release}");
+        assert_eq!(failed_seeds(&folder.path().join("all.json")), seeds, "{release}");
     }
 }
 
 #[test]
-fn the_shard_reports_of_26c0c50_keep_their_assertions_and_undecided_tests() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let [first, second] = [1, 2].map(|shard| format!("{EARLIER}/26c0c50/client-shard-{shard}.json"));
-    let (status, text) = gloomers(folder.path(), &["swarm", "merge", &first, &second]);
-    let details = ["1 known, 0 never reached", "the checker program failed"];
-    assert!(status == Some(2) && details.iter().all(|detail| mentions(&text, detail)), "{text}");
+fn earlier_shard_reports_keep_their_assertions_and_undecided_tests() {
+    for release in WITH_CLIENTS {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let [first, second] = [1, 2].map(|shard| format!("{EARLIER}/{release}/client-shard-{shard}.json"));
+        let (status, text) = gloomers(folder.path(), &["swarm", "merge", &first, &second]);
+        let details = ["1 known, 0 never reached", "the checker program failed"];
+        assert!(status == Some(2) && details.iter().all(|detail| mentions(&text, detail)), "{release}: {text}");
+    }
 }
 
 #[test]
@@ -184,6 +201,40 @@ fn a_swarm_runs_the_seeds_in_corpora_from_earlier_releases() {
         let seeds = failed_seeds(&folder.path().join("all.json"));
         assert!(seeds.contains(&1) && seeds.contains(&3), "{release}: {text}");
     }
+}
+
+/// Runs `gloomers` with `line`, a file and the broadcast node that sends each value only once. Asserts a failure.
+fn assert_fails_with(folder: &Path, line: &str, file: &str) {
+    let line = format!("{line} \"$FILE\" -w broadcast --node-count 2 --jitter none --durable --bin \"$NODE\"");
+    let mut shell = crate::binary::shell(folder, &format!("gloomers {line}"));
+    shell.env("FILE", file).env("NODE", format!("{EARLIER}/26c0c50/programs/node.sh"));
+    let output = shell.output().expect("the shell starts");
+    assert_eq!(output.status.code(), Some(1), "{file}: {output:?}");
+}
+
+#[test]
+fn the_plans_the_scenario_and_the_corpus_of_21ca1152_still_expose_their_bug() {
+    if !can_trace("earlier plans") {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    for (file, operations) in [
+        ("run/cause.toml", ":broadcast"),
+        ("plan.toml", ":broadcast :start-partition"),
+        ("new_actions.toml", ":start-hold :start-lag :bit-flip :truncate :wipe"),
+    ] {
+        let line = "test --virtual-time --seed 1 --time-limit 4 --rate 20 --experiments 0 --scenario";
+        assert_fails_with(folder.path(), line, &format!("{EARLIER}/21ca1152/{file}"));
+        let history = fs::read_to_string(folder.path().join("store/latest/history.txt")).expect("a history");
+        assert!(operations.split(' ').all(|operation| history.contains(operation)), "{file}: {history}");
+    }
+
+    // These options inject no fault, so only the stored plan can lose a value.
+    fs::copy(format!("{EARLIER}/21ca1152/corpus"), folder.path().join("corpus")).expect("the folder is writable");
+    let line = "swarm --time-limit 1 --nemesis none --loss 0 --duplication 0 --first-seed 100 --seeds 1 --no-shrink \
+                --json all.json --corpus";
+    assert_fails_with(folder.path(), line, "corpus");
+    assert_eq!(failed_seeds(&folder.path().join("all.json")), [1]);
 }
 
 /// Returns the seeds of the failures in a swarm's JSON report.
