@@ -46,7 +46,8 @@ fn a_run_that_passes_only_maelstroms_checks_gets_a_warning_and_fails_with_strict
         ("errors", "progress", "failing-node"),
         ("drops-final-read", "evidence", "no-final-read"),
     ] {
-        let (status, out) = run(folder.path(), &format!("gloomers test {BROADCAST} --markdown {mode}.md -- {mode}"));
+        let (status, out) =
+            run(folder.path(), &format!("gloomers test {BROADCAST} --experiments 0 --markdown {mode}.md -- {mode}"));
         let results = read_json(&folder.path().join("store/latest/results.json"));
         let findings = results["gloomers"]["strict-findings"].as_array().expect("an array");
         let finding = findings.iter().find(|finding| finding["check"] == check).expect(&out);
@@ -99,7 +100,7 @@ fn a_node_that_hangs_or_floods_misses_the_challenge_and_the_replay_fails() {
 fn a_swarm_fails_a_node_that_stops_working_and_the_replay_has_the_same_signature() {
     let Some(folder) = folder() else { return };
     for (workload, mode) in [("lin-kv", "hangs"), ("lin-kv", "errors"), ("broadcast", "drops-final-read")] {
-        let options = "--seeds 1 --node-count 1 --time-limit 2 --nemesis none --processors 1";
+        let options = "--seeds 1 --node-count 1 --time-limit 2 --nemesis none --processors 1 --no-shrink";
         let swarm = format!("gloomers swarm -w {workload} {options} --json swarm.json --bin ./node -- {mode}");
         let (status, out) = run(folder.path(), &swarm);
         assert_eq!(status, 1, "{out}");
