@@ -158,6 +158,7 @@ fn assert_deterministic(name: &str) {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_getting_started_nodes_are_valid() {
     let book = include_str!("../docs/getting-started.md");
     for name in ["echo.py", "echo.go", "echo.ts", "Echo.java", "echo.rs"] {
@@ -176,16 +177,19 @@ fn python_threads_give_the_same_history_from_the_same_seed() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn asyncio_gives_the_same_history_from_the_same_seed() {
     assert_deterministic("node_asyncio.py");
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn ruby_gives_the_same_history_from_the_same_seed() {
     assert_deterministic("node.rb");
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn node_js_gives_the_same_history_from_the_same_seed() {
     assert_deterministic("node.js");
 }
@@ -196,11 +200,13 @@ fn go_gives_the_same_history_from_the_same_seed() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn java_gives_the_same_history_from_the_same_seed() {
     assert_deterministic("Node.java");
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_hub_in_go_sends_two_messages_per_operation() {
     assert_deterministic("hub.go");
 }

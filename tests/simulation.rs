@@ -1,6 +1,7 @@
 //! End-to-end tests in virtual time, which run the built-in nodes on the workbench's network, nemesis and checkers.
 //!
-//! Each test uses a few seeds by default. `SEEDS=40 cargo test --profile thorough --test workbench simulation` uses 40.
+//! Each test uses a few seeds by default. This command uses 40:
+//! `SEEDS=40 cargo test --profile thorough --test workbench simulation -- --include-ignored`
 
 mod budgets;
 mod client_history;

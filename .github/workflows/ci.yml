@@ -26,7 +26,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - run: cargo test --locked
+      - run: cargo test --locked && .ci/repetitions
         env:
           TESTS_REQUIRE: chromium built-examples
   # Tests the container in docs/ci.md on ARM, the architecture of most Macs.
@@ -37,7 +37,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - run: cargo test --locked --test workbench -- programs
+      - run: cargo test --locked --test workbench -- programs && .ci/repetitions programs
         env:
           TESTS_REQUIRE: ptrace cc python3
       - run: docker build --tag gloomers --file packaging/Dockerfile .

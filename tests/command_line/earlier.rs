@@ -36,6 +36,7 @@ fn assert_exit_codes(lines: &str) {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn command_lines_from_earlier_releases_keep_their_exit_codes() {
     assert_exit_codes(include_str!("../earlier/command_lines.txt"));
 }

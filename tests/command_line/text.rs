@@ -138,20 +138,40 @@ fn assert_inline_text(text: &str) {
     assert!(is_code || !["<h1", "x](y", "`"].iter().any(|markup| bare.contains(markup)), "{text}");
 }
 
-#[test]
-fn a_node_cannot_forge_output_with_keys_and_values() {
+fn assert_values_are_inert(workloads: &[&str]) {
     let Some(fixture) = Fixture::new() else { return };
-    for workload in ["echo", "unique-ids", "broadcast", "kafka", "lin-kv", "txn-list-append"] {
+    for &workload in workloads {
         fixture.assert_inert(workload, "values", &[]);
     }
 }
 
 #[test]
-fn a_node_cannot_forge_output_by_breaking_the_protocol() {
+fn a_node_cannot_forge_output_with_keys_and_values() {
+    assert_values_are_inert(&["kafka"]);
+}
+
+#[test]
+#[ignore = "run by .ci/repetitions"]
+fn a_node_cannot_forge_output_with_the_values_of_other_workloads() {
+    assert_values_are_inert(&["echo", "unique-ids", "broadcast", "lin-kv", "txn-list-append"]);
+}
+
+fn assert_violations_are_inert(places: &[&str]) {
     let Some(fixture) = Fixture::new() else { return };
-    for place in ["replies", "init", "src", "dest", "stdout", "crash"] {
+    for &place in places {
         fixture.assert_inert("echo", place, &[]);
     }
+}
+
+#[test]
+fn a_node_cannot_forge_output_by_breaking_the_protocol() {
+    assert_violations_are_inert(&["stdout"]);
+}
+
+#[test]
+#[ignore = "run by .ci/repetitions"]
+fn a_node_cannot_forge_output_by_breaking_the_protocol_in_other_ways() {
+    assert_violations_are_inert(&["replies", "init", "src", "dest", "crash"]);
 }
 
 #[test]
@@ -193,6 +213,7 @@ fn names_and_paths_cannot_forge_output() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_node_cannot_forge_the_output_of_a_swarm() {
     let Some(fixture) = Fixture::new() else { return };
     let files = "--markdown summary.md --junit junit.xml";
@@ -235,6 +256,7 @@ fn a_checker_program_cannot_forge_output() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_node_cannot_forge_the_tables_of_challenges() {
     let Some(fixture) = Fixture::new() else { return };
     let programs = fixture.folder.path().join(HOSTILE);

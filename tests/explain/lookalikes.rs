@@ -32,6 +32,7 @@ fn sending_once_is_not_reported_as_giving_up() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_node_that_forwards_other_values_but_not_this_one_is_identified() {
     assert_explains(
         "half",
@@ -42,12 +43,14 @@ fn a_node_that_forwards_other_values_but_not_this_one_is_identified() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_node_can_race_with_itself() {
     let options = "-w g-counter --node-count 1 --concurrency 3 --rate 60 --time-limit 2 --latency 20";
     assert_explains("unlocked", options, &json!({"type": "lost-updates"}), &[json!({"type": "init-races"})]);
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_compressed_message_is_not_claimed_to_omit_a_value() {
     assert_explains(
         "packed",
@@ -58,6 +61,7 @@ fn a_compressed_message_is_not_claimed_to_omit_a_value() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn an_exception_is_reported_even_if_no_client_was_left_waiting() {
     assert_explains(
         "misspelt",
@@ -68,6 +72,7 @@ fn an_exception_is_reported_even_if_no_client_was_left_waiting() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_reader_thread_that_crashed_on_a_peer_message_is_reported() {
     assert_explains(
         "reader",
@@ -78,6 +83,7 @@ fn a_reader_thread_that_crashed_on_a_peer_message_is_reported() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_node_that_only_replies_is_reported_as_stopped() {
     assert_explains(
         "blocked",
@@ -88,6 +94,7 @@ fn a_node_that_only_replies_is_reported_as_stopped() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_node_that_does_not_even_reply_is_reported_as_hanging() {
     assert_explains(
         "hangs",
@@ -108,6 +115,7 @@ fn a_deadlock_is_detected_despite_retries() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_decreasing_counter_gets_a_hint() {
     assert_explains(
         "falls",
@@ -118,6 +126,7 @@ fn a_decreasing_counter_gets_a_hint() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_race_on_another_key_is_not_blamed_for_a_wrong_sum() {
     assert_explains(
         "nonce",
@@ -128,6 +137,7 @@ fn a_race_on_another_key_is_not_blamed_for_a_wrong_sum() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_id_scheme_is_not_guessed() {
     assert_explains(
         "wraps",
@@ -138,12 +148,14 @@ fn the_id_scheme_is_not_guessed() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_only_node_that_stores_registers_is_not_a_stale_replica() {
     let options = "-w lin-kv --node-count 2 --concurrency 2n --rate 40 --time-limit 2 --latency 5";
     assert_explains("leader", options, &json!({"anomaly": "not linearizable"}), &[json!({"type": "stale-replica"})]);
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn an_entry_polled_at_another_offset_counts_as_polled() {
     let options = "-w kafka --node-count 1 --concurrency 2n --rate 10 --time-limit 1";
     assert_explains(
@@ -164,6 +176,7 @@ fn an_exception_is_printed_after_the_anomaly_in_the_minimal_test() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_poll_renumbered_from_zero_starts_too_early() {
     assert_explains(
         "slices",
@@ -174,6 +187,7 @@ fn a_poll_renumbered_from_zero_starts_too_early() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_vanished_key_is_shown_with_the_preceding_write() {
     assert_explains(
         "falsy",

@@ -6,6 +6,7 @@ use crate::explain::run::{Run, assert_fits, has_part, is_possible};
 use crate::prose::mentions;
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_explanation_of_the_minimal_test_names_the_message_that_the_cause_drops() {
     if !is_possible() {
         return;

@@ -45,6 +45,7 @@ fn a_history_that_the_checker_rejects_is_explained_with_the_bodies() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn an_impossible_reply_comes_first_and_is_quoted_with_its_key_and_is_not_denied() {
     for (bug, part) in [("swaps", "[[1,0],"), ("rewinds", "[[-1,1],")] {
         let options = "-w kafka --node-count 1 --concurrency 2n --rate 100 --time-limit 3";
@@ -68,6 +69,7 @@ fn a_lost_log_entry_is_shown_with_a_poll_that_asked_for_its_offset() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_vanished_key_is_shown_with_the_kill() {
     let options = "-w lin-kv --node-count 1 --rate 20 --time-limit 8 --nemesis kill --nemesis-interval 1 --strict";
     let Some((run, all)) = run("forgets", options) else { return };
@@ -78,6 +80,7 @@ fn a_vanished_key_is_shown_with_the_kill() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn findings_that_a_correct_node_can_have_do_not_come_first() {
     for (workload, last) in [("lin-kv", "precondition-failed"), ("txn-list-append", "no transaction depends")] {
         let options = format!("-w {workload} --node-count 2 --concurrency 2n --rate 30 --time-limit 3");
@@ -89,6 +92,7 @@ fn findings_that_a_correct_node_can_have_do_not_come_first() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_flood_names_no_path_because_copies_cannot_be_told_apart() {
     if is_possible() {
         let run =
@@ -145,6 +149,7 @@ fn a_run_that_fails_only_a_check_of_the_whole_run_is_explained() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn timeouts_are_not_shown_as_the_reason_why_replicas_differ() {
     let options = "-w g-counter --node-count 2 --concurrency 100 --rate 100 --time-limit 2 --strict";
     let Some((run, all)) = run("hoards", options) else { return };
@@ -169,6 +174,7 @@ fn a_value_that_left_over_a_socket_is_shown_with_its_receiver_and_the_faults() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_reply_to_a_peer_is_not_mistaken_for_the_reply_to_the_client() {
     let Some((run, all)) = run("tardy", "-w echo --node-count 2 --rate 2 --time-limit 8 --strict") else { return };
     let timeout = all.iter().find(|it| it["anomaly"] == "no success").expect("an operation timed out");

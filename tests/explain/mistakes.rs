@@ -118,6 +118,7 @@ fn assert_explains(mistake: &str, options: &str, expected: &Value, forbidden: &V
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn bugs_that_only_resemble_a_common_bug_do_not_get_its_hint() {
     let kills = "--node-count 1 --rate 20 --time-limit 12 --nemesis kill --nemesis-interval 2";
     assert_explains(

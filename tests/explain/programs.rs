@@ -131,13 +131,12 @@ fn in_parallel(count: usize, act: impl Fn(usize) + Sync) {
     });
 }
 
-#[test]
-fn each_broken_program_is_explained_line_by_line() {
+fn assert_explained_line_by_line(programs: &[BuggyProgram]) {
     if !is_possible() {
         return;
     }
-    in_parallel(BROKEN.len(), |index| {
-        let BuggyProgram { name, program, options, hints: expected_hints } = &BROKEN[index];
+    in_parallel(programs.len(), |index| {
+        let BuggyProgram { name, program, options, hints: expected_hints } = &programs[index];
         let run = Run::of(program, options, 1);
         let explanations = run.explanations(&[]);
         let oracle = Oracle::of(&run);
@@ -151,6 +150,19 @@ fn each_broken_program_is_explained_line_by_line() {
         }
         assert_eq!(actual_hints, expected_hints.iter().copied().collect(), "{name}");
     });
+}
+
+#[test]
+fn a_broken_program_is_explained_line_by_line() {
+    // One command regenerates all the expected texts.
+    let is_writing = env::var_os("GOLDEN").is_some_and(|mode| mode == "write");
+    assert_explained_line_by_line(if is_writing { &BROKEN } else { &BROKEN[..1] });
+}
+
+#[test]
+#[ignore = "run by .ci/repetitions"]
+fn each_other_broken_program_is_explained_line_by_line() {
+    assert_explained_line_by_line(&BROKEN[1..]);
 }
 
 /// Checks every claim in `SEEDS` runs per workload, divided among that workload's programs:

@@ -40,6 +40,7 @@ fn a_value_lost_in_a_partition_is_traced_to_the_dropped_message() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn claims_about_values_that_partitions_dropped_hold() {
     claims_hold("broadcast_once.py", PARTITIONED, 3);
 }
@@ -60,6 +61,7 @@ fn claims_hold_in_real_time() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn claims_about_values_lost_to_random_drops_or_kills_hold() {
     let options = "-w broadcast --node-count 4 --rate 20 --time-limit 8 --latency 50 --loss 0.1 --duplication 0.1 \
                    --nemesis kill,pause,one-way --nemesis-interval 2";

@@ -35,12 +35,14 @@ fn a_slow_start_of_the_nodes_does_not_end_the_search() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_slow_restart_after_a_kill_does_not_end_the_search() {
     let test = "-w broadcast --node-count 2 --time-limit 6 --nemesis kill --nemesis-interval 1";
     assert_same_cause(|opens| format!("{test} -- 0 {opens} {PROGRAMS}/node.sh"));
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_slow_start_of_the_client_programs_does_not_end_the_search() {
     assert_same_cause(|opens| {
         let arguments = format!("{opens} 0 {PROGRAMS}/client.sh false").replace(' ', " --client-arg ");

@@ -96,13 +96,23 @@ fn tools(variable: &str, default: &str) -> Vec<String> {
     std::env::var(variable).as_deref().unwrap_or(default).split(' ').map(str::to_owned).collect()
 }
 
-#[test]
-fn hangs_wrong_replies_floods_and_crashes_in_python_lead_to_their_line() {
+fn assert_finds_in_python(bugs: &[&str]) {
     for program in tools("PYTHONS", "python3").iter().filter_map(|python| Program::python("node.py", python)) {
-        for bug in ["hangs", "lies", "floods", "crashes", "prints"] {
+        for &bug in bugs {
             program.assert_finds(bug);
         }
     }
+}
+
+#[test]
+fn hangs_wrong_replies_and_crashes_in_python_lead_to_their_line() {
+    assert_finds_in_python(&["hangs", "lies", "crashes"]);
+}
+
+#[test]
+#[ignore = "run by .ci/repetitions"]
+fn floods_and_stray_prints_in_python_lead_to_their_line() {
+    assert_finds_in_python(&["floods", "prints"]);
 }
 
 #[test]
@@ -123,14 +133,25 @@ fn a_race_leads_to_thread_switches_and_to_the_line_at_which_a_thread_was_suspend
     assert!(mentions(&printed, &format!("was suspended at {}:", program.source)), "{printed}");
 }
 
+fn assert_unreached_branches_are_listed(program: &Program) {
+    program.test("lies");
+    let listed = program.gloomers("explain --unreached");
+    let [skipped, taken] = ["hangs", "lies"].map(|bug| format!("starting at {} ", program.place(bug)));
+    assert!(mentions(&listed, &skipped) && !mentions(&listed, &taken), "{listed}");
+}
+
 #[test]
-fn the_branches_that_never_ran_are_listed_for_python_go_and_c() {
+fn the_branches_that_never_ran_are_listed_for_c() {
+    let Some(program) = Program::c() else { return };
+    assert_unreached_branches_are_listed(&program);
+}
+
+#[test]
+#[ignore = "run by .ci/repetitions"]
+fn the_branches_that_never_ran_are_listed_for_python_and_go() {
     let pythons = tools("PYTHONS", "python3").into_iter().map(|python| Program::python("node.py", &python));
-    for program in pythons.chain(tools("GOS", "go").iter().map(|go| Program::go(go))).chain([Program::c()]).flatten() {
-        program.test("lies");
-        let listed = program.gloomers("explain --unreached");
-        let [skipped, taken] = ["hangs", "lies"].map(|bug| format!("starting at {} ", program.place(bug)));
-        assert!(mentions(&listed, &skipped) && !mentions(&listed, &taken), "{listed}");
+    for program in pythons.chain(tools("GOS", "go").iter().map(|go| Program::go(go))).flatten() {
+        assert_unreached_branches_are_listed(&program);
     }
 }
 
@@ -202,6 +223,7 @@ fn an_instant_that_the_run_does_not_have_is_rejected_with_the_reason() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_hanging_coroutine_leads_to_its_line() {
     for program in tools("PYTHONS", "python3").iter().filter_map(|python| Program::python("tasks.py", python)) {
         program.assert_finds("hangs");
@@ -215,6 +237,7 @@ fn an_endless_loop_leads_to_its_line() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn hangs_wrong_replies_floods_and_crashes_in_go_lead_to_their_line() {
     for program in tools("GOS", "go").iter().filter_map(|go| Program::go(go)) {
         for bug in ["hangs", "lies", "floods", "crashes", "exits"] {
@@ -245,6 +268,7 @@ fn a_message_from_a_writer_thread_leads_to_the_line_that_queued_it() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_line_of_a_writer_thread_is_no_origin_even_if_the_test_has_one_type_of_reply() {
     let Some(program) = Program::build("writer.rs", "rustc", r#"rustc -g --edition 2021 -o node "$1""#) else { return };
     for (mode, reason) in [("one-line", "shared"), ("own-init", "either-thread")] {
@@ -255,6 +279,7 @@ fn the_line_of_a_writer_thread_is_no_origin_even_if_the_test_has_one_type_of_rep
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_message_without_a_place_gets_the_reason_in_every_format() {
     let Some(program) = Program::python("writers.py", "python3") else { return };
     for (mode, reason) in [("executor", "only library code"), ("buffer", "together with other lines")] {

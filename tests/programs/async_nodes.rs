@@ -5,6 +5,7 @@ use std::path::Path;
 use super::{can_trace, example, run, run_without_search};
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_examples_of_the_guide_are_valid_and_deterministic() {
     for (name, options) in [
         ("async_echo", "-w echo --node-count 1"),

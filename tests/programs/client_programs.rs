@@ -78,6 +78,7 @@ fn a_fault_that_blocks_a_client_until_the_heal_is_no_hang() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_lost_value_is_explained_reduced_to_one_kill_and_reproduced() {
     let Some(folder) = Folder::new() else { return };
     let run = folder.test("tcp", VOLATILE, "--nemesis kill --nemesis-interval 1 --warm-up 1 --time-limit 4 --strict");
@@ -136,6 +137,13 @@ fn a_set_without_a_final_read_is_not_valid() {
 }
 
 #[test]
+fn a_client_that_crashes_ends_the_test_with_its_exception() {
+    let Some(folder) = Folder::new() else { return };
+    assert_reports(&folder.test("crash", VOLATILE, "--experiments 0"), 255, &["c1 crashed", "KeyError"]);
+}
+
+#[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_client_that_breaks_a_rule_ends_the_test_with_its_line_and_never_passes() {
     let Some(folder) = Folder::new() else { return };
     let open = r#"{"type": "invoke", "f": "add", "value": -1}"#;

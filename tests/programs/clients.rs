@@ -24,6 +24,7 @@ fn the_python_http_client_follows_rfc_9112() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_go_http_client_follows_rfc_9112() {
     if tools::has(SUBJECT, "go") {
         assert_passes("GoHttp");

@@ -47,12 +47,31 @@ fn every_kind_of_change_can_be_lost_unless_it_is_synced() {
     assert_eq!(after_power_failures(["change", "synced"], 10, 500), Some(all("new").collect()));
 }
 
-#[test]
-fn a_power_failure_during_any_kind_of_sync_can_lose_only_the_data_of_that_sync() {
-    for way in ["fsync", "fdatasync", "O_DSYNC", "RWF_SYNC", "msync", "syncfs", "sync", "folder", "aio"] {
+fn assert_an_interrupted_sync_loses_only_its_data(ways: &[&str]) {
+    for &way in ways {
         let Some(outcomes) = after_power_failures(["interrupt", way], 25, 15) else { return };
         assert_eq!(outcomes, set(["kept", "lost"]), "{way}");
     }
+}
+
+#[test]
+fn a_power_failure_during_fsync_can_lose_only_the_data_of_that_sync() {
+    assert_an_interrupted_sync_loses_only_its_data(&["fsync"]);
+}
+
+#[test]
+#[ignore = "run by .ci/repetitions"]
+fn a_power_failure_during_any_other_kind_of_sync_can_lose_only_the_data_of_that_sync() {
+    assert_an_interrupted_sync_loses_only_its_data(&[
+        "fdatasync",
+        "O_DSYNC",
+        "RWF_SYNC",
+        "msync",
+        "syncfs",
+        "sync",
+        "folder",
+        "aio",
+    ]);
 }
 
 #[test]
@@ -67,12 +86,22 @@ fn the_pages_of_a_file_reach_the_disk_in_any_order() {
     assert_eq!(outcomes, set(["--", "1-", "-2", "12"]));
 }
 
-#[test]
-fn syncing_a_folder_saves_its_entries_whatever_path_created_them() {
-    for way in ["relative", "absolute", "dots", "dangling", "dirfd", "renamed", "other"] {
+fn assert_a_synced_folder_keeps_its_entries(ways: &[&str]) {
+    for &way in ways {
         let Some(outcomes) = after_power_failures(["name", way], 15, 100) else { return };
         assert_eq!(outcomes, if way == "other" { set(["kept", "lost"]) } else { set(["kept"]) }, "{way}");
     }
+}
+
+#[test]
+fn syncing_a_folder_saves_its_entries() {
+    assert_a_synced_folder_keeps_its_entries(&["relative"]);
+}
+
+#[test]
+#[ignore = "run by .ci/repetitions"]
+fn syncing_a_folder_saves_its_entries_whatever_path_created_them() {
+    assert_a_synced_folder_keeps_its_entries(&["absolute", "dots", "dangling", "dirfd", "renamed", "other"]);
 }
 
 #[test]

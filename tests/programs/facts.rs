@@ -86,6 +86,7 @@ fn a_disagreement_fails_the_test_and_names_both_reports_with_their_source_lines(
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_value_that_a_restart_loses_breaks_only_the_durable_rule_and_shrinks_to_the_kill() {
     let Some(folder) = Folder::new() else { return };
     folder.write_steps(&["pause n0", "resume", "slow n2 1ms", "end-slow", "kill role:leader", "start"]);

@@ -8,6 +8,7 @@ use super::{ECHO, EXACT_ECHO, assert_linux_agrees, compile_c, program, run, run_
 use crate::skip::skip;
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_test_kit_runs_sed_as_a_node() {
     if !super::can_trace() {
         return;

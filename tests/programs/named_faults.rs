@@ -37,6 +37,7 @@ fn assert_replays(folder: &Folder, options: &str, nemesis: &str) -> Run {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_wipe_loses_the_data_and_is_all_that_the_shrinker_keeps() {
     let Some(folder) = Folder::new() else { return };
     let steps = ["0.1s turn c0 1", "0.2s pause c1", "0.5s wipe n0 in other", "0.6s start", "1.5s wipe n0"];
@@ -59,6 +60,7 @@ fn a_server_that_cannot_read_its_damaged_files_has_crashed() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_recorded_plan_repeats_the_damage_of_a_minority() {
     let Some(folder) = Folder::new() else { return };
     let options = "--node-count 3 --concurrency 3 --rate 30 --damage-minority";
@@ -96,6 +98,7 @@ fn a_cut_drops_the_messages_of_only_its_client_and_spares_the_services() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_shrinker_moves_a_fault_along_with_its_client() {
     let Some(folder) = Folder::new() else { return };
     let steps = ["0.1s turn c0 1", "0.2s cut c1 c2 | n0", "0.3s turn c2 1"];

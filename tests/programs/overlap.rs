@@ -83,12 +83,9 @@ impl Programs {
     }
 }
 
-#[test]
-fn a_race_across_each_kind_of_call_fails_and_its_fixed_version_passes() {
+fn assert_only_the_racy_versions_fail(commands: &[(&str, u32)]) {
     let Some(programs) = Programs::build() else { return };
-    for (command, seconds) in
-        [("counter_callbacks.py", 3), ("counter_manager.py", 4), ("go kafka log", 2), ("txn_tcp.py", 2)]
-    {
+    for &(command, seconds) in commands {
         let race = *RACES.iter().find(|race| race.command == command).expect("the race is in RACES");
         let status = |seed, arguments: &[&str]| programs.virtual_status(race, seconds, seed, arguments);
         let Some(fixed) = status(1, &["fixed"]) else { continue };
@@ -96,6 +93,17 @@ fn a_race_across_each_kind_of_call_fails_and_its_fixed_version_passes() {
         // These tests are short, so a seed can miss the race.
         assert!((1..=4).any(|seed| status(seed, &[]) == Some(INVALID)), "{race:?}");
     }
+}
+
+#[test]
+fn a_race_across_a_call_fails_and_its_fixed_version_passes() {
+    assert_only_the_racy_versions_fail(&[("counter_callbacks.py", 3)]);
+}
+
+#[test]
+#[ignore = "run by .ci/repetitions"]
+fn a_race_across_each_other_kind_of_call_fails_and_its_fixed_version_passes() {
+    assert_only_the_racy_versions_fail(&[("counter_manager.py", 4), ("go kafka log", 2), ("txn_tcp.py", 2)]);
 }
 
 #[test]

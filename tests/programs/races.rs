@@ -6,24 +6,37 @@ use super::{ECHO, SOURCES, can_trace, compile_c, program, run_without_search};
 use crate::executables;
 use crate::skip::skip;
 
+/// Asserts that the race at `line` is reported, and that it fails only a strict test.
+fn assert_race_is_reported(program: &Path, line: &str) {
+    let options = "-w echo --node-count 2 --time-limit 2";
+    let place = Path::new(SOURCES).join(line);
+    let race = format!("data race in n0, n1: read at {0}, write at {0}", place.display());
+    let [lenient, strict] =
+        ["", " --strict"].map(|strict| run_without_search(program, 1, &format!("{options}{strict}"), &[]));
+    assert_eq!((lenient.status, strict.status), (0, 1), "{}", strict.stdout);
+    assert!(lenient.reports(&format!("{race}; Maelstrom ignores this")), "{}", lenient.stdout);
+    assert!(strict.reports(&format!("--strict: {race}")), "{}", strict.stdout);
+}
+
 #[test]
 fn a_data_race_is_reported_with_both_locations_and_fails_a_strict_test() {
+    if can_trace()
+        && let Some(program) = compile_c("races.c", "-g -fsanitize=thread")
+    {
+        assert_race_is_reported(&program, "races.c:11");
+    }
+}
+
+#[test]
+#[ignore = "run by .ci/repetitions"]
+fn a_data_race_in_go_is_reported_too() {
     if !can_trace() {
         return;
     }
-    let thread_sanitizer = compile_c("races.c", "-g -fsanitize=thread");
     let go = executables::build("go", r#"go build -race -o node "$1""#, &[Path::new(SOURCES).join("races.go")]);
     let go = go.inspect_err(|_| skip("Go's race detector in virtual time", "go-race")).ok();
-    for (program, line) in [(thread_sanitizer, "races.c:11"), (go, "races.go:26")] {
-        let Some(program) = program else { continue };
-        let options = "-w echo --node-count 2 --time-limit 2";
-        let place = Path::new(SOURCES).join(line);
-        let race = format!("data race in n0, n1: read at {0}, write at {0}", place.display());
-        let [lenient, strict] =
-            ["", " --strict"].map(|strict| run_without_search(&program, 1, &format!("{options}{strict}"), &[]));
-        assert_eq!((lenient.status, strict.status), (0, 1), "{}", strict.stdout);
-        assert!(lenient.reports(&format!("{race}; Maelstrom ignores this")), "{}", lenient.stdout);
-        assert!(strict.reports(&format!("--strict: {race}")), "{}", strict.stdout);
+    if let Some(program) = go {
+        assert_race_is_reported(&program, "races.go:26");
     }
 }
 

@@ -116,6 +116,7 @@ fn packet_loss_delays_a_tcp_connection() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn packet_loss_is_reported_as_the_cause_of_a_failure() {
     let Some((_folder, peers)) = program("peers.py") else { return };
     let run =

@@ -49,6 +49,7 @@ fn the_log_has_trapped_and_untrapped_calls_with_their_arguments_results_and_time
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn logging_does_not_change_a_run() {
     let Some((_folder, echo)) = program("node_echo.c") else { return };
     let faults = "-w broadcast --node-count 2 --rate 50 --time-limit 3 --nemesis kill,pause --nemesis-interval 0.5 \

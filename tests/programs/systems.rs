@@ -59,6 +59,7 @@ fn only_a_run_without_a_successful_cas_is_retried() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn etcd_gives_the_same_history_from_the_same_seed() {
     let options = "--rate 20 --time-limit 5 --nemesis kill --nemesis-interval 2";
     let Some(first) = etcd(1, options, &[]) else { return };

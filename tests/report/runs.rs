@@ -34,6 +34,7 @@ fn a_copy_of_the_page_opens_on_the_minimal_test_and_leads_to_the_full_run_and_ba
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn an_exception_without_an_effect_is_routine_in_a_server_but_a_finding_in_a_node() {
     if !can_trace_python("the report of programs that log exceptions") {
         return;

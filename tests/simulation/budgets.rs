@@ -75,6 +75,7 @@ fn assert_limits_when_overloaded(default_seeds: u64) {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_limits_of_3d_and_3e_hold_on_an_overloaded_machine() {
     assert_limits_when_overloaded(5);
 }
@@ -107,6 +108,7 @@ impl Watch for SendTimes {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_first_two_seconds_cost_at_most_three_rounds_more_than_any_other_two() {
     const ROUND: usize = 2 * 24;
     for fixture in [Fixture::new(25), Fixture::new(25).max_staleness(1700)] {
@@ -140,6 +142,7 @@ fn without_staleness_values_reach_all_nodes_in_one_hop() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn random_latencies_cost_about_twice_as_many_messages_at_most() {
     let [uniform, exponential] = [Shape::Uniform, Shape::Exponential].map(|shape| Fixture::new(25).latency(100, shape));
     assert_within(&uniform, 2, 1.8, 230.0, 500.0);

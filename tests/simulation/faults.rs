@@ -17,6 +17,7 @@ fn partitions_lose_nothing_with_3_or_5_nodes() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn partitions_lose_nothing_with_25_nodes_and_cost_about_one_extra_message() {
     for (interval, limit) in [(3, 2.5), (10, 2.0)] {
         let fixture = Fixture::new(25).faults(&[Fault::Partition], interval, 60);

@@ -167,6 +167,7 @@ fn a_restarted_node_soon_holds_everything_that_the_others_hold() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn values_written_to_a_restarted_node_are_soon_read_everywhere() {
     let mut seen = 0;
     for (latency, outcome, recording) in runs(Fault::Kill) {
@@ -189,6 +190,7 @@ fn values_written_to_a_restarted_node_are_soon_read_everywhere() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_node_paused_for_ten_seconds_catches_up() {
     let mut longest = Duration::ZERO;
     for (latency, outcome, recording) in runs(Fault::Pause) {
@@ -211,6 +213,7 @@ fn a_node_paused_for_ten_seconds_catches_up() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_g_set_gives_the_same_guarantees() {
     for latency in [0, 100] {
         let fixture = Fixture::g_set(5).latency(latency, Shape::Constant);

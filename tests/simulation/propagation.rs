@@ -119,12 +119,14 @@ fn values_reach_all_connected_nodes_with_3_nodes() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn values_reach_all_connected_nodes_with_5_nodes() {
     assert_all(5, [100, 100], 380, 10);
     assert_all(5, [0, 0], 50, 10);
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn values_reach_all_connected_nodes_with_25_nodes() {
     assert_all(25, [100, 100], 380, 2);
 }
