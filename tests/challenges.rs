@@ -4,7 +4,7 @@ use gossip_gloomers::simulation::{Fault, Shape, Simulation, Value, Workload};
 use gossip_gloomers::time::Duration;
 
 #[test]
-#[ignore = "slow: run by .ci/thorough"]
+#[ignore = "run by .ci/repetitions"]
 fn every_challenge_is_met_and_the_results_table_is_current() {
     let output = crate::binary::command().args(["challenges", "--markdown"]).output();
     let output = output.expect("gloomers starts");

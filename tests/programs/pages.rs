@@ -107,13 +107,24 @@ fn run(block: &str, programs: &Path) -> Option<String> {
 }
 
 #[test]
+fn commands_print_what_the_readme_shows() {
+    assert_commands_print_what_is_shown(&PAGES[..1]);
+}
+
+#[test]
 #[ignore = "slow; run by .ci/thorough"]
 fn commands_print_what_their_page_shows() {
+    assert_commands_print_what_is_shown(&PAGES[1..]);
+}
+
+fn assert_commands_print_what_is_shown(pages: &[(&str, &str)]) {
     if super::program("../../examples/challenges/ids.py").is_none() {
         return;
     }
-    let pages = PAGES
-        .map(|(name, folder)| (name, folder, fs::read_to_string(Path::new(ROOT).join(name)).expect("read the page")));
+    let pages = pages
+        .iter()
+        .map(|&(name, folder)| (name, folder, fs::read_to_string(Path::new(ROOT).join(name)).expect("read the page")));
+    let pages: Vec<_> = pages.collect();
     let mut all = Vec::new();
     for (name, folder, page) in &pages {
         let blocks = blocks(page, "console");

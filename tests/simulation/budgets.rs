@@ -55,7 +55,8 @@ fn assert_limits_with_jitter(seeds: &[u64]) {
 
 #[test]
 fn the_limits_of_3d_and_3e_hold_under_jitter() {
-    assert_limits_with_jitter(&[1, 2, 3, 4]);
+    // Seeds 1 and 2 are typical. Seed 34 generates few operations, and seed 63 delays messages from the very start.
+    assert_limits_with_jitter(&[1, 2, 34, 63]);
 }
 
 /// Asserts the limits of challenges 3d and 3e on an overloaded machine, and that the node needs fewer messages than a
@@ -67,7 +68,7 @@ fn assert_limits_when_overloaded(default_seeds: u64) {
             let outcomes = outcomes(&fixture.with(Simulation::overloaded), default_seeds);
             let is_missed = |outcome: &&Outcome| outcome.stable(0.5) >= median_ms || outcome.stable(1.0) >= max_ms;
             let missed: Vec<_> = outcomes.iter().filter(is_missed).map(Outcome::replay).collect();
-            assert!(missed.len() <= outcomes.len().div_ceil(100), "{missed:?}");
+            assert!(missed.len() <= outcomes.len() / 100, "{missed:?}");
             let cost = mean(outcomes.iter().map(|outcome| outcome.per_op));
             assert!(cost <= mean_cost, "{cost} messages per operation on average: {}", outcomes[0].replay());
         }
