@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, servers, workloads, source-lines, swarms, disks, compile-errors, benchmarks, semver, platforms, packages]
+        part: [tests, servers, workloads, source-lines, swarms, score, disks, compile-errors, benchmarks, semver, platforms, packages]
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
