@@ -55,7 +55,7 @@ fn assert_limits_with_jitter(seeds: &[u64]) {
 
 #[test]
 fn the_limits_of_3d_and_3e_hold_under_jitter() {
-    // Seeds 1 and 2 are typical. Seed 34 generates few operations, and seed 63 delays messages from the very start.
+    // Seeds 1 and 2 are typical. Seed 34 was chosen for its few operations, and seed 63 for its early delays.
     assert_limits_with_jitter(&[1, 2, 34, 63]);
 }
 
