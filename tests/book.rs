@@ -91,6 +91,7 @@ fn every_cargo_target_named_in_the_docs_exists() {
         "benches/figures",
         "benches/race",
         "benches/suite",
+        "tests/units",
     ];
     let manifests = packages.map(|folder| fs::read_to_string(Path::new(ROOT).join(folder).join("Cargo.toml")));
     let manifests = manifests.map(|text| text.expect("a manifest")).concat();
