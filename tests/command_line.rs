@@ -181,11 +181,31 @@ fn every_command_refuses_an_endless_file() {
         ("test -w echo --scenario /dev/zero", "256 MiB"),
         ("test -w echo --nodes-file /dev/zero", "256 MiB"),
         ("swarm -w echo --corpus /dev/zero", "256 MiB"),
-        ("test --config /dev/zero", "256 MiB"),
+        ("test --config /dev/zero", "1 MiB"),
         ("swarm merge /dev/zero", "256 MiB"),
         ("challenges --manifest /dev/zero", "256 MiB"),
     ] {
         let (status, text) = without_files(line);
         assert!(status == Some(254) && mentions(&text, limit), "{line}: {status:?}, {text}");
+    }
+}
+
+#[test]
+fn a_large_invalid_file_gets_a_short_refusal() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let (config, corpus, word) = ("test -w echo --config file", "swarm -w echo --corpus file", "k".repeat(20_000));
+    let keys: Vec<_> = (0..1_000).map(|key| format!("k{key} = 1")).collect();
+    for (line, file, reason) in [
+        (config, format!("{} = 1", &word[..100]), "unknown key"),
+        (config, format!("{word} = 1"), "longer than 100 characters"),
+        (config, format!("rate = '{word}'"), "--rate"),
+        (config, keys.join("\n"), "line 20:"),
+        (corpus, format!("{word} 1"), "expected a workload"),
+        (corpus, format!(r#"echo 1 {{"options": "{word}"}}"#), "expected a map"),
+        (corpus, r#"echo 1 {"options": {}, "plan": ""}"#.to_owned(), "has no steps"),
+    ] {
+        std::fs::write(folder.path().join("file"), file).expect("the folder is writable");
+        let (status, text) = gloomers(folder.path(), &line.split(' ').collect::<Vec<_>>());
+        assert!(status == Some(254) && mentions(&text, reason) && text.len() < 2_000, "{reason}: {text}");
     }
 }

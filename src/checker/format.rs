@@ -8,6 +8,8 @@ use serde::de::{Deserialize, Deserializer, Error as _};
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
+use crate::quote::quote;
+
 /// The version field of a file, which is always written as `NEWEST`. With `#[serde(default)]`, a file without this
 /// field is read as version 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -48,7 +50,13 @@ impl<'de, const NEWEST: u64> Deserialize<'de> for Version<NEWEST> {
 pub fn unknown_keys_note(file: &Value, read: &impl Serialize) -> Option<String> {
     let mut keys = Vec::new();
     collect(file, &serde_json::to_value(read).ok()?, "", &mut keys);
-    (!keys.is_empty()).then(|| format!("ignoring keys unknown to this version of gloomers: {}", keys.join(", ")))
+    ignored_keys_note(&keys)
+}
+
+/// Returns the note that lists these unknown keys, if there are any.
+pub fn ignored_keys_note(keys: &[String]) -> Option<String> {
+    (!keys.is_empty())
+        .then(|| format!("ignoring keys unknown to this version of gloomers: {}", quote(&keys.join(", "))))
 }
 
 fn collect(file: &Value, read: &Value, prefix: &str, keys: &mut Vec<String>) {

@@ -72,6 +72,16 @@ pub fn truncate_chars(text: &str, max_chars: usize) -> String {
     }
 }
 
+/// Keeps [`MAX_QUOTE`] characters of a long text, and replaces its middle by an ellipsis. This suits an error message
+/// that repeats its input before it gives the reason.
+#[must_use]
+pub fn abridge(text: &str) -> String {
+    match text.char_indices().nth_back(MAX_QUOTE / 2 - 1) {
+        Some((tail, _)) => truncate_chars(&text[..tail], MAX_QUOTE / 2) + &text[tail..],
+        None => text.to_owned(),
+    }
+}
+
 /// Returns whether a character is visible and affects neither the terminal nor the direction of the surrounding text.
 #[must_use]
 pub fn is_visible(c: char) -> bool {
@@ -113,5 +123,8 @@ mod tests {
         let long = quote(&"é".repeat(MAX_QUOTE + 1));
         assert_eq!(long, format!("{}… ({} bytes in all)", "é".repeat(MAX_QUOTE), 2 * MAX_QUOTE + 2));
         assert_eq!((&*truncate_chars("ééé", 2), &*truncate_chars("éé", 2)), ("éé…", "éé"));
+        let half = "é".repeat(MAX_QUOTE / 2);
+        assert_eq!(abridge(&half.repeat(2)), half.repeat(2));
+        assert_eq!(abridge(&format!("{half}x{half}")), format!("{half}…{half}"));
     }
 }

@@ -8,7 +8,7 @@ use std::io::{self, Read, Write as _};
 use std::path::Path;
 
 /// The maximum file size in bytes. Real files are far smaller; the limit keeps `/dev/zero` from exhausting memory.
-const MAX_BYTES: u64 = 256 << 20;
+pub const MAX_BYTES: u64 = 256 << 20;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
@@ -80,7 +80,15 @@ impl Encoding {
 /// # Errors
 /// Fails if the file cannot be read, is too large, or is not text.
 pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
-    let bytes = read_at_most(File::open(path)?, MAX_BYTES)?;
+    read_within(path, MAX_BYTES)
+}
+
+/// Like [`read`], with another size limit in bytes.
+///
+/// # Errors
+/// Fails as [`read`] does.
+pub fn read_within(path: impl AsRef<Path>, limit: u64) -> io::Result<String> {
+    let bytes = read_at_most(File::open(path)?, limit)?;
     Ok(normalize(&Encoding::of(&bytes).decode(&bytes)?))
 }
 

@@ -87,6 +87,9 @@ pub fn execute(config: &TestConfig, host: &HostResources<'_>, watch: &mut dyn Wa
     let incomplete = cluster.finish_call_logs(Time::from_nanos(zero));
     let mut outcome = result?;
     facts::add(&mut outcome, cluster);
+    if config.scenario.plan().is_some() && config.scenario.steps().is_empty() {
+        outcome.extended.remarks.push(Remark::EmptyPlan);
+    }
     outcome.extended.remarks.extend(incomplete.into_iter().map(Remark::Reported));
     let threads = (0..config.nodes.len()).map(|node| cluster.threads(node)).max().unwrap_or_default();
     Ok(Outcome { startup_work: cluster.startup_work(), threads, longest_backlog: cluster.longest_backlog(), ..outcome })

@@ -503,7 +503,7 @@ impl Simulation {
         let mut config = TestConfig { workload: workload.kind(), ..self.config.clone() };
         config.concurrency = self.threads.unwrap_or(config.nodes.len());
         config.latency.mean_ms = u64::try_from(self.latency.as_millis()).unwrap_or(u64::MAX);
-        if let Some(text) = &self.scenario {
+        if let Some(text) = self.scenario.as_ref().filter(|text| !text.is_empty()) {
             let parsed = Scenario::parse(text, &config.nodes);
             (config.scenario, _) = parsed.map_err(|error| TestError::InvalidConfig(format!("scenario: {error}")))?;
         }

@@ -200,6 +200,14 @@ fn requests_to_a_killed_node_do_not_keep_the_test_from_ending() {
 }
 
 #[test]
+fn the_summary_says_that_a_plan_has_no_steps() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    std::fs::write(folder.path().join("plan.toml"), "[plan]").expect("the file is writable");
+    let outcome = run(folder.path(), "--virtual-time --experiments 0 --scenario plan.toml", "");
+    assert!(mentions(&outcome.stdout, "the plan has no steps"), "{}", outcome.stdout);
+}
+
+#[test]
 fn an_invalid_scenario_is_rejected_before_anything_starts() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     for (text, clock, expected) in [

@@ -1,29 +1,42 @@
 //! Errors from parsing scenario files and actions.
 
 use gossip_gloomers_checker::format::NewerVersion;
+use gossip_gloomers_checker::quote::{abridge, quote};
 use thiserror::Error;
 
 use super::syntax::{ACTIONS, PLAN_ACTIONS};
+
+/// The maximum number of lines in the description of an invalid step. The list of all commands has fewer.
+const MAX_LINES: usize = 100;
 
 /// The reason why a scenario file is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ScenarioError {
     /// The file is not TOML, or does not have the structure of a scenario.
-    #[error("{}", .0.to_string().trim_end())]
-    Toml(Box<toml::de::Error>),
+    #[error("line {line}: {}, in `{}`", abridge(problem), quote(text))]
+    Toml { line: usize, problem: String, text: String },
+    #[error("line {line}: unknown key `{}`; the keys are {}", quote(key), known.join(", "))]
+    UnknownKey { line: usize, key: String, known: &'static [&'static str] },
+    #[error(
+        "line {line}: a step with the key `{}` would not run; did you mean to start it with `[[step]]`?",
+        quote(key)
+    )]
+    UnreadStep { line: usize, key: String },
+    #[error("the file has no steps; each step starts with the line `[[step]]`")]
+    NoSteps,
+    #[error("line {line}: more than {} MiB follow before the next `[[step]]` line", limit >> 20)]
+    LongPart { line: usize, limit: usize },
+    #[error("a scenario without a `[plan]` table may have at most {0} steps")]
+    TooManySteps(usize),
+    #[error("the file has two `[plan]` tables")]
+    TwoPlans,
     #[error(transparent)]
     Version(#[from] NewerVersion),
     /// A step is invalid. Steps are numbered from 1, in file order.
-    #[error("line {line}, step {number}: {error}")]
+    #[error("line {line}, step {number}: {}", error.abridged())]
     Step { line: usize, number: usize, error: ActionError },
     #[error("line {0}: `heals` must list faults by the names that --nemesis accepts")]
     Heals(usize),
-}
-
-impl From<toml::de::Error> for ScenarioError {
-    fn from(error: toml::de::Error) -> Self {
-        Self::Toml(Box::new(error))
-    }
 }
 
 /// The reason why an action or its time is invalid.
@@ -69,6 +82,10 @@ pub enum ActionError {
 }
 
 impl ActionError {
+    fn abridged(&self) -> String {
+        self.to_string().lines().take(MAX_LINES).map(abridge).collect::<Vec<_>>().join("\n")
+    }
+
     pub(super) fn usage(expected: &'static str, example: impl Into<String>) -> Self {
         Self::Usage { expected, example: example.into() }
     }

@@ -1,12 +1,16 @@
 //! Reads and writes scenario files.
 
+use std::ops::Range;
+
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::format::{self, Version};
 use gossip_gloomers_checker::quote::is_visible;
 use gossip_gloomers_checker::terminal::Filter;
-use serde::de::IgnoredAny;
-use serde::{Deserialize, Serialize};
+use memchr::memmem;
+use serde::Deserialize;
+use serde::de::IntoDeserializer as _;
 use toml::Spanned;
+use toml::de::{DeTable, DeValue};
 
 use super::action::{MessageChoice, ScenarioAction};
 use super::duration::{format_duration, parse_duration};
@@ -18,16 +22,27 @@ use crate::nemesis::{Fault, FaultTransition, NemesisAction};
 /// releases can read the other files.
 const VERSION: u64 = 2;
 
-#[derive(Serialize, Deserialize)]
+/// The maximum number of bytes that are parsed at once. The TOML parser needs many times as much memory, so a longer
+/// file is split between its steps.
+pub(super) const MAX_PART_BYTES: usize = 4 << 20;
+/// The maximum number of steps in a file without a `[plan]` table, which bounds their memory. A recorded plan has that
+/// table, and may be as long as its run was.
+pub(super) const MAX_STEPS: usize = 1_000_000;
+
+const STEP_HEADER: &[u8] = b"\n[[step]]";
+/// The start of a run's `cause.toml`. In version 1, that file had no steps if the failure needed no fault.
+const CAUSE_HEADER: &str = "# cause";
+const FILE_KEYS: &[&str] = &["version", "plan", "step"];
+const STEP_KEYS: &[&str] = &["at", "do", "until", "as", "optional"];
+
+#[derive(Deserialize)]
 struct File {
-    #[serde(default)]
-    version: Version<VERSION>,
     plan: Option<FileSettings>,
     #[serde(default)]
     step: Vec<FileStep>,
 }
 
-#[derive(Serialize, Deserialize, Default)]
+#[derive(Deserialize, Default)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 struct FileSettings {
     fresh_reads: bool,
@@ -35,7 +50,7 @@ struct FileSettings {
     recovers: bool,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 struct FileStep {
     at: Spanned<String>,
     #[serde(rename = "do")]
@@ -94,36 +109,118 @@ fn label(step: &ScenarioStep) -> Option<String> {
     (has_target || fault != implied).then(|| label.trim_end().to_owned())
 }
 
-impl Scenario {
-    /// Parses a scenario file for a test with these nodes. Also returns a warning if the file has unknown keys, which
-    /// are an error in a plan.
-    pub fn parse(text: &str, nodes: &[String]) -> Result<(Self, Option<String>), ScenarioError> {
-        let given: serde_json::Value = toml::from_str(text)?;
+/// The contents of the parts of a file that have been read.
+#[derive(Default)]
+struct Reader {
+    lines: usize,
+    steps: Vec<ScenarioStep>,
+    settings: Option<PlanSettings>,
+    /// The paths of the unknown keys.
+    unknown: Vec<String>,
+    /// The error for the first of those keys, in case the file turns out to be a plan.
+    first_unknown: Option<ScenarioError>,
+}
+
+impl Reader {
+    fn read(&mut self, part: &str, nodes: &[String]) -> Result<(), ScenarioError> {
+        let newlines: Vec<usize> = memchr::memchr_iter(b'\n', part.as_bytes()).collect();
+        let first_line = self.lines + 1;
+        self.lines += newlines.len();
+        let line_of = |span: Range<usize>| first_line + newlines.partition_point(|at| *at < span.start);
+        let invalid = |error: toml::de::Error| {
+            let line = line_of(error.span().unwrap_or_default());
+            let text = part.lines().nth(line - first_line).unwrap_or_default().to_owned();
+            ScenarioError::Toml { line, problem: error.message().to_owned(), text }
+        };
+        let table = DeTable::parse(part).map_err(invalid)?;
         // Check the version first, because a later version may have a different structure.
-        given.get("version").and_then(serde_json::Value::as_u64).map(Version::<VERSION>::check).transpose()?;
-        let file: File = toml::from_str(text)?;
-        let newlines: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
-        let line_of = |value: &Spanned<String>| 1 + newlines.partition_point(|at| *at < value.span().start);
-        let step = |(number, fields): (usize, &FileStep)| match fields.read(nodes) {
-            Ok(step) => Ok(ScenarioStep { line: Some(line_of(&fields.action)), ..step }),
-            Err((value, error)) => Err(ScenarioError::Step { line: line_of(value), number, error }),
-        };
-        let steps = (1..).zip(&file.step).map(step).collect::<Result<Vec<_>, _>>()?;
-        let scenario = match &file.plan {
-            None => Self::of(steps),
-            Some(FileSettings { fresh_reads, heals, recovers }) => {
-                let fault = |name| {
-                    Fault::named(Spanned::<String>::get_ref(name)).ok_or_else(|| ScenarioError::Heals(line_of(name)))
-                };
-                let heals = heals.iter().map(fault).collect::<Result<_, _>>()?;
-                Self::plan_of(steps, PlanSettings { has_fresh_reads: *fresh_reads, heals, recovers: *recovers })
-            }
-        };
-        let ignored = format::unknown_keys_note(&given, &file);
-        if scenario.plan().is_some() && ignored.is_some() {
-            toml::from_str::<StrictFile>(text)?;
+        if let Some(version) = table.get_ref().get("version") {
+            Version::<VERSION>::check(u64::deserialize(version.clone().into_deserializer()).map_err(invalid)?)?;
         }
-        Ok((scenario, ignored))
+        let steps = table.get_ref().get("step").and_then(|steps| steps.get_ref().as_array());
+        let steps = steps.into_iter().flatten().filter_map(|step| step.get_ref().as_table());
+        for (number, step) in (self.steps.len() + 1..).zip(steps) {
+            self.check_keys(step, &format!("step.{number}."), STEP_KEYS, &line_of)?;
+        }
+        self.check_keys(table.get_ref(), "", FILE_KEYS, &line_of)?;
+
+        let file = File::deserialize(table.into_deserializer()).map_err(invalid)?;
+        for fields in &file.step {
+            let number = self.steps.len() + 1;
+            let step = fields.read(nodes);
+            let step =
+                step.map_err(|(value, error)| ScenarioError::Step { line: line_of(value.span()), number, error })?;
+            self.steps.push(ScenarioStep { line: Some(line_of(fields.action.span())), ..step });
+        }
+        let Some(FileSettings { fresh_reads, heals, recovers }) = file.plan else { return Ok(()) };
+        let fault =
+            |name: &Spanned<String>| Fault::named(name.get_ref()).ok_or(ScenarioError::Heals(line_of(name.span())));
+        let heals = heals.iter().map(fault).collect::<Result<_, _>>()?;
+        let earlier = self.settings.replace(PlanSettings { has_fresh_reads: fresh_reads, heals, recovers });
+        earlier.map_or(Ok(()), |_| Err(ScenarioError::TwoPlans))
+    }
+
+    /// Collects the keys of a table that are not `known`. Fails if one of them hides a step.
+    fn check_keys(
+        &mut self,
+        table: &DeTable<'_>,
+        prefix: &str,
+        known: &'static [&'static str],
+        line_of: &dyn Fn(Range<usize>) -> usize,
+    ) -> Result<(), ScenarioError> {
+        for (key, value) in table.iter().filter(|(key, _)| !known.contains(&&**key.get_ref())) {
+            let (line, key) = (line_of(key.span()), key.get_ref().to_string());
+            if has_action(&key, value.get_ref()) {
+                return Err(ScenarioError::UnreadStep { line, key });
+            }
+            self.unknown.push(format!("{prefix}{key}"));
+            self.first_unknown.get_or_insert(ScenarioError::UnknownKey { line, key, known });
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether this key, or a key within its value, is that of a step's action.
+fn has_action(key: &str, value: &DeValue<'_>) -> bool {
+    key == "do"
+        || value.as_array().into_iter().flatten().any(|item| has_action("", item.get_ref()))
+        || value.as_table().into_iter().flatten().any(|(key, value)| has_action(key.get_ref(), value.get_ref()))
+}
+
+/// Returns the length of the longest part at the start of `text` that ends before a step or with the text.
+fn part_length(text: &str) -> Option<usize> {
+    if text.len() <= MAX_PART_BYTES {
+        return Some(text.len());
+    }
+    let start = &text.as_bytes()[..text.len().min(MAX_PART_BYTES - 1 + STEP_HEADER.len())];
+    memmem::rfind(start, STEP_HEADER).map(|newline| newline + 1)
+}
+
+impl Scenario {
+    /// Parses a scenario file for a test with these nodes. Also returns a warning if the file has unknown keys. Those
+    /// are an error in a plan, because a misspelled key would change a regression test.
+    pub fn parse(text: &str, nodes: &[String]) -> Result<(Self, Option<String>), ScenarioError> {
+        if memmem::find_iter(text.as_bytes(), STEP_HEADER.trim_ascii()).count() > MAX_STEPS && !text.contains("[plan]")
+        {
+            return Err(ScenarioError::TooManySteps(MAX_STEPS));
+        }
+        let (mut reader, mut rest) = (Reader::default(), text);
+        while !rest.is_empty() {
+            let too_long = ScenarioError::LongPart { line: reader.lines + 1, limit: MAX_PART_BYTES };
+            let (part, after) = rest.split_at(part_length(rest).ok_or(too_long)?);
+            reader.read(part, nodes)?;
+            rest = after;
+        }
+        let scenario = match reader.settings {
+            Some(settings) => Self::plan_of(reader.steps, settings),
+            None => Self::of(reader.steps),
+        };
+        match reader.first_unknown {
+            Some(error) if scenario.plan().is_some() || scenario.is_empty() => Err(error),
+            _ if !scenario.is_empty() => Ok((scenario, format::ignored_keys_note(&reader.unknown))),
+            _ if text.starts_with(CAUSE_HEADER) => Ok((scenario, Some(ScenarioError::NoSteps.to_string()))),
+            _ => Err(ScenarioError::NoSteps),
+        }
     }
 
     /// Returns the scenario in the file format that [`Scenario::parse`] reads.
@@ -144,27 +241,6 @@ impl Scenario {
         };
         header.into_iter().chain(self.steps().iter().map(step)).collect::<Vec<_>>().join("\n")
     }
-}
-
-/// The keys that a plan may have. A misspelled key would change a regression test, so the parser must point it out.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-#[expect(dead_code, reason = "only the names of the fields matter")]
-struct StrictFile {
-    version: Option<IgnoredAny>,
-    plan: Option<IgnoredAny>,
-    step: Option<Vec<StrictStep>>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-#[expect(dead_code, reason = "only the names of the fields matter")]
-struct StrictStep {
-    at: IgnoredAny,
-    r#do: IgnoredAny,
-    until: Option<IgnoredAny>,
-    r#as: Option<IgnoredAny>,
-    optional: Option<IgnoredAny>,
 }
 
 fn quoted(text: &str) -> String {

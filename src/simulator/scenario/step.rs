@@ -1,5 +1,6 @@
 //! A scenario and its steps.
 
+use gossip_gloomers_checker::quote::abridge;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::action::ScenarioAction;
@@ -36,7 +37,7 @@ impl ScenarioStep {
 
     /// Describes the step for a message, as in ``the step `heal` at 2s``.
     pub fn describe(&self) -> String {
-        format!("the step `{}` at {}", self.text.trim(), format_duration(self.at))
+        format!("the step `{}` at {}", abridge(self.text.trim()), format_duration(self.at))
     }
 }
 

@@ -196,6 +196,49 @@ fn an_error_in_a_file_names_its_location() {
 }
 
 #[test]
+fn a_file_without_steps_or_with_a_step_that_is_not_read_is_refused() {
+    let error = |text: &str| Scenario::parse(text, &nodes()).expect_err(text);
+    let step = |header: &str| format!("{header}\nat = '1s'\ndo = 'heal'\n");
+    for header in ["[[steps]]", "[[Step]]", "[steps.first]", ""] {
+        for other in [String::new(), step("[[step]]")] {
+            assert!(matches!(error(&(step(header) + &other)), ScenarioError::UnreadStep { .. }), "{header}");
+        }
+    }
+    for text in ["", "version = 2", "step = []", "# gloomers test\n"] {
+        assert_eq!(error(text), ScenarioError::NoSteps);
+    }
+    assert!(matches!(error("workload = 'echo'"), ScenarioError::UnknownKey { .. }));
+    assert!(Scenario::parse("[plan]", &nodes()).is_ok());
+    assert!(matches!(Scenario::parse("# cause: no fault is needed\n", &nodes()), Ok((_, Some(_)))));
+}
+
+#[test]
+fn a_long_file_is_read_in_parts_up_to_its_limits() {
+    use super::file::{MAX_PART_BYTES, MAX_STEPS};
+    let parse = |text: &str| Scenario::parse(text, &nodes()).map(|(scenario, _)| scenario);
+    let step = "[[step]]\nat = '1s'\ndo = 'heal'\n";
+    let padded = |bytes: usize| format!("[plan]\n{step}#{}\n{step}", "x".repeat(bytes - step.len() - 2));
+    let plan = parse(&padded(MAX_PART_BYTES)).expect("each part fits");
+    assert!(plan.plan().is_some() && plan.steps().iter().map(|step| step.line).eq([Some(4), Some(8)]));
+    assert_eq!(parse(&padded(MAX_PART_BYTES + 1)), Err(ScenarioError::LongPart { line: 2, limit: MAX_PART_BYTES }));
+    // The first part is refused for its length, unless the steps are counted first.
+    let has_too_many = |header: &str, steps| {
+        parse(&format!("{header}{}", "[[step]]".repeat(steps))) == Err(ScenarioError::TooManySteps(MAX_STEPS))
+    };
+    assert!(has_too_many("", MAX_STEPS + 1) && !has_too_many("", MAX_STEPS) && !has_too_many("[plan]", MAX_STEPS + 1));
+}
+
+#[test]
+fn an_error_does_not_repeat_a_long_input() {
+    let (word, lines) = ("x".repeat(20_000), "\\nx".repeat(10_000));
+    let actions = [format!("kill {word}"), format!("send n0 {{{lines}")];
+    let steps = actions.map(|action| format!("[[step]]\nat = '1s'\ndo = \"{action}\""));
+    for text in [format!("{word} = 1"), format!("step = '{word}'"), "[".repeat(20_000)].iter().chain(&steps) {
+        assert!(Scenario::parse(text, &nodes()).is_err_and(|error| error.to_string().len() < 1_000));
+    }
+}
+
+#[test]
 fn unknown_keys_are_ignored_with_a_warning() {
     let text = "title = \"\"\n[[step]]\nat = \"1s\"\ndo = \"heal\"\nby = 1\n[[stop]]\n";
     let (scenario, ignored) = Scenario::parse(text, &nodes()).expect("valid apart from the unknown keys");

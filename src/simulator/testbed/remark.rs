@@ -18,6 +18,8 @@ pub enum Remark {
     MoreWithoutEffect(usize),
     /// The main phase was ended early, because endless loops of messages made the test expensive.
     Shortened,
+    /// The test ran a plan that has no steps.
+    EmptyPlan,
     /// The workload looks for races, but no two operations were concurrent.
     NoOverlap(OverlapRemedy),
     /// A program with several threads passed, but `--processors` was 1.
@@ -95,6 +97,7 @@ impl fmt::Display for Remark {
             Self::Shortened => {
                 f.write_str("the main phase was ended early, because the nodes repeated messages without pause")
             }
+            Self::EmptyPlan => f.write_str("the plan has no steps, so the main phase had no operations"),
             Self::NoOverlap(remedy) => {
                 let remedy = match remedy {
                     OverlapRemedy::Concurrency => "add clients with --concurrency",

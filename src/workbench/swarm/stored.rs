@@ -17,7 +17,7 @@ fn is_stored(option: &TestOption) -> bool {
 }
 
 /// A test without the programs that it tests.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StoredTest {
     /// The values of the options of `gloomers test`, by their names.
     options: BTreeMap<String, Vec<String>>,

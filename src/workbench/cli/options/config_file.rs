@@ -10,7 +10,7 @@ use std::path::{Component, Path, PathBuf};
 use clap::error::ContextKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use gossip_gloomers_checker::quote::{one_line, shell_word};
+use gossip_gloomers_checker::quote::{one_line, shell_word, truncate_chars};
 use gossip_gloomers_checker::text_file;
 use gossip_gloomers_simulator::config::options;
 use toml::de::{DeTable, DeValue};
@@ -24,6 +24,13 @@ const CONFIG: &str = "config";
 
 /// The key for the arguments of the nodes, which follow `--` on a command line.
 const ARGUMENTS: &str = "arguments";
+
+/// The maximum size of a file in bytes. The TOML parser needs many times as much memory.
+const MAX_BYTES: u64 = 1 << 20;
+/// The maximum length of a key, in characters. No option comes near it, and suggestions for a long key take long.
+const MAX_KEY_CHARS: usize = 100;
+/// The maximum number of invalid keys that are reported, so that the errors fit on a screen.
+const MAX_ERRORS: usize = 20;
 
 const NODES: &[&str] = &["node-count", "nodes", "nodes-file", "node"];
 const CLOCKS: &[&str] = &["real", "virtual-time"];
@@ -73,7 +80,8 @@ pub(super) fn expand(program: &Command, command: &Command, words: &[OsString]) -
         return Err(Rejection::error("--config can be given only once; put the options in one file"));
     }
     let name = one_line(&path.display().to_string()).into_owned();
-    let text = text_file::read(path).map_err(|error| Rejection::error(format_args!("Cannot read {name}: {error}")))?;
+    let text = text_file::read_within(path, MAX_BYTES)
+        .map_err(|error| Rejection::error(format_args!("Cannot read {name}: {error}")))?;
     let place = |offset: usize| format!("{name}, line {}", text[..offset].matches('\n').count() + 1);
     let table = DeTable::parse(&text).map_err(|error| {
         let place = error.span().map_or(name.clone(), |span| place(span.start));
@@ -89,7 +97,7 @@ pub(super) fn expand(program: &Command, command: &Command, words: &[OsString]) -
         let place = place(key.span().start);
         Some(format!("{place}: {}", file.add(key.get_ref(), value.get_ref(), &place).err()?))
     });
-    let errors: Vec<_> = errors.collect();
+    let errors: Vec<_> = errors.take(MAX_ERRORS).collect();
     if !errors.is_empty() {
         return Err(Rejection::Errors(errors));
     }
@@ -131,6 +139,10 @@ struct File<'a> {
 
 impl<'a> File<'a> {
     fn add(&mut self, key: &'a str, value: &DeValue<'_>, place: &str) -> Result<(), String> {
+        if key.chars().count() > MAX_KEY_CHARS {
+            let start = truncate_chars(key, MAX_KEY_CHARS);
+            return Err(format!("the key \"{}\" is longer than {MAX_KEY_CHARS} characters", one_line(&start)));
+        }
         if key == CONFIG {
             return Err("a configuration file cannot name another one".to_owned());
         }

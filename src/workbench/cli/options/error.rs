@@ -3,7 +3,7 @@
 use std::fmt::{self, Display};
 
 use clap::builder::StyledStr;
-use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::quote::{abridge, one_line};
 
 /// The reason why a command line is not executed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,7 +34,7 @@ impl Display for Rejection {
 
 /// Formats Maelstrom's message for an invalid value.
 pub(super) fn invalid(option: &str, text: &str, reason: impl Display) -> String {
-    format!("{}{}\": {reason}", start_of_invalid(option), one_line(text))
+    format!("{}{}\": {reason}", start_of_invalid(option), one_line(&abridge(text)))
 }
 
 /// Returns the words with which [`invalid`] starts for an option.

@@ -4,12 +4,13 @@
 //! stands for the test that the classic generator derives from the seed. A comment on the first line gives the format
 //! version.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use gossip_gloomers_checker::format::{NewerVersion, Version};
-use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::quote::{abridge, one_line};
 use gossip_gloomers_checker::text_file;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
@@ -43,9 +44,10 @@ pub(super) fn read(path: &Path, swarm: &mut Swarm) -> Result<(), CorpusError> {
         Version::<VERSION>::check(version)
             .map_err(|source| CorpusError::NewerVersion { path: path.to_owned(), source })?;
     }
-    let mut entries = Vec::new();
+    let mut entries = BTreeSet::new();
     for (number, line) in (1..).zip(text.lines()) {
-        let invalid = |reason: String| CorpusError::InvalidTest { path: path.to_owned(), number, reason };
+        let invalid =
+            |reason: String| CorpusError::InvalidTest { path: path.to_owned(), number, reason: abridge(&reason) };
         let (head, rest) = line.split_at(line.find(['#', '{']).unwrap_or(line.len()));
         let entry = match *head.split_whitespace().collect::<Vec<_>>() {
             [] if !rest.starts_with('{') => continue,
@@ -53,7 +55,7 @@ pub(super) fn read(path: &Path, swarm: &mut Swarm) -> Result<(), CorpusError> {
             _ => None,
         };
         let Some((kind, seed)) = entry else {
-            return Err(CorpusError::InvalidLine { path: path.to_owned(), number, line: line.to_owned() });
+            return Err(CorpusError::InvalidLine { path: path.to_owned(), number, line: abridge(line) });
         };
         let json = if rest.starts_with('{') { rest } else { "" };
         let stored = serde_json::Deserializer::from_str(json).into_iter::<StoredTest>().next().transpose();
@@ -65,7 +67,7 @@ pub(super) fn read(path: &Path, swarm: &mut Swarm) -> Result<(), CorpusError> {
             Some(stored) => swarm.stored.push(stored.config(swarm).map_err(invalid)?),
             None => swarm.add_classic_seed(seed),
         }
-        entries.push(entry);
+        entries.insert(entry);
     }
     Ok(())
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::text_file::MAX_BYTES;
 use gossip_gloomers_diagnosis::diagnose::FinishedTest;
 use gossip_gloomers_simulator::plan::{Messages, Run};
 
@@ -14,7 +15,15 @@ pub(super) fn save(FinishedTest { config, outcome, .. }: &FinishedTest<'_>, path
     let plan = Run { config, outcome }.to_plan(Messages::InPeriods);
     let command = plan.command(Some(path));
     let command = one_line(&command);
-    match fs::write(path, format!("# {command}\n\n{}", plan.scenario.to_toml())) {
+    let text = format!("# {command}\n\n{}", plan.scenario.to_toml());
+    match fs::write(path, &text) {
+        Ok(()) if text.len() as u64 > MAX_BYTES => {
+            warn(format_args!(
+                "Saved the plan to {}, but --scenario reads at most {} MiB.",
+                path.display(),
+                MAX_BYTES >> 20
+            ));
+        }
         Ok(()) => {
             warn(format_args!("Saved the plan to {}. Its first line is the command that replays it.", path.display()));
         }
