@@ -18,7 +18,7 @@ use thiserror::Error;
 
 #[cfg(feature = "command")]
 pub use compressed::write_compressed;
-pub use entry::{name, parse_op};
+pub use entry::{NO_TIME, name, parse_op};
 #[cfg(feature = "command")]
 pub use open::{decoded, open};
 pub use read::read;

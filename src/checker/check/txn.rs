@@ -151,6 +151,15 @@ fn judge_register(input: TxnHistory<'_>, prohibited: &AnomalySet) -> Result<TxnR
     }
     let strict = judge(&observed, &register::EXTENDED_PREFERENCE)?;
     report.extended_found = strict.found;
+    // These cycles take a longer argument, so they are sought only if there is no plainer anomaly.
+    if prohibited.contains(&Anomaly::GSingleItemRealtime)
+        && report.extended_found.keys().all(|anomaly| !prohibited.contains(anomaly))
+        && transactions.written_twice.is_none()
+        && observed.add_update_order()
+        && let Ok(further) = judge(&observed, &register::EXTENDED_PREFERENCE)
+    {
+        report.extended_found = further.found;
+    }
     Ok(report)
 }
 

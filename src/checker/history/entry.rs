@@ -4,7 +4,7 @@ use super::{Op, OpKind, Process};
 use crate::edn::{self, Reader, Value};
 
 /// The time of an entry that has no `:time`, as in Jepsen.
-const NO_TIME: i64 = -1;
+pub const NO_TIME: i64 = -1;
 
 const DUPLICATE_KEY: &str = "has a duplicate key";
 

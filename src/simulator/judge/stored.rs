@@ -102,6 +102,10 @@ pub enum Note {
     UnusedFields(Vec<String>),
     /// This many operations have an earlier time than their predecessor.
     TimeStepsBack(usize),
+    /// The history has only completions.
+    NoInvocations,
+    /// Register transactions passed, but the checker cannot infer all of their dependencies.
+    PartialVersionOrder,
     /// The history fails the statistics rule for this reason, but the rule was not applied.
     StatsNotCounted(String),
     /// A register returned this value before any write to it.
@@ -341,6 +345,14 @@ fn notes(data: Data, history: &History, options: &CheckerOptions, results: &Resu
     }
     notes.extend((!fields.is_empty()).then(|| Note::UnusedFields(fields.into_iter().collect())));
 
+    // An invocation that was added to a history of completions is a copy of its completion.
+    let has_copies = history.pairs().any(|(begun, ended)| ended.is_some_and(|ended| ended.index == begun.index));
+    notes.extend(has_copies.then_some(Note::NoInvocations));
+    let has_passed = results.workload.extended_verdict() == Some(Verdict::True);
+    if data == Data::Versions && has_passed && results.workload.caveats().is_empty() {
+        notes.push(Note::PartialVersionOrder);
+    }
+
     let times = || ops().map(|op| op.time).filter(|time| *time >= 0);
     let steps_back = times().zip(times().skip(1)).filter(|(time, next)| next < time).count();
     notes.extend((steps_back > 0).then_some(Note::TimeStepsBack(steps_back)));
@@ -418,6 +430,12 @@ impl fmt::Display for Note {
             Self::TimeStepsBack(count) => write!(
                 f,
                 ":time goes backward at {count} of the operations; they were checked in file order, not in time order"
+            ),
+            Self::NoInvocations => f.write_str(
+                "the history has no invocations, so the real-time order of its transactions could not be checked",
+            ),
+            Self::PartialVersionOrder => f.write_str(
+                "a history shows only a part of the order of writes to registers, so this check can miss an anomaly",
             ),
             Self::StatsNotCounted(why) => write!(f, "Maelstrom's statistics rule was not applied: {why}"),
             Self::SuspectedInitialValue(value) => {

@@ -10,7 +10,7 @@ use thiserror::Error;
 pub use fields::{BadField, with_initial_as_nil};
 
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::history::{History, Op, OpKind};
+use gossip_gloomers_checker::history::{History, NO_TIME, Op, OpKind};
 use gossip_gloomers_checker::quote::{quote, truncate_chars};
 
 use super::predicates::{count, each};
@@ -106,7 +106,7 @@ fn with_invocations(history: &History) -> Option<History> {
     let mut free = BTreeMap::new();
     for (position, op) in history.client_ops() {
         let begin = free.insert(op.process, position + 1).unwrap_or_default();
-        invocations.entry(begin).or_default().push(Op { kind: OpKind::Invoke, ..op.clone() });
+        invocations.entry(begin).or_default().push(Op { kind: OpKind::Invoke, time: NO_TIME, ..op.clone() });
     }
     let ops = history.ops().iter().enumerate();
     Some(ops.flat_map(|(at, op)| invocations.remove(&at).into_iter().flatten().chain([op.clone()])).collect())

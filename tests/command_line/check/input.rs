@@ -296,3 +296,13 @@ fn wrong_committed_offsets_fail_a_strict_check_and_are_a_warning_otherwise() {
         assert_check(&with(listed), "kafka --strict", 1, anomaly);
     }
 }
+
+#[test]
+fn a_valid_history_of_register_transactions_says_what_was_not_checked() {
+    let ops = [(0, "w"), (0, "r"), (1, "r")].into_iter().enumerate();
+    let ops: Vec<_> =
+        ops.map(|(time, (by, f))| format!("{{:process {by} :type :ok :value [[:{f} 7 1]] :time {time}}}")).collect();
+    let (status, output) = run(&[&ops.concat()], "HISTORY -w txn-rw-register");
+    assert!(status == 0 && !mentions(&output, "goes backward"), "{output}");
+    assert!(mentions(&output, "has no invocations") && mentions(&output, "can miss an anomaly"), "{output}");
+}

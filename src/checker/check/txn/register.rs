@@ -6,6 +6,7 @@
 //! version B also follows version A if A's writer completed before B's writer was invoked.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
 
 use super::anomaly::Anomaly;
 use super::case::{EdgeEvidence, ReadAnomaly, TxnCase};
@@ -36,8 +37,8 @@ pub(super) struct RegisterAnalysis {
     writers: BTreeMap<(u32, RegisterVersion), Vec<u32>>,
     /// The pairs of consecutive versions of each key.
     after: BTreeMap<u32, BTreeSet<(RegisterVersion, u32)>>,
-    /// Version pairs inferred from real-time order alone. They produce only rw edges, because their writers are already
-    /// connected by a real-time edge.
+    /// Version pairs that only the real-time models infer. They produce only rw edges, because other edges already
+    /// connect their writers.
     real_time_order: BTreeMap<u32, BTreeSet<(RegisterVersion, u32)>>,
     /// The cycles in the inferred version order, as `(key, versions)`.
     cyclic: Vec<(u32, Vec<u32>)>,
@@ -139,6 +140,40 @@ impl RegisterAnalysis {
             let pairs = edges.into_iter().filter_map(|(from, to, _)| Some((version(from), version(to)?)));
             self.real_time_order.insert(key, pairs.collect());
         }
+    }
+
+    /// Adds the version order that holds if no update is lost, and returns whether that added anything.
+    ///
+    /// A transaction that reads a version and overwrites it creates the very next version. A chain of such updates
+    /// therefore precedes every other version that follows a part of the chain. Written values must be unique.
+    pub(super) fn add_update_order(&mut self) -> bool {
+        let mut next = BTreeMap::new();
+        for (reads, writes) in self.reads.iter().zip(&self.writes) {
+            next.extend(reads.iter().filter_map(|(key, read)| Some(((*key, *read), (*writes.get(key)?)?))));
+        }
+        let updates: BTreeSet<_> = next.iter().map(|((key, _), written)| (*key, Some(*written))).collect();
+        // Maps each version in a chain to the last version of that chain.
+        let mut ends = BTreeMap::new();
+        for &(key, first) in next.keys().filter(|it| !updates.contains(it) && !self.writers.contains_key(&(it.0, None)))
+        {
+            let chain = || {
+                successors(Some(first), |version| next.get(&(key, *version)).copied().map(Some)).take(next.len() + 1)
+            };
+            let end = chain().last().flatten();
+            ends.extend(chain().map(|version| ((key, version), end)));
+        }
+        let mut inferred = Vec::new();
+        for (key, pairs) in self.after.iter().chain(&self.real_time_order) {
+            for (before, after) in pairs {
+                let end = ends.get(&(*key, *before)).filter(|end| ends.get(&(*key, Some(*after))) != Some(end));
+                inferred.extend(end.filter(|end| *end != before).map(|end| (*key, (*end, *after))));
+            }
+        }
+        let mut has_grown = false;
+        for (key, pair) in inferred {
+            has_grown |= self.real_time_order.entry(key).or_default().insert(pair);
+        }
+        has_grown
     }
 
     /// Returns the versions that a transaction reads or writes, in step order. Its intermediate writes are omitted,

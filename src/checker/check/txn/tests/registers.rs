@@ -86,3 +86,23 @@ fn the_extended_rules_detect_a_stale_read_under_real_time_models() {
     assert_eq!((Verdict::of(&strict), extended(&strict)), (Verdict::True, (Verdict::False, found)));
     assert_eq!(extended(&written(&lines, "serializable")).0, Verdict::True);
 }
+
+#[test]
+fn a_write_cannot_hide_between_the_read_and_the_write_of_another_transaction() {
+    for (before, updates) in [
+        ("0 ok [[:w 8 1]]", &["0 ok [[:r 7 nil] [:w 7 10]]"][..]),
+        ("0 ok [[:w 7 1]]", &["0 ok [[:r 7 1] [:w 7 10]]"]),
+        ("0 ok [[:w 7 1]]", &["0 ok [[:r 7 1] [:w 7 2]]", "3 ok [[:r 7 2] [:w 7 10]]"]),
+    ] {
+        let verdict = |last_read: &str, model| {
+            let lines =
+                [serial(&[before]), concurrent(&[updates, &["1 ok [[:w 7 20]]"]].concat()), serial(&[last_read])];
+            extended(&written(&lines.concat(), model)).0
+        };
+        assert_eq!(verdict("2 ok [[:r 7 10]]", "strict-serializable"), Verdict::False, "{updates:?}");
+        assert_eq!(verdict("2 ok [[:r 7 20]]", "strict-serializable"), Verdict::True, "{updates:?}");
+        for model in ["serializable", "strong-read-committed"] {
+            assert_eq!(verdict("2 ok [[:r 7 10]]", model), Verdict::True, "{updates:?} {model}");
+        }
+    }
+}
