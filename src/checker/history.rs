@@ -1,5 +1,6 @@
 //! A history is the ordered list of all invocations and completions, by both the clients and the nemesis.
 
+mod by_time;
 #[cfg(feature = "command")]
 mod compressed;
 mod entry;
@@ -16,6 +17,7 @@ use std::collections::HashMap;
 
 use thiserror::Error;
 
+pub use by_time::{by_time, steps_back};
 #[cfg(feature = "command")]
 pub use compressed::write_compressed;
 pub use entry::{NO_TIME, name, parse_op};
@@ -133,6 +135,7 @@ pub struct History {
     unpaired: Option<Unpaired>,
     /// The positions of the entries that had no `:value` in their file, in ascending order.
     without_value: Vec<usize>,
+    has_unread_time: bool,
 }
 
 impl History {
@@ -226,6 +229,11 @@ pub fn into_ops(history: History) -> Vec<Op> {
 /// Returns whether the entry at this position had a `:value` in its file. A missing value is stored as nil.
 pub fn has_value(history: &History, position: usize) -> bool {
     history.without_value.binary_search(&position).is_err()
+}
+
+/// Returns whether the history's file has a `:time` that is not an integer, and that therefore counts as missing.
+pub const fn has_unread_time(history: &History) -> bool {
+    history.has_unread_time
 }
 
 impl FromIterator<Op> for History {

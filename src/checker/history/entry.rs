@@ -16,6 +16,8 @@ pub(super) struct ParsedEntry {
     pub(super) process: Option<Value>,
     /// Whether the entry has a `:value` field.
     pub(super) has_value: bool,
+    /// Whether the entry has a `:time` that is neither an integer nor nil.
+    pub(super) has_unread_time: bool,
     /// The remaining fields.
     pub(super) op: Op,
 }
@@ -37,7 +39,7 @@ impl ParsedEntry {
         for (key, value) in entries {
             let known = match name(&key) {
                 Some("index") => put(&mut index, natural(&value).ok_or("has a negative or non-integer :index")?),
-                Some("time") => put(&mut time, value.as_int().unwrap_or(NO_TIME)),
+                Some("time") => put(&mut time, value),
                 Some("type") => {
                     put(&mut kind, kind_of(&value).ok_or("has a :type other than :invoke, :ok, :fail and :info")?)
                 }
@@ -63,9 +65,10 @@ impl ParsedEntry {
             None => return Err("has no :f"),
         };
         let (f, value) = (edn::keyword_name(f), with_verbs(f, kind, value));
-        let time = time.unwrap_or(NO_TIME);
+        let has_unread_time = time.as_ref().is_some_and(|time| !time.is_nil() && time.as_int().is_none());
+        let time = time.as_ref().and_then(Value::as_int).unwrap_or(NO_TIME);
         let op = Op { index: 0, time, kind, process: Process::Nemesis, f, value, error, extra };
-        Ok(Self { index, process, has_value, op })
+        Ok(Self { index, process, has_value, has_unread_time, op })
     }
 }
 

@@ -337,7 +337,8 @@ impl HistoryParser {
     /// as its index. Times may decrease, because there is a delay between a Jepsen worker reading the clock and
     /// appending to the history.
     fn take(&mut self, value: Value) -> Result<(), &'static str> {
-        let ParsedEntry { index, process, has_value, mut op } = ParsedEntry::new(value)?;
+        let ParsedEntry { index, process, has_value, has_unread_time, mut op } = ParsedEntry::new(value)?;
+        self.history.has_unread_time |= has_unread_time;
         op.process = self.processes.of(process, &op)?;
         op.index = index.unwrap_or(self.history.ops.len() as u64);
         if self.history.ops.last().is_some_and(|last| op.index <= last.index) {

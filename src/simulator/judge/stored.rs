@@ -21,7 +21,7 @@ use gossip_gloomers_checker::check::queue::QueueReport;
 use gossip_gloomers_checker::check::txn::{Anomaly, TxnReport};
 use gossip_gloomers_checker::check::{Caveat, CheckError, CheckerOptions, ModelGap, Verdict, keyed, quoted};
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::history::{History, Op, OpKind};
+use gossip_gloomers_checker::history::{History, Op, OpKind, steps_back};
 use gossip_gloomers_checker::quote::{one_line, quote, shell_word};
 
 use super::checks::violation;
@@ -102,6 +102,8 @@ pub enum Note {
     UnusedFields(Vec<String>),
     /// This many operations have an earlier time than their predecessor.
     TimeStepsBack(usize),
+    /// Some times are not integers.
+    UnreadTimes,
     /// The history has only completions.
     NoInvocations,
     /// Register transactions passed, but the checker cannot infer all of their dependencies.
@@ -353,8 +355,7 @@ fn notes(data: Data, history: &History, options: &CheckerOptions, results: &Resu
         notes.push(Note::PartialVersionOrder);
     }
 
-    let times = || ops().map(|op| op.time).filter(|time| *time >= 0);
-    let steps_back = times().zip(times().skip(1)).filter(|(time, next)| next < time).count();
+    let steps_back = steps_back(history);
     notes.extend((steps_back > 0).then_some(Note::TimeStepsBack(steps_back)));
 
     notes.extend((data == Data::Registers && has_only_failed_cas(history)).then_some(Note::OnlyFailedCas));
@@ -431,6 +432,9 @@ impl fmt::Display for Note {
                 f,
                 ":time goes backward at {count} of the operations; they were checked in file order, not in time order"
             ),
+            Self::UnreadTimes => {
+                f.write_str("times that are not integers were ignored; the operations were checked in file order")
+            }
             Self::NoInvocations => f.write_str(
                 "the history has no invocations, so the real-time order of its transactions could not be checked",
             ),

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use std::io::{self, BufRead};
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use gossip_gloomers_checker::check::net::{Counts, Traffic};
 use gossip_gloomers_checker::check::{self, Verdict};
 use gossip_gloomers_checker::edn::{self, Value};
@@ -81,6 +81,9 @@ pub(super) struct CheckArguments {
     /// Disable Maelstrom's rule that every kind of operation must succeed at least once
     #[arg(long, help_heading = Group::Verdict.heading())]
     no_stats: bool,
+    /// Order the operations as in the file, or by their times [default: file, if both give the same verdict]
+    #[arg(long, value_name = "ORDER", help_heading = Group::Verdict.heading())]
+    order: Option<Order>,
     #[command(flatten)]
     check_timeout: CheckTimeout,
     #[command(flatten)]
@@ -89,6 +92,12 @@ pub(super) struct CheckArguments {
     printing: Printing,
     #[command(flatten)]
     files: ReportFiles,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Order {
+    File,
+    Time,
 }
 
 /// The reason why a history cannot be loaded.
@@ -104,6 +113,15 @@ pub(super) enum HistoryError {
     Mismatch(String),
     #[error("it is not in a run folder that records its workload, so name the workload with -w")]
     NoWorkload,
+    #[error("--order time needs an integer :time in every invocation and completion, and no end before its start")]
+    NoTimes,
+    #[error(
+        "it is {} in file order, but {} in the order of its times. Pass --order time if all times come from one \
+         clock, or else --order file",
+        .0.word(),
+        .1.word()
+    )]
+    TwoOrders(Verdict, Verdict),
 }
 
 /// The error for a workload that has no checker of its own.
@@ -190,7 +208,7 @@ impl<'a> CheckPlan<'a> {
         let messages = file.as_deref().map(messages);
         drop(activity);
         let recorded = messages.as_ref().and_then(|messages| Some(&messages.as_ref().ok()?.0));
-        let (workload, history) = match self.read(file.as_deref(), recorded) {
+        let (workload, history, note) = match self.read(file.as_deref(), recorded) {
             Ok(read) => read,
             Err(problem) => return self.refuse(&name, &problem, output),
         };
@@ -220,6 +238,14 @@ impl<'a> CheckPlan<'a> {
             return self.refuse(&name, problem, output);
         }
         let verdict = judged.assessment.verdict;
+        // A test appends its operations as they happen, so its order is not in doubt.
+        if run.as_ref().and_then(RecordedRun::verdict).is_none()
+            && let Some(other) = self.verdict_by_time(workload, &history, &options, &rules).filter(|it| *it != verdict)
+        {
+            drop(activity);
+            return self.refuse(&name, &HistoryError::TwoOrders(verdict, other), output);
+        }
+        judged.notes.extend(note);
         judged.notes.extend(run.iter().flat_map(|run| run.notes(&rules, &options, verdict)));
         judged.notes.extend(self.unused_options(workload));
 
@@ -264,6 +290,21 @@ impl<'a> CheckPlan<'a> {
         Ok(Some(assessment.verdict))
     }
 
+    /// Returns the verdict in time order, if that order differs from the file's and the user has not chosen one.
+    fn verdict_by_time(
+        &self,
+        workload: WorkloadKind,
+        history: &History,
+        options: &check::CheckerOptions,
+        rules: &StoredRules,
+    ) -> Option<Verdict> {
+        if self.arguments.order.is_some() || history::steps_back(history) == 0 {
+            return None;
+        }
+        let options = check::CheckerOptions { budget: time_limit(self.report.check_timeout), ..options.clone() };
+        Some(judge_stored(workload, &history::by_time(history)?, &options, None, rules).assessment.verdict)
+    }
+
     /// Reports why the history `name` cannot be checked.
     fn refuse(&mut self, name: &str, problem: &dyn Display, output: &mut Output<'_>) -> io::Result<Option<Verdict>> {
         let problem = format!("{} cannot be checked: {problem}", quote(name));
@@ -292,9 +333,13 @@ impl<'a> CheckPlan<'a> {
         StoredRules { is_strict, has_client_programs, run_findings, ..self.rules.clone() }
     }
 
-    /// Reads the history from `file`, or from stdin if there is no file, and returns it with its workload. `run` is
-    /// what the journal beside the file records.
-    fn read(&self, file: Option<&Path>, run: Option<&RunInfo>) -> Result<(WorkloadKind, History), HistoryError> {
+    /// Reads the history from `file`, or from stdin if there is no file, and returns it with its workload and any
+    /// note on its times. `run` is what the journal beside the file records.
+    fn read(
+        &self,
+        file: Option<&Path>,
+        run: Option<&RunInfo>,
+    ) -> Result<(WorkloadKind, History, Option<Note>), HistoryError> {
         let _activity = Activity::begin("reading the history");
         let opened = file.map(open).transpose()?;
         let workload = self.workload.or(run.map(|run| run.workload)).or_else(|| workload_of_folder(folder_of(file?)));
@@ -302,13 +347,18 @@ impl<'a> CheckPlan<'a> {
         if workload == WorkloadKind::Custom && self.rules.checker.is_none() {
             return Err(HistoryError::Mismatch(NEEDS_CHECKER.to_owned()));
         }
-        let history = parsed(opened.map_or_else(|| decoded(io::stdin()), Ok), workload)?;
+        let history = unprepared(opened.map_or_else(|| decoded(io::stdin()), Ok))?;
+        let note = history::has_unread_time(&history).then_some(Note::UnreadTimes);
+        let mut history = prepared(history, workload)?;
+        if self.arguments.order == Some(Order::Time) {
+            history = history::by_time(&history).ok_or(HistoryError::NoTimes)?;
+        }
         let initial = &self.options.initial_value;
         if workload.descriptor().data != Data::Versions || initial.is_nil() {
-            return Ok((workload, history));
+            return Ok((workload, history, note));
         }
         let history = shape::with_initial_as_nil(history, initial);
-        Ok((workload, history.map_err(|error| HistoryError::Mismatch(error.to_string()))?))
+        Ok((workload, history.map_err(|error| HistoryError::Mismatch(error.to_string()))?, note))
     }
 
     /// Adds the result for the history `name`, or the reason why it has none, to the requested files.
@@ -409,10 +459,6 @@ pub(super) fn history(file: &Path, workload: WorkloadKind) -> Result<History, Hi
     let history = unprepared(open(file))?;
     // A minimal test may need no operation at all.
     if history.client_ops().next().is_none() { Ok(history) } else { prepared(history, workload) }
-}
-
-fn parsed(text: io::Result<Box<dyn BufRead>>, workload: WorkloadKind) -> Result<History, HistoryError> {
-    prepared(unprepared(text)?, workload)
 }
 
 fn unprepared(text: io::Result<Box<dyn BufRead>>) -> Result<History, HistoryError> {

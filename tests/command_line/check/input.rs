@@ -306,3 +306,21 @@ fn a_valid_history_of_register_transactions_says_what_was_not_checked() {
     assert!(status == 0 && !mentions(&output, "goes backward"), "{output}");
     assert!(mentions(&output, "has no invocations") && mentions(&output, "can miss an anomaly"), "{output}");
 }
+
+#[test]
+fn a_history_whose_verdict_depends_on_its_order_needs_a_choice() {
+    let verdicts = |ops: &[(u8, &str, i64, i64)]| {
+        let entries = ops.iter().flat_map(|(process, op, start, end)| {
+            [format!("{process} invoke {op} :time {start}"), format!("{process} ok {op} :time {end}")]
+        });
+        let entries: Vec<_> = entries.collect();
+        let entries: Vec<_> = entries.iter().map(String::as_str).collect();
+        ["", "--order file", "--order time"].map(|order| check(&entries, &format!("lin-kv {order}")).0)
+    };
+    let first = (0, "write 1", 1, 2);
+    assert_eq!(verdicts(&[first, (0, "read 1", 6, 7), (1, "write 2", 3, 4)]), [BAD_ARGUMENTS, 0, 1]);
+    assert_eq!(verdicts(&[first, (0, "write 2", 3, i64::MAX), (0, "read 1", 4, 5)]), [BAD_ARGUMENTS, 1, 0]);
+    assert_eq!(verdicts(&[first, (0, "read 1", 6, 7), (1, "write 2", 3, 6)]), [0; 3], "equal times overlap");
+    assert_eq!(verdicts(&[first, (0, "read 1", 7, 6)]), [0, 0, BAD_ARGUMENTS]);
+    assert_check(&["0 ok generate 1 :time 0.5"], "unique-ids", 0, "times that are not integers were ignored");
+}

@@ -61,7 +61,7 @@ impl RecordedRun {
     }
 
     /// Returns the run's verdict, if it has one.
-    fn verdict(&self) -> Option<Verdict> {
+    pub(super) fn verdict(&self) -> Option<Verdict> {
         let valid = self.results.get("valid").filter(|valid| !valid.is_null())?;
         Some(valid.as_bool().map_or(Verdict::Unknown, Verdict::from))
     }
