@@ -18,7 +18,7 @@ use gossip_gloomers_checker::check::linearizable::LinearizableReport;
 use gossip_gloomers_checker::check::linearizable::mutex::{self, MutexReport};
 use gossip_gloomers_checker::check::net::Counts;
 use gossip_gloomers_checker::check::queue::QueueReport;
-use gossip_gloomers_checker::check::txn::{Anomaly, TxnReport};
+use gossip_gloomers_checker::check::txn::{Anomaly, DEFAULT_MODEL, TxnReport};
 use gossip_gloomers_checker::check::{Caveat, CheckError, CheckerOptions, ModelGap, Verdict, keyed, quoted};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, Op, OpKind, steps_back};
@@ -130,6 +130,8 @@ pub enum Note {
     RunChecksNotRepeated,
     /// The history's run missed a required availability that its files do not record.
     UnknownAvailability,
+    /// The history's run passed under consistency models that its files do not record.
+    UnknownModels,
     /// The history's run had this option, which was not applied again.
     OptionNotRepeated(String),
     /// The history's run has no verdict, for this reason.
@@ -474,6 +476,11 @@ impl fmt::Display for Note {
             Self::NoVerdictOfRun(why) => {
                 write!(f, "only the history was checked. The run itself ended without a verdict: {}", quote(why))
             }
+            Self::UnknownModels => write!(
+                f,
+                "the run does not record its consistency models, so {DEFAULT_MODEL} was checked; pass \
+                 --consistency-models to check others"
+            ),
             Self::UnknownAvailability => f.write_str(
                 "the run missed its required availability but does not record the requirement; pass --availability \
                  to check it again",

@@ -247,6 +247,11 @@ impl<'a> CheckPlan<'a> {
         }
         judged.notes.extend(note);
         judged.notes.extend(run.iter().flat_map(|run| run.notes(&rules, &options, verdict)));
+        let assumes_model = matches!(workload.descriptor().data, Data::Lists | Data::Versions)
+            && !self.arguments.table.has("consistency-models");
+        if assumes_model && verdict == Verdict::False && run.as_ref().is_some_and(RecordedRun::may_have_weaker_models) {
+            judged.notes.push(Note::UnknownModels);
+        }
         judged.notes.extend(self.unused_options(workload));
 
         let (assessment, edn) = (&judged.assessment, judged.to_edn(&name));

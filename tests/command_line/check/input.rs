@@ -324,3 +324,32 @@ fn a_history_whose_verdict_depends_on_its_order_needs_a_choice() {
     assert_eq!(verdicts(&[first, (0, "read 1", 7, 6)]), [0, 0, BAD_ARGUMENTS]);
     assert_check(&["0 ok generate 1 :time 0.5"], "unique-ids", 0, "times that are not integers were ignored");
 }
+
+#[test]
+fn a_folder_of_maelstrom_is_checked_with_the_options_in_its_log() {
+    let store = tempfile::tempdir().expect("a temporary folder");
+    let folder = store.path().join("txn-rw-register/20260102T030405.678Z");
+    fs::create_dir_all(&folder).expect("the folder is writable");
+    let write = |name: &str, text: &str| fs::write(folder.join(name), text).expect("the folder is writable");
+    let ops = [("ok", ":w 1 1"), ("ok", ":r 1 nil"), ("fail", ":w 1 2")];
+    write(
+        "history.txt",
+        &ops.map(|(kind, step)| format!("0 :invoke :txn [[{step}]]\n0 :{kind} :txn [[{step}]]\n")).concat(),
+    );
+    write("results.edn", "{:valid? true}");
+    let log = |options: &str| format!("jepsen.core: Command line:\nlein run test {options}");
+    let weak = log("--consistency-models read-committed");
+    for (log, status, phrase) in [
+        (log("--consistency-models strict-serializable --consistency-models=read-committed"), 0, "valid"),
+        (log(r#"--bin "a -- b" --consistency-models "read-committed , PL-1""#), 0, "valid"),
+        (serde_json::json!({ "message": weak }).to_string(), 0, "valid"),
+        (format!("{weak} --availability 0.5"), 0, "valid"),
+        (format!("{weak} --availability total"), 1, "availability"),
+        (log("-- --consistency-models read-committed"), 1, "not the run's verdict"),
+        (" ".repeat(64 << 10) + &weak, 1, "so strict-serializable was checked"),
+    ] {
+        write("jepsen.log", &log);
+        let (actual, output) = gloomers(&folder, &["check", "."]);
+        assert!(actual == Some(status) && mentions(&output, phrase), "{}\n{output}", log.trim());
+    }
+}

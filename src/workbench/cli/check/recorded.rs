@@ -1,5 +1,7 @@
 //! Recovers the requirements and the verdict of a run from its files, for `gloomers check`.
 
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 
 use gossip_gloomers_checker::check::txn::DEFAULT_MODEL;
@@ -14,6 +16,9 @@ use serde_json::Value as Json;
 use crate::cli::stored_run;
 use crate::report::stored_test;
 
+/// The number of bytes of `jepsen.log` that are searched for the command line, which is among its first records.
+const MAX_LOG_BYTES: u64 = 64 << 10;
+
 /// The facts that a run's files record about its verdict. No file records all of them for every run.
 pub(super) struct RecordedRun {
     /// The required availability, if there was one and it is recorded.
@@ -22,7 +27,7 @@ pub(super) struct RecordedRun {
     pub(super) is_strict: bool,
     /// Whether the run had client programs.
     pub(super) has_client_programs: bool,
-    /// The run's consistency models, if it has a journal.
+    /// The run's consistency models, if its journal or its log records them.
     pub(super) models: Option<Vec<String>>,
     /// Whether the run is known to have had `--excuse-faults`.
     excuses_faults: bool,
@@ -35,12 +40,15 @@ impl RecordedRun {
     pub(super) fn read(folder: &Path, run: Option<&RunInfo>) -> Self {
         let results = Some(stored_run::results(folder)).filter(Json::is_object).or_else(|| edn_results(folder));
         let results = results.unwrap_or_default();
-        let words = stored_test::arguments(folder).unwrap_or_else(|_| words_of_cause(&results));
+        let logged = logged_arguments(folder);
+        let is_logged = logged.is_some();
+        let words = stored_test::arguments(folder).ok().or(logged).unwrap_or_else(|| words_of_cause(&results));
         let words: Vec<_> = words.into_iter().take_while(|word| word != "--").collect();
-        let (given, _) = Overrides::read(TestConfig::default(), |option| {
-            let value = words.iter().skip_while(|word| *word != "--availability").nth(1);
-            value.filter(|_| option.name == "availability").cloned().into_iter().collect()
+        let (given, invalid) = Overrides::read(TestConfig::default(), |option| {
+            let is_requirement = ["availability", "consistency-models"].contains(&option.name);
+            last_value(&words, option.name).filter(|_| is_requirement).into_iter().collect()
         });
+        let has_models = is_logged && invalid.iter().all(|it| it.option.name != "consistency-models");
         // Strict findings are listed for every run, but only in a strict run can they alone decide the verdict.
         let added = &results[Check::Gloomers.name()];
         let has_strict_findings = added["strict-findings"].as_array().is_some_and(|findings| !findings.is_empty());
@@ -53,7 +61,7 @@ impl RecordedRun {
             availability: given.test.availability.or(run.filter(|run| run.is_total).map(|_| Availability::Total)),
             is_strict: words.iter().any(|word| word == "--strict") || has_client_programs || has_failed_strictly,
             has_client_programs,
-            models: run.map(|run| run.models.clone()),
+            models: run.map(|run| run.models.clone()).or(has_models.then_some(given.test.consistency_models)),
             excuses_faults: words.iter().any(|word| word == "--excuse-faults")
                 || run.is_some_and(|it| it.excuses_kills),
             results,
@@ -64,6 +72,11 @@ impl RecordedRun {
     pub(super) fn verdict(&self) -> Option<Verdict> {
         let valid = self.results.get("valid").filter(|valid| !valid.is_null())?;
         Some(valid.as_bool().map_or(Verdict::Unknown, Verdict::from))
+    }
+
+    /// Returns whether the run may have passed because it had weaker consistency models, which it does not record.
+    pub(super) fn may_have_weaker_models(&self) -> bool {
+        self.models.is_none() && self.verdict() == Some(Verdict::True)
     }
 
     /// Returns the findings of the run's strict checks, except those that a check of the history repeats.
@@ -127,6 +140,30 @@ fn passes(result: &Json) -> bool {
 fn edn_results(folder: &Path) -> Option<Json> {
     let results = edn::read(&text_file::read(folder.join("results.edn")).ok()?).ok()?;
     serde_json::from_str(&results.to_json()).ok()
+}
+
+/// Returns the words of the command line that Maelstrom logged. Jepsen puts double quotes around an unusual word.
+fn logged_arguments(folder: &Path) -> Option<Vec<String>> {
+    let log = BufReader::new(File::open(folder.join("jepsen.log")).ok()?.take(MAX_LOG_BYTES));
+    let command = log.lines().map_while(Result::ok).find_map(|line| {
+        // With `--logging-json`, each record is one object.
+        let record: Json = serde_json::from_str(&line).unwrap_or_default();
+        Some(record["message"].as_str().unwrap_or(&line).lines().last()?.strip_prefix("lein run ")?.replace("\\\"", ""))
+    })?;
+    let mut is_quoted = false;
+    let words = command.split(|letter| {
+        is_quoted ^= letter == '"';
+        letter == ' ' && !is_quoted
+    });
+    Some(words.map(|word| word.replace('"', "")).collect())
+}
+
+/// Returns the last value of an option, which is the one that a test uses.
+fn last_value(words: &[String], name: &str) -> Option<String> {
+    words.iter().enumerate().rev().find_map(|(index, word)| match word.strip_prefix("--")?.strip_prefix(name)? {
+        "" => words.get(index + 1).cloned(),
+        rest => rest.strip_prefix('=').map(str::to_owned),
+    })
 }
 
 /// Returns the words of the command that reproduces a run's cause, up to the first one that is quoted. That command has
