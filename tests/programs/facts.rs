@@ -130,7 +130,11 @@ fn a_step_hits_the_nodes_that_have_its_role_at_that_time_or_is_noted() {
     let steps = ["cut role:leader | rest", "kill role:leader", "pause role:leader", "start", "pause role:follower"];
     folder.write_steps(&[&steps[..], &["resume"]].concat());
     let note = "the step `pause role:leader` at 0.6s had no effect: no running node had the role leader (n0: follower";
-    folder.expect(&format!("{TEST} --virtual-time --scenario steps.toml --save-plan plan.toml -- agrees"), 0, &[note]);
+    folder.expect(
+        &format!("{TEST} --virtual-time --scenario steps.toml --save-plan plan.toml -- agrees"),
+        0,
+        &[note, "1 fact was checked: 1 × leader"],
+    );
     let plan = folder.read("plan.toml");
     let faults: Vec<_> = plan.lines().filter_map(|line| line.strip_prefix("do = \"")?.strip_suffix('"')).collect();
     assert_eq!(faults, ["cut n0 n2 | n1", "kill n1", "start", "pause n0 n2", "resume"]);

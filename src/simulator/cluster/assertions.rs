@@ -233,13 +233,15 @@ impl Collector {
         };
         match report {
             Ok(Some(report)) => self.record(host, now, report),
-            Ok(None) => {
-                self.assertions.has_facts |= self.facts.as_ref().is_some_and(|it| it.read_event(host, now, line));
+            _ if self.facts.as_ref().is_some_and(|it| it.read_event(host, now, line)) => {
+                self.assertions.has_facts = true
             }
+            Ok(None) => {}
             Err(problem) => {
                 let first = || (0, format!("{} wrote {problem}: {}", self.hosts[host], quote(&text)));
                 self.assertions.unreadable.get_or_insert_with(first).0 += 1;
-                self.assertions.has_unreadable_assertion |= text.contains(line::KEY);
+                self.assertions.has_unreadable_assertion |=
+                    text.contains(line::KEY) || line::has_assertion_fields(&text);
             }
         }
     }

@@ -4,10 +4,12 @@
 //! as they arrive, so only one report is kept for each key. `docs/facts.md` has the format and the rules.
 
 mod line;
+mod logged;
 mod table;
 mod violation;
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::rc::Rc;
 
@@ -29,12 +31,18 @@ pub const MAX_LINE_BYTES: usize = 64 << 10;
 const MAX_VALUE_CHARS: usize = 200;
 /// The maximum number of violations that are kept, which is as many as a report explains.
 const MAX_VIOLATIONS: usize = 100;
+/// The maximum number of names whose reports are counted separately, so that the summary stays short.
+const MAX_NAMES: usize = 8;
 
 /// The results of checking the facts of one test.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Facts {
     /// The number of reports that were checked against a rule. Roles do not count.
     pub count: usize,
+    /// The number of those reports for each of the first names.
+    pub by_name: BTreeMap<String, usize>,
+    /// The number of facts whose newline was missing when their process ended, and a description of the first.
+    pub unfinished: Option<(usize, String)>,
     /// The first violation for each rule and name, in the order in which they were found.
     pub violations: Vec<FactViolation>,
     /// The number of malformed facts, and a description of the first.
@@ -58,7 +66,11 @@ impl Facts {
         let forgotten = self.has_forgotten.then(|| {
             format!("the facts had over {KEPT_KEYS} keys, so the oldest reports were not compared with later ones")
         });
-        self.describe_malformed().filter(|_| !self.violations.is_empty()).into_iter().chain(forgotten)
+        let unfinished = self
+            .unfinished
+            .as_ref()
+            .map(|(count, first)| format!("{count} of the facts could not be checked; first, {first}"));
+        self.describe_malformed().filter(|_| !self.violations.is_empty()).into_iter().chain(forgotten).chain(unfinished)
     }
 }
 
@@ -133,11 +145,12 @@ impl FactChecker {
         (host.starts, host.is_up) = (host.starts + 1, true);
     }
 
-    /// Notes that a host's processes have ended. An unfinished line is dropped, because its value may be incomplete.
+    /// Notes that a host's processes have ended.
     pub(super) fn end(&self, host: usize) {
-        let host = &mut self.0.borrow_mut().hosts[host];
+        let state = &mut *self.0.borrow_mut();
+        state.drop_unfinished(host);
+        let host = &mut state.hosts[host];
         (host.is_up, host.role) = (false, None);
-        host.unfinished.clear();
     }
 
     /// Consumes the next bytes from a host's stderr.
@@ -150,7 +163,7 @@ impl FactChecker {
         };
         for end in memchr::memchr_iter(b'\n', bytes) {
             extend(&mut line, &bytes[start..end]);
-            if let Some(fact) = line::of_stderr(&line) {
+            if let Some(fact) = logged::of_stderr(&line) {
                 state.read(host, now, &line, fact);
             }
             line.clear();
@@ -173,7 +186,12 @@ impl FactChecker {
     /// Returns the results, or `None` if at most roles were reported. `zero` is the start of the history.
     pub(super) fn take(&self, zero: Time) -> Option<Facts> {
         let state = &mut *self.0.borrow_mut();
+        (0..state.hosts.len()).for_each(|host| state.drop_unfinished(host));
         let mut facts = Facts { has_forgotten: state.kept.has_forgotten(), ..std::mem::take(&mut state.facts) };
+        // A kill may cut off a line, but a test in which no fact was complete has checked none.
+        if facts.count == 0 && facts.malformed.is_none() {
+            facts.malformed = facts.unfinished.take();
+        }
         for report in facts.violations.iter_mut().flat_map(|violation| &mut violation.reports) {
             report.time_us -= micros(zero);
         }
@@ -181,13 +199,30 @@ impl FactChecker {
     }
 }
 
+impl Host {
+    /// Counts a line of this host among `problems`, and describes it if it is the first.
+    fn count_problem(&self, problems: &mut Option<(usize, String)>, line: &[u8], problem: &str) {
+        let first = || (0, format!("{} wrote {}, but {problem}", self.name, quote(&String::from_utf8_lossy(line))));
+        problems.get_or_insert_with(first).0 += 1;
+    }
+}
+
 impl State {
     fn read(&mut self, host: usize, now: Time, line: &[u8], fact: Result<Fact, String>) {
         if let Err(problem) = fact.and_then(|fact| self.record(host, now, fingerprint(line), fact)) {
-            let name = &self.hosts[host].name;
-            let first = || (0, format!("{name} wrote {}, but {problem}", quote(&String::from_utf8_lossy(line))));
-            self.facts.malformed.get_or_insert_with(first).0 += 1;
+            self.hosts[host].count_problem(&mut self.facts.malformed, line, &problem);
         }
+    }
+
+    /// Drops a host's unfinished line, because its value may be incomplete.
+    fn drop_unfinished(&mut self, host: usize) {
+        let line = std::mem::take(&mut self.hosts[host].unfinished);
+        let problems = match logged::of_stderr(&line) {
+            Some(Ok(Fact { claim: Claim::Value { .. }, .. })) => &mut self.facts.unfinished,
+            Some(Err(_)) if logged::has_several_facts(&String::from_utf8_lossy(&line)) => &mut self.facts.malformed,
+            _ => return,
+        };
+        self.hosts[host].count_problem(problems, &line, "no newline followed");
     }
 
     fn record(&mut self, host: usize, at: Time, line: u64, Fact { node, location, claim }: Fact) -> Result<(), String> {
@@ -214,6 +249,12 @@ impl State {
 
     fn check(&mut self, key: Key, mut new: Kept) {
         self.facts.count += 1;
+        let name = violation::name_of(&key.text);
+        if let Some(count) = self.facts.by_name.get_mut(name) {
+            *count += 1;
+        } else if self.facts.by_name.len() < MAX_NAMES {
+            self.facts.by_name.insert(name.to_owned(), 1);
+        }
         let old = self.kept.remove(&key);
         let is_same_process = old.as_ref().is_some_and(|old| old.starts == new.starts);
         // Another host's first report after a restart may rest on a reply of the previous process.

@@ -13,6 +13,8 @@ pub(super) fn add(result: Result<Outcome, TestError>, cluster: &mut dyn OwnClust
     match result {
         Ok(mut outcome) => {
             let assertions = cluster.take_assertions(Time::from_nanos(outcome.journal.zero_ns()));
+            let reached = assertions.iter().flat_map(|all| all.known.values()).filter(|it| it.is_reached).count();
+            outcome.extended.remarks.extend((reached > 0).then_some(Remark::AssertionsReached(reached)));
             outcome.extended.remarks.extend(assertions.iter().flat_map(Assertions::notes).map(Remark::Reported));
             outcome.extended.assertions = assertions;
             Ok(outcome)

@@ -28,6 +28,8 @@ impl Testbed<'_> {
 /// Adds the facts of a test that has ended. They include those that were reported after the history was closed.
 pub(super) fn add(outcome: &mut Outcome, cluster: &mut dyn OwnCluster) {
     let facts = cluster.take_facts(Time::from_nanos(outcome.journal.zero_ns()));
+    let checked = facts.iter().filter(|facts| facts.count > 0);
+    outcome.extended.remarks.extend(checked.map(|facts| Remark::FactsChecked(facts.count, facts.by_name.clone())));
     outcome.extended.remarks.extend(facts.iter().flat_map(Facts::notes).map(Remark::Reported));
     outcome.extended.facts = facts;
 }

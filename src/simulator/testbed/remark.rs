@@ -1,8 +1,10 @@
 //! Remarks: notes about a run that are worth knowing but do not affect its verdict.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use gossip_gloomers_checker::check::Caveat;
+use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::fault_summary::IneffectiveFault;
@@ -36,6 +38,10 @@ pub enum Remark {
     Damage(Vec<NodeEvent>, usize),
     /// Nodes exited as `--allow-exit` permits. Holds the first exits and the number of others.
     Departures(Vec<NodeEvent>, usize),
+    /// This many facts were checked. Also holds the numbers for the first names.
+    FactsChecked(usize, BTreeMap<String, usize>),
+    /// The programs reached this many different assertions.
+    AssertionsReached(usize),
     /// A preformatted message from the cluster, the network, the run's folder or the explanations.
     Reported(String),
 }
@@ -122,6 +128,14 @@ impl fmt::Display for Remark {
             Self::Departures(first, more) => {
                 write!(f, "nodes left the test, which --allow-exit permits: {}", list(first, *more))
             }
+            Self::FactsChecked(count, by_name) => {
+                let others = count - by_name.values().sum::<usize>();
+                let names = by_name.iter().map(|(name, count)| format!("{count} × {}", quote(name)));
+                let names: Vec<_> = names.chain((others > 0).then(|| format!("{others} more"))).collect();
+                let facts = if *count == 1 { "fact was" } else { "facts were" };
+                write!(f, "{count} {facts} checked: {}", names.join(", "))
+            }
+            Self::AssertionsReached(count) => write!(f, "the programs reached {count} of their assertions"),
             Self::Reported(sentence) => f.write_str(sentence),
         }
     }

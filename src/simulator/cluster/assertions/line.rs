@@ -66,7 +66,13 @@ pub(super) fn parse(line: &str) -> Result<Option<Report>, String> {
     let members: BTreeMap<String, &RawValue> = serde_json::from_str(&line).map_err(|error| {
         if error.is_eof() { "an unfinished line" } else { "text that is not a JSON object" }.to_owned()
     })?;
-    let Some(fields) = members.get(KEY) else { return Ok(None) };
+    let Some(fields) = members.get(KEY) else {
+        return if has_assertion_fields(&line) {
+            Err(format!("an assertion without the outer key {KEY}"))
+        } else {
+            Ok(None)
+        };
+    };
     let Fields { assert_type, must_hit, hit, condition, message, location, details } =
         serde_json::from_str(fields.get()).map_err(|error| {
             let error = error.to_string();
@@ -87,6 +93,11 @@ pub(super) fn parse(line: &str) -> Result<Option<Report>, String> {
         location: location.and_then(LocationFields::known),
         details: details.map(|details| truncate_chars(details, MAX_DETAILS_CHARS)),
     }))
+}
+
+/// Returns whether a line has the fields that only an assertion has, at any depth.
+pub(super) fn has_assertion_fields(line: &str) -> bool {
+    line.contains("assert_type") && line.contains("must_hit")
 }
 
 /// Applies Python's rules of truth. Its SDK accepts any value as a condition, and writes that value unchanged.

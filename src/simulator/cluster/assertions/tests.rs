@@ -56,6 +56,8 @@ fn a_malformed_line_is_quoted_with_its_problem() {
         ("hello\x1b".to_owned(), r"n0 wrote text that is not a JSON object: hello\u{1b}", false),
         (valid[..40].to_owned(), "n0 wrote an unfinished line: {", true),
         (valid.replace("\"hit\"", "\"hot\""), "an invalid assertion (missing field `hit`): {", true),
+        (valid.replace("antithesis_", ""), "without the outer key", true),
+        (serde_json::json!({ "msg": valid }).to_string(), "without the outer key", true),
         (valid.replace("always", "never"), "unknown variant `never`", true),
     ] {
         let all = read([line, "[]".to_owned()]);

@@ -1,9 +1,9 @@
-//! Parses a fact from a line on stderr or from an event of an SDK. An error is a clause that can follow "but".
+//! Parses a fact from its words or from an event of an SDK. An error is a clause that can follow "but".
 
 use gossip_gloomers_checker::quote::{quote, truncate_chars};
 use serde_json::{Map, Value};
 
-use super::{MARK, MAX_LINE_BYTES, Rule};
+use super::{MARK, Rule};
 use crate::cluster::location::Location;
 
 /// The maximum length of a key, including its name, in bytes. It bounds the memory of the kept reports.
@@ -49,36 +49,39 @@ pub fn is_role_name(name: &str) -> bool {
 }
 
 /// Returns the first word of a text, and the rest.
-fn first_word(text: &str) -> (&str, &str) {
+pub(super) fn first_word(text: &str) -> (&str, &str) {
     let text = text.trim();
     text.split_once(char::is_whitespace).map_or((text, ""), |(word, rest)| (word, rest.trim_start()))
 }
 
-/// Parses a line on stderr. Returns `None` if the line is not meant as a fact.
-pub(super) fn of_stderr(line: &[u8]) -> Option<Result<Fact, String>> {
-    let start = memchr::memchr_iter(b'@', line).find(|at| line[*at..].starts_with(MARK.as_bytes()))?;
-    // Invalid bytes are escaped, because replacing them would make different values equal.
-    let text = str::from_utf8(&line[start..]).map_or_else(|_| line[start..].escape_ascii().to_string(), str::to_owned);
-    let (MARK, rest) = first_word(&text) else { return None };
-    let (word, _) = first_word(rest);
-    if start > 0 {
-        // A quotation mark precedes the mark in a line of source code, which a stack trace may show.
-        let is_quoted = b"\"'`".contains(&line[start - 1]);
-        let is_logged = !is_quoted && (Rule::named(word).is_some() || [ROLE, FOR, AT].contains(&word));
-        return is_logged.then(|| Err(format!("`{MARK}` must start the line, without a logger's prefix")));
-    }
-    if line.len() > MAX_LINE_BYTES {
-        return Some(Err(format!("the line is longer than {} KiB; report a hash of the value", MAX_LINE_BYTES >> 10)));
-    }
-    let (location, rest) = clause(AT, rest);
+/// Returns whether the words after a mark name a rule.
+pub(super) fn has_rule(words: &str) -> bool {
+    let word = first_word(clause(FOR, clause(AT, words).1).1).0.to_ascii_lowercase();
+    word == ROLE || Rule::named(&word).is_some()
+}
+
+/// Parses the words after the mark.
+pub(super) fn of_words(words: &str) -> Result<Fact, String> {
+    let (location, rest) = clause(AT, words);
     let (node, rest) = clause(FOR, rest);
     let (rule, rest) = first_word(rest);
-    let (key, value) = match rest.split_once('=') {
-        _ if rule == ROLE => ("", rest),
-        Some(sides) => sides,
-        None => (rest, ""),
-    };
-    Some(claim(rule, key, value.trim()).and_then(|claim| fact(location, node, claim)))
+    let (key, value) = if rule == ROLE { ("", rest) } else { key_and_value(rest)? };
+    fact(location, node, claim(rule, key, value)?)
+}
+
+fn key_and_value(text: &str) -> Result<(&str, &str), String> {
+    const BRACKETS: [char; 3] = ['{', '[', '('];
+    let (key, value) = text.split_once('=').map_or((text, ""), |(key, value)| (key, value.trim()));
+    let is_enclosed = (value.starts_with(BRACKETS) || value.starts_with('"')) && !value.contains(" = ");
+    // Base64 ends with equals signs.
+    if !key.ends_with(char::is_whitespace) && !is_enclosed && value.trim_end_matches('=').contains('=') {
+        return Err("it is ambiguous which `=` ends the key; write `KEY = VALUE`, with no `=` in the key".to_owned());
+    }
+    // A pretty-printer breaks the line after the first bracket or after an element.
+    if value.find(BRACKETS).is_some_and(|at| at + 1 == value.len() || at == 0 && value.ends_with(',')) {
+        return Err("the value seems to continue on the next line; print it on one line".to_owned());
+    }
+    Ok((key, value))
 }
 
 /// Returns the word after `preposition` if the text starts with that preposition, and the rest of the text.
@@ -98,10 +101,17 @@ fn fact(location: Option<&str>, node: Option<&str>, claim: Claim) -> Result<Fact
     Ok(Fact { node: node.map(str::to_owned), location, claim })
 }
 
-/// Parses a line of an SDK. Returns `None` unless the line is an event with the name [`MARK`].
+/// Parses a line of an SDK. Returns `None` unless the line is an event whose name starts with the word [`MARK`].
 pub(super) fn of_event(line: &[u8]) -> Option<Result<Fact, String>> {
-    memchr::memmem::find(line, MARK.as_bytes())?;
-    let details = serde_json::from_slice::<Map<String, Value>>(line).ok()?.remove(MARK)?;
+    let name = line.trim_ascii_start().strip_prefix(b"{")?.trim_ascii_start().strip_prefix(b"\"")?;
+    let is_meant = name.split_at_checked(MARK.len()).is_some_and(|(word, rest)| {
+        word.eq_ignore_ascii_case(MARK.as_bytes()) && !rest.first().is_some_and(u8::is_ascii_alphabetic)
+    });
+    let details = match serde_json::from_slice::<Map<String, Value>>(line).map(|mut event| event.remove(MARK)) {
+        Ok(Some(details)) => details,
+        Ok(None) => return is_meant.then(|| Err(format!("the name of the event must be `{MARK}`"))),
+        Err(_) => return is_meant.then(|| Err("the event is not valid JSON".to_owned())),
+    };
     let Value::Object(mut fields) = details else { return Some(Err("the details must be an object".to_owned())) };
     let mut take = |name| fields.remove(name).map(text_of);
     let (location, node, [rule, key, value]) =

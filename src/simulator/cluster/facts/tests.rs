@@ -12,7 +12,7 @@ fn run(script: &[(usize, &str)]) -> FactChecker {
         match line {
             "kill" => checker.end(host),
             "restart" => [FactChecker::end, FactChecker::start].iter().for_each(|step| step(&checker, host)),
-            _ if line.starts_with('{') => drop(checker.read_event(host, now, line.as_bytes())),
+            _ if line.starts_with("{\"@") => drop(checker.read_event(host, now, line.as_bytes())),
             _ => checker.read_stderr(host, now, format!("{line}\n").as_bytes()),
         }
     }
@@ -79,7 +79,51 @@ fn a_line_may_come_in_pieces_and_is_dropped_if_a_kill_cuts_it_off() {
     }
     checker.end(0);
     checker.read_stderr(0, Time::ZERO, b"\n");
-    assert_eq!(checker.take(Time::ZERO), Some(Facts { count: 1, ..Facts::default() }));
+    let facts = checker.take(Time::ZERO).expect("facts were reported");
+    assert_eq!((facts.count, facts.violations.len(), facts.notes().count(), &facts.malformed), (1, 0, 1, &None));
+}
+
+#[test]
+fn facts_that_never_get_their_newline_are_malformed() {
+    for text in ["@fact agree k = 1", "@fact agree j = 1\n@fact agree k = 1@fact agree k = 2"] {
+        let checker = run(&[]);
+        checker.read_stderr(0, Time::ZERO, text.as_bytes());
+        assert!(checker.take(Time::ZERO).is_some_and(|facts| facts.malformed.is_some()), "{text}");
+    }
+}
+
+#[test]
+fn the_message_of_a_structured_logger_means_the_same_as_a_line() {
+    for line in [
+        r#"time=12:00 level=INFO msg="@fact agree k = \"<\"" node=n1"#,
+        r#"{"level": "a = (", "msg": "@fact agree k = \"\u003c\"\n", "node": "n1"}"#,
+        r#"{"text":"INFO @fact agree k = ...","fields":{"Message":"@fact agree k = \"<\""}}"#,
+    ] {
+        assert_eq!(violations(&[(1, line), (0, r#"@fact agree k = "<""#)]), "");
+        assert_eq!(violations(&[(1, line), (0, "@fact agree k = 1")]), "n1 and n0 disagree about `k`");
+    }
+}
+
+#[test]
+fn ordinary_logs_and_source_code_are_no_facts() {
+    for line in [
+        "mail me@fact.org, or me@fact for help",
+        r#"level=INFO msg="@factory for n1 role leader""#,
+        r#"{"@factor": 2}"#,
+        r#"console.error({"msg": "@fact agree k = " + v})"#,
+        r#"    log(level, msg="@fact agree k = %d")"#,
+        "const line = `@fact agree k = ${v}`",
+        "+ echo '@fact role leader'",
+    ] {
+        assert_eq!(run(&[(0, line)]).take(Time::ZERO), None, "{line}");
+    }
+}
+
+#[test]
+fn a_value_may_contain_equals_signs_where_the_key_clearly_ends() {
+    for rest in [" = put x = 1", "=YQ==", "={a=1, b=2}"] {
+        assert_eq!(facts(&[(0, &format!("@fact agree k{rest}"))]).by_name, [("k".to_owned(), 1)].into(), "{rest}");
+    }
 }
 
 #[test]
@@ -120,6 +164,19 @@ fn a_malformed_fact_is_described_and_other_lines_are_ignored() {
         (0, "12:00:00 @fact role leader", "must start the line"),
         (0, r#"{"@fact": 1}"#, "must be an object"),
         (0, r#"{"@fact": {"node": "n0"}}"#, "the field node is not"),
+        (0, "@fact: agree k = 1", "the first word must be"),
+        (0, r#"msg="@FACT agree k = 1""#, "the first word must be"),
+        (0, r#"msg="@fact agree k" value=1"#, "needs a key and a value"),
+        (0, r#"msg="@fact agree k = \x1b""#, "not a valid JSON string"),
+        (0, r#"INFO "@fact agree k = 1""#, "must start the line"),
+        (0, "{'msg': '@fact agree k = 1'}", "must start the line"),
+        (0, "@fact agree leader term=3 = n0", "ambiguous"),
+        (0, "@fact agree leader term=3 id=n0", "ambiguous"),
+        (0, "@fact agree k = Entry {", "on the next line"),
+        (0, "@fact agree k = {'a': 1,", "on the next line"),
+        (0, "@fact agree k = 1@fact agree k = 2", "its own line"),
+        (0, r#"{"@fact": {"value": NaN}}"#, "not valid JSON"),
+        (0, r#"{"@fact agree k = 1": {}}"#, "the name of the event"),
         (0, &key, "the key is longer"),
         (0, &role, "a role must be one word"),
         (0, &line, "longer than 64 KiB"),
@@ -142,5 +199,5 @@ fn old_keys_and_further_violations_are_forgotten_beyond_the_limits() {
     (0..=MAX_VIOLATIONS).for_each(|key| report(format!("k{} = b", KEPT_KEYS + key)));
     let facts = checker.take(Time::ZERO).expect("facts were reported");
     assert_eq!((facts.violations.len(), &facts.violations[0].key), (MAX_VIOLATIONS, &format!("k{KEPT_KEYS}")));
-    assert_eq!(facts.notes().count(), 1);
+    assert_eq!((facts.notes().count(), facts.by_name.len()), (1, MAX_NAMES));
 }
