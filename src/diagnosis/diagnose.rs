@@ -1,6 +1,7 @@
 //! Diagnoses a finished test: explains its findings, and replays it to find the source lines behind them.
 
 use gossip_gloomers_checker::check::{Availability, Verdict};
+use gossip_gloomers_simulator::cluster::warnings::noteworthy;
 use gossip_gloomers_simulator::judge::{Assessment, Judgement};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig, client_failure, is_flood, is_requested};
@@ -22,12 +23,16 @@ pub struct FinishedTest<'a> {
 }
 
 impl<'a> FinishedTest<'a> {
-    /// Wraps the outcome of a test, and adds a remark to it for each node that stayed silent.
+    /// Wraps the outcome of a test, and adds remarks on the nodes that stayed silent or logged a problem.
     pub fn new(config: &'a TestConfig, mut outcome: Outcome) -> Self {
         let setting = setting(config, &outcome);
         if outcome.crashes.is_empty() {
             let silent = silent_nodes(&Evidence::new(&setting, &outcome.history, &outcome.journal));
             outcome.extended.remarks.extend(silent.into_iter().map(Remark::Reported));
+            // A correct program complains before it gives up on a faulty disk.
+            if !outcome.extended.remarks.iter().any(|it| matches!(it, Remark::FailStops(..) | Remark::Damage(..))) {
+                outcome.extended.remarks.extend(noteworthy(&outcome.journal).map(Remark::Logged));
+            }
         }
         Self { config, outcome, setting }
     }

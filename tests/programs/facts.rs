@@ -151,3 +151,14 @@ fn a_client_reports_facts_and_roles_for_an_unmodified_server() {
     assert_eq!(folder.results()["facts"]["violations"][0]["reports"][0]["for"], "n0");
     assert!(folder.read("store/latest/history.edn").contains(":kill"));
 }
+
+#[test]
+fn a_valid_test_quotes_the_exception_that_ended_a_thread() {
+    let Some(folder) = Folder::new() else { return };
+    let place = folder.place_of("threading.Timer").replace(" in", ")");
+    folder.expect(
+        &format!("{TEST} --virtual-time --strict -- loses-thread"),
+        0,
+        &["and of 2 more: ValueError", &place],
+    );
+}

@@ -4,6 +4,7 @@
 import json
 import os
 import sys
+import threading
 
 MODE = sys.argv[1]
 
@@ -23,6 +24,8 @@ def on_init(me: str) -> None:
         fact("agree leader n1")
     elif MODE in ("monotonic", "durable"):
         fact(f"{MODE} count = 0")
+    elif MODE == "loses-thread":
+        threading.Timer(0.5, lambda: int("tick")).start()
     elif MODE == "events":
         send_event({"rule": "agree", "key": "leader 1", "value": me})
     elif me == "n0":

@@ -4,14 +4,28 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use gossip_gloomers_checker::quote::quote;
-use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::crash_output::cause;
+use super::crash_output::{cause, race};
 use crate::network::Journal;
 
 /// The maximum number of different warnings that are kept, so that a report fits on a screen. The earliest are kept,
 /// because a cause precedes its effects.
 const MAX_WARNINGS: usize = 8;
+/// The maximum number of different stack traces in a summary. A caught exception may precede one that ends a thread.
+const MAX_QUOTED_TRACES: usize = 2;
+
+/// Parts of the runtime's warnings that faults cause in a correct node.
+const ROUTINE: [&str; 8] = [
+    "reply because the client has timed out",
+    "has not replied in time",
+    "a call timed out or failed",
+    "a call was refused with error 11",
+    "request is waiting for an init message",
+    "bytes arrived before init",
+    "discarded an incomplete batch",
+    "exiting after an I/O error",
+];
 
 /// A node and a moment in its run.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,7 +42,7 @@ impl fmt::Display for Occurrence {
 }
 
 /// The warnings whose texts differ only in their numbers, such as client IDs and counters.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
     /// The text of the first warning, escaped and truncated.
     pub text: String,
@@ -65,21 +79,46 @@ impl Warnings {
 
     /// Adds the warnings that programs wrote to stderr in the runtime's format, and the causes of their stack traces.
     pub fn add_stderr(&mut self, journal: &Journal) {
-        let mut found = Vec::new();
-        for (node, stderr) in journal.stderr() {
-            for (at, line) in stderr.times.iter().zip(stderr.text.lines()) {
-                found.extend(warning_in(line).map(|text| (*at, node, text.to_owned())));
-            }
-            let causes = stderr.traces.iter().filter_map(|(at, lines)| Some((*at, node, cause(lines)?)));
-            // An error line also counts as a trace, and was found above.
-            found.extend(causes.filter(|(.., cause)| warning_in(cause).is_none()));
-            self.unread_lines += stderr.left;
-        }
+        self.add_found(journal, warning_lines(journal).chain(trace_causes(journal, |_| true)));
+        self.unread_lines += journal.stderr().iter().map(|(_, stderr)| stderr.left).sum::<usize>();
+    }
+
+    fn add_found<'a>(&mut self, journal: &Journal, found: impl Iterator<Item = Found<'a>>) {
+        let mut found: Vec<_> = found.collect();
         found.sort_by_key(|(at, ..)| *at);
         for (at, node, text) in found {
-            self.add(&text, Some(Occurrence { node: node.to_string(), at: at.since(journal.zero()) }));
+            self.add(&text, Some(Occurrence { node: node.to_owned(), at: at.since(journal.zero()) }));
         }
     }
+}
+
+/// Returns the stack traces and the first warning that a summary quotes. Data races have their own check.
+pub fn noteworthy(journal: &Journal) -> impl Iterator<Item = Warning> + use<> {
+    let (mut traces, mut lines) = (Warnings::default(), Warnings::default());
+    // A line such as `Error: timeout`, without a stack, is an ordinary log line.
+    let is_stack = |lines: &[String]| race(lines).is_none() && !matches!(lines, [line] if line.starts_with("Error: "));
+    traces.add_found(journal, trace_causes(journal, is_stack));
+    lines.add_found(journal, warning_lines(journal).filter(|(.., text)| !ROUTINE.iter().any(|it| text.contains(it))));
+    traces.kept.into_iter().take(MAX_QUOTED_TRACES).chain(lines.kept.into_iter().next())
+}
+
+/// The time, the node and the text of a warning on stderr.
+type Found<'a> = (Time, &'a str, String);
+
+fn warning_lines(journal: &Journal) -> impl Iterator<Item = Found<'_>> {
+    journal.stderr().iter().flat_map(|(node, stderr)| {
+        let lines = stderr.times.iter().zip(stderr.text.lines());
+        lines.filter_map(move |(at, line)| Some((*at, &**node, warning_in(line)?.to_owned())))
+    })
+}
+
+fn trace_causes(journal: &Journal, is_wanted: fn(&[String]) -> bool) -> impl Iterator<Item = Found<'_>> {
+    let causes = journal.stderr().iter().flat_map(move |(node, stderr)| {
+        let traces = stderr.traces.iter().filter(move |(_, lines)| is_wanted(lines));
+        traces.filter_map(move |(at, lines)| Some((*at, &**node, cause(lines)?)))
+    });
+    // An error line also counts as a trace, but it is among the warning lines.
+    causes.filter(|(.., cause)| warning_in(cause).is_none())
 }
 
 /// Returns the text of a line that the runtime's logger would print for a warning or an error.
@@ -89,4 +128,28 @@ fn warning_in(line: &str) -> Option<&str> {
 
 fn without_digits(text: &str) -> impl Iterator<Item = u8> {
     text.bytes().filter(|byte| !byte.is_ascii_digit())
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_gloomers_runtime::kv::CallError;
+
+    use super::*;
+    use crate::network::Stderr;
+
+    fn quoted(lines: &[&str], traces: &[&str]) -> Vec<String> {
+        let traces = traces.iter().map(|trace| (Time::ZERO, trace.lines().map(str::to_owned).collect())).collect();
+        let stderr =
+            Stderr { text: lines.join("\n"), times: vec![Time::ZERO; lines.len()], traces, ..Stderr::default() };
+        noteworthy(&Journal::default().with_stderr(vec![("n0".into(), stderr)])).map(|it| it.text).collect()
+    }
+
+    #[test]
+    fn a_summary_quotes_the_first_traces_and_the_first_warning_that_are_not_routine() {
+        let timeout = format!("warning: a task ended with the error {}", CallError::Indefinite);
+        assert_eq!(quoted(&["info: no error: yet", &timeout, "error: a", "warning: b"], &["Error: timeout"]), ["a"]);
+        let traces = ["a", "b", "c"].map(|name| format!("  File \"/n.py\", line 8, in f\nNameError: {name}"));
+        let quoted = quoted(&[], &traces.each_ref().map(String::as_str));
+        assert_eq!((quoted.len(), &*quoted[0]), (MAX_QUOTED_TRACES, "NameError: a (/n.py:8)"));
+    }
 }

@@ -8,6 +8,7 @@ use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::fault_summary::IneffectiveFault;
+use crate::cluster::warnings::Warning;
 
 /// A remark on a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,6 +39,8 @@ pub enum Remark {
     Damage(Vec<NodeEvent>, usize),
     /// Nodes exited as `--allow-exit` permits. Holds the first exits and the number of others.
     Departures(Vec<NodeEvent>, usize),
+    /// Programs wrote this warning or stack trace to stderr.
+    Logged(Warning),
     /// This many facts were checked. Also holds the numbers for the first names.
     FactsChecked(usize, BTreeMap<String, usize>),
     /// The programs reached this many different assertions.
@@ -127,6 +130,11 @@ impl fmt::Display for Remark {
             Self::Damage(first, more) => write!(f, "faults damaged the files of {}", list(first, *more)),
             Self::Departures(first, more) => {
                 write!(f, "nodes left the test, which --allow-exit permits: {}", list(first, *more))
+            }
+            Self::Logged(Warning { text, first, nodes, .. }) => {
+                let first = first.as_ref().map_or("a node".to_owned(), ToString::to_string);
+                let others = if nodes.len() > 1 { format!(", and of {} more", nodes.len() - 1) } else { String::new() };
+                write!(f, "on stderr of {first}{others}: {text}")
             }
             Self::FactsChecked(count, by_name) => {
                 let others = count - by_name.values().sum::<usize>();
