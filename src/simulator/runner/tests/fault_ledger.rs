@@ -68,7 +68,7 @@ fn the_final_heal_delivers_every_message_that_is_still_kept() {
 
 #[test]
 fn options_that_meet_no_message_and_no_disk_are_named() {
-    let nemesis = vec![Fault::Partition, Fault::OF_DISKS[0]];
+    let nemesis = vec![Fault::Partition, Fault::Disk(crate::cluster::DiskFault::Error)];
     let config = TestConfig { nemesis, loss: 0.5, duplication: 0.5, ..config(WorkloadKind::Echo, 1, &[]) };
     let (effective, notes) = ledger(&config);
     let options: Vec<_> = notes.iter().filter_map(|note| Some(note.split_once(" had no effect: ")?.0)).collect();
