@@ -222,6 +222,23 @@ fn every_part_of_the_thorough_checks_is_a_nightly_job() {
     assert_eq!(list(&workflow, " part: [", ']'), defined);
 }
 
+#[test]
+fn the_release_workflow_leaves_the_checkout_clean() {
+    let workflow = read(&Path::new(ROOT).join(".github/workflows/release.yml"));
+    let (_, job) = workflow.split_once("\n  publish:").expect("the workflow has that job");
+    let words: Vec<_> = job.split_whitespace().collect();
+    let folders: Vec<_> = words.windows(2).filter(|pair| ["path:", "mkdir"].contains(&pair[0])).collect();
+    assert!(!folders.is_empty() && folders.iter().all(|pair| pair[1].starts_with("target/")), "{folders:?}");
+}
+
+#[test]
+fn any_failed_command_fails_the_build_step_of_the_reusable_workflow() {
+    let workflow = read(&Path::new(ROOT).join(".github/workflows/test-node.yml"));
+    let mut steps = workflow.lines().filter_map(|line| line.trim().strip_prefix("run: "));
+    let step = steps.find(|step| step.contains("$BUILD")).expect("the workflow has that step");
+    assert!(step.starts_with("bash -e -o pipefail "), "{step}");
+}
+
 /// Returns the protocol sections that `text` cites. Recognizes `protocol §8.3`, `protocol §1.3 to §1.5` and `protocol
 /// §2.4, §10`, even when a citation spans several comment lines.
 fn cited(text: &str) -> Vec<String> {

@@ -65,28 +65,28 @@ jobs:
           persist-credentials: false
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
-          path: packages
+          path: target/packages # git ignores target, and cargo publishes only a clean checkout
           merge-multiple: true
       - name: Prepare the release files
         env:
           TAG: ${{ github.ref_name }}
         run: |
-          packaging/release "${TAG#v}" packages
-          mkdir wheels && mv packages/*.whl wheels/
+          packaging/release "${TAG#v}" target/packages
+          mkdir target/wheels && mv target/packages/*.whl target/wheels/
       - name: GitHub
         env:
           GH_TOKEN: ${{ github.token }}
           TAG: ${{ github.ref_name }}
-        run: gh release create "$TAG" --verify-tag --generate-notes packages/*.tar.gz packages/*.sha256 packages/gloomers.rb packages/install.sh
+        run: gh release create "$TAG" --verify-tag --generate-notes target/packages/{*.tar.gz,*.sha256,gloomers.rb,install.sh}
       - name: PyPI
         uses: pypa/gh-action-pypi-publish@dc37677b2e1c63e2034f94d8a5b11f265b73ba33 # v1.14.2
         with:
-          packages-dir: wheels
+          packages-dir: target/wheels
       - name: npm
         run: | # zizmor: ignore[adhoc-packages] npm 11 is the first with trusted publishing
           npm install --global npm@11
           # Publish the platform packages first, because the main package depends on them.
-          for package in ./packages/gloomers-*-*.tgz ./packages/gloomers-[0-9]*.tgz; do
+          for package in ./target/packages/gloomers-*-*.tgz ./target/packages/gloomers-[0-9]*.tgz; do
             npm publish --access public "$package"
           done
       - name: crates.io

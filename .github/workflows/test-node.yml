@@ -68,7 +68,7 @@ jobs:
       - name: Build
         env:
           BUILD: ${{ inputs.build }}
-        run: bash -c "$BUILD"
+        run: bash -e -o pipefail -c "$BUILD"
       - name: Choose the artifact name
         id: name
         env:
