@@ -272,10 +272,31 @@ static void descriptors(void) {
     if (shows_random) SAY("%lx %lx %lx %lx\n", random[0], random[1], random[2], random[3]);
 }
 
+// The process IDs within clock IDs, socket options and locks.
+static void embedded_ids(void) {
+    int ends[2], file = memfd_create("locked", 0);
+    struct flock lock = {.l_type = F_WRLCK};
+    if (socketpair(AF_UNIX, SOCK_STREAM, 0, ends) || fcntl(file, F_SETLK, &lock)) abort();
+    struct ucred peer;
+    getsockopt(ends[0], SOL_SOCKET, SO_PEERCRED, &peer, &(socklen_t){sizeof peer});
+    fcntl(file, F_OFD_GETLK, &lock);
+    SAY("own ID from SO_PEERCRED %d, from F_OFD_GETLK %d\n", peer.pid == getpid(), lock.l_pid == getpid());
+    clockid_t clock;
+    struct timespec time;
+    pthread_getcpuclockid(pthread_self(), &clock);
+    SAY("clock of the thread: %d %d\n", clock_getres(clock, &time), clock_gettime(clock, &time));
+    pid_t child = fork();
+    if (child == 0) _exit(pause());
+    SAY("clock of the process: %d\n", clock_getcpuclockid(getpid(), &clock));
+    SAY("clock of a child: %d\n", clock_getcpuclockid(child, &clock));
+    kill(child, SIGKILL); waitpid(child, 0, 0);
+    SAY("clock of a former child: %d %d\n", clock_getres(clock, &time), clock_gettime(clock, &time));
+}
+
 int main(int arguments, char **argument) {
     shows_random = arguments > 2;
     setvbuf(stderr, 0, _IOLBF, 1 << 12);
-    signals(); timers(); numbers(); locks(); descriptors();
+    signals(); timers(); numbers(); locks(); descriptors(); embedded_ids();
     SAY("all facts told\n");
     if (arguments > 1) execl(argument[1], argument[1], (char *)0);
     return 0;

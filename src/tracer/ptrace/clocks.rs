@@ -6,6 +6,7 @@ use rand::Rng as _;
 use smallvec::SmallVec;
 
 use super::Tracer;
+use super::pids::owner_of_clock;
 use super::process::{Decision, OnTimeout, Parked, ProcessId, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::{Call, calls, start_at_prologue};
 use super::vdso::{AT_ENTRY, AT_RANDOM, AT_SYSINFO_EHDR, ClockTable, PATCHES, auxiliary_entry};
@@ -23,7 +24,11 @@ impl Tracer {
     /// Reads a clock on behalf of a process, in nanoseconds. Returns `None` if the clock ID is unknown.
     fn reading(&self, process: ProcessId, clock: i32) -> Option<u64> {
         match clock {
-            libc::CLOCK_PROCESS_CPUTIME_ID | libc::CLOCK_THREAD_CPUTIME_ID | ..0 => Some(self.cpu_time_ns(process)),
+            libc::CLOCK_PROCESS_CPUTIME_ID | libc::CLOCK_THREAD_CPUTIME_ID | ..0 => {
+                let owner = owner_of_clock(clock)
+                    .and_then(|owner| self.process_by_virtual_pid(self.processes[process].node, owner));
+                Some(self.cpu_time_ns(owner.unwrap_or(process)))
+            }
             _ => self.clocks.reading(self.processes[process].node, self.now, clock),
         }
     }

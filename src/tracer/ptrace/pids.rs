@@ -14,12 +14,13 @@ use super::registers::{Call, calls};
 /// The `fcntl` commands that involve a PID. The PID identifies a lock holder or the recipient of a file descriptor's
 /// signals.
 const F_GETLK: u32 = libc::F_GETLK as u32;
+const F_OFD_GETLK: u32 = libc::F_OFD_GETLK as u32;
 const F_SETOWN: u32 = 8;
 const F_GETOWN: u32 = 9;
 const F_SETOWN_EX: u32 = 15;
 const F_GETOWN_EX: u32 = 16;
 /// The only `fcntl` commands that are trapped.
-pub(super) const COMMANDS: [u32; 5] = [F_GETLK, F_SETOWN, F_GETOWN, F_SETOWN_EX, F_GETOWN_EX];
+pub(super) const COMMANDS: [u32; 6] = [F_GETLK, F_OFD_GETLK, F_SETOWN, F_GETOWN, F_SETOWN_EX, F_GETOWN_EX];
 /// The offsets of the PID in `struct flock` and `struct f_owner_ex`.
 const FLOCK_PID_OFFSET: u64 = 24;
 const OWNER_PID_OFFSET: u64 = 4;
@@ -37,6 +38,17 @@ enum IdKind {
 /// The `which` values of `getpriority` and `setpriority`, defined here because C libraries disagree on their type.
 const PRIO_PROCESS: u32 = 0;
 const PRIO_PGRP: u32 = 1;
+
+/// The ID of a CPU clock is the complement of a PID or TID, followed by this many bits for the kind of clock.
+const CLOCK_KIND_BITS: u32 = 3;
+const CLOCK_KIND_MASK: i32 = (1 << CLOCK_KIND_BITS) - 1;
+/// The kind of clock whose ID contains a file descriptor instead (`CLOCKFD`).
+const DEVICE_CLOCK: i32 = 3;
+
+/// Returns the PID or TID that the ID of a clock contains, if any.
+pub(super) fn owner_of_clock(clock: i32) -> Option<pid_t> {
+    Some(!clock >> CLOCK_KIND_BITS).filter(|owner| *owner > 0 && clock & CLOCK_KIND_MASK != DEVICE_CLOCK)
+}
 
 impl Tracer {
     /// Handles `getpid`, `gettid` and `getppid`.
@@ -94,6 +106,37 @@ impl Tracer {
         })
     }
 
+    /// Refuses a call on the CPU clock of a process or thread that the node does not have.
+    pub(super) fn unknown_clock(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
+        let owner = owner_of_clock(call.arguments[0] as i32);
+        let is_unknown = owner.is_some_and(|owner| self.real_id(self.threads[thread].node, owner).is_none());
+        Ok(is_unknown.then(|| Decision::Return(-i64::from(libc::EINVAL))))
+    }
+
+    /// Handles `clock_getres` of a CPU clock.
+    pub(super) fn on_clock_resolution(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+        let clock = call.arguments[0] as i32;
+        let real = owner_of_clock(clock).and_then(|owner| self.real_id(self.threads[thread].node, owner));
+        Ok(real.map_or(Decision::Pass, |real| {
+            let clock = (!real << CLOCK_KIND_BITS) | (clock & CLOCK_KIND_MASK);
+            Decision::PassUntilExit(AtExit::Nothing, Some((0, i64::from(clock).cast_unsigned())))
+        }))
+    }
+
+    /// Handles `getsockopt` of a real socket. The value of `SO_PEERCRED` starts with a PID.
+    pub(super) fn real_option_call(&self, thread: ThreadId, call: &Call) -> Decision {
+        let [_, level, name, value, length, _] = call.arguments;
+        let memory = &self.processes[self.threads[thread].process].memory;
+        let has_pid = (level as i32, name as i32) == (libc::SOL_SOCKET, libc::SO_PEERCRED)
+            && memory.read_u32(length).is_ok_and(|length| length as usize >= size_of::<pid_t>())
+            && memory.read_u32(value).is_ok();
+        if has_pid {
+            Decision::PassUntilExit(AtExit::TranslatePid(PidLocation::Memory(value)), None)
+        } else {
+            Decision::Pass
+        }
+    }
+
     /// Handles `capget` and `capset`, whose header holds a version and a TID.
     pub(super) fn capability_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
@@ -136,7 +179,10 @@ impl Tracer {
             PidLocation::Result => Ok(self.virtual_id(node, result as pid_t).into()),
             PidLocation::Memory(address) => {
                 let number = self.processes[process].memory.read_u32(address)?.cast_signed();
-                let number = self.virtual_id(node, number);
+                // A socket's peer or a lock's holder may have exited, or may belong to another node.
+                let is_thread = self.by_tid.get(&number).is_some_and(|thread| self.threads[*thread].node == node);
+                let other = self.processes.iter().rfind(|other| other.pid == number).filter(|_| !is_thread);
+                let number = other.map_or_else(|| self.virtual_id(node, number), |other| other.virtual_pid);
                 self.processes[process].memory.write(address, &number.to_ne_bytes())?;
                 Ok(result)
             }
@@ -170,7 +216,7 @@ impl Tracer {
             }
             F_GETOWN => AtExit::TranslatePid(PidLocation::Result),
             F_GETOWN_EX => AtExit::TranslatePid(PidLocation::Memory(argument.wrapping_add(OWNER_PID_OFFSET))),
-            F_GETLK => AtExit::TranslatePid(PidLocation::Memory(argument.wrapping_add(FLOCK_PID_OFFSET))),
+            F_GETLK | F_OFD_GETLK => AtExit::TranslatePid(PidLocation::Memory(argument.wrapping_add(FLOCK_PID_OFFSET))),
             _ => return Ok(Decision::Pass),
         };
         Ok(Decision::PassUntilExit(at_exit, None))

@@ -87,6 +87,7 @@ impl Tracer {
             return Ok(match call.number {
                 libc::SYS_connect => Decision::PassUntilExit(AtExit::Connected { socket: fd }, None),
                 libc::SYS_listen => Decision::PassUntilExit(AtExit::Listening { socket: fd }, None),
+                libc::SYS_getsockopt => self.real_option_call(thread, call),
                 _ => Decision::Pass,
             });
         };

@@ -45,6 +45,7 @@ const SIMULATED_IOCTL: Trap = Trap::If(&[
     &[Test::Is(1, &CLONE_REQUESTS)],
     &[Test::Within(1, *INTERFACE_REQUESTS.start(), *INTERFACE_REQUESTS.end())],
 ]);
+const CPU_CLOCK: Trap = Trap::If(&[&[Test::HasAny(0, i32::MIN)]]);
 const WITH_TIMEOUT: Trap = Trap::If(&[&[Test::IsNotNull(3)]]);
 const UNUSUAL_CLONE: Trap = Trap::If(&[&[Test::HasAny(0, libc::CLONE_UNTRACED | NEW_NAMESPACES)]]);
 const NEW_NAMESPACES: i32 =
@@ -258,13 +259,14 @@ pub(super) static TABLE: &[(&str, &[Syscall])] = &[
         call("restart_syscall", 219, 128, &[]).handled(Tracer::on_restart),
     ]),
     ("Clocks, timers and randomness", &[
-        call("clock_gettime", 228, 113, &[Clock, TimeOut]).handled(Tracer::clock_call),
+        call("clock_gettime", 228, 113, &[Clock, TimeOut]).handled(Tracer::clock_call).after(&[Tracer::unknown_clock]),
         call("gettimeofday", 96, 169, &[Hex, Hex]).handled(Tracer::clock_call),
         call("time", 201, NONE, &[Hex]).handled(Tracer::clock_call),
         call("times", 100, 153, &[Hex]).handled(Tracer::clock_call),
         call("getrusage", 98, 165, &[Int, Hex]).handled(Tracer::clock_call),
         call("sysinfo", 99, 179, &[Hex]).handled(Tracer::clock_call),
-        call("clock_getres", 229, 114, &[Clock, TimeOut]).harmless(),
+        call("clock_getres", 229, 114, &[Clock, TimeOut]).handled(Tracer::on_clock_resolution).trap(CPU_CLOCK)
+            .after(&[Tracer::unknown_clock]).remark("It is trapped if the clock belongs to a process or a thread."),
         call("adjtimex", 159, 171, &[Hex]).handled(Tracer::adjust_call),
         call("clock_adjtime", 305, 266, &[Clock, Hex]).handled(Tracer::adjust_call),
         call("clock_settime", 227, 112, &[Clock, Time]).fails(libc::EPERM, UNPRIVILEGED),
