@@ -74,7 +74,7 @@ pub use call_log::LoggedCall;
 pub use captures::CapturedWrite;
 pub use nodes::Status;
 pub use pace::Pace;
-pub use system::{block_sigchld, unblock_sigchld_on_spawn};
+pub use system::{block_sigchld, unblock_sigchld_on_spawn, withhold_descriptors};
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap, HashSet};

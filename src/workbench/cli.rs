@@ -29,6 +29,7 @@ use std::sync::atomic::AtomicBool;
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use gossip_gloomers_simulator::cluster::processes::interrupts;
+use gossip_gloomers_simulator::cluster::traced::withhold_descriptors;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use crate::cli::options::help::{heading, workload_names, workloads};
@@ -172,6 +173,7 @@ pub fn main() -> ExitCode {
             ExitCode::from(BAD_ARGUMENTS)
         }
         Ok(Command::Reporting(command)) => {
+            withhold_descriptors();
             // `explain` and `trace` can be rerun at any time, so their remaining output may be discarded if the reader
             // closes the pipe, as `head` does.
             let survives_closed_pipe = !matches!(command, ReportingCommand::Explain(_) | ReportingCommand::Trace(_));

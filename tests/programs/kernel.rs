@@ -36,6 +36,17 @@ fn system_calls_return_the_same_results_as_in_real_time() {
 }
 
 #[test]
+fn a_node_does_not_inherit_the_open_files_of_the_shell() {
+    let Some((folder, echo)) = program("node_echo.c") else { return };
+    super::script(folder.path(), &format!("test ! -e /proc/self/fd/7 && exec '{}'", echo.display()));
+    for clock in ["", "--virtual-time"] {
+        let line = format!("gloomers test {ECHO} --bin ./node.sh {clock} 7</dev/null");
+        let output = crate::binary::shell(folder.path(), &line).output().expect("run gloomers");
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stdout));
+    }
+}
+
+#[test]
 fn a_crash_after_requesting_io_uring_mentions_it_without_blaming_it() {
     let Some(run) = run_trouble("asks for io_uring", &[]) else { return };
     let expected =

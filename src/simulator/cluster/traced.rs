@@ -34,7 +34,7 @@ use crate::network::jitter::{Delays, ProgramDelays};
 use crate::network::{LineSplitter, MAX_LINE_BYTES, SocketLinks, Stderr, Transfer};
 
 #[cfg(feature = "command")]
-pub use gossip_gloomers_tracer::{block_sigchld, unblock_sigchld_on_spawn};
+pub use gossip_gloomers_tracer::{block_sigchld, unblock_sigchld_on_spawn, withhold_descriptors};
 
 /// Whether programs can be traced on this platform.
 pub const IS_POSSIBLE: bool = true;

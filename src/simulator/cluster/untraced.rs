@@ -40,6 +40,10 @@ pub fn block_sigchld() {}
 #[cfg(feature = "command")]
 pub fn unblock_sigchld_on_spawn(_: &mut std::process::Command) {}
 
+/// Does nothing, because it needs the tracer's unsafe code.
+#[cfg(feature = "command")]
+pub fn withhold_descriptors() {}
+
 impl OwnCluster for TracedCluster {}
 
 impl Cluster for TracedCluster {

@@ -98,6 +98,8 @@ fn set_up_tracee(filter: &'static [sock_filter]) -> io::Result<()> {
     // SAFETY: only the last call takes a pointer. It points to `program`, which outlives the call and is only read.
     unsafe {
         check(libc::ptrace(libc::PTRACE_TRACEME))?;
+        // The program gets only stdin, stdout and stderr. This requires Linux 5.11.
+        libc::syscall(libc::SYS_close_range, libc::STDERR_FILENO + 1, c_int::MAX, libc::CLOSE_RANGE_CLOEXEC);
         // Some containers forbid this. The tracer detects that later with `has_fixed_addresses`.
         libc::personality(libc::ADDR_NO_RANDOMIZE as c_ulong);
         match check(c_long::from(libc::prctl(PR_SET_TSC, PR_TSC_SIGSEGV))) {
@@ -325,6 +327,16 @@ pub(super) fn take_signal(signal: c_int) -> bool {
         let mut set: libc::sigset_t = std::mem::zeroed();
         libc::sigaddset(&raw mut set, signal);
         libc::sigtimedwait(&raw const set, std::ptr::null_mut(), &raw const at_once) == signal
+    }
+}
+
+/// Keeps the programs that this process starts from inheriting its open files, other than stdin, stdout and stderr.
+pub fn withhold_descriptors() {
+    let entries = std::fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
+    let descriptors = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<c_int>().ok());
+    for fd in descriptors.filter(|fd| *fd > libc::STDERR_FILENO) {
+        // SAFETY: no pointers, and the descriptor stays open in this process.
+        unsafe { libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC) };
     }
 }
 
