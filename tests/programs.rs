@@ -14,6 +14,7 @@ mod clock_back;
 mod disks;
 mod durability;
 mod facts;
+mod file_sequences;
 mod floods;
 mod host_files;
 mod kernel;

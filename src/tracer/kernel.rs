@@ -1,5 +1,5 @@
 //! A model of the kernel features that affect timing and ordering: scheduling, clocks, timers, futexes, signals, waits
-//! on file descriptors, and the loss of unsynced writes in a power failure.
+//! on file descriptors, the space of files, and the loss of unsynced writes in a power failure.
 //!
 //! The model does no I/O. It takes the time, the process's memory and the readiness of file descriptors as arguments,
 //! and returns the threads to wake. The `ptrace` module applies the result to the real processes.
@@ -10,6 +10,7 @@ pub(crate) mod futexes;
 pub(crate) mod polling;
 pub(crate) mod schedule;
 pub(crate) mod signals;
+pub(crate) mod space;
 pub(crate) mod timers;
 pub(crate) mod unsynced;
 

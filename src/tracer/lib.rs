@@ -57,7 +57,7 @@ pub enum DamageKind {
 pub enum DiskFault {
     /// Reads, writes and syncs fail with `EIO`.
     Error,
-    /// Creating or extending a file fails with `ENOSPC`.
+    /// A call that needs more space fails with `ENOSPC`.
     Full,
     /// Syncs fail with `EIO`.
     SyncError,

@@ -25,11 +25,13 @@ mod elf;
 mod events;
 mod file_calls;
 mod file_status;
+mod file_times;
 mod filter;
 mod futex;
 mod handlers;
 mod host_changes;
 mod identity;
+mod inodes;
 mod inspection;
 mod interfaces;
 mod mappings;
@@ -79,7 +81,7 @@ pub use system::{block_sigchld, unblock_sigchld_on_spawn, withhold_descriptors};
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::rc::Rc;
 
 use chacha20::ChaCha8Rng;
@@ -97,6 +99,7 @@ use cores::Core;
 use disk::Disk;
 use elf::FileCache;
 use gossip_gloomers_runtime::time::{Duration, Time};
+use inodes::Inodes;
 use pace::CallPace;
 use process::{Deadline, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
 use program::RandomSites;
@@ -224,8 +227,7 @@ pub struct Tracer {
     names: Vec<String>,
     network: Network,
     sandbox: Sandbox,
-    /// The wall-clock time in nanoseconds of the last write to each private file whose status has not been read since.
-    write_times: HashMap<PathBuf, u64>,
+    inodes: Inodes,
     /// The thread whose file descriptors were polled last, unless something may have changed them since.
     last_polled: Option<ThreadId>,
     /// Whether time was advanced while a thread was still ready.
@@ -322,7 +324,7 @@ impl Tracer {
             nondeterminism: Nondeterminism::default(),
             network: Network::new(&names, &mut stream(seed, Purpose::Ports, 0))?,
             sandbox: Sandbox::create(folder, &names, program)?,
-            write_times: HashMap::new(),
+            inodes: Inodes::default(),
             names,
             last_polled: None,
             preempted: false,

@@ -14,6 +14,7 @@
 #include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
+#include <time.h>
 #include <unistd.h>
 
 #define MUST(condition) ((condition) ? (void)0 : (perror(#condition), exit(1)))
@@ -163,6 +164,58 @@ static void fill(void) {
     }
 }
 
+// Prepares the second block of several files, and logs whether a full disk lets it be written and reserved.
+static void reserve(void) {
+#define PREPARATIONS "reserved", "extended", "written", "mapped", "short", "truncated", "sparse", "punched"
+    EACH(PREPARATIONS) {
+        int file = create(way), mode = IS("extended") || IS("punched") ? 0 : FALLOC_FL_KEEP_SIZE;
+        if (IS("sparse") || IS("written") || IS("mapped")) MUST(!ftruncate(file, 8192));
+        else MUST(!fallocate(file, mode, 0, IS("short") ? 4096 : 8192));
+        if (IS("written")) MUST(pwrite(file, "x", 1, 5000) == 1);
+        if (IS("mapped")) *((char *)mmap(0, 8192, PROT_WRITE, MAP_SHARED, file, 0) + 5000) = 1;
+        if (IS("truncated")) create(way);
+        if (IS("punched")) MUST(!fallocate(file, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 4096, 4096));
+    }
+    while (!is_full()) usleep(10000);
+    EACH(PREPARATIONS) {
+        int file = open(way, O_RDWR), is_written = pwrite(file, "x", 1, 4096) == 1;
+        fprintf(stderr, "%s %s %s\n", way, is_written ? "ok" : "full", fallocate(file, 0, 4096, 4096) ? "full" : "ok");
+    }
+}
+
+// Logs whether a write has survived that was followed only by syncs that fail or that concern other file systems.
+static void sync_in_vain(void) {
+    char text[4] = "";
+    if (read(open("file", O_RDONLY), text, 3) == 3) fprintf(stderr, "%s\n", text);
+    int file = create("file"), path = open("file", O_PATH);
+    MUST(write(file, "old", 3) == 3), sync(), MUST(pwrite(file, "new", 3, 0) == 3);
+    MUST(fsync(path) && fdatasync(path) && syncfs(path) && syncfs(-1) && errno == EBADF);
+    MUST(msync(mmap(0, 3, PROT_READ, MAP_SHARED, file, 0), 3, MS_SYNC | 64) && errno == EINVAL);
+    MUST(!syncfs(open("/dev/shm", O_RDONLY)) && !syncfs(open("/proc/version", O_RDONLY)));
+}
+
+static double age_of(struct statx_timestamp time) {
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    return now.tv_sec - time.tv_sec + (now.tv_nsec - time.tv_nsec) / 1e9;
+}
+
+// Changes files a second after their creation, and logs the ages of their four times two seconds later.
+static void age(void) {
+    EACH("untouched", "touched", "chmod", "stdout", "mapped") {
+        struct statx status;
+        int file = create(way);
+        MUST(!ftruncate(file, 1)), sleep(1);
+        if (IS("touched")) MUST(!futimens(file, 0));
+        if (IS("chmod")) MUST(!chmod(way, 0400));
+        if (IS("stdout")) MUST(write(dup2(file, 1), "x", 1) == 1);
+        if (IS("mapped")) *(char *)mmap(0, 1, PROT_WRITE, MAP_SHARED, file, 0) = 1;
+        sleep(2), MUST(!statx(AT_FDCWD, way, 0, STATX_ALL, &status));
+        fprintf(stderr, "%s %.0f %.0f ", way, age_of(status.stx_btime), age_of(status.stx_atime));
+        fprintf(stderr, "%.0f %.0f\n", age_of(status.stx_mtime), age_of(status.stx_ctime));
+    }
+}
+
 // Logs the outcome of each way to write, and of an asynchronous sync, a second after the start. Keeps a file mapped.
 static void fail(void) {
     int file = create("file");
@@ -208,6 +261,9 @@ int main(int count, char **arguments) {
     if (IS("reorder")) reorder();
     if (IS("name")) name(arguments[3]);
     if (IS("fill")) fill();
+    if (IS("reserve")) reserve();
+    if (IS("sync-in-vain")) sync_in_vain();
+    if (IS("age")) age();
     if (IS("fail")) fail();
     if (IS("wait")) wait_for_others();
     if (IS("scatter")) scatter(atoi(arguments[3]));

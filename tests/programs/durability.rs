@@ -9,7 +9,7 @@ use super::{Run, program, run_without_search};
 const WRITES: [&str; 6] = ["pwrite", "pwritev", "sendfile", "copy_file_range", "splice", "aio"];
 
 /// Writes a scenario to `folder` whose steps are `(milliseconds, action)`, and returns the option that uses it.
-fn scenario(folder: &Path, steps: impl IntoIterator<Item = (u32, String)>) -> String {
+pub(super) fn scenario(folder: &Path, steps: impl IntoIterator<Item = (u32, String)>) -> String {
     let file = folder.join("scenario.toml");
     let steps: Vec<_> =
         steps.into_iter().map(|(at, action)| format!("[[step]]\nat = '{at}ms'\ndo = '{action}'\n")).collect();
@@ -110,6 +110,27 @@ fn a_full_disk_can_shorten_every_kind_of_write() {
     let Some(run) = run(["fill", "-"], "--time-limit 5", steps) else { return };
     let outcomes: BTreeSet<_> = run.log.lines().map(str::to_owned).collect();
     assert_eq!(outcomes, WRITES.map(|way| format!("{way} short")).into());
+}
+
+#[test]
+fn a_full_disk_refuses_only_the_calls_that_need_more_space() {
+    let Some(run) = run(["reserve", "-"], "--time-limit 2", [(500, "disk-full n0".into())]) else { return };
+    let expected = "reserved ok ok\nextended ok ok\nwritten ok ok\nmapped ok ok\n\
+                    short full full\ntruncated full full\nsparse full full\npunched full full\n";
+    assert_eq!(run.log, expected);
+}
+
+#[test]
+fn a_sync_that_does_not_reach_a_file_on_linux_saves_nothing() {
+    let Some(outcomes) = after_power_failures(["sync-in-vain", "-"], 20, 100) else { return };
+    assert_eq!(outcomes, set(["old", "new"]));
+}
+
+#[test]
+fn a_file_has_the_time_of_its_change_whenever_a_program_asks() {
+    let Some(run) = run(["age", "-"], "--time-limit 20", [(100, "heal".into())]) else { return };
+    // A write to a mapping is noticed only when the program asks.
+    assert_eq!(run.log, "untouched 3 3 3 3\ntouched 3 2 2 2\nchmod 3 3 3 2\nstdout 3 3 2 2\nmapped 3 3 0 0\n");
 }
 
 #[test]

@@ -8,7 +8,7 @@
 use std::io;
 use std::os::unix::fs::FileExt as _;
 
-use rustix::fs::{OFlags, fcntl_getfl};
+use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 use super::Tracer;
@@ -27,9 +27,9 @@ use crate::kernel::unsynced::size;
 
 /// Returns whether the kernel would accept a read, a write or a sync of a file.
 fn is_valid(request: &Request, open: &OpenFile) -> bool {
-    let is_readable = || fcntl_getfl(&open.file).is_ok_and(|flags| flags & OFlags::ACCMODE != OFlags::WRONLY);
+    let is_readable = open.flags & OFlags::ACCMODE != OFlags::WRONLY;
     match request.operation() {
-        READ | READ_VECTOR => open.status.is_file() && is_readable() && request.offset().cast_signed() >= 0,
+        READ | READ_VECTOR => open.status.is_file() && is_readable && request.offset().cast_signed() >= 0,
         WRITE | WRITE_VECTOR => open.is_writable() && request.offset().cast_signed() >= 0,
         FSYNC | FDATASYNC => request.is_plain_sync(),
         _ => false,
@@ -120,7 +120,7 @@ impl Tracer {
                 let write = self.admit_write(node, open, write)?;
                 self.write_for(thread, &open.file, &buffers, &write.range)?;
                 let count = write.count();
-                Ok((count, write.finish(&mut self.nodes[node].disk, count)))
+                Ok((count, self.finish_write(node, write, count)))
             }
             _ => {
                 open.name.as_ref().map_or(Ok(()), |_| disk.admit(Demand::default()))?;

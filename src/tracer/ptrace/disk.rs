@@ -1,6 +1,7 @@
 //! The state of a node's disk, which holds the files in the node's folder.
 
 use std::collections::BTreeSet;
+use std::fs::Metadata;
 use std::ops::Range;
 use std::path::PathBuf;
 
@@ -74,7 +75,8 @@ pub(super) struct Sync {
 
 /// A write that the disk has admitted.
 pub(super) struct AdmittedWrite {
-    pub(super) file: FileId,
+    /// The status of the file before the write.
+    pub(super) status: Box<Metadata>,
     /// The bytes to write, which are fewer than requested if the disk is full.
     pub(super) range: Range<u64>,
     /// Whether the write is durable when it returns.
@@ -92,7 +94,7 @@ impl AdmittedWrite {
     pub(super) fn finish(self, disk: &mut Disk, count: u64) -> Option<Sync> {
         disk.contents().filter(|_| count > 0)?.on_write(self.before?, count);
         let written = self.range.start..self.range.start + count;
-        self.syncs.then(|| disk.begin_sync(Scope::Ranges(vec![(self.file, written)])))
+        self.syncs.then(|| disk.begin_sync(Scope::Ranges(vec![(FileId::of(&self.status), written)])))
     }
 }
 
@@ -167,16 +169,17 @@ impl Disk {
         Err(error)
     }
 
-    /// Applies the fault to a write to a file of `length` bytes. Returns the offset at which the write must end.
+    /// Applies the fault to a write that has space up to `space_end`. Returns the offset at which the write must end.
     pub(super) fn admit_write(
         &mut self,
         range: &Range<u64>,
-        length: u64,
+        space_end: u64,
         syncs: bool,
         is_direct: bool,
     ) -> Result<u64, Errno> {
-        let Err(error) = self.admit(Demand { grows: range.end > length, syncs }) else { return Ok(range.end) };
-        let end = self.has_room.then(|| short_end(range, length, is_direct, &mut self.rng)).flatten().ok_or(error)?;
+        let Err(error) = self.admit(Demand { grows: range.end > space_end, syncs }) else { return Ok(range.end) };
+        let end =
+            self.has_room.then(|| short_end(range, space_end, is_direct, &mut self.rng)).flatten().ok_or(error)?;
         self.has_room = false;
         Ok(end)
     }
@@ -223,17 +226,17 @@ impl Disk {
     }
 }
 
-/// Picks the offset at which a full disk ends a write that extends a file of `length` bytes. Returns `None` if the
+/// Picks the offset at which a full disk ends a write that has space up to `space_end`. Returns `None` if the
 /// write cannot be split.
 ///
 /// A real disk ends the write at the end of a block. Few small records cross a block, so they are split anywhere
 /// instead. The exceptions are the records that no block ever splits: the first one in a file, and aligned ones.
-fn short_end(range: &Range<u64>, length: u64, is_direct: bool, rng: &mut ChaCha8Rng) -> Option<u64> {
+fn short_end(range: &Range<u64>, space_end: u64, is_direct: bool, rng: &mut ChaCha8Rng) -> Option<u64> {
     let count = range.end - range.start;
     let is_aligned = range.start == 0 || count.is_power_of_two() && range.start.is_multiple_of(count);
     let units: &[u64] = if is_direct || is_aligned { &[PAGE] } else { &[PAGE, SECTOR, 1] };
     units.iter().find_map(|unit| {
-        let ends = length.max(range.start + 1).div_ceil(*unit)..range.end.div_ceil(*unit);
+        let ends = space_end.max(range.start + 1).div_ceil(*unit)..range.end.div_ceil(*unit);
         (!ends.is_empty()).then(|| rng.random_range(ends) * unit)
     })
 }

@@ -12,6 +12,7 @@ use super::disks::OpenFile;
 use super::file_calls::DiskWork;
 use super::process::{Decision, ThreadId};
 use super::registers::Call;
+use crate::folders::MEMORY;
 
 impl OpenFile {
     /// Returns what `fsync` of this file or folder covers.
@@ -27,11 +28,17 @@ impl Tracer {
         let node = self.threads[thread].node;
         let [first, length, flags, ..] = call.arguments;
         let (scope, is_on_disk) = match call.number {
-            libc::SYS_sync | libc::SYS_syncfs => (Scope::Everything, true),
+            libc::SYS_sync => (Scope::Everything, true),
+            libc::SYS_syncfs => {
+                let Some(open) = self.open_file(thread, first)? else { return Ok(Decision::Pass) };
+                // `/dev/shm` and the host's files are on other file systems than the node's folder.
+                let is_on_disk = open.private.is_some_and(|private| !private.starts_with(MEMORY));
+                (if is_on_disk { Scope::Everything } else { Scope::Ranges(Vec::new()) }, is_on_disk)
+            }
             libc::SYS_msync => {
-                // The kernel rejects an address within a page, and `MS_ASYNC` does nothing.
+                // The kernel rejects an address within a page and unknown flags, and `MS_ASYNC` does nothing.
                 let is_valid = first.is_multiple_of(rustix::param::page_size() as u64);
-                let syncs = is_valid && flags as i32 & (libc::MS_SYNC | libc::MS_ASYNC) == libc::MS_SYNC;
+                let syncs = is_valid && flags as i32 & !libc::MS_INVALIDATE == libc::MS_SYNC;
                 let Some(found) = syncs.then(|| self.scope_of_memory(thread, first, length)).flatten() else {
                     return Ok(Decision::Pass);
                 };

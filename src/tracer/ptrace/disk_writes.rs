@@ -11,13 +11,14 @@ use rustix::fs::{FileType, OFlags, fcntl_getfl, fcntl_setfl, fstat};
 use rustix::io::{Errno, ioctl_fionread};
 
 use super::Tracer;
-use super::contents::{FileId, WHOLE_FILE};
-use super::disk::{AdmittedWrite, Demand};
+use super::contents::WHOLE_FILE;
+use super::disk::{AdmittedWrite, Demand, Sync};
 use super::disks::OpenFile;
-use super::file_calls::{DiskWork, FileCall, FollowUp};
+use super::file_calls::{DiskWork, FileCall, FollowUp, Subject, Touch};
 use super::process::{Decision, OnTimeout, Thread, ThreadId, Waiting};
 use super::registers::Call;
 use crate::kernel::descriptors::DescriptorKind;
+use crate::kernel::space::Allocation;
 use crate::kernel::unsynced::size;
 
 /// The maximum number of bytes that one call transfers (`MAX_RW_COUNT`).
@@ -55,18 +56,14 @@ pub(super) fn total_length(buffers: &[(u64, u64)]) -> u64 {
 }
 
 impl OpenFile {
-    fn flags(&self) -> Result<OFlags, Errno> {
-        *self.flags.get_or_init(|| fcntl_getfl(&self.file))
-    }
-
     /// Returns whether this is a regular file that is open for writing. The kernel rejects changes to any other.
     pub(super) fn is_writable(&self) -> bool {
-        self.status.is_file() && self.flags().is_ok_and(|flags| flags & OFlags::ACCMODE != OFlags::RDONLY)
+        self.status.is_file() && self.flags & OFlags::ACCMODE != OFlags::RDONLY
     }
 
     /// Returns whether a write with these `RWF_` options includes a sync.
     fn syncs(&self, options: i32) -> bool {
-        let flags = self.flags().map_or(0, |flags| flags.bits().cast_signed());
+        let flags = self.flags.bits().cast_signed();
         flags & libc::O_DSYNC != 0 || options & (libc::RWF_DSYNC | libc::RWF_SYNC) != 0
     }
 }
@@ -80,20 +77,30 @@ impl Tracer {
         open: &OpenFile,
         WriteRequest { offset, count, options }: WriteRequest,
     ) -> Result<AdmittedWrite, Errno> {
-        let (flags, length, syncs) = (open.flags()?, open.status.len(), open.syncs(options));
+        if offset.is_some_and(|offset| offset.cast_signed() < 0) {
+            return Err(Errno::INVAL);
+        }
+        let (flags, length, syncs) = (open.flags, open.status.len(), open.syncs(options));
         let appends = flags.contains(OFlags::APPEND) && options & RWF_NOAPPEND == 0 || options & libc::RWF_APPEND != 0;
         let start = if appends { length } else { offset.map_or_else(|| rustix::fs::tell(&open.file), Ok)? };
         let end = start.checked_add(count).filter(|end| i64::try_from(*end).is_ok()).ok_or(Errno::INVAL)?;
         let (disk, mut range) = (&mut self.nodes[node].disk, start..end);
         if open.name.is_some() && count > 0 {
-            range.end = disk.admit_write(&range, length, syncs, flags.contains(OFlags::DIRECT))?;
+            let space_end = self.inodes.end_of_space(&open.status, start);
+            range.end = disk.admit_write(&range, space_end, syncs, flags.contains(OFlags::DIRECT))?;
         }
         let contents = disk.contents().filter(|_| open.private.is_some() && count > 0);
         let before = contents.and_then(|contents| contents.before(&open.file, open.name.as_deref(), range.clone()));
-        if let Some(private) = open.private.clone() {
-            self.record_write_time(node, private);
+        Ok(AdmittedWrite { status: Box::new(open.status.clone()), range, syncs, before })
+    }
+
+    /// Records that an admitted write has stored `count` bytes. Returns the sync that the write includes, if any.
+    pub(super) fn finish_write(&mut self, node: usize, write: AdmittedWrite, count: u64) -> Option<Sync> {
+        if count > 0 {
+            let (now, written) = (self.stamp(node), write.range.start..write.range.start + count);
+            self.inodes.of(&write.status).allocate(Allocation::Write(written), write.status.len(), now);
         }
-        Ok(AdmittedWrite { file: FileId::of(&open.status), range, syncs, before })
+        write.finish(&mut self.nodes[node].disk, count)
     }
 
     /// Writes the start of a thread's buffers to a range of a file, in place of the kernel.
@@ -118,11 +125,11 @@ impl Tracer {
 
     /// Handles `write` and related calls.
     pub(super) fn write_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
-        self.open_file(thread, call.arguments[0])?.map_or(Ok(Decision::Pass), |open| self.write_to(thread, call, open))
+        self.open_file(thread, call.arguments[0])?.map_or(Ok(Decision::Pass), |open| self.write_to(thread, call, &open))
     }
 
     /// Handles a call that writes to the file `open`.
-    pub(super) fn write_to(&mut self, thread: ThreadId, call: &Call, open: OpenFile) -> io::Result<Decision> {
+    pub(super) fn write_to(&mut self, thread: ThreadId, call: &Call, open: &OpenFile) -> io::Result<Decision> {
         let node = self.threads[thread].node;
         let [_, _, _, offset, _, options] = call.arguments;
         if open.private.as_ref().is_some_and(|private| self.is_captured(private)) {
@@ -133,19 +140,23 @@ impl Tracer {
         if open.syncs(options) {
             self.sample_sync_delay(thread);
         }
-        let disk = &self.nodes[node].disk;
-        if disk.cache.is_none() && disk.fault.is_none() || !open.is_writable() {
-            open.private.into_iter().for_each(|private| self.record_write_time(node, private));
+        if open.private.is_none() || !open.is_writable() {
             return Ok(Decision::Pass);
         }
         let has_offset =
             !(matches!(call.number, libc::SYS_write | libc::SYS_writev) || has_options && offset == u64::MAX);
         let buffers = self.buffers(thread, call)?;
         let request = WriteRequest { offset: has_offset.then_some(offset), count: total_length(&buffers), options };
-        let write = match self.admit_write(node, &open, request) {
+        let write = match self.admit_write(node, open, request) {
             Ok(write) => write,
             Err(error) => return Ok(Decision::failure(error)),
         };
+        let disk = &self.nodes[node].disk;
+        if disk.cache.is_none() && disk.fault.is_none() && options == 0 {
+            // Assuming that a plain write succeeds saves a stop at its exit.
+            self.finish_write(node, write, request.count);
+            return Ok(Decision::Pass);
+        }
         let mut decision = Decision::Pass;
         if write.count() < request.count {
             if let Err(error) = self.write_for(thread, &open.file, &buffers, &write.range) {
@@ -214,29 +225,37 @@ impl Tracer {
             self.threads[thread].entered.as_mut().expect("the thread is in a call").arguments = arguments;
         }
         let follow_up = self.disk_follow_up(node, open.name.is_some(), DiskWork::Write(write));
-        self.threads[thread].file_call = Some(FileCall { original, follow_up });
+        self.threads[thread].file_call = Some(FileCall { original, follow_up, touches: Vec::new() });
         Ok(Decision::Pass)
     }
 
     /// Handles `ftruncate`, `fallocate`, and the requests of `ioctl` that clone blocks.
     pub(super) fn resize_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         const SHIFTS: i32 = libc::FALLOC_FL_COLLAPSE_RANGE | libc::FALLOC_FL_INSERT_RANGE;
-        const ZEROES: i32 = libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE | FALLOC_FL_WRITE_ZEROES;
-        const FREES: i32 = libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_COLLAPSE_RANGE;
+        const ZEROES: i32 = libc::FALLOC_FL_ZERO_RANGE | FALLOC_FL_WRITE_ZEROES;
         const FALLOC_FL_WRITE_ZEROES: i32 = 0x80;
         let Thread { process, node, .. } = self.threads[thread];
         let [fd, second, third, count, ..] = call.arguments;
         let open = self.open_file(thread, fd)?.filter(|open| open.private.is_some() && open.is_writable());
         let Some(open) = open else { return Ok(Decision::Pass) };
-        let mode = second as i32;
-        let (replaced, grows) = match call.number {
-            libc::SYS_ftruncate => (second..u64::MAX, false),
-            libc::SYS_fallocate if mode & SHIFTS != 0 => (third..u64::MAX, mode & FREES == 0),
-            libc::SYS_fallocate if mode & ZEROES != 0 => (third..third.saturating_add(count), mode & FREES == 0),
-            libc::SYS_fallocate => (0..0, true),
+        let (mode, range) = (second as i32, third..third.saturating_add(count));
+        let cloned = |range: Range<u64>| (range.clone(), Allocation::Write(range), true);
+        let (replaced, allocation, grows) = match call.number {
+            libc::SYS_ftruncate => (second..u64::MAX, Allocation::Resize(second), false),
+            // The kernel rejects these arguments, whatever the state of the disk.
+            libc::SYS_fallocate if third.cast_signed() < 0 || count.cast_signed() <= 0 => return Ok(Decision::Pass),
+            libc::SYS_fallocate if mode & SHIFTS != 0 => {
+                (third..u64::MAX, Allocation::Shift(third), mode & libc::FALLOC_FL_INSERT_RANGE != 0)
+            }
+            libc::SYS_fallocate if mode & libc::FALLOC_FL_PUNCH_HOLE != 0 => {
+                (range.clone(), Allocation::PunchHole(range), false)
+            }
+            libc::SYS_fallocate => {
+                let grows = self.inodes.end_of_space(&open.status, range.start) < range.end;
+                (if mode & ZEROES == 0 { 0..0 } else { range.clone() }, Allocation::Reserve(range), grows)
+            }
             _ if second as u32 == FICLONE => {
-                let source = self.open_file(thread, third)?;
-                (source.map_or(WHOLE_FILE, |source| 0..source.status.len()), true)
+                cloned(self.open_file(thread, third)?.map_or(WHOLE_FILE, |source| 0..source.status.len()))
             }
             _ => {
                 // These are the fields of `struct file_clone_range`. A length of 0 reaches to the end of the source.
@@ -244,13 +263,16 @@ impl Tracer {
                 let (source, offset, length, start) =
                     (self.open_file(thread, field(0)?)?, field(1)?, field(2)?, field(3)?);
                 let rest = source.map_or(0, |source| source.status.len().saturating_sub(offset));
-                (start..start.saturating_add(if length == 0 { rest } else { length }), true)
+                cloned(start..start.saturating_add(if length == 0 { rest } else { length }))
             }
         };
-        Ok(match self.prepare_reshape(node, &open.file, open.name.as_deref(), replaced, grows) {
+        let decision = match self.prepare_reshape(node, &open.file, open.name.as_deref(), replaced, grows) {
             Ok(follow_up) => self.follow_up(thread, follow_up),
-            Err(error) => Decision::failure(error),
-        })
+            Err(error) => return Ok(Decision::failure(error)),
+        };
+        let touch = Touch::Contents(allocation, open.status.len());
+        self.touch_on_success(thread, vec![(Subject::Known(Box::new(open.status)), touch)]);
+        Ok(decision)
     }
 
     /// Prepares for a call that sets the length of a private file. Returns an error if the call must fail.

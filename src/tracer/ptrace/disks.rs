@@ -1,14 +1,13 @@
 //! Injects disk faults and power failures, and provides the code that all system calls on a node's disk share. Such
 //! calls may fail or stall because of a fault, and their changes are recorded until they are synced.
 
-use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::OFlags;
+use rustix::fs::{OFlags, fcntl_getfl};
 use rustix::io::Errno;
 
 use super::Tracer;
@@ -29,8 +28,7 @@ pub(super) struct OpenFile {
     pub(super) private: Option<PathBuf>,
     /// The path within the node's folder, if the file is there.
     pub(super) name: Option<PathBuf>,
-    /// The status flags, once they have been read.
-    pub(super) flags: OnceCell<Result<OFlags, Errno>>,
+    pub(super) flags: OFlags,
 }
 
 /// Lists the regular files below a folder, each with the first of its relative paths.
@@ -69,7 +67,10 @@ impl Tracer {
         self.nodes[node].ipc = None;
         let (disk, folder) = (&mut self.nodes[node].disk, self.sandbox.folder_of(node));
         let Some(Cache { contents, names }) = &mut disk.cache else { return Ok(Vec::new()) };
-        let undone_names = names.lose(&self.sandbox, &folder, &mut disk.rng);
+        let undone_names = names.lose(&self.sandbox, &mut self.inodes, &folder, &mut disk.rng);
+        for file in contents.files() {
+            self.inodes.on_power_failure(file);
+        }
         let files =
             if contents.files().is_empty() { BTreeMap::new() } else { list_files(&self.sandbox.for_tracer(&folder)) };
         let undone = contents.lose(|id| files.get(&id).cloned(), &mut disk.rng)?;
@@ -161,7 +162,15 @@ impl Tracer {
         private.strip_prefix(&folder).ok().map(Path::to_owned).or_else(|| has_other_names.then(other_name)?)
     }
 
-    /// Looks up a thread's file descriptor. Returns `None` unless it is a regular file or a folder.
+    /// Returns the number of a file's names, if its real link count includes links that are kept to undo a removal.
+    pub(super) fn corrected_link_count(&self, status: &Metadata) -> Option<u32> {
+        let caches = self.nodes.iter().filter_map(|state| state.disk.cache.as_ref());
+        let kept: usize = caches.map(|cache| cache.names.kept_links(FileId::of(status))).sum();
+        (kept > 0).then(|| status.nlink().saturating_sub(kept as u64) as u32)
+    }
+
+    /// Looks up a thread's file descriptor. Returns `None` unless it is a regular file or a folder. A descriptor with
+    /// `O_PATH` does not count, because the kernel refuses to read, write or sync through it.
     pub(super) fn open_file(&self, thread: ThreadId, fd: u64) -> io::Result<Option<OpenFile>> {
         let descriptor = self.processes[self.threads[thread].process].descriptor(fd as i32)?;
         descriptor.map_or(Ok(None), |descriptor| self.examine_file(thread, fd, descriptor.into()))
@@ -170,13 +179,13 @@ impl Tracer {
     /// Like [`Tracer::open_file`], for a caller that already has a duplicate of the file descriptor.
     pub(super) fn examine_file(&self, thread: ThreadId, fd: u64, file: File) -> io::Result<Option<OpenFile>> {
         let Thread { process, node, .. } = self.threads[thread];
-        let status = file.metadata()?;
-        if !status.is_file() && !status.is_dir() {
+        let (status, flags) = (file.metadata()?, fcntl_getfl(&file)?);
+        if !status.is_file() && !status.is_dir() || flags.contains(OFlags::PATH) {
             return Ok(None);
         }
         let private = self.processes[process].path_of(fd as i32).and_then(|path| self.sandbox.private(node, &path));
         let name = private.as_ref().and_then(|private| self.name_on_disk(node, private, &status));
-        Ok(Some(OpenFile { file, status, private, name, flags: OnceCell::new() }))
+        Ok(Some(OpenFile { file, status, private, name, flags }))
     }
 
     /// Returns the decision for a read that fails because of a disk fault, or `None` if the read can proceed.
@@ -197,7 +206,7 @@ impl Tracer {
     pub(super) fn disk_follow_up(&self, node: usize, is_on_disk: bool, work: DiskWork) -> Option<FollowUp> {
         let disk = &self.nodes[node].disk;
         let stalls = is_on_disk && disk.is_stalled();
-        let is_needed = stalls || disk.cache.is_some() || matches!(work, DiskWork::Submit(_));
+        let is_needed = stalls || disk.cache.is_some() || matches!(work, DiskWork::Submit(_) | DiskWork::Write(_));
         is_needed.then_some(FollowUp::Disk(DiskCall { work, stalls }))
     }
 
@@ -216,8 +225,8 @@ impl Tracer {
                 stalls = self.finish_submission(thread, &submission, count.unwrap_or(0))?;
             }
             (DiskWork::Write(write), Ok(count)) => {
-                let sync = write.finish(disk, count);
-                disk.syncing.extend(sync.map(|sync| (thread, sync)));
+                let sync = self.finish_write(node, write, count);
+                self.nodes[node].disk.syncing.extend(sync.map(|sync| (thread, sync)));
             }
             (DiskWork::Reshape(Some(before)), Ok(_)) => disk.contents().expect("it was recorded").on_reshape(before),
             (DiskWork::Sync(syncs), Ok(_)) => disk.syncing.extend(syncs.into_iter().map(|sync| (thread, sync))),

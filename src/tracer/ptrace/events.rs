@@ -60,7 +60,10 @@ impl Tracer {
         let state = &self.threads[thread];
         let needs_registers = state.at_exit.is_some()
             || self.log.is_some()
-            || !matches!(state.file_call, None | Some(FileCall { original: None, follow_up: Some(FollowUp::Disk(_)) }));
+            || !matches!(
+                state.file_call,
+                None | Some(FileCall { original: None, follow_up: Some(FollowUp::Disk(_)), .. })
+            );
         if needs_registers || !state.has_work_at_exit() || !self.count_saved_stop(thread) {
             return Ok(Some(Resume::Continue));
         }

@@ -1,25 +1,59 @@
 //! The work that remains to be done when a system call on files returns.
 
+use std::fs::Metadata;
 use std::path::PathBuf;
 
 use super::aio_layout::Submission;
 use super::contents::Before;
 use super::disk::{AdmittedWrite, Sync};
 use super::names::NameChange;
+use crate::kernel::space::Allocation;
 
 /// A system call on files that is running in the kernel.
+#[derive(Default)]
 pub(super) struct FileCall {
     /// The program's own arguments, if the tracer has changed them.
     pub(super) original: Option<[u64; 6]>,
     pub(super) follow_up: Option<FollowUp>,
+    /// The changes to metadata that are recorded if the call succeeds.
+    pub(super) touches: Vec<(Subject, Touch)>,
+}
+
+/// A private file whose metadata a call changes.
+pub(super) enum Subject {
+    /// The file that has this private path after the call. A file without a name is reached by the link in `/proc`.
+    Path(PathBuf, Option<PathBuf>),
+    /// The file that had this status before the call.
+    Known(Box<Metadata>),
+    /// The file whose descriptor the call returns.
+    Opened,
+}
+
+/// A change to the metadata of a file. Each one sets the change time.
+pub(super) enum Touch {
+    Create,
+    /// A file of the host gets a private name.
+    Import,
+    /// A folder gains or loses an entry.
+    Entries,
+    /// The contents change. The second field is the former length.
+    Contents(Allocation, u64),
+    /// The program sets these times.
+    Times {
+        access: bool,
+        modification: bool,
+    },
+    /// The file's names or other attributes change.
+    Status,
 }
 
 /// The action that the tracer takes when a [`FileCall`] returns.
 pub(super) enum FollowUp {
     /// Remove the generated file that the call has opened.
     Remove(PathBuf),
-    /// Correct the status of a private file, which the call has written to `buffer`.
-    DescribeFile { private: PathBuf, buffer: u64, is_statx: bool },
+    /// Correct the status of a private file, which the call has written to `buffer`. `link` leads to the file
+    /// through `/proc`.
+    DescribeFile { private: PathBuf, link: Option<PathBuf>, buffer: u64, is_statx: bool },
     /// Correct the `struct statfs` at `buffer`. `kind` is the type of the file system, unless it is the host's.
     DescribeVolume { buffer: u64, kind: Option<u64> },
     /// Report that the node has changed these files of the host.

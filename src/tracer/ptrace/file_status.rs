@@ -1,15 +1,9 @@
-//! Corrects the results of system calls on files: the times and devices of the run's files, and the free space.
-//!
-//! The kernel stamps a changed file with the real time. When a program next asks for the file's status, the tracer
-//! replaces that stamp with the virtual time of the last write, or with the current virtual time if the change was not
-//! a write. A real stamp therefore always means that the file has changed since the tracer last looked.
+//! Corrects the results of system calls on files: the times, link counts and devices of the run's files, and the free
+//! space.
 
 use std::io;
 use std::mem::offset_of;
-use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
-
-use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
 
 use super::Tracer;
 use super::file_calls::{FileCall, FollowUp};
@@ -17,7 +11,7 @@ use super::host_changes::is_removed;
 use super::process::{Decision, Resume, Thread, ThreadId};
 use super::registers::Call;
 use crate::DiskFault;
-use crate::folders::MEMORY;
+use crate::folders::{MEMORY, SYSTEM};
 
 /// The size of every simulated file system, and its free space, in bytes.
 const VOLUME_BYTES: u64 = 256 << 30;
@@ -37,9 +31,10 @@ const STATX_MOUNT: u64 = 144;
 
 /// The offsets of the access, modification and change times in `struct stat`.
 const STAT_TIMES: [u64; 3] = [72, 88, 104];
-/// The same offsets in `struct statx`, and the offset of the creation time.
-const STATX_TIMES: [u64; 3] = [64, 112, 96];
-const STATX_CREATED: u64 = 80;
+/// The same offsets in `struct statx`, followed by the offset of the creation time.
+const STATX_TIMES: [u64; 4] = [64, 112, 96, 80];
+/// The offset of the link count in `struct statx`.
+const STATX_LINKS: u64 = 16;
 
 impl Tracer {
     /// Handles `fstat` and `fstatfs`.
@@ -50,23 +45,35 @@ impl Tracer {
         let follow_up = if call.number == libc::SYS_fstatfs {
             Some(Self::describe_volume(call, private.as_deref()))
         } else {
-            self.describe_file(call, 1, private.as_deref())
+            self.describe_file(
+                call,
+                1,
+                private.as_deref(),
+                Some(self.processes[process].link_to(call.arguments[0] as i32)),
+            )
         };
         self.follow_up(thread, follow_up)
     }
 
     /// Lets a call run unchanged, and takes an action when it returns.
     pub(super) fn follow_up(&mut self, thread: ThreadId, follow_up: Option<FollowUp>) -> Decision {
-        self.threads[thread].file_call = follow_up.map(|it| FileCall { original: None, follow_up: Some(it) });
+        self.threads[thread].file_call = follow_up.map(|it| FileCall { follow_up: Some(it), ..FileCall::default() });
         Decision::Pass
     }
 
     /// Returns how to correct the status that a call writes to the buffer in the argument with index `buffer`.
-    pub(super) fn describe_file(&self, call: &Call, buffer: usize, private: Option<&Path>) -> Option<FollowUp> {
+    pub(super) fn describe_file(
+        &self,
+        call: &Call,
+        buffer: usize,
+        private: Option<&Path>,
+        link: Option<PathBuf>,
+    ) -> Option<FollowUp> {
         // The run has most likely created a removed file itself.
         let private = private.filter(|private| self.sandbox.is_written(private) || is_removed(private))?.to_owned();
         Some(FollowUp::DescribeFile {
             private,
+            link,
             buffer: call.arguments[buffer],
             is_statx: call.number == libc::SYS_statx,
         })
@@ -78,27 +85,25 @@ impl Tracer {
         FollowUp::DescribeVolume { buffer: call.arguments[1], kind }
     }
 
-    /// Records that a node is writing to a private file.
-    pub(super) fn record_write_time(&mut self, node: usize, private: PathBuf) {
-        self.write_times.insert(private, self.clocks.real_ns(node, self.now));
-    }
-
     /// Finishes the call on files from which a thread is returning, if any. Returns `None` if the thread has to wait.
     pub(super) fn finish_file_call(&mut self, thread: ThreadId, resume: Resume) -> io::Result<Option<Resume>> {
         let Thread { tid, node, .. } = self.threads[thread];
-        let Some(FileCall { original, follow_up }) = self.threads[thread].file_call.take() else {
+        let Some(FileCall { original, follow_up, touches }) = self.threads[thread].file_call.take() else {
             return Ok(Some(resume));
         };
         let call = Call::of(tid)?;
         if let Some(original) = original {
             call.restore(tid, original)?;
         }
+        for (subject, touch) in touches.into_iter().filter(|_| call.result() >= 0) {
+            self.touch(thread, subject, touch, call.result());
+        }
         match follow_up {
             Some(FollowUp::Remove(file)) => std::fs::remove_file(file)?,
             Some(FollowUp::Disk(disk_call)) => return self.finish_disk_call(thread, disk_call, call.result(), resume),
             _ if call.result() < 0 => {}
-            Some(FollowUp::DescribeFile { private, buffer, is_statx }) => {
-                self.correct_times(thread, &private, buffer, is_statx)?;
+            Some(FollowUp::DescribeFile { private, link, buffer, is_statx }) => {
+                self.correct_status(thread, &private, link.as_deref(), buffer, is_statx)?;
                 if private.starts_with(MEMORY) {
                     self.describe_as_memory(thread, buffer, is_statx)?;
                 }
@@ -115,27 +120,31 @@ impl Tracer {
         Ok(Some(resume))
     }
 
-    /// Replaces the real times in the status of a private file. The change and creation times, which a program cannot
-    /// set, are reported as equal to the modification time.
-    fn correct_times(&mut self, thread: ThreadId, private: &Path, buffer: u64, is_statx: bool) -> io::Result<()> {
+    /// Replaces the times and the link count in the status of a private file.
+    fn correct_status(
+        &mut self,
+        thread: ThreadId,
+        private: &Path,
+        link: Option<&Path>,
+        buffer: u64,
+        is_statx: bool,
+    ) -> io::Result<()> {
         let Thread { process, node, .. } = self.threads[thread];
-        let memory = &self.processes[process].memory;
-        let offsets = if is_statx { STATX_TIMES } else { STAT_TIMES };
-        let [accessed, modified, changed] = offsets.map(|offset| memory.read_pair(buffer + offset));
-        let (accessed, mut modified, changed) = (accessed?, modified?, changed?);
-        if (self.sandbox.began..=changed).contains(&modified) {
-            let nanos = self.write_times.remove(private).unwrap_or_else(|| self.clocks.real_ns(node, self.now));
-            modified = ((nanos / 1_000_000_000).cast_signed(), (nanos % 1_000_000_000).cast_signed());
-            if let Some(file) = self.sandbox.open_written(private) {
-                let time = Timespec { tv_sec: modified.0, tv_nsec: modified.1 };
-                let times = Timestamps { last_access: time, last_modification: time };
-                utimensat(CWD, format!("/proc/self/fd/{}", file.as_raw_fd()), &times, AtFlags::empty()).ok();
+        // The tracer's own files, such as those that stand in for `/proc`, are always new.
+        let mut times = [self.stamp(node); 4];
+        if !private.starts_with(SYSTEM)
+            && let Some(file) = self.handle(private, link)
+        {
+            let status = file.metadata()?;
+            times = self.settle_times(node, private, &file, &status);
+            if let Some(count) = self.corrected_link_count(&status) {
+                let offset = if is_statx { STATX_LINKS } else { offset_of!(libc::stat, st_nlink) as u64 };
+                self.processes[process].memory.write(buffer + offset, &count.to_le_bytes())?;
             }
         }
-        let accessed = if accessed >= self.sandbox.began { modified } else { accessed };
-        let created = is_statx.then_some((STATX_CREATED, modified));
-        let mut times = offsets.into_iter().zip([accessed, modified, modified]).chain(created);
-        times.try_for_each(|(offset, time)| memory.write_pair(buffer + offset, time))
+        let (memory, offsets) =
+            (&self.processes[process].memory, if is_statx { &STATX_TIMES[..] } else { &STAT_TIMES });
+        offsets.iter().zip(times).try_for_each(|(offset, time)| memory.write_pair(buffer + offset, time))
     }
 
     /// Gives the status of a file in `/dev/shm` the device of that folder.

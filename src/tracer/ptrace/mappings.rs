@@ -70,14 +70,16 @@ impl Tracer {
     pub(super) fn map_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let [_, _, access, flags, fd, _] = call.arguments;
         let node = self.threads[thread].node;
-        let disk = &self.nodes[node].disk;
-        if (disk.cache.is_some() || disk.fault.is_some())
-            && flags as i32 & (libc::MAP_ANONYMOUS | libc::MAP_SHARED) == libc::MAP_SHARED
+        if flags as i32 & (libc::MAP_ANONYMOUS | libc::MAP_SHARED) == libc::MAP_SHARED
             && access as i32 & libc::PROT_WRITE != 0
-            && let Some(OpenFile { file, name: Some(name), .. }) =
+            && let Some(OpenFile { file, status, private: Some(private), name, .. }) =
                 self.open_file(thread, fd)?.filter(OpenFile::is_writable)
         {
-            self.on_writable(node, &file, &name);
+            // From now on, a real modification time means that the program has written to the mapping.
+            self.settle_times(node, &private, &file, &status);
+            if let Some(name) = name {
+                self.on_writable(node, &file, &name);
+            }
         }
         Ok(Decision::Pass)
     }
@@ -98,6 +100,9 @@ impl Tracer {
 
     /// Records that a file in a node's folder is writable through a mapping.
     fn on_writable(&mut self, node: usize, file: &File, name: &Path) {
+        if let Ok(status) = file.metadata() {
+            self.inodes.on_map(&status);
+        }
         let disk = &mut self.nodes[node].disk;
         if affects_writes(disk.fault) {
             disk.mapped_during_fault.get_or_insert_with(|| name.to_owned());

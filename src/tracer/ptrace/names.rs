@@ -16,6 +16,7 @@ use rand::RngExt as _;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::contents::FileId;
+use super::inodes::{Inode, Inodes};
 use super::sandbox::Sandbox;
 use crate::kernel::unsynced::Serial;
 use gossip_gloomers_runtime::time::Time;
@@ -60,12 +61,12 @@ enum Former {
     /// An empty folder.
     Folder(FileId, fs::Permissions),
     /// A file, which this hard link keeps until the change is durable.
-    File(PathBuf),
+    File(FileId, PathBuf),
 }
 
 impl Drop for Former {
     fn drop(&mut self) {
-        if let Self::File(link) = self {
+        if let Self::File(_, link) = self {
             fs::remove_file(link).ok();
         }
     }
@@ -88,10 +89,10 @@ impl NameChange {
         let former = match fs::symlink_metadata(&target) {
             _ if matches!(change, Change::Create(_) | Change::Exchange(..)) => Former::Nothing,
             Ok(found) if found.is_dir() => Former::Folder(FileId::of(&found), found.permissions()),
-            Ok(_) => {
+            Ok(found) => {
                 let link = sandbox.new_system_path();
                 let link = sandbox.for_tracer(&link);
-                fs::hard_link(&target, &link).map_or(Former::Nothing, |()| Former::File(link))
+                fs::hard_link(&target, &link).map_or(Former::Nothing, |()| Former::File(FileId::of(&found), link))
             }
             Err(_) => Former::Nothing,
         };
@@ -100,7 +101,7 @@ impl NameChange {
     }
 
     /// Undoes the change. Returns whether that was possible.
-    fn undo(&self, sandbox: &Sandbox) -> bool {
+    fn undo(&self, sandbox: &Sandbox, inodes: &mut Inodes) -> bool {
         let [first, second] = self.change.paths().map(|path| sandbox.for_tracer(path));
         let undone = match self.change {
             Change::Create(_) => fs::remove_file(&first).or_else(|_| fs::remove_dir(&first)),
@@ -111,9 +112,12 @@ impl NameChange {
         let restore = |()| match &self.former {
             Former::Nothing => Ok(()),
             Former::Folder(_, mode) => {
-                fs::create_dir(&second).and_then(|()| fs::set_permissions(&second, mode.clone()))
+                fs::create_dir(&second)?;
+                // The folder may have got the inode number of any removed file.
+                *inodes.of(&fs::metadata(&second)?) = Inode::default();
+                fs::set_permissions(&second, mode.clone())
             }
-            Former::File(link) => fs::rename(link, &second),
+            Former::File(_, link) => fs::rename(link, &second),
         };
         undone.and_then(restore).is_ok()
     }
@@ -153,18 +157,29 @@ impl Names {
         Some(self.serial - later as u64)
     }
 
+    /// Returns the number of hard links that keep a file for the sake of unsynced changes.
+    pub(super) fn kept_links(&self, file: FileId) -> usize {
+        self.changes.iter().filter(|change| matches!(change.former, Former::File(id, _) if id == file)).count()
+    }
+
     /// Makes the changes up to `serial` durable.
     pub(super) fn sync(&mut self, serial: Serial) {
         self.changes.drain(..self.changes.len().saturating_sub((self.serial - serial) as usize));
     }
 
     /// Simulates a power failure. Returns descriptions of the undone changes, oldest first, relative to `folder`.
-    pub(super) fn lose(&mut self, sandbox: &Sandbox, folder: &Path, rng: &mut ChaCha8Rng) -> Vec<String> {
+    pub(super) fn lose(
+        &mut self,
+        sandbox: &Sandbox,
+        inodes: &mut Inodes,
+        folder: &Path,
+        rng: &mut ChaCha8Rng,
+    ) -> Vec<String> {
         let changes = Vec::from(std::mem::take(&mut self.changes));
         let instants: Vec<_> = changes.chunk_by(|one, next| one.time == next.time).collect();
         let lost = instants[rng.random_range(0..=instants.len())..].iter().copied().flatten();
         let mut undone: Vec<_> =
-            lost.rev().filter(|it| it.undo(sandbox)).map(|it| it.change.describe(folder)).collect();
+            lost.rev().filter(|it| it.undo(sandbox, inodes)).map(|it| it.change.describe(folder)).collect();
         undone.reverse();
         undone
     }

@@ -45,7 +45,7 @@ impl Tracer {
             (!self.nodes[node].outputs.contains(&(found.st_dev, found.st_ino))).then_some(Channel::Pipe)
         } else if is_write {
             let open = self.examine_file(thread, call.arguments[0], file.into())?;
-            return open.map_or(Ok(Decision::Pass), |open| self.write_to(thread, call, open));
+            return open.map_or(Ok(Decision::Pass), |open| self.write_to(thread, call, &open));
         } else {
             None
         };

@@ -1,7 +1,7 @@
 //! Handles the system calls that take paths. A path may be redirected to the run's private files or to the simulated
 //! parts of `/proc`, and a change to a file outside the run is reported.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
@@ -116,46 +116,82 @@ impl Tracer {
                     follow_up = Some(FollowUp::Remove(self.sandbox.for_tracer(&private)));
                     Some(self.sandbox.for_program(&private))
                 }
-                None => self.sandbox.redirected(node, &path).filter(|_| is_redirectable),
+                None => self.redirect(node, &given.path, &path).filter(|_| is_redirectable),
             };
             let usage = Usage::of(call, argument.link, number == arguments.len(), effect, flags);
             let creates = flags & libc::O_CREAT != 0 || usage.need == Some(Need::Name);
             self.record_lookup(node, &given, &path, creates);
             let mut resolved = self.resolve_path(thread, &given, path, real, usage);
-            if effect == Effect::Links && is_removed(&resolved.path) {
-                let number = given.path.file_name().map(PathBuf::from);
-                let number = number.unwrap_or_else(|| (call.arguments[0] as i32).to_string().into());
-                let pid = self.processes[self.threads[thread].process].pid;
-                resolved.unnamed = Some(Path::new(&format!("/proc/{pid}/fd")).join(number));
+            if effect != Effect::Renames && is_removed(&resolved.path) {
+                // The path is either a link such as `/proc/self/fd/3`, or stands for the folder of the lookup.
+                let folder =
+                    if argument.has_folder { call.arguments[argument.index - 1] as i32 } else { libc::AT_FDCWD };
+                let fd = given.path.file_name().map_or(Some(folder), |name| name.to_str()?.parse().ok());
+                resolved.unnamed = fd.map(|fd| self.processes[self.threads[thread].process].link_to(fd));
             }
             if let Some(real) = &resolved.redirect {
                 replace(argument.index, real);
             }
+            if let Some(error) = paths.first().and_then(|source| self.relink_error(thread, source, &given, &resolved)) {
+                return Ok(Decision::failure(error));
+            }
             paths.push(resolved);
         }
+        let touches = self.touches_of(thread, call, (effect, flags), &paths)?;
         if follow_up.is_none() {
             match self.prepare_effect(node, call, effect, flags, &paths) {
                 Ok(prepared) => follow_up = prepared,
                 Err(error) => return Ok(Decision::failure(error)),
             }
         }
-        if let Some(decision) = self.cross_call(thread, call, effect, &paths) {
+        let decision = if let Some(decision) = self.cross_call(thread, call, effect, &paths) {
             self.follow_up(thread, follow_up);
-            return Ok(decision);
+            decision
+        } else {
+            self.run_file_call(thread, call, &replaced, call.arguments, follow_up)?
+        };
+        self.touch_on_success(thread, touches);
+        Ok(decision)
+    }
+
+    /// Returns the error of a call that links a removed file to a new name. The kernel would allow that call while the
+    /// tracer keeps a link to undo the removal.
+    fn relink_error(&self, thread: ThreadId, source: &Resolved, given: &Given, target: &Resolved) -> Option<Errno> {
+        let status = source.unnamed.as_ref()?.metadata().ok()?;
+        if self.corrected_link_count(&status) != Some(0) || self.status_of(target).is_some() {
+            return None;
         }
-        self.run_file_call(thread, call, &replaced, call.arguments, follow_up)
+        // The error is `ENOENT`, unless the lookup of the new name fails in another way.
+        let mut path = OsString::from(format!("/proc/{}/root", self.processes[self.threads[thread].process].pid));
+        path.push(given.folder.join(target.redirect.as_ref().unwrap_or(&given.path)));
+        rustix::fs::lstat(path).err()
+    }
+
+    /// Returns the path to pass to the kernel in place of `given`, whose normalized form is `normal`, if it has to be
+    /// redirected. Dots and a final slash are kept where possible, because they follow links and insist on folders.
+    fn redirect(&self, node: usize, given: &Path, normal: &Path) -> Option<PathBuf> {
+        let (real, bytes) = (self.sandbox.redirected(node, normal)?, given.as_os_str().as_bytes());
+        let ending = bytes.iter().rev().take_while(|byte| b"/.".contains(byte)).count();
+        let (head, tail) = bytes.split_at(memchr::memmem::find(bytes, b"/../").unwrap_or(bytes.len() - ending));
+        let Some(mut exact) = self.sandbox.redirected(node, OsStr::from_bytes(head).as_ref()) else {
+            return Some(real);
+        };
+        exact.as_mut_os_string().push(OsStr::from_bytes(tail));
+        Some(if normalize(&exact) == real { exact } else { real })
     }
 
     /// Returns the flags with which a call opens a file, or 0 if it opens none.
     fn open_flags(&self, thread: ThreadId, call: &Call, effect: Effect) -> io::Result<i32> {
         let Effect::Opens(flags) = effect else { return Ok(0) };
-        Ok(match flags {
+        let flags = match flags {
             OpenFlags::Argument(index) => call.arguments[index] as i32,
             OpenFlags::Pointer(index) => {
                 self.processes[self.threads[thread].process].memory.read_u64(call.arguments[index])? as i32
             }
             OpenFlags::Implied => libc::O_WRONLY | libc::O_CREAT | libc::O_TRUNC,
-        })
+        };
+        // With `O_PATH`, the kernel neither creates nor truncates the file.
+        Ok(if flags & libc::O_PATH == 0 { flags } else { flags & libc::O_NOFOLLOW })
     }
 
     /// Reads a path argument. Returns `None` if the kernel will reject the argument.
@@ -198,6 +234,10 @@ impl Tracer {
                 redirect: real,
             };
         }
+        let bytes = given.path.as_os_str().as_bytes();
+        // The kernel follows a link before a final slash, unless the call changes that name.
+        let follows =
+            follows || matches!(need, None | Some(Need::File)) && (bytes.ends_with(b"/") || bytes.ends_with(b"/."));
         let caller = (node, self.processes[process].pid);
         let path = self.sandbox.resolve(caller, &given.folder, real.as_ref().unwrap_or(&given.path), follows);
         let mut is_inherited = false;
@@ -208,7 +248,6 @@ impl Tracer {
                 self.nondeterminism.refused(&self.names[node], &what);
             }
         }
-        let bytes = given.path.as_os_str().as_bytes();
         // A slash at the end makes the kernel insist on a folder.
         let detour = self.sandbox.detour(&given.folder, &path).filter(|_| !bytes.is_empty());
         let detour = detour.map(|detour| if bytes.ends_with(b"/") { detour.join("") } else { detour });
@@ -232,7 +271,9 @@ impl Tracer {
     ) -> Result<Option<FollowUp>, Errno> {
         let last = paths.last().expect("the call has a path");
         match effect {
-            Effect::Describes(buffer) => return Ok(self.describe_file(call, buffer, last.private.as_deref())),
+            Effect::Describes(buffer) => {
+                return Ok(self.describe_file(call, buffer, last.private.as_deref(), last.unnamed.clone()));
+            }
             Effect::DescribesVolume => return Ok(Some(Self::describe_volume(call, last.private.as_deref()))),
             Effect::ReadsLink | Effect::Other => return Ok(None),
             Effect::Opens(_) if !writes(flags) || flags & libc::O_TMPFILE == libc::O_TMPFILE => return Ok(None),
@@ -273,6 +314,7 @@ impl Tracer {
         }
         let is_new = !exists(&self.sandbox.for_tracer(&private));
         let change = match effect {
+            Effect::Renames if self.is_same_file(first, last) => return Ok(None),
             Effect::Opens(_) if is_new && flags & libc::O_CREAT != 0 => Change::Create(private),
             Effect::Opens(_) if !is_new && flags & libc::O_TRUNC != 0 => {
                 return self.prepare_truncation(node, &private, 0);
@@ -354,6 +396,9 @@ impl Tracer {
             }
             None => drop(self.follow_up(thread, follow_up)),
         }
+        if binds {
+            self.touch_on_success(thread, self.touches_of(thread, call, (Effect::Creates, 0), &resolved)?);
+        }
         Ok(())
     }
 
@@ -380,8 +425,11 @@ impl Tracer {
             call.replace(tid, call.number, arguments)?;
         }
         let original = scratch.map(|_| call.arguments);
-        self.threads[thread].file_call =
-            (original.is_some() || follow_up.is_some()).then_some(FileCall { original, follow_up });
+        self.threads[thread].file_call = (original.is_some() || follow_up.is_some()).then_some(FileCall {
+            original,
+            follow_up,
+            touches: Vec::new(),
+        });
         Ok(Decision::Pass)
     }
 }

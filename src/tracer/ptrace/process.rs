@@ -107,8 +107,13 @@ impl Process {
     /// Returns the path of one of the process's file descriptors, or of its working directory for `AT_FDCWD`. Returns
     /// `None` for a descriptor without a path, such as a pipe.
     pub(super) fn path_of(&self, fd: i32) -> Option<PathBuf> {
-        let link = if fd == libc::AT_FDCWD { "cwd".to_owned() } else { format!("fd/{fd}") };
-        std::fs::read_link(format!("/proc/{}/{link}", self.pid)).ok().filter(|path| path.is_absolute())
+        std::fs::read_link(self.link_to(fd)).ok().filter(|path| path.is_absolute())
+    }
+
+    /// Returns the link in `/proc` that leads to an open file, or to the working directory for `AT_FDCWD`.
+    pub(super) fn link_to(&self, fd: i32) -> PathBuf {
+        let pid = self.pid;
+        if fd == libc::AT_FDCWD { format!("/proc/{pid}/cwd") } else { format!("/proc/{pid}/fd/{fd}") }.into()
     }
 
     /// Duplicates one of the process's file descriptors. Returns `None` if it is not open.

@@ -1,6 +1,6 @@
 //! Traps the writes of a process that redirects its stdout to a pipe or a socket, as the commands of a shell pipeline
 //! do. The usual filter lets `write` to stdout pass, so such a write could block in real time. A write to
-//! a captured file must be trapped too, and so must a write after which another thread may run.
+//! a private file must be trapped too, and so must a write after which another thread may run.
 
 use std::io;
 
@@ -15,13 +15,13 @@ impl Tracer {
     /// children inherit, and then repeats the call.
     pub(super) fn redirect_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        let is_captured = self.is_captured_descriptor(thread, call.arguments[0] as i32);
+        let is_private = self.open_file(thread, call.arguments[0])?.is_some_and(|open| open.private.is_some());
         let file = self.processes[process].descriptor(call.arguments[0] as i32)?.and_then(|file| fstat(file).ok());
         let may_block = file.is_some_and(|file| {
             matches!(FileType::from_raw_mode(file.st_mode), FileType::Fifo | FileType::Socket)
                 && !self.nodes[node].outputs.contains(&(file.st_dev, file.st_ino))
         });
-        let replaced = if may_block || is_captured { self.trap_stdout(thread, call)? } else { None };
+        let replaced = if may_block || is_private { self.trap_stdout(thread, call)? } else { None };
         Ok(replaced.unwrap_or(Decision::Pass))
     }
 

@@ -123,9 +123,11 @@ impl Sandbox {
     /// Empties a node's `/dev/shm`. Returns whether it had any files.
     pub(super) fn clear_memory(&self, node: usize) -> bool {
         let folder = self.for_tracer(&self.memory_of(node));
-        let has_files = fs::read_dir(&folder).is_ok_and(|mut entries| entries.next().is_some());
-        fs::remove_dir_all(folder).ok();
-        has_files
+        let entries: Vec<_> = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+        for entry in &entries {
+            fs::remove_file(entry).or_else(|_| fs::remove_dir_all(entry)).ok();
+        }
+        !entries.is_empty()
     }
 
     /// Converts an absolute path, as a node or the kernel names it, to a private path. Returns `None` for a path on the

@@ -25,6 +25,9 @@ pub(in crate::ptrace) mod calls {
     pub(in crate::ptrace) const SYS_poll: c_long = -5;
     pub(in crate::ptrace) const SYS_select: c_long = -6;
     pub(in crate::ptrace) const SYS_time: c_long = -7;
+    pub(in crate::ptrace) const SYS_utime: c_long = -8;
+    pub(in crate::ptrace) const SYS_utimes: c_long = -9;
+    pub(in crate::ptrace) const SYS_futimesat: c_long = -10;
 }
 
 /// The register indices of the system call number, arguments and result, and of the instruction pointer.

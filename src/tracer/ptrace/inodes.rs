@@ -1,0 +1,94 @@
+//! The simulated metadata of the run's files: their times on the nodes' clocks, and their space on the disk.
+//!
+//! Each trapped call that changes a file is recorded here. A write to mapped memory makes no call, so the tracer also
+//! stores the virtual modification time in the real file whenever a program asks for it. A real time in that place
+//! therefore means that the file has changed since.
+
+use std::collections::BTreeMap;
+use std::fs::Metadata;
+use std::time::SystemTime;
+
+use super::contents::FileId;
+use crate::clock::EPOCH_US;
+use crate::kernel::space::{Allocation, Space};
+
+/// A wall-clock time in seconds and nanoseconds.
+pub(super) type Stamp = (i64, i64);
+
+const START_OF_RUN: Stamp = ((EPOCH_US / 1_000_000).cast_signed(), 0);
+
+/// The simulated metadata of a file or folder.
+#[derive(Debug)]
+pub(super) struct Inode {
+    pub(super) created: Stamp,
+    /// Reads do not change this time, as with the mount option `noatime`.
+    pub(super) accessed: Stamp,
+    pub(super) changed: Stamp,
+    /// The modification time, unless it is stored in the real file.
+    pub(super) modified: Option<Stamp>,
+    /// Whether the file has been writable through a mapping, which can fill its holes.
+    is_mapped: bool,
+    space: Space,
+}
+
+impl Default for Inode {
+    /// Returns the metadata of a file that no program has created.
+    fn default() -> Self {
+        Self { modified: None, ..Self::new(START_OF_RUN) }
+    }
+}
+
+impl Inode {
+    pub(super) fn new(now: Stamp) -> Self {
+        let space = Space::default();
+        Self { created: now, accessed: now, changed: now, modified: Some(now), is_mapped: false, space }
+    }
+
+    pub(super) const fn modify(&mut self, now: Stamp) {
+        (self.modified, self.changed) = (Some(now), now);
+    }
+
+    /// Records a change to the contents of a file that had `length` bytes before.
+    pub(super) fn allocate(&mut self, allocation: Allocation, length: u64, now: Stamp) {
+        self.modify(now);
+        self.space.apply(allocation, length);
+    }
+}
+
+/// The metadata of all private files. A record lasts until its inode number is used again, because a removed file may
+/// still be open.
+#[derive(Debug, Default)]
+pub(super) struct Inodes(BTreeMap<FileId, (Option<SystemTime>, Inode)>);
+
+impl Inodes {
+    /// Returns the record of the file with this real status.
+    pub(super) fn of(&mut self, status: &Metadata) -> &mut Inode {
+        // The real time of creation tells a copy that the overlay has made from a removed file with the same number.
+        let born = status.created().ok();
+        let unknown = || (born, if status.is_dir() { Inode::new(START_OF_RUN) } else { Inode::default() });
+        let record = self.0.entry(FileId::of(status)).or_insert_with(unknown);
+        if record.0 != born {
+            *record = unknown();
+        }
+        &mut record.1
+    }
+
+    /// Returns the first offset from `offset` on at which a file has no space.
+    pub(super) fn end_of_space(&mut self, status: &Metadata, offset: u64) -> u64 {
+        let inode = self.of(status);
+        if inode.is_mapped {
+            inode.space.fill_holes();
+        }
+        inode.space.end(offset, status.len())
+    }
+
+    /// Records that a file is about to be writable through a mapping.
+    pub(super) fn on_map(&mut self, status: &Metadata) {
+        self.of(status).is_mapped = true;
+    }
+
+    /// Records that a power failure may have put data back into the holes of a file.
+    pub(super) fn on_power_failure(&mut self, file: FileId) {
+        self.0.entry(file).and_modify(|(_, inode)| inode.space.fill_holes());
+    }
+}
