@@ -75,8 +75,12 @@ pub enum ActionError {
     MissingType(String),
     #[error("omit \"msg_id\", because the client adds its own")]
     ExplicitMessageId,
-    #[error("`until` must be later than `at`, and applies only to a step that selects a message by its type")]
+    #[error("`until` must be later than `at`")]
+    EarlyUntil,
+    #[error("`until` applies only to a step that selects a message by its type; a step such as `heal` ends a fault")]
     Until,
+    #[error("`optional` must be true or false")]
+    Optional,
     #[error("`as` must name the operation of the step's fault in the history, such as \"start-partition majority\"")]
     Label,
 }

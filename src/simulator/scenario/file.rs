@@ -55,29 +55,45 @@ struct FileStep {
     at: Spanned<String>,
     #[serde(rename = "do")]
     action: Spanned<String>,
-    until: Option<Spanned<String>>,
+    until: Option<Spanned<toml::Value>>,
     /// The name and the value of a fault's operation in the history, if they are not the action's own.
     #[serde(rename = "as")]
-    label: Option<Spanned<String>>,
-    #[serde(default)]
-    optional: bool,
+    label: Option<Spanned<toml::Value>>,
+    optional: Option<Spanned<toml::Value>>,
 }
 
+/// A problem of a step, with the place of the value that caused it.
+type StepProblem = (Range<usize>, ActionError);
+
 impl FileStep {
-    /// Converts the step. An error comes with the value that caused it.
-    fn read(&self, nodes: &[String]) -> Result<ScenarioStep, (&Spanned<String>, ActionError)> {
-        let time = |text| parse_duration(Spanned::<String>::get_ref(text)).map_err(|error| (text, error));
-        let (at, text) = (time(&self.at)?, self.action.get_ref());
-        let mut action = ScenarioAction::parse(text, nodes).map_err(|error| (&self.action, error))?;
-        if let Some(label) = &self.label {
-            relabel(&mut action, label.get_ref()).ok_or((label, ActionError::Label))?;
+    /// Converts the step. Also returns the problems of the keys that it ignored. Version 1 ignored all keys other than
+    /// `at` and `do`, so its files may use them for anything.
+    fn read(&self, nodes: &[String]) -> Result<(ScenarioStep, Vec<StepProblem>), StepProblem> {
+        let at = parse_duration(self.at.get_ref()).map_err(|error| (self.at.span(), error))?;
+        let text = self.action.get_ref();
+        let action = ScenarioAction::parse(text, nodes).map_err(|error| (self.action.span(), error))?;
+        let (mut step, mut ignored) = (ScenarioStep::new(at, text.clone(), action), Vec::new());
+        if let Some(label) = &self.label
+            && label.get_ref().as_str().and_then(|label| relabel(&mut step.action, label)).is_none()
+        {
+            ignored.push((label.span(), ActionError::Label));
         }
-        let until = self.until.as_ref().map(time).transpose()?;
-        let has_period = matches!(action, ScenarioAction::Message { choice: MessageChoice::OfType(..), .. });
-        if let Some(text) = self.until.as_ref().filter(|_| !has_period || until <= Some(at)) {
-            return Err((text, ActionError::Until));
+        if let Some(optional) = &self.optional {
+            step.is_optional = optional.get_ref().as_bool() == Some(true);
+            ignored.extend((!optional.get_ref().is_bool()).then(|| (optional.span(), ActionError::Optional)));
         }
-        Ok(ScenarioStep { until, is_optional: self.optional, ..ScenarioStep::new(at, text.clone(), action) })
+        if let Some(until) = &self.until {
+            let problem = |error| (until.span(), error);
+            if matches!(step.action, ScenarioAction::Message { choice: MessageChoice::OfType(..), .. }) {
+                step.until = Some(parse_duration(until.get_ref().as_str().unwrap_or_default()).map_err(problem)?);
+                if step.until <= Some(at) {
+                    return Err(problem(ActionError::EarlyUntil));
+                }
+            } else {
+                ignored.push(problem(ActionError::Until));
+            }
+        }
+        Ok((step, ignored))
     }
 }
 
@@ -119,6 +135,9 @@ struct Reader {
     unknown: Vec<String>,
     /// The error for the first of those keys, in case the file turns out to be a plan.
     first_unknown: Option<ScenarioError>,
+    /// The number of known keys that do not suit their steps, and the error for the first one.
+    misused: usize,
+    first_misused: Option<ScenarioError>,
 }
 
 impl Reader {
@@ -147,9 +166,10 @@ impl Reader {
         let file = File::deserialize(table.into_deserializer()).map_err(invalid)?;
         for fields in &file.step {
             let number = self.steps.len() + 1;
-            let step = fields.read(nodes);
-            let step =
-                step.map_err(|(value, error)| ScenarioError::Step { line: line_of(value.span()), number, error })?;
+            let locate = |(span, error)| ScenarioError::Step { line: line_of(span), number, error };
+            let (step, ignored) = fields.read(nodes).map_err(locate)?;
+            self.misused += ignored.len();
+            self.first_misused = self.first_misused.take().or_else(|| ignored.into_iter().next().map(locate));
             self.steps.push(ScenarioStep { line: Some(line_of(fields.action.span())), ..step });
         }
         let Some(FileSettings { fresh_reads, heals, recovers }) = file.plan else { return Ok(()) };
@@ -197,7 +217,7 @@ fn part_length(text: &str) -> Option<usize> {
 }
 
 impl Scenario {
-    /// Parses a scenario file for a test with these nodes. Also returns a warning if the file has unknown keys. Those
+    /// Parses a scenario file for a test with these nodes. Also returns a warning if it has ignored any keys. Those
     /// are an error in a plan, because a misspelled key would change a regression test.
     pub fn parse(text: &str, nodes: &[String]) -> Result<(Self, Option<String>), ScenarioError> {
         if memmem::find_iter(text.as_bytes(), STEP_HEADER.trim_ascii()).count() > MAX_STEPS && !text.contains("[plan]")
@@ -215,9 +235,17 @@ impl Scenario {
             Some(settings) => Self::plan_of(reader.steps, settings),
             None => Self::of(reader.steps),
         };
-        match reader.first_unknown {
+        let misused = reader.first_misused.as_ref().map(|error| match reader.misused - 1 {
+            0 => format!("ignoring a key in {error}"),
+            more => format!("ignoring a key in {error} (and {more} more)"),
+        });
+        let warning = format::ignored_keys_note(&reader.unknown)
+            .into_iter()
+            .chain(misused)
+            .reduce(|all, next| all + "; " + &next);
+        match reader.first_unknown.or(reader.first_misused) {
             Some(error) if scenario.plan().is_some() || scenario.is_empty() => Err(error),
-            _ if !scenario.is_empty() => Ok((scenario, format::ignored_keys_note(&reader.unknown))),
+            _ if !scenario.is_empty() => Ok((scenario, warning)),
             _ if text.starts_with(CAUSE_HEADER) => Ok((scenario, Some(ScenarioError::NoSteps.to_string()))),
             _ => Err(ScenarioError::NoSteps),
         }

@@ -179,14 +179,30 @@ fn steps_are_sorted_by_time_and_round_trip_through_toml() {
 }
 
 #[test]
+fn a_key_that_does_not_suit_its_step_gets_a_warning_and_is_an_error_only_in_a_plan() {
+    for action in ["cut n0 | n1", "kill n0", "heal", "loss 0.1", "lose n0 > n1 2"] {
+        let plain = format!("[[step]]\nat = '1s'\ndo = '{action}'\n");
+        let (expected, _) = Scenario::parse(&plain, &nodes()).expect("valid");
+        for (key, value) in [("until", "'2s'"), ("until", "2"), ("as", "'Outage'"), ("as", "[]"), ("optional", "'no'")]
+        {
+            let text = format!("{plain}{key} = {value}\n");
+            let (scenario, warning) = Scenario::parse(&text, &nodes()).expect(&text);
+            assert_eq!(scenario, expected);
+            assert!(warning.is_some_and(|it| it.contains(&format!("line 4, step 1: `{key}`"))), "{text}");
+            assert!(Scenario::parse(&format!("[plan]\n{text}"), &nodes()).is_err(), "{text}");
+        }
+    }
+}
+
+#[test]
 fn an_error_in_a_file_names_its_location() {
     for (text, why) in [
         ("[[step]]\nat = \"1s\"\n", "do"),
         ("[[step]]\nat = \"1s\"\ndo = \"kill n9\"\n", "step 1: there is no node \"n9\""),
         ("[[step]]\nat = \"soon\"\ndo = \"heal\"\n", "step 1: \"soon\" is not a time"),
         ("version = 3\n[[step]]\nat = 1\n", "written by a later version of gloomers (format 3;"),
-        ("\n[[step]]\nat = \"1s\"\ndo = \"heal\"\nuntil = \"2s\"\n", "line 5, step 1: `until` must"),
-        ("[[step]]\nat = \"1s\"\ndo = \"heal\"\nas = \"kill\"\n", "line 4, step 1: `as` must"),
+        ("\n[[step]]\nat = \"1s\"\ndo = \"lose n0 > n1 a\"\nuntil = \"1s\"\n", "line 5, step 1: `until` must"),
+        ("[[step]]\nat = \"1s\"\ndo = \"heal\"\nas = \"kill\"\n[plan]", "line 4, step 1: `as` must"),
         ("[plan]\nheals = [\"fire\"]\n", "line 2: `heals` must"),
         ("hello", "line 1"),
     ] {
