@@ -253,6 +253,22 @@ fn only_descriptors_match_on_the_workload() {
 }
 
 #[test]
+fn no_two_types_of_the_workbench_have_the_same_name() {
+    // The test kit has frozen copies of the first three. The others have a placeholder in builds that lack them.
+    const DEFINED_TWICE: [&str; 5] = ["Fault", "Jitter", "WorkloadKind", "SignalHandlers", "TracedCluster"];
+    let (sources, mut homes) = (Sources::read(), BTreeMap::<_, BTreeSet<_>>::new());
+    let is_checked = |module: &str| matches!(identifier(module).0, "simulator" | "diagnosis" | "workbench");
+    for (module, Module { code, .. }) in sources.0.iter().filter(|(module, _)| is_checked(module)) {
+        let rests = ["struct ", "enum ", "trait "].into_iter().flat_map(|keyword| code.split(keyword).skip(1));
+        for rest in rests.filter(|rest| rest.starts_with(char::is_uppercase)) {
+            homes.entry(identifier(rest).0).or_default().insert(module);
+        }
+    }
+    homes.retain(|name, modules| modules.len() > 1 + usize::from(DEFINED_TWICE.contains(name)));
+    assert!(homes.is_empty(), "these names have several meanings: {homes:#?}");
+}
+
+#[test]
 fn code_is_distinguished_from_tests() {
     let text = "use crate::a::B;\n// crate::c\n#[cfg(test)]\nmod tests {\n    use crate::d;\n}\n\
                 use gossip_gloomers_runtime::e::F;\n#[cfg(test)]\nmod f;\n";

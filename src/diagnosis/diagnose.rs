@@ -6,7 +6,7 @@ use gossip_gloomers_simulator::judge::{Assessment, Judgement};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig, client_failure, is_flood, is_requested};
 
-use crate::explain::{ClientPrograms, Evidence, ReportLine, RunInfo, silent_nodes};
+use crate::explain::{ClientProgramInfo, Evidence, ReportLine, RunInfo, silent_nodes};
 use crate::findings::Findings;
 use crate::locate::{self, Locations};
 use crate::trace::ShortTrace;
@@ -103,7 +103,7 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         has_slow_flood: outcome.extended.slow_flood.is_some(),
         has_power_loss: config.power_loss,
         tested: config.describe_nodes(),
-        client_programs: Some(config.client_hosts()).filter(|hosts| !hosts.is_empty()).map(|hosts| ClientPrograms {
+        client_programs: Some(config.client_hosts()).filter(|hosts| !hosts.is_empty()).map(|hosts| ClientProgramInfo {
             hosts,
             failure: outcome.aborted_by.as_ref().and_then(client_failure).cloned(),
         }),

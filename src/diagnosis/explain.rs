@@ -63,9 +63,9 @@ pub use facts::{
 };
 pub use faults::{Faults, Outage, OutageKind, PartitionSpan};
 pub use hints::Hint;
-pub use remarks::{BadWrite, Remark};
+pub use remarks::{BadWrite, StepFact};
 pub use reported::violated_facts;
-pub use run_info::{ClientPrograms, LocatedViolation, RunInfo};
+pub use run_info::{ClientProgramInfo, LocatedViolation, RunInfo};
 pub use sites::SOURCE_SEPARATOR;
 pub use sites::{NoOrigin, Place, Site, SiteEvent};
 pub use stuck::silent_nodes;
@@ -176,7 +176,7 @@ pub enum Claim {
     /// A fact about the run as a whole.
     Remark {
         /// The data behind the sentence.
-        fact: Box<Remark>,
+        fact: Box<StepFact>,
     },
 }
 
@@ -221,8 +221,8 @@ impl Explanation {
     pub fn quoted_stderr(&self) -> Option<(&str, Vec<String>)> {
         let facts = self.steps.iter().filter_map(ExplanationStep::fact);
         let node =
-            facts.clone().find_map(|fact| if let Remark::Stderr { node, .. } = fact { Some(node) } else { None })?;
-        let line = |fact: &Remark| if let Remark::StderrLine { line } = fact { Some(line.clone()) } else { None };
+            facts.clone().find_map(|fact| if let StepFact::Stderr { node, .. } = fact { Some(node) } else { None })?;
+        let line = |fact: &StepFact| if let StepFact::StderrLine { line } = fact { Some(line.clone()) } else { None };
         Some((node, facts.filter_map(line).collect()))
     }
 
@@ -278,22 +278,22 @@ impl ExplanationStep {
 
     /// Creates a [note](Remark::Note) about runs other than the one being explained.
     pub fn remark(sentence: impl Into<String>) -> Self {
-        Remark::Note { text: sentence.into() }.step()
+        StepFact::Note { text: sentence.into() }.step()
     }
 
     /// Returns the step's fact if the step is a remark.
-    fn fact(&self) -> Option<&Remark> {
+    fn fact(&self) -> Option<&StepFact> {
         if let Claim::Remark { fact } = &self.claim { Some(fact) } else { None }
     }
 
     /// Returns whether the step quotes the line that muted its node.
     #[must_use]
     pub fn quotes_invalid_line(&self) -> bool {
-        matches!(self.fact(), Some(Remark::InvalidOutput { .. }))
+        matches!(self.fact(), Some(StepFact::InvalidOutput { .. }))
     }
 
     /// Returns the type of the claim, without its data.
-    fn shape(&self) -> (Discriminant<Claim>, Option<Discriminant<Remark>>) {
+    fn shape(&self) -> (Discriminant<Claim>, Option<Discriminant<StepFact>>) {
         (discriminant(&self.claim), self.fact().map(discriminant))
     }
 
@@ -325,7 +325,7 @@ impl ExplanationStep {
     }
 }
 
-impl Remark {
+impl StepFact {
     /// Returns a step that states this fact.
     fn step(self) -> ExplanationStep {
         let sentence = self.sentence();

@@ -29,7 +29,7 @@ use gossip_gloomers_checker::text_file;
 use gossip_gloomers_inspector::Stack;
 use gossip_gloomers_simulator::cluster::{Halt, crash_output};
 use gossip_gloomers_simulator::runner::{TestConfig, TestError, culprit};
-use recorder::Recorder;
+use recorder::StackRecorder;
 use serde::{Deserialize, Serialize};
 use sources::Sources;
 
@@ -86,7 +86,7 @@ impl Locations {
         let sends = config.subject.program().map(|_| sends::moments(evidence, &messages)).unwrap_or_default();
         let mut waits = waits::moments(evidence, &suspicions);
         waits.extend(waits::of_hung_client(evidence));
-        let recorder = Rc::new(RefCell::new(Recorder::new(sends, waits)));
+        let recorder = Rc::new(RefCell::new(StackRecorder::new(sends, waits)));
         recorder.borrow_mut().reports = ReportSearch::of(evidence, MAX_INSPECTED);
         if let Err(diverged) = replay::repeat(config, evidence.journal, recorder.clone()) {
             return Self { sites, missing: Some(diverged.to_string()), ..Self::default() };
@@ -120,7 +120,7 @@ impl Locations {
         } else {
             return Self::default();
         };
-        let recorder = Rc::new(RefCell::new(Recorder::of_last_waits(node)));
+        let recorder = Rc::new(RefCell::new(StackRecorder::of_last_waits(node)));
         let is_same = |replayed: TestError| replayed.to_string() == error.to_string();
         if config.virtual_time && sites.is_empty() && replay::run(config, recorder.clone()).is_err_and(is_same) {
             let recorder = recorder.borrow();
@@ -238,7 +238,7 @@ fn exited(node: &str, stack: &Stack, sources: &mut Sources) -> Site {
 }
 
 /// Returns the place of the thread that aborted the replay by computing without ever blocking.
-fn computation(config: &TestConfig, recorder: &Recorder, sources: &mut Sources) -> Option<Site> {
+fn computation(config: &TestConfig, recorder: &StackRecorder, sources: &mut Sources) -> Option<Site> {
     let (node, stack) = recorder.busy()?;
     let places = stack.iter().take(2).map(|frame| sources.place(frame)).collect();
     Some(Site { event: SiteEvent::Computing { node: config.hosts().swap_remove(node) }, places })

@@ -17,15 +17,15 @@ mod summaries;
 mod times;
 
 use gossip_gloomers_simulator::judge::{Assessment, Judgement};
-use gossip_gloomers_simulator::plan::{Messages, Run};
+use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use crate::diagnose::{FinishedTest, explain};
 use crate::limits::{Cost, EarlyStop, Limits};
 use crate::trials::{JudgedRun, Trial, Trials, Unfinished, run_and_judge};
 use crate::workers::IsCanceled;
-use finding::Finding;
-use passes::Rules;
+use finding::FindingKey;
+use passes::SearchRules;
 pub use reproduction::Reproduction;
 use search::Search;
 
@@ -65,16 +65,19 @@ pub struct Shrunk {
 
 /// Shrinks a test that did not pass. Returns `None` if the test shows no misbehavior that a plan reproduces.
 pub fn shrink(test: &FinishedTest<'_>, judgement: &Judgement, settings: Settings<'_>) -> Option<Shrunk> {
-    let run = Run { config: test.config, outcome: &test.outcome };
+    let run = FinishedRun { config: test.config, outcome: &test.outcome };
     let findings = explain(test, &test.evidence(), judgement);
     let first = findings.first().filter(|_| test.outcome.extended.is_reproducible)?;
-    let finding = Finding::of(first, judgement)?;
+    let finding = FindingKey::of(first, judgement)?;
     let try_variant = |variant: &TestConfig, max_work| try_variant(variant, max_work, &finding, settings);
     let original =
         Reproduction { config: run.to_plan(Messages::Seeded), ..Reproduction::of(run, first, judgement.failure()) };
     let mut search = Search::new(Trials::new(&try_variant, settings.limits), original);
-    let rules =
-        Rules { min_nodes: settings.min_nodes, is_statistical: finding.is_statistical(), is_flood: finding.is_flood() };
+    let rules = SearchRules {
+        min_nodes: settings.min_nodes,
+        is_statistical: finding.is_statistical(),
+        is_flood: finding.is_flood(),
+    };
     let result = search.shrink(rules).and_then(|()| {
         if settings.narrows_partitions {
             search.narrow_partitions()?;
@@ -91,7 +94,7 @@ pub fn shrink(test: &FinishedTest<'_>, judgement: &Judgement, settings: Settings
 fn try_variant(
     config: &TestConfig,
     max_work: u64,
-    finding: &Finding,
+    finding: &FindingKey,
     settings: Settings<'_>,
 ) -> Result<(Trial<Reproduction>, Cost), Unfinished> {
     (settings.before_run)(config);
@@ -105,6 +108,6 @@ fn try_variant(
     let test = FinishedTest::new(config, outcome);
     let findings = explain(&test, &test.evidence(), &judgement);
     let first = findings.first().filter(|first| finding.is_shown_by(first));
-    let keep = |first| Reproduction::of(Run { config, outcome: &test.outcome }, first, judgement.failure());
+    let keep = |first| Reproduction::of(FinishedRun { config, outcome: &test.outcome }, first, judgement.failure());
     Ok((first.map(keep).map_or(Trial::Other, Trial::Fails), cost))
 }

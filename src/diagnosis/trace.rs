@@ -20,7 +20,7 @@ pub use short::ShortTrace;
 use crate::explain::Evidence;
 use crate::locate::Locations;
 use event::Event;
-use folding::{Folding, Role};
+use folding::{FoldRole, Folding};
 use rows::{RowWriter, TICK_US};
 
 /// The part of a trace that the user asked for.
@@ -57,7 +57,7 @@ pub fn has_host(evidence: &Evidence<'_>, name: &str) -> bool {
 pub fn whole(evidence: &Evidence<'_>, locations: &Locations, filter: &Filter) -> Vec<String> {
     let mut events = events::of(evidence);
     events.retain(|event| filter.admits(evidence, event));
-    let rows = folding::fold(&events, &vec![Role::Other; events.len()], Folding::Transfers);
+    let rows = folding::fold(&events, &vec![FoldRole::Other; events.len()], Folding::Transfers);
     let writer = RowWriter { evidence, events: &events, locations, focus: None };
     rows.iter().map(|row| writer.text(row)).collect()
 }

@@ -33,12 +33,12 @@ pub enum Messages {
 
 /// A finished run.
 #[derive(Debug, Clone, Copy)]
-pub struct Run<'a> {
+pub struct FinishedRun<'a> {
     pub config: &'a TestConfig,
     pub outcome: &'a Outcome,
 }
 
-impl Run<'_> {
+impl FinishedRun<'_> {
     /// Returns whether the journal has all the messages that the random latency and the random faults applied to.
     pub fn can_list_messages(self) -> bool {
         let journal = &self.outcome.journal;

@@ -62,11 +62,11 @@ const MORE_EXAMPLES: &str = "
 #[command(after_long_help = workloads(&(heading("Examples") + FIRST_EXAMPLES + MORE_EXAMPLES)))]
 struct Gloomers {
     #[command(subcommand)]
-    command: Command,
+    command: Subcommands,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum Subcommands {
     #[command(flatten)]
     Reporting(ReportingCommand),
     Node(NodeArguments),
@@ -165,14 +165,14 @@ pub fn main() -> ExitCode {
     let mut arguments: Vec<_> = std::env::args_os().skip(1).collect();
     let is_node = separate_node_arguments(&mut arguments);
     match command(&arguments) {
-        Ok(Command::Node(arguments)) => node(arguments),
-        Ok(Command::RunServer(arguments)) => server::run(&arguments),
+        Ok(Subcommands::Node(arguments)) => node(arguments),
+        Ok(Subcommands::RunServer(arguments)) => server::run(&arguments),
         // A node must print nothing but protocol messages to stdout.
         Err(Rejection::Errors(errors)) if is_node => {
             errors.iter().for_each(warn);
             ExitCode::from(BAD_ARGUMENTS)
         }
-        Ok(Command::Reporting(command)) => {
+        Ok(Subcommands::Reporting(command)) => {
             withhold_descriptors();
             // `explain` and `trace` can be rerun at any time, so their remaining output may be discarded if the reader
             // closes the pipe, as `head` does.
@@ -194,10 +194,10 @@ fn separate_node_arguments(words: &mut Vec<OsString>) -> bool {
 }
 
 /// Parses the arguments that follow `gloomers`.
-fn command(words: &[OsString]) -> Result<Command, Rejection> {
+fn command(words: &[OsString]) -> Result<Subcommands, Rejection> {
     match parse(words.iter().cloned()) {
         Ok((Gloomers { mut command }, origins)) => {
-            if let Command::Reporting(command) = &mut command
+            if let Subcommands::Reporting(command) = &mut command
                 && let Some(file) = command.config_file()
             {
                 file.origins = origins;

@@ -47,7 +47,7 @@ use gossip_gloomers_simulator::runner::{
 use gossip_gloomers_simulator::scenario::Scenario;
 use gossip_gloomers_simulator::{judge, nemesis, network};
 use report::Repeat;
-use summary::Summary;
+use summary::ShortReport;
 
 pub use faults::{Fault, HostFault};
 pub use gossip_gloomers_checker::check::{Availability, Verdict};
@@ -470,7 +470,7 @@ impl Simulation {
     ) -> Result<Report, TestError> {
         let replay = format!("{self:?}.run(Workload::{:?})", config.workload);
         let print = |finding: &str, warnings: &Warnings| {
-            let mut summary = Summary::new(&config);
+            let mut summary = ShortReport::new(&config);
             summary.line(finding);
             summary.warnings(warnings);
             summary.replay(&replay);

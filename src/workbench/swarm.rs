@@ -61,7 +61,7 @@ pub enum SwarmPhase {
 
 /// One test of a swarm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Case {
+enum CaseSource {
     /// The test that the swarm's generator derives from this seed.
     Seed(u64),
     /// The test with this index in [`Swarm::stored`].
@@ -144,10 +144,10 @@ impl Swarm {
     }
 
     /// Returns the test of a case, and the way to print its command.
-    fn test(&self, case: Case) -> (TestConfig, Replay) {
+    fn test(&self, case: CaseSource) -> (TestConfig, Replay) {
         match case {
-            Case::Seed(seed) => (self.config(seed), self.replay.clone()),
-            Case::Stored(index) => {
+            CaseSource::Seed(seed) => (self.config(seed), self.replay.clone()),
+            CaseSource::Stored(index) => {
                 let config = self.stored[index].clone();
                 let is_plan = config.scenario.plan().is_some();
                 let replay =
@@ -158,14 +158,14 @@ impl Swarm {
     }
 
     /// Returns the shard's share of the stored tests.
-    fn stored_cases(&self) -> impl Iterator<Item = Case> {
-        (0..self.stored.len()).filter(|index| self.seeds.is_in_shard(self.stored[*index].seed)).map(Case::Stored)
+    fn stored_cases(&self) -> impl Iterator<Item = CaseSource> {
+        (0..self.stored.len()).filter(|index| self.seeds.is_in_shard(self.stored[*index].seed)).map(CaseSource::Stored)
     }
 
     /// Returns the shard's share of the corpus.
-    fn corpus_cases(&self) -> impl Iterator<Item = Case> {
+    fn corpus_cases(&self) -> impl Iterator<Item = CaseSource> {
         let seeds = self.seeds.corpus.iter().copied().filter(|seed| self.seeds.is_in_shard(*seed));
-        self.stored_cases().chain(seeds.map(Case::Seed))
+        self.stored_cases().chain(seeds.map(CaseSource::Seed))
     }
 
     /// Returns the notes about options that have no effect on any test.
@@ -202,7 +202,7 @@ impl Swarm {
         let is_over = || should_stop(SwarmPhase::Tests) || is_canceled();
         // Coverage is summed up at once, because each test may have thousands of assertions.
         let coverage = Mutex::new(Coverage::default());
-        let cases = self.stored_cases().chain(self.seeds.iter().map(Case::Seed));
+        let cases = self.stored_cases().chain(self.seeds.iter().map(CaseSource::Seed));
         let outcomes = parallel_map(self.jobs, cases, &is_over, |case| {
             let (config, replay) = self.test(case);
             let mut outcome = run_case(&config, &replay, self.check_timeout, is_canceled)?;

@@ -4,7 +4,7 @@ use crate::explain::crashes::last_received;
 use crate::explain::evidence::Evidence;
 use crate::explain::run_info::LocatedViolation;
 use crate::explain::words::seconds;
-use crate::explain::{Explanation, ExplanationStep, Place, Remark, Site, SiteEvent, Topic, hosts, sort_by_time};
+use crate::explain::{Explanation, ExplanationStep, Place, Site, SiteEvent, StepFact, Topic, hosts, sort_by_time};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::cluster::assertions::Violation;
 
@@ -19,7 +19,7 @@ pub fn violated_assertions(evidence: &Evidence<'_>) -> Vec<Explanation> {
 fn explain(evidence: &Evidence<'_>, LocatedViolation { violation, place }: &LocatedViolation) -> Explanation {
     let Violation { assertion, host, time_us, details, other_hosts, .. } = violation;
     let mut steps = context(evidence, host, *time_us);
-    let fact = Remark::AssertionViolated { node: host.clone(), others: other_hosts.clone() };
+    let fact = StepFact::AssertionViolated { node: host.clone(), others: other_hosts.clone() };
     steps.push(fact.step().at(*time_us).on(host));
     let site = |place: &Place| Site { event: SiteEvent::Asserted { node: host.clone() }, places: vec![place.clone()] };
     let title = format!("{host} violated {assertion} at {}", seconds(*time_us));
@@ -36,7 +36,7 @@ fn explain(evidence: &Evidence<'_>, LocatedViolation { violation, place }: &Loca
 pub(super) fn context(evidence: &Evidence<'_>, host: &str, time_us: i64) -> Vec<ExplanationStep> {
     let faults = evidence.faults();
     let partition = faults.partitions.iter().rfind(|cut| cut.from_us <= time_us && !cut.is_empty());
-    let partition = partition.map(|cut| Remark::Partition { cut: cut.clone() }.step().at(cut.from_us));
+    let partition = partition.map(|cut| StepFact::Partition { cut: cut.clone() }.step().at(cut.from_us));
     let outages = faults.outages.iter().filter(|outage| outage.from_us <= time_us);
     let outage = outages.max_by_key(|outage| (outage.from_us, outage.node == host));
     let mut steps = hosts::steps(evidence, |node| node == host, time_us..=time_us);

@@ -12,7 +12,7 @@ use serde_json::Value as Json;
 use crate::explain::bodies::TracedItem;
 use crate::explain::evidence::{Evidence, OpPair, span};
 use crate::explain::excerpt::{Focus, excerpt};
-use crate::explain::{BadWrite, ExplanationStep, Hint, MessageAt, OutageKind, Remark, ServiceCall};
+use crate::explain::{BadWrite, ExplanationStep, Hint, MessageAt, OutageKind, ServiceCall, StepFact};
 
 /// The error code for a missing key (protocol §2.3).
 const NO_SUCH_KEY: u64 = 20;
@@ -101,7 +101,7 @@ struct KeyHistory<'a> {
 
 /// A problem in the calls to a service that may explain a wrong result.
 #[derive(Debug, Clone)]
-pub(super) struct Finding {
+pub(super) struct CallProblem {
     kind: FindingKind,
     pub(super) key: Json,
     pub(super) step: ExplanationStep,
@@ -124,7 +124,7 @@ enum FindingKind {
     Decrease,
 }
 
-impl Finding {
+impl CallProblem {
     pub(super) const fn is_stale(&self) -> bool {
         matches!(self.kind, FindingKind::StaleRead { .. })
     }
@@ -144,7 +144,7 @@ impl Finding {
         kind: FindingKind,
         call: &KvCall<'_>,
         other: &KvCall<'_>,
-        fact: Remark,
+        fact: StepFact,
         messages: &[&MessageRecord],
     ) -> Self {
         let calls = [call, other].map(|call| (call.node.to_owned(), [call.at_us; 2])).to_vec();
@@ -217,7 +217,7 @@ pub(super) fn during<'c, 'a>(evidence: &Evidence<'_>, calls: &'c [KvCall<'a>], o
 }
 
 /// Returns the stale reads and faulty writes in chronological order.
-pub(super) fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Vec<Finding> {
+pub(super) fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Vec<CallProblem> {
     let mut states: HashMap<(&str, String), KeyHistory<'_>> = HashMap::new();
     let mut last_read: HashMap<(&str, &str, String), &KvCall<'_>> = HashMap::new();
     let only_adds = evidence.setting.workload.descriptor().data == Data::Counter
@@ -251,15 +251,15 @@ pub(super) fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Vec<Fin
 pub(super) fn about(
     evidence: &Evidence<'_>,
     calls: &[KvCall<'_>],
-    all: &[Finding],
+    all: &[CallProblem],
     ops: &[OpPair<'_>],
-) -> Vec<Finding> {
+) -> Vec<CallProblem> {
     let each: Vec<_> = ops.iter().map(|op| during(evidence, calls, *op)).collect();
     let calls = each.iter().enumerate().flat_map(|(op, own)| own.iter().map(move |call| (op, call)));
     let relied: HashMap<_, _> = calls.map(|(op, call)| ((op, &call.key), call.reply.id)).collect();
     let relied: HashSet<u64> = relied.into_values().collect();
-    let is_relied_on = |finding: &Finding| finding.step.messages.iter().any(|id| relied.contains(id));
-    let is_own = |it: &&Finding| if it.is_stale() { is_relied_on(it) } else { it.is_part_of(evidence, ops) };
+    let is_relied_on = |finding: &CallProblem| finding.step.messages.iter().any(|id| relied.contains(id));
+    let is_own = |it: &&CallProblem| if it.is_stale() { is_relied_on(it) } else { it.is_part_of(evidence, ops) };
     all.iter().filter(is_own).cloned().collect()
 }
 
@@ -284,11 +284,11 @@ pub(super) fn never_stored(
     Some(Hint::ValueNeverStored { node, key: item.key.clone()?, value: item.value.clone(), cas, op })
 }
 
-fn stale_read(call: &KvCall<'_>, past: &KeyHistory<'_>) -> Option<Finding> {
+fn stale_read(call: &KvCall<'_>, past: &KeyHistory<'_>) -> Option<CallProblem> {
     let KvCall { node, service, key, at_us, request, reply, value, .. } = call;
     let next = value.as_ref().map_or(Some(0), |value| Some(past.last_index.get(value)? + 1))?;
     let (newer, writer) = past.versions.get(next)?;
-    let fact = Remark::StaleRead {
+    let fact = StepFact::StaleRead {
         node: (*node).to_owned(),
         service: (*service).to_owned(),
         key: key.to_string(),
@@ -297,7 +297,13 @@ fn stale_read(call: &KvCall<'_>, past: &KeyHistory<'_>) -> Option<Finding> {
         writer: writer.node.to_owned(),
         age_us: at_us - writer.at_us,
     };
-    Some(Finding::new(FindingKind::StaleRead { is_missing: value.is_none() }, call, writer, fact, &[request, reply]))
+    Some(CallProblem::new(
+        FindingKind::StaleRead { is_missing: value.is_none() },
+        call,
+        writer,
+        fact,
+        &[request, reply],
+    ))
 }
 
 /// Returns the problem with a write, if it has one. `read` is the node's most recent read of the key.
@@ -307,10 +313,10 @@ fn overwritten(
     (old, writer): KeyVersion<'_>,
     read: Option<&KvCall<'_>>,
     only_adds: bool,
-) -> Option<Finding> {
+) -> Option<CallProblem> {
     let KvCall { node, service, key, at_us, request, action, .. } = call;
     let finding = |kind, fault: BadWrite, proof: Option<&MessageRecord>| {
-        let fact = Remark::Overwrite {
+        let fact = StepFact::Overwrite {
             node: (*node).to_owned(),
             service: (*service).to_owned(),
             key: key.to_string(),
@@ -322,7 +328,7 @@ fn overwritten(
             fault,
         };
         let messages: Vec<_> = proof.into_iter().chain([writer.request, request]).collect();
-        Some(Finding::new(kind, call, writer, fact, &messages))
+        Some(CallProblem::new(kind, call, writer, fact, &messages))
     };
     // The client requests sent to the node before the write, newest first.
     let records = evidence.journal.records();
@@ -372,7 +378,7 @@ fn overwritten(
 }
 
 /// Returns one hint for each kind of finding.
-pub(super) fn hints(findings: &[Finding]) -> Vec<Hint> {
+pub(super) fn hints(findings: &[CallProblem]) -> Vec<Hint> {
     let of = |kind: FindingKind, hint: fn(usize) -> Hint| {
         let count = findings.iter().filter(|finding| finding.kind == kind).count();
         (count > 0).then(|| hint(count))

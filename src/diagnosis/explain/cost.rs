@@ -13,7 +13,7 @@ use crate::explain::evidence::Evidence;
 use crate::explain::journey::Journey;
 use crate::explain::sets::subjects;
 use crate::explain::words::duration;
-use crate::explain::{Explanation, ExplanationStep, Remark, Topic, TypeCount};
+use crate::explain::{Explanation, ExplanationStep, StepFact, Topic, TypeCount};
 
 /// The maximum number of values whose messages are counted. The slowest values are chosen.
 const MAX_VALUES: usize = 100;
@@ -75,7 +75,7 @@ fn delay_breakdown(evidence: &Evidence<'_>, journey: &Journey<'_>) -> Option<Exp
     let (longest, holder) = holds.iter().max()?;
     let held = holds.iter().map(|(us, _)| us).sum();
     let at = evidence.us(*at);
-    let arrival = Remark::LastArrival {
+    let arrival = StepFact::LastArrival {
         node: (*last).to_owned(),
         time_us: at,
         hops,
@@ -98,7 +98,7 @@ fn kinds(evidence: &Evidence<'_>, until: Option<i64>) -> ExplanationStep {
     let invocations = evidence.history.ops().iter().filter(|op| op.is_invocation());
     let operations = invocations.filter(|op| until.is_none_or(|until| op.time / 1_000 <= until)).count();
     let counts = counts.into_iter().take(MAX_KINDS).map(|(count, message_type)| TypeCount { message_type, count });
-    Remark::MessagesPerOperation { operations, until_us: until, counts: counts.collect() }.step()
+    StepFact::MessagesPerOperation { operations, until_us: until, counts: counts.collect() }.step()
 }
 
 /// Counts how often the values were sent, and how many of those copies were redundant.
@@ -109,7 +109,7 @@ fn copies(evidence: &Evidence<'_>, journeys: &[&Journey<'_>]) -> Option<Explanat
     };
     let late = journeys.iter().map(|journey| journey.carriers.iter().filter(|of| is_late(journey, of)).count());
     let (redundant, needed_per_value) = (late.sum(), evidence.setting.nodes.len() - 1);
-    (all > 0).then(|| Remark::Copies { values: journeys.len(), copies: all, redundant, needed_per_value }.step())
+    (all > 0).then(|| StepFact::Copies { values: journeys.len(), copies: all, redundant, needed_per_value }.step())
 }
 
 /// Reports message types whose size grows over time, which is typical of nodes that send their full state.
@@ -122,7 +122,7 @@ fn growth(evidence: &Evidence<'_>) -> Vec<ExplanationStep> {
     let of = |(kind, lengths): (String, Vec<usize>)| {
         let part = lengths.len() / 5;
         let (first, last) = (mean(&lengths[..part]), mean(&lengths[lengths.len() - part..]));
-        let growth = Remark::GrowingMessages { message_type: kind, first_bytes: first, last_bytes: last };
+        let growth = StepFact::GrowingMessages { message_type: kind, first_bytes: first, last_bytes: last };
         (part >= 5 && last >= MIN_GROWTH_FACTOR * first && last >= MIN_GROWN_BYTES).then(|| growth.step())
     };
     lengths.into_iter().filter_map(of).collect()

@@ -8,11 +8,12 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
 use serde_json::Value as Json;
 
-use crate::explain::calls::{CallKind, Finding, KvCall};
+use crate::explain::calls::{CallKind, CallProblem, KvCall};
 use crate::explain::evidence::{Evidence, OpPair, span};
 use crate::explain::words::counted;
 use crate::explain::{
-    ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, NodeAdds, Remark, Topic, calls, outcome_step,
+    ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, NodeAdds, StepFact, Topic, calls,
+    outcome_step,
 };
 
 /// Explains one wrong final read for each distinct value.
@@ -41,7 +42,7 @@ fn adds<'a>(evidence: &Evidence<'a>) -> impl Iterator<Item = (OpPair<'a>, i64)> 
     evidence.history.pairs().filter(is_add).filter_map(|add| Some((add, add.0.value.as_int()?)))
 }
 
-fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[Finding], read: &Op) -> Explanation {
+fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[CallProblem], read: &Op) -> Explanation {
     let node = evidence.node_of(read);
     let value = read.value.as_int().unwrap_or_default();
     let sum: i64 = adds(evidence).map(|(_, by)| by).sum();
@@ -52,14 +53,14 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[Finding], read:
         *entry = (entry.0 + 1, entry.1 + by);
     }
     let shares = by_node.into_iter().map(|(node, (adds, sum))| NodeAdds { node: node.to_owned(), adds, sum }).collect();
-    let mut steps = vec![Remark::AcknowledgedAdds { shares, sum }.step()];
+    let mut steps = vec![StepFact::AcknowledgedAdds { shares, sum }.step()];
     let indeterminate = evidence
         .history
         .pairs()
         .filter(|(begin, end)| begin.f == "add" && end.is_none_or(|end| end.kind == OpKind::Info));
     let indeterminate = indeterminate.count();
     if indeterminate > 0 {
-        steps.push(Remark::IndeterminateAdds { count: indeterminate }.step());
+        steps.push(StepFact::IndeterminateAdds { count: indeterminate }.step());
     }
     let findings = findings(evidence, calls, all, read);
     steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
@@ -67,7 +68,7 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[Finding], read:
         |op: &Op| ExplanationStep::from_op(evidence, op, |node| format!("{node}'s final read returned {}", op.value));
     steps.extend(evidence.successes().filter(|op| op.f == "read" && op.is_final()).map(is));
     let mut hints: Vec<_> = applied_twice(evidence, calls, value).into_iter().chain(calls::hints(&findings)).collect();
-    if findings.iter().any(Finding::is_stale)
+    if findings.iter().any(CallProblem::is_stale)
         && let Some(no_op) = no_op_cas(evidence, node, read).or_else(|| no_op_write(evidence, calls, read))
     {
         hints.insert(0, no_op);
@@ -77,7 +78,7 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[Finding], read:
 
 /// Returns the findings for the service keys that the node read. If one key held the sum that the node returned, the
 /// findings are narrowed to that key. A stale read counts only if it was the node's last read of its key.
-fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[Finding], read: &Op) -> Vec<Finding> {
+fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[CallProblem], read: &Op) -> Vec<CallProblem> {
     let before = &calls[..calls.partition_point(|call| call.at_us <= read.time / 1_000)];
     let mut last_reads = calls::last_read_replies(before, evidence.node_of(read));
     let sum = read.value.as_int().map(Json::from);
@@ -85,7 +86,7 @@ fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[Finding], read
         // A key that is missing or zero may still be one term of the sum.
         last_reads.retain(|_, (_, value)| *value == sum.as_ref() || value.is_none_or(|value| value == 0));
     }
-    let is_own = |finding @ Finding { key, step, .. }: &&Finding| {
+    let is_own = |finding @ CallProblem { key, step, .. }: &&CallProblem| {
         let is_last = |id| step.messages.contains(id) && evidence.truncated_at().is_none();
         last_reads.get(key).is_some_and(|(id, _)| !finding.is_stale() || is_last(id))
     };

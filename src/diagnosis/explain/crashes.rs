@@ -11,7 +11,7 @@ use crate::explain::evidence::Evidence;
 use crate::explain::excerpt::body_excerpt;
 use crate::explain::requests::{message_step, reply_to};
 use crate::explain::words::{duration, of_nodes, seconds};
-use crate::explain::{Claim, Explanation, ExplanationStep, Remark, Topic};
+use crate::explain::{Claim, Explanation, ExplanationStep, StepFact, Topic};
 
 /// The maximum number of causes in the one-line summary.
 const MAX_CAUSES: usize = 2;
@@ -89,7 +89,7 @@ impl<'a> CrashGroup<'a> {
         let CrashRecord { node, status, stderr_excerpt: wrote, .. } = self.first;
         let nodes = of_nodes(&self.nodes, &evidence.setting.hosts());
         let title = format!("{nodes} crashed ({status}){}", self.when(evidence));
-        let log = Remark::LogFile { node: node.to_string() }.step();
+        let log = StepFact::LogFile { node: node.to_string() }.step();
         let steps = self::wrote(node, wrote).chain(self.last(evidence)).chain([log]);
         let steps = steps.map(|step| step.on(node)).collect();
         let symptom = format!("{status} {}", cause_signature(wrote));
@@ -99,8 +99,10 @@ impl<'a> CrashGroup<'a> {
 
 /// Returns an excerpt from a node's stderr as a heading and one step per line.
 pub(super) fn wrote(node: &str, lines: &[String]) -> impl Iterator<Item = ExplanationStep> {
-    let heading = Remark::Stderr { node: node.to_owned(), is_empty: lines.is_empty() };
-    std::iter::once(heading).chain(lines.iter().map(|line| Remark::StderrLine { line: line.clone() })).map(Remark::step)
+    let heading = StepFact::Stderr { node: node.to_owned(), is_empty: lines.is_empty() };
+    std::iter::once(heading)
+        .chain(lines.iter().map(|line| StepFact::StderrLine { line: line.clone() }))
+        .map(StepFact::step)
 }
 
 /// Returns one explanation for each distinct cause of crashes.

@@ -1,4 +1,4 @@
-//! The types shared by [hints](super::Hint) and [remarks](super::Remark), which together are called facts, and the
+//! The types shared by [hints](super::Hint) and [remarks](super::StepFact), which together are called facts, and the
 //! macro that declares both.
 //!
 //! Field names follow one convention. A name ending in `_us` is in microseconds, and times count from the start of the

@@ -41,22 +41,22 @@ const MAX_MESSAGES: usize = 1_000_000;
 
 /// The limits on reading a journal, which keep a huge file or a decompression bomb from exhausting memory.
 #[derive(Debug, Clone, Copy)]
-struct Limits {
+struct JournalLimits {
     text_bytes: u64,
     messages: usize,
 }
 
 /// The limit that a journal exceeds.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-enum Excess {
+enum ExceededLimit {
     #[error("the journal is longer than the limit of {} MiB after decompression", .0 >> 20)]
     Text(u64),
     #[error("the journal has more than the limit of {0} messages")]
     Messages(usize),
 }
 
-impl From<Excess> for io::Error {
-    fn from(excess: Excess) -> Self {
+impl From<ExceededLimit> for io::Error {
+    fn from(excess: ExceededLimit) -> Self {
         Self::new(io::ErrorKind::FileTooLarge, excess)
     }
 }
@@ -241,17 +241,17 @@ pub struct StoredJournal {
 /// Fails if the file cannot be read, is not a journal, or exceeds [`MAX_TEXT_BYTES`] or [`MAX_MESSAGES`].
 pub fn read(from: impl Read) -> io::Result<StoredJournal> {
     let text = StreamingDecoder::new(from).map_err(io::Error::other)?;
-    read_within(text, Limits { text_bytes: MAX_TEXT_BYTES, messages: MAX_MESSAGES })
+    read_within(text, JournalLimits { text_bytes: MAX_TEXT_BYTES, messages: MAX_MESSAGES })
 }
 
 /// Reads the decompressed text of a journal.
-fn read_within(text: impl Read, limits: Limits) -> io::Result<StoredJournal> {
+fn read_within(text: impl Read, limits: JournalLimits) -> io::Result<StoredJournal> {
     let mut lines = io::BufReader::new(text).take(limits.text_bytes + 1);
     // Replaces `line` with the next line, and returns whether there was one.
     let mut next_line = |line: &mut String| -> io::Result<bool> {
         line.clear();
         let length = lines.read_line(line);
-        if lines.limit() == 0 { Err(Excess::Text(limits.text_bytes).into()) } else { Ok(length? > 0) }
+        if lines.limit() == 0 { Err(ExceededLimit::Text(limits.text_bytes).into()) } else { Ok(length? > 0) }
     };
     let mut line = String::new();
     next_line(&mut line)?;
@@ -262,7 +262,7 @@ fn read_within(text: impl Read, limits: Limits) -> io::Result<StoredJournal> {
     let mut names: HashMap<String, Rc<str>> = HashMap::new();
     while next_line(&mut line)? {
         if records.len() + ignored.len() + transfers.len() == limits.messages {
-            return Err(Excess::Messages(limits.messages).into());
+            return Err(ExceededLimit::Messages(limits.messages).into());
         }
         let StoredMessage { id, src, dest, sent, fates, twice, is_transfer, body, list } = serde_json::from_str(&line)?;
         let [src, dest] = [src, dest]
@@ -316,25 +316,28 @@ mod tests {
     );
     const MESSAGE: &str = concat!(r#"{"id":0,"src":"c1","dest":"n0","sent":0,"fates":[],"body":{}}"#, "\n");
 
-    fn excess(text: impl Read, limits: Limits) -> Option<Excess> {
+    fn excess(text: impl Read, limits: JournalLimits) -> Option<ExceededLimit> {
         read_within(text, limits).err().map(|error| error.downcast().expect("only a limit is exceeded"))
     }
 
     #[test]
     fn a_journal_is_read_up_to_its_limits_and_refused_beyond_them() {
         let text = format!("{HEADER}{}", MESSAGE.repeat(3));
-        let exact = Limits { text_bytes: text.len() as u64, messages: 3 };
+        let exact = JournalLimits { text_bytes: text.len() as u64, messages: 3 };
         let text_bytes = exact.text_bytes - 1;
         assert_eq!(excess(text.as_bytes(), exact), None);
-        assert_eq!(excess(text.as_bytes(), Limits { text_bytes, ..exact }), Some(Excess::Text(text_bytes)));
-        assert_eq!(excess(text.as_bytes(), Limits { messages: 2, ..exact }), Some(Excess::Messages(2)));
+        assert_eq!(
+            excess(text.as_bytes(), JournalLimits { text_bytes, ..exact }),
+            Some(ExceededLimit::Text(text_bytes))
+        );
+        assert_eq!(excess(text.as_bytes(), JournalLimits { messages: 2, ..exact }), Some(ExceededLimit::Messages(2)));
     }
 
     #[test]
     fn an_endless_line_is_refused() {
-        let limits = Limits { text_bytes: 1 << 16, messages: MAX_MESSAGES };
+        let limits = JournalLimits { text_bytes: 1 << 16, messages: MAX_MESSAGES };
         for start in ["", HEADER] {
-            assert_eq!(excess(start.as_bytes().chain(io::repeat(b' ')), limits), Some(Excess::Text(1 << 16)));
+            assert_eq!(excess(start.as_bytes().chain(io::repeat(b' ')), limits), Some(ExceededLimit::Text(1 << 16)));
         }
     }
 

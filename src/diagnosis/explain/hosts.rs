@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use gossip_gloomers_simulator::nemesis::{Family, FaultSpan, HistoryPoint};
 
 use crate::explain::evidence::Evidence;
-use crate::explain::{ExplanationStep, Remark};
+use crate::explain::{ExplanationStep, StepFact};
 
 /// The maximum number of faults that are added to one explanation, so that they do not bury its other steps.
 const MAX_FAULTS: usize = 4;
@@ -21,9 +21,9 @@ pub(super) fn steps(
         let node = span.host.as_ref().filter(|host| is_selected(host))?;
         let (from_us, until_us) = (span.start.us(), span.over().map(HistoryPoint::us));
         let (fact, last_us) = if let Family::Disk(fault) = span.kind.family() {
-            (Remark::DiskFault { node: node.clone(), fault, until_us }, until_us.unwrap_or(i64::MAX))
+            (StepFact::DiskFault { node: node.clone(), fault, until_us }, until_us.unwrap_or(i64::MAX))
         } else {
-            (Remark::ClockBack { node: node.clone(), back_us: span.back_us()? }, from_us)
+            (StepFact::ClockBack { node: node.clone(), back_us: span.back_us()? }, from_us)
         };
         (from_us <= *during.end() && last_us >= *during.start()).then(|| fact.step().at(from_us).on(node))
     };

@@ -6,7 +6,7 @@ use gossip_gloomers_checker::check::unique_ids::UniqueIdsReport;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
 
-use crate::explain::calls::{self, CallKind, Finding, KvCall};
+use crate::explain::calls::{self, CallKind, CallProblem, KvCall};
 use crate::explain::evidence::{Evidence, OpPair};
 use crate::explain::faults::Outage;
 use crate::explain::words::{list, times};
@@ -29,7 +29,7 @@ pub(super) fn journey(evidence: &Evidence<'_>, id: &Value) -> Option<Explanation
     (!explanation.steps.is_empty()).then_some(Explanation { topic, ..explanation })
 }
 
-fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], findings: &[Finding], id: &Value) -> Explanation {
+fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], findings: &[CallProblem], id: &Value) -> Explanation {
     let is_match = |(_, end): &OpPair<'_>| end.is_some_and(|end| end.kind == OpKind::Ok && end.value == *id);
     let pairs: Vec<_> = evidence.history.pairs().filter(is_match).collect();
     let (generated, name): (Vec<&Op>, _) = (pairs.iter().filter_map(|(_, end)| *end).collect(), id.to_json());

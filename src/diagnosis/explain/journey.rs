@@ -11,7 +11,7 @@ use crate::explain::evidence::Evidence;
 use crate::explain::faults::{OutageKind, PartitionSpan};
 use crate::explain::requests::describe_fate;
 use crate::explain::words::{counted, duration, list, seconds, subject_and_verb, times};
-use crate::explain::{Claim, Explanation, ExplanationStep, Remark, Topic, outcome_step};
+use crate::explain::{Claim, Explanation, ExplanationStep, StepFact, Topic, outcome_step};
 
 /// The shortest gap in socket traffic that is reported. It is longer than typical heartbeat intervals.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
@@ -81,7 +81,7 @@ impl<'a> TracedValue<'a> {
         steps.extend(self.journey.hops(evidence, begun, "the value"));
         steps.extend(self.journey.unknown_source(evidence));
         if !self.is_traceable && evidence.server_messages().next().is_some() {
-            steps.push(Remark::ValuesNotVisible.step());
+            steps.push(StepFact::ValuesNotVisible.step());
         }
         if let Some(end) = self.adds.first().and_then(|(_, end)| *end) {
             let took = duration(end.time / 1_000 - begun);
@@ -181,7 +181,7 @@ impl<'a> Journey<'a> {
         let left_out = failures.len().saturating_sub(MAX_GROUPS);
         steps.extend(failures.iter().take(MAX_GROUPS).map(|group| group.step(evidence, what)));
         if left_out > 0 {
-            steps.push(Remark::MoreFailures { count: left_out }.step());
+            steps.push(StepFact::MoreFailures { count: left_out }.step());
         }
         let last = failures
             .iter()
@@ -217,10 +217,10 @@ impl<'a> Journey<'a> {
     fn not_sent(&self, evidence: &Evidence<'_>, node: &str, since: i64, sentence: String) -> ExplanationStep {
         let kinds: Vec<_> = self.carriers.iter().filter(|it| &*it.dest == node).map(|it| it.kind()).collect();
         if evidence.truncated_at().is_some() {
-            Remark::JournalIncomplete.step()
+            StepFact::JournalIncomplete.step()
         } else if evidence.has_other_messages(node, since, &kinds) {
             let is_visible = !self.carriers.is_empty();
-            Remark::OtherMessages { node: node.to_owned(), since_us: since, is_visible }.step()
+            StepFact::OtherMessages { node: node.to_owned(), since_us: since, is_visible }.step()
         } else {
             ExplanationStep::of(Claim::NotSent, sentence).on(node)
         }
@@ -231,7 +231,7 @@ impl<'a> Journey<'a> {
     fn silence(&self, evidence: &Evidence<'_>, node: &str) -> Option<ExplanationStep> {
         let transfers = evidence.journal.transfers();
         transfers.first()?;
-        let unknown = Some(Remark::OwnSockets.step());
+        let unknown = Some(StepFact::OwnSockets.step());
         let mut holders = self.holders.iter().filter(|(name, _)| transfers.iter().any(|sent| *sent.src == ***name));
         let (Some((holder, (since, _))), None) = (holders.next(), holders.next()) else { return unknown };
         let ways = transfers.iter().filter(|sent| &*sent.src == *holder && &*sent.dest == node);
@@ -262,7 +262,7 @@ impl<'a> Journey<'a> {
             })
             .collect();
         if all > MAX_HOLDERS {
-            steps.push(Remark::MoreHolders { count: all - MAX_HOLDERS }.step());
+            steps.push(StepFact::MoreHolders { count: all - MAX_HOLDERS }.step());
         }
         steps
     }
@@ -271,7 +271,7 @@ impl<'a> Journey<'a> {
     pub(super) fn unknown_source(&self, evidence: &Evidence<'_>) -> Option<ExplanationStep> {
         let first = self.unexplained.first()?;
         let sent = evidence.when(first);
-        let step = Remark::UnknownSource { node: first.src.to_string(), sent }.step();
+        let step = StepFact::UnknownSource { node: first.src.to_string(), sent }.step();
         Some(step.at(sent.time_us).on(&first.src).with([first.id]))
     }
 
@@ -328,7 +328,7 @@ impl<'a> Journey<'a> {
         steps.extend(kills.iter().map(|outage| ExplanationStep::outage(evidence, outage)));
         // The node may have passed the value on to another node, in data that is not recorded.
         if !evidence.journal.transfers().is_empty() {
-            steps.push(Remark::OwnSockets.step());
+            steps.push(StepFact::OwnSockets.step());
             return steps;
         }
         let restarted = kills.last().map(|outage| outage.to_us.unwrap_or(until));
@@ -338,7 +338,7 @@ impl<'a> Journey<'a> {
                 .rfind(|record| &*record.dest == node && record.arrivals().any(|at| evidence.us(at) > restarted))
         });
         match (restarted, again) {
-            (None, _) => steps.push(Remark::NotKilled { node: node.to_owned() }.step()),
+            (None, _) => steps.push(StepFact::NotKilled { node: node.to_owned() }.step()),
             (Some(restarted), None) => {
                 let later = self.carriers.iter().filter(|record| &*record.dest == node);
                 let sentence = match later.filter(|record| evidence.us(record.sent) > restarted).count() {
@@ -373,8 +373,8 @@ impl<'a> Journey<'a> {
             |all: Vec<(&&str, &(Time, &MessageRecord))>| all.into_iter().map(|(name, _)| (*name).to_owned()).collect();
         match (killed.is_empty(), alive.is_empty()) {
             (true, true) => None,
-            (false, true) => Some(Remark::HoldersKilled { nodes: names(killed) }.step()),
-            (_, false) => Some(Remark::HoldersSurvived { nodes: names(alive) }.step()),
+            (false, true) => Some(StepFact::HoldersKilled { nodes: names(killed) }.step()),
+            (_, false) => Some(StepFact::HoldersSurvived { nodes: names(alive) }.step()),
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::explain::operations::parts;
 use crate::explain::requests::local_reply;
 use crate::explain::words::list;
 use crate::explain::{
-    ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, Remark, Topic, calls, sort_by_time,
+    ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, StepFact, Topic, calls, sort_by_time,
 };
 
 /// The maximum number of operations listed for one log entry.
@@ -213,7 +213,7 @@ fn polls(
 fn poll_steps(index: &LogIndex<'_>, key: &Value, message: &Value, offset: Option<i64>) -> Vec<ExplanationStep> {
     let polls = polls(index, key, |at, other| other == message && offset.is_none_or(|offset| offset == at));
     let steps: Vec<_> = polls.take(MAX_LISTED).collect();
-    if steps.is_empty() { vec![Remark::NotPolled { value: text(message), offset }.step()] } else { steps }
+    if steps.is_empty() { vec![StepFact::NotPolled { value: text(message), offset }.step()] } else { steps }
 }
 
 /// The title of an explanation, the entry that it is about, and its steps.
@@ -410,7 +410,7 @@ fn never_polled(
             steps.extend(subject.journey.holder_steps(evidence, &phrase));
         }
     } else if evidence.server_messages().any(|it| evidence.is_node(&it.src) && evidence.is_node(&it.dest)) {
-        steps.push(Remark::LogsNotVisible.step());
+        steps.push(StepFact::LogsNotVisible.step());
     }
     sort_by_time(&mut steps);
     steps.extend(poll.map(|(poll, own)| poll.step(evidence, own)));
@@ -428,6 +428,6 @@ fn never_polled(
     // Without such a poll, show what the clients asked for instead.
     let last = index.polls(key).last().filter(|_| poll.is_none() && max_read.is_none());
     steps.extend(last.map(|last| last.step(evidence, last.exchange.from)));
-    steps.push(Remark::InNoPoll { value: name, polls: index.nonempty_polls }.step());
+    steps.push(StepFact::InNoPoll { value: name, polls: index.nonempty_polls }.step());
     steps
 }

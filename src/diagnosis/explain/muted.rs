@@ -4,7 +4,7 @@ use gossip_gloomers_simulator::network::{MessageRecord, MuteRecord};
 
 use crate::explain::evidence::Evidence;
 use crate::explain::words::seconds;
-use crate::explain::{Explanation, ExplanationStep, Hint, Remark, Topic};
+use crate::explain::{Explanation, ExplanationStep, Hint, StepFact, Topic};
 
 /// Returns one explanation for each muted node.
 pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanation> {
@@ -15,7 +15,7 @@ fn of(evidence: &Evidence<'_>, mute: &MuteRecord) -> Explanation {
     let MuteRecord { at, node, line, reason, unknown } = mute;
     let at = evidence.us(*at);
     let title = format!("{node} was muted at {}, so all of its later output was ignored", seconds(at));
-    let printed = Remark::InvalidOutput { node: node.to_string(), reason: reason.clone(), line: line.clone() };
+    let printed = StepFact::InvalidOutput { node: node.to_string(), reason: reason.clone(), line: line.clone() };
     let mut steps = vec![printed.step().at(at).on(node)];
     let mut hints = Vec::new();
     let requests = || evidence.journal.records().iter().filter(|record| Some(&*record.src) == unknown.as_deref());
@@ -24,12 +24,12 @@ fn of(evidence: &Evidence<'_>, mute: &MuteRecord) -> Explanation {
         steps.push(late(evidence, client, last, at));
         hints.push(Hint::LateReply { node: node.to_string(), client: client.clone(), time_us: at });
     } else {
-        steps.push(Remark::OutputRule.step());
+        steps.push(StepFact::OutputRule.step());
     }
     let unheard = evidence.journal.ignored_messages().iter().filter(|record| record.src == *node);
     if let Some(first) = unheard.clone().next() {
         let (to, time_us) = (first.dest.to_string(), evidence.us(first.sent));
-        let unheard = Remark::Unheard { count: unheard.count(), message_type: first.kind(), to, time_us };
+        let unheard = StepFact::Unheard { count: unheard.count(), message_type: first.kind(), to, time_us };
         steps.push(unheard.step().at(time_us).on(node));
     }
     Explanation { hints, symptom: line.clone(), ..Explanation::new(Topic::Muted, title, steps) }

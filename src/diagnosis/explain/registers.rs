@@ -7,12 +7,12 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_simulator::network::MessageRecord;
 use serde_json::Value as Json;
 
-use crate::explain::calls::{self, CallKind, Finding, KvCall};
+use crate::explain::calls::{self, CallKind, CallProblem, KvCall};
 use crate::explain::evidence::{Evidence, OpPair, span};
 use crate::explain::operations::error_of;
 use crate::explain::requests::{local_reply, message_step};
 use crate::explain::words::{counted, duration, seconds};
-use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, Remark, Topic, sockets};
+use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, StepFact, Topic, sockets};
 
 /// This many cas operations are unlikely to all succeed by chance. Clients use five different values, so each
 /// cas succeeds about one time in five.
@@ -111,7 +111,7 @@ pub(super) fn journey(evidence: &Evidence<'_>, key: &Value, value: &Value) -> Op
 fn explain(
     evidence: &Evidence<'_>,
     calls: &[KvCall<'_>],
-    findings: &[Finding],
+    findings: &[CallProblem],
     key: &Value,
     violation: &RegisterViolation,
 ) -> Explanation {
@@ -192,7 +192,7 @@ fn explain(
         .collect();
     let held: Vec<_> = values.iter().map(Value::to_json).collect();
     if !held.is_empty() {
-        steps.push(Remark::PossibleValues { key: name.clone(), values: held }.step());
+        steps.push(StepFact::PossibleValues { key: name.clone(), values: held }.step());
     }
     let title = format!("on key {name}, a client of {node} {what} at {}", seconds(culprit.time / 1_000));
     // The checker's diagram is labeled by process. Relabel it by node to match the steps.

@@ -13,7 +13,7 @@ use crate::explain::{Outage, PartitionSpan};
 
 facts! {
     /// The fact behind a [remark](super::Claim::Remark). "The value" means the value being explained.
-    pub enum Remark {
+    pub enum StepFact {
         /// A statement about other runs, such as a result of the experiments, which rerun variants of a failed test.
         Note { #[serde(skip)] text: String } => text,
         /// The journal was truncated before the messages that a claim would need.

@@ -5,7 +5,7 @@ use gossip_gloomers_simulator::cluster::facts::{FactReport, FactViolation};
 
 use crate::explain::assertions::context;
 use crate::explain::evidence::Evidence;
-use crate::explain::{Explanation, Place, Remark, Site, SiteEvent, Topic, sort_by_time};
+use crate::explain::{Explanation, Place, Site, SiteEvent, StepFact, Topic, sort_by_time};
 
 /// Returns one explanation for each violation, in the order in which they were found.
 pub fn violated_facts(evidence: &Evidence<'_>) -> Vec<Explanation> {
@@ -15,7 +15,7 @@ pub fn violated_facts(evidence: &Evidence<'_>) -> Vec<Explanation> {
 fn explain(evidence: &Evidence<'_>, violation: &FactViolation) -> Explanation {
     let FactViolation { key, reports: reports @ [_, second], .. } = violation;
     let step = |report: &FactReport| {
-        let remark = Remark::FactReported { key: key.clone(), report: report.clone() };
+        let remark = StepFact::FactReported { key: key.clone(), report: report.clone() };
         remark.step().at(report.time_us).on(&report.host)
     };
     let mut steps = context(evidence, second.subject(), second.time_us);

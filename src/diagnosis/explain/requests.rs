@@ -15,7 +15,7 @@ use crate::explain::faults::Outage;
 use crate::explain::operations::error_of;
 use crate::explain::words::{duration, seconds};
 use crate::explain::{
-    Claim, Explanation, ExplanationStep, LocalReply, MAX_EXPLAINED, OutcomeCount, Remark, Topic, hosts, sockets,
+    Claim, Explanation, ExplanationStep, LocalReply, MAX_EXPLAINED, OutcomeCount, StepFact, Topic, hosts, sockets,
     sort_by_time,
 };
 
@@ -91,7 +91,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
     let sentence = format!("{client} invoked {what}{on_node} (operation {}).", begin.index);
     let mut steps = vec![ExplanationStep::operation(begin, node, sentence)];
     let is_kept = evidence.truncated_at().is_none_or(|end| until < end);
-    steps.extend((!is_kept).then(|| Remark::JournalIncomplete.step()));
+    steps.extend((!is_kept).then(|| StepFact::JournalIncomplete.step()));
     for request in exchange.requests.iter().filter(|_| is_kept) {
         let (node, kind) = (&*request.dest, request.kind().unwrap_or_else(|| "client's".to_owned()));
         let Some(at) = request.arrivals().next() else {
@@ -119,7 +119,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
             is_other && *span(*other).start() < replied_at && *span(*other).end() > at
         };
         if sent.iter().any(|step| !step.messages.is_empty()) && evidence.history.pairs().any(|it| is_concurrent(&it)) {
-            steps.push(Remark::ConcurrentRequests { node: node.to_owned() }.step());
+            steps.push(StepFact::ConcurrentRequests { node: node.to_owned() }.step());
         }
         steps.extend(sent);
         if let Some(reply) = reply {
@@ -190,7 +190,7 @@ fn requests_between(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> 
     }
     if sent.len() > MAX_LISTED {
         let count = sent.len() - MAX_LISTED;
-        steps.push(Remark::MoreMessages { node: node.to_owned(), count, until_us: to }.step());
+        steps.push(StepFact::MoreMessages { node: node.to_owned(), count, until_us: to }.step());
     }
     steps
 }
@@ -257,22 +257,22 @@ fn unanswered(
     let mute = evidence.journal.mutes().iter().find(|mute| &*mute.node == node && evidence.us(mute.at) <= until);
     if let Some(mute) = mute {
         let time_us = evidence.us(mute.at);
-        return vec![Remark::MutedBeforeAnswer { node: node.to_owned(), time_us }.step().at(time_us).on(node)];
+        return vec![StepFact::MutedBeforeAnswer { node: node.to_owned(), time_us }.step().at(time_us).on(node)];
     }
     let death = evidence.journal.crashes().iter().find(|death| &*death.node == node && evidence.us(death.at) <= until);
     if let (None, Some(death)) = (reply, death) {
         let (time_us, status) = (evidence.us(death.at), death.status.clone());
-        return vec![Remark::ExitedBeforeAnswer { node: node.to_owned(), time_us, status }.step().on(node)];
+        return vec![StepFact::ExitedBeforeAnswer { node: node.to_owned(), time_us, status }.step().on(node)];
     }
     match reply {
         Some(reply) => {
             let sentence = format!("{node} replied, but the client had already timed out (message {}).", reply.id);
             vec![ExplanationStep::sent(evidence, reply, sentence).on(node)]
         }
-        None if evidence.journal.truncated_at()[0].is_some() => vec![Remark::JournalIncomplete.step()],
+        None if evidence.journal.truncated_at()[0].is_some() => vec![StepFact::JournalIncomplete.step()],
         None => vec![
             misdirected(evidence, request, node, at, until)
-                .unwrap_or_else(|| Remark::NeverAnswered { node: node.to_owned(), request: request.id }.step()),
+                .unwrap_or_else(|| StepFact::NeverAnswered { node: node.to_owned(), request: request.id }.step()),
         ],
     }
 }
@@ -318,11 +318,11 @@ pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
     for cut in evidence.faults().partitions.iter().filter(|cut| {
         evidence.setting.nodes.iter().any(|other| cut.is_between(other, node) || cut.is_between(node, other))
     }) {
-        steps.push(Remark::CutOff { cut: cut.clone() }.step().at(cut.from_us).on(node));
+        steps.push(StepFact::CutOff { cut: cut.clone() }.step().at(cut.from_us).on(node));
     }
     for mute in evidence.journal.mutes().iter().filter(|mute| &*mute.node == node.as_str()) {
         let at = evidence.us(mute.at);
-        steps.push(Remark::Muted { time_us: at, reason: mute.reason.clone() }.step().at(at).on(node));
+        steps.push(StepFact::Muted { time_us: at, reason: mute.reason.clone() }.step().at(at).on(node));
     }
     steps.sort_by_key(ExplanationStep::order);
     let mut kinds: BTreeMap<(bool, String), [usize; 2]> = BTreeMap::new();
@@ -333,9 +333,9 @@ pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
         entry[1] += usize::from(record.has_arrived());
     }
     for ((is_sender, message_type), [count, arrived]) in kinds {
-        steps.push(Remark::Traffic { node: node.clone(), is_sender, message_type, count, arrived }.step());
+        steps.push(StepFact::Traffic { node: node.clone(), is_sender, message_type, count, arrived }.step());
     }
-    steps.extend(evidence.truncated_at().map(|_| Remark::JournalIncomplete.step()));
+    steps.extend(evidence.truncated_at().map(|_| StepFact::JournalIncomplete.step()));
     let ends = evidence.history.pairs().filter(|(begin, _)| evidence.node_of(begin) == node.as_str());
     let mut outcomes: BTreeMap<(&str, &str), usize> = BTreeMap::new();
     for (begin, end) in ends {
@@ -343,7 +343,7 @@ pub(super) fn node(evidence: &Evidence<'_>, name: &str) -> Option<Explanation> {
         *outcomes.entry((&begin.f, kind)).or_default() += 1;
     }
     let counts = outcomes.into_iter().map(|((f, outcome), count)| OutcomeCount { f: f.to_owned(), outcome, count });
-    steps.push(Remark::Outcomes { node: node.clone(), counts: counts.collect() }.step());
+    steps.push(StepFact::Outcomes { node: node.clone(), counts: counts.collect() }.step());
     let title = format!("summary of {node}'s activity");
     Some(Explanation::new(Topic::Node, title, steps))
 }

@@ -49,7 +49,7 @@ pub struct RunInfo {
     pub fact_violations: Vec<FactViolation>,
     /// The client programs, if the test had them in place of the built-in clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub client_programs: Option<ClientPrograms>,
+    pub client_programs: Option<ClientProgramInfo>,
 }
 
 impl RunInfo {
@@ -82,7 +82,7 @@ pub struct LocatedViolation {
 
 /// The client programs of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClientPrograms {
+pub struct ClientProgramInfo {
     /// The names of their hosts.
     pub hosts: Vec<String>,
     /// The failure that ended the test.

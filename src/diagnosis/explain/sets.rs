@@ -12,7 +12,7 @@ use crate::explain::journey::TracedValue;
 use crate::explain::operations::{added_items, has};
 use crate::explain::words::{duration, list, seconds, times};
 use crate::explain::{
-    Claim, ExplainedAnomalies, Explanation, ExplanationStep, MAX_EXPLAINED, MessageFrom, Remark, Topic, losses,
+    Claim, ExplainedAnomalies, Explanation, ExplanationStep, MAX_EXPLAINED, MessageFrom, StepFact, Topic, losses,
     outcome_step,
 };
 
@@ -140,7 +140,8 @@ impl SetElement<'_, '_> {
         let mut hints = Vec::new();
         let has_traffic = evidence.server_messages().next().is_some();
         if let Some(returned) = with_other_json_type(read, self.value) {
-            steps.push(Remark::WrongJsonType { node: node.to_owned(), returned, value: name.clone() }.step().on(node));
+            steps
+                .push(StepFact::WrongJsonType { node: node.to_owned(), returned, value: name.clone() }.step().on(node));
         } else if self.subject.journey.had(node).is_some_and(|(at, _)| evidence.us(at) < begun) {
             let journey = &self.subject.journey;
             hints.extend(
@@ -172,7 +173,7 @@ impl SetElement<'_, '_> {
     fn summarize_traffic(&self, node: &str, until: i64) -> Vec<ExplanationStep> {
         let evidence = self.evidence;
         if evidence.truncated_at().is_some() {
-            return vec![Remark::JournalIncomplete.step()];
+            return vec![StepFact::JournalIncomplete.step()];
         }
         let from = self.subject.acknowledgment().map_or(0, |end| end.time / 1_000);
         let to_node = evidence.server_messages().filter(|record| &*record.dest == node);
@@ -182,7 +183,7 @@ impl SetElement<'_, '_> {
         let (refused, lost) = (ended(Fate::Partitioned).count(), ended(Fate::Lost).count());
         let failed = later.iter().filter(|record| !record.has_arrived()).map(|record| record.id);
         let failed: Vec<_> = failed.take(MAX_FAILED).collect();
-        let deliveries = Remark::Deliveries {
+        let deliveries = StepFact::Deliveries {
             node: node.to_owned(),
             since_us: from,
             count: later.len(),
@@ -191,7 +192,7 @@ impl SetElement<'_, '_> {
             lost,
             failed: failed.clone(),
         };
-        vec![Remark::LossNotTraceable.step(), deliveries.step().with(failed)]
+        vec![StepFact::LossNotTraceable.step(), deliveries.step().with(failed)]
     }
 
     /// Explains a value that a read should not contain, or should contain only once.
@@ -217,7 +218,7 @@ impl SetElement<'_, '_> {
         let delivered: Vec<_> = delivered.filter(|it| it.arrivals().any(|at| evidence.us(at) <= until)).collect();
         if anomaly == SetAnomaly::Duplicated && !delivered.is_empty() {
             let from = delivered.iter().map(|it| MessageFrom { node: it.src.to_string(), message: it.id }).collect();
-            let step = Remark::Received { node: node.to_owned(), from }.step();
+            let step = StepFact::Received { node: node.to_owned(), from }.step();
             steps.push(step.on(node).with(delivered.iter().map(|record| record.id)));
         }
         if let Some(read) = read {
@@ -235,7 +236,7 @@ impl SetElement<'_, '_> {
         let evidence = self.evidence;
         let mut explanation = self.subject.explain_path(evidence, &self.name());
         let Some(known) = self.subject.acknowledgment().map(|end| end.time) else {
-            explanation.steps.push(Remark::NeverAcknowledged.step());
+            explanation.steps.push(StepFact::NeverAcknowledged.step());
             return explanation;
         };
         let reads = evidence.history.pairs().filter_map(|(begin, end)| Some((begin, end?)));
@@ -253,7 +254,7 @@ impl SetElement<'_, '_> {
                 );
                 ExplanationStep::of(Claim::Lacks, sentence).at(end.time / 1_000).on(node).by(end)
             }
-            None => Remark::InEveryRead.step(),
+            None => StepFact::InEveryRead.step(),
         });
         explanation
     }

@@ -197,10 +197,10 @@ fn subject(message: u64, message_type: Option<&str>) -> String {
 /// Serializes each site with its lines of text.
 pub(super) fn serialize<S: serde::Serializer>(sites: &[Site], serializer: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
-    struct Described<'a> {
+    struct DescribedSite<'a> {
         #[serde(flatten)]
         site: &'a Site,
         lines: Vec<String>,
     }
-    serializer.collect_seq(sites.iter().map(|site| Described { site, lines: site.lines().collect() }))
+    serializer.collect_seq(sites.iter().map(|site| DescribedSite { site, lines: site.lines().collect() }))
 }

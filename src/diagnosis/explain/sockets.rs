@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::explain::evidence::{Evidence, span};
-use crate::explain::{Claim, ExplanationStep, Remark, sort_by_time};
+use crate::explain::{Claim, ExplanationStep, StepFact, sort_by_time};
 
 /// The maximum number of faults that are added to one explanation.
 const MAX_FAULTS: usize = 4;
@@ -27,7 +27,7 @@ pub(super) fn add_faults(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationSte
     let partitions = faults.partitions.iter().filter(|it| it.from_us <= to && it.to_us.is_none_or(|end| end >= from));
     let partitions = partitions
         .filter(|cut| !cut.is_empty())
-        .map(|cut| Remark::Partition { cut: cut.clone() }.step().at(cut.from_us));
+        .map(|cut| StepFact::Partition { cut: cut.clone() }.step().at(cut.from_us));
     let outages = evidence.setting.nodes.iter().flat_map(|node| faults.outages_of(node, from, to));
     let is_new = |new: &ExplanationStep| {
         !steps.iter().any(|old| (&old.claim, old.time_us, &old.node) == (&new.claim, new.time_us, &new.node))
@@ -54,5 +54,5 @@ fn peers(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> Option<Explanati
         *it.src == *node && *it.dest != *node && evidence.is_node(&it.dest) && during.contains(&evidence.us(it.sent))
     });
     let peers: Vec<_> = sent.map(|it| it.dest.to_string()).collect::<BTreeSet<_>>().into_iter().collect();
-    (!peers.is_empty()).then(|| Remark::SocketPeers { node, op, peers }.step().at(*during.end()))
+    (!peers.is_empty()).then(|| StepFact::SocketPeers { node, op, peers }.step().at(*during.end()))
 }

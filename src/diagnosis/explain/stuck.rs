@@ -14,7 +14,7 @@ use crate::explain::crashes::{last_received, wrote};
 use crate::explain::evidence::Evidence;
 use crate::explain::requests::message_step;
 use crate::explain::words::{counted, list, of_nodes, seconds};
-use crate::explain::{Explanation, OutageKind, Remark, Topic};
+use crate::explain::{Explanation, OutageKind, StepFact, Topic};
 
 /// In real time, the arrival of a request and the exception that it caused may be recorded up to this far apart.
 const MAX_EXCEPTION_DELAY: Duration = Duration::from_millis(100);
@@ -43,7 +43,7 @@ fn of_race(evidence: &Evidence<'_>, DataRace { race, nodes, at }: &DataRace) -> 
     let names: Vec<&str> = nodes.iter().map(|node| &**node).collect();
     let title = format!("{race}, in {}", of_nodes(&names, &evidence.setting.hosts()));
     let (at, first) = (evidence.us(*at), &nodes[0]);
-    let reported = Remark::RaceReported { node: first.to_string(), time_us: at }.step().at(at).on(first);
+    let reported = StepFact::RaceReported { node: first.to_string(), time_us: at }.step().at(at).on(first);
     Explanation { symptom: race.to_string(), ..Explanation::new(Topic::DataRace, title, vec![reported]) }
 }
 
@@ -123,7 +123,7 @@ impl<'a> LoggedException<'a> {
         let (node, at) = (self.nodes[0], evidence.us(self.since));
         let (count, is_silent) = (self.requests, self.impact == ClientImpact::Silence);
         let left =
-            (count > 0).then(|| Remark::UnansweredRequests { node: node.to_owned(), count, is_silent }.step().at(at));
+            (count > 0).then(|| StepFact::UnansweredRequests { node: node.to_owned(), count, is_silent }.step().at(at));
         let steps = wrote(node, self.wrote).chain(left).map(|step| step.on(node)).collect();
         let topic = if self.impact == ClientImpact::Unknown { Topic::Exception } else { Topic::Silent };
         Explanation { symptom: cause_signature(self.wrote), ..Explanation::new(topic, self.describe(evidence), steps) }
@@ -181,7 +181,7 @@ fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
     let names: Vec<&str> = chain.iter().map(|call| &*call.src).collect();
     let nodes = of_nodes(&names, &evidence.setting.nodes);
     let title = format!("{nodes} stopped replying by {}, after {requests} {calls} went unanswered", seconds(since));
-    steps.push(Remark::AnsweredNobody { nodes }.step());
+    steps.push(StepFact::AnsweredNobody { nodes }.step());
     Some(Explanation::new(Topic::Waiting, title, steps))
 }
 

@@ -4,7 +4,7 @@ use gossip_gloomers_simulator::network::Fate;
 
 use crate::explain::evidence::Evidence;
 use crate::explain::stuck::unanswered;
-use crate::explain::{Claim, Explanation, ExplanationStep, Remark, Topic};
+use crate::explain::{Claim, Explanation, ExplanationStep, StepFact, Topic};
 
 /// The maximum number of nodes whose threads are shown in one explanation.
 const MAX_NODES: usize = 3;
@@ -50,7 +50,7 @@ impl Explanation {
     fn suspect<'a>(&self, evidence: &Evidence<'_>, step: &'a ExplanationStep) -> Option<(&'a str, i64)> {
         let timeout = self.steps.iter().find(|it| matches!(it.claim, Claim::Operation { kind: "fail" | "info" }));
         let timeout_us = timeout.and_then(|it| it.time_us).filter(|_| self.topic == Topic::NoSuccess);
-        if let Some(Remark::NeverAnswered { node, .. }) = step.fact() {
+        if let Some(StepFact::NeverAnswered { node, .. }) = step.fact() {
             return Some((node, timeout_us.unwrap_or_else(|| evidence.end_us())));
         }
         if let (Claim::Sent { to, .. }, Some(timeout_us)) = (&step.claim, timeout_us)

@@ -177,7 +177,7 @@ fn an_unforwarded_value_is_explained_with_the_nodes_that_had_it() {
     let explanations = run.explained(None);
     let four = explanations.iter().find(|explanation| explanation.value.as_deref() == Some("4")).expect("it is lost");
     assert_eq!(claims(four)[1], had("n1", 1_110, 4));
-    let others = Remark::OtherMessages { node: "n0".to_owned(), since_us: 1_005_000, is_visible: true };
+    let others = StepFact::OtherMessages { node: "n0".to_owned(), since_us: 1_005_000, is_visible: true };
     assert_eq!(four.steps[2].fact(), Some(&others));
 }
 
@@ -254,9 +254,9 @@ fn untraceable_values_are_reported_as_untraceable() {
     let explanations = run.explained(None);
     let node = "n0".to_owned();
     let deliveries =
-        Remark::Deliveries { node, since_us: 1_000_000, count: 2, arrived: 1, refused: 0, lost: 0, failed: vec![3] };
+        StepFact::Deliveries { node, since_us: 1_000_000, count: 2, arrived: 1, refused: 0, lost: 0, failed: vec![3] };
     let facts: Vec<_> = explanations[0].steps.iter().filter_map(ExplanationStep::fact).collect();
-    assert_eq!(facts, [&Remark::LossNotTraceable, &deliveries]);
+    assert_eq!(facts, [&StepFact::LossNotTraceable, &deliveries]);
 }
 
 #[test]
@@ -305,7 +305,7 @@ fn the_gave_up_hint_is_omitted_during_backoff_or_after_truncation() {
         }
         run.read(0, "[]", 21_000);
         let lost = run.explained(None).remove(0);
-        let is_incomplete = lost.steps[2].fact() == Some(&Remark::JournalIncomplete);
+        let is_incomplete = lost.steps[2].fact() == Some(&StepFact::JournalIncomplete);
         assert_eq!((lost.hints.len(), is_incomplete), (hints, truncated_at.is_some()), "{lost:?}");
     }
 }

@@ -3,7 +3,7 @@
 use gossip_gloomers_checker::quote::one_line;
 
 use crate::explain::words::seconds;
-use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Remark, Site};
+use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Site, StepFact};
 
 /// The maximum line length in characters. It is generous because explanations are short and long lines wrap.
 const MAX_CHARS: usize = 400;
@@ -74,7 +74,7 @@ impl Explanation {
             // step, showing it would only confuse the reader. Other steps always need their time, because their
             // sentences omit it.
             let is_interval = step.claim == Claim::NotSent
-                || matches!(step.fact(), Some(Remark::OtherMessages { .. } | Remark::JournalIncomplete));
+                || matches!(step.fact(), Some(StepFact::OtherMessages { .. } | StepFact::JournalIncomplete));
             let time_us = step.time_us.filter(|us| !is_interval || *us >= now);
             now = time_us.unwrap_or(now);
             let at = time_us.map_or_else(String::new, seconds);

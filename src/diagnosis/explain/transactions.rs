@@ -18,7 +18,8 @@ use crate::explain::operations::{parts, steps, writes, written_items};
 use crate::explain::remarks::describe_cycle;
 use crate::explain::words::seconds;
 use crate::explain::{
-    Claim, ExplainedAnomalies, Explanation, ExplanationStep, Hint, QuotedOp, Remark, Topic, Transaction, calls, commits,
+    Claim, ExplainedAnomalies, Explanation, ExplanationStep, Hint, QuotedOp, StepFact, Topic, Transaction, calls,
+    commits,
 };
 
 /// The maximum number of characters quoted from a transaction.
@@ -126,15 +127,15 @@ fn transaction(evidence: &Evidence<'_>, name: &str, op: &Op, focus: &[Focus]) ->
 }
 
 /// Describes one edge of a cycle. Each end is a transaction and its label number, such as 1 for `T1`.
-fn edge(ends: [(usize, &Op); 2], edge: &CycleEdge) -> Remark {
+fn edge(ends: [(usize, &Op); 2], edge: &CycleEdge) -> StepFact {
     let ops = ends.map(|(_, op)| op);
     let [before, after] = ends.map(|(number, op)| Transaction { number, op: op.index });
     if edge.label == REALTIME {
         let [ended_us, began_us] = [ops[0], &edge.target_invocation].map(|op| op.time / 1_000);
-        return Remark::RealTimeOrder { before, after, ended_us, began_us };
+        return StepFact::RealTimeOrder { before, after, ended_us, began_us };
     }
     let reason = edge.evidence.as_ref();
-    Remark::Dependency {
+    StepFact::Dependency {
         before,
         after,
         kind: edge.kind(),
@@ -166,7 +167,7 @@ fn explain(
         let lost = lost.into_iter().find_map(|((name, writer), edge)| lost_append(evidence, name, writer, edge));
         match lost {
             Some(lost) => {
-                steps.insert(count, Remark::Cycle { length: count }.step());
+                steps.insert(count, StepFact::Cycle { length: count }.step());
                 lost
             }
             None => format!("{}: {meaning}", describe_cycle(count)),
@@ -193,8 +194,8 @@ fn explain(
         // Only the first line carries the quoted transactions.
         let mut quoted: Vec<_> = named.iter().map(quote).collect();
         let line =
-            |line: &String| Remark::CheckerLine { transactions: std::mem::take(&mut quoted), words: line.clone() };
-        steps.splice(..0, lines.iter().map(line).map(Remark::step));
+            |line: &String| StepFact::CheckerLine { transactions: std::mem::take(&mut quoted), words: line.clone() };
+        steps.splice(..0, lines.iter().map(line).map(StepFact::step));
         let named = named.into_iter().enumerate();
         steps.extend(named.map(|(index, op)| transaction(evidence, &format!("T{}", index + 1), op, focus)));
         meaning
@@ -276,7 +277,7 @@ fn elements_at_fork([one, other]: &[Value; 2]) -> impl Iterator<Item = Value> {
 /// Returns a step that shows where two lists diverge.
 fn fork(lists: &[Value; 2]) -> Option<ExplanationStep> {
     let mut parted = elements_at_fork(lists).map(|element| element.to_json());
-    Some(Remark::Fork { elements: [parted.next()?, parted.next()?] }.step())
+    Some(StepFact::Fork { elements: [parted.next()?, parted.next()?] }.step())
 }
 
 /// Returns the first transaction that read `value` from `key`.

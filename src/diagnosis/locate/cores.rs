@@ -12,7 +12,7 @@ use gossip_gloomers_simulator::cluster::probe::{Observer, Probe, Stop, StoppedTh
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::runner::TestConfig;
 
-use super::recorder::{Moment, Recorder};
+use super::recorder::{Moment, StackRecorder};
 use super::replay::{self, Diverged};
 use super::sends;
 use crate::explain::Evidence;
@@ -76,14 +76,14 @@ pub fn write(
     prefix: &Path,
 ) -> Result<Vec<CoreFile>, CoreError> {
     let writing = if let Instant::Sending(record) = instant { sends::moment(evidence, record) } else { None };
-    let recorder = Rc::new(RefCell::new(Recorder::new(writing.into_iter().collect(), BTreeSet::new())));
+    let recorder = Rc::new(RefCell::new(StackRecorder::new(writing.into_iter().collect(), BTreeSet::new())));
     replay::repeat(config, evidence.journal, recorder.clone())?;
     let trigger = match instant {
-        Instant::Before(time) => Trigger::Before(time),
+        Instant::Before(time) => CoreTrigger::Before(time),
         Instant::Sending(record) => {
             let ordinal = sends::write_of(evidence, &recorder.borrow(), record).map(|write| write.ordinal);
             let (moment, writes_left) = writing.zip(ordinal).ok_or(CoreError::UnknownWrite)?;
-            Trigger::Write { moment, writes_left }
+            CoreTrigger::Write { moment, writes_left }
         }
     };
     let dumper = Rc::new(RefCell::new(Dumper { node, trigger, prefix: prefix.to_owned(), result: None }));
@@ -93,7 +93,7 @@ pub fn write(
 }
 
 #[derive(Debug)]
-enum Trigger {
+enum CoreTrigger {
     Before(Time),
     Write { moment: Moment, writes_left: usize },
 }
@@ -102,7 +102,7 @@ enum Trigger {
 #[derive(Debug)]
 struct Dumper {
     node: usize,
-    trigger: Trigger,
+    trigger: CoreTrigger,
     prefix: PathBuf,
     result: Option<Result<Vec<CoreFile>, CoreError>>,
 }
@@ -142,7 +142,7 @@ impl Dumper {
 
 impl Observer for Dumper {
     fn on_write(&mut self, stop: &Stop<'_>, _: usize) {
-        let Trigger::Write { moment, writes_left } = &mut self.trigger else { return };
+        let CoreTrigger::Write { moment, writes_left } = &mut self.trigger else { return };
         if *moment == (stop.now, stop.node) && self.result.is_none() {
             match writes_left.checked_sub(1) {
                 Some(left) => *writes_left = left,
@@ -154,7 +154,7 @@ impl Observer for Dumper {
 
 impl Probe for Dumper {
     fn on_idle(&mut self, next: Time, threads: Threads<'_>) {
-        if matches!(self.trigger, Trigger::Before(time) if time <= next) && self.result.is_none() {
+        if matches!(self.trigger, CoreTrigger::Before(time) if time <= next) && self.result.is_none() {
             self.result = Some(self.dump(threads, None));
         }
     }

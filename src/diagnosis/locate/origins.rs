@@ -20,7 +20,7 @@ type MessageType = Option<String>;
 
 /// What is known about the line that a message came from. Frames are innermost first.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Origin<'a> {
+pub(super) enum MessageOrigin<'a> {
     /// The message was sent at these frames.
     Sent(Vec<&'a Frame>),
     /// The thread that writes all messages was woken at these frames, and only for messages of this type.
@@ -31,13 +31,13 @@ pub(super) enum Origin<'a> {
 
 /// The types of message that pass through each frame of some stacks.
 #[derive(Debug, Default)]
-struct Usage<'a> {
+struct FrameUsage<'a> {
     by_frame: HashMap<&'a Frame, HashSet<MessageType>>,
     /// All types apart from `init_ok`, which many programs write before they start their main loop.
     types: HashSet<MessageType>,
 }
 
-impl<'a> Usage<'a> {
+impl<'a> FrameUsage<'a> {
     fn add(&mut self, kind: &MessageType, stack: &'a Stack) {
         for frame in stack {
             self.by_frame.entry(frame).or_default().insert(kind.clone());
@@ -72,8 +72,8 @@ fn is_init(kind: &MessageType) -> bool {
 /// The use that a program makes of its lines, according to a sample of its writes.
 #[derive(Debug, Default)]
 pub(super) struct Origins<'a> {
-    writers: Usage<'a>,
-    wakers: Usage<'a>,
+    writers: FrameUsage<'a>,
+    wakers: FrameUsage<'a>,
     /// The outermost function of the thread that wrote `init_ok`.
     initializer: Option<&'a str>,
 }
@@ -95,10 +95,10 @@ impl<'a> Origins<'a> {
     }
 
     /// Returns the origin of a message whose write is in the sample.
-    pub(super) fn of(&self, write: &'a Write) -> Origin<'a> {
+    pub(super) fn of(&self, write: &'a Write) -> MessageOrigin<'a> {
         let stack = match &write.stack {
             Ok(stack) => stack,
-            Err(reason) => return Origin::Unknown { reason: *reason, frames: Vec::new(), waker: None },
+            Err(reason) => return MessageOrigin::Unknown { reason: *reason, frames: Vec::new(), waker: None },
         };
         let (frames, wakers) = (self.places(stack), self.wakers.rarest(&write.waker, MAX_PLACES));
         let waker = wakers.first().copied();
@@ -107,16 +107,16 @@ impl<'a> Origins<'a> {
             Some(frame) if self.writers.is_used_by_all(frame) => NoOrigin::Shared { types: self.writers.count(frame) },
             // With one type of message, a thread that only writes looks like a thread that handles requests.
             Some(_) if waker.is_some() && self.writers.types.len() == 1 && !self.is_initializer(stack) => {
-                return Origin::Unknown { reason: NoOrigin::EitherThread, frames, waker };
+                return MessageOrigin::Unknown { reason: NoOrigin::EitherThread, frames, waker };
             }
-            Some(_) => return Origin::Sent(frames),
+            Some(_) => return MessageOrigin::Sent(frames),
         };
         // Unless another type has another waker, the waker may be a thread that passes on all input.
         if waker.is_some_and(|frame| self.wakers.count(frame) == 1) && self.wakers.has_several_types() {
-            return Origin::Woken(wakers);
+            return MessageOrigin::Woken(wakers);
         }
         let frames = self.writers.rarest(stack, MAX_SHARED_PLACES);
-        Origin::Unknown { reason, waker: waker.filter(|_| !frames.is_empty()), frames }
+        MessageOrigin::Unknown { reason, waker: waker.filter(|_| !frames.is_empty()), frames }
     }
 
     fn is_initializer(&self, stack: &Stack) -> bool {
@@ -144,9 +144,9 @@ mod tests {
         }
         let lines = |frames: Vec<&Frame>| frames.iter().map(|frame| frame.line).collect::<Vec<_>>();
         match origins.of(writes.last().expect("a sample")) {
-            Origin::Sent(frames) => format!("sent {:?}", lines(frames)),
-            Origin::Woken(frames) => format!("woken {:?}", lines(frames)),
-            Origin::Unknown { reason, frames, waker } => {
+            MessageOrigin::Sent(frames) => format!("sent {:?}", lines(frames)),
+            MessageOrigin::Woken(frames) => format!("woken {:?}", lines(frames)),
+            MessageOrigin::Unknown { reason, frames, waker } => {
                 format!("{reason:?} {:?} {:?}", lines(frames), waker.map(|frame| frame.line))
             }
         }

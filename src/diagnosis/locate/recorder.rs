@@ -38,7 +38,7 @@ pub(super) type Snapshot = Vec<(TaskKind, Stack)>;
 
 /// A [`Probe`] that keeps the stacks that were asked for.
 #[derive(Debug, Default)]
-pub(super) struct Recorder {
+pub(super) struct StackRecorder {
     inspector: Inspector,
     /// For each selected moment, the number of writes so far, and the write that ended each line.
     lines: BTreeMap<Moment, (usize, Vec<Option<Write>>)>,
@@ -69,7 +69,7 @@ pub(super) struct Recorder {
     has_read_any: bool,
 }
 
-impl Recorder {
+impl StackRecorder {
     /// Creates a recorder of the lines that are written at the moments `sends`, and of the tasks that wait just
     /// before the moments `due`.
     pub(super) fn new(sends: BTreeSet<Moment>, due: BTreeSet<Moment>) -> Self {
@@ -136,7 +136,7 @@ impl Recorder {
     }
 }
 
-impl Observer for Recorder {
+impl Observer for StackRecorder {
     fn on_write(&mut self, Stop { node, now, thread, .. }: &Stop<'_>, unread: usize) {
         let ordinal = self.lines.get_mut(&(*now, *node)).map(|(count, _)| std::mem::replace(count, *count + 1));
         let is_wanted = ordinal.is_some_and(|ordinal| ordinal < MAX_WRITES);
@@ -190,7 +190,7 @@ impl Observer for Recorder {
     }
 }
 
-impl Probe for Recorder {
+impl Probe for StackRecorder {
     fn on_output(&mut self, node: usize, now: Time, bytes: &[u8]) {
         let mut writes = self.writes.remove(&node).unwrap_or_default();
         carry_wakers(&mut writes, bytes, self.unfinished.entry(node).or_default());

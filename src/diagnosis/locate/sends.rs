@@ -6,8 +6,8 @@ use gossip_gloomers_inspector::{Frame, Stack};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::{MessageRecord, MuteRecord};
 
-use super::origins::{Origin, Origins};
-use super::recorder::{Moment, Recorder, Write};
+use super::origins::{MessageOrigin, Origins};
+use super::recorder::{Moment, StackRecorder, Write};
 use super::sources::Sources;
 use crate::explain::{Claim, Evidence, Explanation, ExplanationStep, Hint, NoOrigin, Site, SiteEvent};
 
@@ -51,7 +51,7 @@ pub(super) fn moments(evidence: &Evidence<'_>, messages: &[&MessageRecord]) -> B
 pub(super) fn sites(
     evidence: &Evidence<'_>,
     messages: &[&MessageRecord],
-    recorder: &Recorder,
+    recorder: &StackRecorder,
     sources: &mut Sources,
 ) -> Vec<Site> {
     if recorder.missing().is_some() {
@@ -65,13 +65,13 @@ pub(super) fn sites(
     }
     let mut sites = Vec::new();
     for record in messages.iter().filter(|record| moment(evidence, record).is_some_and(|it| recorder.is_selected(it))) {
-        let uninspected = Origin::Unknown { reason: NoOrigin::Uninspected, frames: Vec::new(), waker: None };
+        let uninspected = MessageOrigin::Unknown { reason: NoOrigin::Uninspected, frames: Vec::new(), waker: None };
         let (message, message_type) = (record.id, record.kind());
         let (event, frames) = match write_of(evidence, recorder, record).map_or(uninspected, |write| origins.of(write))
         {
-            Origin::Sent(frames) => (SiteEvent::Sent { message, message_type }, frames),
-            Origin::Woken(frames) => (SiteEvent::Woken { message, message_type }, frames),
-            Origin::Unknown { reason, frames, waker } => {
+            MessageOrigin::Sent(frames) => (SiteEvent::Sent { message, message_type }, frames),
+            MessageOrigin::Woken(frames) => (SiteEvent::Woken { message, message_type }, frames),
+            MessageOrigin::Unknown { reason, frames, waker } => {
                 let woken_at = waker.map(|frame| sources.place(frame));
                 (SiteEvent::Written { message, message_type, reason, woken_at }, frames)
             }
@@ -91,7 +91,7 @@ fn site(event: SiteEvent, frames: &[&Frame], sources: &mut Sources) -> Site {
 
 /// Returns the stack that printed an invalid line. That line follows the messages that the node sent at the same
 /// instant.
-fn printer<'a>(evidence: &Evidence<'_>, recorder: &'a Recorder, mute: &MuteRecord) -> Option<&'a Stack> {
+fn printer<'a>(evidence: &Evidence<'_>, recorder: &'a StackRecorder, mute: &MuteRecord) -> Option<&'a Stack> {
     let lines = recorder.lines_at((mute.at, evidence.node_index(&mute.node)?));
     let write = lines.get(sent_at_once(evidence, mute.at, &mute.node)?.len())?.as_ref()?;
     write.stack.as_ref().ok().filter(|stack| !stack.is_empty())
@@ -121,7 +121,7 @@ pub(super) fn moment(evidence: &Evidence<'_>, record: &MessageRecord) -> Option<
 /// numbers differ, for example because a line was invalid or had another node's `src`, none is trusted.
 pub(super) fn write_of<'a>(
     evidence: &Evidence<'_>,
-    recorder: &'a Recorder,
+    recorder: &'a StackRecorder,
     record: &MessageRecord,
 ) -> Option<&'a Write> {
     let (ids, lines) =

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::recorder::Recorder;
+use super::recorder::StackRecorder;
 use super::sources::Sources;
 use crate::explain::{Evidence, Explanation, Site, SiteEvent};
 
@@ -12,7 +12,7 @@ const MAX_PER_OPERATION: usize = 4;
 pub(super) fn sites(
     evidence: &Evidence<'_>,
     explanations: &[Explanation],
-    recorder: &Recorder,
+    recorder: &StackRecorder,
     sources: &mut Sources,
 ) -> Vec<Site> {
     let ops: BTreeSet<u64> = explanations.iter().flat_map(|it| &it.steps).filter_map(|step| step.op).collect();

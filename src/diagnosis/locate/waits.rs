@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use gossip_gloomers_inspector::{Frame, Stack, TaskKind};
 use gossip_gloomers_simulator::runner::TestConfig;
 
-use super::recorder::{Moment, Recorder};
+use super::recorder::{Moment, StackRecorder};
 use super::sources::Sources;
 use crate::explain::{Evidence, Site, SiteEvent, Suspicion};
 
@@ -49,7 +49,7 @@ pub(super) fn moments(evidence: &Evidence<'_>, suspicions: &[Suspicion]) -> BTre
 pub(super) fn sites(
     evidence: &Evidence<'_>,
     suspicions: &[Suspicion],
-    recorder: &Recorder,
+    recorder: &StackRecorder,
     sources: &mut Sources,
 ) -> Vec<Site> {
     let (mut sites, mut seen) = (Vec::new(), BTreeSet::new());
@@ -70,7 +70,7 @@ pub(super) fn sites(
 
 /// Returns the places at which a node waits at the end of a test that could not start. The node was never healthy, so
 /// no place is left out. The time counts from the start of the test.
-pub(super) fn last_sites(config: &TestConfig, recorder: &Recorder, sources: &mut Sources) -> Vec<Site> {
+pub(super) fn last_sites(config: &TestConfig, recorder: &StackRecorder, sources: &mut Sources) -> Vec<Site> {
     let Some(((time, node), tasks)) = recorder.last_snapshot() else { return Vec::new() };
     let time_us = (time.as_nanos() / 1_000).cast_signed();
     if time_us < CONFIRMATION_US {
@@ -87,7 +87,7 @@ pub(super) fn of_hung_client(evidence: &Evidence<'_>) -> Option<Moment> {
 }
 
 /// Returns all places at which a hanging client program waits.
-pub(super) fn client_sites(evidence: &Evidence<'_>, recorder: &Recorder, sources: &mut Sources) -> Vec<Site> {
+pub(super) fn client_sites(evidence: &Evidence<'_>, recorder: &StackRecorder, sources: &mut Sources) -> Vec<Site> {
     let Some(moment @ (time, host)) = of_hung_client(evidence) else { return Vec::new() };
     let groups = groups(recorder.tasks_before(moment)).into_iter().collect();
     largest(groups, &evidence.setting.hosts()[host], evidence.us(time), sources)

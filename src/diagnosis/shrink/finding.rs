@@ -7,7 +7,7 @@ use crate::explain::{Explanation, Topic};
 
 /// Identifies a finding independently of the nodes, values and times involved.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Finding {
+pub(super) struct FindingKey {
     topic: Topic,
     /// The letters of the error that the finding is about, if different errors have the same topic.
     symptom: String,
@@ -28,7 +28,7 @@ fn symptom(explanation: &Explanation) -> String {
     explanation.symptom.chars().filter(|letter| is_about_an_error && letter.is_alphabetic()).collect()
 }
 
-impl Finding {
+impl FindingKey {
     /// Returns the finding of a test whose report starts with `first`, unless the test shows no misbehavior.
     pub(super) fn of(first: &Explanation, judgement: &Judgement) -> Option<Self> {
         let consequence = if let Some(failure) = judgement.failure() {

@@ -37,9 +37,9 @@ const MAX_SWITCHES: usize = 48;
 
 /// The properties of a search that do not change.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Rules {
+pub(super) struct SearchRules {
     pub(super) min_nodes: usize,
-    /// See [`Finding::is_statistical`](super::finding::Finding::is_statistical).
+    /// See [`FindingKey::is_statistical`](super::finding::Finding::is_statistical).
     pub(super) is_statistical: bool,
     /// Whether the finding is a flood, which only becomes more expensive without jitter and latency.
     pub(super) is_flood: bool,
@@ -47,7 +47,7 @@ pub(super) struct Rules {
 
 impl Search<'_> {
     /// Runs all passes until none of them changes the plan.
-    pub(super) fn shrink(&mut self, rules: Rules) -> Searched {
+    pub(super) fn shrink(&mut self, rules: SearchRules) -> Searched {
         if rules.is_statistical && !self.keep_late_operations()? {
             return self.minimize(Class::Fault);
         }
@@ -76,7 +76,7 @@ impl Search<'_> {
         }
     }
 
-    fn round(&mut self, Rules { min_nodes, is_statistical, is_flood }: Rules) -> Searched {
+    fn round(&mut self, SearchRules { min_nodes, is_statistical, is_flood }: SearchRules) -> Searched {
         self.drop_fault_free_period()?;
         self.focus(is_flood)?;
         if self.seeds == 1 {

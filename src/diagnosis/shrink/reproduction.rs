@@ -7,7 +7,7 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::cluster::Switch;
 use gossip_gloomers_simulator::judge::Failure;
 use gossip_gloomers_simulator::network::Fate;
-use gossip_gloomers_simulator::plan::{Messages, Run};
+use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{ScenarioAction, ScenarioStep};
 
@@ -62,8 +62,8 @@ pub(super) struct OperationFacts {
 
 impl Reproduction {
     /// Extracts the data from a run. `finding` is the run's first explanation.
-    pub(super) fn of(run: Run<'_>, finding: &Explanation, failure: Option<Failure>) -> Self {
-        let Run { config, outcome } = run;
+    pub(super) fn of(run: FinishedRun<'_>, finding: &Explanation, failure: Option<Failure>) -> Self {
+        let FinishedRun { config, outcome } = run;
         let plan = normalized(&run.to_plan(Messages::Seeded));
         let in_periods = run.to_plan(Messages::InPeriods);
         let is_short = in_periods.scenario.steps().iter().filter(|it| !it.action.is_timed()).count() <= MAX_OPEN_STEPS;
@@ -96,7 +96,11 @@ impl Reproduction {
 }
 
 /// Returns the facts about each operation of a run's `plan`.
-fn facts(Run { config, outcome }: Run<'_>, plan: &TestConfig, finding: &Explanation) -> Vec<OperationFacts> {
+fn facts(
+    FinishedRun { config, outcome }: FinishedRun<'_>,
+    plan: &TestConfig,
+    finding: &Explanation,
+) -> Vec<OperationFacts> {
     let cited: BTreeSet<u64> = finding.steps.iter().filter_map(|step| step.op).collect();
     let steps: Vec<_> = operations(plan).collect();
     let mut facts: Vec<_> = steps.iter().map(|step| OperationFacts { end: step.at, is_cited: false }).collect();

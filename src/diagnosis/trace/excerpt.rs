@@ -10,9 +10,9 @@ pub(super) const MAX_BYTES: usize = 110;
 
 /// The key and the value that a finding is about, as JSON without quotation marks.
 #[derive(Debug, Default)]
-pub(super) struct Focus(Vec<String>);
+pub(super) struct CitedData(Vec<String>);
 
-impl Focus {
+impl CitedData {
     pub(super) fn of(explanation: &Explanation) -> Self {
         // Some findings name their key only in the title.
         let key = explanation.key.as_deref().or_else(|| explanation.title.split('"').nth(1));

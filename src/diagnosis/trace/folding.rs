@@ -17,12 +17,12 @@ pub(super) struct Row {
     pub(super) shown: usize,
     /// The indices of the other events that the row stands for, in order.
     pub(super) folded: Vec<usize>,
-    pub(super) role: Role,
+    pub(super) role: FoldRole,
 }
 
 /// The way in which an event may be folded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Role {
+pub(super) enum FoldRole {
     /// The event always has a row of its own.
     Pinned,
     /// A request of the final operations, which shares a row with those that say the same.
@@ -46,14 +46,14 @@ pub(super) enum Folding {
 /// The properties in which folded events agree.
 #[derive(PartialEq, Eq, Hash)]
 struct Likeness<'a> {
-    role: Role,
+    role: FoldRole,
     link: Option<[&'a str; 2]>,
     content: String,
     fates: Vec<&'static str>,
 }
 
 /// Returns the rows of the events, in order. `roles` has an entry for each event.
-pub(super) fn fold(events: &[Event<'_>], roles: &[Role], folding: Folding) -> Vec<Row> {
+pub(super) fn fold(events: &[Event<'_>], roles: &[FoldRole], folding: Folding) -> Vec<Row> {
     let (mut groups, mut numbers) = (Vec::<Vec<usize>>::new(), HashMap::new());
     let mut stretch = 0;
     for (index, event) in events.iter().enumerate() {
@@ -66,10 +66,10 @@ pub(super) fn fold(events: &[Event<'_>], roles: &[Role], folding: Folding) -> Ve
     let mut rows = Vec::new();
     for mut group in groups {
         let (role, is_transfer) = (roles[group[0]], matches!(events[group[0]].kind, EventKind::Transfer(_)));
-        if role == Role::Other && !is_transfer && group.len() < MIN_REPEATS {
+        if role == FoldRole::Other && !is_transfer && group.len() < MIN_REPEATS {
             rows.extend(group.into_iter().map(|shown| Row { shown, folded: Vec::new(), role }));
         } else {
-            let shown = group.remove(if role == Role::FinalReply { group.len() - 1 } else { 0 });
+            let shown = group.remove(if role == FoldRole::FinalReply { group.len() - 1 } else { 0 });
             rows.push(Row { shown, folded: group, role });
         }
     }
@@ -79,19 +79,19 @@ pub(super) fn fold(events: &[Event<'_>], roles: &[Role], folding: Folding) -> Ve
 
 /// Returns what an event must share with others to be folded, or `None` if it is not folded. `stretch` numbers the
 /// runs of transfers that no other event interrupts.
-fn likeness<'a>(event: &Event<'a>, role: Role, folding: Folding, stretch: usize) -> Option<Likeness<'a>> {
+fn likeness<'a>(event: &Event<'a>, role: FoldRole, folding: Folding, stretch: usize) -> Option<Likeness<'a>> {
     let content = match event.kind {
-        _ if role == Role::Pinned => return None,
+        _ if role == FoldRole::Pinned => return None,
         EventKind::Transfer(record) => {
             let stretch = if folding == Folding::Transfers { stretch } else { 0 };
             format!("{stretch} {}", record.member("port").unwrap_or_default())
         }
-        _ if role == Role::Other && folding == Folding::Transfers => return None,
+        _ if role == FoldRole::Other && folding == Folding::Transfers => return None,
         EventKind::Message(record) => without_ids(record),
         EventKind::Log { line, .. } => line.replace(|letter: char| letter.is_ascii_digit(), ""),
         EventKind::Operation { .. } | EventKind::Incident { .. } => return None,
     };
-    let link = event.link().filter(|_| role == Role::Other && folding < Folding::AcrossLinks);
+    let link = event.link().filter(|_| role == FoldRole::Other && folding < Folding::AcrossLinks);
     let fates = event.record().into_iter().flat_map(|record| &record.fates).map(|(_, fate)| fate.name()).collect();
     Some(Likeness { role, link, content, fates })
 }

@@ -8,7 +8,7 @@ use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 use gossip_gloomers_simulator::services::Services;
 
 use super::event::{Event, EventKind};
-use super::folding::Role;
+use super::folding::FoldRole;
 use crate::explain::{Evidence, Explanation, Hint, Topic};
 
 /// The maximum number of messages that count as cited by one step, which may name every retry.
@@ -56,7 +56,7 @@ pub(super) struct Rank {
 /// The rank and the role of each event.
 pub(super) struct Ranking {
     pub(super) ranks: Vec<Rank>,
-    pub(super) roles: Vec<Role>,
+    pub(super) roles: Vec<FoldRole>,
 }
 
 impl Ranking {
@@ -86,11 +86,11 @@ impl Ranking {
                 reason = Reason::Cited;
             }
             ranking.roles.push(match event.message() {
-                Some(record) if is_final && evidence.is_client(&record.src) => Role::FinalRequest,
-                Some(_) if is_final => Role::FinalReply,
+                Some(record) if is_final && evidence.is_client(&record.src) => FoldRole::FinalRequest,
+                Some(_) if is_final => FoldRole::FinalReply,
                 // An exception that repeats is folded like any other line.
-                _ if reason > Reason::Operation || matches!(event.kind, EventKind::Log { .. }) => Role::Other,
-                _ => Role::Pinned,
+                _ if reason > Reason::Operation || matches!(event.kind, EventKind::Log { .. }) => FoldRole::Other,
+                _ => FoldRole::Pinned,
             });
             ranking.ranks.push(Rank { reason, distance });
         }
@@ -105,7 +105,7 @@ impl Ranking {
     /// Gives an event a row of its own, and at least this rank.
     fn raise(&mut self, index: usize, reason: Reason, distance: usize) {
         self.ranks[index] = self.ranks[index].min(Rank { reason, distance: distance as u64 });
-        self.roles[index] = Role::Pinned;
+        self.roles[index] = FoldRole::Pinned;
     }
 
     /// Raises the first message of each type on each link that reaches or leaves a node after a request. Such a message
@@ -113,7 +113,7 @@ impl Ranking {
     fn raise_aftermaths(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>]) {
         let messages = || events.iter().enumerate().filter_map(|(index, event)| Some((index, event.message()?)));
         for (position, request) in messages().filter(|(_, record)| evidence.is_client(&record.src)) {
-            let Some(came) = request.arrivals().next().filter(|_| self.roles[position] == Role::Pinned) else {
+            let Some(came) = request.arrivals().next().filter(|_| self.roles[position] == FoldRole::Pinned) else {
                 continue;
             };
             let follows = |at: Time, index: usize| (came, position) < (at, index) && at <= came + AFTERMATH;

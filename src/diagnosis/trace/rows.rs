@@ -7,8 +7,8 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 
 use super::event::{Event, EventKind};
-use super::excerpt::Focus;
-use super::folding::{Role, Row};
+use super::excerpt::CitedData;
+use super::folding::{FoldRole, Row};
 use crate::explain::Evidence;
 use crate::explain::text::INDENT;
 use crate::explain::words::{counted, list};
@@ -28,7 +28,7 @@ pub(super) struct RowWriter<'a> {
     pub(super) events: &'a [Event<'a>],
     pub(super) locations: &'a Locations,
     /// The parts of a long text that are kept. Without it, nothing is cut.
-    pub(super) focus: Option<&'a Focus>,
+    pub(super) focus: Option<&'a CitedData>,
 }
 
 impl<'a> RowWriter<'a> {
@@ -114,8 +114,8 @@ impl<'a> RowWriter<'a> {
         let folded = || row.folded.iter().map(|index| &self.events[*index]);
         let (last, count) = (folded().next_back()?, row.folded.len());
         let records = || folded().filter_map(Event::record);
-        if matches!(row.role, Role::FinalRequest | Role::FinalReply) {
-            let is_request = row.role == Role::FinalRequest;
+        if matches!(row.role, FoldRole::FinalRequest | FoldRole::FinalReply) {
+            let is_request = row.role == FoldRole::FinalRequest;
             let node = |event: &Event<'a>| event.record().map(|it| if is_request { &*it.dest } else { &*it.src });
             let nodes: BTreeSet<&str> = folded().filter_map(node).collect();
             let is_once_per_node =

@@ -2,7 +2,7 @@
 
 use super::event::{Event, EventKind};
 use super::events;
-use super::excerpt::Focus;
+use super::excerpt::CitedData;
 use super::folding::{Folding, Row, fold};
 use super::ranks::{Ranking, is_final};
 use super::rows::RowWriter;
@@ -27,7 +27,7 @@ pub struct ShortTrace<'a> {
     events: Vec<Event<'a>>,
     rows: Vec<Row>,
     omitted: Vec<Row>,
-    focus: Focus,
+    focus: CitedData,
 }
 
 impl<'a> ShortTrace<'a> {
@@ -53,7 +53,7 @@ impl<'a> ShortTrace<'a> {
             omitted = rows.split_off(MAX_LINES - 1);
             rows.sort_by_key(|row| row.shown);
         }
-        Self { events, rows, omitted, focus: first.map(Focus::of).unwrap_or_default() }
+        Self { events, rows, omitted, focus: first.map(CitedData::of).unwrap_or_default() }
     }
 
     /// Returns the IDs of the messages that are shown.

@@ -7,7 +7,7 @@ use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::{CrashRecord, Fate, Journal, MessageRecord, MuteRecord, Stderr};
 use serde_json::json;
 
-use super::excerpt::{Focus, MAX_BYTES};
+use super::excerpt::{CitedData, MAX_BYTES};
 use super::folding::MIN_REPEATS;
 use super::short::{MAX_LINES, MAX_OPERATIONS};
 use super::*;
@@ -302,7 +302,7 @@ fn a_long_body_keeps_its_type_and_the_key_and_value_of_the_finding() {
         log(0)
     );
     let finding = Explanation::new(Topic::Journey, String::new(), Vec::new());
-    let focus = Focus::of(&Explanation { key: Some("\"9\"".into()), value: Some("130".into()), ..finding });
+    let focus = CitedData::of(&Explanation { key: Some("\"9\"".into()), value: Some("130".into()), ..finding });
     let excerpt = focus.excerpt(&body);
     let (_, after_key) = excerpt.split_once(r#""9":["#).expect("the key is kept");
     assert!(after_key.contains("[9,130]") && after_key.contains(r#""type":"poll_ok""#), "{excerpt}");

@@ -15,7 +15,7 @@ use std::fmt;
 
 use gossip_gloomers_checker::quote::{one_line, quote};
 use gossip_gloomers_runtime::time::Time;
-use line::Report;
+use line::AssertionLine;
 use serde::{Deserialize, Serialize};
 
 use super::facts::FactChecker;
@@ -246,7 +246,12 @@ impl Collector {
         }
     }
 
-    fn record(&mut self, host: usize, now: Time, Report { assertion, condition, location, details }: Report) {
+    fn record(
+        &mut self,
+        host: usize,
+        now: Time,
+        AssertionLine { assertion, condition, location, details }: AssertionLine,
+    ) {
         let Assertions { known, violations, has_evaluations, is_truncated, .. } = &mut self.assertions;
         *has_evaluations |= condition.is_some();
         let (is_reached, is_violated) = condition.map_or((false, false), |condition| match assertion.kind {

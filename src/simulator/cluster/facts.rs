@@ -15,8 +15,8 @@ use std::rc::Rc;
 
 use gossip_gloomers_checker::quote::{quote, truncate_chars};
 use gossip_gloomers_runtime::time::Time;
-use line::{Claim, Fact};
-use table::{KEPT_KEYS, Table};
+use line::{Fact, FactClaim};
+use table::{KEPT_KEYS, KeyTable};
 
 use super::location::Location;
 
@@ -90,7 +90,7 @@ struct State {
     /// The nodes, followed by the hosts of client programs.
     hosts: Vec<Host>,
     nodes: usize,
-    kept: Table<Key, Kept>,
+    kept: KeyTable<Key, Kept>,
     /// The times of the violations are measured from the origin of the cluster's clock.
     facts: Facts,
 }
@@ -136,7 +136,7 @@ impl FactChecker {
     /// Creates the checker for hosts with these names, the first `nodes` of which are nodes.
     pub(super) fn new(names: &[String], nodes: usize) -> Self {
         let hosts = names.iter().map(|name| Host { name: name.clone(), ..Host::default() }).collect();
-        Self(Rc::new(RefCell::new(State { hosts, nodes, kept: Table::default(), facts: Facts::default() })))
+        Self(Rc::new(RefCell::new(State { hosts, nodes, kept: KeyTable::default(), facts: Facts::default() })))
     }
 
     /// Notes that a host starts a new process.
@@ -218,7 +218,7 @@ impl State {
     fn drop_unfinished(&mut self, host: usize) {
         let line = std::mem::take(&mut self.hosts[host].unfinished);
         let problems = match logged::of_stderr(&line) {
-            Some(Ok(Fact { claim: Claim::Value { .. }, .. })) => &mut self.facts.unfinished,
+            Some(Ok(Fact { claim: FactClaim::Value { .. }, .. })) => &mut self.facts.unfinished,
             Some(Err(_)) if logged::has_several_facts(&String::from_utf8_lossy(&line)) => &mut self.facts.malformed,
             _ => return,
         };
@@ -233,11 +233,11 @@ impl State {
         let subject = node.map_or(Ok(host), find)?;
         let Host { starts, is_up, role, .. } = &mut self.hosts[subject];
         match claim {
-            Claim::Role(_) if subject >= self.nodes => {
+            FactClaim::Role(_) if subject >= self.nodes => {
                 return Err(format!("only a node has a role; name one, as in `{MARK} for n0 role leader`"));
             }
-            Claim::Role(name) => *role = is_up.then(|| name.into()),
-            Claim::Value { rule, key, value, number } => {
+            FactClaim::Role(name) => *role = is_up.then(|| name.into()),
+            FactClaim::Value { rule, key, value, number } => {
                 let measure = number.unwrap_or_else(|| fingerprint(value.as_bytes()).into());
                 let (hosts, value) = ([host, subject], truncate_chars(&value, MAX_VALUE_CHARS));
                 let report = Kept { hosts, at, starts: *starts, may_be_stale: false, value, measure, line, location };

@@ -28,7 +28,7 @@ use crate::cluster::program::call_logs::CallLogs;
 use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::kept_files::RunFiles;
 use crate::cluster::program::log::{Log, incomplete_logs};
-use crate::cluster::program::output::{MAX_STDERR_LINE, Output, flush};
+use crate::cluster::program::output::{MAX_STDERR_LINE, OutputPipe, flush};
 use crate::cluster::{Cluster, DiskFault, Flooded, Halt, OutputTail, Skew, Status, Switch};
 use crate::network::jitter::{Delays, ProgramDelays};
 use crate::network::{LineSplitter, MAX_LINE_BYTES, SocketLinks, Stderr, Transfer};
@@ -100,8 +100,8 @@ struct Pipes {
     lines: VecDeque<(Time, Vec<u8>)>,
     /// The bytes that are due but have not been written to stdin yet.
     outgoing: Vec<u8>,
-    stdout: Output,
-    stderr: Output,
+    stdout: OutputPipe,
+    stderr: OutputPipe,
 }
 
 /// The result of reading the nodes' output.
@@ -331,8 +331,8 @@ impl Cluster for TracedCluster {
             stdin,
             lines: VecDeque::new(),
             outgoing: Vec::new(),
-            stdout: Output::stdout(stdout, self.launch.assertions),
-            stderr: Output::new(stderr, LineSplitter::up_to(MAX_STDERR_LINE)),
+            stdout: OutputPipe::stdout(stdout, self.launch.assertions),
+            stderr: OutputPipe::new(stderr, LineSplitter::up_to(MAX_STDERR_LINE)),
         });
         started
     }

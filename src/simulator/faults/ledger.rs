@@ -19,7 +19,7 @@ use crate::testbed::recording::Recording;
 
 /// A kind of fault that a user can ask for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum RequestedFault {
     Nemesis(Fault),
     /// A step that ends a fault, or any step that was never executed.
     Ending,
@@ -47,8 +47,8 @@ enum Counter {
 
 /// A fault that an option or a step asked for.
 #[derive(Debug)]
-struct Entry {
-    kind: Kind,
+struct LedgerEntry {
+    kind: RequestedFault,
     source: Source,
     /// The index of the step in the run's recording, if it has been performed.
     recorded: Option<usize>,
@@ -77,7 +77,7 @@ impl Source {
 /// The faults of one test.
 #[derive(Debug, Default)]
 pub(crate) struct FaultLedger {
-    entries: Vec<Entry>,
+    entries: Vec<LedgerEntry>,
     /// For each counter, the index of the entry that its increases belong to, and its value when that entry took over.
     owners: BTreeMap<Counter, (usize, u64)>,
     /// Whether the network drops messages at random.
@@ -97,7 +97,7 @@ pub(crate) struct Ending<'a> {
     pub(crate) has_sockets: bool,
 }
 
-impl Kind {
+impl RequestedFault {
     const fn name(self) -> Option<&'static str> {
         Some(match self {
             Self::Nemesis(fault) => fault.name(),
@@ -139,10 +139,10 @@ impl FaultLedger {
     pub(crate) fn new(testbed: &Testbed<'_>) -> Self {
         let (config, mut ledger) = (testbed.config, Self::default());
         for fault in &config.nemesis {
-            ledger.add(Kind::Nemesis(*fault), Source::Option(format!("--nemesis {}", fault.name())), None);
+            ledger.add(RequestedFault::Nemesis(*fault), Source::Option(format!("--nemesis {}", fault.name())), None);
         }
         if config.loss > 0.0 {
-            let entry = ledger.add_injected(Kind::Loss, Source::Option("--loss".to_owned()), None);
+            let entry = ledger.add_injected(RequestedFault::Loss, Source::Option("--loss".to_owned()), None);
             ledger.hand_over(Counter::Lost, entry, testbed);
             ledger.is_losing = true;
         }
@@ -152,7 +152,7 @@ impl FaultLedger {
     /// Records an action of the nemesis. Call this before the action is injected.
     pub(crate) fn on_nemesis_action(&mut self, recorded: usize, action: &NemesisAction, testbed: &mut Testbed<'_>) {
         if let FaultTransition::Begins(fault) = action.transition {
-            let entry = self.add(Kind::Nemesis(fault), Source::Nemesis, Some(recorded));
+            let entry = self.add(RequestedFault::Nemesis(fault), Source::Nemesis, Some(recorded));
             self.inject(entry, action, testbed);
         }
     }
@@ -183,36 +183,36 @@ impl FaultLedger {
         position: MessagePosition,
         fault: MessageFault,
     ) {
-        self.add_injected(Kind::Message(position, fault), Source::of(step), recorded);
+        self.add_injected(RequestedFault::Message(position, fault), Source::of(step), recorded);
     }
 
     /// Records a step that has become the network's selection with this number.
     pub(crate) fn on_selection_step(&mut self, step: &ScenarioStep, number: usize, fault: MessageFault) {
-        self.add_injected(Kind::Selection(number, fault), Source::of(step), None);
+        self.add_injected(RequestedFault::Selection(number, fault), Source::of(step), None);
     }
 
     /// Records a step that asks for the suspension of a thread.
     pub(crate) fn on_switch_step(&mut self, step: &ScenarioStep, recorded: usize, switch: (Time, usize, Switch)) {
-        self.add_injected(Kind::Switch(switch), Source::of(step), Some(recorded));
+        self.add_injected(RequestedFault::Switch(switch), Source::of(step), Some(recorded));
     }
 
     /// Records a step that sets the share of lost messages.
     pub(crate) fn on_loss_step(&mut self, step: &ScenarioStep, recorded: usize, share: f64, testbed: &Testbed<'_>) {
         if share > 0.0 {
-            let entry = self.add_injected(Kind::Loss, Source::of(step), Some(recorded));
+            let entry = self.add_injected(RequestedFault::Loss, Source::of(step), Some(recorded));
             self.hand_over(Counter::Lost, entry, testbed);
         } else if !self.is_losing {
-            self.add_injected(Kind::Ending, Source::of(step), Some(recorded));
+            self.add_injected(RequestedFault::Ending, Source::of(step), Some(recorded));
         }
         self.is_losing = share > 0.0;
     }
 
-    fn add(&mut self, kind: Kind, source: Source, recorded: Option<usize>) -> usize {
-        self.entries.push(Entry { kind, source, recorded, was_injected: false, effects: 0 });
+    fn add(&mut self, kind: RequestedFault, source: Source, recorded: Option<usize>) -> usize {
+        self.entries.push(LedgerEntry { kind, source, recorded, was_injected: false, effects: 0 });
         self.entries.len() - 1
     }
 
-    fn add_injected(&mut self, kind: Kind, source: Source, recorded: Option<usize>) -> usize {
+    fn add_injected(&mut self, kind: RequestedFault, source: Source, recorded: Option<usize>) -> usize {
         let entry = self.add(kind, source, recorded);
         self.entries[entry].was_injected = true;
         entry
@@ -281,7 +281,7 @@ impl FaultLedger {
             (option.was_injected, option.effects) = (true, option.effects + action.effects);
         }
         let mut effective: Vec<EffectiveFault> = Vec::new();
-        for Entry { kind, effects, .. } in self.entries.iter().filter(|entry| entry.effects > 0) {
+        for LedgerEntry { kind, effects, .. } in self.entries.iter().filter(|entry| entry.effects > 0) {
             let Some(name) = kind.name() else { continue };
             match effective.iter_mut().find(|fault| fault.name == name) {
                 Some(fault) => fault.count += effects,
@@ -289,21 +289,22 @@ impl FaultLedger {
             }
         }
         let has_kills = self.entries.iter().any(|entry| {
-            let Kind::Nemesis(fault) = entry.kind else { return false };
+            let RequestedFault::Nemesis(fault) = entry.kind else { return false };
             let kills_nodes = fault.family() == Family::Kill && !fault.is_of_clients();
             kills_nodes && (entry.effects > 0 || entry.was_injected && fault.is_of_files())
         });
         let is_plan = testbed.config.scenario.plan().is_some();
-        let explain = |entry: &Entry| {
+        let explain = |entry: &LedgerEntry| {
             let (request, is_required) = match &entry.source {
                 // The end of a fault cannot hide a bug by having no effect.
-                Source::Step { .. } if is_plan && entry.kind == Kind::Ending => return None,
+                Source::Step { .. } if is_plan && entry.kind == RequestedFault::Ending => return None,
                 Source::Step { text, is_optional } => (text.clone(), is_plan && !is_optional),
                 Source::Option(text) => (text.clone(), false),
                 Source::Nemesis => unreachable!("the actions of the nemesis were merged"),
             };
             // A power failure also leaves connections open and clears shared memory.
-            let is_only_of_files = entry.kind == Kind::PowerLoss && has_kills && testbed.config.has_programs();
+            let is_only_of_files =
+                entry.kind == RequestedFault::PowerLoss && has_kills && testbed.config.has_programs();
             let reason = reason(entry, testbed, ending, has_kills);
             Some(IneffectiveFault { request, is_required, is_only_of_files, reason })
         };
@@ -327,7 +328,7 @@ impl FaultLedger {
             {
                 self.on_message_step(step, None, (from, to, number), message_fault);
             } else {
-                self.add(Kind::Ending, Source::of(step), None);
+                self.add(RequestedFault::Ending, Source::of(step), None);
             }
         }
         // Several steps may ask for the same fault of one message.
@@ -335,48 +336,56 @@ impl FaultLedger {
         let mut switches = testbed.router.cluster.switches().to_vec();
         for entry in &mut self.entries {
             entry.effects += u64::from(match entry.kind {
-                Kind::Message(position, fault) => {
+                RequestedFault::Message(position, fault) => {
                     network.has_applied(position, fault) && applied.insert((position, fault))
                 }
-                Kind::Selection(number, _) => network.has_matched(number),
-                Kind::Switch((from, node, switch)) => {
+                RequestedFault::Selection(number, _) => network.has_matched(number),
+                RequestedFault::Switch((from, node, switch)) => {
                     let found = switches.iter().position(|it| it.0 >= from && (it.1, it.2) == (node, switch));
                     found.map(|index| switches.remove(index)).is_some()
                 }
-                Kind::Nemesis(_) | Kind::Ending | Kind::Loss | Kind::Duplication | Kind::Late | Kind::PowerLoss => {
-                    false
-                }
+                RequestedFault::Nemesis(_)
+                | RequestedFault::Ending
+                | RequestedFault::Loss
+                | RequestedFault::Duplication
+                | RequestedFault::Late
+                | RequestedFault::PowerLoss => false,
             });
         }
         for (is_requested, kind, option, effects) in [
-            (config.duplication > 0.0, Kind::Duplication, "--duplication", network.fault_counts().duplicated),
-            (config.late > 0.0, Kind::Late, "--late", network.fault_counts().postponed),
-            (config.power_loss, Kind::PowerLoss, "--power-loss", ending.power_failures),
+            (config.duplication > 0.0, RequestedFault::Duplication, "--duplication", network.fault_counts().duplicated),
+            (config.late > 0.0, RequestedFault::Late, "--late", network.fault_counts().postponed),
+            (config.power_loss, RequestedFault::PowerLoss, "--power-loss", ending.power_failures),
         ] {
-            let entry =
-                Entry { kind, source: Source::Option(option.to_owned()), recorded: None, was_injected: true, effects };
+            let entry = LedgerEntry {
+                kind,
+                source: Source::Option(option.to_owned()),
+                recorded: None,
+                was_injected: true,
+                effects,
+            };
             self.entries.extend(is_requested.then_some(entry));
         }
     }
 }
 
-const fn kind_of(action: &NemesisAction) -> Kind {
+const fn kind_of(action: &NemesisAction) -> RequestedFault {
     match action.transition {
-        FaultTransition::Begins(fault) => Kind::Nemesis(fault),
-        FaultTransition::Ends(_) => Kind::Ending,
+        FaultTransition::Begins(fault) => RequestedFault::Nemesis(fault),
+        FaultTransition::Ends(_) => RequestedFault::Ending,
     }
 }
 
 /// Explains why an entry had no effect.
-fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_kills: bool) -> String {
+fn reason(entry: &LedgerEntry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_kills: bool) -> String {
     let config = testbed.config;
     let sockets = if ending.has_sockets { ", and it does not apply to traffic on sockets" } else { "" };
     let (reason, detail) = match entry.kind {
-        Kind::Nemesis(_) if !entry.was_injected => {
+        RequestedFault::Nemesis(_) if !entry.was_injected => {
             ("the nemesis never injected it", "; try a longer test or a shorter --nemesis-interval")
         }
         _ if !entry.was_injected => ("the test ended before the step was executed", ""),
-        Kind::Nemesis(fault) => {
+        RequestedFault::Nemesis(fault) => {
             let has_no_minority = config.damages_minority && config.nodes.len() < 3 && entry.recorded.is_none();
             let detail = if fault.cuts() && config.hosts().len() == 1 {
                 ", because there is only one node and the built-in clients are never cut off"
@@ -389,26 +398,28 @@ fn reason(entry: &Entry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_kills: 
             };
             (fault.spec().why_idle, detail)
         }
-        Kind::Ending => ("no such fault was active", ""),
-        Kind::Message(position, fault) if testbed.router.network.was_refused_by_tcp(position, fault) => {
+        RequestedFault::Ending => ("no such fault was active", ""),
+        RequestedFault::Message(position, fault) if testbed.router.network.was_refused_by_tcp(position, fault) => {
             ("it met a TCP segment, and TCP discards a second copy", "")
         }
-        Kind::Message(..) => {
+        RequestedFault::Message(..) => {
             ("it was applied to no message", if ending.has_sockets { " and to no packet" } else { "" })
         }
-        Kind::Selection(..) => (
+        RequestedFault::Selection(..) => (
             "it was applied to no message",
             if ending.has_sockets { ", and packets on sockets have no type" } else { "" },
         ),
-        Kind::Switch(_) => {
+        RequestedFault::Switch(_) => {
             ("no thread was suspended at that instruction", "; the step applies only to the same executable")
         }
-        Kind::Loss => ("it dropped no message", ""),
-        Kind::Duplication => ("it duplicated no message", sockets),
-        Kind::Late => ("it postponed no message", sockets),
-        Kind::PowerLoss if !config.has_programs() => ("it applies only to programs, given with --bin or --server", ""),
-        Kind::PowerLoss if has_kills => ("no power failure undid a change", ""),
-        Kind::PowerLoss => ("no node was killed", "; it turns each kill into a power failure"),
+        RequestedFault::Loss => ("it dropped no message", ""),
+        RequestedFault::Duplication => ("it duplicated no message", sockets),
+        RequestedFault::Late => ("it postponed no message", sockets),
+        RequestedFault::PowerLoss if !config.has_programs() => {
+            ("it applies only to programs, given with --bin or --server", "")
+        }
+        RequestedFault::PowerLoss if has_kills => ("no power failure undid a change", ""),
+        RequestedFault::PowerLoss => ("no node was killed", "; it turns each kill into a power failure"),
     };
     [reason, detail].concat()
 }

@@ -16,8 +16,8 @@ use rand::seq::IndexedRandom as _;
 use super::{Fault, FaultEffect, Hosts, NemesisAction};
 use crate::network::log_uniform_ms;
 use schedule::Schedule;
-use strike::{Focus, Strike};
-use traffic::Traffic;
+use strike::{Strike, StrikeTargets};
+use traffic::ObservedTraffic;
 
 pub use traffic::{Recipient, Sent};
 
@@ -92,7 +92,7 @@ pub struct AimedNemesis {
     triggers: Vec<Trigger>,
     /// The type of message that this test keeps returning to.
     favorite: Option<usize>,
-    traffic: Traffic,
+    traffic: ObservedTraffic,
     /// The nodes that have been killed, if the nodes have no disks.
     killed: Vec<usize>,
     /// `None` before the nemesis has started.
@@ -113,7 +113,7 @@ impl AimedNemesis {
         for (trigger, most) in [(Trigger::Timer, 3), (Trigger::Change, 8), (Trigger::Send, 2), (Trigger::Reply, 2)] {
             triggers.extend(std::iter::repeat_n(trigger, rng.random_range(0..=most)));
         }
-        let traffic = Traffic::new(scale.hosts.nodes, scale.interval.mul_f64(rng.random_range(0.2..0.6)));
+        let traffic = ObservedTraffic::new(scale.hosts.nodes, scale.interval.mul_f64(rng.random_range(0.2..0.6)));
         let (killed, scheduled) = Default::default();
         Self { scale, rng, faults: listed, triggers, favorite: None, traffic, killed, ambush: None, scheduled }
     }
@@ -199,7 +199,7 @@ impl AimedNemesis {
         let central = central.unwrap_or_else(|| rng.random_range(0..scale.hosts.nodes));
         let (subject, peer) = found.unwrap_or((central, None));
         let Strike { actions, undisturbed, .. } =
-            Strike::draw(&self.faults, Focus { subject, peer, central }, scale, rng);
+            Strike::draw(&self.faults, StrikeTargets { subject, peer, central }, scale, rng);
         for (after, mut action, length) in actions {
             if let FaultEffect::Kill(victims) = &mut action.effect {
                 victims.retain(|victim| self.may_kill(*victim));

@@ -33,7 +33,7 @@ pub fn log_uniform_ms([min, max]: [u32; 2], rng: &mut ChaCha8Rng) -> Duration {
 
 /// One copy of a message that has yet to enter the network.
 #[derive(Debug)]
-struct Kept {
+struct KeptMessage {
     message: Message,
     latency: Duration,
 }
@@ -45,11 +45,11 @@ pub(super) struct LateMessages {
     share: f64,
     rng: ChaCha8Rng,
     /// The messages that wait for a time, ordered by that time and then by the order in which they were kept.
-    postponed: BTreeMap<(Time, u64), Kept>,
+    postponed: BTreeMap<(Time, u64), KeptMessage>,
     /// The number of keys that `postponed` has had.
     keys: u64,
     /// The messages that wait for a release, in order.
-    held: Vec<Kept>,
+    held: Vec<KeptMessage>,
     /// The number of messages that were postponed at random.
     pub(super) drawn: u64,
 }
@@ -90,7 +90,7 @@ impl LateMessages {
         }
     }
 
-    fn postpone(&mut self, kept: Kept, until: Time) {
+    fn postpone(&mut self, kept: KeptMessage, until: Time) {
         self.postponed.insert((until, self.keys), kept);
         self.keys += 1;
     }
@@ -111,7 +111,8 @@ impl Network {
     /// number of messages that were released.
     pub fn hold(&mut self, grudges: &[Vec<usize>], now: Time) -> usize {
         self.links.hold(grudges);
-        let is_free = |kept: &mut Kept| link_of(&kept.message).is_none_or(|[from, to]| !self.links.is_held(from, to));
+        let is_free =
+            |kept: &mut KeptMessage| link_of(&kept.message).is_none_or(|[from, to]| !self.links.is_held(from, to));
         let released: Vec<_> = self.late.held.extract_if(.., is_free).collect();
         let count = released.len();
         for kept in released {
@@ -144,7 +145,7 @@ impl Network {
         if wait.is_zero() && link.is_none_or(|[from, to]| !self.links.is_held(from, to)) {
             return self.push(message, now);
         }
-        let kept = Kept { latency: message.deadline.since(now), message };
+        let kept = KeptMessage { latency: message.deadline.since(now), message };
         if wait.is_zero() { self.hold_or_release(kept, now) } else { self.late.postpone(kept, now + wait) }
     }
 
@@ -156,7 +157,7 @@ impl Network {
         }
     }
 
-    fn hold_or_release(&mut self, kept: Kept, now: Time) {
+    fn hold_or_release(&mut self, kept: KeptMessage, now: Time) {
         if link_of(&kept.message).is_some_and(|[from, to]| self.links.is_held(from, to)) {
             self.links.count_held();
             self.late.held.push(kept);
@@ -165,7 +166,7 @@ impl Network {
         }
     }
 
-    fn release(&mut self, Kept { message, latency }: Kept, now: Time) {
+    fn release(&mut self, KeptMessage { message, latency }: KeptMessage, now: Time) {
         self.push(Message { deadline: now + latency, ..message }, now);
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use gossip_gloomers_runtime::time::Duration;
 
-use super::{Messages, Run};
+use super::{FinishedRun, Messages};
 use crate::network::{Fate, MessageFault, MessageRecord};
 use crate::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
 use crate::services::Services;
@@ -16,14 +16,19 @@ const MAX_MARGIN: Duration = Duration::from_secs(1);
 const MAX_COUNTED: usize = 3;
 
 /// A message between servers.
-struct Sent {
+struct ServerMessage {
     id: u64,
     at: Duration,
     faults: Vec<MessageFault>,
 }
 
 /// Returns the steps for a run's messages. `operations` are the times of its operations, in order.
-pub(super) fn steps(run: Run<'_>, style: Messages, operations: &[Duration], lists_stale: bool) -> Vec<ScenarioStep> {
+pub(super) fn steps(
+    run: FinishedRun<'_>,
+    style: Messages,
+    operations: &[Duration],
+    lists_stale: bool,
+) -> Vec<ScenarioStep> {
     let (nodes, journal) = (&run.config.nodes, &run.outcome.journal);
     let indices: HashMap<_, _> = nodes.iter().map(String::as_str).chain(Services::NAMES).zip(0..).collect();
     let mut choices: HashMap<u64, Vec<MessageFault>> = HashMap::new();
@@ -37,7 +42,7 @@ pub(super) fn steps(run: Run<'_>, style: Messages, operations: &[Duration], list
     };
     let mut steps = Vec::new();
     let mut positions: HashMap<[usize; 2], u32> = HashMap::new();
-    let mut series: BTreeMap<([usize; 2], String), Vec<Sent>> = BTreeMap::new();
+    let mut series: BTreeMap<([usize; 2], String), Vec<ServerMessage>> = BTreeMap::new();
     for record in journal.records() {
         let (Some(from), Some(to)) = (indices.get(&*record.src), indices.get(&*record.dest)) else { continue };
         let (id, ends) = (record.id, [*from, *to]);
@@ -48,7 +53,7 @@ pub(super) fn steps(run: Run<'_>, style: Messages, operations: &[Duration], list
                 faults.into_iter().map(|it| (id, step(Duration::ZERO, ends, MessageChoice::Position(position), it))),
             );
         } else {
-            let sent = Sent { id, at: record.sent.since(journal.zero()), faults };
+            let sent = ServerMessage { id, at: record.sent.since(journal.zero()), faults };
             series.entry((ends, record.kind().unwrap_or_default())).or_default().push(sent);
         }
     }
@@ -78,7 +83,12 @@ fn faults_of(record: &MessageRecord, mut choices: Vec<MessageFault>, style: Mess
 }
 
 /// Returns the start and the end of the period for the message of a `series` that was sent at `sent`.
-fn period(series: &[Sent], sent: Duration, style: Messages, operations: &[Duration]) -> (Duration, Option<Duration>) {
+fn period(
+    series: &[ServerMessage],
+    sent: Duration,
+    style: Messages,
+    operations: &[Duration],
+) -> (Duration, Option<Duration>) {
     let (earlier, later) = (series.partition_point(|it| it.at < sent), series.partition_point(|it| it.at <= sent));
     let before = series[..earlier].last().map_or(sent, |previous| sent.saturating_sub(previous.at) / 2);
     let start = sent.saturating_sub(before.min(MAX_MARGIN));

@@ -24,7 +24,7 @@ fn run(config: &TestConfig) -> Outcome {
 
 /// Returns the plan of a run, after it has been written to a file and read again.
 fn stored_plan(config: &TestConfig, outcome: &Outcome, messages: Messages) -> TestConfig {
-    let plan = Run { config, outcome }.to_plan(messages);
+    let plan = FinishedRun { config, outcome }.to_plan(messages);
     let (scenario, ignored) = Scenario::parse(&plan.scenario.to_toml(), &plan.nodes).expect("the plan can be read");
     assert_eq!(ignored, None);
     TestConfig { scenario, ..plan }

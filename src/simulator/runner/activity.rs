@@ -13,7 +13,7 @@ const MIN_INTERVAL: Duration = Duration::from_secs(5);
 /// A function that shows a line of progress.
 type Display = Box<dyn Fn(&str) + Send>;
 
-struct Entry {
+struct ActivityEntry {
     id: u64,
     name: String,
     began: Instant,
@@ -24,9 +24,9 @@ struct Entry {
 }
 
 /// The activities that have not ended, outermost first.
-static ENTRIES: Mutex<Vec<Entry>> = Mutex::new(Vec::new());
+static ENTRIES: Mutex<Vec<ActivityEntry>> = Mutex::new(Vec::new());
 
-fn entries() -> MutexGuard<'static, Vec<Entry>> {
+fn entries() -> MutexGuard<'static, Vec<ActivityEntry>> {
     ENTRIES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -40,7 +40,7 @@ impl Activity {
     pub fn begin(name: impl Into<String>) -> Self {
         let (mut entries, began) = (entries(), Instant::now());
         let id = entries.last().map_or(0, |last| last.id + 1);
-        entries.push(Entry { id, name: name.into(), began, silent_until: began, display: None });
+        entries.push(ActivityEntry { id, name: name.into(), began, silent_until: began, display: None });
         Self(id)
     }
 
@@ -61,7 +61,7 @@ impl Activity {
         self.edit(|entry| entry.silent_until = Instant::now() + 2 * MIN_INTERVAL);
     }
 
-    fn edit(&self, change: impl FnOnce(&mut Entry)) {
+    fn edit(&self, change: impl FnOnce(&mut ActivityEntry)) {
         change(entries().iter_mut().find(|entry| entry.id == self.0).expect("the activity has not ended"));
     }
 }
@@ -78,7 +78,7 @@ pub fn show_if_due(delay: Duration, default_display: &dyn Fn(&str)) {
     update(&mut entries(), Instant::now(), delay, default_display);
 }
 
-fn update(entries: &mut [Entry], now: Instant, delay: Duration, default_display: &dyn Fn(&str)) {
+fn update(entries: &mut [ActivityEntry], now: Instant, delay: Duration, default_display: &dyn Fn(&str)) {
     if entries.first().is_none_or(|outermost| now - outermost.began < delay || now < outermost.silent_until) {
         return;
     }
@@ -102,7 +102,7 @@ mod tests {
     #[test]
     fn nested_activities_are_shown_after_the_delay_and_then_every_five_seconds() {
         let began = Instant::now();
-        let entry = |name: &str| Entry { id: 0, name: name.into(), began, silent_until: began, display: None };
+        let entry = |name: &str| ActivityEntry { id: 0, name: name.into(), began, silent_until: began, display: None };
         let (mut entries, shown) = ([entry("challenge 5a"), entry("checking")], RefCell::new(Vec::new()));
         for second in 0..10 {
             let (now, delay) = (began + Duration::from_secs(second), Duration::from_secs(2));

@@ -14,7 +14,7 @@ use crate::network::{BadLine, MAX_LINE_BYTES, Message, MessageFault, Network, cl
 use crate::runner::echoes::Echoes;
 use crate::runner::flood::{Flood, FloodDetector};
 use crate::services::Services;
-use crate::workload::client::{Client, ClientReply, PartialLine, Request, StrayMessage};
+use crate::workload::client::{ClientReply, ClientSession, PartialLine, Request, StrayMessage};
 
 /// If a node completed a line this recently, partial output means that it is still writing, not that it omitted a
 /// newline.
@@ -69,7 +69,7 @@ pub(crate) struct Router<'a> {
     /// The condition of each client program.
     pub(crate) client_conditions: Vec<ClientCondition>,
     /// All clients, including closed ones, indexed by client ID.
-    clients: Vec<Client>,
+    clients: Vec<ClientSession>,
     /// The number of client programs. They have the first client IDs, and their hosts follow the nodes in the cluster.
     programs: usize,
     /// The events that have not been handled yet, each with the ID of its client program.
@@ -167,7 +167,7 @@ impl<'a> Router<'a> {
 
     pub(crate) fn open_client(&mut self, owner: usize, node: usize) -> usize {
         let id = self.network.open_client();
-        self.clients.push(Client::new(owner, node, &client_name(id)));
+        self.clients.push(ClientSession::new(owner, node, &client_name(id)));
         id
     }
 
@@ -239,7 +239,7 @@ impl<'a> Router<'a> {
     /// Returns an unexpected message that a client noticed while waiting for this node, if any.
     pub(crate) fn stray(&self, node: usize) -> Option<&StrayMessage> {
         let clients = self.waiting.iter().map(|id| &self.clients[*id]);
-        clients.filter(|client| client.node == node).find_map(Client::stray)
+        clients.filter(|client| client.node == node).find_map(ClientSession::stray)
     }
 
     /// Returns whether any completed request or any event of a client program is waiting to be handled.
@@ -472,7 +472,7 @@ fn unfinished(bytes: &[u8]) -> Option<PartialLine> {
 
 /// Returns whether a message replies to a request that its recipient never sent or that has already completed. Such a
 /// reply may have been meant for another client.
-fn is_stray(node: usize, sent: &Message, clients: &[Client]) -> bool {
+fn is_stray(node: usize, sent: &Message, clients: &[ClientSession]) -> bool {
     // Servers number their own requests, so a reply to a server may have a client's `msg_id` by chance.
     if sent.receiver.is_some() && client_id(&sent.src).is_none() {
         return false;
@@ -490,7 +490,7 @@ fn is_stray(node: usize, sent: &Message, clients: &[Client]) -> bool {
 }
 
 /// Reports a stray reply to the other clients that are waiting for this node, since it may have been meant for them.
-fn note_misdirected(node: usize, sent: &Message, clients: &mut [Client], waiting: &[usize]) {
+fn note_misdirected(node: usize, sent: &Message, clients: &mut [ClientSession], waiting: &[usize]) {
     let others = |id: &&usize| sent.client != Some(**id) && clients[**id].node == node;
     let others: Vec<usize> = waiting.iter().filter(others).copied().collect();
     if others.is_empty() || !is_stray(node, sent, clients) {
@@ -504,7 +504,7 @@ fn note_misdirected(node: usize, sent: &Message, clients: &mut [Client], waiting
 /// Reads a waiting client's mailbox until the reply is found.
 fn read_mail(
     network: &mut Network,
-    clients: &mut [Client],
+    clients: &mut [ClientSession],
     waiting: &mut Vec<usize>,
     replies: &mut VecDeque<(usize, ClientReply)>,
     id: usize,
@@ -531,7 +531,7 @@ mod tests {
         let reply = Schema { kind: "echo_ok", fields: &[] };
         let request = Request { body: "{}".into(), reply, timeout: Duration::from_secs(5) };
         let client = |node, replied| {
-            let mut client = Client::new(0, node, "c0");
+            let mut client = ClientSession::new(0, node, "c0");
             for id in 1..=5 {
                 client.start_request(&request, Time::ZERO);
                 if id <= replied {

@@ -277,7 +277,7 @@ fn exception(message: &str, data: Option<Value>, reason: FailureReason) -> Opera
 
 /// A client, which numbers its requests from 1 and waits for one reply at a time.
 #[derive(Debug, Clone)]
-pub struct Client {
+pub struct ClientSession {
     /// The index of the worker thread that owns the client, or of the node that the client sets up.
     pub owner: usize,
     /// The index of the node that receives the client's requests.
@@ -308,7 +308,7 @@ impl Waiting {
     }
 }
 
-impl Client {
+impl ClientSession {
     /// Creates a client that has not sent any request.
     #[must_use]
     pub fn new(owner: usize, node: usize, name: &str) -> Self {

@@ -70,7 +70,7 @@ enum DebugError {
 }
 
 /// The instant at which the replay stops.
-struct Target<'a> {
+struct StopPoint<'a> {
     instant: Instant<'a>,
     /// The node that the instant concerns, if there is one.
     node: Option<&'a str>,
@@ -108,7 +108,8 @@ fn save(arguments: &DebugArguments, at: Option<Duration>, run: &Path) -> Result<
     let ((setting, journal), folder) = (stored_run::messages(run)?, folder_of(run));
     let (history, config) = (history(&file(folder.to_owned()), setting.workload)?, stored_run::test(folder)?);
     let evidence = Evidence::new(&setting, &history, &journal);
-    let Target { instant, node, description, name } = target(arguments, at, &evidence).map_err(DebugError::NotFound)?;
+    let StopPoint { instant, node, description, name } =
+        target(arguments, at, &evidence).map_err(DebugError::NotFound)?;
     let only_node = (setting.nodes.len() == 1).then(|| &*setting.nodes[0]);
     let node = arguments.node.as_deref().or(node).or(only_node);
     let node = node.ok_or_else(|| DebugError::NotFound("the run has several nodes; choose one with --node".into()))?;
@@ -123,7 +124,11 @@ fn save(arguments: &DebugArguments, at: Option<Duration>, run: &Path) -> Result<
     Ok((format!("The replay stopped {description}. To inspect {node} at that instant, run:"), files))
 }
 
-fn target<'a>(arguments: &DebugArguments, at: Option<Duration>, evidence: &Evidence<'a>) -> Result<Target<'a>, String> {
+fn target<'a>(
+    arguments: &DebugArguments,
+    at: Option<Duration>,
+    evidence: &Evidence<'a>,
+) -> Result<StopPoint<'a>, String> {
     if let Some(id) = arguments.message {
         let record = evidence.journal.records().iter().find(|record| record.id == id);
         return of_message(evidence, record.ok_or_else(|| format!("the journal has no message {id}"))?);
@@ -131,7 +136,7 @@ fn target<'a>(arguments: &DebugArguments, at: Option<Duration>, evidence: &Evide
     if let Some(op) = arguments.op {
         let (node, during) =
             evidence.extent_of(op).ok_or_else(|| format!("there is no client operation with index {op}"))?;
-        let without_reply = || Target {
+        let without_reply = || StopPoint {
             instant: Instant::Before(evidence.time(*during.end())),
             node: Some(node),
             description: format!("at {}, when the operation was still without a reply", seconds(*during.end())),
@@ -143,18 +148,18 @@ fn target<'a>(arguments: &DebugArguments, at: Option<Duration>, evidence: &Evide
     let us = i64::try_from(at.as_micros()).unwrap_or(i64::MAX);
     // Include what happens within that microsecond, because reports round times down.
     let instant = Instant::Before(evidence.time(us) + Duration::from_micros(1));
-    Ok(Target { instant, node: None, description: format!("at {}", seconds(us)), name: format!("{us}us") })
+    Ok(StopPoint { instant, node: None, description: format!("at {}", seconds(us)), name: format!("{us}us") })
 }
 
-fn of_message<'a>(evidence: &Evidence<'_>, record: &'a MessageRecord) -> Result<Target<'a>, String> {
+fn of_message<'a>(evidence: &Evidence<'_>, record: &'a MessageRecord) -> Result<StopPoint<'a>, String> {
     let (MessageRecord { id, src, dest, .. }, name) = (record, format!("message-{}", record.id));
     if evidence.node_index(src).is_some() {
         let description = format!("at {}, as {src} was sending message {id}", seconds(evidence.us(record.sent)));
-        return Ok(Target { instant: Instant::Sending(record), node: Some(src), description, name });
+        return Ok(StopPoint { instant: Instant::Sending(record), node: Some(src), description, name });
     }
     let arrival = record.arrivals().next().ok_or_else(|| format!("message {id} from {src} never reached {dest}"))?;
     let description = format!("at {}, just before {dest} received message {id}", seconds(evidence.us(arrival)));
-    Ok(Target { instant: Instant::Before(arrival), node: Some(dest), description, name })
+    Ok(StopPoint { instant: Instant::Before(arrival), node: Some(dest), description, name })
 }
 
 /// Returns the shell command that opens a core file in the usual debugger for its language.

@@ -30,7 +30,7 @@ pub(super) use typo::{did_you_mean, suggest_command};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::runner::{TestConfig, TestError};
 
-use crate::cli::{Command, ReportingCommand, command};
+use crate::cli::{ReportingCommand, Subcommands, command};
 use crate::report::options::ReportOptions;
 use crate::simulation::Simulation;
 
@@ -76,7 +76,7 @@ impl TestOptions {
     /// Parses and validates the arguments that follow `gloomers test`.
     pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Self, Rejection> {
         let words: Vec<_> = std::iter::once("test".into()).chain(arguments).collect();
-        let Command::Reporting(ReportingCommand::Test(arguments)) = command(&words)? else {
+        let Subcommands::Reporting(ReportingCommand::Test(arguments)) = command(&words)? else {
             unreachable!("the first argument is `test`")
         };
         read::options(&arguments)

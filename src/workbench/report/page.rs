@@ -20,7 +20,7 @@ use gossip_gloomers_simulator::judge::metrics::Metrics;
 use gossip_gloomers_simulator::nemesis::{Fault, FaultSpan, HistoryPoint};
 use gossip_gloomers_simulator::network::{CrashRecord, Delivery, Endpoint, Journal, Shape, Stderr};
 use gossip_gloomers_simulator::services::Services;
-use messages::Messages;
+use messages::MessageColumns;
 use serde::Serialize;
 
 use super::Run;
@@ -182,7 +182,7 @@ pub(super) struct CompressedParts {
 
 impl CompressedParts {
     pub(super) fn of(run: &Run<'_>) -> io::Result<Self> {
-        let (messages, bodies) = Messages::of(run.outcome);
+        let (messages, bodies) = MessageColumns::of(run.outcome);
         Ok(Self {
             messages: compress::encode(&serde_json::to_vec(&messages)?)?,
             bodies: compress::encode(bodies.texts.as_bytes())?,

@@ -19,7 +19,7 @@ use gossip_gloomers_diagnosis::explain;
 pub use gossip_gloomers_diagnosis::findings::MINIMAL_TEST;
 use gossip_gloomers_simulator::cluster::program::file_name;
 use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
-use index::Row;
+use index::IndexRow;
 use thiserror::Error;
 use tz::{DateTime, TimeZone};
 
@@ -249,7 +249,7 @@ impl RunFolder {
         if self.is_nested {
             return;
         }
-        self.write(index::ROW, |file| Ok(serde_json::to_writer(file, &Row::of(run))?));
+        self.write(index::ROW, |file| Ok(serde_json::to_writer(file, &IndexRow::of(run))?));
         self.attempt(|store| {
             index::update(&store.root, &store.folder).map_err(error_for("write", &store.root.join("index.html")))
         });

@@ -17,7 +17,7 @@ pub const FILE_NAME: &str = "test.json";
 pub const SCENARIO: &str = "scenario.toml";
 
 #[derive(Serialize, Deserialize)]
-struct StoredTest {
+struct TestFile {
     #[serde(default)]
     version: Version<1>,
     /// The arguments of `gloomers test`, without `--scenario`. The paths of the programs are absolute.
@@ -31,7 +31,7 @@ pub fn write(config: &TestConfig, store: &mut RunFolder) {
     }
     let resolved = config.resolved().unwrap_or_else(|_| config.clone());
     let arguments = TestConfig { scenario: Scenario::default(), ..resolved }.to_arguments(None);
-    store.write(FILE_NAME, |file| Ok(serde_json::to_writer(file, &StoredTest { version: Version, arguments })?));
+    store.write(FILE_NAME, |file| Ok(serde_json::to_writer(file, &TestFile { version: Version, arguments })?));
     if !config.scenario.is_empty() && !store.path(SCENARIO).exists() {
         store.write(SCENARIO, |file| file.write_all(config.scenario.to_toml().as_bytes()));
     }
@@ -39,7 +39,7 @@ pub fn write(config: &TestConfig, store: &mut RunFolder) {
 
 /// Returns the arguments of `gloomers test` that repeat the run in `folder`.
 pub fn arguments(folder: &Path) -> io::Result<Vec<String>> {
-    let StoredTest { arguments, .. } = serde_json::from_str(&text_file::read(folder.join(FILE_NAME))?)?;
+    let TestFile { arguments, .. } = serde_json::from_str(&text_file::read(folder.join(FILE_NAME))?)?;
     let scenario = Some(folder.join(SCENARIO)).filter(|file| file.exists());
     Ok(scenario.map(|file| format!("--scenario={}", file.display())).into_iter().chain(arguments).collect())
 }

@@ -29,7 +29,7 @@ pub(super) enum SecondRun {
 /// The first difference between two runs.
 pub(super) enum Difference {
     /// The message of each run; `None` if a run had no further message.
-    Message(Box<[Option<Message>; 2]>),
+    Message(Box<[Option<OwnedMessage>; 2]>),
     /// The recorded messages are the same, but the histories or the message counts are not.
     Totals,
     /// Only the second run ended with this error.
@@ -40,7 +40,7 @@ pub(super) enum Difference {
 
 /// A message that, unlike a [`MessageRecord`], can be moved to another thread.
 #[derive(Clone, PartialEq)]
-pub(super) struct Message {
+pub(super) struct OwnedMessage {
     pub(super) sent: Duration,
     pub(super) src: String,
     pub(super) dest: String,
@@ -48,7 +48,7 @@ pub(super) struct Message {
     list: Option<Box<EmbeddedList>>,
 }
 
-impl Message {
+impl OwnedMessage {
     fn of(record: &MessageRecord, journal: &Journal) -> Self {
         let [src, dest, body] = [&record.src, &record.dest, &record.body].map(ToString::to_string);
         Self { sent: record.sent.since(journal.zero()), src, dest, body, list: record.array.clone() }
@@ -63,14 +63,14 @@ impl Message {
 /// The parts of a run with which a second run is compared.
 pub(super) struct FirstRun {
     config: TestConfig,
-    messages: Vec<Message>,
+    messages: Vec<OwnedMessage>,
     ops: Vec<Op>,
     counts: Counts,
 }
 
 impl FirstRun {
     pub(super) fn new(config: &TestConfig, journal: &Journal, history: &History, counts: Counts) -> Self {
-        let messages = journal.records().iter().map(|record| Message::of(record, journal)).collect();
+        let messages = journal.records().iter().map(|record| OwnedMessage::of(record, journal)).collect();
         Self { config: config.clone(), messages, ops: history.ops().to_vec(), counts }
     }
 
@@ -112,7 +112,7 @@ impl FirstRun {
         let records = second.journal.records();
         for index in 0..self.messages.len().max(records.len()) {
             let (one, other) = (self.messages.get(index), records.get(index));
-            let other = other.map(|record| Message::of(record, &second.journal));
+            let other = other.map(|record| OwnedMessage::of(record, &second.journal));
             if one != other.as_ref() {
                 return Some(Difference::Message(Box::new([one.cloned(), other])));
             }

@@ -16,7 +16,7 @@ use gossip_gloomers_simulator::runner::{Outcome, TestConfig, Unwatched};
 
 use super::Verdict;
 use super::determinism::{FirstRun, SecondRun};
-use super::summary::{NONDETERMINISTIC, Summary};
+use super::summary::{NONDETERMINISTIC, ShortReport};
 
 /// When a simulation is run a second time, to check its determinism.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -159,7 +159,7 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut summary = Summary::new(&self.config);
+        let mut summary = ShortReport::new(&self.config);
         if self.is_valid() {
             summary.valid(&self.assessment);
         } else {

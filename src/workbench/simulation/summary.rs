@@ -10,7 +10,7 @@ use gossip_gloomers_simulator::judge::metrics::{Metrics, stable_latency_ms};
 use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Failure};
 use gossip_gloomers_simulator::runner::TestConfig;
 
-use super::determinism::{Difference, MAX_STALL, Message, SecondRun};
+use super::determinism::{Difference, MAX_STALL, OwnedMessage, SecondRun};
 
 /// The maximum number of failed checks that are shown. Later checks usually fail as a consequence of the first.
 const MAX_CHECKS: usize = 3;
@@ -25,12 +25,12 @@ const CONTEXT: usize = 60;
 pub(super) const NONDETERMINISTIC: &str = "nondeterministic: a second run with the same seed differed";
 
 /// The lines of a short report. No text from a node can add a line or control the terminal.
-pub(super) struct Summary<'a> {
+pub(super) struct ShortReport<'a> {
     config: &'a TestConfig,
     lines: Vec<String>,
 }
 
-impl<'a> Summary<'a> {
+impl<'a> ShortReport<'a> {
     pub(super) const fn new(config: &'a TestConfig) -> Self {
         Self { config, lines: Vec::new() }
     }
@@ -135,12 +135,12 @@ impl<'a> Summary<'a> {
     }
 
     /// Adds the first message in which two runs differ. Long bodies are trimmed around the difference.
-    fn messages(&mut self, messages: &[Option<Message>; 2]) {
-        let [one, other] = messages.each_ref().map(|it| it.as_ref().map(Message::body).unwrap_or_default());
+    fn messages(&mut self, messages: &[Option<OwnedMessage>; 2]) {
+        let [one, other] = messages.each_ref().map(|it| it.as_ref().map(OwnedMessage::body).unwrap_or_default());
         let same = one.chars().zip(other.chars()).position(|(a, b)| a != b).unwrap_or(0);
         let skipped = same.saturating_sub(CONTEXT);
         for (run, message, body) in [(1, &messages[0], one), (2, &messages[1], other)] {
-            let Some(Message { sent, src, dest, .. }) = message else {
+            let Some(OwnedMessage { sent, src, dest, .. }) = message else {
                 self.line(format_args!("  run {run}: no further message"));
                 continue;
             };
@@ -158,7 +158,7 @@ impl<'a> Summary<'a> {
     }
 }
 
-impl Display for Summary<'_> {
+impl Display for ShortReport<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let lines: Vec<_> = self.lines.iter().map(|line| one_line(line)).collect();
         f.write_str(&Filter::default().apply(&lines.join("\n")))
@@ -184,7 +184,7 @@ mod tests {
         let mut assessment = assess(&Outcome::default(), &config, SearchBudget::default());
         assessment.checks = [Check::Stats, Check::Workload].map(failed).into();
         assessment.warnings = [Check::Converged, Check::Muted].map(failed).into();
-        let mut summary = Summary::new(&config);
+        let mut summary = ShortReport::new(&config);
         summary.findings(None, &assessment);
         assert_eq!(summary.lines, ["invalid: muted", "also: workload", "also: converged", "also not passed: stats"]);
     }
@@ -195,7 +195,7 @@ mod tests {
         for (steps, last) in [(MAX_EXPLANATION_LINES, None), (MAX_EXPLANATION_LINES + 1, Some("  …"))] {
             let (title, details) = (finding.why.clone(), vec!["step".to_owned(); steps]);
             let paragraph = Paragraph { anomaly: "cycle", label: None, title, details, ops: Vec::new() };
-            let mut summary = Summary::new(&config);
+            let mut summary = ShortReport::new(&config);
             summary.explanation(&finding, &[paragraph]);
             assert_eq!(summary.lines, [&["  step"; MAX_EXPLANATION_LINES], last.as_slice()].concat());
         }

@@ -15,7 +15,7 @@ use gossip_gloomers_diagnosis::workers::IsCanceled;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::assertions::Assertions;
 use gossip_gloomers_simulator::judge::Failure;
-use gossip_gloomers_simulator::plan::{Messages, Run};
+use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::replay::Replay;
@@ -78,7 +78,9 @@ pub fn run_case(
     let measured = results.filter(|_| judgement.verdict() == Verdict::True);
     Some(CaseOutcome {
         failure: judgement.failure(),
-        plan: judgement.failure().map(|_| StoredTest::of(&Run { config, outcome: &outcome }.to_plan(Messages::Seeded))),
+        plan: judgement
+            .failure()
+            .map(|_| StoredTest::of(&FinishedRun { config, outcome: &outcome }.to_plan(Messages::Seeded))),
         undecided_case: judgement.assessment().and_then(|it| UndecidedCase::of(config, replay, it)),
         is_inexact: outcome.extended.virtual_time && !outcome.extended.is_exact,
         operations: outcome.history.invocation_count(),

@@ -17,7 +17,7 @@ use super::rows::{write_command, write_row};
 use super::seeds::{SwarmCase, UNLIMITED};
 use super::shrunk::ShrunkCase;
 use super::undecided::UndecidedCase;
-use super::{Case, Seeds, StoredTest, Swarm};
+use super::{CaseSource, Seeds, StoredTest, Swarm};
 use crate::report::junit::{self, CaseResult, FailureDetails, Suite};
 use crate::report::markdown;
 
@@ -160,19 +160,19 @@ impl SwarmReport {
     /// Builds the report for `outcomes`. `shrunk` holds the shrunk tests for the first failures, in the same order.
     pub(super) fn of(
         swarm: &Swarm,
-        outcomes: &[(Case, CaseOutcome)],
+        outcomes: &[(CaseSource, CaseOutcome)],
         shrunk: Vec<Option<Shrunk>>,
         is_complete: bool,
     ) -> Self {
         let Seeds { first, count, shard, .. } = swarm.seeds;
         let (done_shards, interrupted_shards) =
             if is_complete { (vec![shard.number], vec![]) } else { (vec![], vec![shard.number]) };
-        let is_in_range = |case: Case| matches!(case, Case::Seed(seed) if swarm.seeds.is_in_range(seed));
+        let is_in_range = |case: CaseSource| matches!(case, CaseSource::Seed(seed) if swarm.seeds.is_in_range(seed));
         let run = outcomes.iter().filter(|(case, _)| is_in_range(*case)).count() as u64;
         let corpus: Vec<_> = swarm.corpus_cases().collect();
         let generated = outcomes.iter().filter(|(case, _)| !corpus.contains(case));
         let has_failed = outcomes.iter().any(|(_, outcome)| outcome.failure.is_some());
-        let undecided_entry = |entry: &Case| {
+        let undecided_entry = |entry: &CaseSource| {
             let (config, replay) = swarm.test(*entry);
             let not_run = || UndecidedCase::new(&config, &replay, "the swarm ended before this test".to_owned());
             let outcome = outcomes.iter().find(|(case, _)| case == entry);
@@ -206,7 +206,7 @@ impl SwarmReport {
             let (config, replay) = swarm.test(*case);
             if let Some(failure) = &outcome.failure {
                 let shrunk = shrunk.next().flatten().filter(|shrunk| shrunk.minimal.failure.is_some());
-                let is_new = matches!(case, Case::Seed(seed) if !swarm.seeds.corpus.contains(seed));
+                let is_new = matches!(case, CaseSource::Seed(seed) if !swarm.seeds.corpus.contains(seed));
                 let smallest = |whole| shrunk.as_ref().map_or(whole, |it| StoredTest::of(&it.minimal.config));
                 report.failures.push(FailedCase {
                     entry: outcome.plan.clone().filter(|_| is_new).map(smallest),

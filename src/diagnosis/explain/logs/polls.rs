@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 
 use crate::explain::evidence::{Evidence, Exchange};
 use crate::explain::excerpt::{Focus, body_excerpt};
-use crate::explain::{ExplanationStep, PollExchange, Remark};
+use crate::explain::{ExplanationStep, PollExchange, StepFact};
 
 /// The maximum number of characters quoted from a reply.
 const MAX_REPLY: usize = 120;
@@ -31,7 +31,8 @@ impl Poll<'_> {
         let PollExchange { node, log, request, reply, .. } = &self.exchange;
         let nearest = self.returned.iter().min_by_key(|at| at.abs_diff(offset));
         let focus = Focus::Item { key: Some(log.clone()), value: nearest.map(i64::to_string) };
-        let fact = Remark::Polled { poll: self.exchange.clone(), body: body_excerpt(self.reply, MAX_REPLY, &[focus]) };
+        let fact =
+            StepFact::Polled { poll: self.exchange.clone(), body: body_excerpt(self.reply, MAX_REPLY, &[focus]) };
         fact.step().at(evidence.us(self.reply.sent)).on(node).with([*request, *reply])
     }
 }

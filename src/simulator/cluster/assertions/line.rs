@@ -19,7 +19,7 @@ pub(super) const MAX_DETAILS_CHARS: usize = 2_000;
 
 /// A line that declares an assertion or reports its evaluation.
 #[derive(Debug)]
-pub(super) struct Report {
+pub(super) struct AssertionLine {
     pub(super) assertion: Assertion,
     /// The value of the condition, or `None` for an entry of the catalog.
     pub(super) condition: Option<bool>,
@@ -58,7 +58,7 @@ struct LocationFields {
 
 /// Returns the report in a line, or `None` if the line is about something else. An error describes the line in words
 /// that can follow "n0 wrote".
-pub(super) fn parse(line: &str) -> Result<Option<Report>, String> {
+pub(super) fn parse(line: &str) -> Result<Option<AssertionLine>, String> {
     if line.trim().is_empty() {
         return Ok(None);
     }
@@ -87,7 +87,7 @@ pub(super) fn parse(line: &str) -> Result<Option<Report>, String> {
         (AssertType::Reachability, false) => Kind::Unreachable,
     };
     let details = details.map(RawValue::get).filter(|details| *details != "{}");
-    Ok(Some(Report {
+    Ok(Some(AssertionLine {
         assertion: Assertion { kind, message: truncate_chars(&message, MAX_NAME_CHARS) },
         condition: hit.then(|| is_truthy(condition)),
         location: location.and_then(LocationFields::known),

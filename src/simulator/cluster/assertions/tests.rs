@@ -100,7 +100,7 @@ fn assertions_beyond_the_limit_are_still_checked() {
     let mut collector = collector();
     let mut report = |number: usize, condition| {
         let assertion = Assertion { kind: Kind::Always, message: number.to_string() };
-        collector.record(0, Time::ZERO, Report { assertion, condition, location: None, details: None });
+        collector.record(0, Time::ZERO, AssertionLine { assertion, condition, location: None, details: None });
         collector.assertions.is_truncated
     };
     assert!(!(0..MAX_ASSERTIONS).any(|number| report(number, Some(true))));

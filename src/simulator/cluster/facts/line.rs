@@ -28,11 +28,11 @@ pub(super) struct Fact {
     pub(super) node: Option<String>,
     /// The source line, if the report names one.
     pub(super) location: Option<Location>,
-    pub(super) claim: Claim,
+    pub(super) claim: FactClaim,
 }
 
 #[derive(Debug)]
-pub(super) enum Claim {
+pub(super) enum FactClaim {
     Role(String),
     /// `key` is one or more words, separated by single spaces. `number` is set if the rule orders values.
     Value {
@@ -91,7 +91,7 @@ fn clause<'a>(preposition: &str, text: &'a str) -> (Option<&'a str>, &'a str) {
     if word == preposition { (Some(object), rest) } else { (None, text) }
 }
 
-fn fact(location: Option<&str>, node: Option<&str>, claim: Claim) -> Result<Fact, String> {
+fn fact(location: Option<&str>, node: Option<&str>, claim: FactClaim) -> Result<Fact, String> {
     let parse = |text: &str| {
         let (file, line) = text.rsplit_once(':')?;
         Some(Location { file: truncate_chars(file, MAX_PATH_CHARS), line: line.parse().ok()?, function: None })
@@ -128,10 +128,10 @@ fn text_of(mut value: Value) -> String {
     if let Value::String(text) = value { text } else { value.to_string() }
 }
 
-fn claim(word: &str, key: &str, value: &str) -> Result<Claim, String> {
+fn claim(word: &str, key: &str, value: &str) -> Result<FactClaim, String> {
     if word == ROLE {
         let problem = || format!("a role must be one word of up to {MAX_ROLE_BYTES} letters, digits, `-` or `_`");
-        return is_role_name(value).then(|| Claim::Role(value.to_owned())).ok_or_else(problem);
+        return is_role_name(value).then(|| FactClaim::Role(value.to_owned())).ok_or_else(problem);
     }
     let unknown = || format!("the rule must be agree, monotonic, durable or role, and not {}", quote(word));
     let rule = Rule::named(word).ok_or_else(unknown)?;
@@ -144,5 +144,5 @@ fn claim(word: &str, key: &str, value: &str) -> Result<Claim, String> {
     }
     let number = (rule != Rule::Agree).then(|| value.parse()).transpose();
     let number = number.map_err(|_| format!("a {word} value must be an integer of at most 38 digits"))?;
-    Ok(Claim::Value { rule, key, value: value.to_owned(), number })
+    Ok(FactClaim::Value { rule, key, value: value.to_owned(), number })
 }

@@ -8,19 +8,19 @@ pub(super) const KEPT_KEYS: usize = 50_000;
 
 /// The keys are stored in two generations. When the young one is full, it replaces the old one.
 #[derive(Debug)]
-pub(super) struct Table<K, V> {
+pub(super) struct KeyTable<K, V> {
     young: HashMap<K, V>,
     old: HashMap<K, V>,
     has_forgotten: bool,
 }
 
-impl<K, V> Default for Table<K, V> {
+impl<K, V> Default for KeyTable<K, V> {
     fn default() -> Self {
         Self { young: HashMap::new(), old: HashMap::new(), has_forgotten: false }
     }
 }
 
-impl<K: Hash + Eq, V> Table<K, V> {
+impl<K: Hash + Eq, V> KeyTable<K, V> {
     pub(super) fn remove(&mut self, key: &K) -> Option<V> {
         self.young.remove(key).or_else(|| self.old.remove(key))
     }

@@ -14,7 +14,7 @@ use super::reaper::Reaper;
 use crate::cluster::program::Launch;
 use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::log::Log;
-use crate::cluster::program::output::{MAX_STDERR_LINE, Output, READS_TO_DRAIN, flush};
+use crate::cluster::program::output::{MAX_STDERR_LINE, OutputPipe, READS_TO_DRAIN, flush};
 use crate::cluster::{OutputTail, Status};
 use crate::network::LineSplitter;
 
@@ -44,8 +44,8 @@ pub(super) struct Child {
     outgoing: Vec<u8>,
     /// Whether the stdin pipe is full.
     stdin_full: bool,
-    pub(super) stdout: Output,
-    pub(super) stderr: Output,
+    pub(super) stdout: OutputPipe,
+    pub(super) stderr: OutputPipe,
     pub(super) log: Log,
     by: ExecMode,
 }
@@ -60,8 +60,8 @@ impl Child {
             stdin: process.stdin.take().map(Sender::from),
             outgoing: Vec::new(),
             stdin_full: false,
-            stdout: Output::stdout(process.stdout.take().map(Receiver::from), launch.assertions),
-            stderr: Output::new(process.stderr.take().map(Receiver::from), LineSplitter::up_to(MAX_STDERR_LINE)),
+            stdout: OutputPipe::stdout(process.stdout.take().map(Receiver::from), launch.assertions),
+            stderr: OutputPipe::new(process.stderr.take().map(Receiver::from), LineSplitter::up_to(MAX_STDERR_LINE)),
             log,
             by,
             process,

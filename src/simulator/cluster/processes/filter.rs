@@ -56,14 +56,14 @@ pub struct Filtered {
 
 /// Runs `program` on the lines of `input` for at most `limit` of real time. No member of its process group survives.
 pub fn run(program: &Path, input: impl Iterator<Item = String>, limit: Duration) -> Filtered {
-    match Filter::start(program) {
+    match FilterProcess::start(program) {
         Ok(mut filter) => Filtered { stdout: filter.finish(input, limit), stderr: std::mem::take(&mut filter.stderr) },
         Err(error) => Filtered { stdout: Err(error.into()), stderr: Vec::new() },
     }
 }
 
 /// A running filter, whose process group is killed when this value is dropped.
-struct Filter {
+struct FilterProcess {
     process: Child,
     /// Whether the process has been reaped, after which its ID may be reused.
     is_reaped: bool,
@@ -72,7 +72,7 @@ struct Filter {
     stderr: Vec<u8>,
 }
 
-impl Filter {
+impl FilterProcess {
     fn start(program: &Path) -> io::Result<Self> {
         let mut reaper = Reaper::start().ok();
         // A bare file name would be looked up on the PATH.
@@ -143,7 +143,7 @@ impl Filter {
     }
 }
 
-impl Drop for Filter {
+impl Drop for FilterProcess {
     fn drop(&mut self) {
         self.kill().ok();
     }

@@ -43,7 +43,7 @@ pub(in crate::cluster) fn flush(stdin: &mut Option<Sender>, queue: &mut Vec<u8>)
 }
 
 /// A node's stdout or stderr.
-pub(in crate::cluster) struct Output {
+pub(in crate::cluster) struct OutputPipe {
     pub(in crate::cluster) pipe: Option<Receiver>,
     /// Whether there may be more to read.
     pub(in crate::cluster) ready: bool,
@@ -52,7 +52,7 @@ pub(in crate::cluster) struct Output {
     notices: Option<NoticeFilter>,
 }
 
-impl Output {
+impl OutputPipe {
     pub(in crate::cluster) fn new(pipe: Option<Receiver>, lines: LineSplitter) -> Self {
         Self { pipe, ready: false, lines, recent: RecentLines::default(), notices: None }
     }

@@ -21,7 +21,7 @@ const RESTART_DELAY: Duration = Duration::from_millis(1);
 
 /// The nodes that a strike may aim at.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Focus {
+pub(super) struct StrikeTargets {
     /// The node whose message set off the strike, or else the central node.
     pub(super) subject: usize,
     /// The receiver of that message, if it is a node.
@@ -41,7 +41,7 @@ pub(super) struct Strike<'a> {
 }
 
 impl<'a> Strike<'a> {
-    pub(super) fn draw(faults: &'a [Fault], focus: Focus, scale: &'a Scale, rng: &'a mut ChaCha8Rng) -> Self {
+    pub(super) fn draw(faults: &'a [Fault], focus: StrikeTargets, scale: &'a Scale, rng: &'a mut ChaCha8Rng) -> Self {
         let mut strike = Self { faults, scale, rng, actions: Vec::new(), undisturbed: Duration::ZERO };
         match (strike.rng.random_range(0..4), focus.peer) {
             (0, Some(peer)) if strike.allows(Fault::Kill) => strike.break_promise(focus.subject, peer),
@@ -54,7 +54,7 @@ impl<'a> Strike<'a> {
         strike
     }
 
-    fn add_random_faults(&mut self, focus: Focus) {
+    fn add_random_faults(&mut self, focus: StrikeTargets) {
         let (mut at, mut drawn) = (Duration::ZERO, Vec::<Fault>::new());
         for _ in 0..self.rng.random_range(1..=MAX_FAULTS) {
             let fault = *self.faults.choose(self.rng).expect("a nemesis has a fault");

@@ -101,7 +101,7 @@ fn without_disks_only_a_minority_is_ever_killed() {
 
 #[test]
 fn the_number_of_message_types_is_bounded() {
-    let mut traffic = Traffic::new(2, Duration::from_secs(1));
+    let mut traffic = ObservedTraffic::new(2, Duration::from_secs(1));
     let is_known = |number: &usize| traffic.record(&sent(Time::ZERO, 1, &number.to_string())).0.is_some();
     assert_eq!((0..2 * MAX_KINDS).filter(is_known).count(), MAX_KINDS);
 }

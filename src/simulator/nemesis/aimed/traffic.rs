@@ -28,7 +28,7 @@ pub struct Sent {
 }
 
 #[derive(Debug)]
-pub(super) struct Traffic {
+pub(super) struct ObservedTraffic {
     /// The time after which a silence counts as a change, and over which a node's activity is averaged.
     window: Duration,
     /// The index of each type of message between nodes, in the order of first use.
@@ -39,7 +39,7 @@ pub(super) struct Traffic {
     activity: Vec<(f64, Time)>,
 }
 
-impl Traffic {
+impl ObservedTraffic {
     pub(super) fn new(nodes: usize, window: Duration) -> Self {
         let window = window.max(Duration::from_micros(1));
         Self { window, kinds: HashMap::new(), last_sent: HashMap::new(), activity: vec![(0.0, Time::ZERO); nodes] }

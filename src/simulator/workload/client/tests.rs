@@ -12,7 +12,7 @@ fn request() -> Request {
 }
 
 fn receive(body: &str) -> Option<ClientReply> {
-    let mut client = Client::new(0, 0, "c2");
+    let mut client = ClientSession::new(0, 0, "c2");
     client.start_request(&request(), Time::ZERO);
     client.receive(&"n0".into(), body, None)
 }
@@ -24,7 +24,7 @@ fn timed_out() -> ClientReply {
 
 /// Sends as many requests as `asked`, delivers `bodies`, and returns the description of the resulting timeout.
 fn timeout_hints(asked: usize, bodies: &[&str]) -> String {
-    let mut client = Client::new(0, 0, "c2");
+    let mut client = ClientSession::new(0, 0, "c2");
     for _ in 0..asked {
         client.start_request(&request(), Time::ZERO);
     }
@@ -47,7 +47,7 @@ fn named(name: &'static str, text: Value) -> Value {
 
 #[test]
 fn msg_id_starts_at_one_and_is_the_last_field() {
-    let mut client = Client::new(0, 0, "c2");
+    let mut client = ClientSession::new(0, 0, "c2");
     assert_eq!(client.start_request(&request(), Time::ZERO), r#"{"type":"read","msg_id":1}"#);
     assert_eq!(client.expire(Time::ZERO + TIMEOUT, || None), Some(timed_out()));
     assert_eq!(client.start_request(&request(), Time::ZERO), r#"{"type":"read","msg_id":2}"#);
@@ -64,7 +64,7 @@ fn only_the_reply_to_the_outstanding_request_is_accepted() {
     ] {
         assert_eq!(receive(ignored), None, "{ignored}");
     }
-    let mut client = Client::new(0, 0, "c2");
+    let mut client = ClientSession::new(0, 0, "c2");
     let body = r#"{"type":"read_ok","messages":[],"in_reply_to":0}"#;
     assert_eq!(client.receive(&"n0".into(), body, None), None, "no request was sent");
 }
@@ -81,7 +81,7 @@ fn a_timeout_reports_the_message_received_instead_of_a_reply() {
             .contains("with in_reply_to 1, the msg_id of an earlier request (is it late?), not 2: ")
     );
     assert_eq!(timeout_hints(2, &[late, body, late]), message, "the most informative message is kept");
-    let mut client = Client::new(0, 0, "c2");
+    let mut client = ClientSession::new(0, 0, "c2");
     client.start_request(&request(), Time::ZERO);
     client.receive(&"n0".into(), body, None);
     client.start_request(&request(), Time::ZERO);
@@ -94,7 +94,7 @@ fn a_timeout_reports_a_reply_sent_to_the_wrong_destination() {
         ("n0", "c7", "n0 sent read_ok to c7 instead of c2"),
         ("c2", "n0", "n0 sent read_ok with src c2 and dest n0 (swapped?)"),
     ] {
-        let mut client = Client::new(0, 0, "c2");
+        let mut client = ClientSession::new(0, 0, "c2");
         client.start_request(&request(), Time::ZERO);
         client.note_misdirected(&"n0".into(), &"c7".into(), r#"{"type":"other","in_reply_to":9}"#, None);
         client.note_misdirected(&src.into(), &dest.into(), r#"{"type":"read_ok","in_reply_to":1}"#, None);

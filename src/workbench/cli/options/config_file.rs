@@ -92,7 +92,7 @@ pub(super) fn expand(program: &Command, command: &Command, words: &[OsString]) -
 
     // A pipe has no folder, so its paths start at the current one.
     let folder = path.parent().filter(|_| path.is_file()).unwrap_or(Path::new(""));
-    let mut file = File { program, command, folder, keys: Vec::new(), unused: Vec::new() };
+    let mut file = FileKeys { program, command, folder, keys: Vec::new(), unused: Vec::new() };
     let errors = entries.into_iter().filter_map(|(key, value)| {
         let place = place(key.span().start);
         Some(format!("{place}: {}", file.add(key.get_ref(), value.get_ref(), &place).err()?))
@@ -126,7 +126,7 @@ fn key_of(argument: &Arg) -> &str {
 }
 
 /// The keys of a file that have been read so far.
-struct File<'a> {
+struct FileKeys<'a> {
     program: &'a Command,
     command: &'a Command,
     /// The folder at which relative paths start.
@@ -137,7 +137,7 @@ struct File<'a> {
     unused: Vec<&'a str>,
 }
 
-impl<'a> File<'a> {
+impl<'a> FileKeys<'a> {
     fn add(&mut self, key: &'a str, value: &DeValue<'_>, place: &str) -> Result<(), String> {
         if key.chars().count() > MAX_KEY_CHARS {
             let start = truncate_chars(key, MAX_KEY_CHARS);

@@ -15,7 +15,7 @@ use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 
 use super::{TestOptions, read};
-use crate::cli::{Command, ReportingCommand, command};
+use crate::cli::{ReportingCommand, Subcommands, command};
 use crate::swarm::Swarm;
 
 /// Strings that a list parser, an option parser or a shell might split or misinterpret.
@@ -33,7 +33,7 @@ fn read_back(config: &TestConfig) -> TestConfig {
     let split = std::process::Command::new("/bin/sh").args(["-c", &script]).output().expect("a shell").stdout;
     let words: Vec<_> = String::from_utf8(split).expect("valid text").split_terminator('\0').map(Into::into).collect();
     match command(&words) {
-        Ok(Command::Reporting(ReportingCommand::Test(arguments))) => read(&arguments),
+        Ok(Subcommands::Reporting(ReportingCommand::Test(arguments))) => read(&arguments),
         Ok(other) => panic!("{printed}: {other:?}"),
         Err(rejection) => Err(rejection),
     }

@@ -6,13 +6,13 @@ use std::path::Path;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::text_file::MAX_BYTES;
 use gossip_gloomers_diagnosis::diagnose::FinishedTest;
-use gossip_gloomers_simulator::plan::{Messages, Run};
+use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 
 use crate::cli::output::warn;
 
 /// Writes the plan of a test to `path`, and tells the user how to replay it.
 pub(super) fn save(FinishedTest { config, outcome, .. }: &FinishedTest<'_>, path: &Path) {
-    let plan = Run { config, outcome }.to_plan(Messages::InPeriods);
+    let plan = FinishedRun { config, outcome }.to_plan(Messages::InPeriods);
     let command = plan.command(Some(path));
     let command = one_line(&command);
     let text = format!("# {command}\n\n{}", plan.scenario.to_toml());

@@ -20,7 +20,7 @@ const MAX_ELEMENTS: usize = 2_000_000;
 
 /// The messages in columnar form, in send order.
 #[derive(Serialize, Default)]
-pub(super) struct Messages<'a> {
+pub(super) struct MessageColumns<'a> {
     /// The number of messages sent, including any that did not fit in the journal.
     total: usize,
     names: Vec<&'a str>,
@@ -60,7 +60,7 @@ pub(super) struct Bodies {
     pub(super) lists: Vec<LongList>,
 }
 
-impl<'a> Messages<'a> {
+impl<'a> MessageColumns<'a> {
     /// Encodes the messages of a run and their bodies.
     pub(super) fn of(outcome: &'a Outcome) -> (Self, Bodies) {
         let journal = &outcome.journal;

@@ -29,7 +29,7 @@ pub(super) const ROW: &str = "index.json";
 
 /// The data that the index shows for one run, apart from its name.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Row {
+pub(super) struct IndexRow {
     /// The verdict as one word, as in the HTML report.
     verdict: String,
     seed: u64,
@@ -38,7 +38,7 @@ pub(super) struct Row {
     metrics: Metrics,
 }
 
-impl Row {
+impl IndexRow {
     pub(super) fn of(run: &Run<'_>) -> Self {
         let counts = |results: &Results| {
             let total = results.stats.total;
@@ -54,7 +54,7 @@ impl Row {
 }
 
 /// A run in the store.
-struct Entry {
+struct IndexEntry {
     workload: String,
     /// The name of the run's folder.
     name: String,
@@ -86,7 +86,7 @@ fn page(root: &Path) -> io::Result<String> {
         // The store may share its folder with others that cannot be read.
         for name in folders(&root.join(&workload)).unwrap_or_default() {
             if let Some(start_ns) = parse_start(&name) {
-                entries.push(Entry { workload: workload.clone(), name, start_ns });
+                entries.push(IndexEntry { workload: workload.clone(), name, start_ns });
             }
         }
     }
@@ -104,9 +104,9 @@ fn page(root: &Path) -> io::Result<String> {
     Ok(page)
 }
 
-fn write_row(page: &mut String, root: &Path, Entry { workload, name, .. }: &Entry) -> fmt::Result {
+fn write_row(page: &mut String, root: &Path, IndexEntry { workload, name, .. }: &IndexEntry) -> fmt::Result {
     let folder = root.join(workload).join(name);
-    let row = fs::read(folder.join(ROW)).ok().and_then(|text| serde_json::from_slice::<Row>(&text).ok());
+    let row = fs::read(folder.join(ROW)).ok().and_then(|text| serde_json::from_slice::<IndexRow>(&text).ok());
     let link = format!("./{}/{}/", Encoded(workload), Encoded(name));
     let report = if folder.join("report.html").exists() { "report.html" } else { "" };
     let verdict = row.as_ref().map_or("not finished", |row| &row.verdict);
@@ -222,7 +222,7 @@ mod tests {
         fs::create_dir_all(&folder).expect("created");
         if let Some(verdict) = verdict {
             let metrics = Metrics { msgs_per_op: Some(1.25), median_ms: Some(7.0), max_ms: None };
-            let row = Row { verdict: verdict.to_owned(), seed: u64::MAX, operations: Some([10, 2, 3]), metrics };
+            let row = IndexRow { verdict: verdict.to_owned(), seed: u64::MAX, operations: Some([10, 2, 3]), metrics };
             fs::write(folder.join(ROW), serde_json::to_string(&row).expect("JSON")).expect("written");
             fs::write(folder.join("report.html"), "").expect("written");
         }
