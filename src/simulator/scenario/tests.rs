@@ -135,7 +135,7 @@ fn an_invalid_action_gets_a_specific_error() {
         ("skew n1 -1", "not a clock rate from 0.5 to 1.5"),
         ("skew n1 1 -31536001s", "the limit is one year"),
         ("disk-full", "expected one or more nodes, such as `disk-full n0`"),
-        ("end-disk-stall n0", "takes no arguments"),
+        ("end-lag n0", "takes no arguments"),
         ("skew n1 3", "not a clock rate from 0.5 to 1.5"),
         ("cut n0 > n1, n2 | n3", "only one-way partitions in a list"),
         ("hold n0 > c1", "links between nodes, without client programs"),
