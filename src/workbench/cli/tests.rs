@@ -8,8 +8,10 @@ pub(crate) fn gloomers(line: &str, store: &Path) -> (u8, String) {
     let mut output = Output { writer: &mut out, screen: Screen::Redirected, store };
     let words: Vec<_> = line.split_whitespace().map(Into::into).collect();
     let status = match command(&words) {
-        Ok(Command::Reporting(command)) => run(command, &mut output),
-        Ok(Command::Node(_) | Command::RunServer(_)) => panic!("`gloomers node` must be tested as a separate process"),
+        Ok(Subcommands::Reporting(command)) => run(command, &mut output),
+        Ok(Subcommands::Node(_) | Subcommands::RunServer(_)) => {
+            panic!("`gloomers node` must be tested as a separate process")
+        }
         Err(rejection) => reject(&rejection, &mut output),
     };
     (status.expect("writing to memory cannot fail"), String::from_utf8_lossy(&out).into_owned())
@@ -43,10 +45,10 @@ fn every_command_in_the_documentation_is_accepted() {
             let locate = |word: &&str| if word.ends_with(".test.toml") { root.join(word).into() } else { word.into() };
             let parsed = parse(words.iter().map(locate)).and_then(|(Gloomers { command }, _)| match command {
                 // Commands with --scenario are only parsed, because their files are not in the working directory.
-                Command::Reporting(ReportingCommand::Test(arguments)) if !words.contains(&"--scenario") => {
+                Subcommands::Reporting(ReportingCommand::Test(arguments)) if !words.contains(&"--scenario") => {
                     options::read(&arguments).map(drop)
                 }
-                Command::Reporting(_) | Command::Node(_) | Command::RunServer(_) => Ok(()),
+                Subcommands::Reporting(_) | Subcommands::Node(_) | Subcommands::RunServer(_) => Ok(()),
             });
             if let Err(why) = parsed {
                 panic!("{}: gloomers {}: {why}", doc.display(), words.join(" "));
