@@ -7,6 +7,7 @@
 mod client_programs;
 mod counts;
 mod fault;
+mod header;
 mod inbox;
 pub mod jitter;
 mod journal;
@@ -41,8 +42,8 @@ use crate::network::jitter::{Delays, OutputReader, stream};
 pub use client_programs::MAX_CLIENT_PROGRAMS;
 pub use fault::MessageFault;
 pub use gossip_gloomers_checker::check::net::{Counts, Traffic};
+pub use header::{Header, RequestId};
 pub use inbox::Delivery;
-pub(crate) use journal::kind_of;
 pub use journal::{CrashRecord, Endpoint, Fate, Journal, MessageRecord, MuteRecord, Stderr, Transfer};
 pub use late::log_uniform_ms;
 pub use latency::{Latency, Shape};
@@ -64,6 +65,7 @@ pub struct Message {
     pub dest: Rc<str>,
     /// The body, as the text of a JSON object.
     pub body: Rc<str>,
+    pub header: Header,
     /// The long list of integers in the body, if there is one.
     pub array: Option<EmbeddedList>,
     /// The ID of the receiving client, if the message is addressed to a client.
@@ -321,7 +323,7 @@ impl Network {
             trace.keep(line);
             let id = self.next_id;
             if let Some(journal) = &mut self.journal {
-                journal.ignored(|| ignored_record(line, id, now));
+                journal.ignored(line, id, now);
             }
             return Ok(None);
         }
@@ -387,38 +389,41 @@ impl Network {
             Participant::Receiver(index) => Some(index),
             Participant::Client(_) => None,
         };
-        let client = touches_client(&src, &dest);
-        let deadline = if client { now } else { now + self.latencies.next_latency() };
+        let has_client = touches_client(&src, &dest);
+        let deadline = if has_client { now } else { now + self.latencies.next_latency() };
         if *self.latest_body != *body {
             self.latest_body = body.into();
         }
         let (id, body) = (self.next_id, Rc::clone(&self.latest_body));
-        let (to_end, receiver, addressee) = match to {
+        let (to_end, receiver, client) = match to {
             Participant::Receiver(index) => (Endpoint::Receiver(index), Some(index), None),
             Participant::Client(number) => (Endpoint::Clients, None, Some(number)),
         };
         let ends = [from.map_or(Endpoint::Clients, Endpoint::Receiver), to_end];
+        let short = array.as_ref().map_or_else(|| Rc::clone(&body), |array| array.elide(&body).into());
+        let header = Header::parse(&short, array.as_ref());
         let record = || MessageRecord {
             id,
             src: Rc::clone(&src),
             dest: Rc::clone(&dest),
-            body: array.as_ref().map_or_else(|| Rc::clone(&body), |array| array.elide(&body).into()),
+            body: short,
+            header: header.clone(),
             array: array.clone().map(Box::new),
             sent: now,
             fates: SmallVec::new(),
             is_duplicated: false,
         };
-        let slot = self.journal.as_mut().and_then(|journal| journal.sent(ends, client, record));
+        let slot = self.journal.as_mut().and_then(|journal| journal.sent(ends, has_client, record));
         let (sent, staleness) = (now, None);
         let message =
-            Message { id, src, dest, body, array, client: addressee, receiver, staleness, sent, deadline, from, slot };
+            Message { id, src, dest, body, header, array, client, receiver, staleness, sent, deadline, from, slot };
         let sent = message.clone();
         self.next_id += 1;
-        count_sent(&mut self.counts, client);
+        count_sent(&mut self.counts, has_client);
         if self.log_send {
             self.log.push(log_line(":send", &message));
         }
-        if client {
+        if has_client {
             self.submit(message, Copies::default(), writer, now);
         } else {
             self.submit_with_faults(message, ends, writer, now);
@@ -552,15 +557,6 @@ impl Network {
     fn was_client(&self, name: &str) -> bool {
         client_id(name).is_some_and(|number| number < self.mail.len() && name == client_name(number))
     }
-}
-
-/// Builds a journal record for a line from a muted node. `id` is the number of messages sent before it.
-fn ignored_record(line: &[u8], id: u64, now: Time) -> Option<MessageRecord> {
-    let line = String::from_utf8_lossy(line);
-    let line::Envelope { src, dest, body, .. } = line::parse(&line).ok()?;
-    let fates = std::iter::once((now, Fate::Ignored)).collect();
-    let (src, dest, body) = (src.into(), dest.into(), body.into());
-    Some(MessageRecord { id, src, dest, body, array: None, sent: now, fates, is_duplicated: false })
 }
 
 /// Returns the name of the client with this ID, such as `c3`.

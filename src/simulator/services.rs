@@ -86,11 +86,6 @@ impl Services {
         Some(reply.body(&request.msg_id))
     }
 
-    /// Returns whether a body that [`Services::handle`] returned is an error.
-    pub(crate) fn is_refusal(body: &str) -> bool {
-        body.starts_with(r#"{"type":"error""#)
-    }
-
     /// Returns the callers whose last read of some seq-kv key was stale.
     pub fn stale_reads(&self) -> impl Iterator<Item = (&str, StaleRead)> {
         self.sequential.stale_reads()

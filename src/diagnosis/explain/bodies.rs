@@ -349,7 +349,7 @@ const TUPLE: [&str; 4] = ["[0]", "[1]", "[2]", "[3]"];
 /// Visits every scalar in a message body that may be a value.
 fn walk(roles: &Roles, has_keys: bool, record: &MessageRecord, visit: &mut dyn FnMut(&Scalar<'_>)) {
     let Ok(Json::Object(mut members)) = serde_json::from_str(&record.body) else { return };
-    let kind = members.get("type").and_then(Json::as_str).unwrap_or("?").to_owned();
+    let kind = record.header.kind.as_deref().unwrap_or("?").to_owned();
     members.retain(|name, _| !ENVELOPE.contains(&name.as_str()));
     members.values_mut().for_each(parse_nested_json);
     let is_of_service = [&record.src, &record.dest].iter().any(|name| Services::NAMES.contains(&&***name));

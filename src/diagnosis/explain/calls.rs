@@ -167,7 +167,7 @@ fn read<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'a Mess
     let [body, response] = [request, reply].map(|record| serde_json::from_str::<Json>(&record.body).ok());
     let (body, response) = (body?, response?);
     let member = |name: &str| body.get(name).cloned().unwrap_or_default();
-    let action = match (body.get("type")?.as_str()?, response.get("type")?.as_str()?) {
+    let action = match (request.header.kind_or_empty(), reply.header.kind_or_empty()) {
         ("read", "read_ok") => CallKind::Read,
         ("read", "error") if response["code"] == NO_SUCH_KEY => CallKind::Read,
         ("cas", "error") if response["code"] == PRECONDITION_FAILED => CallKind::Refused(member("to")),
@@ -189,18 +189,16 @@ fn read<'a>(evidence: &Evidence<'_>, request: &'a MessageRecord, reply: &'a Mess
 
 /// Returns all calls in the order in which the services handled them.
 pub(super) fn all<'a>(evidence: &Evidence<'a>) -> Vec<KvCall<'a>> {
-    let mut open: HashMap<(&str, &str, String), &MessageRecord> = HashMap::new();
+    let mut open: HashMap<(&str, &str, _), &MessageRecord> = HashMap::new();
     let mut calls = Vec::new();
     let is_service = |name: &str| Services::NAMES.contains(&name);
     let records = evidence.journal.records().iter();
     for record in records.filter(|record| is_service(&record.src) || is_service(&record.dest)) {
-        let Ok(body) = serde_json::from_str::<Json>(&record.body) else { continue };
-        let number = |name: &str| body.get(name).map(ToString::to_string);
         if is_service(&record.dest) {
-            if let Some(id) = number("msg_id") {
+            if let Some(id) = &record.header.msg_id {
                 open.insert((&record.src, &record.dest, id), record);
             }
-        } else if let Some(id) = number("in_reply_to")
+        } else if let Some(id) = &record.header.in_reply_to
             && let Some(request) = open.remove(&(&*record.dest, &*record.src, id))
         {
             calls.extend(read(evidence, request, record));

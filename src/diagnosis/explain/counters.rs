@@ -99,9 +99,9 @@ fn no_op_cas(evidence: &Evidence<'_>, node: &str, read: &Op) -> Option<Hint> {
     let own = evidence.server_messages().filter(|record| &*record.src == node && &*record.dest == "seq-kv");
     let last = own.take_while(|record| evidence.us(record.sent) <= until).last()?;
     let body: Json = serde_json::from_str(&last.body).ok()?;
-    let [kind, from, to] = ["type", "from", "to"].map(|name| body.get(name));
+    let [from, to] = ["from", "to"].map(|name| body.get(name));
     let hint = Hint::CasToSameValue { node: node.to_owned(), value: from?.to_string(), cas: evidence.when(last) };
-    (kind? == "cas" && from == to).then_some(hint)
+    (last.header.kind_or_empty() == "cas" && from == to).then_some(hint)
 }
 
 /// Returns a hint if the node's last seq-kv write before the read did not change the key's value.

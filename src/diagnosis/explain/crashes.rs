@@ -68,7 +68,7 @@ impl<'a> CrashGroup<'a> {
         let is_recent =
             received.first().and_then(|it| it.time_us).is_some_and(|us| evidence.us(*at) - us < MAX_CRASH_DELAY_US);
         let own = records.iter().rev().filter(|it| it.src == *node && evidence.is_between_servers(it));
-        let asked = own.filter(|it| it.member("in_reply_to").is_none() && it.member("msg_id").is_some());
+        let asked = own.filter(|it| !it.header.is_reply() && it.header.msg_id.is_some());
         let is_open = |request: &&MessageRecord| {
             let reply = reply_to(evidence, records, request);
             let has_failed = |it: &MessageRecord| !it.fates.is_empty() && !it.has_arrived();
@@ -139,9 +139,9 @@ pub(super) fn last_received(evidence: &Evidence<'_>, node: &str, end: Time, word
     let step = |place: usize| {
         let (at, record @ MessageRecord { id, src, .. }) = received[place];
         let mut earlier = received[..place].iter().filter(|(_, other)| other.src == *src);
-        let again = match record.member("in_reply_to") {
+        let again = match &record.header.in_reply_to {
             _ if earlier.clone().any(|(_, other)| other.id == *id) => " for the second time".to_owned(),
-            Some(number) if earlier.any(|(_, it)| it.member("in_reply_to").as_ref() == Some(&number)) => {
+            Some(number) if earlier.any(|(_, it)| it.header.in_reply_to.as_ref() == Some(number)) => {
                 format!(", a second reply to msg_id {number}")
             }
             _ => String::new(),

@@ -17,7 +17,9 @@ use std::rc::Rc;
 use gossip_gloomers_checker::edn::{DeltaEncoder, Ints};
 use gossip_gloomers_checker::format::{self, Version};
 use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::network::{CrashRecord, EmbeddedList, Fate, Journal, MessageRecord, MuteRecord, Stderr};
+use gossip_gloomers_simulator::network::{
+    self, CrashRecord, EmbeddedList, Fate, Journal, MessageRecord, MuteRecord, Stderr,
+};
 use ruzstd::decoding::StreamingDecoder;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -279,8 +281,9 @@ fn read_within(text: impl Read, limits: JournalLimits) -> io::Result<StoredJourn
         };
         let fates: smallvec::SmallVec<_> = fates.into_iter().map(fate).collect::<io::Result<_>>()?;
         let is_ignored = fates.iter().any(|(_, fate)| *fate == Fate::Ignored);
+        let header = network::Header::parse(body.get(), array.as_deref());
         let (body, sent) = (body.get().into(), Time::from_nanos(sent));
-        let record = MessageRecord { id, src, dest, body, array, sent, fates, is_duplicated: twice };
+        let record = MessageRecord { id, src, dest, body, header, array, sent, fates, is_duplicated: twice };
         match (is_transfer, is_ignored) {
             (true, _) => transfers.push(record),
             (false, true) => ignored.push(record),
@@ -348,6 +351,7 @@ mod tests {
             src: "n0".into(),
             dest: "n1".into(),
             body: body.into(),
+            header: network::Header::parse(body, array.as_ref()),
             array: array.map(Box::new),
             sent: Time::from_millis(id),
             fates: fates.iter().map(|(at, fate)| (Time::from_millis(*at), *fate)).collect(),

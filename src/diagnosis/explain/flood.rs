@@ -25,7 +25,7 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
     }
     let all: Vec<_> = evidence.server_messages().filter(|record| evidence.is_node(&record.src)).collect();
     // Acknowledgments only follow a flood, unless they far outnumber the other messages.
-    let requests: Vec<_> = all.iter().copied().filter(|record| record.member("in_reply_to").is_none()).collect();
+    let requests: Vec<_> = all.iter().copied().filter(|record| !record.header.is_reply()).collect();
     let candidates = if 3 * requests.len() >= all.len() { &requests } else { &all };
     let (kind, of_kind) = most_common(candidates, MessageRecord::kind)?;
     let kind = kind.map_or_else(|| "without a type".to_owned(), |kind| format!("of type `{kind}`"));

@@ -164,7 +164,7 @@ fn explain(
             is_elsewhere |= writer != node && !has_failed(end) && !evidence.server_messages().any(is_involved);
             // A node to which others forward their writes is the primary, so it need not wait for another node.
             let is_passed_on = |it: &MessageRecord| {
-                &*it.dest == writer && it.member("msg_id").is_some() && it.kind().is_some_and(|it| it == "write")
+                &*it.dest == writer && it.header.msg_id.is_some() && it.kind().is_some_and(|it| it == "write")
             };
             early = local_reply().filter(|_| writer != node && !evidence.server_messages().any(is_passed_on)).or(early);
         }
@@ -252,7 +252,7 @@ fn network_fault(evidence: &Evidence<'_>, (begin, end): OpPair<'_>, is_denied: b
     let mut all = evidence.server_messages().filter(|it| begin.f != "read" && during.contains(&evidence.us(it.sent)));
     let is_match = |it: &&MessageRecord| match it.arrivals().count() {
         0 => is_denied && &*it.dest == node,
-        count => count > 1 && &*it.src == node && it.member("in_reply_to").is_none(),
+        count => count > 1 && &*it.src == node && !it.header.is_reply(),
     };
     Some(message_step(evidence, all.find(is_match)?, ""))
 }

@@ -107,8 +107,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
                 .at(at)
                 .with([id]),
         );
-        let number = request.member("msg_id");
-        let is_reply_to_request = |record: &&&MessageRecord| number.is_some() && record.member("in_reply_to") == number;
+        let is_reply_to_request = |record: &&&MessageRecord| record.header.replies_to(&request.header);
         let reply = exchange.replies.iter().find(is_reply_to_request);
         // Messages sent at the same instant as the reply belong to this request. Messages sent at the instant of a
         // timeout may instead belong to the next request, which can arrive at that instant.
@@ -172,12 +171,12 @@ fn requests_between(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> 
     let later = records[first..].iter().take_while(|record| evidence.us(record.sent) < to);
     // The node's replies to other servers are unrelated to the client's request.
     let own = later.filter(|record| &*record.src == node && evidence.is_between_servers(record));
-    let sent: Vec<_> = own.filter(|record| record.member("in_reply_to").is_none()).collect();
+    let sent: Vec<_> = own.filter(|record| !record.header.is_reply()).collect();
     let mut steps = Vec::new();
     for record in sent.iter().take(MAX_LISTED) {
         let Some(reply) = reply_to(evidence, &records[first..], record) else {
             let came = record.arrivals().next().is_some_and(|at| evidence.us(at) <= to);
-            let is_ignored = came && evidence.truncated_at().is_none() && record.member("msg_id").is_some();
+            let is_ignored = came && evidence.truncated_at().is_none() && record.header.msg_id.is_some();
             steps.push(message_step(evidence, record, if is_ignored { ". No reply arrived" } else { "" }));
             continue;
         };
@@ -207,11 +206,10 @@ pub(super) fn reply_to<'a>(
     later: &'a [MessageRecord],
     call: &MessageRecord,
 ) -> Option<&'a MessageRecord> {
-    let number = call.member("msg_id")?;
-    let arrived = call.arrivals().next()?;
+    let arrived = call.arrivals().next().filter(|_| call.header.msg_id.is_some())?;
     let from = later.partition_point(|record| record.sent < arrived);
     let mut replies = later[from..].iter().filter(|record| record.src == call.dest && record.dest == call.src);
-    replies.find(|record| evidence.is_between_servers(record) && record.member("in_reply_to").as_ref() == Some(&number))
+    replies.find(|record| evidence.is_between_servers(record) && record.header.replies_to(&call.header))
 }
 
 /// Returns a step such as "n1 sent `put` to n0 (message 259). It was delivered at 6.03 s.", with `more` appended.
@@ -249,10 +247,9 @@ fn unanswered(
     at: i64,
     until: i64,
 ) -> Vec<ExplanationStep> {
-    let number = request.member("msg_id");
     let records = evidence.journal.records().iter().chain(evidence.journal.ignored_messages());
     let own = records.filter(|record| &*record.src == node && evidence.us(record.sent) >= at);
-    let is_reply = |record: &&MessageRecord| number.is_some() && record.member("in_reply_to") == number;
+    let is_reply = |record: &&MessageRecord| record.header.replies_to(&request.header);
     let reply = own.filter(is_reply).find(|record| record.dest == request.src);
     let mute = evidence.journal.mutes().iter().find(|mute| &*mute.node == node && evidence.us(mute.at) <= until);
     if let Some(mute) = mute {
@@ -289,9 +286,9 @@ fn misdirected(
     let asked: HashSet<String> = records
         .iter()
         .filter(|record| record.src == request.src)
-        .filter_map(|record| Some(record.member("msg_id")?.to_string()))
+        .filter_map(|record| Some(record.header.msg_id.as_ref()?.to_string()))
         .collect();
-    let number = |record: &MessageRecord| record.member("in_reply_to").map(|number| number.to_string());
+    let number = |record: &MessageRecord| record.header.in_reply_to.as_ref().map(ToString::to_string);
     let reply = records.iter().find(|record| {
         let is_within = (at..=until).contains(&evidence.us(record.sent));
         let is_for_client = &*record.src == node && record.dest == request.src;
@@ -300,7 +297,7 @@ fn misdirected(
     let kind = reply.kind().map_or_else(|| "a message".to_owned(), |kind| format!("`{kind}`"));
     let given =
         number(reply).map_or_else(|| "without in_reply_to".to_owned(), |number| format!("with in_reply_to {number}"));
-    let expected = request.member("msg_id").map_or_else(String::new, |number| format!(", which is {number}"));
+    let expected = request.header.msg_id.as_ref().map_or_else(String::new, |number| format!(", which is {number}"));
     let sentence = format!(
         "{node} sent {kind} {given} (message {}), so the client did not recognize it as the reply. Set in_reply_to to \
          the request's msg_id{expected}.",

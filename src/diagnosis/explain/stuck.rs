@@ -135,10 +135,9 @@ pub(super) fn unanswered(evidence: &Evidence<'_>, node: &str) -> (Vec<Time>, Opt
     let records = evidence.journal.records().iter();
     let replies = records.clone().filter(|record| &*record.src == node && evidence.is_client(&record.dest));
     let last = replies.clone().map(|reply| reply.sent).max();
-    let number = |record: &MessageRecord, name: &str| record.member(name).map(|number| number.to_string());
-    let handled_requests: HashSet<_> = replies.map(|reply| (&*reply.dest, number(reply, "in_reply_to"))).collect();
+    let handled_requests: HashSet<_> = replies.map(|reply| (&*reply.dest, &reply.header.in_reply_to)).collect();
     let requests = records.filter(|record| &*record.dest == node && evidence.is_client(&record.src));
-    let left = requests.filter(|request| !handled_requests.contains(&(&*request.src, number(request, "msg_id"))));
+    let left = requests.filter(|request| !handled_requests.contains(&(&*request.src, &request.header.msg_id)));
     (left.filter_map(|request| request.arrivals().next()).collect(), last)
 }
 
@@ -190,11 +189,11 @@ fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
 /// carried on.
 fn last_request<'a>(evidence: &Evidence<'a>, node: &str) -> Option<&'a MessageRecord> {
     let records = evidence.journal.records();
-    let is_reply = |record: &MessageRecord| record.member("in_reply_to").is_some();
+    let is_reply = |record: &MessageRecord| record.header.is_reply();
     let last = records.iter().rfind(|record| &*record.src == node).filter(|last| evidence.is_node(&last.dest))?;
     let last_reply = records.iter().rposition(|it| it.src == last.dest && it.dest == last.src && is_reply(it));
     let own = records[last_reply.unwrap_or_default()..].iter().filter(|record| record.src == last.src);
-    let is_alike = |it: &MessageRecord| it.kind() == last.kind() && it.member("msg_id").is_some() && !is_reply(it);
+    let is_alike = |it: &MessageRecord| it.kind() == last.kind() && it.header.msg_id.is_some() && !is_reply(it);
     let mut own = own.skip_while(|record| record.dest != last.dest || !is_alike(record));
     let first = own.next().filter(|first| keeps_running(evidence, node, first.sent) && !has_traces(evidence, node))?;
     (own.all(is_alike) && unanswered(evidence, node).0.iter().any(|came| *came > first.sent)).then_some(first)
@@ -250,7 +249,7 @@ fn stopped(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     // Outside the set workloads, a leader may legitimately send nothing but replies.
     let is_set = evidence.setting.workload.descriptor().data == Data::Set;
     let mut own = evidence.journal.records().iter().filter(|it| &*it.src == node && evidence.is_between_servers(it));
-    let last = own.rfind(|record| !is_set || record.member("in_reply_to").is_none())?;
+    let last = own.rfind(|record| !is_set || !record.header.is_reply())?;
     let since = evidence.us(last.sent);
     let ends = evidence.history.pairs().filter(|(begin, _)| begin.time / 1_000 > since).filter_map(|(_, end)| end);
     let is_change =

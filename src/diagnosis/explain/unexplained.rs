@@ -56,9 +56,9 @@ fn quoted(evidence: &Evidence<'_>, mut pairs: Vec<OpPair<'_>>, focus: &[Focus]) 
     let steps = |(begin, end): OpPair<'_>| {
         let exchange = evidence.exchange(begin, end);
         // The second request of an operation may be missing from the exchange, and its reply alone would only confuse.
-        let numbers: Vec<_> = exchange.requests.iter().map(|request| request.member("msg_id")).collect();
+        let numbers: Vec<_> = exchange.requests.iter().map(|request| request.header.msg_id.clone()).collect();
         let is_ok = end.is_some_and(|end| end.kind == OpKind::Ok);
-        let replies = exchange.replies.into_iter().filter(|it| !is_ok || numbers.contains(&it.member("in_reply_to")));
+        let replies = exchange.replies.into_iter().filter(|it| !is_ok || numbers.contains(&it.header.in_reply_to));
         let mut messages: Vec<_> = exchange.requests.into_iter().chain(replies).collect();
         messages.sort_by_key(|record| record.id);
         let outcome = end.map_or_else(

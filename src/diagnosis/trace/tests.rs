@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::network::{CrashRecord, Fate, Journal, MessageRecord, MuteRecord, Stderr};
+use gossip_gloomers_simulator::network::{CrashRecord, Fate, Header, Journal, MessageRecord, MuteRecord, Stderr};
 use serde_json::json;
 
 use super::excerpt::{CitedData, MAX_BYTES};
@@ -35,6 +35,7 @@ impl Run {
             src: src.into(),
             dest: dest.into(),
             body: body.into(),
+            header: Header::parse(body, None),
             array: None,
             sent: Time::from_millis(ms),
             fates: fates.iter().map(|(at, fate)| (Time::from_millis(*at), *fate)).collect(),

@@ -12,7 +12,7 @@ use gossip_gloomers_checker::json;
 use gossip_gloomers_runtime::time::Time;
 use smallvec::SmallVec;
 
-use super::{BadLine, EmbeddedList, MessageFault, Muted};
+use super::{BadLine, EmbeddedList, Header, MessageFault, Muted, line};
 
 /// The maximum number of messages recorded, applied separately to client and server messages. This is twice what is
 /// needed for a one-minute test in which 25 nodes exchange 100,000 messages.
@@ -72,6 +72,7 @@ pub struct MessageRecord {
     pub dest: Rc<str>,
     /// The body as the text of a JSON object, with `array` replaced by an empty list.
     pub body: Rc<str>,
+    pub header: Header,
     /// The long list of integers in the body, if there is one.
     pub array: Option<Box<EmbeddedList>>,
     /// When the message was sent.
@@ -85,7 +86,7 @@ pub struct MessageRecord {
 impl MessageRecord {
     /// Returns the `type` field of the body, if there is one.
     pub fn kind(&self) -> Option<String> {
-        kind_of(&self.body)
+        self.header.kind.as_deref().map(str::to_owned)
     }
 
     /// Returns a field of the body.
@@ -314,9 +315,9 @@ impl Journal {
     }
 
     /// Records a message that a muted node printed.
-    pub(super) fn ignored(&mut self, record: impl FnOnce() -> Option<MessageRecord>) {
+    pub(super) fn ignored(&mut self, line: &[u8], id: u64, now: Time) {
         if self.ignored.len() < MAX_IGNORED {
-            self.ignored.extend(record());
+            self.ignored.extend(ignored_record(line, id, now));
         }
     }
 
@@ -343,11 +344,13 @@ impl Journal {
         let names: Vec<Rc<str>> = nodes.iter().map(|name| name.as_str().into()).collect();
         let record = |(index, transfer): (usize, &Transfer)| {
             let Transfer { from, to, port, bytes, sent, end } = *transfer;
+            let body = format!(r#"{{"type":"socket","port":{port},"bytes":{bytes}}}"#);
             MessageRecord {
                 id: (messages + index) as u64,
                 src: Rc::clone(&names[from]),
                 dest: Rc::clone(&names[to]),
-                body: format!(r#"{{"type":"socket","port":{port},"bytes":{bytes}}}"#).into(),
+                header: Header::parse(&body, None),
+                body: body.into(),
                 array: None,
                 sent,
                 fates: end.into_iter().collect(),
@@ -469,11 +472,13 @@ impl Journal {
     }
 }
 
-/// Returns the `type` field of a body, if there is one.
-pub(crate) fn kind_of(body: &str) -> Option<String> {
-    let members = json::members(body).ok()?;
-    let (_, kind) = members.iter().find(|(key, _)| key == "type")?;
-    serde_json::from_str(kind.get()).ok()
+/// Builds a journal record for a line from a muted node. `id` is the number of messages sent before it.
+fn ignored_record(line: &[u8], id: u64, now: Time) -> Option<MessageRecord> {
+    let line = String::from_utf8_lossy(line);
+    let line::Envelope { src, dest, body, .. } = line::parse(&line).ok()?;
+    let fates = std::iter::once((now, Fate::Ignored)).collect();
+    let (src, dest, header, body) = (src.into(), dest.into(), Header::parse(body, None), body.into());
+    Some(MessageRecord { id, src, dest, body, header, array: None, sent: now, fates, is_duplicated: false })
 }
 
 /// Returns the body of an `init` without its list of nodes, if the body exceeds [`MAX_INIT_BYTES`].
@@ -501,8 +506,8 @@ mod tests {
 
     fn record(id: u64, body: &Rc<str>) -> MessageRecord {
         let (src, dest) = ("n0".into(), "n1".into());
-        let (body, fates) = (Rc::clone(body), SmallVec::new());
-        MessageRecord { id, src, dest, body, array: None, sent: Time::ZERO, fates, is_duplicated: false }
+        let (body, header, fates) = (Rc::clone(body), Header::default(), SmallVec::new());
+        MessageRecord { id, src, dest, body, header, array: None, sent: Time::ZERO, fates, is_duplicated: false }
     }
 
     fn send(journal: &mut Journal, count: usize, client: bool, body: &Rc<str>) -> usize {

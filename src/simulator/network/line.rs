@@ -214,7 +214,7 @@ fn not_json(error: &serde_json::Error) -> BadLine {
     if error.is_eof() { BadLine::Unfinished } else { BadLine::NotJson(quote(&error.to_string())) }
 }
 
-fn string(value: &RawValue) -> Option<Cow<'_, str>> {
+pub(super) fn string(value: &RawValue) -> Option<Cow<'_, str>> {
     let text = value.get();
     let inner = text.strip_prefix('"')?.strip_suffix('"')?;
     if inner.contains('\\') { serde_json::from_str(text).ok().map(Cow::Owned) } else { Some(Cow::Borrowed(inner)) }

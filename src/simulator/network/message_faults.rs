@@ -6,7 +6,6 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use rand::RngExt as _;
 
 use super::fault::{Faults, MessageFault, add};
-use super::journal::kind_of;
 use super::output::Copies;
 use super::selection::{Selection, Selections};
 use super::{Conditions, Endpoint, Fate, Message, Network};
@@ -114,7 +113,7 @@ impl Network {
         now: Time,
     ) {
         let mut copies = Copies::default();
-        for fault in self.pick_faults(ends, &message.body, now) {
+        for fault in self.pick_faults(ends, message.header.kind_or_empty(), now) {
             match fault {
                 MessageFault::Dropped => return self.settle(message.slot, now, Fate::Lost),
                 MessageFault::Duplicated => copies.repeated_after = Some(Duration::ZERO),
@@ -144,7 +143,7 @@ impl Network {
         }
     }
 
-    fn pick_faults(&mut self, ends: [Endpoint; 2], body: &str, now: Time) -> Faults {
+    fn pick_faults(&mut self, ends: [Endpoint; 2], kind: &str, now: Time) -> Faults {
         let MessageFaults { planned, applied, selections, counts, .. } = &mut self.faults;
         let mut faults = Faults::new();
         if let [Endpoint::Receiver(from), Endpoint::Receiver(to)] = ends {
@@ -156,7 +155,7 @@ impl Network {
                 applied.extend(found.iter().map(|fault| (*position, *fault)));
                 faults.clone_from(found);
             }
-            selections.apply([from, to], now, || kind_of(body).unwrap_or_default(), &mut faults);
+            selections.apply([from, to], now, kind, &mut faults);
         }
         let Conditions { loss, duplication, .. } = self.conditions;
         if !faults.is_empty() {

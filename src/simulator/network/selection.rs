@@ -59,18 +59,14 @@ impl Selections {
         self.matched[number]
     }
 
-    /// Adds the faults for a message that is sent `now` to `faults`. `kind` returns the message's type.
-    pub(super) fn apply(&mut self, ends: [usize; 2], now: Time, kind: impl FnOnce() -> String, faults: &mut Faults) {
+    /// Adds the faults for a message that is sent `now` to `faults`. `kind` is the message's type.
+    pub(super) fn apply(&mut self, ends: [usize; 2], now: Time, kind: &str, faults: &mut Faults) {
         if self.matched.is_empty() {
             return;
         }
         let Some(Link { pending, active }) = self.links.get_mut(&ends) else { return };
         active.extend(pending.drain(..pending.partition_point(|(_, selection)| selection.from <= now)));
         active.retain(|(_, selection)| selection.until.is_none_or(|until| now < until));
-        if active.is_empty() {
-            return;
-        }
-        let kind = kind();
         active.retain_mut(|(number, selection)| {
             selection.nth -= u32::from(selection.kind == kind);
             if selection.nth == 0 {
@@ -103,7 +99,7 @@ mod tests {
             [(9, 1, "news"), (10, 1, "news"), (11, 2, "news"), (12, 1, "ack"), (13, 1, "news"), (40, 1, "news")];
         let dropped = messages.map(|(at, to, kind)| {
             let mut faults = Faults::new();
-            selections.apply([0, to], Time::from_millis(at), || kind.to_owned(), &mut faults);
+            selections.apply([0, to], Time::from_millis(at), kind, &mut faults);
             faults.len()
         });
         assert_eq!(dropped, [0, 0, 0, 0, 1, 0]);

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 
-use gossip_gloomers_checker::json;
 use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
@@ -10,7 +9,7 @@ use super::lateness::Lateness;
 use super::observer::Watch;
 use crate::cluster::{Cluster, Halt, Status};
 use crate::nemesis::{Recipient, Sent};
-use crate::network::{BadLine, MAX_LINE_BYTES, Message, MessageFault, Network, client_id, client_name, kind_of};
+use crate::network::{BadLine, MAX_LINE_BYTES, Message, MessageFault, Network, RequestId, client_id, client_name};
 use crate::runner::echoes::Echoes;
 use crate::runner::flood::{Flood, FloodDetector};
 use crate::services::Services;
@@ -420,7 +419,11 @@ impl<'a> Router<'a> {
                 // Sending fails if a node used a client's ID as `src` and that client has since been closed.
                 let reply = self.network.send(&message.dest, &message.src, &body, now).ok();
                 if let Some(flood) = &mut self.flood {
-                    flood.on_served(&message, reply.filter(|_| Services::is_refusal(&body)).as_ref(), now);
+                    flood.on_served(
+                        &message,
+                        reply.filter(|reply| reply.header.kind_or_empty() == "error").as_ref(),
+                        now,
+                    );
                 }
             }
         }
@@ -455,8 +458,7 @@ fn describe_sent(from: usize, message: &Message, network: &Network, nodes: usize
         let to = if message.receiver.is_some() { Recipient::Service } else { Recipient::Client };
         return Sent { at, from, to, kind: String::new(), is_cut: false };
     };
-    let short = message.array.as_ref().map(|array| array.elide(&message.body));
-    let kind = kind_of(short.as_deref().unwrap_or(&message.body)).unwrap_or_default();
+    let kind = message.header.kind_or_empty().to_owned();
     Sent { at, from, to: Recipient::Node(to), kind, is_cut: network.socket_links().is_cut(from, to) }
 }
 
@@ -477,16 +479,10 @@ fn is_stray(node: usize, sent: &Message, clients: &[ClientSession]) -> bool {
     if sent.receiver.is_some() && client_id(&sent.src).is_none() {
         return false;
     }
-    let short = sent.array.as_ref().map(|array| array.elide(&sent.body));
-    let body = short.as_deref().unwrap_or(&sent.body);
-    if !body.contains("in_reply_to") {
-        return false;
-    }
+    let Some(in_reply_to) = &sent.header.in_reply_to else { return false };
     let receiver = sent.client.or_else(|| client_id(&sent.dest)).and_then(|id| clients.get(id));
     let Some(receiver) = receiver.filter(|receiver| receiver.node == node) else { return true };
-    let members = json::members(body).unwrap_or_default();
-    let in_reply_to = members.iter().find(|(key, _)| key == "in_reply_to").and_then(|(_, id)| id.get().parse().ok());
-    !in_reply_to.is_some_and(|id| receiver.expects(id))
+    !matches!(in_reply_to, RequestId::Number(id) if receiver.expects(*id))
 }
 
 /// Reports a stray reply to the other clients that are waiting for this node, since it may have been meant for them.
@@ -524,6 +520,7 @@ fn read_mail(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::network::Header;
     use crate::workload::client::Schema;
 
     #[test]
@@ -544,7 +541,7 @@ mod tests {
         let to = |dest: &str, body: &str| {
             let mut message = Message::default();
             message.client = client_id(dest).filter(|id| *id < 2);
-            (message.src, message.dest, message.body) = ("n0".into(), dest.into(), body.into());
+            (message.src, message.dest, message.header) = ("n0".into(), dest.into(), Header::parse(body, None));
             message
         };
         for (dest, body, expected) in [

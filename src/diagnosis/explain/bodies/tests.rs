@@ -1,6 +1,7 @@
 //! Tests for inferring value paths and finding the messages that carry a value.
 
 use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers_simulator::network::Header;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use super::*;
@@ -11,6 +12,7 @@ fn records(bodies: &[(u64, &str)]) -> Vec<MessageRecord> {
         src: "n0".into(),
         dest: "n1".into(),
         body: (*body).into(),
+        header: Header::parse(body, None),
         array: None,
         sent: Time::from_millis(*ms),
         fates: std::iter::empty().collect(),

@@ -63,7 +63,7 @@ pub(super) fn by_log<'a>(evidence: &Evidence<'a>) -> HashMap<String, Vec<Poll<'a
         let (Some(Json::Object(offsets)), Some(logs)) = (request.member("offsets"), reply.member("msgs")) else {
             continue;
         };
-        if reply.member("in_reply_to") != request.member("msg_id") {
+        if !reply.header.replies_to(&request.header) {
             continue;
         }
         for (log, from) in offsets {

@@ -1,6 +1,5 @@
 //! Encodes every message in the journal for the HTML report, in delta-encoded columns that compress well.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 use std::hash::Hash;
 
@@ -81,7 +80,7 @@ impl<'a> MessageColumns<'a> {
             (last_id, last_sent) = (id, sent);
             messages.src.push(names.intern(&*record.src));
             messages.dest.push(names.intern(&*record.dest));
-            messages.kind.push(types.intern(kind(record)));
+            messages.kind.push(types.intern(record.header.kind.as_deref().unwrap_or("?")));
             let copy = |number: usize| match record.fates.get(number) {
                 Some((at, fate)) => (journal.us(*at) - sent, 1 + fate_index(*fate)),
                 None => (0, 0),
@@ -124,18 +123,6 @@ impl Bodies {
     }
 }
 
-/// Returns the type of a message, or `?` if it has none. Most bodies start with their type and need no parsing.
-fn kind(record: &MessageRecord) -> Cow<'_, str> {
-    leading_kind(&record.body).map_or_else(|| record.kind().map_or("?".into(), Cow::Owned), Cow::Borrowed)
-}
-
-/// Returns the type with which a body starts, unless an escape sequence or a second `type` key could change the type.
-fn leading_kind(body: &str) -> Option<&str> {
-    let rest = body.strip_prefix(r#"{"type":""#)?;
-    let (kind, rest) = rest.split_at(memchr::memchr(b'"', rest.as_bytes())?);
-    (memchr::memchr(b'\\', body.as_bytes()).is_none() && !rest.contains("\"type\"")).then_some(kind)
-}
-
 fn sorted_copy(list: &Ints) -> Ints {
     let mut elements: Vec<i64> = list.iter().collect();
     elements.sort_unstable();
@@ -173,24 +160,5 @@ impl<T: Clone + Eq + Hash> Interner<T> {
             self.all.push(value.clone());
             self.all.len() - 1
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_body_is_parsed_unless_its_type_is_certain() {
-        assert_eq!(leading_kind(r#"{"type":"read","msg_id":1}"#), Some("read"));
-        for body in [
-            r#"{"msg_id":1,"type":"read"}"#,
-            r#"{"type":1}"#,
-            r#"{"type":"a\"b"}"#,
-            r#"{"type":"read","type":"write"}"#,
-            r#"{"type":"read","t\u0079pe":"write"}"#,
-        ] {
-            assert_eq!(leading_kind(body), None, "{body}");
-        }
     }
 }
