@@ -70,11 +70,6 @@ pub const fn can_trace() -> Result<(), TracingUnsupported> {
     if traced::IS_POSSIBLE { Ok(()) } else { Err(TracingUnsupported) }
 }
 
-/// The error that cuts a test short because its nodes flood the network. The text gives the evidence.
-#[derive(Debug, thiserror::Error)]
-#[error("the nodes flooded the network: {0}. Check for messages that are forwarded or retried in an endless loop")]
-pub struct Flooded(pub String);
-
 /// The reason why a test must stop early.
 #[derive(Debug, thiserror::Error)]
 pub enum Halt {

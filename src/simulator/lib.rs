@@ -25,6 +25,7 @@ pub mod scenario;
 pub mod workload;
 
 pub mod config;
+pub mod flood;
 mod testbed;
 
 mod faults;

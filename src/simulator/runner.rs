@@ -18,14 +18,11 @@ mod assertions;
 mod breakpoint;
 mod client;
 mod convergence;
-pub(crate) mod echoes;
 mod facts;
 mod fault_free_period;
-pub(crate) mod flood;
 mod operation_queue;
 mod outcome;
 mod scenario_player;
-mod slow_flood;
 mod staleness;
 mod subject;
 mod teardown;
@@ -34,13 +31,13 @@ mod throughput;
 use breakpoint::Breakpoint;
 use chacha20::ChaCha8Rng;
 use client::{Client, Completion};
-use echoes::Echoes;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use scenario_player::ScenarioPlayer;
 
 use crate::cluster::Cluster;
 use crate::faults::Injector;
 use crate::faults::ledger::FaultLedger;
+use crate::flood::FloodWatch;
 use crate::generator::{FinalStep, Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, ReadBack, Threads};
 use crate::nemesis::{AimedNemesis, Fault, INSTANT, Nemesis, NemesisAction};
 use crate::network::jitter::{Delays, stream};
@@ -59,7 +56,6 @@ pub use crate::testbed::remark::{OverlapRemedy, Remark};
 pub use crate::testbed::request_log::{RequestLog, RequestRecord, RequestResult};
 pub use convergence::{Convergence, Divergence};
 pub use outcome::{ExtendedResults, Outcome};
-pub use slow_flood::SlowFlood;
 pub use staleness::StaleReader;
 pub use subject::HostResources;
 pub use throughput::Throughput;
@@ -199,6 +195,7 @@ impl Test<'_> {
         if outcome.crashes.is_empty() && outcome.aborted_by.is_none() {
             self.run_post_checks(&mut outcome, config.rules.checks_progress && has_final_state);
         }
+        self.testbed.router.watch.on_phase(Phase::Ending);
         Ok(Outcome { requests: std::mem::take(&mut self.testbed.log), work: self.testbed.router.work(), ..outcome })
     }
 
@@ -296,7 +293,7 @@ impl Test<'_> {
             self.recover()?;
         }
         // Without jitter, a message that circulates on a network without latency would stop the clock.
-        if self.config.has_programs() && !self.testbed.router.echoes().is_some_and(Echoes::has_endless_chain) {
+        if self.config.has_programs() && !self.testbed.router.flood.as_ref().is_some_and(FloodWatch::may_be_looping) {
             // Turn jitter off. It serves no purpose here, because final reads have no writes to race with, and it can
             // do harm: a final poll may call a service for each of thousands of messages. A real, warmed-up machine
             // does that within the timeout, but a simulated machine with the wake-up delays of an idle one does not.

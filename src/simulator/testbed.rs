@@ -19,11 +19,10 @@ use gossip_gloomers_runtime::time::Duration;
 
 use crate::cluster::{Cluster, OutputTail, Status};
 use crate::config::TestConfig;
+use crate::flood::FloodWatch;
 use crate::nemesis::ActiveFaults;
 use crate::network::Network;
-use crate::network::jitter::{Delays, Jitter, stream};
-use crate::runner::echoes::Echoes;
-use crate::runner::flood::FloodDetector;
+use crate::network::jitter::{Delays, stream};
 use crate::scenario::ScenarioAction;
 use crate::services::Services;
 use crate::workload::client::TIMEOUT;
@@ -83,11 +82,8 @@ impl<'a> Testbed<'a> {
         network.log(sent, received);
         let services = Services::new(stream(config.seed, 3));
         let mut router = Router::new(network, services, &config.nodes, cluster, watch);
-        router.flood = config.virtual_time.then(|| FloodDetector::new(config.nodes.len()));
-        if let Some(flood) = &mut router.flood {
-            let has_echoes = config.has_programs() && config.jitter != Jitter::None;
-            flood.echoes = has_echoes.then(|| Echoes::new(config.nodes.len()));
-        }
+        let (nodes, latency) = (config.nodes.len(), Duration::from_millis(config.latency.mean_ms));
+        router.flood = config.virtual_time.then(|| FloodWatch::new(nodes, latency, config.rate, config.has_programs()));
         router.allows_exit = config.allows_exit;
         router.open_client_programs(config.client_hosts().len());
         Self {

@@ -10,7 +10,7 @@ use gossip_gloomers_simulator::network::MessageRecord;
 
 use crate::explain::evidence::Evidence;
 use crate::explain::excerpt::excerpt;
-use crate::explain::requests::message_step;
+use crate::explain::requests::{error_text, message_step, reply_to};
 use crate::explain::{Explanation, Topic};
 
 /// The number of copies from which one message is named. Otherwise the flood is described by its message type.
@@ -50,7 +50,13 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
     // The first copies may be legitimate, so show two from the middle of the flood.
     let later = &messages[messages.len() / 2..];
     let on_one_link = later.iter().filter(|it| (&it.src, &it.dest) == (&later[0].src, &later[0].dest));
-    let steps = on_one_link.take(2).map(|copy| message_step(evidence, copy, "")).collect();
+    let step = |copy: &&MessageRecord| {
+        let error =
+            reply_to(evidence, evidence.journal.records(), copy).filter(|it| it.header.kind_or_empty() == "error");
+        let refusal = error.map(|error| format!(", and refused with {}", error_text(error)));
+        message_step(evidence, copy, &refusal.unwrap_or_default())
+    };
+    let steps = on_one_link.take(2).map(step).collect();
     Some(Explanation::new(Topic::Flood, format!("{at_least}the nodes sent {what}"), steps))
 }
 

@@ -195,7 +195,7 @@ fn requests_between(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> 
 }
 
 /// Formats an error reply, such as `code 20, "key does not exist"`.
-fn error_text(error: &MessageRecord) -> String {
+pub(super) fn error_text(error: &MessageRecord) -> String {
     let code = error.member("code").map_or_else(|| "no error code".to_owned(), |code| format!("code {code}"));
     error.member("text").map_or_else(|| code.clone(), |text| truncate_chars(&format!("{code}, {text}"), MAX_BODY))
 }

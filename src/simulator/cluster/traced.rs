@@ -29,7 +29,7 @@ use crate::cluster::program::executable::ExecMode;
 use crate::cluster::program::kept_files::RunFiles;
 use crate::cluster::program::log::{Log, incomplete_logs};
 use crate::cluster::program::output::{MAX_STDERR_LINE, OutputPipe, flush};
-use crate::cluster::{Cluster, DiskFault, Flooded, Halt, OutputTail, Skew, Status, Switch};
+use crate::cluster::{Cluster, DiskFault, Halt, OutputTail, Skew, Status, Switch};
 use crate::network::jitter::{Delays, ProgramDelays};
 use crate::network::{LineSplitter, MAX_LINE_BYTES, SocketLinks, Stderr, Transfer};
 
@@ -43,10 +43,6 @@ pub const IS_POSSIBLE: bool = true;
 const PIPE_CAPACITY: usize = 1 << 20;
 /// The number of unread bytes at which a node stops accepting input, like a real-time process whose stdin pipe is full.
 const MAX_UNREAD: usize = 64 << 10;
-/// The maximum number of lines that the nodes may write per second of virtual time. This is ten times the rate of an
-/// inefficient broadcast implementation, and simulating that many lines takes about ten seconds of real time. A higher
-/// rate is treated as an endless flood. The runner recognizes most floods sooner, by other signs.
-const MAX_LINES: u64 = 100_000;
 /// The maximum number of bytes that a program may write to stdout without a newline. Endless output could otherwise
 /// keep virtual time from advancing. A shorter line that exceeds the limit for lines only mutes its node.
 const MAX_UNENDED_BYTES: usize = 2 * MAX_LINE_BYTES;
@@ -68,8 +64,6 @@ pub struct TracedCluster {
     names: Vec<String>,
     hosts: Vec<NodeIo>,
     dead: VecDeque<usize>,
-    /// The start of the current one-second window, and the number of lines that the nodes have written in it.
-    lines: (Time, u64),
     /// The total size of all lines delivered to the nodes or read from their stdout, in bytes.
     piped_bytes: u64,
     chunk: Vec<u8>,
@@ -168,7 +162,6 @@ impl TracedCluster {
             hosts: names.iter().map(|_| host()).collect(),
             names,
             dead: VecDeque::new(),
-            lines: (Time::ZERO, 0),
             piped_bytes: 0,
             chunk: vec![0; PIPE_CAPACITY],
             power_error: None,
@@ -253,19 +246,6 @@ impl TracedCluster {
         self.dead.extend(self.tracer.take_exited());
         drained.has_ended = !self.dead.is_empty();
         drained
-    }
-
-    /// Counts lines of output, and fails if they exceed [`MAX_LINES`] within one second.
-    fn count_lines(&mut self, lines: u64) -> Result<(), Halt> {
-        if self.tracer.now().since(self.lines.0) >= Duration::from_secs(1) {
-            self.lines = (self.tracer.now(), 0);
-        }
-        self.lines.1 += lines;
-        if self.lines.1 <= MAX_LINES {
-            return Ok(());
-        }
-        let evidence = format!("within one second, they sent more than {MAX_LINES} messages");
-        Err(Halt::Io(io::Error::other(Flooded(evidence))))
     }
 
     /// Reads one node's output. Returns the number of bytes read.
@@ -368,7 +348,7 @@ impl Cluster for TracedCluster {
                 );
             }
             if drained.lines > 0 || drained.has_ended {
-                return self.count_lines(drained.lines);
+                return Ok(());
             }
             // Threads that were blocked on a full pipe must run before time advances.
             if drained.bytes > 0 && self.tracer.has_untracked_threads() || self.feed() {

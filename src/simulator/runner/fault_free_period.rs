@@ -10,7 +10,8 @@
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::{Convergence, Divergence, Outcome, RECOVERY, Test, TestError};
+use super::{Convergence, Divergence, Outcome, Phase, RECOVERY, Test, TestError};
+use crate::flood::{FloodWatch, SlowFlood, WINDOW, WINDOWS};
 use crate::testbed::error::{client_failure, is_requested};
 
 /// Operations are paced in rounds, and rounds are grouped into batches. This is the number of rounds in a batch, chosen
@@ -126,6 +127,9 @@ impl Test<'_> {
         let log = &self.testbed.log;
         let is_untested_plan = self.config.scenario.plan().is_some() && log.requests.is_empty();
         let is_suspect = self.config.virtual_time && (is_untested_plan || log.last_results().any(|it| !it.is_served()));
+        if self.config.virtual_time || is_required {
+            self.testbed.router.watch.on_phase(Phase::Observing);
+        }
         if self.config.virtual_time {
             outcome.extended.convergence = self.compare(outcome.history.ops());
         }
@@ -149,5 +153,38 @@ impl Test<'_> {
             }
             result => self.testbed.log.aborted = crash.or(result.err().map(|error| error.to_string())),
         }
+    }
+
+    /// Leaves the nodes alone while the flood watch measures their traffic and decides. `has_recovered` is whether the
+    /// clients' last writes were followed by a recovery period.
+    fn find_slow_flood(&mut self, has_recovered: bool) -> Result<Option<SlowFlood>, TestError> {
+        let (now, work) = (self.testbed.router.cluster.now(), self.testbed.router.work());
+        if !self.flood_watch().has_sign(now) {
+            return Ok(None);
+        }
+        self.flood_watch().begin_last_measurement(now, work);
+        for _ in 0..WINDOWS {
+            self.idle_for(WINDOW)?;
+            self.testbed.router.check_flood()?;
+            if !self.flood_watch().is_heavy() {
+                return Ok(None);
+            }
+        }
+        if !has_recovered {
+            self.recover()?;
+            return self.find_slow_flood(true);
+        }
+        let now = self.testbed.router.cluster.now();
+        self.flood_watch().begin_experiment(now);
+        while let Some(end) = self.testbed.router.holds_until() {
+            self.turn(Some(end))?;
+            self.handle_replies()?;
+            self.testbed.router.check_flood()?;
+        }
+        Ok(self.flood_watch().found().cloned())
+    }
+
+    fn flood_watch(&mut self) -> &mut FloodWatch {
+        self.testbed.router.flood.as_mut().expect("a test in virtual time is watched for floods")
     }
 }

@@ -6,12 +6,13 @@ use gossip_gloomers_runtime::time::Duration;
 
 use super::{
     Convergence, Crash, EffectiveFault, Guarantees, Lateness, OperationErrors, Recording, Remark, RequestLog,
-    SlowFlood, StaleReader, TestError, Throughput,
+    StaleReader, TestError, Throughput,
 };
 use crate::cluster::Threads;
 use crate::cluster::assertions::Assertions;
 use crate::cluster::crash_output::DataRace;
 use crate::cluster::facts::Facts;
+use crate::flood::SlowFlood;
 use crate::network::{Counts, Delivery, Journal, Muted, TrailingText};
 
 /// The data recorded by a test that ran to completion or was aborted midway.

@@ -2,9 +2,10 @@
 
 use std::rc::Rc;
 
-use super::{Crash, ExtendedResults, Outcome, Phase, Remark, StaleReader, Test, TestError};
+use super::{Crash, ExtendedResults, Outcome, Remark, StaleReader, Test, TestError};
 use crate::cluster::crash_output::{data_races, excerpt};
 use crate::faults::ledger::Ending;
+use crate::flood::FloodWatch;
 use crate::network::CrashRecord;
 use crate::testbed::error::is_reproducible;
 use crate::testbed::router::Router;
@@ -13,7 +14,6 @@ impl Test<'_> {
     /// Collects the outcome and closes the history. Later events do not appear in the history, the journal or the
     /// message counts.
     pub(super) fn close(&mut self, cut_short: Option<TestError>) -> Outcome {
-        self.testbed.router.watch.on_phase(Phase::Ending);
         let crashes = self.testbed.crashes();
         let is_exact = self.config.virtual_time && self.testbed.router.cluster.is_exact();
         let mut remarks = Vec::from_iter((is_exact && self.config.has_programs()).then_some(Remark::Exact));
@@ -59,6 +59,8 @@ impl Test<'_> {
             std::mem::take(&mut self.ledger).close(&self.testbed, &ending, &mut recording);
         let missed_step = ineffective_faults.iter().find(|fault| fault.is_required).map(|fault| fault.request.clone());
         remarks.extend(Remark::of_ineffective(ineffective_faults));
+        let held_for = self.testbed.router.flood.as_ref().map(FloodWatch::held_for);
+        remarks.extend(held_for.filter(|time| !time.is_zero()).map(Remark::DeliveriesHeld));
         remarks.extend(self.is_shortened.then_some(Remark::Shortened));
         let extended = ExtendedResults {
             seed: self.config.seed,

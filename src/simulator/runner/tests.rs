@@ -2,6 +2,7 @@
 
 mod calibration;
 mod fault_ledger;
+mod floods;
 mod generators;
 mod hosts;
 mod restarts;
@@ -42,6 +43,8 @@ struct Scripted {
     ended: VecDeque<usize>,
     /// The first node accepts no input until this time.
     full_until: Time,
+    /// The work that the nodes have reported.
+    work: Rc<Cell<u64>>,
 }
 
 impl Scripted {
@@ -59,6 +62,7 @@ impl Scripted {
             crashing: Vec::new(),
             ended: VecDeque::new(),
             full_until: Time::ZERO,
+            work: Rc::default(),
         }
     }
 }
@@ -129,6 +133,10 @@ impl Cluster for Scripted {
 
     fn output_tail(&self, _: usize) -> OutputTail {
         OutputTail::default()
+    }
+
+    fn work(&self) -> u64 {
+        self.work.get()
     }
 
     fn take_dead(&mut self) -> Option<usize> {

@@ -76,7 +76,7 @@ pub const fn is_requested(error: &TestError) -> bool {
 /// Returns whether the nodes flooded the network.
 pub fn is_flood(error: &TestError) -> bool {
     let TestError::Halt(Halt::Io(error)) = error else { return false };
-    error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<crate::cluster::Flooded>)
+    error.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<crate::flood::Flooded>)
 }
 
 /// Returns whether the programs caused the error, so that it ends every run of the same test at the same point.

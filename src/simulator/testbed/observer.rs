@@ -23,6 +23,8 @@ pub enum Phase {
     Final,
     /// The results are collected and the nodes are killed.
     Ending,
+    /// The history is complete, and the nodes are checked for agreement, progress and floods. This precedes `Ending`.
+    Observing,
 }
 
 /// Describes a phase for a progress display.
@@ -33,6 +35,7 @@ pub const fn phase_name(phase: Phase) -> &'static str {
         Phase::Main => "running operations",
         Phase::Recovering => "waiting for 10 s of recovery",
         Phase::Final => "running final operations",
+        Phase::Observing => "checking the nodes after the test",
         Phase::Ending => "stopping the nodes",
     }
 }

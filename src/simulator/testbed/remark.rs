@@ -23,6 +23,8 @@ pub enum Remark {
     Shortened,
     /// The test ran a plan that has no steps.
     EmptyPlan,
+    /// The check for floods stopped the deliveries for this long in all, before the history was complete.
+    DeliveriesHeld(Duration),
     /// The workload looks for races, but no two operations were concurrent.
     NoOverlap(OverlapRemedy),
     /// A program with several threads passed, but `--processors` was 1.
@@ -103,6 +105,11 @@ impl fmt::Display for Remark {
             Self::Exact => f.write_str("the run never depended on the real clock, so the same seed reproduces it"),
             Self::NoEffect(fault) => fault.fmt(f),
             Self::MoreWithoutEffect(count) => write!(f, "{count} more of the scenario's steps had no effect"),
+            Self::DeliveriesHeld(time) => write!(
+                f,
+                "the nodes repeated many messages, so deliveries were stopped for {} ms to check for a flood",
+                time.as_millis()
+            ),
             Self::Shortened => {
                 f.write_str("the main phase was ended early, because the nodes repeated messages without pause")
             }

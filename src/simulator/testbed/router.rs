@@ -8,10 +8,9 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use super::lateness::Lateness;
 use super::observer::Watch;
 use crate::cluster::{Cluster, Halt, Status};
+use crate::flood::FloodWatch;
 use crate::nemesis::{Recipient, Sent};
 use crate::network::{BadLine, MAX_LINE_BYTES, Message, MessageFault, Network, RequestId, client_id, client_name};
-use crate::runner::echoes::Echoes;
-use crate::runner::flood::{Flood, FloodDetector};
 use crate::services::Services;
 use crate::workload::client::{ClientReply, ClientSession, PartialLine, Request, StrayMessage};
 
@@ -84,9 +83,7 @@ pub(crate) struct Router<'a> {
     /// The estimated cost of routing so far, in nanoseconds.
     work_ns: u64,
     /// Present only in virtual time. A test in real time ends on time even if its nodes flood the network.
-    pub(crate) flood: Option<FloodDetector>,
-    /// Whether messages stay queued instead of being delivered to the nodes.
-    pub(crate) is_holding_messages: bool,
+    pub(crate) flood: Option<FloodWatch>,
     /// The staleness of seq-kv for the requests that no step selects, or `None` if it is random.
     pub(crate) default_staleness: Option<u64>,
     /// The nodes' messages that the aimed nemesis has not seen yet. `None` while no such nemesis is watching.
@@ -126,7 +123,6 @@ impl<'a> Router<'a> {
             last_line: vec![None; nodes.len()],
             work_ns: 0,
             flood: None,
-            is_holding_messages: false,
             default_staleness: None,
             sent: None,
         }
@@ -148,14 +144,22 @@ impl<'a> Router<'a> {
         sent
     }
 
-    /// Returns the chains of echoes, if they are followed in this test.
-    pub(crate) fn echoes(&self) -> Option<&Echoes> {
-        self.flood.as_ref()?.echoes.as_ref()
+    /// Returns whether a flood was expensive enough to be found before the end of the test.
+    pub(crate) fn has_expensive_flood(&self) -> bool {
+        self.flood.as_ref().is_some_and(|flood| flood.found().is_some())
     }
 
-    /// Returns whether endless chains of echoes make the test expensive.
-    pub(crate) fn has_expensive_flood(&self) -> bool {
-        self.echoes().is_some_and(Echoes::is_expensive_flood)
+    /// Returns until when the check for floods stops the deliveries to nodes, if it does.
+    pub(crate) fn holds_until(&self) -> Option<Time> {
+        self.flood.as_ref()?.holds_until()
+    }
+
+    /// Advances the check for floods. Fails if a flood cuts the test short.
+    pub(crate) fn check_flood(&mut self) -> Result<(), Halt> {
+        let (now, work) = (self.cluster.now(), self.work());
+        let Some(flood) = &mut self.flood else { return Ok(()) };
+        let is_any_node_stopped = || self.down.contains(&true) || self.paused.contains(&true);
+        Ok(flood.check(now, work, &self.network, is_any_node_stopped).map_err(std::io::Error::other)?)
     }
 
     /// Returns the cost of the test so far, in approximate microseconds on an idle machine. The cost is estimated from
@@ -206,7 +210,7 @@ impl<'a> Router<'a> {
 
     /// Sends a message that a client program printed.
     pub(crate) fn send_for_client(&mut self, id: usize, line: &str) -> Result<(), BadLine> {
-        self.flood.iter_mut().for_each(FloodDetector::on_request);
+        self.flood.iter_mut().for_each(FloodWatch::on_request);
         self.network.accept_from_client(id, line, self.cluster.now())
     }
 
@@ -224,8 +228,10 @@ impl<'a> Router<'a> {
         let body = client.start_request(request, now);
         let node = std::rc::Rc::clone(self.network.name(client.node));
         let sent = self.network.send(&client_name(id), &node, &body, now);
-        assert!(sent.is_ok(), "an open client and a node are both registered with the network");
-        self.flood.iter_mut().for_each(FloodDetector::on_request);
+        let sent = sent.expect("an open client and a node are both registered with the network");
+        if !matches!(sent.header.kind_or_empty(), "init" | "topology") {
+            self.flood.iter_mut().for_each(FloodWatch::on_request);
+        }
         self.waiting.push(id);
         self.read_mail(id, now);
     }
@@ -267,12 +273,8 @@ impl<'a> Router<'a> {
     /// event. The nodes' output is read even if `until` has already passed.
     pub(crate) fn turn(&mut self, until: Option<Time>) -> Result<(), Halt> {
         self.check_interrupt()?;
-        let (now, work) = (self.cluster.now(), self.work());
-        self.flood.as_mut().map_or(Ok(()), |flood| flood.check(now, work)).map_err(Flood::into_error)?;
-        if let Some(echoes) = self.flood.as_mut().and_then(|flood| flood.echoes.as_mut()) {
-            echoes.count(now, work, || self.down.contains(&true) || self.paused.contains(&true));
-        }
-        if self.watch.work_limit().is_some_and(|limit| work > limit) {
+        self.check_flood()?;
+        if self.watch.work_limit().is_some_and(|limit| self.work() > limit) {
             return Err(Halt::Stopped);
         }
         self.work_ns += WORK_PER_NODE_TURN * self.nodes() as u64;
@@ -285,6 +287,7 @@ impl<'a> Router<'a> {
             .chain(services.filter_map(|service| self.network.due(service)))
             .chain(self.waiting.iter().filter_map(|&id| self.clients[id].deadline()))
             .chain(self.network.next_output())
+            .chain(self.holds_until())
             .chain(until)
             .min();
         if !self.has_replies() {
@@ -293,6 +296,9 @@ impl<'a> Router<'a> {
             let (flood, down, paused, watched) = (&mut self.flood, &self.down, &self.paused, &mut self.sent);
             cluster.wait(due, &mut |node, now, line| {
                 *work_ns += WORK_PER_LINE + WORK_PER_BYTE * line.len() as u64;
+                if let Some(flood) = flood {
+                    flood.on_line(now);
+                }
                 if let Some(client) = node.checked_sub(down.len()) {
                     client_events.push_back((client, ClientEvent::Line(line.to_vec())));
                     return;
@@ -303,15 +309,9 @@ impl<'a> Router<'a> {
                         if let Some(flood) = flood
                             && let Some(to) = sent.receiver
                         {
-                            flood.follow(node, &sent, now);
-                            let links = network.socket_links();
-                            if to >= down.len() {
-                                // A request to a service counts once the service has refused it.
-                            } else if down[to] || paused[to] || links.is_disturbed(node, to) {
-                                flood.on_unanswerable_message([node, to], &sent.body, now);
-                            } else {
-                                flood.on_message([node, to], &sent.body, now);
-                            }
+                            let is_disturbed = to < down.len()
+                                && (down[to] || paused[to] || network.socket_links().is_disturbed(node, to));
+                            flood.on_send([node, to], &sent, is_disturbed, now);
                         }
                         if let Some(watched) = watched {
                             watched.push(describe_sent(node, &sent, network, down.len(), now));
@@ -385,8 +385,8 @@ impl<'a> Router<'a> {
                 let Some((due, message)) = self.network.take(node, now) else { break };
                 assert!(due <= now, "a message was delivered before it was due");
                 self.lateness.add(now.since(due));
-                if let Some(echoes) = self.flood.as_mut().and_then(|flood| flood.echoes.as_mut()) {
-                    echoes.on_delivery(node, message.id, now);
+                if let Some(flood) = &mut self.flood {
+                    flood.on_delivery(&message, now);
                 }
                 self.line.clear();
                 message.write(&mut self.line);
@@ -418,12 +418,8 @@ impl<'a> Router<'a> {
                 }
                 // Sending fails if a node used a client's ID as `src` and that client has since been closed.
                 let reply = self.network.send(&message.dest, &message.src, &body, now).ok();
-                if let Some(flood) = &mut self.flood {
-                    flood.on_served(
-                        &message,
-                        reply.filter(|reply| reply.header.kind_or_empty() == "error").as_ref(),
-                        now,
-                    );
+                if let Some((flood, reply)) = self.flood.as_mut().zip(reply) {
+                    flood.on_served(&message, &reply, now);
                 }
             }
         }
@@ -435,7 +431,7 @@ impl<'a> Router<'a> {
     }
 
     fn can_deliver_to(&self, node: usize) -> bool {
-        !self.down[node] && !self.is_holding_messages && self.cluster.accepts(node)
+        !self.down[node] && self.holds_until().is_none() && self.cluster.accepts(node)
     }
 
     fn expire(&mut self, now: Time) {

@@ -1,0 +1,188 @@
+//! Finds floods in virtual time: traffic that neither the clients' requests nor the nodes' timers explain.
+//!
+//! `docs/verdicts.md` defines floods for users. Everything here is counted, so a seed gives the same result on every
+//! machine.
+//!
+//! * `limit` cuts a test short whose traffic grows too quickly to be simulated.
+//! * `traffic` measures all other traffic in windows of time.
+//! * `experiment` decides whether steady traffic is a flood. It runs after the test, and also earlier if the traffic is
+//!   expensive, so that the runner can stop feeding it.
+
+mod experiment;
+mod limit;
+mod traffic;
+
+use experiment::Experiment;
+use gossip_gloomers_runtime::time::{Duration, Time};
+use limit::WorkLimit;
+use traffic::{Meter, is_answer};
+
+use crate::network::{Message, Network};
+pub use experiment::SlowFlood;
+pub use limit::Flooded;
+pub(crate) use traffic::{WINDOW, WINDOWS};
+
+/// The work per window, in approximate microseconds of CPU time, from which the experiment does not wait for the end of
+/// the test. This is a tenth of the window's length.
+const EXPENSIVE_WORK: u64 = 25_000;
+/// Traffic that has proved harmless is examined again once its work has grown by this factor.
+const WORK_GROWTH: u64 = 4;
+
+/// Watches one test for a flood.
+#[derive(Debug)]
+pub(crate) struct FloodWatch {
+    nodes: usize,
+    latency: Duration,
+    limit: WorkLimit,
+    meter: Meter,
+    /// The work per window that starts an early experiment. `None` after the test.
+    expensive_work: Option<u64>,
+    experiment: Option<Experiment>,
+    /// The result of the last experiment, for as long as the traffic stays heavy.
+    found: Option<SlowFlood>,
+    /// The total time for which experiments have stopped the deliveries.
+    held_for: Duration,
+}
+
+impl FloodWatch {
+    /// Creates the watch for a test with this mean latency and this rate of requests.
+    pub(crate) fn new(nodes: usize, latency: Duration, rate: f64, has_programs: bool) -> Self {
+        Self {
+            nodes,
+            latency,
+            limit: WorkLimit::new(nodes, rate, has_programs),
+            meter: Meter::new(nodes),
+            expensive_work: Some(EXPENSIVE_WORK),
+            experiment: None,
+            found: None,
+            held_for: Duration::ZERO,
+        }
+    }
+
+    /// Counts a line of output, whether or not it is a message.
+    pub(crate) fn on_line(&mut self, now: Time) {
+        self.limit.on_line(now);
+    }
+
+    /// Counts a client's request, other than one that sets a node up.
+    pub(crate) const fn on_request(&mut self) {
+        self.limit.on_request();
+        self.meter.on_request();
+    }
+
+    /// Allows one answer to each of the messages that a held link has just released.
+    pub(crate) const fn on_release(&mut self, messages: usize) {
+        self.limit.on_release(messages);
+    }
+
+    /// Counts a node's message to a node or a service. `is_disturbed` is whether a fault keeps it from being answered.
+    pub(crate) fn on_send(&mut self, link: [usize; 2], message: &Message, is_disturbed: bool, now: Time) {
+        if is_answer(&message.header) {
+            return self.meter.on_answer();
+        }
+        if let Some(experiment) = &mut self.experiment {
+            experiment.on_send(link, now);
+        }
+        let content = message.header.fingerprint;
+        if link[1] >= self.nodes {
+            return self.meter.on_call(link, content, now);
+        }
+        self.limit.on_message(link, content, is_disturbed, now);
+        if !is_disturbed {
+            self.meter.on_message(link, content, now);
+        }
+    }
+
+    /// Counts a service's reply to a request.
+    pub(crate) fn on_served(&mut self, request: &Message, reply: &Message, now: Time) {
+        if let Some(refusal) = self.meter.on_served(request, reply, now) {
+            self.limit.on_refusal(refusal, now);
+        }
+    }
+
+    /// Notes that a message has reached its node.
+    pub(crate) fn on_delivery(&mut self, message: &Message, now: Time) {
+        self.meter.on_delivery(message, now);
+    }
+
+    /// Enforces the limit, and advances the measurement or the experiment. `work` is the test's total.
+    ///
+    /// A killed or paused node stops its timers, and may hold a lock that others wait for, so nothing is decided
+    /// early while `is_any_node_stopped`.
+    pub(crate) fn check(
+        &mut self,
+        now: Time,
+        work: u64,
+        network: &Network,
+        is_any_node_stopped: impl FnOnce() -> bool,
+    ) -> Result<(), Flooded> {
+        self.limit.check(now, work)?;
+        if self.experiment.is_none() && !self.meter.end_window(now, work) {
+            return Ok(());
+        }
+        if self.expensive_work.is_some() && is_any_node_stopped() {
+            self.end_experiment(now, work);
+            self.meter.forget();
+        } else if let Some(experiment) = &self.experiment {
+            if experiment.is_over(now) {
+                self.found = experiment.flood(network, self.latency);
+                self.end_experiment(now, work);
+            }
+        } else if !self.is_heavy() {
+            self.found = None;
+        } else if self.found.is_none()
+            && let Some(work) = self.meter.unexplained_work()
+            && self.expensive_work.is_some_and(|expensive| work >= expensive)
+        {
+            self.expensive_work = Some(WORK_GROWTH * work);
+            self.begin_experiment(now);
+        }
+        Ok(())
+    }
+
+    /// Starts the measurement afresh for the decision after the test, which replaces any earlier one.
+    pub(crate) fn begin_last_measurement(&mut self, now: Time, work: u64) {
+        (self.experiment, self.found, self.expensive_work) = (None, None, None);
+        self.meter.begin_window(now, work);
+    }
+
+    /// Stops the deliveries, if the last [`WINDOWS`] windows had the same kind of heavy traffic.
+    pub(crate) fn begin_experiment(&mut self, now: Time) {
+        self.experiment = Experiment::begin(self.meter.heavy_windows(), self.nodes, now);
+    }
+
+    fn end_experiment(&mut self, now: Time, work: u64) {
+        if let Some(experiment) = self.experiment.take() {
+            self.held_for += now.since(experiment.began);
+            self.meter.begin_window(now, work);
+        }
+    }
+
+    /// Returns the latest end of the running experiment. Nothing may be delivered to a node during an experiment.
+    pub(crate) fn holds_until(&self) -> Option<Time> {
+        self.experiment.as_ref().map(|experiment| experiment.end)
+    }
+
+    pub(crate) const fn held_for(&self) -> Duration {
+        self.held_for
+    }
+
+    pub(crate) const fn found(&self) -> Option<&SlowFlood> {
+        self.found.as_ref()
+    }
+
+    /// Returns whether the recent traffic is worth measuring. Plain heartbeats are not.
+    pub(crate) fn has_sign(&self, now: Time) -> bool {
+        self.meter.last_sign.is_some_and(|sign| now.since(sign) <= WINDOW * WINDOWS)
+    }
+
+    /// Returns whether the last window had enough traffic for a flood.
+    pub(crate) fn is_heavy(&self) -> bool {
+        !self.meter.heavy_windows().is_empty()
+    }
+
+    /// Returns whether the nodes may be in a loop of messages, even a harmless one such as a token's.
+    pub(crate) const fn may_be_looping(&self) -> bool {
+        self.meter.may_be_looping
+    }
+}

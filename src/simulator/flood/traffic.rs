@@ -1,0 +1,286 @@
+//! Measures the nodes' traffic in windows of virtual time.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::rc::Rc;
+
+use gossip_gloomers_checker::quote::quote;
+use gossip_gloomers_runtime::time::{Duration, Time};
+
+use crate::network::{Header, Message};
+use crate::workload::client::TIMEOUT;
+
+/// Traffic is steady if it is heavy in [`WINDOWS`] successive windows of this length.
+pub(crate) const WINDOW: Duration = Duration::from_millis(250);
+pub(crate) const WINDOWS: u32 = 4;
+/// The shortest time that counts as a pause. A timer of 5 ms stays above it despite jitter.
+pub(super) const MIN_PAUSE: Duration = Duration::from_millis(4);
+/// The number of messages per link that may circulate on purpose, as tokens or as heartbeats without a pause.
+pub(super) const TOKENS_PER_LINK: usize = 2;
+/// A message is a repeat if its link has already carried this many copies. Fewer copies may be retries that began
+/// before the reply could arrive.
+pub(super) const MAX_RETRIES: u32 = 10;
+/// Messages that never recur are heavy traffic only if they follow each other within this time: on average in the whole
+/// cluster, and at least once on one link.
+pub(super) const DENSE_INTERVAL: Duration = Duration::from_millis(10);
+/// The number of calls to each server that one client request explains, such as one for each key of a poll.
+const CALLS_PER_REQUEST: usize = 10;
+/// The maximum number of entries in a table of messages, which then takes about 25 MB.
+const MAX_TRACKED: usize = 1 << 18;
+
+pub(super) type Table<K, V> = HashMap<K, V, foldhash::fast::FixedState>;
+/// A link, as its sender and its receiver, and the fingerprint of a message.
+pub(super) type Content = ([usize; 2], u64);
+
+/// Returns a table that has room for another entry. A full table starts again.
+pub(super) fn with_room<K, V>(table: &mut Table<K, V>) -> &mut Table<K, V> {
+    if table.len() == MAX_TRACKED {
+        table.clear();
+    }
+    table
+}
+
+/// Returns whether a message is a reply, or an acknowledgment that has no `in_reply_to`.
+pub(super) fn is_answer(header: &Header) -> bool {
+    header.is_reply() || header.kind_or_empty().ends_with("_ok")
+}
+
+/// A node's request, and the error with which a service answered it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Refusal {
+    pub(super) node: Rc<str>,
+    service: Rc<str>,
+    request: Rc<str>,
+    reply: Rc<str>,
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let reply: serde_json::Value = serde_json::from_str(&self.reply).unwrap_or_default();
+        let text = quote(reply["text"].as_str().unwrap_or_default());
+        write!(f, "{} answered {} with error {} ({text})", self.service, quote(&self.request), reply["code"])
+    }
+}
+
+/// The traffic of one window.
+#[derive(Debug, Default)]
+pub(super) struct Window {
+    /// At least [`WINDOW`], because a window ends with the first event after that time.
+    pub(super) length: Duration,
+    work: u64,
+    requests: usize,
+    answers: u32,
+    /// The messages between nodes, without answers.
+    pub(super) messages: u32,
+    /// The messages that their link has carried before.
+    pub(super) known: u32,
+    /// The known messages that take turns on their link with at least [`TOKENS_PER_LINK`] others.
+    cycling: u32,
+    /// The cycling messages that are repeats.
+    repeats: u32,
+    is_dense: bool,
+    /// The time in which messages followed each other without a pause.
+    busy: Duration,
+    /// For each node, the number of its refused requests, and the first of them.
+    refusals: BTreeMap<usize, (u32, Refusal)>,
+    /// The refusals of requests that have been retried for longer than a client waits.
+    overdue: usize,
+}
+
+impl Window {
+    pub(super) fn has_heavy_messages(&self) -> bool {
+        self.is_cycling() || self.is_dense && DENSE_INTERVAL * self.messages >= self.length
+    }
+
+    /// Returns a node's refusals, if they leave no time for pauses.
+    pub(super) fn heavy_refusals(&self, node: usize) -> Option<&(u32, Refusal)> {
+        self.refusals.get(&node).filter(|(count, _)| MIN_PAUSE * *count >= self.length)
+    }
+
+    pub(super) const fn is_cycling(&self) -> bool {
+        2 * self.cycling > self.messages
+    }
+
+    /// Returns whether most messages are calls, which get an answer.
+    pub(super) const fn is_answered(&self) -> bool {
+        2 * self.answers > self.messages
+    }
+
+    /// Returns whether the nodes repeat themselves more than the clients' requests explain.
+    const fn is_unexplained(&self, nodes: usize) -> bool {
+        let per_request = if self.is_answered() { CALLS_PER_REQUEST * nodes } else { nodes };
+        self.overdue > CALLS_PER_REQUEST * self.requests
+            || self.is_cycling() && self.repeats as usize > per_request * self.requests
+    }
+}
+
+/// The latest messages on a link between nodes.
+#[derive(Debug, Default)]
+struct Link {
+    last: Option<Time>,
+    /// The latest distinct fingerprints, newest first.
+    recent: [u64; TOKENS_PER_LINK],
+}
+
+/// A request that a service has refused and has not accepted since.
+#[derive(Debug)]
+struct Retry {
+    since: Time,
+    /// When the node last received the refusal.
+    refused_at: Time,
+    /// Whether the node sent the last copy without a pause after a refusal.
+    is_prompt: bool,
+}
+
+/// Fills the windows of one test.
+#[derive(Debug, Default)]
+pub(super) struct Meter {
+    nodes: usize,
+    current: Window,
+    /// The time and the test's work at the start of the current window.
+    began: (Time, u64),
+    /// The latest successive windows with heavy traffic, at most [`WINDOWS`].
+    heavy: Vec<Window>,
+    links: Table<[usize; 2], Link>,
+    copies: Table<Content, u32>,
+    retries: Table<Content, Retry>,
+    /// The request of each refusal that is in flight, by the refusal's message ID.
+    refusals: Table<u64, Content>,
+    last_sent: Time,
+    /// The time of the latest dense or cycling message, or of the latest refusal.
+    pub(super) last_sign: Option<Time>,
+    /// Whether the last window had cycling messages, heavy refusals or hardly a pause.
+    pub(super) may_be_looping: bool,
+}
+
+impl Meter {
+    pub(super) fn new(nodes: usize) -> Self {
+        Self { nodes, ..Self::default() }
+    }
+
+    pub(super) const fn on_request(&mut self) {
+        self.current.requests += 1;
+    }
+
+    pub(super) const fn on_answer(&mut self) {
+        self.current.answers += 1;
+    }
+
+    /// Counts a message between two nodes.
+    pub(super) fn on_message(&mut self, link: [usize; 2], fingerprint: u64, now: Time) {
+        let Link { last, recent } = self.links.entry(link).or_default();
+        let copies = with_room(&mut self.copies).entry((link, fingerprint)).or_default();
+        let is_cycling = *copies > 0 && !recent.contains(&fingerprint);
+        let is_dense = last.replace(now).is_some_and(|last| now.since(last) < DENSE_INTERVAL);
+        if recent[0] != fingerprint {
+            *recent = [fingerprint, recent[0]];
+        }
+        let window = &mut self.current;
+        window.messages += 1;
+        window.known += u32::from(*copies > 0);
+        window.cycling += u32::from(is_cycling);
+        window.repeats += u32::from(is_cycling && *copies >= MAX_RETRIES);
+        window.is_dense |= is_dense;
+        *copies += 1;
+        let gap = now.since(std::mem::replace(&mut self.last_sent, now));
+        if gap < MIN_PAUSE {
+            window.busy += gap;
+        }
+        if is_cycling || is_dense {
+            self.last_sign = Some(now);
+        }
+    }
+
+    /// Notes a node's request to a service.
+    pub(super) fn on_call(&mut self, link: [usize; 2], fingerprint: u64, now: Time) {
+        if let Some(retry) = self.retries.get_mut(&(link, fingerprint)) {
+            retry.is_prompt = now.since(retry.refused_at) < MIN_PAUSE;
+            if now.since(retry.refused_at) > WINDOW {
+                retry.since = now;
+            }
+        }
+    }
+
+    /// Counts a service's reply. Returns the refusal, if the reply refuses a request that was retried without a pause.
+    pub(super) fn on_served(&mut self, request: &Message, reply: &Message, now: Time) -> Option<Refusal> {
+        let node = reply.receiver.filter(|node| *node < self.nodes)?;
+        let content = ([node, request.receiver?], request.header.fingerprint);
+        if reply.header.kind_or_empty() != "error" {
+            self.retries.remove(&content);
+            return None;
+        }
+        with_room(&mut self.refusals).insert(reply.id, content);
+        let first = Retry { since: now, refused_at: now, is_prompt: false };
+        let retry = with_room(&mut self.retries).entry(content).or_insert(first);
+        let refusal = || {
+            let [node, service, request, reply] =
+                [&request.src, &request.dest, &request.body, &reply.body].map(Rc::clone);
+            Refusal { node, service, request, reply }
+        };
+        // A correct node may poll any number of missing keys, as long as it pauses.
+        if retry.is_prompt || request.header.kind_or_empty() != "read" {
+            self.current.refusals.entry(node).or_insert_with(|| (0, refusal())).0 += 1;
+            self.current.overdue += usize::from(retry.is_prompt && now.since(retry.since) > TIMEOUT);
+            self.last_sign = Some(now);
+        }
+        retry.is_prompt.then(refusal)
+    }
+
+    pub(super) fn on_delivery(&mut self, message: &Message, now: Time) {
+        if let Some(retry) = self.refusals.remove(&message.id).and_then(|content| self.retries.get_mut(&content)) {
+            retry.refused_at = now;
+        }
+    }
+
+    /// Discards the current window and begins another.
+    pub(super) fn begin_window(&mut self, now: Time, work: u64) {
+        (self.current, self.began) = (Window::default(), (now, work));
+    }
+
+    /// Ends the current window if it is complete, and returns whether it was.
+    pub(super) fn end_window(&mut self, now: Time, work: u64) -> bool {
+        let length = now.since(self.began.0);
+        if length < WINDOW {
+            return false;
+        }
+        let window = Window { length, work: work.saturating_sub(self.began.1), ..std::mem::take(&mut self.current) };
+        self.began = (now, work);
+        let is_refused = window.refusals.keys().any(|node| window.heavy_refusals(*node).is_some());
+        self.may_be_looping = is_refused || window.is_cycling() || 2 * window.busy > length;
+        if is_refused || window.has_heavy_messages() {
+            self.heavy.push(window);
+            self.heavy.drain(..self.heavy.len().saturating_sub(WINDOWS as usize));
+        } else {
+            self.heavy.clear();
+        }
+        true
+    }
+
+    /// Forgets for how long the traffic has been heavy, and for how long requests have been retried.
+    pub(super) fn forget(&mut self) {
+        self.heavy.clear();
+        self.retries.clear();
+    }
+
+    pub(super) fn heavy_windows(&self) -> &[Window] {
+        &self.heavy
+    }
+
+    /// Returns the work per window, if the traffic is steady and the clients' requests do not explain it.
+    pub(super) fn unexplained_work(&self) -> Option<u64> {
+        let unexplained = self.heavy.iter().filter(|window| window.is_unexplained(self.nodes));
+        self.heavy.iter().map(|window| window.work).min().filter(|_| unexplained.count() == WINDOWS as usize)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_table_starts_again() {
+        let mut table: Table<_, _> = (1..MAX_TRACKED).map(|key| (key, ())).collect();
+        with_room(&mut table).insert(0, ());
+        assert_eq!((table.len(), with_room(&mut table).len()), (MAX_TRACKED, 0));
+    }
+}
