@@ -27,6 +27,7 @@ use facts::ReportSearch;
 use gossip_gloomers_checker::format::Version;
 use gossip_gloomers_checker::text_file;
 use gossip_gloomers_inspector::Stack;
+use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::cluster::{Halt, crash_output};
 use gossip_gloomers_simulator::runner::{TestConfig, TestError, culprit};
 use recorder::StackRecorder;
@@ -88,6 +89,12 @@ impl Locations {
         waits.extend(waits::of_hung_client(evidence));
         let recorder = Rc::new(RefCell::new(StackRecorder::new(sends, waits)));
         recorder.borrow_mut().reports = ReportSearch::of(evidence, MAX_INSPECTED);
+        // A flood is expensive to replay. Crashes, facts and thread switches are not tied to selected moments.
+        if evidence.setting.has_slow_flood && crashes.is_empty() && facts == 0 && config.processors == 1 {
+            // A test has a journal only from its first operation on.
+            let first_op = evidence.history.ops().first().map_or(u64::MAX, |op| op.time.unsigned_abs());
+            recorder.borrow_mut().end_early(Time::from_nanos(evidence.journal.zero_ns().saturating_add(first_op)));
+        }
         if let Err(diverged) = replay::repeat(config, evidence.journal, recorder.clone()) {
             return Self { sites, missing: Some(diverged.to_string()), ..Self::default() };
         }

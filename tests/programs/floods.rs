@@ -24,6 +24,7 @@ fn requests_that_a_service_keeps_refusing_are_a_flood() {
     for mode in ["refused", "rereads"] {
         let Some(run) = run(mode, "-w g-set --node-count 1 --rate 30 --time-limit 1 --latency 15") else { return };
         assert!(run.status == 0 && run.reports("n0 kept sending requests that a service refused"), "{}", run.stdout);
+        assert!(run.reports("and refused with code 20") && !run.reports("sent different messages"), "{}", run.stdout);
         assert!(run.stdout.ends_with("but the nodes flooded the network.\n"), "{}", run.stdout);
     }
 }

@@ -15,6 +15,8 @@ use crate::explain::{Explanation, Topic};
 
 /// The number of copies from which one message is named. Otherwise the flood is described by its message type.
 const MIN_COPIES: usize = 10;
+/// The maximum number of copies before those that are shown. The replay for their source lines runs up to them.
+const MAX_SKIPPED: usize = 500;
 /// The maximum number of characters quoted from a body.
 const MAX_BODY: usize = 100;
 
@@ -47,8 +49,8 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
         }
     };
     let at_least = if evidence.truncated_at().is_some() { "in the recorded part of the test, " } else { "" };
-    // The first copies may be legitimate, so show two from the middle of the flood.
-    let later = &messages[messages.len() / 2..];
+    // The first copies may be legitimate, so show two later ones.
+    let later = &messages[(messages.len() / 2).min(MAX_SKIPPED)..];
     let on_one_link = later.iter().filter(|it| (&it.src, &it.dest) == (&later[0].src, &later[0].dest));
     let step = |copy: &&MessageRecord| {
         let error =

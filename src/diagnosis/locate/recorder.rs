@@ -67,6 +67,9 @@ pub(super) struct StackRecorder {
     /// The last reason why stacks could not be read.
     missing: Option<Missing>,
     has_read_any: bool,
+    /// The time after which the replay ends, unless it runs to the end of the test.
+    until: Option<Time>,
+    is_done: bool,
 }
 
 impl StackRecorder {
@@ -79,6 +82,11 @@ impl StackRecorder {
     /// Creates a recorder of the tasks of one node that wait at the end of a test that could not start.
     pub(super) fn of_last_waits(node: Option<usize>) -> Self {
         Self { last_node: node, ..Self::default() }
+    }
+
+    /// Ends the replay after the last selected moment, but not before `earliest`.
+    pub(super) fn end_early(&mut self, earliest: Time) {
+        self.until = self.lines.keys().chain(&self.due).map(|(time, _)| *time).chain([earliest]).max();
     }
 
     /// Returns whether the lines of this moment were asked for.
@@ -205,12 +213,17 @@ impl Probe for StackRecorder {
     }
 
     fn on_idle(&mut self, next: Time, threads: Threads<'_>) {
+        self.is_done = self.until.is_some_and(|until| until < next);
         while let Some(&moment @ (time, _)) = self.due.first()
             && time <= next
         {
             self.due.remove(&moment);
             self.take_snapshot(moment, threads);
         }
+    }
+
+    fn is_done(&self) -> bool {
+        self.is_done
     }
 
     fn on_busy(&mut self, node: usize, thread: &StoppedThread) {

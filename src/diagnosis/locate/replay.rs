@@ -31,15 +31,17 @@ pub(super) fn run(config: &TestConfig, probe: SharedProbe) -> Result<Outcome, Te
 }
 
 /// Like [`run`], but fails unless the replay sends every message and all socket data in `journal`, at the same time.
-/// The journal has the clients' traffic too. The replay may be longer if the user stopped the test.
+/// The journal has the clients' traffic too. The replay may be longer if the user stopped the test, and shorter if
+/// the probe is done.
 pub(super) fn repeat(config: &TestConfig, journal: &Journal, probe: SharedProbe) -> Result<(), Diverged> {
-    let replay = run(config, probe).map_err(|_| Diverged)?;
+    let replay = run(config, Rc::clone(&probe)).map_err(|_| Diverged)?;
+    let is_done = probe.borrow().is_done();
     let is_same = |(one, other): (&MessageRecord, &MessageRecord)| {
         (one.sent, &one.src, &one.dest) == (other.sent, &other.src, &other.dest)
             && one.body_prefix(usize::MAX) == other.body_prefix(usize::MAX)
     };
     let is_prefix = |records: &[MessageRecord], replayed: &[MessageRecord]| {
-        records.len() <= replayed.len() && records.iter().zip(replayed).all(is_same)
+        (is_done || records.len() <= replayed.len()) && records.iter().zip(replayed).all(is_same)
     };
     let has_same_messages = is_prefix(journal.records(), replay.journal.records());
     (has_same_messages && is_prefix(journal.transfers(), replay.journal.transfers())).then_some(()).ok_or(Diverged)
