@@ -18,7 +18,7 @@ use gossip_gloomers_checker::edn::{DeltaEncoder, Ints};
 use gossip_gloomers_checker::format::{self, Version};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::{
-    self, CrashRecord, EmbeddedList, Fate, Journal, MessageRecord, MuteRecord, Stderr,
+    CrashRecord, EmbeddedList, Fate, Header, Journal, MessageRecord, MuteRecord, Stderr,
 };
 use ruzstd::decoding::StreamingDecoder;
 use serde::{Deserialize, Serialize};
@@ -64,7 +64,7 @@ impl From<ExceededLimit> for io::Error {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Header {
+struct StoredHeader {
     #[serde(default)]
     version: Version<1>,
     #[serde(flatten)]
@@ -185,7 +185,7 @@ pub fn serialize(setting: &RunInfo, journal: &Journal) -> io::Result<Vec<u8>> {
         status: status.clone(),
         wrote: wrote.clone(),
     });
-    let header = Header {
+    let header = StoredHeader {
         version: Version,
         setting: setting.clone(),
         zero_ns: journal.zero_ns(),
@@ -257,7 +257,7 @@ fn read_within(text: impl Read, limits: JournalLimits) -> io::Result<StoredJourn
     };
     let mut line = String::new();
     next_line(&mut line)?;
-    let header: Header = serde_json::from_str(&line)?;
+    let header: StoredHeader = serde_json::from_str(&line)?;
     let ignored_keys = format::unknown_keys_note(&serde_json::from_str(&line)?, &header);
     let (mut records, mut ignored, mut transfers) = (Vec::new(), Vec::new(), Vec::new());
     let mut lists: HashMap<Rc<str>, Ints> = HashMap::new();
@@ -281,7 +281,7 @@ fn read_within(text: impl Read, limits: JournalLimits) -> io::Result<StoredJourn
         };
         let fates: smallvec::SmallVec<_> = fates.into_iter().map(fate).collect::<io::Result<_>>()?;
         let is_ignored = fates.iter().any(|(_, fate)| *fate == Fate::Ignored);
-        let header = network::Header::parse(body.get(), array.as_deref());
+        let header = Header::parse(body.get(), array.as_deref());
         let (body, sent) = (body.get().into(), Time::from_nanos(sent));
         let record = MessageRecord { id, src, dest, body, header, array, sent, fates, is_duplicated: twice };
         match (is_transfer, is_ignored) {
@@ -351,7 +351,7 @@ mod tests {
             src: "n0".into(),
             dest: "n1".into(),
             body: body.into(),
-            header: network::Header::parse(body, array.as_ref()),
+            header: Header::parse(body, array.as_ref()),
             array: array.map(Box::new),
             sent: Time::from_millis(id),
             fates: fates.iter().map(|(at, fate)| (Time::from_millis(*at), *fate)).collect(),

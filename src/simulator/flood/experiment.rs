@@ -8,7 +8,7 @@ use std::fmt;
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::traffic::{MIN_PAUSE, Refusal, TOKENS_PER_LINK, WINDOW, Window, is_answer};
+use super::traffic::{MIN_PAUSE, RefusedCall, TOKENS_PER_LINK, WINDOW, Window, is_answer};
 use crate::network::{Network, client_id};
 
 /// The time that the nodes get for the messages that they already have. It exceeds the stalls of a busy machine.
@@ -24,7 +24,7 @@ pub struct SlowFlood {
     /// The number of messages per second.
     rate: u32,
     /// One of the refused requests, or `None` if messages circulate between the nodes.
-    refusal: Option<Refusal>,
+    refusal: Option<RefusedCall>,
 }
 
 impl SlowFlood {

@@ -6,7 +6,7 @@
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::traffic::{Content, DENSE_INTERVAL, MAX_RETRIES, MIN_PAUSE, Refusal, Table, with_room};
+use super::traffic::{Content, DENSE_INTERVAL, FastMap, MAX_RETRIES, MIN_PAUSE, RefusedCall, with_room};
 
 /// An excess is forgotten after a pause of this length.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
@@ -46,12 +46,12 @@ struct Excess {
     work_before: Option<u64>,
     messages: u64,
     repeats: u64,
-    copies: Table<Content, Copies>,
+    copies: FastMap<Content, CopySeries>,
 }
 
 /// The copies of one message on one link.
 #[derive(Debug)]
-struct Copies {
+struct CopySeries {
     count: u32,
     last: Time,
     /// The last two intervals between copies, newest first.
@@ -65,14 +65,14 @@ pub(super) struct WorkLimit {
     /// The number of requests that clients have sent.
     requests: u64,
     /// For each link, the time from which its next message is not dense, and the time of its last message.
-    links: Table<[usize; 2], [Time; 2]>,
+    links: FastMap<[usize; 2], [Time; 2]>,
     /// When each message that a fault kept from being answered was last sent.
-    attempts: Table<Content, Time>,
+    attempts: FastMap<Content, Time>,
     /// The number of messages that are no excess because they answer a released backlog.
     excused: usize,
     excess: Option<Excess>,
     /// The latest refused retry, its time, and the number of such retries at that instant.
-    refused: Option<(Refusal, Time, u64)>,
+    refused: Option<(RefusedCall, Time, u64)>,
     /// The start of the current second, and the number of lines in it.
     lines: (Time, u64),
     /// `None` for nodes in this process, whose lines are cheap.
@@ -107,7 +107,7 @@ impl WorkLimit {
     }
 
     /// Counts a refused retry. Without jitter and latency, such retries stop the clock.
-    pub(super) fn on_refusal(&mut self, refusal: Refusal, now: Time) {
+    pub(super) fn on_refusal(&mut self, refusal: RefusedCall, now: Time) {
         let earlier = self.refused.take().filter(|(_, at, _)| *at == now).map_or(0, |(.., count)| count);
         self.refused = Some((refusal, now, earlier + 1));
     }
@@ -130,12 +130,12 @@ impl WorkLimit {
             self.excess.get_or_insert_with(|| Excess { first: now, ..Excess::default() }).last = now;
         }
         let Some(excess) = &mut self.excess else { return };
-        let first = Copies { count: 0, last: now, gaps: [Duration::ZERO; 2] };
+        let first = CopySeries { count: 0, last: now, gaps: [Duration::ZERO; 2] };
         let copies = with_room(&mut excess.copies).entry((link, fingerprint)).or_insert(first);
         let gap = now.since(copies.last);
         let is_regular = copies.gaps.iter().all(|earlier| gap.abs_diff(*earlier) < TIMER_JITTER);
         let is_timed = gap >= RESEND_INTERVAL || gap >= MIN_PAUSE && is_regular;
-        *copies = Copies { count: copies.count + 1, last: now, gaps: [gap, copies.gaps[0]] };
+        *copies = CopySeries { count: copies.count + 1, last: now, gaps: [gap, copies.gaps[0]] };
         if is_dense && !follows_pause && !is_timed {
             excess.repeats += u64::from(copies.count > MAX_RETRIES);
             excess.messages += 1;

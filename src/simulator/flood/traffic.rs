@@ -28,12 +28,12 @@ const CALLS_PER_REQUEST: usize = 10;
 /// The maximum number of entries in a table of messages, which then takes about 25 MB.
 const MAX_TRACKED: usize = 1 << 18;
 
-pub(super) type Table<K, V> = HashMap<K, V, foldhash::fast::FixedState>;
+pub(super) type FastMap<K, V> = HashMap<K, V, foldhash::fast::FixedState>;
 /// A link, as its sender and its receiver, and the fingerprint of a message.
 pub(super) type Content = ([usize; 2], u64);
 
 /// Returns a table that has room for another entry. A full table starts again.
-pub(super) fn with_room<K, V>(table: &mut Table<K, V>) -> &mut Table<K, V> {
+pub(super) fn with_room<K, V>(table: &mut FastMap<K, V>) -> &mut FastMap<K, V> {
     if table.len() == MAX_TRACKED {
         table.clear();
     }
@@ -47,14 +47,14 @@ pub(super) fn is_answer(header: &Header) -> bool {
 
 /// A node's request, and the error with which a service answered it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(super) struct RefusedCall {
     pub(super) node: Rc<str>,
     service: Rc<str>,
     request: Rc<str>,
     reply: Rc<str>,
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for RefusedCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reply: serde_json::Value = serde_json::from_str(&self.reply).unwrap_or_default();
         let text = quote(reply["text"].as_str().unwrap_or_default());
@@ -82,7 +82,7 @@ pub(super) struct Window {
     /// The time in which messages followed each other without a pause.
     busy: Duration,
     /// For each node, the number of its refused requests, and the first of them.
-    refusals: BTreeMap<usize, (u32, Refusal)>,
+    refusals: BTreeMap<usize, (u32, RefusedCall)>,
     /// The refusals of requests that have been retried for longer than a client waits.
     overdue: usize,
 }
@@ -93,7 +93,7 @@ impl Window {
     }
 
     /// Returns a node's refusals, if they leave no time for pauses.
-    pub(super) fn heavy_refusals(&self, node: usize) -> Option<&(u32, Refusal)> {
+    pub(super) fn heavy_refusals(&self, node: usize) -> Option<&(u32, RefusedCall)> {
         self.refusals.get(&node).filter(|(count, _)| MIN_PAUSE * *count >= self.length)
     }
 
@@ -116,7 +116,7 @@ impl Window {
 
 /// The latest messages on a link between nodes.
 #[derive(Debug, Default)]
-struct Link {
+struct LinkHistory {
     last: Option<Time>,
     /// The latest distinct fingerprints, newest first.
     recent: [u64; TOKENS_PER_LINK],
@@ -141,11 +141,11 @@ pub(super) struct Meter {
     began: (Time, u64),
     /// The latest successive windows with heavy traffic, at most [`WINDOWS`].
     heavy: Vec<Window>,
-    links: Table<[usize; 2], Link>,
-    copies: Table<Content, u32>,
-    retries: Table<Content, Retry>,
+    links: FastMap<[usize; 2], LinkHistory>,
+    copies: FastMap<Content, u32>,
+    retries: FastMap<Content, Retry>,
     /// The request of each refusal that is in flight, by the refusal's message ID.
-    refusals: Table<u64, Content>,
+    refusals: FastMap<u64, Content>,
     last_sent: Time,
     /// The time of the latest dense or cycling message, or of the latest refusal.
     pub(super) last_sign: Option<Time>,
@@ -168,7 +168,7 @@ impl Meter {
 
     /// Counts a message between two nodes.
     pub(super) fn on_message(&mut self, link: [usize; 2], fingerprint: u64, now: Time) {
-        let Link { last, recent } = self.links.entry(link).or_default();
+        let LinkHistory { last, recent } = self.links.entry(link).or_default();
         let copies = with_room(&mut self.copies).entry((link, fingerprint)).or_default();
         let is_cycling = *copies > 0 && !recent.contains(&fingerprint);
         let is_dense = last.replace(now).is_some_and(|last| now.since(last) < DENSE_INTERVAL);
@@ -202,7 +202,7 @@ impl Meter {
     }
 
     /// Counts a service's reply. Returns the refusal, if the reply refuses a request that was retried without a pause.
-    pub(super) fn on_served(&mut self, request: &Message, reply: &Message, now: Time) -> Option<Refusal> {
+    pub(super) fn on_served(&mut self, request: &Message, reply: &Message, now: Time) -> Option<RefusedCall> {
         let node = reply.receiver.filter(|node| *node < self.nodes)?;
         let content = ([node, request.receiver?], request.header.fingerprint);
         if reply.header.kind_or_empty() != "error" {
@@ -215,7 +215,7 @@ impl Meter {
         let refusal = || {
             let [node, service, request, reply] =
                 [&request.src, &request.dest, &request.body, &reply.body].map(Rc::clone);
-            Refusal { node, service, request, reply }
+            RefusedCall { node, service, request, reply }
         };
         // A correct node may poll any number of missing keys, as long as it pauses.
         if retry.is_prompt || request.header.kind_or_empty() != "read" {
@@ -279,7 +279,7 @@ mod tests {
 
     #[test]
     fn a_full_table_starts_again() {
-        let mut table: Table<_, _> = (1..MAX_TRACKED).map(|key| (key, ())).collect();
+        let mut table: FastMap<_, _> = (1..MAX_TRACKED).map(|key| (key, ())).collect();
         with_room(&mut table).insert(0, ());
         assert_eq!((table.len(), with_room(&mut table).len()), (MAX_TRACKED, 0));
     }
