@@ -188,7 +188,7 @@ fn a_violation_that_maelstrom_reports_does_not_fail_the_strict_check_too() {
     });
     let outcomes = outcomes(results, true);
     let extended_verdict = outcomes.iter().find(|outcome| outcome.check == Check::Gloomers).expect("a check");
-    assert_eq!((extended_verdict.verdict, &*extended_verdict.why), (Verdict::True, ""));
+    assert_eq!((extended_verdict.verdict(), &*extended_verdict.why), (Verdict::True, ""));
 }
 
 /// Returns a two-node network in which n0 has sent these message bodies to n1.
