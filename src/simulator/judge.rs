@@ -80,10 +80,10 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         ..CheckerOptions::default()
     };
     let (history, layout) = (&outcome.history, Layout::of(config));
-    let excused = check_after_kills(config.workload, history, &options, config.excuses_kills().then_some(layout));
+    let checked = check_after_kills(config.workload, history, &options, config.excuses_kills().then_some(layout));
     let mut extended = outcome.extended.clone();
     extended.remarks.extend(evidence::missing_overlap(outcome, config));
-    extended.remarks.extend(evidence::unchecked(&*excused.report, config));
+    extended.remarks.extend(evidence::unchecked(&*checked.report, config));
     let mut added = Vec::new();
     added.extend(results::checker_report(config.checker.as_deref(), history, &options.budget));
     let results = Results {
@@ -91,9 +91,9 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         assertions: AssertionsReport::of(outcome, config),
         facts: FactsReport::of(outcome),
         extended: Some(extended),
-        strict_workload: excused.strict_report,
-        is_discounted: matches!(&excused.history, Cow::Owned(discounted) if discounted != history),
-        ..Results::with_report(excused.report, history, &options, Some(&outcome.counts))
+        strict_workload: checked.strict_report,
+        is_discounted: matches!(&checked.history, Cow::Owned(discounted) if discounted != history),
+        ..Results::with_report(checked.report, history, &options, Some(&outcome.counts))
     };
     let is_plan = config.scenario.plan().is_some();
     let standard =
@@ -108,7 +108,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     checks.extend(of_run);
     checks.extend(evidence::joined_messages(outcome, config));
     if has_final_reads {
-        checks.extend(final_reads::check(&excused.history, config, &results));
+        checks.extend(final_reads::check(&checked.history, config, &results));
     }
     // A client that chooses its own operations may never perform those that give the checker something to check.
     if !config.guarantees().obeys_generator && results.verdict() == Verdict::True && outcome.aborted_by.is_none() {

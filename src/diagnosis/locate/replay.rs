@@ -1,8 +1,9 @@
 //! Reruns a test with a probe, and checks that the replay repeats the test.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
-use gossip_gloomers_simulator::cluster::probe::SharedProbe;
+use gossip_gloomers_simulator::cluster::probe::{Probe, SharedProbe};
 use gossip_gloomers_simulator::network::{Journal, MessageRecord};
 use gossip_gloomers_simulator::runner::{HostResources, Outcome, TestConfig, TestError, Watch, execute};
 
@@ -33,8 +34,12 @@ pub(super) fn run(config: &TestConfig, probe: SharedProbe) -> Result<Outcome, Te
 /// Like [`run`], but fails unless the replay sends every message and all socket data in `journal`, at the same time.
 /// The journal has the clients' traffic too. The replay may be longer if the user stopped the test, and shorter if
 /// the probe is done.
-pub(super) fn repeat(config: &TestConfig, journal: &Journal, probe: SharedProbe) -> Result<(), Diverged> {
-    let replay = run(config, Rc::clone(&probe)).map_err(|_| Diverged)?;
+pub(super) fn repeat(
+    config: &TestConfig,
+    journal: &Journal,
+    probe: &Rc<RefCell<impl Probe + 'static>>,
+) -> Result<(), Diverged> {
+    let replay = run(config, probe.clone()).map_err(|_| Diverged)?;
     let is_done = probe.borrow().is_done();
     let is_same = |(one, other): (&MessageRecord, &MessageRecord)| {
         (one.sent, &one.src, &one.dest) == (other.sent, &other.src, &other.dest)

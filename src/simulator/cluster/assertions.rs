@@ -234,7 +234,7 @@ impl Collector {
         match report {
             Ok(Some(report)) => self.record(host, now, report),
             _ if self.facts.as_ref().is_some_and(|it| it.read_event(host, now, line)) => {
-                self.assertions.has_facts = true
+                self.assertions.has_facts = true;
             }
             Ok(None) => {}
             Err(problem) => {

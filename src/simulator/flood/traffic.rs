@@ -279,8 +279,8 @@ mod tests {
 
     #[test]
     fn a_full_table_starts_again() {
-        let mut table: FastMap<_, _> = (1..MAX_TRACKED).map(|key| (key, ())).collect();
-        with_room(&mut table).insert(0, ());
+        let mut table: FastMap<_, _> = (1..MAX_TRACKED).map(|key| (key, key)).collect();
+        with_room(&mut table).insert(0, 0);
         assert_eq!((table.len(), with_room(&mut table).len()), (MAX_TRACKED, 0));
     }
 }

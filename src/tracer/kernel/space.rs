@@ -69,8 +69,8 @@ pub(crate) struct Space {
 
 impl Space {
     /// Records a successful call on a file that had `length` bytes before.
-    pub(crate) fn apply(&mut self, allocation: Allocation, length: u64) {
-        match allocation {
+    pub(crate) fn apply(&mut self, allocation: &Allocation, length: u64) {
+        match *allocation {
             Allocation::Write(Range { start, end }) => {
                 self.holes.insert(round_up(length)..round_down(start));
                 self.holes.remove(round_down(start)..round_up(end));
@@ -129,7 +129,7 @@ mod tests {
                     2 => (Allocation::PunchHole(range), start..end, false, length),
                     _ => (Allocation::Resize(range.start), if start > length { 0..0 } else { start..16 }, false, start),
                 };
-                space.apply(allocation, offset(length));
+                space.apply(&allocation, offset(length));
                 blocks[changed].fill(has_space);
                 length = new_length;
                 for from in 0..blocks.len() {

@@ -98,7 +98,7 @@ impl Tracer {
     pub(super) fn finish_write(&mut self, node: usize, write: AdmittedWrite, count: u64) -> Option<Sync> {
         if count > 0 {
             let (now, written) = (self.stamp(node), write.range.start..write.range.start + count);
-            self.inodes.of(&write.status).allocate(Allocation::Write(written), write.status.len(), now);
+            self.inodes.of(&write.status).allocate(&Allocation::Write(written), write.status.len(), now);
         }
         write.finish(&mut self.nodes[node].disk, count)
     }

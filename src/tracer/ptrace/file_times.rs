@@ -130,7 +130,7 @@ impl Tracer {
                 inode.modified = Some(modified);
             }
             Touch::Entries => inode.modify(now),
-            Touch::Contents(allocation, length) => inode.allocate(allocation, length, now),
+            Touch::Contents(allocation, length) => inode.allocate(&allocation, length, now),
             Touch::Times { access, modification } => {
                 inode.accessed = if access { accessed } else { inode.accessed };
                 inode.modified = modification.then_some(modified).or(inode.modified);

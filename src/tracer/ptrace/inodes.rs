@@ -49,7 +49,7 @@ impl Inode {
     }
 
     /// Records a change to the contents of a file that had `length` bytes before.
-    pub(super) fn allocate(&mut self, allocation: Allocation, length: u64, now: Stamp) {
+    pub(super) fn allocate(&mut self, allocation: &Allocation, length: u64, now: Stamp) {
         self.modify(now);
         self.space.apply(allocation, length);
     }

@@ -92,6 +92,10 @@ pub fn crash_summary(nodes: &str, facts: &SummaryContext, screen: Screen) -> Sum
 
 /// Returns one sentence for each strict finding that does not affect the verdict, except for the caveat.
 pub fn warnings(assessment: &Assessment) -> Vec<String> {
+    warnings_by_check(assessment).into_iter().map(|(_, sentence)| sentence).collect()
+}
+
+fn warnings_by_check(assessment: &Assessment) -> Vec<(Check, String)> {
     let others = assessment.warnings.iter().filter(|warning| Some(*warning) != assessment.caveat());
     let sentence = |warning: &CheckOutcome| {
         // These findings are the reason why Maelstrom has no verdict, so it does not ignore them.
@@ -99,13 +103,13 @@ pub fn warnings(assessment: &Assessment) -> Vec<String> {
         let maelstrom = if is_reason { "" } else { "Maelstrom ignores this, but " };
         format!("{}; {maelstrom}--strict would fail the test", warning.brief())
     };
-    others.map(sentence).collect()
+    others.map(|warning| (warning.check, sentence(warning))).collect()
 }
 
-/// Formats the [`warnings`] as labeled lines.
+/// Formats the [`warnings`] as labeled lines, apart from a flood, which is printed with the verdict.
 pub fn warning_lines(assessment: &Assessment, screen: Screen) -> String {
     let mut lines = SummaryText::new(screen);
-    for warning in warnings(assessment) {
+    for (_, warning) in warnings_by_check(assessment).into_iter().filter(|(check, _)| *check != Check::Flood) {
         lines.painted("warning", &screen.paint(Color::Yellow, &warning));
     }
     lines.text
@@ -193,6 +197,10 @@ impl SummaryText {
         if let Some(caveat) = assessment.caveat().filter(is_new) {
             self.line("", &caveat.why);
         }
+        // A flood is the likely cause of the other findings, and its explanation takes long.
+        let floods =
+            assessment.warnings.iter().filter(|it| it.check == Check::Flood && Some(*it) != assessment.caveat());
+        floods.for_each(|flood| self.line("", &format!("also flooded: {}", flood.why)));
     }
 
     /// Adds the measurements of a run and the remarks on it.
