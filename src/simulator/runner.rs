@@ -192,6 +192,7 @@ impl Test<'_> {
             return Err(failure);
         }
         let mut outcome = self.close(cut_short);
+        self.testbed.log.recorded = self.testbed.log.requests.len();
         if outcome.crashes.is_empty() && outcome.aborted_by.is_none() {
             self.run_post_checks(&mut outcome, config.rules.checks_progress && has_final_state);
         }

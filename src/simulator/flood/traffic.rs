@@ -42,7 +42,7 @@ pub(super) fn with_room<K, V>(table: &mut FastMap<K, V>) -> &mut FastMap<K, V> {
 
 /// Returns whether a message is a reply, or an acknowledgment that has no `in_reply_to`.
 pub(super) fn is_answer(header: &Header) -> bool {
-    header.is_reply() || header.kind_or_empty().ends_with("_ok")
+    header.is_reply() && !header.replies_to_zero() || header.kind_or_empty().ends_with("_ok")
 }
 
 /// A node's request, and the error with which a service answered it.

@@ -183,8 +183,8 @@ pub enum Excuse {
     LostState(String),
     /// A fault kept the test from checking the property.
     Disturbed(String),
-    /// The test had too few successful operations to check the property.
-    TooShort,
+    /// Too few operations succeeded to check the property.
+    TooFewSuccesses,
     /// The user stopped the test before its faults had healed, so a value that appears lost may only be delayed.
     Stopped,
 }
@@ -194,7 +194,7 @@ impl Excuse {
     pub const fn verdict(&self) -> Verdict {
         match self {
             Self::Chance | Self::SmallPlan | Self::Recovered(_) | Self::LostState(_) => Verdict::True,
-            Self::Disturbed(_) | Self::TooShort | Self::Stopped => Verdict::Unknown,
+            Self::Disturbed(_) | Self::TooFewSuccesses | Self::Stopped => Verdict::Unknown,
         }
     }
 }
@@ -204,10 +204,10 @@ impl fmt::Display for Excuse {
         match self {
             Self::Chance => f.write_str("that can be chance"),
             Self::SmallPlan => f.write_str("a plan may be too small for this rule"),
-            Self::Recovered(fault) => write!(f, "excused by {fault}, after which the nodes recovered"),
+            Self::Recovered(fault) => write!(f, "excused by {fault}; the nodes served such operations later"),
             Self::LostState(fault) => write!(f, "excused by {fault}, because the nodes have no disks"),
             Self::Disturbed(fault) => write!(f, "excused by {fault}"),
-            Self::TooShort => f.write_str("the test may be too short"),
+            Self::TooFewSuccesses => f.write_str("too few operations succeeded for a verdict"),
             Self::Stopped => f.write_str("not counted, because the test was stopped"),
         }
     }

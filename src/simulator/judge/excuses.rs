@@ -8,7 +8,6 @@ use std::borrow::Cow;
 use gossip_gloomers_checker::check::txn::Anomaly;
 use gossip_gloomers_checker::check::{CheckReport, CheckerOptions, Verdict};
 use gossip_gloomers_checker::history::History;
-use gossip_gloomers_runtime::time::Duration;
 
 use super::checks::{Check, CheckOutcome, CheckResult, Excuse, NO_SUCCESS};
 use super::discount::{discounted, has_kills, loses_quorum, until_total_state_loss};
@@ -120,7 +119,7 @@ impl<'a> Excuses<'a> {
             (Check::Workload, _) if lacks_writes && self.loss == LossOnKill::Values && has_converged => {
                 self.kills().map(Excuse::LostState)
             }
-            (Check::Workload, _) if has_empty_graph => Some(Excuse::TooShort),
+            (Check::Workload, _) if has_empty_graph => Some(Excuse::TooFewSuccesses),
             (Check::Evidence, [NO_SUCCESS]) if !self.is_plan && !self.has_result(|it| it == RequestResult::Success) => {
                 self.lost_quorum().map(Excuse::Disturbed)
             }
@@ -137,11 +136,22 @@ impl<'a> Excuses<'a> {
         }
         let excuses = self.results.stats.never_succeeded().map(|(f, counts)| self.no_success_of(f, counts.all()));
         let weakest = excuses.collect::<Option<Vec<_>>>()?.into_iter().max_by_key(|it| it.verdict() != Verdict::True);
-        // A plan may consist of faults alone, for example to reproduce a crash.
-        let excuse = weakest.unwrap_or(Excuse::SmallPlan);
-        let has_evidence =
-            if self.is_plan { self.has_result(RequestResult::is_served) } else { self.results.stats.total.ok > 0 };
-        Some(if excuse.verdict() == Verdict::True && !has_evidence { Excuse::TooShort } else { excuse })
+        let has_evidence = match (self.is_plan, &weakest) {
+            (false, _) => self.results.stats.total.ok > 0,
+            (true, Some(_)) => self.recorded().any(|request| request.result.is_served()),
+            // A plan may consist of faults alone, for example to reproduce a crash.
+            (true, None) => self.has_result(RequestResult::is_served),
+        };
+        Some(match weakest {
+            _ if has_evidence => weakest.unwrap_or(Excuse::SmallPlan),
+            Some(Excuse::Recovered(fault) | Excuse::Disturbed(fault)) => Excuse::Disturbed(fault),
+            Some(_) | None => self.lost_quorum().map_or(Excuse::TooFewSuccesses, Excuse::Disturbed),
+        })
+    }
+
+    /// Returns the requests of the history. The log goes on with those of the fault-free period.
+    fn recorded(&self) -> impl Iterator<Item = &RequestRecord> {
+        self.outcome.requests.requests.iter().take(self.outcome.requests.recorded)
     }
 
     /// Returns whether any operation had such a result, also after the end of the history.
@@ -156,12 +166,9 @@ impl<'a> Excuses<'a> {
         if !self.config.guarantees().obeys_generator {
             // The requests of client programs have no type, and a client decides for itself what a failure means.
             let is_small_plan = self.is_plan && attempts <= MAX_DECLINED_IN_PLAN;
-            return if is_small_plan { Some(Excuse::SmallPlan) } else { is_lenient.then_some(Excuse::TooShort) };
+            return if is_small_plan { Some(Excuse::SmallPlan) } else { is_lenient.then_some(Excuse::TooFewSuccesses) };
         }
-        // The log goes on after the history, with the requests of the fault-free period.
-        let requests = || log.requests.iter().filter(|request| request.f == Some(f));
-        let end = Duration::from_nanos(self.outcome.history.ops().last()?.time.unsigned_abs());
-        let recorded = || requests().filter(|request| request.ended <= end);
+        let recorded = || self.recorded().filter(|request| request.f == Some(f));
         let declined = recorded().filter(|request| request.result == RequestResult::Declined).count();
         let failed: Vec<_> = recorded().filter(|request| !request.result.is_served()).collect();
         if declined > limit {
@@ -170,12 +177,18 @@ impl<'a> Excuses<'a> {
         if declined > 0 && (is_lenient || failed.is_empty()) {
             return Some(Excuse::Chance);
         }
-        let is_explained = |request: &&RequestRecord| !log.fault_free.covers(request.sent..request.ended, RECOVERY);
-        let Some(last) = failed.last().filter(|_| failed.iter().all(is_explained)) else {
-            return is_lenient.then_some(Excuse::TooShort);
+        let may_be_electing = |request: &RequestRecord| {
+            request.sent < RECOVERY && request.result.is_healthy(self.config.workload.descriptor().data)
         };
-        let has_recovered = requests().any(|request| request.sent >= last.sent && request.result.is_served());
-        let fault = self.fault_of(failed[0]);
+        let is_disturbed = |request: &RequestRecord| !log.fault_free.covers(request.sent..request.ended, RECOVERY);
+        let is_explained = |request: &&RequestRecord| is_disturbed(request) || may_be_electing(request);
+        let Some(last) = failed.last().filter(|_| failed.iter().all(is_explained)) else {
+            return is_lenient.then_some(Excuse::TooFewSuccesses);
+        };
+        let has_recovered =
+            log.requests.iter().any(|it| it.f == Some(f) && it.sent >= last.sent && it.result.is_served());
+        let fault =
+            if is_disturbed(failed[0]) { self.fault_of(failed[0]) } else { "the start of the nodes".to_owned() };
         Some(if self.is_plan && has_recovered { Excuse::Recovered(fault) } else { Excuse::Disturbed(fault) })
     }
 

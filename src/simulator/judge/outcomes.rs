@@ -90,5 +90,8 @@ fn of_run(extended: &ExtendedResults) -> Vec<CheckOutcome> {
         .slow_flood
         .as_ref()
         .map(|flood| CheckOutcome::of(Check::Flood, &[violation(flood.name(), flood.to_string())], &["report.html"]));
+    let why = "a flood that later died down ended the operations early";
+    let flood = flood
+        .or_else(|| extended.was_cut_by_flood.then(|| CheckOutcome::undecided(Check::Flood, "shortened", why.into())));
     converged.into_iter().chain([muted, unread, races]).chain(flood).collect()
 }

@@ -279,8 +279,10 @@ fn nodes_that_serve_nothing_pass_no_plan() {
 
 #[test]
 fn a_plan_excuses_a_failed_operation_only_if_a_fault_explains_it() {
-    let config =
-        planned(WorkloadKind::UniqueIds, &[(2, "kill n0"), (3, r#"invoke n0 {"type": "generate"}"#), (9, "start")]);
+    let during_kill = |workload, request| planned(workload, &[(2, "kill n0"), (3, request), (9, "start")]);
+    let unchecked = during_kill(WorkloadKind::UniqueIds, r#"invoke n0 {"type": "generate"}"#);
+    assert_eq!(assessed(&unchecked).verdict, Verdict::Unknown, "the checker got no reply");
+    let config = during_kill(WorkloadKind::PnCounter, r#"invoke n0 {"type": "add", "delta": 1}"#);
     let mut outcome = execute(&config, &HostResources::default(), &mut Unwatched).expect("the test runs");
     let stats = |outcome: &Outcome| {
         let assessment = assess(outcome, &config, SearchBudget::Steps);
@@ -289,8 +291,8 @@ fn a_plan_excuses_a_failed_operation_only_if_a_fault_explains_it() {
     };
     let (verdict, reason) = stats(&outcome);
     assert!(verdict == Verdict::True && reason.contains("excused by the kill of n0"), "{verdict:?}: {reason}");
-    outcome.requests.requests.truncate(1);
-    assert_eq!(stats(&outcome).0, Verdict::Unknown, "nothing shows that the node works");
+    outcome.requests.requests.truncate(outcome.requests.recorded);
+    assert_eq!(stats(&outcome).0, Verdict::Unknown, "nothing shows that the nodes can add");
     let before_the_kill = &mut outcome.requests.requests[0];
     (before_the_kill.sent, before_the_kill.ended) = (Duration::ZERO, Duration::from_secs(1));
     assert_eq!(stats(&outcome).0, Verdict::False);
@@ -303,4 +305,12 @@ fn a_plan_may_have_nine_declined_operations_of_a_type_but_not_ten() {
         assessed(&planned(WorkloadKind::LinKv, &steps)).verdict
     };
     assert_eq!([verdict(9), verdict(10)], [Verdict::True, Verdict::False]);
+}
+
+#[test]
+fn a_test_that_a_passing_flood_has_shortened_is_not_strictly_valid() {
+    let config = config(WorkloadKind::Echo, SWARM);
+    let mut outcome = execute(&config, &HostResources::default(), &mut Unwatched).expect("the test runs");
+    outcome.extended.was_cut_by_flood = true;
+    assert_eq!(assess(&outcome, &config, SearchBudget::Steps).verdict, Verdict::Unknown);
 }

@@ -75,6 +75,11 @@ impl Header {
         self.in_reply_to.is_some()
     }
 
+    /// Returns whether `in_reply_to` is 0, which Go writes for an integer field that was never set.
+    pub(crate) fn replies_to_zero(&self) -> bool {
+        self.in_reply_to == Some(RequestId::Number(0))
+    }
+
     /// Returns whether this message's `in_reply_to` is the `msg_id` of `request`.
     pub fn replies_to(&self, request: &Self) -> bool {
         self.is_reply() && self.in_reply_to == request.msg_id

@@ -145,6 +145,7 @@ impl Test<'_> {
             let has_recovered = (has_final_reads || outcome.extended.convergence.is_some()) && !needs_operations;
             result = self.find_slow_flood(has_recovered).map(|flood| outcome.extended.slow_flood = flood);
         }
+        outcome.extended.was_cut_by_flood = self.is_shortened || is_flooding;
         match result {
             Err(error) if is_requested(&error) || client_failure(&error).is_some() => {
                 outcome.extended.abort_reason = Some(error.to_string()).filter(|_| !is_requested(&error));

@@ -48,6 +48,7 @@ pub struct Outcome {
 
 /// The results that a test records in addition to Maelstrom's. They are stored under the `:gloomers` key.
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts about a run")]
 pub struct ExtendedResults {
     /// The seed of every random choice.
     pub seed: u64,
@@ -85,6 +86,8 @@ pub struct ExtendedResults {
     pub slow_flood: Option<SlowFlood>,
     /// The kinds of fault that took effect. Those that did not are among the remarks.
     pub effective_faults: Vec<EffectiveFault>,
+    /// Whether operations were left out because the nodes were flooding the network at the time.
+    pub was_cut_by_flood: bool,
     /// The first step that a plan requires and that had no effect.
     pub missed_step: Option<String>,
     /// The reason why the test was aborted, if it was.

@@ -67,6 +67,7 @@ impl Test<'_> {
             virtual_time: self.config.virtual_time,
             is_exact,
             missed_step,
+            was_cut_by_flood: false,
             is_reproducible: is_exact && cut_short.as_ref().is_none_or(is_reproducible) && self.scenario.is_unchanged(),
             delivery: self.config.delivery,
             clients: self.config.guarantees(),

@@ -21,6 +21,8 @@ pub struct RequestLog {
     pub main_phase: usize,
     /// The range of `requests` that belongs to the final phase.
     pub final_phase: Range<usize>,
+    /// The number of requests whose operations are in the history.
+    pub recorded: usize,
     /// The periods in which no fault was active.
     pub fault_free: FaultTimeline,
     /// A crash or other error that occurred after the history was closed.

@@ -45,7 +45,7 @@ const AFTER_HELP: &str = "Each seed determines the cluster size, the request rat
     A swarm can be split across machines. Each machine runs one shard, as in --shard 3/16 --json 3.json, and \
     `gloomers swarm merge *.json` prints the combined report. In a Kubernetes indexed job, or a Slurm job array that \
     starts at 1, --shard auto/16 takes the shard number from the task index.\n\n\
-    Exit status: 0 if no test failed, 1 if a test failed, 2 if every test or a test of the corpus was undecided, a \
+    Exit status: 0 if no test failed, 1 if a test failed, 2 if most tests or one of the corpus were undecided, a \
     checker program failed, or a shard is missing or was interrupted, 254 for invalid arguments, 130 after Ctrl-C (the \
     report then covers the completed tests).";
 

@@ -328,7 +328,7 @@ impl SwarmReport {
     }
 
     /// Converts the report to a test suite with one test case per failing seed. The other seeds are grouped by
-    /// verdict. Undecided seeds are an error only if no seed was decided, or if the user's own checks are broken.
+    /// verdict. Undecided seeds are an error only if they are the majority, or if the user's own checks are broken.
     #[must_use]
     pub fn to_suite(&self) -> Suite {
         let failed = self.failures.iter().map(|failed @ FailedCase { case, failure, .. }| {
@@ -341,7 +341,7 @@ impl SwarmReport {
         let undecided = (self.undecided > 0).then(|| {
             let first = self.undecided_case.as_ref().or(self.undecided_corpus.first());
             let why = first.map_or_else(|| details("the verdict is unknown".to_owned()), UndecidedCase::details);
-            let is_error = self.undecided == self.tests || first.is_some_and(|first| first.is_broken);
+            let is_error = self.undecided > self.tests / 2 || first.is_some_and(|first| first.is_broken);
             let result = if is_error { CaseResult::Undecided(why) } else { CaseResult::Skipped(why.message) };
             case(format!("undecided seeds ({})", self.undecided), result)
         });

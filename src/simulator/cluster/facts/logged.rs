@@ -44,7 +44,7 @@ fn candidates(line: &str) -> impl Iterator<Item = (&str, &str)> {
 
 fn of_logger(line: &str) -> Option<Result<Fact, String>> {
     if let Some(start) = marks(line.as_bytes()).find(|at| opens_message(&line[..*at]))
-        && !is_source_code(&line[..start])
+        && !is_logging_code(&line[..start])
     {
         // The common escapes of logfmt are those of JSON.
         let Some(Ok(message)) = Deserializer::from_str(&line[start - 1..]).into_iter::<String>().next() else {
@@ -79,8 +79,18 @@ fn opens_message(before: &str) -> bool {
 
 /// Returns whether the text before a mark opens a string literal in a line of source code or in a shell's trace.
 fn is_source_code(before: &str) -> bool {
+    before.ends_with(QUOTES) && (before.starts_with([' ', '\t']) || before.contains(" | ") || is_expression(before))
+}
+
+/// Like [`is_source_code`], for a text that [opens a message](opens_message). Loggers use padding and bars too.
+fn is_logging_code(before: &str) -> bool {
+    let is_keyword_argument =
+        before.starts_with([' ', '\t']) && before.ends_with("=\"") && !before.trim().contains(' ');
+    is_keyword_argument || is_expression(before)
+}
+
+fn is_expression(before: &str) -> bool {
     let unquoted: String = before.split('"').step_by(2).collect();
     let is_in_call = unquoted.matches('(').count() > unquoted.matches(')').count();
-    let has_operator = [" = ", "<<", " | "].iter().any(|operator| unquoted.contains(operator));
-    before.ends_with(QUOTES) && (before.starts_with([' ', '\t', '+']) || is_in_call || has_operator)
+    before.starts_with('+') || is_in_call || [" = ", "<<"].iter().any(|operator| unquoted.contains(operator))
 }

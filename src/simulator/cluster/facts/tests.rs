@@ -96,6 +96,8 @@ fn facts_that_never_get_their_newline_are_malformed() {
 fn the_message_of_a_structured_logger_means_the_same_as_a_line() {
     for line in [
         r#"time=12:00 level=INFO msg="@fact agree k = \"<\"" node=n1"#,
+        r#" INFO | msg="@fact agree k = \"<\"""#,
+        r#"  "msg": "@fact agree k = \"<\"","#,
         r#"{"level": "a = (", "msg": "@fact agree k = \"\u003c\"\n", "node": "n1"}"#,
         r#"{"text":"INFO @fact agree k = ...","fields":{"Message":"@fact agree k = \"<\""}}"#,
     ] {

@@ -142,14 +142,16 @@ fn three_circulating_values_are_a_flood_but_two_may_be_tokens() {
 
 #[test]
 fn null_fields_new_ids_and_hop_counts_hide_no_flood() {
-    for field in ["in_reply_to", "msg_id", "hops"] {
+    for (field, fixed) in
+        [("in_reply_to", Some(None)), ("in_reply_to", Some(Some(0))), ("msg_id", None), ("hops", None)]
+    {
         let found = verdict(&test(3, 100), move |node, event| {
             let mut body = match event {
                 Request(value @ 0..30) => news(value),
                 Message(body) => body.clone(),
                 Request(_) | Start | Alarm => return,
             };
-            body[field] = json!((field != "in_reply_to").then(|| node.clock.get().as_nanos()));
+            body[field] = json!(fixed.unwrap_or(Some(node.clock.get().as_nanos())));
             node.pass_on(&body);
         });
         assert_eq!(found, "circulating-messages", "{field}");

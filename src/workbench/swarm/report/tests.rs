@@ -136,3 +136,10 @@ fn a_merged_report_claims_no_seed_that_did_not_run() {
     assert_eq!(seeds(SwarmReport { tests: 30, ..report(3, 3, []) }), "96; 3 of the range did not run");
     assert_eq!(seeds(report(3, 3, [4])), "99; the shards repeated some seeds, and may have skipped others");
 }
+
+#[test]
+fn a_swarm_passes_only_if_it_decided_half_of_its_tests() {
+    let verdict =
+        |tests, undecided| SwarmReport { tests, undecided, skipped_seeds: Some(1), ..report(1, 1, []) }.verdict();
+    assert_eq!([verdict(10, 5), verdict(10, 6), verdict(0, 0)], [Verdict::True, Verdict::Unknown, Verdict::Unknown]);
+}
