@@ -113,7 +113,7 @@ fn a_corpus_entry_with_a_mistake_is_refused_with_its_line() {
         (r#"{"options": {}"#, "EOF"),
         (r#"{"options": {"scenario": ["a.toml"]}, "plan": ""}"#, "cannot have the option --scenario"),
         (r#"{"options": {"bin": ["./other"]}, "plan": ""}"#, "cannot have the option --bin"),
-        (r#"{"options": {"loss": ["2"]}, "plan": ""}"#, "--loss must be"),
+        (r#"{"options": {"loss": ["2"]}, "plan": "[plan]"}"#, "--loss must be"),
         (r#"{"options": {}, "plan": "step = [{ at = '1s', do = 'explode' }]"}"#, "explode"),
     ] {
         fs::write(folder.path().join("seeds"), format!("echo 1\necho 2 {entry}\n")).expect("the folder is writable");

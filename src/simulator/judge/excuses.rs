@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use gossip_gloomers_checker::check::txn::Anomaly;
 use gossip_gloomers_checker::check::{CheckReport, CheckerOptions, Verdict};
 use gossip_gloomers_checker::history::History;
+use gossip_gloomers_runtime::time::Duration;
 
 use super::checks::{Check, CheckOutcome, CheckResult, Excuse, NO_SUCCESS};
 use super::discount::{discounted, has_kills, loses_quorum, until_total_state_loss};
@@ -136,17 +137,21 @@ impl<'a> Excuses<'a> {
         }
         let excuses = self.results.stats.never_succeeded().map(|(f, counts)| self.no_success_of(f, counts.all()));
         let weakest = excuses.collect::<Option<Vec<_>>>()?.into_iter().max_by_key(|it| it.verdict() != Verdict::True);
-        let has_evidence = match (self.is_plan, &weakest) {
-            (false, _) => self.results.stats.total.ok > 0,
-            (true, Some(_)) => self.recorded().any(|request| request.result.is_served()),
-            // A plan may consist of faults alone, for example to reproduce a crash.
-            (true, None) => self.has_result(RequestResult::is_served),
-        };
+        let has_evidence = if self.is_plan { self.has_tested_plan() } else { self.results.stats.total.ok > 0 };
         Some(match weakest {
             _ if has_evidence => weakest.unwrap_or(Excuse::SmallPlan),
             Some(Excuse::Recovered(fault) | Excuse::Disturbed(fault)) => Excuse::Disturbed(fault),
             Some(_) | None => self.lost_quorum().map_or(Excuse::TooFewSuccesses, Excuse::Disturbed),
         })
+    }
+
+    /// Returns whether the nodes served an operation of the plan. If every operation met an active fault, or there are
+    /// none, failing may be all that the plan asks for. It is then enough that the nodes served operations afterwards.
+    fn has_tested_plan(&self) -> bool {
+        let met_fault =
+            |it: &RequestRecord| !self.outcome.requests.fault_free.covers(it.sent..it.ended, Duration::ZERO);
+        self.recorded().any(|request| request.result.is_served())
+            || self.recorded().all(met_fault) && self.has_result(RequestResult::is_served)
     }
 
     /// Returns the requests of the history. The log goes on with those of the fault-free period.

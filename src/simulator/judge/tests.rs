@@ -279,10 +279,8 @@ fn nodes_that_serve_nothing_pass_no_plan() {
 
 #[test]
 fn a_plan_excuses_a_failed_operation_only_if_a_fault_explains_it() {
-    let during_kill = |workload, request| planned(workload, &[(2, "kill n0"), (3, request), (9, "start")]);
-    let unchecked = during_kill(WorkloadKind::UniqueIds, r#"invoke n0 {"type": "generate"}"#);
-    assert_eq!(assessed(&unchecked).verdict, Verdict::Unknown, "the checker got no reply");
-    let config = during_kill(WorkloadKind::PnCounter, r#"invoke n0 {"type": "add", "delta": 1}"#);
+    let steps = [(2, "kill n0"), (3, r#"invoke n0 {"type": "generate"}"#), (9, "start")];
+    let config = planned(WorkloadKind::UniqueIds, &steps);
     let mut outcome = execute(&config, &HostResources::default(), &mut Unwatched).expect("the test runs");
     let stats = |outcome: &Outcome| {
         let assessment = assess(outcome, &config, SearchBudget::Steps);
@@ -291,11 +289,15 @@ fn a_plan_excuses_a_failed_operation_only_if_a_fault_explains_it() {
     };
     let (verdict, reason) = stats(&outcome);
     assert!(verdict == Verdict::True && reason.contains("excused by the kill of n0"), "{verdict:?}: {reason}");
-    outcome.requests.requests.truncate(outcome.requests.recorded);
-    assert_eq!(stats(&outcome).0, Verdict::Unknown, "nothing shows that the nodes can add");
-    let before_the_kill = &mut outcome.requests.requests[0];
-    (before_the_kill.sent, before_the_kill.ended) = (Duration::ZERO, Duration::from_secs(1));
-    assert_eq!(stats(&outcome).0, Verdict::False);
+    let log = outcome.requests.clone();
+    for (second, expected) in [(1, Verdict::False), (10, Verdict::Unknown)] {
+        let request = &mut outcome.requests.requests[0];
+        (request.sent, request.ended) = (Duration::from_secs(second), Duration::from_secs(second));
+        assert_eq!(stats(&outcome).0, expected, "the only request failed at {second} s");
+    }
+    outcome.requests = log;
+    outcome.requests.requests.truncate(1);
+    assert_eq!(stats(&outcome).0, Verdict::Unknown, "nothing shows that the node works");
 }
 
 #[test]

@@ -99,7 +99,7 @@ prop_compose! {
         [is_strict, excuses_faults, checks_progress, durable, power_loss, has_scenario]: [bool; 6],
         (virtual_time, jitter, processors) in (prop::bool::weighted(0.8), select(&Jitter::ALL[..]), 1_u32..3),
     ) -> TestConfig {
-        let scenario = if has_scenario { "[[step]]\nat = \"1.5s\"\ndo = \"heal\"\n" } else { "" };
+        let scenario = has_scenario.then(|| Scenario::parse("step = [{ at = '1.5s', do = 'heal' }]", &cluster.nodes));
         let can_store = cluster.subject != NodeSource::Builtin || cluster.workload.has_durable_node();
         let is_possible = |fault: &Fault| (virtual_time || !fault.is_virtual()) && (can_store || !fault.is_of_disks());
         let nemesis: Vec<_> = nemesis.into_iter().filter(is_possible).filter(|fault| !fault.needs_programs()).collect();
@@ -112,7 +112,7 @@ prop_compose! {
             duplication,
             late,
             nemesis_interval,
-            scenario: Scenario::parse(scenario, &cluster.nodes).expect("a scenario").0,
+            scenario: scenario.map(|parsed| parsed.expect("a scenario").0).unwrap_or_default(),
             availability,
             consistency_models: models.into_iter().map(str::to_owned).collect(),
             rules: Rules { is_strict, excuses_faults, checks_progress },
