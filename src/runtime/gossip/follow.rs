@@ -23,6 +23,10 @@ const FIRST_AUDIT: (Duration, Duration) = (Duration::from_secs(1), Duration::fro
 /// would never notice that the parent is gone.
 const PING_AFTER: Duration = Duration::from_secs(12);
 
+/// The same interval for a parent other than node 0. After a restart, such a parent follows node 0 and never contacts
+/// its former followers, which may hold the only copy of some operations.
+const PING_SUBSTITUTE_AFTER: Duration = Duration::from_secs(5);
+
 impl Replica {
     /// Returns the parent, or `None` if this replica is a hub or suspects its parent.
     pub(super) fn reachable_parent(&self) -> Option<Peer> {
@@ -311,11 +315,12 @@ impl Replica {
         if let Some((parent, heard)) =
             self.parent.and_then(|parent| Some((parent, self.links[parent].inbound.heard()?)))
         {
-            let is_silent = now.since(heard) >= PING_AFTER;
+            let interval = if parent.index() == 0 { PING_AFTER } else { PING_SUBSTITUTE_AFTER };
+            let is_silent = now.since(heard) >= interval;
             if is_silent {
                 self.ask(parent, now);
             }
-            self.deadlines.by(Event::Audit, if is_silent { now } else { heard } + PING_AFTER);
+            self.deadlines.by(Event::Audit, if is_silent { now } else { heard } + interval);
         }
     }
 }

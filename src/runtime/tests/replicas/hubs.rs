@@ -165,3 +165,18 @@ fn an_isolated_hub_delays_no_one_and_is_the_hub_again_after_the_heal() {
 fn a_hub_keeps_serving_its_minority_and_the_two_hubs_merge_after_the_heal() {
     assert_no_slowdown("a_hub_keeps_serving_its_minority_and_the_two_hubs_merge_after_the_heal", false);
 }
+
+#[test]
+fn an_idle_follower_of_a_substitute_hub_notices_its_restart_within_the_recovery_period() {
+    let mut cluster = settled(3, &mut Rng::new(1));
+    cluster.advance(Duration::from_secs(5));
+    cluster.schedule(Duration::ZERO, Action::Partition([(0, 1), (1, 0), (0, 2), (2, 0)].into()));
+    cluster.schedule(Duration::from_millis(1), Action::Append(2));
+    cluster.advance(IDLE_FAILOVER_TIME);
+    let id = cluster.append(2);
+    cluster.advance(MAX_PROPAGATION);
+    assert!(cluster.follows(2) == Some(1) && cluster.holds(1, id));
+    cluster.schedule(Duration::ZERO, Action::Kill(1));
+    cluster.schedule(2 * LATENCY, Action::Heal);
+    assert!(cluster.advance_until(Duration::from_secs(9), |cluster| cluster.holds(0, id)));
+}
