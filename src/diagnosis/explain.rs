@@ -276,7 +276,7 @@ impl ExplanationStep {
         Self::of(Claim::Outage, format!("{}.{power}", outage.describe_from_start())).at(outage.from_us).on(&outage.node)
     }
 
-    /// Creates a [note](Remark::Note) about runs other than the one being explained.
+    /// Creates a [note](StepFact::Note) about runs other than the one being explained.
     pub fn remark(sentence: impl Into<String>) -> Self {
         StepFact::Note { text: sentence.into() }.step()
     }
