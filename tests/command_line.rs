@@ -4,6 +4,7 @@ mod action;
 pub(crate) mod cause;
 mod check;
 mod checker;
+mod completion;
 mod configuration;
 mod earlier;
 mod faults;

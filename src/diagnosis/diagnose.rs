@@ -1,6 +1,7 @@
 //! Diagnoses a finished test: explains its findings, and replays it to find the source lines behind them.
 
 use gossip_gloomers_checker::check::{Availability, Verdict};
+use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::cluster::warnings::noteworthy;
 use gossip_gloomers_simulator::judge::{Assessment, Judgement};
 use gossip_gloomers_simulator::runner::activity::Activity;
@@ -49,34 +50,58 @@ impl<'a> FinishedTest<'a> {
 }
 
 /// The explanation of a verdict.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Diagnosis {
     /// Whether the test showed a problem. A test that was stopped shows one only if its partial history is invalid.
     pub has_failed: bool,
-    /// The explanations, with their source lines.
+    /// The explanations. [`Diagnosis::locate`] adds their source lines.
     pub findings: Findings,
-    /// The places in the program's source code that a replay found.
-    pub locations: Locations,
     /// The rows of the run's short trace. A run that passed or has many operations has none.
     pub trace: Vec<ReportLine>,
 }
 
-/// Explains why a test did not pass. The diagnosis of a test that passed is empty.
+/// Whether a test may run again to find its source lines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Replay {
+    /// The test is replayed if there is anything to look for.
+    IfNeeded,
+    /// Only the stack traces that the nodes printed are used.
+    Never,
+}
+
+impl Diagnosis {
+    /// Adds source lines to the findings and the trace of a failed test, and returns them. Ctrl-C cancels the replay.
+    pub fn locate(&mut self, test: &FinishedTest<'_>, replay: Replay) -> Locations {
+        if !self.has_failed || test.was_stopped() || !test.config.has_programs() {
+            return Locations::default();
+        }
+        let (evidence, explanations) = (test.evidence(), &self.findings.explanations);
+        let trace = ShortTrace::of(&evidence, explanations.first());
+        let replayed = (replay == Replay::IfNeeded && !interrupts::is_raised()).then(|| {
+            let _activity = Activity::begin("replaying the test to find source lines");
+            let is_cut_short = test.outcome.aborted_by.is_some();
+            Locations::find(test.config, &evidence, explanations, &trace.messages(), is_cut_short)
+        });
+        // A canceled replay looks as if the program were not deterministic.
+        let replayed = replayed.filter(|_| !interrupts::is_raised());
+        let locations = replayed.unwrap_or_else(|| Locations::without_replay(test.config, explanations));
+        self.trace = trace.lines(&evidence, &locations);
+        self.findings.add_locations(&evidence, &locations);
+        locations
+    }
+}
+
+/// Explains why a test did not pass, without running it again. The diagnosis of a test that passed is empty.
 pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
-    let FinishedTest { config, outcome, .. } = test;
-    let activity = Activity::begin("explaining the result");
+    let _activity = Activity::begin("explaining the result");
     let (evidence, assessment) = (test.evidence(), judgement.assessment());
     let has_passed = assessment.is_some_and(Assessment::is_valid);
-    let mut findings = if has_passed { Findings::default() } else { explain(test, &evidence, judgement) };
+    let findings = if has_passed { Findings::default() } else { explain(test, &evidence, judgement) };
     if has_passed || test.was_stopped() {
         return Diagnosis { has_failed: judgement.verdict() == Verdict::False, findings, ..Diagnosis::default() };
     }
     let trace = ShortTrace::of(&evidence, findings.explanations.first());
-    let _activity = activity.then("replaying the test to find source lines");
-    let is_cut_short = outcome.aborted_by.is_some();
-    let locations = Locations::find(config, &evidence, &findings.explanations, &trace.messages(), is_cut_short);
-    findings.add_locations(&evidence, &locations);
-    Diagnosis { has_failed: true, trace: trace.lines(&evidence, &locations), findings, locations }
+    Diagnosis { has_failed: true, trace: trace.lines(&evidence, &Locations::default()), findings }
 }
 
 /// Explains a test that did not pass, without replaying it.

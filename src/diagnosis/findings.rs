@@ -30,7 +30,7 @@ pub const MINIMAL_TEST: &str = "minimal";
 const IN_MINIMAL_TEST: &str = "in the minimal test, ";
 
 /// The explanations of a run.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Findings {
     /// The explanations, most important first.
     pub explanations: Vec<Explanation>,

@@ -68,11 +68,7 @@ impl Locations {
             return Self::default();
         }
         let mut sources = Sources::of(&config.executables());
-        let mut failures: Vec<_> = explanations.iter().filter_map(Explanation::quoted_stderr).collect();
-        failures.sort();
-        failures.dedup();
-        let mut sites: Vec<_> =
-            failures.iter().filter_map(|(node, lines)| failure(node, lines, &mut sources)).collect();
+        let mut sites = failures(explanations, &mut sources);
         let messages = sends::named(evidence, explanations, traced);
         let inspected = &explanations[..explanations.len().min(MAX_INSPECTED)];
         let suspicions: Vec<_> = inspected.iter().flat_map(|it| it.suspicions(evidence)).collect();
@@ -110,6 +106,15 @@ impl Locations {
             sites.extend(exit.filter(|(at, _)| *at == crash.at).map(|(_, it)| exited(&crash.node, it, &mut sources)));
         }
         Self { sites, missing: recorder.missing(), ..Self::default() }
+    }
+
+    /// Finds the source lines that need no replay, because the nodes printed them in stack traces.
+    #[must_use]
+    pub fn without_replay(config: &TestConfig, explanations: &[Explanation]) -> Self {
+        if !config.has_programs() {
+            return Self::default();
+        }
+        Self { sites: failures(explanations, &mut Sources::of(&config.executables())), ..Self::default() }
     }
 
     /// Finds the source lines for a test that could not start: where a node crashed, waits or computes.
@@ -224,6 +229,14 @@ impl Locations {
     fn matching(&self, is_wanted: impl Fn(&Site) -> bool) -> Vec<Site> {
         self.sites.iter().filter(|site| is_wanted(site)).cloned().collect()
     }
+}
+
+/// Returns the place of each stack trace that the explanations quote.
+fn failures(explanations: &[Explanation], sources: &mut Sources) -> Vec<Site> {
+    let mut quoted: Vec<_> = explanations.iter().filter_map(Explanation::quoted_stderr).collect();
+    quoted.sort();
+    quoted.dedup();
+    quoted.iter().filter_map(|(node, lines)| failure(node, lines, sources)).collect()
 }
 
 /// Returns the place at which a node failed, according to the stack trace in its stderr. This needs no replay.

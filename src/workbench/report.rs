@@ -8,6 +8,7 @@
 pub mod cause;
 pub mod challenges;
 pub mod computing;
+mod entries;
 pub mod escape;
 pub mod json_lines;
 pub mod junit;

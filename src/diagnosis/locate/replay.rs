@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use gossip_gloomers_simulator::cluster::probe::{Probe, SharedProbe};
+use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::network::{Journal, MessageRecord};
 use gossip_gloomers_simulator::runner::{HostResources, Outcome, TestConfig, TestError, Watch, execute};
 
@@ -15,12 +16,12 @@ use gossip_gloomers_simulator::runner::{HostResources, Outcome, TestConfig, Test
 )]
 pub struct Diverged;
 
-/// Ends a replay when its probe is done.
+/// Ends a replay when its probe is done, or after Ctrl-C in a command that goes on to report.
 struct UntilDone(SharedProbe);
 
 impl Watch for UntilDone {
     fn is_interrupted(&self) -> bool {
-        self.0.borrow().is_done()
+        self.0.borrow().is_done() || interrupts::is_raised() && interrupts::is_caught()
     }
 }
 

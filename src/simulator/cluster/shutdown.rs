@@ -49,6 +49,12 @@ pub fn unmark(path: &Path) {
     lock(&LEFTOVERS).retain(|marked| marked != path);
 }
 
+/// Runs a short `action` that an exit must not cut in half. It must not call [`mark`] or [`unmark`].
+pub fn postponed<T>(action: impl FnOnce() -> T) -> T {
+    let _leftovers = lock(&LEFTOVERS);
+    action()
+}
+
 /// Removes the marked files and folders. The caller must then exit, because [`mark`] and [`unmark`] block from now on,
 /// which keeps other threads from starting on the next file.
 pub fn remove_marked() {

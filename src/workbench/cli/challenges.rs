@@ -262,7 +262,7 @@ fn print_challenge_table(
         write!(output.writer, "{}", table.row(challenge, command, result.as_ref().map_err(NotRun::grade)))?;
         output.writer.flush()?;
         match result {
-            Err(NotRun::Interrupted) => return Ok(()),
+            Err(NotRun::Interrupted) => return write_notes(&failures, format, output),
             Err(NotRun::Failed(why)) => failures.push(format!("{} did not finish: {why}", challenge.name)),
             Err(NotRun::NoProgram) => missing += 1,
             Ok(result) if challenge.is_met(result) => met += 1,

@@ -58,9 +58,9 @@ pub(super) struct ExplainArguments {
     /// Show the faults, messages and operations of a node
     #[arg(long, value_name = "N")]
     node: Option<String>,
-    /// Find the source lines behind --value or --op
+    /// Find the source lines of the full test
     ///
-    /// Run the program again to find the source lines behind the answer to --value or --op
+    /// Run the program again to find the source lines of the full test, or behind the answer to --value or --op
     #[arg(long)]
     replay: bool,
     /// List the branches of the program that never ran

@@ -1,7 +1,7 @@
 //! The phases of a test that has a run folder. Each phase stores its result at once, so that Ctrl-C in a later phase
 //! does not lose it.
 
-use gossip_gloomers_diagnosis::diagnose::{self, Diagnosis, FinishedTest};
+use gossip_gloomers_diagnosis::diagnose::{Diagnosis, FinishedTest, Replay};
 use gossip_gloomers_diagnosis::{explain, locate};
 use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
 use gossip_gloomers_simulator::judge::{self, Judgement};
@@ -67,11 +67,10 @@ pub(super) fn judge(test: &FinishedTest<'_>, options: &ReportOptions) -> Judgeme
     judge::judge(&test.outcome, test.config, time_limit(options.check_timeout))
 }
 
-/// Explains the verdict, and stores the source lines that a replay found.
-pub(super) fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement, store: &mut RunFolder) -> Diagnosis {
-    let diagnosis = diagnose::diagnose(test, judgement);
-    if !diagnosis.locations.is_empty() {
-        store.write(locate::FILE_NAME, |file| Ok(serde_json::to_writer(file, &diagnosis.locations)?));
+/// Adds source lines to a diagnosis, and stores them.
+pub(super) fn locate(test: &FinishedTest<'_>, diagnosis: &mut Diagnosis, replay: Replay, store: &mut RunFolder) {
+    let locations = diagnosis.locate(test, replay);
+    if !locations.is_empty() {
+        store.write(locate::FILE_NAME, |file| Ok(serde_json::to_writer(file, &locations)?));
     }
-    diagnosis
 }

@@ -4,19 +4,22 @@
 //! report its partial results. In any other phase, and after the grace period, the supervisor's thread removes
 //! half-written files and exits. The kernel then kills the traced nodes, and the reaper kills the others.
 //!
-//! Only the history of a test in real time is worth a longer wait, because no seed reproduces it.
+//! Two things are worth a longer wait: the history of a test in real time, because no seed reproduces it, and the first
+//! result files of a test that has its verdict. If the test cannot print its report in time, the supervisor prints the
+//! latest version.
 
 #![expect(clippy::disallowed_methods, reason = "the user waits in real time")]
 
 use std::io::{self, IsTerminal as _};
+use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc;
+use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::terminal::Filter;
-use gossip_gloomers_simulator::cluster::processes::interrupts;
+use gossip_gloomers_simulator::cluster::processes::{SignalGuard, SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::config::options::{BareNumber, duration};
@@ -36,6 +39,13 @@ const GRACE_PERIOD: Setting = Setting { variable: "GLOOMERS_GRACE_PERIOD", defau
 const PROGRESS_DELAY: Setting = Setting { variable: "GLOOMERS_PROGRESS_DELAY", default: Duration::from_secs(2) };
 
 static IS_QUIET: AtomicBool = AtomicBool::new(false);
+/// Whether a test has a verdict that is in no file yet.
+static HAS_UNSAVED_RESULTS: AtomicBool = AtomicBool::new(false);
+/// The text that a forced exit prints to stdout. Whoever prints a test's report holds the lock.
+static UNPRINTED_REPORT: Mutex<Vec<u8>> = Mutex::new(Vec::new());
+
+/// The number of bytes that a writable pipe accepts without blocking: the smallest `PIPE_BUF` that POSIX allows.
+const PIPE_BUF: usize = 512;
 
 /// A duration that an environment variable may override, in seconds or with a unit.
 struct Setting {
@@ -91,6 +101,23 @@ pub(super) fn be_quiet() {
     IS_QUIET.store(true, Ordering::Relaxed);
 }
 
+/// Gives a test that has just been judged the grace period, and the time until [`results_are_saved`]. A test that was
+/// interrupted before its verdict gets no extra time.
+pub(super) fn protect_results(handlers: &SignalHandlers) -> SignalGuard<'_> {
+    HAS_UNSAVED_RESULTS.store(!interrupts::is_raised(), Ordering::SeqCst);
+    handlers.catch()
+}
+
+/// Records that the current test's result files exist.
+pub(super) fn results_are_saved() {
+    HAS_UNSAVED_RESULTS.store(false, Ordering::SeqCst);
+}
+
+/// Locks the text that a forced exit prints in place of the test's report.
+pub(super) fn unprinted_report() -> MutexGuard<'static, Vec<u8>> {
+    UNPRINTED_REPORT.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 fn show_progress(delay: Duration) {
     wait_until(|| {
         let is_over = IS_QUIET.load(Ordering::Relaxed) || interrupts::is_raised();
@@ -107,20 +134,33 @@ fn wait_until(is_over: impl Fn() -> bool) {
     }
 }
 
-/// Waits for the grace period, and then until the history is saved or another signal arrives.
+/// Waits for the grace period, and then until the history and the results are saved or another signal arrives.
 fn wait_for_report(grace: Duration) {
     let raised = Instant::now();
     wait_until(|| raised.elapsed() >= grace);
-    if shutdown::history() == HistoryState::Unsaved {
+    wait_while_unsaved("the history so far", || shutdown::history() == HistoryState::Unsaved);
+    wait_while_unsaved("the report", || HAS_UNSAVED_RESULTS.load(Ordering::SeqCst));
+}
+
+fn wait_while_unsaved(name: &str, is_unsaved: impl Fn() -> bool) {
+    if is_unsaved() {
         // Earlier signals do not count, because some senders, such as `timeout`, deliver each signal twice.
         interrupts::take_new_signal();
-        print_without_blocking("Saving the history so far. Press Ctrl-C again to discard it.");
-        wait_until(|| shutdown::history() != HistoryState::Unsaved || interrupts::take_new_signal());
+        print_without_blocking(&format!("Saving {name}. Press Ctrl-C again to discard it."));
+        wait_until(|| !is_unsaved() || interrupts::take_new_signal());
     }
 }
 
 fn exit() -> ! {
     shutdown::remove_marked();
+    // The test may be printing its report right now, but its reader may also have stalled.
+    let report = UNPRINTED_REPORT.try_lock().or_else(|_| {
+        thread::sleep(POLL_INTERVAL);
+        UNPRINTED_REPORT.try_lock()
+    });
+    if let Ok(report) = &report {
+        write_without_blocking(&io::stdout(), &String::from_utf8_lossy(report));
+    }
     match shutdown::history() {
         HistoryState::Absent | HistoryState::Unsaved => print_without_blocking("Interrupted."),
         HistoryState::Saved(folder) => print_without_blocking(&format!(
@@ -135,8 +175,16 @@ fn exit() -> ! {
 fn print_without_blocking(line: &str) {
     let stderr = io::stderr();
     // On a terminal, the cursor is behind `^C` or a progress bar.
-    let text = Filter::default().apply(&format!("{}{line}\n", if stderr.is_terminal() { "\n" } else { "" }));
-    if poll(&mut [PollFd::new(&stderr, PollFlags::OUT)], Some(&Timespec::default())) == Ok(1) {
-        rustix::io::write(&stderr, text.as_bytes()).ok();
+    write_without_blocking(&stderr, &format!("{}{line}\n", if stderr.is_terminal() { "\n" } else { "" }));
+}
+
+/// Writes plain text, and gives up if the reader takes nothing for a [`POLL_INTERVAL`].
+fn write_without_blocking(stream: &impl AsFd, text: &str) {
+    let patience = Timespec::try_from(POLL_INTERVAL).expect("a short duration");
+    for chunk in Filter::default().apply(text).as_bytes().chunks(PIPE_BUF) {
+        let is_writable = poll(&mut [PollFd::new(stream, PollFlags::OUT)], Some(&patience)) == Ok(1);
+        if !is_writable || rustix::io::write(stream, chunk).is_err() {
+            return;
+        }
     }
 }

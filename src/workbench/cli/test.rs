@@ -1,5 +1,6 @@
 //! `gloomers test`: configures a test, runs it, judges it, diagnoses a failure and renders the result.
 
+pub(super) mod completion;
 mod determinism;
 mod experiments;
 mod not_run;
@@ -14,7 +15,7 @@ use gossip_gloomers_simulator::runner::activity::Activity;
 
 use super::options::{self, TestArguments, TestOptions};
 use super::output::warn;
-use super::{LABEL_WIDTH, Output, phases, print_tested, reject};
+use super::{LABEL_WIDTH, Output, phases, print_tested, reject, supervisor};
 use crate::exit_status::{BROKEN, INTERRUPTED, NONDETERMINISTIC, VALID};
 use crate::report::junit::{self, Suite};
 use crate::report::markdown::RunSummary;
@@ -37,7 +38,7 @@ pub(super) fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Re
     let first = options.seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
     for number in 0..options.test_count {
         options.config.seed = first.wrapping_add(number);
-        let run = run_test(&options, &interrupts, output)?;
+        let run = run_test(&options, &interrupts, Audience::User, output)?;
         let status = match run.store.filter(|_| options.check_determinism && run.status != INTERRUPTED) {
             Some(first) => check_determinism(&options, &interrupts, &first, run.status, output)?,
             None => run.status,
@@ -50,7 +51,12 @@ pub(super) fn test(arguments: &TestArguments, output: &mut Output<'_>) -> io::Re
 }
 
 /// Takes one configured test through its phases: run, record, judge, diagnose and render.
-fn run_test(options: &TestOptions, interrupts: &SignalHandlers, output: &mut Output<'_>) -> io::Result<TestRun> {
+fn run_test(
+    options: &TestOptions,
+    interrupts: &SignalHandlers,
+    audience: Audience,
+    output: &mut Output<'_>,
+) -> io::Result<TestRun> {
     print_heading(options, output)?;
     if let Err(why) = options.config.resolved() {
         not_run::report_aborted(options, &why.to_string(), output)?;
@@ -65,7 +71,8 @@ fn run_test(options: &TestOptions, interrupts: &SignalHandlers, output: &mut Out
         }
     };
     let test = phases::record(&options.config, outcome, &mut store);
-    let judgement = phases::judge(&test, &options.report);
+    let mut judgement = phases::judge(&test, &options.report);
+    let _caught = supervisor::protect_results(interrupts);
     if !options.report.json {
         write!(output.writer, "{}", render::verdict(test.config, &test.outcome, &judgement, output.screen))?;
         output.writer.flush()?;
@@ -74,15 +81,41 @@ fn run_test(options: &TestOptions, interrupts: &SignalHandlers, output: &mut Out
     if let Some(path) = &options.save_plan {
         saved_plan::save(&test, path);
     }
-    let diagnosis = phases::diagnose(&test, &judgement, &mut store);
-    let cause =
-        diagnosis.has_failed.then(|| experiments::find_cause(options, interrupts, &test, &judgement, &mut store));
-    let report = RunReport::new(&test, judgement, diagnosis, cause.flatten(), &options.report, &mut store);
-    let report = RunReport { is_verdict_printed: true, ..report };
-    report.render(&options.report, &mut store, output.writer, output.screen)?;
+    let keep = |report: &RunReport<'_>, store: &RunFolder| {
+        let mut text = Vec::new();
+        if audience == Audience::User && report.render(&options.report, store, &mut text, Screen::Redirected).is_ok() {
+            *supervisor::unprinted_report() = text;
+        }
+    };
+    let report = completion::complete(&test, &mut judgement, options, &mut store, &keep);
+    print_report(&report, options, &store, output)?;
     // Ctrl-C may have skipped experiments without changing the verdict. No further run may follow.
     let status = if interrupts::is_raised() { INTERRUPTED } else { report.status() };
     Ok(TestRun { status, store: Some(store), is_inexact: !test.outcome.extended.is_exact })
+}
+
+/// Prints the complete report, which the supervisor then no longer has to print.
+fn print_report(
+    report: &RunReport<'_>,
+    options: &TestOptions,
+    store: &RunFolder,
+    output: &mut Output<'_>,
+) -> io::Result<()> {
+    let mut unprinted = supervisor::unprinted_report();
+    unprinted.clear();
+    report.render(&options.report, store, output.writer, output.screen)?;
+    for why in store.write_errors().iter().filter(|_| options.report.json) {
+        terminal::print_stderr_line(Screen::Redirected.wrap(why, 2));
+    }
+    output.writer.flush()
+}
+
+/// The reader of a run's printed report.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Audience {
+    User,
+    /// The run is only compared with another run.
+    Nobody,
 }
 
 /// The result of one run of a test.
@@ -118,7 +151,8 @@ fn check_determinism(
     let mut again = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
     let mut repeated = options.clone();
     (repeated.report.json_file, repeated.report.junit, repeated.report.markdown) = (None, None, None);
-    let TestRun { status: status_again, store: second, is_inexact } = run_test(&repeated, interrupts, &mut again)?;
+    let TestRun { status: status_again, store: second, is_inexact } =
+        run_test(&repeated, interrupts, Audience::Nobody, &mut again)?;
     let Some(second) = second.filter(|_| status_again != INTERRUPTED) else { return Ok(status_again) };
     let activity = Activity::begin("comparing the two runs");
     let difference = determinism::compare([first.folder(), second.folder()])?;

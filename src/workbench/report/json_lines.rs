@@ -1,10 +1,11 @@
 //! Writes the file of `--json-file`, which has one line of JSON for each test, history or challenge.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write as _};
+use std::fs::File;
 use std::path::Path;
 
 use gossip_gloomers_checker::terminal::Filter;
+
+use super::entries;
 
 /// Empties `file`, if given, so that it never holds the results of an earlier command. An error is left to
 /// [`append`], which meets it again.
@@ -15,10 +16,11 @@ pub fn clear(file: Option<&Path>) {
 
 /// Appends a line to `file`, if given. Returns an error message on failure.
 pub fn append(file: Option<&Path>, json: impl FnOnce() -> String) -> Option<String> {
-    let write = |path| -> io::Result<()> {
-        let line = Filter::default().apply(&json()) + "\n";
-        OpenOptions::new().create(true).append(true).open(path)?.write_all(line.as_bytes())
-    };
-    let error = write(file?).err()?;
+    replace(file, &mut String::new(), json)
+}
+
+/// Like [`append`], but the line takes the place of `draft`, and is stored there.
+pub(super) fn replace(file: Option<&Path>, draft: &mut String, json: impl FnOnce() -> String) -> Option<String> {
+    let error = entries::put(file?, draft, |_| Filter::default().apply(&json()) + "\n").err()?;
     Some(format!("cannot write {}: {error}", file?.display()))
 }

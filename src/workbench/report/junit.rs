@@ -10,6 +10,7 @@ use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_simulator::judge::Assessment;
 use gossip_gloomers_simulator::runner::TestConfig;
 
+use crate::report::entries;
 use crate::report::escape::Escaped;
 
 /// The maximum length of a message in characters. CI systems show messages in a list.
@@ -163,8 +164,9 @@ impl Counts {
 
 /// Writes the suites to `file`, if given, replacing any existing file. Returns an error message on failure.
 pub fn write(suites: &[Suite], file: Option<&Path>) -> Option<String> {
-    let error = fs::write(file?, document(suites)).err()?;
-    Some(format!("cannot write {}: {error}", file?.display()))
+    let (file, text) = (file?, document(suites));
+    let error = entries::write_whole(file, || fs::write(file, text)).err()?;
+    Some(format!("cannot write {}: {error}", file.display()))
 }
 
 fn document(suites: &[Suite]) -> String {

@@ -1,8 +1,7 @@
 //! Writes Markdown for CI job summaries.
 
 use std::fmt::Write as _;
-use std::fs::OpenOptions;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::Path;
 
 use gossip_gloomers_checker::check::Verdict;
@@ -11,6 +10,8 @@ use gossip_gloomers_checker::quote::{one_line, truncate_chars};
 use gossip_gloomers_simulator::judge::metrics::Metrics;
 use gossip_gloomers_simulator::judge::{Assessment, Results};
 use gossip_gloomers_simulator::runner::TestConfig;
+
+use super::entries;
 
 /// The maximum size of a step summary in bytes. GitHub does not display a larger file at all.
 const MAX_SUMMARY: u64 = 1 << 20;
@@ -44,6 +45,12 @@ impl RunSummary<'_> {
     /// Appends the summary to `file`, if given. Returns an error message on failure.
     pub fn write(&self, file: Option<&Path>) -> Option<String> {
         write(file, || self.text())
+    }
+
+    /// Like [`Self::write`], but the summary takes the place of `draft`, and is stored there.
+    pub(super) fn replace(&self, file: Option<&Path>, draft: &mut String) -> Option<String> {
+        let error = entries::put(file?, draft, |size| fitting(&self.text(), size).to_owned()).err()?;
+        Some(format!("cannot write {}: {error}", file?.display()))
     }
 
     fn text(&self) -> String {
@@ -112,17 +119,20 @@ fn table(results: &Results) -> String {
 /// Appends a section to a summary file, creating the file if necessary. If the file is nearly full, only the section's
 /// heading is appended; if it is full, nothing is.
 pub fn append(path: &Path, section: &str) -> io::Result<()> {
-    let mut file = OpenOptions::new().create(true).append(true).open(path)?;
-    let size_after = |text: &str| Ok::<_, io::Error>(file.metadata()?.len() + text.len() as u64);
+    entries::put(path, &mut String::new(), |size| fitting(section, size).to_owned())
+}
+
+/// Returns the part of a section that fits into a summary file of `size` bytes.
+fn fitting(section: &str, size: u64) -> &str {
+    let size_after = |text: &str| size + text.len() as u64;
     let heading = section.find("\n\n").map_or(section, |end| &section[..end + 2]);
-    let fitting = if size_after(section)? <= MAX_DETAILED {
+    if size_after(section) <= MAX_DETAILED {
         section
-    } else if size_after(heading)? <= MAX_SUMMARY {
+    } else if size_after(heading) <= MAX_SUMMARY {
         heading
     } else {
         ""
-    };
-    file.write_all(fitting.as_bytes())
+    }
 }
 
 /// Escapes text so that it renders literally, on one line and without links, in a paragraph or table cell.

@@ -173,6 +173,7 @@ fn node_stderr(journal: &Journal) -> Vec<NodeStderr<'_>> {
 
 /// The compressed parts of the page. Compression is the slow part of writing the page, so it is a separate step that
 /// runs while another thread writes the journal.
+#[derive(Debug)]
 pub(super) struct CompressedParts {
     messages: String,
     bodies: String,

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use gossip_gloomers_checker::check::Verdict;
-use gossip_gloomers_checker::terminal;
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::explain::words::counted;
 use gossip_gloomers_simulator::cluster::can_trace;
@@ -15,6 +14,7 @@ use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig};
 
 use super::Run;
 use super::challenges::Challenge;
+use super::entries::is_rewritable;
 use super::json_lines;
 use super::junit::{self, Suite};
 use super::markdown::RunSummary;
@@ -25,43 +25,65 @@ use super::screen::Screen;
 use super::store::RunFolder;
 use super::summary::{Summary, SummaryContext, closing, crash_summary, summary, warnings};
 
+/// A subset of the paths that `--json-file`, `--junit` and `--markdown-file` name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Destinations {
+    /// Regular files, which can take each version of a report.
+    Files,
+    /// Pipes, devices and links, which can take only one.
+    Streams,
+}
+
+/// The entries that an earlier version of a report has added to the files that several tests share.
+#[derive(Debug, Default)]
+pub struct Drafts {
+    json: String,
+    markdown: String,
+}
+
 impl RunReport<'_> {
-    /// Writes the run's files and prints its report to `out`. A file that cannot be written is listed in the report and
-    /// has no other effect.
+    /// Prints the results as JSON, or the part of the report that follows the [`verdict`]. A file that could not be
+    /// written is listed in the latter.
     pub fn render(
         &self,
         options: &ReportOptions,
-        store: &mut RunFolder,
+        store: &RunFolder,
         out: &mut dyn Write,
         screen: Screen,
     ) -> io::Result<()> {
-        self.write_files(options, store);
         if !options.json {
             return self.print(options, store, out, screen);
         }
-        writeln!(out, "{}", self.edn.to_json())?;
-        for why in store.write_errors() {
-            terminal::print_stderr_line(Screen::Redirected.wrap(why, 2));
-        }
-        Ok(())
+        writeln!(out, "{}", self.edn.to_json())
     }
 
-    /// Writes the results, the HTML report, and the JSON, `JUnit` and Markdown files if they were requested.
-    pub fn write_files(&self, options: &ReportOptions, store: &mut RunFolder) {
+    /// Writes the results and the HTML report to the run's folder.
+    pub fn write_files(&self, store: &mut RunFolder) {
         let _activity = Activity::begin("writing the report");
         let Self { outcome, config, findings, .. } = self;
-        let (assessment, broken) = (self.judgement.assessment(), self.broken.as_deref());
+        let assessment = self.judgement.assessment();
         if assessment.is_some() {
             store.write_results(&self.edn);
         }
         store.write_html_report(&Run { outcome, assessment, config, remarks: &self.html_remarks(), findings });
+    }
+
+    /// Writes the JSON, `JUnit` and Markdown files that were requested, and replaces the `drafts` in them.
+    pub fn export(&self, options: &ReportOptions, to: Destinations, drafts: &mut Drafts, store: &mut RunFolder) {
+        let _activity = Activity::begin("writing the report");
+        let [json_file, junit_file, markdown_file] = [&options.json_file, &options.junit, &options.markdown]
+            .map(|path| path.as_deref().filter(|path| is_rewritable(path) == (to == Destinations::Files)));
+        let Self { outcome, config, .. } = self;
+        let (assessment, broken) = (self.judgement.assessment(), self.broken.as_deref());
         let explained = &ReportLine::texts(&self.explained);
         let mut suite = Suite::of_run(config, assessment.map(|_| seconds(outcome)), assessment, broken, explained);
         suite.output.extend(assessment.into_iter().flat_map(|it| self.errors().chain(advisory_findings(it))));
         let markdown = RunSummary { config, assessment, broken, explained };
-        let json = json_lines::append(options.json_file.as_deref(), || self.edn.to_json());
-        let errors =
-            [json, junit::write(&[suite], options.junit.as_deref()), markdown.write(options.markdown.as_deref())];
+        let errors = [
+            json_lines::replace(json_file, &mut drafts.json, || self.edn.to_json()),
+            junit::write(&[suite], junit_file),
+            markdown.replace(markdown_file, &mut drafts.markdown),
+        ];
         errors.into_iter().flatten().for_each(|error| store.record_error(error));
     }
 
@@ -114,8 +136,7 @@ impl RunReport<'_> {
             write_errors: store.write_errors().to_vec(),
             ..SummaryContext::default()
         };
-        let remaining =
-            |all: Summary| if self.is_verdict_printed { Summary { verdict: String::new(), ..all } } else { all };
+        let remaining = |all: Summary| Summary { verdict: String::new(), ..all };
         let Some(assessment) = self.judgement.assessment() else {
             let facts = SummaryContext { notes: self.remarks_without_verdict().collect(), ..facts };
             let summary = remaining(crash_summary(&crashed_nodes(config, outcome), &facts, screen));

@@ -46,7 +46,7 @@ pub struct RunReport<'a> {
     /// The history, the message journal and the measurements.
     pub outcome: &'a Outcome,
     /// The checks and the verdict, or the failure that prevented them.
-    pub judgement: Judgement,
+    pub judgement: &'a Judgement,
     /// A description of the crashes, or the warning that the test was cut short.
     pub broken: Option<String>,
     /// All explanations, including the cause.
@@ -57,8 +57,6 @@ pub struct RunReport<'a> {
     pub has_command: bool,
     /// The results map, or an error map if a node crashed.
     pub edn: Value,
-    /// Whether the verdict has been printed already, before the diagnosis.
-    pub is_verdict_printed: bool,
 }
 
 impl<'a> RunReport<'a> {
@@ -66,8 +64,8 @@ impl<'a> RunReport<'a> {
     /// `store`.
     pub fn new(
         test: &'a FinishedTest<'a>,
-        mut judgement: Judgement,
-        Diagnosis { has_failed, mut findings, mut trace, .. }: Diagnosis,
+        judgement: &'a mut Judgement,
+        Diagnosis { has_failed, mut findings, mut trace }: Diagnosis,
         found: Option<FoundCause>,
         options: &ReportOptions,
         store: &mut RunFolder,
@@ -92,7 +90,7 @@ impl<'a> RunReport<'a> {
         if reproduction.is_none() && has_failed {
             reproduction = Some(original_test(outcome, judgement.verdict(), config, store));
         }
-        let (edn, broken) = match &mut judgement {
+        let (edn, broken) = match judgement {
             Judgement::Checked(assessment) => {
                 assessment.results.extended.as_mut().expect("a run has extended results").cause = cause;
                 (assessment.to_edn(), cut_short(outcome))
@@ -115,7 +113,7 @@ impl<'a> RunReport<'a> {
                 ReportLine::Command(one_line(&with_store(command, options.store.as_deref())).into_owned()),
             ]);
         }
-        Self { config, outcome, judgement, broken, findings, explained, has_command, edn, is_verdict_printed: false }
+        Self { config, outcome, judgement, broken, findings, explained, has_command, edn }
     }
 
     /// Returns the exit status for this test alone.

@@ -59,6 +59,8 @@ pub struct RunFolder {
     write_errors: WriteErrors,
     /// The thread that writes the journal.
     journal: Option<JoinHandle<Result<(), RunFolderError>>>,
+    /// The parts of the HTML report that stay the same when it is written again.
+    compressed: Option<page::CompressedParts>,
 }
 
 /// The write errors of a run.
@@ -98,6 +100,7 @@ impl RunFolder {
             is_nested: false,
             write_errors: missing,
             journal: None,
+            compressed: None,
         };
         let logs = store.node_logs();
         store.attempt(|_| fs::create_dir(&logs).map_err(error_for("create", &logs)));
@@ -113,7 +116,15 @@ impl RunFolder {
             WriteErrors::Files(_) => WriteErrors::Files(Vec::new()),
         };
         let (root, workload) = (self.root.clone(), self.workload.clone());
-        let mut nested = Self { root, workload, folder: self.path(name), is_nested: true, write_errors, journal: None };
+        let mut nested = Self {
+            root,
+            workload,
+            folder: self.path(name),
+            is_nested: true,
+            write_errors,
+            journal: None,
+            compressed: None,
+        };
         let logs = nested.node_logs();
         nested.attempt(|_| fs::create_dir_all(&logs).map_err(error_for("create", &logs)));
         nested
@@ -127,11 +138,11 @@ impl RunFolder {
         }
     }
 
-    /// Records a write error.
+    /// Records a write error, unless an earlier attempt at the same file had it too.
     pub fn record_error(&mut self, why: String) {
         match &mut self.write_errors {
-            WriteErrors::Files(missing) => missing.push(why),
-            WriteErrors::Folder(_) => {}
+            WriteErrors::Files(missing) if !missing.contains(&why) => missing.push(why),
+            WriteErrors::Files(_) | WriteErrors::Folder(_) => {}
         }
     }
 
@@ -200,9 +211,9 @@ impl RunFolder {
         });
     }
 
-    /// Writes a file in the run's folder. On failure, the partial file is removed.
+    /// Writes or replaces a file in the run's folder atomically.
     pub fn write(&mut self, name: &str, contents: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>) {
-        self.attempt(|store| write_or_remove(&store.path(name), contents));
+        self.attempt(|store| write_atomically(&store.path(name), contents));
     }
 
     /// Writes a file that several runs can share, at a path that depends only on its name and its text, and returns
@@ -217,7 +228,7 @@ impl RunFolder {
     pub fn write_journal(&mut self, text: io::Result<Vec<u8>>) {
         if let WriteErrors::Files(_) = self.write_errors {
             let path = self.path(explain::file::FILE_NAME);
-            let write = move || write_or_remove(&path, |file| file.write_all(&explain::file::compress(&text?)));
+            let write = move || write_atomically(&path, |file| file.write_all(&explain::file::compress(&text?)));
             match thread::Builder::new().spawn(write) {
                 Ok(writing) => self.journal = Some(writing),
                 Err(error) => {
@@ -238,14 +249,16 @@ impl RunFolder {
 
     /// Writes the HTML report and adds the run to the index of all runs.
     pub fn write_html_report(&mut self, run: &Run<'_>) {
-        let compressed = page::CompressedParts::of(run);
+        let compressed = self.compressed.take().map_or_else(|| page::CompressedParts::of(run), Ok);
         // Wait for the journal, because the page links to it only if it was written successfully.
         if let Some(writing) = self.journal.take() {
             self.attempt(|_| writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         }
         let files = self.files(&run.config.hosts());
         let minimal = fs::read_to_string(self.path(MINIMAL_TEST).join("report.html")).ok();
-        self.write("report.html", |file| page::write(run, &compressed?, &files, minimal.as_deref(), file));
+        let mut kept = None;
+        self.write("report.html", |file| page::write(run, kept.insert(compressed?), &files, minimal.as_deref(), file));
+        self.compressed = kept;
         if self.is_nested {
             return;
         }
@@ -279,22 +292,24 @@ impl Drop for RunFolder {
     }
 }
 
-/// Writes a file, and removes it on failure. A partial file could be mistaken for a complete one, and uses space that
-/// other files need.
-fn write_or_remove(
+/// Writes a temporary file, and renames it to `path` or removes it on failure. A partial file could be mistaken for a
+/// complete one, and uses space that other files need.
+fn write_atomically(
     path: &Path,
     contents: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>,
 ) -> Result<(), RunFolderError> {
+    let temporary = path.with_file_name(format!(".{:016x}", rand::random::<u64>()));
     let write = || {
-        let mut file = BufWriter::new(File::create(path)?);
+        let mut file = BufWriter::new(shutdown::postponed(|| File::create(&temporary))?);
         contents(&mut file)?;
-        file.flush()
+        file.flush()?;
+        fs::rename(&temporary, path)
     };
-    shutdown::mark(path);
+    shutdown::mark(&temporary);
     let written = write();
-    shutdown::unmark(path);
+    shutdown::unmark(&temporary);
     written.map_err(|error| {
-        fs::remove_file(path).ok();
+        fs::remove_file(&temporary).ok();
         error_for("write", path)(error)
     })
 }
@@ -352,10 +367,7 @@ pub fn share(root: &Path, name: &str, text: &str) -> Result<(), RunFolderError> 
     let path = shared_path(root, name, text);
     let folder = path.parent().expect("the path is in a folder");
     fs::create_dir_all(folder).map_err(error_for("create", folder))?;
-    // Another run may be reading the file, so it is replaced atomically.
-    let temporary = folder.join(format!(".{:016x}", rand::random::<u64>()));
-    write_or_remove(&temporary, |file| file.write_all(text.as_bytes()))?;
-    fs::rename(&temporary, &path).map_err(error_for("replace", &path))
+    write_atomically(&path, |file| file.write_all(text.as_bytes()))
 }
 
 #[cfg(test)]
@@ -427,6 +439,18 @@ mod tests {
         let [why] = store.write_errors() else { panic!("{:?}", store.write_errors()) };
         assert!(why.starts_with("no files were saved: cannot create "), "{why}");
         assert!(why.contains(&file.path().join("echo").display().to_string()), "{why}");
+    }
+
+    #[test]
+    fn a_file_keeps_its_text_until_its_replacement_is_complete() {
+        let root = tempfile::tempdir().expect("a folder");
+        let mut store = RunFolder::create(root.path(), "echo");
+        store.write("results", |file| file.write_all(b"draft"));
+        for _ in 0..2 {
+            store.write("results", |_| Err(io::ErrorKind::StorageFull.into()));
+        }
+        assert_eq!(fs::read_to_string(store.path("results")).expect("a file"), "draft");
+        assert_eq!(store.write_errors().len(), 1);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use gossip_gloomers_checker::check::{SearchBudget, Verdict};
 use gossip_gloomers_checker::quote::shell_word;
-use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
+use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::{Halt, Threads};
 use gossip_gloomers_simulator::config::options::with_store;
 use gossip_gloomers_simulator::judge::{Judgement, judge};
@@ -16,14 +16,14 @@ use gossip_gloomers_simulator::runner::{HostResources, Remark, TestConfig, TestE
 use super::programs::{Program, Programs};
 use crate::cli::options::TestOptions;
 use crate::cli::output::warn;
-use crate::cli::{Output, phases};
+use crate::cli::test::completion::complete;
+use crate::cli::{Output, phases, supervisor};
 use crate::exit_status::{BROKEN, INTERRUPTED, INVALID, VALID};
 use crate::report::challenges::{Challenge, ChallengeResult, Grade, Shortcoming};
-use crate::report::computing;
 use crate::report::junit::{Case, CaseResult, FailureDetails};
 use crate::report::options::RunPath;
-use crate::report::run_report::RunReport;
 use crate::report::screen::Screen;
+use crate::report::{computing, render};
 use crate::time_limit::time_limit;
 
 /// The number of CPUs in the second test of a program with several threads, unless `--processors` is given.
@@ -253,6 +253,10 @@ fn run_as_test(
     interrupts: &SignalHandlers,
     output: &Output<'_>,
 ) -> io::Result<Result<ChallengeResult, NotRun>> {
+    // Ctrl-C may have cut short the diagnosis of the previous challenge.
+    if interrupts::is_raised() {
+        return Ok(Err(NotRun::Interrupted));
+    }
     // The table already shows progress and failures.
     options.quiet = true;
     options.report.run_path = RunPath::Folder;
@@ -269,17 +273,17 @@ fn run_as_test(
     attempt.threads = outcome.threads;
     let missing_before = store.write_errors().len();
     let test = phases::record(&options.config, outcome, &mut store);
-    let judgement = phases::judge(&test, &options.report);
+    let mut judgement = phases::judge(&test, &options.report);
+    let _caught = supervisor::protect_results(interrupts);
     // No limits count in the test with preemption.
     if test.config.processors == 1
         && let Some(warning) = computing::warning(test.config, &test.outcome, &judgement, "add --real")
     {
         warn(format_args!("Challenge {}: {warning}", attempt.challenge.name));
     }
-    let diagnosis = phases::diagnose(&test, &judgement, &mut store);
-    let report = RunReport::new(&test, judgement, diagnosis, None, &options.report, &mut store);
-    let mut printed = Vec::new();
-    report.render(&options.report, &mut store, &mut printed, Screen::Redirected)?;
+    let mut printed = render::verdict(test.config, &test.outcome, &judgement, Screen::Redirected).into_bytes();
+    let report = complete(&test, &mut judgement, &options, &mut store, &|_, _| {});
+    report.render(&options.report, &store, &mut printed, Screen::Redirected)?;
     attempt.printed = String::from_utf8_lossy(&printed).into_owned();
     for why in &store.write_errors()[missing_before..] {
         warn(why);

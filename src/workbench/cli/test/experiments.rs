@@ -1,74 +1,95 @@
 //! Shrinks a failed test with a progress bar, and stores the minimal test. Ctrl-C skips the remaining experiments.
 
 use std::io::{self, IsTerminal as _};
+use std::sync::Once;
 use std::thread;
 
-use gossip_gloomers_diagnosis::diagnose::FinishedTest;
+use gossip_gloomers_checker::terminal;
+use gossip_gloomers_diagnosis::diagnose::{FinishedTest, Replay, diagnose};
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::limits::Limits;
 use gossip_gloomers_diagnosis::shrink::{Settings, Shrunk, shrink};
-use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
+use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::judge::Judgement;
 use gossip_gloomers_simulator::runner::activity::Activity;
-use gossip_gloomers_simulator::runner::{HostResources, TestConfig, Unwatched, execute};
+use gossip_gloomers_simulator::runner::{HostResources, TestConfig, Watch, execute};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use crate::cli::options::TestOptions;
+use crate::cli::output::warn;
 use crate::cli::phases;
 use crate::report::options::ReportOptions;
+use crate::report::print::print_lines;
 use crate::report::run_report::{FoundCause, RunReport};
+use crate::report::screen::Screen;
 use crate::report::store::{MINIMAL_TEST, RunFolder};
 
 /// The number of steps in the progress bar.
 const BAR_LENGTH: u64 = 1_000_000;
 
+/// The maximum number of lines of the finding that is shown during a long search.
+const MAX_PREVIEW_LINES: usize = 8;
+
+/// Ends a run after Ctrl-C.
+struct UntilInterrupted;
+
+impl Watch for UntilInterrupted {
+    fn is_interrupted(&self) -> bool {
+        interrupts::is_raised()
+    }
+}
+
 /// Finds the minimal plan of a failure, if the test is reproducible and experiments are enabled.
 pub(super) fn find_cause(
     options: &TestOptions,
-    handlers: &SignalHandlers,
     test: &FinishedTest<'_>,
     judgement: &Judgement,
+    findings: &Findings,
     store: &mut RunFolder,
 ) -> Option<FoundCause> {
-    if options.experiments == 0 || !test.outcome.extended.is_reproducible {
+    if options.experiments == 0 || !test.outcome.extended.is_reproducible || interrupts::is_raised() {
         return None;
     }
     let threads = thread::available_parallelism().map_or(1, usize::from);
     let limits = Limits::for_cause(options.experiments, threads, test.outcome.work);
-    let shrunk = search(options, handlers, test, judgement, limits)?;
+    let shrunk = search(options, test, judgement, findings, limits)?;
     let config = &shrunk.minimal.config;
-    let minimal = if interrupts::is_raised() {
-        // The trace of the full test does not belong under the plan.
-        Some((Findings::default(), Vec::new()))
-    } else if *config == options.config {
+    let minimal = if *config == options.config {
         None
     } else {
-        Some(run_minimal_test(config, &options.report, store)?)
+        // After Ctrl-C, the plan has no trace. The trace of the full test does not belong under it.
+        let unexplained = || interrupts::is_raised().then(<_>::default);
+        Some(run_minimal_test(config, &options.report, store).or_else(unexplained)?)
     };
     Some(FoundCause { shrunk, doubled_runs: limits.doubled_runs(), minimal })
 }
 
-/// Runs the minimal test and stores it within the run's folder. Returns its findings and its trace, if it fails again.
+/// Runs the minimal test and stores it within the run's folder. Returns its findings and its trace, if it fails again
+/// before Ctrl-C.
 fn run_minimal_test(
     config: &TestConfig,
     options: &ReportOptions,
     store: &mut RunFolder,
 ) -> Option<(Findings, Vec<ReportLine>)> {
+    if interrupts::is_raised() {
+        return None;
+    }
     let options = ReportOptions { check_timeout: options.check_timeout, ..ReportOptions::default() };
     let mut folder = store.nested(MINIMAL_TEST);
     let activity = Activity::begin("running the minimal test");
     let host = HostResources { logs: Some(folder.node_logs()), ..HostResources::default() };
-    let outcome = execute(config, &host, &mut Unwatched).ok();
+    let outcome = execute(config, &host, &mut UntilInterrupted).ok();
     drop(activity);
     let explained = outcome.and_then(|outcome| {
         let test = phases::record(config, outcome, &mut folder);
-        let judgement = phases::judge(&test, &options);
-        let diagnosis = Some(phases::diagnose(&test, &judgement, &mut folder)).filter(|it| it.has_failed)?;
+        let mut judgement = phases::judge(&test, &options);
+        let mut diagnosis = Some(diagnose(&test, &judgement)).filter(|it| it.has_failed && !interrupts::is_raised())?;
+        phases::locate(&test, &mut diagnosis, Replay::IfNeeded, &mut folder);
         let trace = diagnosis.trace.clone();
-        let report = RunReport::new(&test, judgement, diagnosis, None, &options, &mut folder);
-        report.write_files(&options, &mut folder);
+        let report = RunReport::new(&test, &mut judgement, diagnosis, None, &options, &mut folder);
+        report.write_files(&mut folder);
         Some((report.findings, trace))
     });
     if explained.is_some() {
@@ -83,15 +104,14 @@ fn run_minimal_test(
 
 fn search(
     options: &TestOptions,
-    handlers: &SignalHandlers,
     test: &FinishedTest<'_>,
     judgement: &Judgement,
+    findings: &Findings,
     limits: Limits,
 ) -> Option<Shrunk> {
-    let _caught = handlers.catch();
     block_sigchld();
     let bar = bar(options);
-    let _activity = bar.is_hidden().then(|| Activity::begin("searching for the cause"));
+    let _activity = Activity::begin("searching for the cause").shown_by(progress(bar.clone(), findings));
     let settings = Settings {
         limits,
         min_nodes: 1,
@@ -103,6 +123,19 @@ fn search(
     let shrunk = shrink(test, judgement, settings);
     bar.finish_and_clear();
     shrunk
+}
+
+/// Returns the display for a long search. It starts with the first finding, so that the user need not wait for that.
+fn progress(bar: ProgressBar, findings: &Findings) -> impl Fn(&str) + Send + use<> {
+    let (preview, once) = (findings.first().map(|it| it.lines(MAX_PREVIEW_LINES)).unwrap_or_default(), Once::new());
+    move |line| {
+        once.call_once(|| {
+            bar.suspend(|| print_lines(&mut terminal::Stderr::default(), Screen::Redirected, &preview).ok());
+        });
+        if bar.is_hidden() {
+            warn(line);
+        }
+    }
 }
 
 /// Creates the progress bar, which is hidden unless stderr is a terminal.

@@ -28,13 +28,13 @@ fn outcome() -> Outcome {
 
 /// Takes an outcome through the phases that follow a run. Returns the exit status, the printed text and the results.
 fn reported(outcome: Outcome, line: &str, store: &mut RunFolder) -> (u8, String, Value) {
-    let TestOptions { config, report: options, .. } = options(line);
-    let test = phases::record(&config, outcome, store);
-    let judgement = phases::judge(&test, &options);
-    let diagnosis = phases::diagnose(&test, &judgement, store);
-    let report = RunReport::new(&test, judgement, diagnosis, None, &options, store);
-    let mut printed = Vec::new();
-    report.render(&options, store, &mut printed, Screen::Redirected).expect("written");
+    let options = options(line);
+    let test = phases::record(&options.config, outcome, store);
+    let mut judgement = phases::judge(&test, &options.report);
+    let verdict = render::verdict(test.config, &test.outcome, &judgement, Screen::Redirected);
+    let mut printed = if options.report.json { Vec::new() } else { verdict.into_bytes() };
+    let report = completion::complete(&test, &mut judgement, &options, store, &|_, _| {});
+    report.render(&options.report, store, &mut printed, Screen::Redirected).expect("written");
     (report.status(), String::from_utf8(printed).expect("text"), report.edn)
 }
 
