@@ -28,7 +28,8 @@ use gossip_gloomers_checker::format::Version;
 use gossip_gloomers_checker::text_file;
 use gossip_gloomers_inspector::Stack;
 use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::cluster::{Halt, crash_output};
+use gossip_gloomers_simulator::cluster::Halt;
+use gossip_gloomers_simulator::cluster::crash_output::own_location;
 use gossip_gloomers_simulator::runner::{TestConfig, TestError, culprit};
 use recorder::StackRecorder;
 use serde::{Deserialize, Serialize};
@@ -243,13 +244,6 @@ fn failures(explanations: &[Explanation], sources: &mut Sources) -> Vec<Site> {
 fn failure(node: &str, stderr: &[String], sources: &mut Sources) -> Option<Site> {
     let (file, line) = own_location(stderr)?;
     Some(Site { event: SiteEvent::Failed { node: node.to_owned() }, places: vec![sources.place_at(&file, line)] })
-}
-
-/// Returns the file and the line in the program's own code at which the stack trace in a node's stderr ends.
-fn own_location(stderr: &[String]) -> Option<(String, u32)> {
-    let location = crash_output::own_location(stderr)?;
-    let (file, line) = location.rsplit_once(':')?;
-    Some((file.to_owned(), line.parse().ok()?))
 }
 
 fn exited(node: &str, stack: &Stack, sources: &mut Sources) -> Site {

@@ -52,11 +52,17 @@ pub fn cause(lines: &[String]) -> Option<String> {
     Some(location.map_or_else(|| cause.clone(), |location| format!("{cause} ({location})")))
 }
 
-/// Returns the location in the user's own code at which the trace in a program's stderr ends, as in `/src/main.go:33`.
+/// Returns the file and the line in the user's own code at which the trace in a program's stderr ends.
 #[must_use]
-pub fn own_location(lines: &[String]) -> Option<String> {
+pub fn own_location(lines: &[String]) -> Option<(String, u32)> {
     let frame = excerpt(lines).iter().rev().filter_map(|line| StackFrame::of(line)).find(|it| it.location.is_some())?;
-    frame.location.filter(|_| frame.is_user_code)
+    let split = |location: &str| {
+        let (before, number) = location.rsplit_once(':')?;
+        Some((before.to_owned(), number.parse().ok()?))
+    };
+    let last = split(&frame.location.filter(|_| frame.is_user_code)?)?;
+    // If there are two numbers, the last one is the column.
+    split(&last.0).or(Some(last))
 }
 
 /// Returns the cause without digits, so that crashes compare equal if they differ only in ports, addresses or thread

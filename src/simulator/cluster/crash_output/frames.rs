@@ -1,7 +1,7 @@
 //! Parses the stack frames of many language runtimes, and distinguishes user code from library code.
 
 /// Path fragments that identify library code: standard libraries, third-party packages and system libraries.
-const LIBRARY_PATHS: [&str; 19] = [
+const LIBRARY_PATHS: [&str; 21] = [
     "/go/pkg/mod/",
     "/vendor/",
     "/usr/lib/",
@@ -18,6 +18,8 @@ const LIBRARY_PATHS: [&str; 19] = [
     "/libsanitizer/",
     "/compiler-rt/",
     "/sysdeps/",
+    "./csu/",
+    "./nptl/",
     "<frozen ",
     "node:",
     "@v",

@@ -299,3 +299,26 @@ fn the_cause_and_location_are_extracted_for_each_runtime() {
     assert_eq!((cause(&lines("\n \n")), excerpt(&[])), (None, Vec::new()));
     assert_eq!(excerpt(&["x".repeat(1_000)])[0].chars().count(), MAX_CHARS + 1);
 }
+
+#[test]
+fn an_error_that_rust_returns_from_main_keeps_its_causes_and_its_own_line() {
+    let error = "Error: bad request\n\nCaused by:\n    no such key\n";
+    let own = "   1: node::handle\n             at ./src/main.rs:4:9\n";
+    let libc = "   2: __libc_start_main_impl\n             at ./csu/../csu/libc-start.c:360:3\n   3: _start";
+    for (rest, location) in [
+        (String::new(), None),
+        (format!("\nStack backtrace:\n{libc}"), None),
+        (format!("\nStack backtrace:\n{own}{libc}"), Some(("./src/main.rs".to_owned(), 4))),
+    ] {
+        let stored = excerpt(&lines(&format!("{error}{rest}")));
+        assert_eq!(stored[..3], ["Error: bad request", "Caused by:", "    no such key"]);
+        assert_eq!((own_location(&stored), excerpt(&stored)), (location, stored));
+    }
+}
+
+#[test]
+fn a_long_list_of_causes_keeps_the_root_cause() {
+    let mut written = lines("Error: bad request\n\nCaused by:");
+    written.extend((0..9).map(|depth| format!("    {depth}: reason")));
+    assert_eq!(cause(&excerpt(&written)).as_deref(), Some("Error: bad request; 8: reason"));
+}

@@ -60,15 +60,19 @@ const START_PREFIXES: [(&str, TraceLayout); 20] = [
 /// The prefixes of lines that give the underlying cause of an exception.
 const CAUSE_PREFIXES: [&str; 3] = ["Caused by: ", "---> ", "what(): "];
 
+/// The line after which Rust's `anyhow` and `eyre` list the underlying causes of an error, indented.
+const CAUSES_HEADING: &str = "Caused by:";
+
 /// The prefixes of lines that runtimes print after a trace.
-const TRAILER_PREFIXES: [&str; 10] = [
+const TRAILER_PREFIXES: [&str; 11] = [
     "}",
     "Node.js v",
     "note: ",
     "exit status ",
     "stack backtrace:",
+    "Stack backtrace:",
+    "Location:",
     "Crash dump ",
-    "Caused by:",
     "SUMMARY: ",
     "Usage: ",
     "For more information",
@@ -110,6 +114,8 @@ pub(super) fn access(heading: &str) -> Option<&'static str> {
 enum ParseState {
     /// The following frames are candidates for the source location.
     SeekingLocation,
+    /// The following indented lines are causes, because they are under [`CAUSES_HEADING`].
+    ListingCauses,
     /// The location has been found. More lines may belong to the trace, but further frames are skipped.
     Located,
     /// Unrelated output has followed the trace.
@@ -137,7 +143,7 @@ impl Trace {
     /// Returns whether this trace would explain an exit of the process: it is the latest output, or it is always fatal.
     pub(in crate::cluster) fn is_last(&self) -> bool {
         match self.state {
-            ParseState::SeekingLocation | ParseState::Located => {
+            ParseState::SeekingLocation | ParseState::ListingCauses | ParseState::Located => {
                 self.lines.iter().any(|line| StackFrame::of(line).is_none())
             }
             ParseState::Ended => self.layout == TraceLayout::Crash,
@@ -158,7 +164,7 @@ impl Trace {
     fn keep(&mut self, line: &str) {
         if self.lines.len() == MAX_LINES {
             // Keep the first line, which names the error, and the last lines, which give the root cause.
-            self.lines.remove(1);
+            self.lines.remove(if self.lines[1].trim() == CAUSES_HEADING { 2 } else { 1 });
         }
         self.lines.push(truncate_chars(line.trim_end(), MAX_CHARS));
     }
@@ -183,6 +189,12 @@ impl Trace {
 
     /// Parses the next line. `above` is the line that precedes it.
     fn read(&mut self, line: &str, above: &str) {
+        if self.state == ParseState::ListingCauses {
+            if is_indented(line) && !line.trim().is_empty() && StackFrame::of(line).is_none() {
+                return self.keep(line);
+            }
+            self.state = ParseState::SeekingLocation;
+        }
         if let Some(mut frame) = StackFrame::of(line) {
             // Go prints the function name on the preceding line.
             frame.is_user_code |= above.trim_start().starts_with("main.");
@@ -199,6 +211,7 @@ impl Trace {
             TraceLayout::CauseLast if self.state == ParseState::SeekingLocation => {
                 (!is_indented(line)).then_some(ParseState::Located)
             }
+            _ if text == CAUSES_HEADING => Some(ParseState::ListingCauses),
             _ if is_cause() || is_announced => Some(ParseState::SeekingLocation),
             TraceLayout::Crash => None,
             _ if is_indented(line) || TRAILER_PREFIXES.iter().any(|ending| text.starts_with(ending)) => None,
