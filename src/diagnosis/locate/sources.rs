@@ -16,6 +16,8 @@ use crate::explain::Place;
 const MAX_FILE_BYTES: u64 = 4 << 20;
 /// The maximum length of a quoted line, in characters.
 const MAX_LINE_CHARS: usize = 160;
+/// The maximum number of lines that are searched for the start of a statement: enough for a message with many fields.
+const MAX_STATEMENT_LINES: usize = 30;
 /// The maximum length of a function's name, in characters. Names in C++ and Rust include their type arguments.
 const MAX_FUNCTION_CHARS: usize = 60;
 
@@ -52,12 +54,59 @@ impl Sources {
 
     pub(super) fn place_at(&mut self, file: &str, line: u32) -> Place {
         let path = Path::new(file);
-        let source =
-            self.text(file).zip(line.checked_sub(1)).and_then(|(text, index)| text.lines().nth(index as usize));
-        let source = source.map(|source| truncate_chars(&source.trim().replace('\t', " "), MAX_LINE_CHARS));
+        let source = self.text(file).and_then(|text| quotation(text, line as usize));
         let short = self.folder.as_ref().and_then(|folder| path.strip_prefix(folder).ok()).unwrap_or(path);
         Place { file: short.to_string_lossy().into_owned(), line, function: None, source }
     }
+}
+
+/// Quotes the line with this number. A line that continues a chain of calls, such as `.await`, is quoted from the start
+/// of its statement.
+fn quotation(text: &str, number: usize) -> Option<String> {
+    let lines: Vec<_> = text.lines().take(number).map(str::trim).collect();
+    let line = *lines.get(number.checked_sub(1)?)?;
+    let whole = continues_chain(line).then(|| statement(&lines)).flatten();
+    Some(truncate_chars(&whole.as_deref().unwrap_or(line).replace('\t', " "), MAX_LINE_CHARS))
+}
+
+fn continues_chain(line: &str) -> bool {
+    let rest = line.trim_start_matches([')', ']', '}']);
+    rest.starts_with(['.', '?']) && !rest.starts_with("..")
+}
+
+/// Joins the last of the lines with the earlier lines of its statement. Returns `None` if the start is not found.
+fn statement(lines: &[&str]) -> Option<String> {
+    let (mut joined, mut depth) = (String::new(), 0_usize);
+    let backwards = lines.iter().rev().take(MAX_STATEMENT_LINES).map(|line| code_and_brackets(line));
+    let mut backwards = backwards.filter(|(code, _)| !code.is_empty()).peekable();
+    while let Some((code, brackets)) = backwards.next() {
+        let is_tight = joined.is_empty() || joined.starts_with(['.', '?', ')', ']']) || code.ends_with(['(', '[']);
+        joined = format!("{code}{}{joined}", if is_tight { "" } else { " " });
+        for bracket in brackets.chars().rev() {
+            depth = if matches!(bracket, ')' | ']' | '}') { depth + 1 } else { depth.saturating_sub(1) };
+        }
+        let is_assigned = backwards.peek().is_some_and(|(above, _)| above.ends_with('='));
+        if depth == 0 && !continues_chain(code) && !is_assigned {
+            return Some(joined);
+        }
+    }
+    None
+}
+
+/// Returns a line without its `//` comment, and the brackets in that code that are outside double quotes.
+fn code_and_brackets(line: &str) -> (&str, String) {
+    let (mut brackets, mut is_quoted, mut is_escaped) = (String::new(), false, false);
+    for (at, letter) in line.char_indices() {
+        match letter {
+            _ if is_escaped => is_escaped = false,
+            '\\' => is_escaped = true,
+            '"' => is_quoted = !is_quoted,
+            '/' if !is_quoted && line[at..].starts_with("//") => return (line[..at].trim_end(), brackets),
+            '(' | '[' | '{' | ')' | ']' | '}' if !is_quoted => brackets.push(letter),
+            _ => {}
+        }
+    }
+    (line, brackets)
 }
 
 /// Shortens the name of a function by leaving out the path of a Go package, or the trait of a Rust method.
@@ -86,6 +135,32 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    fn quote_last(code: &str) -> String {
+        quotation(&format!("before();\n{code}\nafter();"), code.lines().count() + 1).expect("the line exists")
+    }
+
+    #[test]
+    fn a_chain_of_calls_is_quoted_from_the_start_of_its_statement() {
+        for (code, expected) in [
+            ("node\n  // why (\n  .send(a) // how\n  .await", "node.send(a).await"),
+            ("send(\n  \"\\\"(//\",\n  Body {\n    a\n  }\n)\n.await?;", r#"send("\"(//", Body { a }).await?;"#),
+            ("let a =\n  call(|| {\n    b();\n  }).await;", "let a = call(|| { b(); }).await;"),
+            ("if a {\n  send(a); // why", "send(a); // why"),
+            ("if a {\n  b();\n}", "}"),
+            ("def f():\n  ...", "..."),
+        ] {
+            assert_eq!(quote_last(code), expected);
+        }
+        assert_eq!([quotation("a", 0), quotation("a", 2)], [None, None]);
+    }
+
+    #[test]
+    fn only_the_line_itself_is_quoted_from_a_very_long_statement() {
+        let chain = |calls| quote_last(&format!("a{}", "\n.b()".repeat(calls)));
+        assert!(chain(MAX_STATEMENT_LINES - 1).starts_with("a.b()"));
+        assert_eq!(chain(MAX_STATEMENT_LINES), ".b()");
+    }
 
     #[test]
     fn a_line_is_quoted_only_from_a_small_file_that_is_older_than_the_compiled_program() {
