@@ -219,17 +219,23 @@ impl Inspector {
         if let Some(go) = Go::detect(&program)? {
             return Ok(Runtime::Go(go));
         }
-        if program.image.has_own_code(native::is_own) {
-            return Ok(Runtime::Native);
-        }
+        // An interpreter may have debug information, but its lines are not the user's.
+        let interpreter = process.mappings.iter().find_map(|mapping| unsupported_runtime(mapping.file_name()));
         // Node.js is often linked statically, and `node` is also a common name for a program under test.
-        if program.symbol("napi_create_object").is_some() {
-            return Err(Missing::Runtime("Node.js".to_owned()));
+        if let Some(name) = interpreter.or_else(|| program.symbol("napi_create_object").map(|_| "Node.js")) {
+            return Err(Missing::Runtime(name.to_owned()));
         }
-        let is_mapped = |start: &str| process.mappings.iter().any(|mapping| mapping.file_name().starts_with(start));
-        let runtime = UNSUPPORTED_RUNTIMES.iter().find(|(start, _)| is_mapped(start));
-        Err(runtime.map_or(Missing::DebugInfo, |(_, name)| Missing::Runtime((*name).to_owned())))
+        program.image.has_own_code(native::is_own).then_some(Runtime::Native).ok_or(Missing::DebugInfo)
     }
+}
+
+/// Returns the unsupported runtime that a mapped file belongs to. Only a version may follow the name of an executable,
+/// because the name of a user's program may start with the same letters.
+fn unsupported_runtime(file_name: &str) -> Option<&'static str> {
+    UNSUPPORTED_RUNTIMES.iter().find_map(|(start, name)| {
+        let next = file_name.strip_prefix(start)?.chars().next();
+        (start.starts_with("lib") || next.is_none_or(|letter| letter.is_ascii_digit())).then_some(*name)
+    })
 }
 
 /// Writes a stopped process to the core file `path`, and returns the path of its executable. `threads` has the ID and

@@ -318,3 +318,12 @@ fn a_stored_run_keeps_its_source_text_and_prints_it_as_text() {
     let explained = program.gloomers("explain");
     assert!(mentions(&explained, "[31m<b>\"}) # lies") && !explained.contains('\x1b'), "{explained}");
 }
+
+#[test]
+fn an_interpreter_with_debug_information_gets_no_place() {
+    // The C program stands in for Node.js, whose builds do not all have debug information.
+    let command = r#"echo 'void napi_create_object(void) {}' >api.c; cc -g -pthread -o node "$1" api.c"#;
+    let Some(program) = Program::build("node.c", "cc", command) else { return };
+    let printed = program.test("hangs");
+    assert!(mentions(&printed, "stacks of Node.js programs cannot be read") && !printed.contains(SOURCES), "{printed}");
+}
