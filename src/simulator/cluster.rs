@@ -245,6 +245,11 @@ pub trait Cluster {
         &[]
     }
 
+    /// Returns whether a node is known to have read some input, and to wait for nothing but more input.
+    fn awaits_more_input(&self, _node: usize) -> bool {
+        false
+    }
+
     /// Describes anything outside the cluster's control that is blocking a node, for use in an error message.
     fn held_up(&self, _node: usize) -> Option<String> {
         None

@@ -235,7 +235,7 @@ impl Injector {
         testbed.router.close_client(client);
         let index = self.restart.awaited.iter().position(|(sender, _)| *sender == client);
         let (_, node) = self.restart.awaited.swap_remove(index.expect("the client sent `init` to a restarted node"));
-        if let Some(what) = testbed.init_problem(node, reply) {
+        if let Some(what) = testbed.init_problem(node, client, reply) {
             let why = if self.restart.done.0 == RESTART { "exited on a disk error and was" } else { "was killed and" };
             return Err(testbed.startup_error(node, format!("{what} (after it {why} restarted)")));
         }

@@ -181,3 +181,14 @@ fn a_reply_to_a_peer_is_not_mistaken_for_the_reply_to_the_client() {
     assert!(!has_part(timeout, &json!({"type": "never-answered"})), "{timeout}");
     assert!(!mentions(&run.printed, "instead of"), "{}", run.printed);
 }
+
+#[test]
+fn a_node_that_ignores_init_is_shown_the_reply_and_only_a_busy_one_is_offered_more_time() {
+    for (seconds, is_busy) in [(0, false), (60, true)].into_iter().filter(|_| is_possible()) {
+        let printed =
+            Run::with("unready.py", &format!("-w echo --node-count 1 --virtual-time -- {seconds}"), 1).printed;
+        assert!(printed.contains(r#"{"src":"n0","dest":"c0","body":{"type":"init_ok","in_reply_to":1}}"#), "{printed}");
+        assert_eq!(mentions(&printed, "read init and is waiting for more input"), !is_busy, "{printed}");
+        assert_eq!(printed.contains("--init-timeout"), is_busy, "{printed}");
+    }
+}

@@ -94,6 +94,8 @@ struct Pipes {
     lines: VecDeque<(Time, Vec<u8>)>,
     /// The bytes that are due but have not been written to stdin yet.
     outgoing: Vec<u8>,
+    /// Whether anything has been written to stdin.
+    was_fed: bool,
     stdout: OutputPipe,
     stderr: OutputPipe,
 }
@@ -215,6 +217,7 @@ impl TracedCluster {
             }
             if flush(&mut pipes.stdin, &mut pipes.outgoing).bytes > 0 {
                 self.tracer.notify_input(node);
+                pipes.was_fed = true;
                 any = true;
             }
         }
@@ -311,6 +314,7 @@ impl Cluster for TracedCluster {
             stdin,
             lines: VecDeque::new(),
             outgoing: Vec::new(),
+            was_fed: false,
             stdout: OutputPipe::stdout(stdout, self.launch.assertions),
             stderr: OutputPipe::new(stderr, LineSplitter::up_to(MAX_STDERR_LINE)),
         });
@@ -514,6 +518,11 @@ impl Cluster for TracedCluster {
 
     fn unfinished(&self, node: usize) -> &[u8] {
         self.hosts[node].pipes.as_ref().map_or(&[], |pipes| pipes.stdout.lines.unfinished())
+    }
+
+    fn awaits_more_input(&self, node: usize) -> bool {
+        let Some(Pipes { stdin: Some(stdin), was_fed: true, .. }) = &self.hosts[node].pipes else { return false };
+        rustix::io::ioctl_fionread(stdin) == Ok(0) && self.tracer.waits_only_for_input(node)
     }
 
     fn held_up(&self, node: usize) -> Option<String> {

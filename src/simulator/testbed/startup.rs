@@ -7,6 +7,7 @@ use super::error::TestError;
 use super::observer::Phase;
 use crate::cluster::Status;
 use crate::config::NodeSource;
+use crate::network::client_name;
 use crate::workload::client::{ClientReply, Request, Schema, TimeoutHints};
 
 /// How often to check whether a node has exited while its reply to `init` is outstanding.
@@ -75,7 +76,7 @@ impl Testbed<'_> {
             self.router.turn(Some(round.next_due().map_or(next_check, |due| due.min(next_check))))?;
             while let Some((node, client, reply)) = self.router.next_reply() {
                 self.router.close_client(client);
-                if let Some(what) = self.init_problem(node, reply) {
+                if let Some(what) = self.init_problem(node, client, reply) {
                     return Err(self.startup_error(node, what));
                 }
                 round.on_reply(node);
@@ -146,7 +147,7 @@ impl Testbed<'_> {
 
     /// Checks the reply to `init`, of which only the type matters (protocol §1.6). Returns a description of the
     /// problem, worded to follow the node's name.
-    pub(crate) fn init_problem(&self, node: usize, reply: ClientReply) -> Option<String> {
+    pub(crate) fn init_problem(&self, node: usize, client: usize, reply: ClientReply) -> Option<String> {
         let has_no_hints = |silence: &TimeoutHints| silence.stray.is_none() && silence.unfinished.is_none();
         let is_silent = matches!(&reply, ClientReply::TimedOut(silence) if has_no_hints(silence));
         if is_silent && matches!(self.config.subject, NodeSource::Server(_)) {
@@ -156,17 +157,28 @@ impl Testbed<'_> {
             ));
         }
         let reason = reply.validate(|members| INIT_OK.wrong_type(members)).err()?;
-        let printed = !self.router.cluster.output_tail(node).stdout.is_empty();
-        let hint = match (is_silent, printed) {
-            (true, false) => {
-                "; it wrote nothing to stdout (text that is still in its output buffer does not count). If it needs \
-                 more time to start, use --init-timeout SECONDS"
-            }
-            (true, true) => "; if it needs more time to start, use --init-timeout SECONDS",
-            (false, _) => "",
+        let held_up = self.router.cluster.held_up(node);
+        let advice = is_silent.then(|| self.advice_on_silence(node, client, held_up.is_some()));
+        let parts: Vec<_> = std::iter::once(reason.describe_request("init")).chain(held_up).chain(advice).collect();
+        Some(parts.join("; "))
+    }
+
+    /// Describes a node that has sent no reply to the `init` from `client`, and shows the reply that it owes.
+    fn advice_on_silence(&self, node: usize, client: usize, is_held_up: bool) -> String {
+        let is_idle = self.router.cluster.awaits_more_input(node);
+        let state = if is_idle {
+            "it read init and is waiting for more input. It"
+        } else if self.router.cluster.output_tail(node).stdout.is_empty() {
+            "it wrote nothing to stdout. It"
+        } else {
+            "it"
         };
-        let held_up = self.router.cluster.held_up(node).map(|what| format!("; {what}"));
-        Some(reason.describe_request("init") + held_up.as_deref().unwrap_or(hint))
+        let (src, dest) = (serde_json::Value::from(self.config.nodes[node].as_str()), client_name(client));
+        // `init` is the first request of its client.
+        let reply = format!(r#"{{"src":{src},"dest":"{dest}","body":{{"type":"init_ok","in_reply_to":1}}}}"#);
+        let more_time =
+            if is_idle || is_held_up { "" } else { ". If it needs more time to start, use --init-timeout SECONDS" };
+        format!("{state} must print the line {reply} and flush stdout{more_time}")
     }
 
     /// Builds the error for a node that failed to initialize, adding its exit status if it has exited.

@@ -87,6 +87,23 @@ impl Tracer {
         Ok(self.decide_wait(thread, outcome, waiting, OnTimeout::Return(-i64::from(libc::EAGAIN)), None))
     }
 
+    /// Returns whether a node is blocked on its stdin, and its other threads wait only for each other, with no timeout.
+    #[must_use]
+    pub fn waits_only_for_input(&self, node: usize) -> bool {
+        let mut is_reading = false;
+        for thread in self.threads_of(node) {
+            let ThreadState::Parked(Parked { waiting, due: None, .. }) = &self.threads[thread].state else {
+                return false;
+            };
+            if matches!(waiting, Waiting::Descriptors(_, DescriptorKind::Input)) {
+                is_reading = true;
+            } else if !matches!(waiting, Waiting::Futex(_) | Waiting::Child(_)) {
+                return false;
+            }
+        }
+        is_reading
+    }
+
     /// Classifies one of a node's file descriptors.
     fn kind_of(&self, node: usize, descriptor: &OwnedFd) -> DescriptorKind {
         let Ok(file) = rustix::fs::fstat(descriptor) else { return DescriptorKind::Other };
