@@ -87,6 +87,18 @@ fn a_node_that_kept_part_of_a_batch_is_blamed_before_its_peers() {
 }
 
 #[test]
+fn a_value_that_arrived_and_was_never_returned_gets_a_hint() {
+    assert_hint("forwards", SET, &json!({"type": "never-returned", "message_type": "news"}), &[]);
+}
+
+#[test]
+fn large_ids_get_a_hint_only_if_they_are_all_floats() {
+    let (options, hint) = ("-w unique-ids --node-count 1 --rate 10 --time-limit 2", json!({"type": "ids-are-floats"}));
+    assert_hint("rounds", options, &hint, &[]);
+    assert_explains("halves", options, &json!({"anomaly": "duplicate id"}), &hint);
+}
+
+#[test]
 fn a_log_with_two_owners_gets_a_hint() {
     let options = "-w kafka --node-count 2 --rate 40 --time-limit 1 --key-count 4 --latency 10";
     assert_hint("owners", options, &json!({"type": "two-owners"}), &[]);
@@ -127,7 +139,6 @@ fn bugs_that_only_resemble_a_common_bug_do_not_get_its_hint() {
         &json!({"anomaly": "duplicate id"}),
         &json!({"type": "ids-repeat-after-restart"}),
     );
-    assert_explains("forwards", SET, &json!({"type": "not-killed"}), &json!({"type": "value-replaced"}));
     assert_explains(
         "insists",
         "-w g-set --node-count 2 --rate 20 --loss 0.2",

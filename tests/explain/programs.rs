@@ -70,7 +70,7 @@ const BROKEN: [BuggyProgram; 49] = [
         &["ids-repeat-after-restart"],
     ),
     broken("ids-without-node", "ids_without_node.py", IDS, &["same-ids-on-each-node"]),
-    broken("ids-as-floats", "ids_as_floats.py", IDS, &["same-ids-on-each-node"]),
+    broken("ids-as-floats", "ids_as_floats.py", IDS, &["ids-are-floats", "same-ids-on-each-node"]),
     broken("ids-from-clock", "ids_from_clock.py", IDS, &["ids-from-clock"]),
     broken("broadcast-once", "broadcast_once.py", PARTITIONED, &["no-retry"]),
     broken("broadcast-local", "broadcast_local.py", NO_FAULTS, &[NO_COMMUNICATION]),

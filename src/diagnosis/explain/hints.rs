@@ -54,6 +54,11 @@ facts! {
              {batch} or in any other message to {to}.",
             seconds(*since_us)
         ),
+        /// A node received the value from another node and was not killed, but never returned the value.
+        NeverReturned { node: String, sender: String, message_type: String, delivery: MessageAt } => format!(
+            "{node} received the value in {sender}'s `{message_type}` message {delivery}, but no read on {node} \
+             returned it."
+        ),
         /// A node kept only some of the values in a message.
         PartOfBatch { node: String, message: u64, values: Vec<BatchValue> } => {
             let describe = |BatchValue { value, is_read, was_known }: &BatchValue| match (is_read, was_known) {
@@ -206,6 +211,11 @@ facts! {
              apart.",
             duration(*apart_us)
         ),
+        /// All `count` IDs look like large integers that were converted to a float and printed.
+        IdsAreFloats { count: usize } => format!(
+            "each of the {count} IDs exceeds 2^53 and is the shortest form of a 64-bit float. Neighboring integers of \
+             that size round to the same float, as they do in `Reply` of Maelstrom's Go library."
+        ),
         /// Two nodes generate the same sequence.
         SameIdsOnEachNode { count: usize, nodes: [String; 2] } => format!(
             "{} and {} generated the same first {}, in the same order.",
@@ -279,6 +289,7 @@ impl Hint {
         match self {
             Self::ValueReplaced { replacement: only, .. }
             | Self::NotPassedOn { batch: only, .. }
+            | Self::NeverReturned { delivery: only, .. }
             | Self::ValueNeverStored { cas: only, .. }
             | Self::WrittenBeforeAbort { write: only, .. }
             | Self::CasToSameValue { cas: only, .. }
@@ -310,6 +321,7 @@ impl Hint {
             Self::ValueReplaced { .. } => "value disappeared from a node",
             Self::ReplyBeforeReplication { .. } => "reply before replication",
             Self::NotPassedOn { .. } => "value not forwarded",
+            Self::NeverReturned { .. } => "value received but never returned",
             Self::PartOfBatch { .. } => "batch only partly returned",
             Self::NoRetry { .. } => "dropped message not retried",
             Self::GaveUp { .. } => "retries stopped",
@@ -328,6 +340,7 @@ impl Hint {
             Self::AddedTwice { .. } => "two increments during one add",
             Self::IdsRepeatAfterRestart { .. } => "IDs repeat after a restart",
             Self::IdsFromClock { .. } => "IDs advance with the clock",
+            Self::IdsAreFloats { .. } => "IDs have the precision of a float",
             Self::SameIdsOnEachNode { .. } => "nodes generate the same IDs",
             Self::TwoOwners { .. } => "two nodes assigned one offset",
             Self::PollAcrossGap { .. } => "poll skipped a pending send",

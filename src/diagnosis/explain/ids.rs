@@ -15,11 +15,22 @@ use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, Top
 /// The maximum number of requests listed.
 const MAX_REQUESTS: usize = 4;
 
+/// 2^53, above which a 64-bit float cannot hold every integer.
+const MAX_EXACT_FLOAT: f64 = 9_007_199_254_740_992.0;
+
 /// Explains each duplicate ID.
 pub(super) fn cases(evidence: &Evidence<'_>, report: &UniqueIdsReport) -> ExplainedAnomalies {
     let calls = calls::all(evidence);
     let findings = calls::findings(evidence, &calls);
-    ExplainedAnomalies::first(&report.duplicated, |(id, _)| Some(explain(evidence, &calls, &findings, id)))
+    let floats = as_floats(evidence);
+    ExplainedAnomalies::first(&report.duplicated, |(id, _)| {
+        let mut explanation = explain(evidence, &calls, &findings, id);
+        // Rounding can make sequences equal. Any other hint accounts for the duplicate by itself.
+        if matches!(explanation.hints[..], [] | [Hint::SameIdsOnEachNode { .. }]) {
+            explanation.hints.splice(..0, floats.clone());
+        }
+        Some(explanation)
+    })
 }
 
 /// Shows which nodes generated an ID. Returns `None` if no node did.
@@ -96,6 +107,13 @@ fn clock_based(evidence: &Evidence<'_>, two: [&Op; 2]) -> Option<Hint> {
     let (node, per_second) = (evidence.node_of(first).to_owned(), i64::try_from(rate).ok()?);
     let hint = Hint::IdsFromClock { node, per_second, apart_us: apart / 1_000 };
     (i128::from(apart) < 1_000_000_000 / rate + 1_000_000).then_some(hint)
+}
+
+/// Returns a hint if every ID is an integer above 2^53 with exactly the digits that printing a float gives.
+fn as_floats(evidence: &Evidence<'_>) -> Option<Hint> {
+    let is_float = |id: String| id.parse().is_ok_and(|float: f64| float > MAX_EXACT_FLOAT && float.to_string() == id);
+    let are_floats = evidence.successes().map(|op| op.value.to_json()).all(is_float);
+    are_floats.then(|| Hint::IdsAreFloats { count: evidence.successes().count() })
 }
 
 /// Returns a hint if two nodes generate the same IDs in the same order.

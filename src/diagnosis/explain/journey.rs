@@ -338,7 +338,10 @@ impl<'a> Journey<'a> {
                 .rfind(|record| &*record.dest == node && record.arrivals().any(|at| evidence.us(at) > restarted))
         });
         match (restarted, again) {
-            (None, _) => steps.push(StepFact::NotKilled { node: node.to_owned() }.step()),
+            (None, _) => {
+                let has_kills = evidence.faults().outages.iter().any(|outage| outage.stop == OutageKind::Killed);
+                steps.extend(has_kills.then(|| StepFact::NotKilled { node: node.to_owned() }.step()));
+            }
             (Some(restarted), None) => {
                 let later = self.carriers.iter().filter(|record| &*record.dest == node);
                 let sentence = match later.filter(|record| evidence.us(record.sent) > restarted).count() {

@@ -11,6 +11,7 @@ use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::MessageRecord;
 use serde_json::Map;
 
+use crate::explain::bodies::TracedItem;
 use crate::explain::evidence::Evidence;
 use crate::explain::journey::{Journey, TracedValue};
 use crate::explain::operations::{added_items, has};
@@ -120,6 +121,24 @@ pub(super) fn in_batch(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &V
     let of = |it: &Value| BatchValue { value: it.to_json(), is_read: has(read, it), was_known: before.contains(it) };
     let values: Vec<_> = batch.iter().map(of).collect();
     values.iter().any(|it| it.is_read).then(|| Hint::PartOfBatch { node: node.to_owned(), message: record.id, values })
+}
+
+/// Returns a hint if a node received the value from another node and never returned it. The node's last `read` must
+/// have only values from its own clients, because a node that accepts other values may have had this one between reads.
+pub(super) fn never_returned(evidence: &Evidence<'_>, journey: &Journey<'_>, value: &Value, read: &Op) -> Option<Hint> {
+    let node = evidence.node_of(read);
+    let (at, record) = journey.had(node).filter(|(_, record)| evidence.is_node(&record.src))?;
+    let is_own = |op: &&Op| evidence.node_of(op) == node;
+    let added: HashSet<_> =
+        evidence.history.pairs().map(|(begin, _)| begin).filter(is_own).flat_map(added_items).collect();
+    if read.value.items().into_iter().flatten().any(|item| !added.contains(&TracedItem::of(&item)))
+        || evidence.successes().filter(is_own).any(|op| op.f == "read" && has(op, value))
+        || evidence.faults().kill_of(node, evidence.us(at), read.time / 1_000).is_some()
+    {
+        return None;
+    }
+    let (node, sender) = (node.to_owned(), record.src.to_string());
+    Some(Hint::NeverReturned { node, sender, message_type: record.kind()?, delivery: evidence.when(record) })
 }
 
 /// Returns a hint about the failed attempts to send the value to a node. Applies only if the steps show that the

@@ -149,8 +149,8 @@ facts! {
             "{node} sent the value (message {}), although it does not appear in any message that {node} had received.",
             sent.message
         ),
-        /// A node lost the value without being killed.
-        NotKilled { node: String } => format!("{node} was not killed while it had the value."),
+        /// A node lacks a value that it received, and none of the test's kills explains that.
+        NotKilled { node: String } => format!("{node} was not killed between receiving the value and the read."),
         /// All other nodes that had the value were killed too.
         HoldersKilled { nodes: Vec<String> } => format!(
             "The value had also reached {}, which {} killed too.",

@@ -146,7 +146,8 @@ impl SetElement<'_, '_> {
             let journey = &self.subject.journey;
             hints.extend(
                 losses::replaced(evidence, journey, self.value, node)
-                    .or_else(|| losses::in_batch(evidence, journey, self.value, read)),
+                    .or_else(|| losses::in_batch(evidence, journey, self.value, read))
+                    .or_else(|| losses::never_returned(evidence, journey, self.value, read)),
             );
             steps.extend(self.subject.journey.explain_forgotten(evidence, node, "the value", until));
         } else if !self.subject.is_traceable && has_traffic {

@@ -15,10 +15,12 @@ impl Oracle {
             "value-replaced" => self.was_replaced(fact, context),
             "reply-before-replication" => self.was_acknowledged_early(fact, context),
             "not-passed-on" => self.was_passed_over(fact, context),
+            "never-returned" => self.was_never_returned(fact, context),
             "part-of-batch" => self.kept_part_of_batch(fact),
             "no-retry" | "gave-up" => self.was_never_delivered(fact, context),
             "ids-repeat-after-restart" => self.repeated_ids(fact, context),
             "ids-from-clock" => self.follow_a_clock(fact, context),
+            "ids-are-floats" => Some(self.are_floats(fact)),
             "same-ids-on-each-node" => self.match_across_nodes(fact),
             _ => self.mistake_holds(fact, context),
         }
@@ -68,6 +70,15 @@ impl Oracle {
         let had = self.first_had(fact.text("node"), context)?;
         let is_in_none = self.carriers(context).all(|message| message["dest"] != fact["to"]);
         Some(is_in_none && fact["since_us"] == had && had <= self.sent_us(self.batch(fact)?))
+    }
+
+    fn was_never_returned(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
+        let (node, wanted) = (fact.text("node"), context.value());
+        let message = self.sent_by(fact.text("sender"), &fact["delivery"]).filter(|it| self.carries(it, wanted))?;
+        let has_arrived = message["dest"] == *node && self.deliveries(message).next().is_some();
+        let was_read =
+            self.successful("read").any(|op| self.node_of(op) == node && contains(&op.json(), &wanted.value));
+        Some(has_arrived && !was_read && message["body"]["type"] == fact["message_type"])
     }
 
     fn last_read(&self, node: &str) -> Option<Value> {
@@ -136,6 +147,13 @@ impl Oracle {
         let rise = time(last)? - time(first)?;
         let is_clock = (rise - (last.us - first.us) * fact.int("per_second") / 1_000_000).abs() <= 1 + rise / 100;
         Some(is_clock && (duplicates.get(1)?.us - duplicates[0].us - fact.int("apart_us")).abs() <= 1)
+    }
+
+    fn are_floats(&self, fact: &Value) -> bool {
+        let is_float = |op: &Op| {
+            op.json().as_u64() > Some(1 << 53) && op.json().as_f64().is_some_and(|float| float.to_string() == op.value)
+        };
+        self.successful("generate").all(is_float) && fact["count"] == self.successful("generate").count()
     }
 
     fn match_across_nodes(&self, fact: &Value) -> Option<bool> {

@@ -5,6 +5,7 @@ import itertools
 import random
 import sys
 import time
+from collections.abc import Callable
 
 from node import Node
 
@@ -269,6 +270,17 @@ def impatient(body, ok):
     node.call("lin-kv", {"type": "read", "key": "sum"}, lambda _: ok(value=0) if body["type"] == "read" else ok())
     time.sleep(0.2)
     sys.exit("no answer")
+
+
+def rounds(body: dict, ok: Callable[..., None]) -> None:
+    """Passes distinct 64-bit IDs through a float."""
+    digits = repr(float(2**62 + 300 * next(count))).split("e")[0].replace(".", "")
+    ok(id=int(digits.ljust(19, "0")))
+
+
+def halves(body: dict, ok: Callable[..., None]) -> None:
+    """Returns each 64-bit ID twice. The first ID happens to be a float."""
+    ok(id=10**18 + next(count) // 2)
 
 
 node.serve(globals()[sys.argv[1]])
