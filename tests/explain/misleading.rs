@@ -7,6 +7,7 @@ use crate::explain::run::{Run, has_part, hints, is_possible};
 use crate::prose::mentions;
 
 const SET: &str = "-w g-set --node-count 1 --rate 10 --time-limit 2 --strict";
+const REGISTERS: &str = "-w txn-rw-register --consistency-models read-committed";
 const LOG: &str = "-w kafka --node-count 1 --concurrency 2n --rate 10 --time-limit 1";
 
 /// Runs a bug from `misleading.py`. Returns the run and its explanations, or `None` if programs cannot run here.
@@ -191,4 +192,30 @@ fn a_node_that_ignores_init_is_shown_the_reply_and_only_a_busy_one_is_offered_mo
         assert_eq!(mentions(&printed, "read init and is waiting for more input"), !is_busy, "{printed}");
         assert_eq!(printed.contains("--init-timeout"), is_busy, "{printed}");
     }
+}
+
+#[test]
+fn a_node_that_went_silent_before_the_history_gets_no_negative_time() {
+    let Some((run, all)) = run("sleeps", "-w echo --node-count 2 --time-limit 12 --jitter quiet") else { return };
+    assert!(mentions(&run.explained(&[]), "sent no messages after startup"), "{all:?}");
+    assert!(all.iter().all(|it| !it["title"].to_string().contains(" -0.")), "{all:?}");
+}
+
+/// Like [`run`], for a strict test of two nodes that get these requests, one per second.
+fn run_plan(bug: &str, options: &str, requests: &[(&str, Value)]) -> Option<(Run, Vec<Value>)> {
+    let step = |(second, (node, body)): (u32, &(&str, Value))| {
+        format!("[[step]]\nat = '{second}s'\ndo = 'invoke {node} {body}'\n")
+    };
+    let steps: Vec<_> = (1..).zip(requests).map(step).collect();
+    let plan = tempfile::NamedTempFile::with_suffix(".toml").expect("a temporary file");
+    std::fs::write(&plan, format!("version = 2\n[plan]\n{}", steps.concat())).expect("writable");
+    run(bug, &format!("{options} --node-count 2 --strict --scenario {}", plan.path().display()))
+}
+
+#[test]
+fn transactions_that_only_read_are_not_updates() {
+    let mut requests = vec![("n1", json!({"type": "txn", "txn": [["w", 8, 10], ["w", 1, 2]]}))];
+    requests.extend(vec![("n0", json!({"type": "txn", "txn": [["r", 1, null]]})); 6]);
+    let Some((run, all)) = run_plan("copies", &format!("{REGISTERS} --read-back"), &requests) else { return };
+    assert!(run.status == 1 && all.iter().all(|it| it["anomaly"] != "stopped"), "{}", run.printed);
 }

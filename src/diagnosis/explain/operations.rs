@@ -61,3 +61,12 @@ pub(super) fn writes(op: &Op) -> impl Iterator<Item = (&Value, &Value)> {
 pub(super) fn written_items(op: &Op) -> Vec<TracedItem> {
     writes(op).map(|(key, value)| TracedItem::keyed(key, value)).collect()
 }
+
+/// Returns whether an operation asks a node to change its data.
+pub(super) fn is_update(op: &Op) -> bool {
+    match &*op.f {
+        "read" | "poll" | "assign" | "subscribe" | "crash" => false,
+        "txn" => writes(op).next().is_some(),
+        _ => true,
+    }
+}

@@ -12,8 +12,9 @@ use gossip_gloomers_simulator::workload::Data;
 
 use crate::explain::crashes::{last_received, wrote};
 use crate::explain::evidence::Evidence;
+use crate::explain::operations::is_update;
 use crate::explain::requests::message_step;
-use crate::explain::words::{counted, list, of_nodes, seconds};
+use crate::explain::words::{after_time, at_time, counted, list, of_nodes, seconds};
 use crate::explain::{Explanation, OutageKind, StepFact, Topic};
 
 /// In real time, the arrival of a request and the exception that it caused may be recorded up to this far apart.
@@ -105,10 +106,10 @@ impl<'a> LoggedException<'a> {
     /// Returns a summary such as `n0 logged an error at 1.19 s: KeyError: 75 (/src/node.py:25)`.
     fn describe(&self, evidence: &Evidence<'_>) -> String {
         let nodes = of_nodes(&self.nodes, &evidence.setting.hosts());
-        let (since, words) = (seconds(evidence.us(self.since)), cause(self.wrote).unwrap_or_default());
+        let (since, words) = (at_time(evidence.us(self.since)), cause(self.wrote).unwrap_or_default());
         let when = match self.nodes[..] {
-            [first, _, ..] => format!("(starting with {first} at {since})"),
-            _ => format!("at {since}"),
+            [first, _, ..] => format!("(starting with {first} {since})"),
+            _ => since,
         };
         match self.impact {
             ClientImpact::Silence => format!("{nodes} sent no reply in this history after an error {when}: {words}"),
@@ -179,7 +180,8 @@ fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
     let mut steps: Vec<_> = chain.iter().map(|call| message_step(evidence, call, ". No reply arrived")).collect();
     let names: Vec<&str> = chain.iter().map(|call| &*call.src).collect();
     let nodes = of_nodes(&names, &evidence.setting.nodes);
-    let title = format!("{nodes} stopped replying by {}, after {requests} {calls} went unanswered", seconds(since));
+    let title =
+        format!("{nodes} stopped replying by {}, after {requests} {calls} went unanswered", seconds(since.max(0)));
     steps.push(StepFact::AnsweredNobody { nodes }.step());
     Some(Explanation::new(Topic::Waiting, title, steps))
 }
@@ -230,8 +232,8 @@ fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     if !is_overdue || !keeps_running(evidence, node, last) || has_traces(evidence, node) {
         return None;
     }
-    let (since, count) = (seconds(evidence.us(last)), left.len());
-    let title = format!("{node} sent no messages after {since}, although it received {count} more client requests");
+    let (since, count) = (after_time(evidence.us(last)), left.len());
+    let title = format!("{node} sent no messages {since}, although it received {count} more client requests");
     let next =
         records.iter().filter(|it| &*it.dest == node).flat_map(MessageRecord::arrivals).filter(|at| *at > last).min();
     // A lock that one request never releases blocks the next request, so show both requests.
@@ -252,17 +254,14 @@ fn stopped(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     let last = own.rfind(|record| !is_set || !record.header.is_reply())?;
     let since = evidence.us(last.sent);
     let ends = evidence.history.pairs().filter(|(begin, _)| begin.time / 1_000 > since).filter_map(|(_, end)| end);
-    let is_change =
-        |end: &&Op| evidence.node_of(end) == node && !matches!(&*end.f, "read" | "poll" | "assign" | "crash");
+    let is_change = |end: &&Op| evidence.node_of(end) == node && is_update(end);
     let changes: Vec<_> = ends.filter(is_change).filter(|end| end.kind != OpKind::Fail).collect();
     let symptom = changes
         .get(MIN_UNSENT_UPDATES - 1)
         .or_else(|| changes.iter().find(|end| is_set && end.kind == OpKind::Info))?;
     let (but, more) = (if is_set { " but replies" } else { "" }, counted(changes.len(), "more update"));
-    let title = format!(
-        "{node} sent nothing{but} to other servers after {}, although clients requested {more}",
-        seconds(since)
-    );
+    let title =
+        format!("{node} sent nothing{but} to other servers {}, although clients requested {more}", after_time(since));
     let is_out =
         evidence.faults().outages_of(node, since, i64::MAX).next().is_some() || evidence.has_crashed_or_is_muted(node);
     let is_overdue = symptom.time / 1_000 + MIN_STUCK_US < evidence.end_us();

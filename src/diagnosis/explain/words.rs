@@ -15,6 +15,16 @@ pub fn seconds(us: i64) -> String {
     format!("{sign}{}.{:02} s", hundredths / 100, hundredths % 100)
 }
 
+/// Formats a time as `at 1.31 s`, or as `during startup` if it precedes the history.
+pub(super) fn at_time(us: i64) -> String {
+    if us < 0 { "during startup".to_owned() } else { format!("at {}", seconds(us)) }
+}
+
+/// Formats a time as `after 1.31 s`, or as `after startup` if it precedes the history.
+pub(super) fn after_time(us: i64) -> String {
+    if us < 0 { "after startup".to_owned() } else { format!("after {}", seconds(us)) }
+}
+
 /// Formats microseconds in a suitable unit, such as `430 ms`, `0.2 ms` or `1.31 s`.
 #[must_use]
 pub fn duration(us: i64) -> String {

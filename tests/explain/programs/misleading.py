@@ -5,6 +5,7 @@ import socket
 import sys
 import time
 import traceback
+from collections.abc import Callable
 
 from node import Node
 
@@ -143,6 +144,23 @@ def tardy(body, ok):
         node.send("n1", {"type": "pong", "in_reply_to": body["msg_id"]})
         time.sleep(5.5)
     ok(echo=body["echo"])
+
+
+def sleeps(body: dict, ok: Callable[..., None]) -> None:
+    """Replies to nothing but init."""
+
+
+def copies(body: dict, ok: Callable[..., None]) -> None:
+    """Sends the other nodes only the writes of key 1."""
+    if body["type"] == "copy":
+        logs[body["key"]] = body["value"]
+        return ok()
+    for f, key, value in body["txn"]:
+        if f == "w":
+            logs[key] = value
+            if key == 1:
+                node.tell("copy", msg_id=1, key=key, value=value)
+    ok(txn=[[f, key, logs.get(key)] for f, key, _ in body["txn"]])
 
 
 def handle(message, body):
