@@ -7,7 +7,7 @@ use gossip_gloomers_simulator::judge::{Assessment, Judgement};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig, client_failure, is_flood, is_requested};
 
-use crate::explain::{ClientProgramInfo, Evidence, ReportLine, RunInfo, silent_nodes};
+use crate::explain::{ClientProgramInfo, DivergedRegister, Evidence, ReportLine, RunInfo, silent_nodes};
 use crate::findings::Findings;
 use crate::locate::{self, Locations};
 use crate::trace::ShortTrace;
@@ -132,6 +132,7 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
             hosts,
             failure: outcome.aborted_by.as_ref().and_then(client_failure).cloned(),
         }),
+        diverged_register: outcome.extended.convergence.as_ref().and_then(DivergedRegister::of),
         violations: locate::assertions::violations(config, outcome),
         fact_violations: outcome.extended.facts.as_ref().map(|facts| facts.violations.clone()).unwrap_or_default(),
     }

@@ -18,6 +18,7 @@ mod commits;
 mod cost;
 mod counters;
 mod crashes;
+mod disagreements;
 mod evidence;
 mod excerpt;
 mod facts;
@@ -56,6 +57,7 @@ use serde::Serialize;
 pub use assertions::violated_assertions;
 pub use cost::cost;
 pub use crashes::summarize_crashes;
+pub use disagreements::disagreement;
 pub use evidence::Evidence;
 pub use facts::{
     BatchValue, LocalReply, MessageAt, MessageFrom, NodeAdds, OutcomeCount, PollExchange, QuotedOp, ServiceCall,
@@ -65,7 +67,7 @@ pub use faults::{Faults, Outage, OutageKind, PartitionSpan};
 pub use hints::Hint;
 pub use remarks::{BadWrite, StepFact};
 pub use reported::violated_facts;
-pub use run_info::{ClientProgramInfo, LocatedViolation, RunInfo};
+pub use run_info::{ClientProgramInfo, DivergedRegister, LocatedViolation, RunInfo};
 pub use sites::SOURCE_SEPARATOR;
 pub use sites::{NoOrigin, Place, Site, SiteEvent};
 pub use stuck::silent_nodes;

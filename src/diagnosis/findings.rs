@@ -5,12 +5,12 @@ use std::path::Path;
 
 use gossip_gloomers_checker::check::CheckReport;
 use gossip_gloomers_checker::quote::{one_line, shell_word};
-use gossip_gloomers_simulator::judge::{AddedFindings, Check, Results};
+use gossip_gloomers_simulator::judge::{AddedFindings, Results};
 
 use crate::explain::words::counted;
 use crate::explain::{
-    Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost, failed_check, violated_assertions,
-    violated_facts,
+    Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost, disagreement, failed_check,
+    violated_assertions, violated_facts,
 };
 use crate::locate::Locations;
 
@@ -101,22 +101,20 @@ impl Findings {
     }
 
     /// Explains each failed check, given by its name and its reason, unless there already is an explanation of a
-    /// failure. Operations that did not succeed do not explain why replicas differ.
+    /// failure. Operations that did not succeed do not explain why replicas or final reads differ.
     pub fn add_failed_checks(&mut self, evidence: &Evidence<'_>, checks: Vec<(&str, String)>) {
-        let only_replicas_differ = matches!(checks[..], [(name, _)] if name == Check::Converged.name());
-        let is_incidental = |it: &Explanation| {
-            matches!(it.topic, Topic::Cost | Topic::Exception) || only_replicas_differ && it.topic.is_unsuccessful()
-        };
-        if self.explanations.iter().all(is_incidental) {
-            let explain = |(_, why)| {
-                if only_replicas_differ {
-                    Explanation::new(Topic::FailedCheck, why, Vec::new())
-                } else {
-                    failed_check(evidence, why)
-                }
-            };
-            self.explanations.splice(..0, checks.into_iter().map(explain));
-            self.important = self.explanations.len();
+        let is_incidental = |it: &Explanation| matches!(it.topic, Topic::Cost | Topic::Exception);
+        if checks.is_empty() || !self.explanations.iter().all(|it| is_incidental(it) || it.topic.is_unsuccessful()) {
+            return;
+        }
+        let is_unexplained = self.explanations.iter().all(is_incidental);
+        let disagreements: Vec<_> = checks.iter().map(|(name, why)| disagreement(evidence, name, why)).collect();
+        if is_unexplained || disagreements.iter().all(Option::is_some) {
+            let added = checks.into_iter().zip(disagreements);
+            let added = added.map(|((_, why), known)| known.unwrap_or_else(|| failed_check(evidence, why)));
+            self.explanations.splice(..0, added);
+            self.explanations.sort_by_key(|it| it.topic.is_unsuccessful());
+            self.important = self.explanations.partition_point(|it| !it.topic.is_unsuccessful());
         }
     }
 

@@ -219,3 +219,35 @@ fn transactions_that_only_read_are_not_updates() {
     let Some((run, all)) = run_plan("copies", &format!("{REGISTERS} --read-back"), &requests) else { return };
     assert!(run.status == 1 && all.iter().all(|it| it["anomaly"] != "stopped"), "{}", run.printed);
 }
+
+#[test]
+fn a_write_that_a_replica_lacks_is_called_unsent_only_if_the_journal_can_show_that() {
+    let requests = [
+        ("n1", json!({"type": "txn", "txn": [["w", 8, 10], ["w", 1, 2]]})),
+        ("n0", json!({"type": "txn", "txn": [["r", 1, null]]})),
+    ];
+    for (option, is_observed) in [("--read-back", true), ("", false)] {
+        let Some((run, all)) = run_plan("copies", &format!("{REGISTERS} {option}"), &requests) else { return };
+        assert!(has_part(&all[0], &json!({"key": "8", "value": "10"})), "{all:?}");
+        assert_eq!(mentions(&run.printed, "n1 never sent n0 the write of 10 to key 8"), is_observed, "{}", run.printed);
+        Oracle::of(&run).check(&all[0]);
+    }
+}
+
+#[test]
+fn final_reads_that_disagree_are_quoted_instead_of_an_earlier_timeout() {
+    let add = |delta: i64| ("n0", json!({"type": "add", "delta": delta}));
+    let requests = [("n1", json!({"type": "read"})), add(3), add(0)];
+    let Some((run, all)) = run_plan("doubts", "-w pn-counter", &requests) else { return };
+    let explanation = all.iter().find(|it| it["title"].to_string().contains("final reads on")).expect(&run.printed);
+    assert!(
+        ["n0", "n1"].iter().all(|node| has_part(explanation, &json!({"node": node, "kind": "ok"}))),
+        "{explanation}"
+    );
+    assert!(
+        !has_part(explanation, &json!({"kind": "info"})) && !run.printed.contains("\nunsuccessful: "),
+        "{}",
+        run.printed
+    );
+    Oracle::of(&run).check(explanation);
+}

@@ -391,6 +391,7 @@ mod tests {
             excuses_kills: true,
             tested: "./node".into(),
             client_programs: None,
+            diverged_register: None,
             violations: Vec::new(),
             fact_violations: Vec::new(),
         };

@@ -2,9 +2,10 @@
 
 use std::borrow::Borrow;
 
+use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_simulator::cluster::assertions::Violation;
 use gossip_gloomers_simulator::cluster::facts::FactViolation;
-use gossip_gloomers_simulator::runner::{ClientFailure, Guarantees};
+use gossip_gloomers_simulator::runner::{ClientFailure, Convergence, Divergence, Guarantees};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -47,6 +48,9 @@ pub struct RunInfo {
     /// The reported facts that break their rule.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fact_violations: Vec<FactViolation>,
+    /// The first register on which the replicas differed after the test.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub diverged_register: Option<DivergedRegister>,
     /// The client programs, if the test had them in place of the built-in clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_programs: Option<ClientProgramInfo>,
@@ -88,4 +92,23 @@ pub struct ClientProgramInfo {
     /// The failure that ended the test.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<ClientFailure>,
+}
+
+/// A register for which two nodes returned different values after the test.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DivergedRegister {
+    /// The register's key.
+    pub key: i64,
+    /// The two nodes, each with its value if it has one.
+    pub replicas: [(String, Option<i64>); 2],
+}
+
+impl DivergedRegister {
+    /// Returns the register that a comparison of the replicas found, if it found one.
+    pub fn of(convergence: &Convergence) -> Option<Self> {
+        let Convergence::Different(Divergence::Values { key, unique_values, .. }) = convergence else { return None };
+        let replicas =
+            unique_values.each_ref().map(|(node, values)| (node.clone(), values.first().and_then(Value::as_int)));
+        Some(Self { key: key.as_int()?, replicas })
+    }
 }

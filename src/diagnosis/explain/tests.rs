@@ -100,6 +100,7 @@ impl Run {
             is_total: false,
             tested: String::new(),
             client_programs: None,
+            diverged_register: None,
             violations: Vec::new(),
             fact_violations: Vec::new(),
         };

@@ -46,7 +46,7 @@ fn samples<'a>(evidence: &Evidence<'a>) -> Vec<OpPair<'a>> {
 }
 
 /// Returns the requests, the replies and the outcome of each operation, in the order of their invocations.
-fn quoted(evidence: &Evidence<'_>, mut pairs: Vec<OpPair<'_>>, focus: &[Focus]) -> Vec<ExplanationStep> {
+pub(super) fn quoted(evidence: &Evidence<'_>, mut pairs: Vec<OpPair<'_>>, focus: &[Focus]) -> Vec<ExplanationStep> {
     pairs.sort_by_key(|(begin, _)| begin.index);
     let message = |record: &MessageRecord| {
         let MessageRecord { id, src, dest, .. } = record;

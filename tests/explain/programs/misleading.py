@@ -163,6 +163,13 @@ def copies(body: dict, ok: Callable[..., None]) -> None:
     ok(txn=[[f, key, logs.get(key)] for f, key, _ in body["txn"]])
 
 
+def doubts(body: dict, ok: Callable[..., None]) -> None:
+    """Shares no adds, and does not reply to its first request."""
+    values.append(body.get("delta", 0))
+    if len(values) > 1:
+        ok(**({"value": sum(values)} if body["type"] == "read" else {}))
+
+
 def handle(message, body):
     node.client = message["src"]
     globals()[sys.argv[1]](body, lambda **members: node.reply(message, {"type": body["type"] + "_ok", **members}))

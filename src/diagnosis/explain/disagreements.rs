@@ -1,0 +1,90 @@
+//! Explains nodes that end a test with different data, although the workload's checker found no anomaly.
+
+use std::collections::BTreeSet;
+
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::{Op, OpKind};
+use gossip_gloomers_simulator::judge::Check;
+use gossip_gloomers_simulator::network::MessageRecord;
+
+use crate::explain::bodies::TracedItem;
+use crate::explain::evidence::Evidence;
+use crate::explain::excerpt::Focus;
+use crate::explain::journey::{Journey, TracedValue};
+use crate::explain::operations::{writes, written_items};
+use crate::explain::run_info::DivergedRegister;
+use crate::explain::unexplained::quoted;
+use crate::explain::{Claim, Explanation, ExplanationStep, Topic};
+
+/// A write is traced only if the history continued for this long after it. The journal ends with the history, before
+/// the replicas are compared, so it may lack the messages that carried a later write.
+const MIN_OBSERVED_US: i64 = 5_000_000;
+
+/// Explains the check with this name, which failed for the reason `why`. Returns `None` unless the check compared the
+/// nodes' data.
+#[must_use]
+pub fn disagreement(evidence: &Evidence<'_>, check: &str, why: &str) -> Option<Explanation> {
+    let explanation = |steps| Explanation::new(Topic::FailedCheck, why.to_owned(), steps);
+    if check == Check::FinalReads.name() {
+        return final_reads(evidence).map(explanation);
+    }
+    (check == Check::Converged.name()).then(|| missing_write(evidence, why).unwrap_or_else(|| explanation(Vec::new())))
+}
+
+/// Quotes the first final read, and the first one that differs from it. Returns `None` if the check met a read that did
+/// not succeed before it met a difference.
+fn final_reads(evidence: &Evidence<'_>) -> Option<Vec<ExplanationStep>> {
+    let reads: Vec<_> = evidence.history.pairs().filter(|(begin, _)| begin.f == "read").collect();
+    let (first, others) = reads[reads.len().checked_sub(evidence.setting.concurrency)?..].split_first()?;
+    let contents = |end: Option<&Op>| -> Option<BTreeSet<i64>> {
+        let value = &end.filter(|end| end.kind == OpKind::Ok)?.value;
+        Some(value.items().into_iter().flatten().filter_map(|item| item.as_int()).chain(value.as_int()).collect())
+    };
+    let expected = contents(first.1)?;
+    for other in others {
+        if let Some(value) = expected.symmetric_difference(&contents(other.1)?).next() {
+            return Some(quoted(evidence, vec![*first, *other], &[Focus::item(None, Some(&Value::Int(*value)))]));
+        }
+    }
+    Some(quoted(evidence, vec![*first], &[]))
+}
+
+/// Traces a write that one replica of a register has and the other lacks. If there are two such writes, one that never
+/// arrived is preferred, and then the later one.
+fn missing_write(evidence: &Evidence<'_>, why: &str) -> Option<Explanation> {
+    let DivergedRegister { key, replicas: [one, other] } = evidence.setting.diverged_register.as_ref()?;
+    let key = Value::Int(*key);
+    let candidates = [(one.1, &other.0), (other.1, &one.0)].into_iter().filter_map(|(value, lacking)| {
+        let value = Value::Int(value?);
+        let write = evidence.history.pairs().find(|(begin, _)| writes(begin).any(|it| it == (&key, &value)))?;
+        let traced =
+            TracedValue::of(evidence, written_items, &[TracedItem::keyed(&key, &value)], &[vec![write]]).pop()?;
+        Some((write.0, value, lacking, traced.journey))
+    });
+    let (write, value, lacking, journey) =
+        candidates.max_by_key(|(write, _, lacking, journey)| (journey.had(lacking).is_none(), write.index))?;
+    let what = format!("the write of {value} to key {key}");
+    let mut steps = vec![ExplanationStep::from_op(evidence, write, |node| format!("A client sent {node} {what}"))];
+    let (since, until) = (write.time / 1_000, evidence.end_us());
+    if since + MIN_OBSERVED_US <= until {
+        if journey.had(lacking).is_some() {
+            steps.extend(journey.explain_forgotten(evidence, lacking, "the value", until));
+        } else if was_never_sent(evidence, &journey, lacking, since) {
+            let sentence = format!("{} never sent {lacking} {what}.", evidence.node_of(write));
+            steps.push(ExplanationStep::of(Claim::NotSent, sentence).at(since).on(lacking));
+        } else {
+            steps.extend(journey.explain_missing(evidence, lacking, "the value", until));
+        }
+    }
+    let (key, value) = (Some(key.to_json()), Some(value.to_json()));
+    Some(Explanation { key, value, ..Explanation::new(Topic::FailedCheck, why.to_owned(), steps) })
+}
+
+/// Returns whether no message carried a write, and writes can be recognized in everything sent to `node` from `since`
+/// on.
+fn was_never_sent(evidence: &Evidence<'_>, journey: &Journey<'_>, node: &str, since: i64) -> bool {
+    let kinds: BTreeSet<_> = evidence.server_messages().filter_map(MessageRecord::kind).collect();
+    let known: Vec<_> = kinds.into_iter().filter(|kind| evidence.paths(written_items).are_in(kind)).map(Some).collect();
+    let is_recorded = evidence.truncated_at().is_none() && !evidence.has_unknown_paths();
+    journey.carriers.is_empty() && is_recorded && !evidence.has_other_messages(node, since, &known)
+}
