@@ -19,6 +19,7 @@ mod floods;
 mod host_files;
 mod kernel;
 mod late_packets;
+mod logging;
 mod named_faults;
 mod overlap;
 mod pages;

@@ -110,6 +110,8 @@ pub struct TestConfig {
     pub virtual_time: bool,
     /// The simulated scheduling delays. Virtual time only.
     pub jitter: Jitter,
+    /// Whether the jitter spares the programs' writes to stderr, so that more logging does not shift the run.
+    pub has_instant_logs: bool,
     /// The number of CPUs that programs see in virtual time. With more than one, threads are also preempted while they
     /// compute.
     pub processors: u32,
@@ -174,6 +176,7 @@ impl Default for TestConfig {
             durable: false,
             virtual_time: false,
             jitter: Jitter::None,
+            has_instant_logs: false,
             processors: 1,
             power_loss: false,
             damages_minority: false,

@@ -72,7 +72,7 @@ impl<'a> Testbed<'a> {
         let delays = |stream_id| Delays::new(config.jitter, config.seed, stream_id);
         network.delay(delays(4));
         network.postpone_at_random(config.late);
-        cluster.delay(delays(5));
+        cluster.delay(delays(5).with_instant_logs(config.has_instant_logs));
         cluster.wire(network.socket_links());
         cluster.set_processors(config.processors);
         if config.power_loss {

@@ -486,7 +486,9 @@ impl Cluster for TracedCluster {
         self.delays = delays;
         self.tracer.set_stalls(self.delays.stalls());
         match self.delays.for_programs() {
-            Some(ProgramDelays { packet, sync, call }) => self.tracer.set_pace(tracer::Pace { packet, sync, call }),
+            Some(ProgramDelays { packet, sync, call, has_instant_logs }) => {
+                self.tracer.set_pace(tracer::Pace { packet, sync, call, has_instant_logs });
+            }
             None => self.tracer.clear_pace(),
         }
         for host in &mut self.hosts {

@@ -107,6 +107,8 @@ pub struct ProgramDelays {
     pub sync: Box<dyn FnMut() -> Duration>,
     /// Generates the delay of a thread after a system call.
     pub call: Box<dyn FnMut() -> Duration>,
+    /// Whether the system calls of a logger are exempt from that delay.
+    pub has_instant_logs: bool,
 }
 
 impl std::fmt::Debug for ProgramDelays {
@@ -145,6 +147,7 @@ struct DelayGenerator {
     seed: u64,
     rng: ChaCha8Rng,
     recent: Rc<RecentStalls>,
+    has_instant_logs: bool,
 }
 
 impl DelayGenerator {
@@ -162,7 +165,13 @@ impl Delays {
             seed,
             rng: stream(seed, stream_id),
             recent: Rc::default(),
+            has_instant_logs: false,
         }))
+    }
+
+    /// Sets [`ProgramDelays::has_instant_logs`].
+    pub(crate) fn with_instant_logs(self, has_instant_logs: bool) -> Self {
+        Self(self.0.map(|source| DelayGenerator { has_instant_logs, ..source }))
     }
 
     /// Returns a random delay for the start of a node.
@@ -228,6 +237,7 @@ impl Delays {
             // A thread that blocked on the disk also wakes up late.
             sync: sum(1, vec![source.profile.syncing, source.profile.waking]),
             call: sum(2, vec![CALL]),
+            has_instant_logs: source.has_instant_logs,
         })
     }
 

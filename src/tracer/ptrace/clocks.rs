@@ -182,6 +182,8 @@ impl Tracer {
             let mut bytes = [0; 16];
             self.nodes[node].rng.fill_bytes(&mut bytes);
             self.processes[process].memory.write(address, &bytes)?;
+            // The kernel puts the random bytes directly above the auxiliary vector.
+            self.processes[process].align_stack(address)?;
         }
         let entry = auxiliary_entry(&auxiliary, AT_ENTRY).unwrap_or_default();
         self.find_points(process, entry);

@@ -83,14 +83,7 @@ impl Tracer {
         }
         self.threads[thread].last_call = call.number;
         self.threads[thread].entered = Some(call);
-        let replaced = if self.switches_at_stdout(thread) { self.trap_stdout(thread, &call)? } else { None };
-        let decision = replaced.map_or_else(
-            || {
-                self.sample_call_delay(thread, &call);
-                self.decide(thread, &call)
-            },
-            Ok,
-        );
+        let decision = self.pace_call(thread, &call)?.map_or_else(|| self.decide(thread, &call), Ok);
         let (waiting, due, on_timeout, mask) = match decision {
             // An argument points to invalid memory. Let the call run so that the kernel reports the error.
             Err(error) if matches!(error.raw_os_error(), Some(libc::EIO | libc::EFAULT)) => {
@@ -165,6 +158,7 @@ impl Tracer {
             at_exit: None,
             file_call: None,
             has_stray_stop: false,
+            is_loading_time_zone: false,
             entered: None,
             delay: None,
             replaced: None,

@@ -103,9 +103,7 @@ impl Tracer {
         self.observer.as_ref().filter(|observer| observer.borrow().wants_logs(node, self.now))?;
         let call = Call::of(tid).ok().filter(|call| filter::WRITES.contains(&call.number))?;
         let (descriptor, process) = (call.arguments[0] as i32, &self.processes[process]);
-        let file = rustix::fs::fstat(process.descriptor(descriptor).ok()??).ok()?;
-        let is_stderr = self.nodes[node].outputs.get(1) == Some(&(file.st_dev, file.st_ino));
-        (is_stderr || self.is_captured_descriptor(thread, descriptor)).then_some(())?;
+        (self.is_stderr(thread, descriptor) || self.is_captured_descriptor(thread, descriptor)).then_some(())?;
         let mut bytes = Vec::new();
         for (address, length) in self.buffers(thread, &call).ok()? {
             let start = bytes.len();

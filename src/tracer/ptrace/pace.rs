@@ -4,11 +4,17 @@
 //! its calls. A delayed call executes immediately, and its thread is then held at the call's exit. The call has taken
 //! effect by then, so nothing that other threads do during the delay can make it block.
 
-use super::process::{Resume, Thread, ThreadId, ThreadState};
+use std::io;
+
+use super::process::{Decision, Resume, Thread, ThreadId, ThreadState};
 use super::registers::Call;
 use super::{Tracer, syscalls};
 use crate::network::DelaySampler;
 use gossip_gloomers_runtime::time::Duration;
+
+/// A thread that wakes up this soon counts as active, whatever delay a logger would get. This covers a thread that
+/// polls, as Go's monitor does with sleeps of 20 µs.
+const MIN_LOOKAHEAD: Duration = Duration::from_micros(100);
 
 /// The I/O delays of the simulated machine.
 pub struct Pace {
@@ -19,6 +25,8 @@ pub struct Pace {
     pub sync: DelaySampler,
     /// The delay after a system call that does I/O, blocks or wakes another thread. It is often zero.
     pub call: DelaySampler,
+    /// Whether logging takes no time, even if another thread could run meanwhile.
+    pub has_instant_logs: bool,
 }
 
 impl std::fmt::Debug for Pace {
@@ -31,13 +39,16 @@ impl std::fmt::Debug for Pace {
 pub(super) struct CallPace {
     sync: DelaySampler,
     call: DelaySampler,
+    /// The sample of `call` for the next call that may be delayed.
+    next_delay: Duration,
+    has_instant_logs: bool,
 }
 
 impl Tracer {
     /// Makes packets and system calls take time from now on. By default they take no time.
-    pub fn set_pace(&mut self, Pace { packet, sync, call }: Pace) {
+    pub fn set_pace(&mut self, Pace { packet, sync, mut call, has_instant_logs }: Pace) {
         self.network.set_packet_delay(packet);
-        self.pace = Some(CallPace { sync, call });
+        self.pace = Some(CallPace { sync, next_delay: call(), call, has_instant_logs });
     }
 
     /// Makes packets and system calls take no time from now on.
@@ -66,17 +77,34 @@ impl Tracer {
         self.pace.is_some() && self.is_concurrent(thread)
     }
 
-    /// Returns whether other threads may run after this thread writes to stdout, so that such writes must be trapped.
-    pub(super) fn switches_at_stdout(&self, thread: ThreadId) -> bool {
-        (self.pace.is_some() || self.switches.cpus > 1) && self.is_concurrent(thread)
+    /// Samples the delay of the system call that a thread has entered. Returns a decision if the thread must first
+    /// install the filter for stdout, so that writes to stdout can be delayed too.
+    ///
+    /// A call that cannot be delayed, such as a logger's `getpid`, has no influence on the delays of later calls.
+    pub(super) fn pace_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
+        self.threads[thread].delay = None;
+        if !self.may_delay(thread, call) {
+            return Ok(None);
+        }
+        if let Some(decision) = self.trap_stdout(thread, call)? {
+            return Ok(Some(decision));
+        }
+        let jitter = self.pace.as_mut().map(|pace| std::mem::replace(&mut pace.next_delay, (pace.call)()));
+        let wake_up = self.switches.sample_wake_delay(self.threads[thread].node, call, self.now);
+        self.threads[thread].delay = jitter.filter(|delay| !delay.is_zero()).max(wake_up);
+        Ok(None)
     }
 
-    /// Samples the delay of the system call that a thread has entered.
-    pub(super) fn sample_call_delay(&mut self, thread: ThreadId, call: &Call) {
-        let applies = self.is_concurrent(thread) && syscalls::find(call.number).is_some_and(|row| row.is_paced);
-        let jitter = self.pace.as_mut().filter(|_| applies).map(|pace| (pace.call)()).filter(|delay| !delay.is_zero());
-        let wake_up = applies.then(|| self.switches.sample_wake_delay(self.threads[thread].node, call, self.now));
-        self.threads[thread].delay = jitter.max(wake_up.flatten());
+    fn may_delay(&mut self, thread: ThreadId, call: &Call) -> bool {
+        (self.pace.is_some() || self.switches.cpus > 1)
+            && self.is_concurrent(thread)
+            && syscalls::find(call.number).is_some_and(|row| row.is_paced)
+            && (!self.is_logging(thread, call) || self.may_delay_logging(thread))
+    }
+
+    fn may_delay_logging(&self, thread: ThreadId) -> bool {
+        let pace = self.pace.as_ref().filter(|pace| !pace.has_instant_logs);
+        pace.is_some_and(|pace| self.may_be_overtaken(thread, self.now + pace.next_delay.max(MIN_LOOKAHEAD)))
     }
 
     /// Adds a packet delay to a read from a Unix socket that the program created itself. Such data bypasses the

@@ -171,6 +171,8 @@ pub(super) struct Thread {
     pub(super) file_call: Option<FileCall>,
     /// Whether a `SIGSTOP` with which the tracer wanted to examine the thread is still pending.
     pub(super) has_stray_stop: bool,
+    /// Whether the file that the thread last opened or read describes a time zone.
+    pub(super) is_loading_time_zone: bool,
     /// How long to hold the thread when the current system call returns.
     pub(super) delay: Option<Duration>,
     /// The system call at whose entry the thread last stopped.

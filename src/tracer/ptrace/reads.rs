@@ -105,7 +105,7 @@ impl Tracer {
     }
 
     /// Classifies one of a node's file descriptors.
-    fn kind_of(&self, node: usize, descriptor: &OwnedFd) -> DescriptorKind {
+    pub(super) fn kind_of(&self, node: usize, descriptor: &OwnedFd) -> DescriptorKind {
         let Ok(file) = rustix::fs::fstat(descriptor) else { return DescriptorKind::Other };
         let is_random = major(file.st_rdev) == 1 && matches!(minor(file.st_rdev), 8 | 9);
         match FileType::from_raw_mode(file.st_mode) {

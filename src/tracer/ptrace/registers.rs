@@ -135,6 +135,16 @@ impl Call {
         self.registers[arch::INSTRUCTION_POINTER]
     }
 
+    pub(super) const fn stack_pointer(&self) -> u64 {
+        self.registers[arch::STACK_POINTER]
+    }
+
+    pub(super) fn set_stack_pointer(&self, tid: pid_t, address: u64) -> io::Result<()> {
+        let mut registers = self.registers;
+        registers[arch::STACK_POINTER] = address;
+        system::set_registers(tid, &registers)
+    }
+
     /// Emulates a random number instruction, with `number` as its result.
     pub(super) fn emulate_random(&self, tid: pid_t, instruction: RandomInstruction, number: u64) -> io::Result<()> {
         let mut registers = self.registers;

@@ -178,6 +178,18 @@ pub(super) const OPTIONS: &[TestOption] = &[
         ..OPTION
     },
     TestOption {
+        name: "instant-logs",
+        group: Group::Clock,
+        help: "Never delay a write to stderr, so that more logging does not shift a run; this hides some races",
+        read: |test, text| set(&mut test.has_instant_logs, parsed(text)),
+        note: |test, _| {
+            let is_unused = test.has_instant_logs && !(test.virtual_time && test.has_programs());
+            is_unused.then(|| "--instant-logs has no effect except on programs in virtual time".to_owned())
+        },
+        show: |test| one(test.has_instant_logs),
+        ..OPTION
+    },
+    TestOption {
         name: "processors",
         value: Some("N"),
         commands: &[Test, Swarm, Challenges],

@@ -30,10 +30,11 @@ pub(in crate::ptrace) mod calls {
     pub(in crate::ptrace) const SYS_futimesat: c_long = -10;
 }
 
-/// The register indices of the system call number, arguments and result, and of the instruction pointer.
+/// The register indices of the system call number, arguments and result, and of the stack and instruction pointers.
 pub(super) const NUMBER: usize = 8;
 pub(super) const ARGUMENTS: [usize; 6] = [0, 1, 2, 3, 4, 5];
 pub(super) const RESULT: usize = 0;
+pub(super) const STACK_POINTER: usize = 31;
 pub(super) const INSTRUCTION_POINTER: usize = 32;
 
 /// The register set that holds only the system call number (`NT_ARM_SYSTEM_CALL`). The kernel reads 32 bits of it.

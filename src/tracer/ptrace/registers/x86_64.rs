@@ -28,10 +28,11 @@ const RIP: usize = 16;
 const FLAGS: usize = 18;
 const RSP: usize = 19;
 
-/// The register indices of the system call number, arguments and result, and of the instruction pointer.
+/// The register indices of the system call number, arguments and result, and of the stack and instruction pointers.
 pub(super) const NUMBER: usize = ORIG_RAX;
 pub(super) const ARGUMENTS: [usize; 6] = [RDI, RSI, RDX, R10, R8, R9];
 pub(super) const RESULT: usize = RAX;
+pub(super) const STACK_POINTER: usize = RSP;
 pub(super) const INSTRUCTION_POINTER: usize = RIP;
 
 /// The register in which a program passes the system call number.

@@ -96,7 +96,7 @@ prop_compose! {
             probability().prop_map(|share| Some(Availability::AtLeast(share))),
         ],
         models in subsequence(txn::model_names(), 1..4),
-        [is_strict, excuses_faults, checks_progress, durable, power_loss, has_scenario]: [bool; 6],
+        [is_strict, excuses_faults, checks_progress, durable, power_loss, has_scenario, has_instant_logs]: [bool; 7],
         (virtual_time, jitter, processors) in (prop::bool::weighted(0.8), select(&Jitter::ALL[..]), 1_u32..3),
     ) -> TestConfig {
         let scenario = has_scenario.then(|| Scenario::parse("step = [{ at = '1.5s', do = 'heal' }]", &cluster.nodes));
@@ -121,6 +121,7 @@ prop_compose! {
             power_loss: power_loss && virtual_time,
             virtual_time,
             jitter: if virtual_time { jitter } else { Jitter::None },
+            has_instant_logs,
             processors: if virtual_time { processors } else { 1 },
             ..cluster
         }

@@ -1,0 +1,83 @@
+//! Recognizes the system calls of a logger, and decides whether a delay after one could expose a race.
+//!
+//! A log line may be the only system call between a racy read and its write, so it must be able to take time. But each
+//! delay shifts the rest of the run, and a failure should still occur when it is replayed with more logging. A logger
+//! is therefore delayed only if another thread of its node could run meanwhile.
+
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::path::Path;
+
+use super::filter::WRITES;
+use super::process::{Parked, Thread, ThreadId, ThreadState, Waiting};
+use super::registers::Call;
+use super::{Tracer, waits};
+use crate::kernel::descriptors::DescriptorKind;
+use gossip_gloomers_runtime::time::Time;
+
+impl Tracer {
+    /// Returns whether a call writes to the node's stderr or loads the time zone, which loggers do for their first
+    /// timestamp.
+    pub(super) fn is_logging(&mut self, thread: ThreadId, call: &Call) -> bool {
+        let Thread { process, is_loading_time_zone, .. } = self.threads[thread];
+        let (process, fd) = (&self.processes[process], call.arguments[0] as i32);
+        let path = match call.number {
+            libc::SYS_openat => process.memory.read_path(call.arguments[1]).ok(),
+            libc::SYS_read if is_loading_time_zone => process.path_of(fd),
+            number => return WRITES.contains(&number) && self.is_stderr(thread, fd),
+        };
+        self.threads[thread].is_loading_time_zone = path.is_some_and(|path| is_time_zone(&path));
+        self.threads[thread].is_loading_time_zone
+    }
+
+    /// Returns whether one of a thread's file descriptors refers to the pipe that is its node's stderr.
+    pub(super) fn is_stderr(&self, thread: ThreadId, fd: i32) -> bool {
+        let Thread { process, node, .. } = self.threads[thread];
+        let file = self.processes[process].descriptor(fd).ok().flatten().and_then(|it| rustix::fs::fstat(it).ok());
+        file.is_some_and(|file| self.nodes[node].outputs.get(1) == Some(&(file.st_dev, file.st_ino)))
+    }
+
+    /// Returns whether another thread of the same node may run if `thread` is held until `end`.
+    pub(super) fn may_be_overtaken(&self, thread: ThreadId, end: Time) -> bool {
+        let node = self.threads[thread].node;
+        self.nodes[node].signaled
+            || self.nodes[node].owns_descriptors
+            || self.timers.next(|other| other == node).is_some_and(|due| due <= end)
+            || self.threads_of(node).into_iter().any(|other| other != thread && self.may_run_by(other, end))
+    }
+
+    /// Returns whether a thread may run by `end` without being woken by a thread, a timer or a signal of its node.
+    fn may_run_by(&self, thread: ThreadId, end: Time) -> bool {
+        let ThreadState::Parked(Parked { waiting, due, .. }) = &self.threads[thread].state else { return true };
+        due.is_some_and(|due| due.at <= end)
+            || match waiting {
+                Waiting::Time | Waiting::Futex(_) | Waiting::Child(_) | Waiting::Signals(_) => false,
+                Waiting::Operation(_) | Waiting::AioEvents(_) | Waiting::Connection(_) => true,
+                Waiting::Descriptors(wanted, _) => {
+                    wanted.iter().any(|(file, _)| self.receives_input(thread, file))
+                        || waits::is_ready(wanted).unwrap_or(true)
+                }
+            }
+    }
+
+    /// Returns whether a file is the node's stdin or a socket, or an epoll that may watch one of them.
+    fn receives_input(&self, thread: ThreadId, file: &OwnedFd) -> bool {
+        let Thread { process, node, .. } = self.threads[thread];
+        let is_input =
+            |file: &OwnedFd| matches!(self.kind_of(node, file), DescriptorKind::Input | DescriptorKind::Socket);
+        is_input(file)
+            || watched_by(file).into_iter().any(|fd| {
+                let watched = self.processes[process].descriptor(fd).ok().flatten();
+                watched.is_none_or(|watched| is_input(&watched) || !watched_by(&watched).is_empty())
+            })
+    }
+}
+
+fn is_time_zone(path: &Path) -> bool {
+    path == Path::new("/etc/localtime") || path.iter().any(|part| part == "zoneinfo")
+}
+
+/// Returns the file descriptors that an epoll watches, or none for another kind of file.
+fn watched_by(file: &OwnedFd) -> Vec<i32> {
+    let text = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).unwrap_or_default();
+    text.lines().filter_map(|line| line.strip_prefix("tfd:")?.split_ascii_whitespace().next()?.parse().ok()).collect()
+}
