@@ -2,9 +2,32 @@
 
 use crate::binary::can_trace_python;
 use crate::report::Store;
+use crate::report::browser::Browser;
 use crate::report::page::{assert_no_errors, center_of, open_report};
 
 const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs");
+
+/// Checks the page of a plan in which one broadcast is followed by idle time and the final reads.
+fn assert_is_drawn_as_a_plan(browser: &mut Browser) {
+    assert_eq!(browser.text("#runs [aria-current=page]"), "Minimal test (1 operation)");
+    let setting = browser.text("#setting");
+    assert!(!setting.contains("rate") && !setting.contains("time limit"), "{setting}");
+    browser.evaluate("loaded.then(() => diagram.paint(0, true))");
+    for claim in [
+        "['latency', 'quantiles', 'rate'].every((id) => find(id).offsetParent === null)",
+        "diagram.inView().length >= 6 && labels.placed.length === diagram.inView().length",
+        "diagram.inView().every((i) => diagram.ends(i)[2] - diagram.ends(i)[0] > 20)",
+        "scale.idle.length > 0 && scale.idle.every((i) => scale.positions[i] - scale.positions[i - 1] <= 2 * SLOT)",
+        "svgOf(find('diagram')).includes('s idle')",
+    ] {
+        assert_eq!(browser.evaluate(claim), true, "{claim}");
+    }
+    // Heartbeats between two key events share a bounded stretch.
+    let stretch = "(() => { const other = { ...scale, times: [], positions: [], idle: [] }; \
+        other.arrange([...Array(1000).keys()].map((time) => ({ time, isKey: time % 999 === 0 }))); \
+        return Math.round((other.positions[999] - other.positions[0]) / SLOT) === MAX_STRETCH; })()";
+    assert_eq!(browser.evaluate(stretch), true);
+}
 
 #[test]
 fn a_copy_of_the_page_opens_on_the_minimal_test_and_leads_to_the_full_run_and_back() {
@@ -18,6 +41,7 @@ fn a_copy_of_the_page_opens_on_the_minimal_test_and_leads_to_the_full_run_and_ba
     command.current_dir(store.folder.path()).output().expect("gloomers runs");
     let Some(mut browser) = open_report(&store) else { return };
     assert_eq!(browser.evaluate("find('files').firstChild.getAttribute('href')"), "minimal/history.txt");
+    assert_is_drawn_as_a_plan(&mut browser);
 
     let copy = store.folder.path().join("copy.html");
     std::fs::copy(store.latest().join("report.html"), &copy).expect("the page can be copied");

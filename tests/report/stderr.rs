@@ -19,7 +19,7 @@ fn a_message_is_shown_with_the_stderr_that_its_receiver_wrote_on_delivery() {
     // Select the message that arrived when the first stderr line was written, and later the node's previous message.
     browser.evaluate(
         "[deaf, { times: [died] }] = [...stderr.byLane][0]; \
-         came = [...messages.sent.keys()].filter((i) => ends.dest[i] === deaf && messages.until[i] <= died); \
+         came = [...messages.sent.keys()].filter((i) => ends.dest[i] === deaf && scale.until[i] <= died); \
          diagram.selected = came.at(-1); describe(came.at(-1))",
     );
     let written = browser.text("#written pre");

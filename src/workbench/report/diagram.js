@@ -8,11 +8,13 @@ const REACH = 9;
 /** With more messages in view than `CROWD`, lines are faint and without arrows; with at most `FEW`, they have labels. */
 const CROWD = 700;
 const FEW = 45;
-/** The shortest time span that can be shown, in microseconds. */
+/** The shortest part of the scale that can be shown. */
 const CLOSEST = 20;
+/** A plan that takes at most this many slots is shown whole at first. */
+const READABLE_SLOTS = 60;
 
 const diagram = {
-  /** The time in view: its beginning and its length; and the whole of the run. */
+  /** The part of the scale in view: its beginning and its length; and the whole of the run. */
   from: 0,
   span: 1,
   first: 0,
@@ -21,7 +23,7 @@ const diagram = {
   types: new Set(),
   lanes: new Set(),
   withClients: false,
-  /** The messages that pass, and when each was sent. */
+  /** The messages that pass, and the position at which each was sent. */
   chosen: [],
   chosenSent: new Float64Array(0),
   /** The lanes that are drawn, from above, and the place of each. */
@@ -47,7 +49,7 @@ const diagram = {
   filter() {
     this.chosen = [];
     for (let i = 0; i < messages.count; i += 1) if (this.wanted(i)) this.chosen.push(i);
-    this.chosenSent = Float64Array.from(this.chosen, (i) => messages.sent[i]);
+    this.chosenSent = Float64Array.from(this.chosen, (i) => scale.sent[i]);
     const used = new Set();
     const note = (i) => used.add(ends.src[i]).add(ends.dest[i]);
     this.chosen.forEach(note);
@@ -57,11 +59,12 @@ const diagram = {
     this.repaint();
   },
 
-  x(us) {
-    return this.left + ((us - this.from) / this.span) * (this.width - this.left);
+  /** The pixel of a position on the scale. */
+  x(position) {
+    return this.left + ((position - this.from) / this.span) * (this.width - this.left);
   },
 
-  /** The time at a position. */
+  /** The position on the scale at a pixel. */
   at(x) {
     return this.from + ((x - this.left) / (this.width - this.left)) * this.span;
   },
@@ -71,34 +74,32 @@ const diagram = {
   },
 
   /** Where the line of a copy ends: at its arrival, or short of its receiver if it was dropped. */
-  end(i, { took, fate }) {
+  end(i, position, fate) {
     const [src, dest] = [this.y(ends.src[i]), this.y(ends.dest[i])];
-    const sent = messages.sent[i];
-    if (fateName(fate) === "delivered") return [this.x(sent + took), dest];
-    return [Math.max(this.x(sent + took), this.x(sent) + this.stub), dest - Math.sign(dest - src) * 0.3 * this.pitch];
+    if (fateName(fate) === "delivered") return [this.x(position), dest];
+    return [Math.max(this.x(position), this.x(scale.sent[i]) + this.stub), dest - Math.sign(dest - src) * 0.3 * this.pitch];
   },
 
   /** Both ends of the line of a message. */
   ends(i) {
-    const first = { took: messages.took[i], fate: messages.fate[i] };
-    return [this.x(messages.sent[i]), this.y(ends.src[i]), ...this.end(i, first)];
+    return [this.x(scale.sent[i]), this.y(ends.src[i]), ...this.end(i, scale.ended[i], messages.fate[i])];
   },
 
   /** The part of `chosen` that may be under way in a time. */
   between(from, to) {
-    return { from, begin: lowerBound(this.chosenSent, from - messages.longest), end: lowerBound(this.chosenSent, to) };
+    return { from, begin: lowerBound(this.chosenSent, from - scale.longest), end: lowerBound(this.chosenSent, to) };
   },
 
   /** The messages that pass the filters and are under way in the time that is shown. */
   inView(from = this.from, to = this.to) {
     const { begin, end } = this.between(from, to);
-    return this.chosen.slice(begin, end).filter((i) => messages.until[i] >= from);
+    return this.chosen.slice(begin, end).filter((i) => scale.until[i] >= from);
   },
 
   countInView() {
     const { begin, end } = this.between(this.from, this.to);
     let found = 0;
-    for (let place = begin; place < end; place += 1) found += messages.until[this.chosen[place]] >= this.from;
+    for (let place = begin; place < end; place += 1) found += scale.until[this.chosen[place]] >= this.from;
     return found;
   },
 
@@ -121,7 +122,7 @@ const diagram = {
   /** Draws one frame; returns whether lines are left for others. `whole` draws all at once: for files and paper. */
   paint(now, whole = recording !== null) {
     const canvas = find("diagram");
-    this.pitch = Math.max(3, Math.min(44, 740 / this.rows.length));
+    this.pitch = Math.max(3, Math.min(scale.isOrdered ? 84 : 44, 740 / this.rows.length));
     this.stub = Math.min(14, this.pitch / 2);
     this.height = Math.round(TOP + this.pitch * this.rows.length + 6);
     this.width = canvas.clientWidth;
@@ -146,7 +147,7 @@ const diagram = {
     }
     background.write(context);
     stderr.draw(context);
-    if (!this.journey && shown <= FEW && this.pitch >= 12) {
+    if (!scale.isOrdered && !this.journey && shown <= FEW && this.pitch >= 12) {
       for (const i of this.inView()) this.label(context, i, messages.types[messages.kind[i]]);
     }
     if (this.journey) drawJourney(context);
@@ -154,8 +155,9 @@ const diagram = {
       context.lineWidth = 3.5;
       drawMessage(context, this.selected, colour("ink"));
     }
+    if (scale.isOrdered) labels.draw(context);
     context.restore();
-    find("shown").textContent = `${plural(shown, "message")} in ${span(Math.round(this.span))}`;
+    find("shown").textContent = `${plural(shown, "message")} in ${span(Math.round(scale.time(this.to) - scale.time(this.from)))}`;
     drawOverview();
     timeline.follow();
     return unfinished;
@@ -200,14 +202,20 @@ const diagram = {
       context.fillText(name, this.left - 8, y, this.left - 10);
     });
     context.textAlign = "center";
-    for (const at of ticks(this.from / 1e6, this.to / 1e6, (this.width - this.left) / 85)) {
-      const x = Math.round(this.x(at * 1e6)) + 0.5;
+    for (const [pixel, text] of scale.isOrdered ? labels.times() : this.roundTimes()) {
+      const x = Math.round(pixel) + 0.5;
       context.strokeStyle = colour("grid");
       segment(context, x, TIMES + 8, x, height);
       context.fillStyle = colour("soft");
-      const digits = Math.max(0, Math.min(6, 1 - Math.floor(Math.log10(this.span / 1e7))));
-      if (x > this.left + 20 && x < this.width - 20) context.fillText(`${at.toFixed(digits)} s`, x, TIMES);
+      if (x > this.left + 20 && x < this.width - 20) context.fillText(text, x, TIMES);
     }
+    labels.drawIdle(context, height);
+  },
+
+  /** Returns the pixel and the text of each time on an axis that is proportional to time. */
+  roundTimes() {
+    const digits = Math.max(0, Math.min(6, 1 - Math.floor(Math.log10(this.span / 1e7))));
+    return ticks(this.from / 1e6, this.to / 1e6, (this.width - this.left) / 85).map((at) => [this.x(at * 1e6), `${at.toFixed(digits)} s`]);
   },
 
   isDrawn(i) {
@@ -227,7 +235,7 @@ const diagram = {
     context.restore();
   },
 
-  /** Shows the time from `from` to `to`, within the run. */
+  /** Shows the scale from `from` to `to`, within the run. */
   show(from, to) {
     const reach = this.last - this.first;
     this.span = Math.min(Math.max(to - from, CLOSEST), reach);
@@ -235,7 +243,7 @@ const diagram = {
     this.draw();
   },
 
-  /** Moves to a time without zooming. */
+  /** Moves to a position without zooming. */
   moveTo(from) {
     this.from = Math.min(Math.max(from, this.first), this.last - this.span);
     this.draw();
@@ -245,7 +253,7 @@ const diagram = {
     this.moveTo(this.from + this.span * share);
   },
 
-  /** Zooms by a factor about a time: that of the selection, if it is in view. */
+  /** Zooms by a factor about a position: that of the selection, if it is in view. */
   zoom(factor, around = (this.from + this.to) / 2) {
     const about = this.anchor() ?? around;
     this.show(about - (about - this.from) * factor, about + (this.to - about) * factor);
@@ -254,7 +262,7 @@ const diagram = {
   /** The middle of the selected message, if that is in view. */
   anchor() {
     if (this.selected < 0) return null;
-    const middle = messages.sent[this.selected] + messages.took[this.selected] / 2;
+    const middle = (scale.sent[this.selected] + scale.ended[this.selected]) / 2;
     return middle >= this.from && middle <= this.to ? middle : null;
   },
 
@@ -285,7 +293,7 @@ const diagram = {
     const all = this.journey ? [...this.journey.messages].sort((a, b) => a - b) : this.chosen;
     let place = lowerBound(all, this.selected) + by;
     if (this.selected < 0) {
-      const begin = all.findIndex((i) => messages.sent[i] >= this.from);
+      const begin = all.findIndex((i) => scale.sent[i] >= this.from);
       place = begin < 0 ? all.length - 1 : begin - (by < 0 ? 1 : 0);
     }
     const next = all[Math.max(0, Math.min(place, all.length - 1))];
@@ -294,7 +302,7 @@ const diagram = {
 
   /** Selects a message, and shows its time if it is not in view. */
   reveal(i) {
-    const [sent, ended] = [messages.sent[i], messages.until[i]];
+    const [sent, ended] = [scale.sent[i], scale.until[i]];
     if (sent < this.from || ended > this.to) {
       const width = Math.max(this.span, (ended - sent) * 1.2);
       this.show((sent + ended - width) / 2, (sent + ended + width) / 2);
@@ -321,20 +329,26 @@ function firstView() {
 }
 
 function startDiagram() {
-  diagram.withClients = !messages.src.some((_, i) => !hasClient(i));
+  diagram.withClients = scale.isOrdered || !messages.src.some((_, i) => !hasClient(i));
   diagram.last = Math.max(report.end_us, messages.sent[messages.count - 1] ?? 0, 1);
   diagram.first = Math.min(0, messages.sent[0] ?? 0);
+  if (scale.isOrdered) [diagram.first, diagram.last] = [0, scale.positions.at(-1) + SLOT];
+  const order = scale.isOrdered ? "Events are drawn in their order, so distances do not show time. " : "";
   const missing = messages.total - messages.count;
   const note = missing > 0 ? `The journal was full: the last ${grouped(missing)} of ${grouped(messages.total)} messages are missing. ` : "";
   const marks = stderr.byLane.size > 0 ? "A mark below a lane is a line that the node wrote to stderr. " : "";
   find("diagram-note").textContent =
-    `${note}${marks}Drag to pan, and click a message to see its body. Click the diagram to enable zooming with the mouse wheel. Keys: arrows, +, −, 0, N, P, Escape.`;
+    `${note}${order}${marks}Drag to pan, and click a message to see its body. Click the diagram to enable zooming with the mouse wheel. Keys: arrows, +, −, 0, N, P, Escape.`;
   startFilters();
   diagram.filter();
-  diagram.show(...firstView());
+  const start = scale.position(report.operations.start_us[0] ?? 0) - 0.9 * SLOT;
+  const showPlan = () => diagram.show(start, Math.min(diagram.last, start + READABLE_SLOTS * SLOT));
+  if (scale.isOrdered) showPlan();
+  else diagram.show(...firstView());
   // What went wrong is in the picture from the beginning, if it is one.
   const first = report.explanations.find(({ anomaly }, index) => anomaly !== "cause" && !report.routine.includes(index));
   if (first?.steps.some(({ time_us: time }) => time !== undefined)) showJourney(first);
+  if (scale.isOrdered && diagram.last - start <= READABLE_SLOTS * SLOT) showPlan();
   redraws.push(() => {
     if (recording) {
       if (recording.canvas === find("diagram")) diagram.paint(0);

@@ -9,7 +9,7 @@ const background = {
 
   draw(context, height) {
     this.labels = [];
-    this.phases(context, height);
+    if (!scale.isOrdered) this.phases(context, height);
     for (const [name, , from, to] of report.faults) {
       if (!MARKED.includes(name)) this.shaded(context, from, to, TOP, height - TOP, "fault", 0.1);
     }
@@ -28,8 +28,8 @@ const background = {
 
   /** Shades a time; returns the part that is in view as left and width, or nothing. */
   shaded(context, from, to, top, height, paint, alpha) {
-    const left = Math.max(diagram.x(from), diagram.left);
-    const right = Math.min(diagram.x(to), diagram.width);
+    const left = Math.max(diagram.x(scale.position(from)), diagram.left);
+    const right = Math.min(diagram.x(scale.lastPosition(to)), diagram.width);
     if (right <= left) return null;
     shade(context, paint, alpha, left, top, right - left, height);
     return [left, right - left];
@@ -53,7 +53,7 @@ const background = {
   /** A band between neighbouring lanes on different sides; the lanes of one side are thick. */
   cut(context, cut) {
     const { from_us: from, to_us, refused } = cut;
-    const to = to_us ?? diagram.last;
+    const to = to_us ?? Infinity;
     const senders = new Map(refused.map(([node, senders]) => [node, new Set(senders)]));
     const refuses = (a, b) => senders.get(a)?.has(b) || senders.get(b)?.has(a);
     const far = refused.find(([, senders]) => senders.length > 0)?.[1] ?? [];
@@ -78,8 +78,8 @@ const background = {
     const lane = laneOfName.get(node);
     if (!diagram.row.has(lane)) return;
     const [y, paint] = [diagram.y(lane), stop === "killed" ? "bad" : "info"];
-    const left = Math.max(diagram.x(from), diagram.left);
-    const right = Math.min(diagram.x(to ?? diagram.last), diagram.width);
+    const left = Math.max(diagram.x(scale.lastPosition(from)), diagram.left);
+    const right = Math.min(diagram.x(typeof to === "number" ? scale.position(to) : diagram.last), diagram.width);
     if (right <= left) return;
     context.strokeStyle = context.fillStyle = colour(paint);
     context.lineWidth = 4;

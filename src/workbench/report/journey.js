@@ -10,7 +10,7 @@ function operationAt(index) {
 function exchange(operation) {
   const { process, start_us, took_us } = report.operations;
   const lane = laneOfName.get(`client ${process[operation] % report.clients}`);
-  const [from, to] = [start_us[operation], start_us[operation] + took_us[operation]];
+  const [from, to] = [start_us[operation], start_us[operation] + took_us[operation] + ROUNDING_US];
   const found = [];
   for (let i = lowerBound(messages.sent, from); i < messages.count && messages.sent[i] <= to; i += 1) {
     if (ends.src[i] === lane || ends.dest[i] === lane) found.push(i);
@@ -23,6 +23,23 @@ function messagesOf({ messages: ids = [], op }) {
   const named = ids.map((id) => messages.byId.get(id)).filter((i) => i !== undefined);
   const operation = op === undefined ? -1 : operationAt(op);
   return operation < 0 ? named : [...named, ...exchange(operation)];
+}
+
+/** The position of a step that has a time. Within one instant, that is where its message touches its node. */
+function positionOf(step) {
+  const { time_us: time, node } = step;
+  if (!scale.isOrdered) return time;
+  const lane = laneOfName.get(node);
+  const named = messagesOf({ messages: step.messages, op: undefined });
+  const own = named.length > 0 ? named : messagesOf(step);
+  // A step with a request and its reply is about the reply, unless it names the invocation.
+  if (!report.operations.begun.includes(step.op)) own.sort((a, b) => b - a);
+  const isNow = (us) => Math.abs(us - time) <= ROUNDING_US;
+  for (const i of own) {
+    if (ends.src[i] === lane && isNow(messages.sent[i])) return scale.sent[i];
+    if (ends.dest[i] === lane && isNow(messages.sent[i] + messages.took[i])) return scale.ended[i];
+  }
+  return scale.lastPosition(time);
 }
 
 /** Shows a journey: `steps` and `hints` as explanations have them, and messages that no step names. */
@@ -68,11 +85,12 @@ function stepItem(step) {
 
 /** Shows the time of steps and messages, with some room around them; around an instant more, to see what else was. */
 function showTimes(steps, found) {
-  const times = steps.map(({ time_us }) => time_us).filter((time) => time !== undefined);
-  for (const i of found) times.push(messages.sent[i], messages.until[i]);
-  if (times.length === 0) return;
-  const [from, to] = [times.reduce((a, b) => Math.min(a, b)), times.reduce((a, b) => Math.max(a, b))];
-  const room = to - from < 1000 ? (diagram.last - diagram.first) / 40 : Math.max((to - from) * 0.06, 2000);
+  const positions = steps.filter(({ time_us }) => time_us !== undefined).map(positionOf);
+  for (const i of found) positions.push(scale.sent[i], scale.until[i]);
+  if (positions.length === 0) return;
+  const [from, to] = [positions.reduce((a, b) => Math.min(a, b)), positions.reduce((a, b) => Math.max(a, b))];
+  const time = to - from < 1000 ? (diagram.last - diagram.first) / 40 : Math.max((to - from) * 0.06, 2000);
+  const room = scale.isOrdered ? Math.max(0.9 * SLOT, (MAX_STRETCH * SLOT - (to - from)) / 2) : time;
   diagram.show(from - room, to + room);
 }
 
@@ -87,18 +105,20 @@ function closeJourney() {
 /** Draws the messages of the journey above the grey ones, why they were dropped, and the numbers of the steps. */
 function drawJourney(context) {
   const { messages: found, steps } = diagram.journey;
-  const isInView = (i) => messages.sent[i] <= diagram.to && messages.until[i] >= diagram.from;
+  const isInView = (i) => scale.sent[i] <= diagram.to && scale.until[i] >= diagram.from;
   const drawn = [...found].filter((i) => diagram.isDrawn(i) && isInView(i));
   for (const i of drawn) {
     context.lineWidth = 2;
     drawMessage(context, i, seriesColour(messages.rank[messages.kind[i]]));
   }
-  if (diagram.pitch >= 12) drawReasons(context, drawn);
+  if (!scale.isOrdered && diagram.pitch >= 12) drawReasons(context, drawn);
   const taken = new Map();
-  steps.forEach(({ time_us: time, node }, number) => {
-    const lane = laneOfName.get(node);
-    if (time === undefined || !diagram.row.has(lane) || time < diagram.from || time > diagram.to) return;
-    const [x, y] = [diagram.x(time), diagram.y(lane)];
+  steps.forEach((step, number) => {
+    const lane = laneOfName.get(step.node);
+    if (step.time_us === undefined || !diagram.row.has(lane)) return;
+    const position = positionOf(step);
+    if (position < diagram.from || position > diagram.to) return;
+    const [x, y] = [diagram.x(position), diagram.y(lane)];
     const spot = `${lane} ${Math.round(x / 16)}`;
     taken.set(spot, (taken.get(spot) ?? -1) + 1);
     stepMark(context, Math.min(x + 17 * taken.get(spot), diagram.width - 9), y, number + 1);

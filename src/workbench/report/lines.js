@@ -69,7 +69,7 @@ const layer = {
     let place = Math.max(gap.next, range.begin);
     for (; place < range.end && found.length < most; place += 1) {
       const i = diagram.chosen[place];
-      if (messages.until[i] >= range.from) found.push(i);
+      if (scale.until[i] >= range.from) found.push(i);
     }
     gap.next = place < range.end ? place : Infinity;
     drawLines(context, found, crowd);
@@ -106,7 +106,7 @@ function drawLines(context, found, crowd) {
 }
 
 /** With a journey in the diagram, all other messages are grey. */
-const lineColour = (i) => (diagram.journey ? colour("faint") : seriesColour(messages.rank[messages.kind[i]]));
+const lineColour = (i) => (diagram.journey ? colour(scale.isOrdered ? "soft" : "faint") : seriesColour(messages.rank[messages.kind[i]]));
 
 /** Adds the lines of all copies of a message to the path. */
 function trace(context, i) {
@@ -116,7 +116,7 @@ function trace(context, i) {
   const copy = messages.again.get(i);
   if (!copy) return;
   context.moveTo(x1, y1);
-  context.lineTo(...diagram.end(i, copy));
+  context.lineTo(...diagram.end(i, scale.again.get(i), copy.fate));
 }
 
 /** Draws a message with its arrow, or the cross where it was dropped. */

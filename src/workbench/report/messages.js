@@ -1,8 +1,11 @@
 // All messages in columns, in the order of sending, and what is known of each.
 
 /** The columns, filled by `loadMessages`; times are in microseconds of the history. A copy of a message is under way for
- `took`, and `until` is when the last one no longer is. */
+ `took`. */
 const messages = { count: 0, total: 0, names: [], types: [], fates: [] };
+
+/** The journal and the history round differently, so a message may seem this much later than its operation. */
+const ROUNDING_US = 1;
 
 async function loadMessages() {
   const stored = JSON.parse(await unpack("messages"));
@@ -15,14 +18,8 @@ async function loadMessages() {
     took: Float64Array.from(stored.took_us), fate: Uint8Array.from(stored.fate),
     again: new Map(stored.again.map(([i, took, fate]) => [i, { took, fate }])),
     byId: new Map(),
-    until: new Float64Array(count),
-    longest: 0,
   });
-  for (let i = 0; i < count; i += 1) {
-    messages.byId.set(messages.id[i], i);
-    messages.until[i] = sent[i] + Math.max(messages.took[i], messages.again.get(i)?.took ?? 0);
-    messages.longest = Math.max(messages.longest, messages.until[i] - sent[i]);
-  }
+  for (let i = 0; i < count; i += 1) messages.byId.set(messages.id[i], i);
   countTypes();
 }
 

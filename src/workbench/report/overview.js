@@ -25,8 +25,11 @@ function drawOverview() {
   const bins = Math.max(1, Math.floor((width - edge) / 3));
   overview.count(bins);
   const high = overview.counts.reduce((high, count) => Math.max(high, count), 1);
-  const at = (us) => edge + ((us - first) / (last - first)) * (width - edge);
-  for (const [, , from, to] of report.faults) shade(context, "fault", 0.15, at(from), 0, at(to) - at(from), OVERVIEW);
+  const at = (position) => edge + ((position - first) / (last - first)) * (width - edge);
+  for (const [, , from, to] of report.faults) {
+    const [left, right] = [at(scale.position(from)), at(scale.lastPosition(to))];
+    shade(context, "fault", 0.15, left, 0, right - left, OVERVIEW);
+  }
   context.fillStyle = colour("soft");
   overview.counts.forEach((count, bin) => {
     const bar = Math.ceil((count / high) * (OVERVIEW - 6));

@@ -66,9 +66,8 @@ function limits() {
   find("limits").querySelector("tbody").replaceChildren(...report.challenges.map(row));
 }
 
-/** The diagram needs the messages, which take the longest: all else is shown first. */
-async function start() {
-  header();
+/** Shows the figures and the charts, which say nothing about a plan. */
+function measurements() {
   figures();
   limits();
   latencyChart();
@@ -76,11 +75,20 @@ async function start() {
   rateChart();
   matrixChart();
   stalenessChart();
+}
+
+/** The diagram needs the messages, which take the longest: all else is shown first. */
+async function start() {
+  header();
+  if (report.planned === null) measurements();
+  else for (const id of ["figures", "latency", "quantiles", "matrix"]) find(id).closest("main > *").toggleAttribute("hidden", true);
   offerSaving();
   startSearch();
   for (const canvas of document.querySelectorAll("canvas")) canvas.addEventListener("pointerleave", (event) => tip(event, ""));
   await loadMessages();
   assignLanes();
+  scale.load();
+  if (scale.isOrdered) labels.bodies = await bodies();
   await stderr.load();
   startDiagram();
   startNavigation();

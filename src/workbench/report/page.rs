@@ -14,6 +14,7 @@ use std::io::{self, Write};
 use gossip_gloomers_checker::check::set_full;
 use gossip_gloomers_checker::edn::{Value, abridged};
 use gossip_gloomers_checker::quote::truncate_chars;
+use gossip_gloomers_diagnosis::explain::words::counted;
 use gossip_gloomers_diagnosis::explain::{Explanation, Faults, Outage, OutageKind, PartitionSpan, Topic};
 use gossip_gloomers_simulator::judge::Assessment;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
@@ -38,7 +39,7 @@ const MAX_LATENCIES: usize = 20_000;
 
 const TEMPLATE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
-const SCRIPTS: [&str; 24] = [
+const SCRIPTS: [&str; 26] = [
     include_str!("runs.js"),
     include_str!("basics.js"),
     include_str!("unpack.js"),
@@ -50,6 +51,8 @@ const SCRIPTS: [&str; 24] = [
     include_str!("messages.js"),
     include_str!("bodies.js"),
     include_str!("lanes.js"),
+    include_str!("scale.js"),
+    include_str!("labels.js"),
     include_str!("faults.js"),
     include_str!("stderr.js"),
     include_str!("lines.js"),
@@ -82,6 +85,8 @@ struct Page<'a> {
     /// The other files in the run's folder.
     files: &'a [String],
     setting: Vec<(&'static str, String)>,
+    /// The size of the plan, such as "1 operation", if the test has one. Final reads do not count.
+    planned: Option<String>,
     results: Option<Value>,
     challenges: Vec<(&'static str, Metrics)>,
     /// Whether the limits of the challenges apply to the run.
@@ -212,6 +217,7 @@ pub(super) fn write(
         (fault.name(), spans[0].target.clone(), spans[0].start.us(), to_us)
     };
     let (staleness_ms, stale_values) = staleness(run);
+    let unit = if config.guarantees().obeys_generator { "operation" } else { "turn" };
     let page = Page {
         workload: config.workload.name(),
         verdict: assessment.map_or("none", |it| it.conclusion().word),
@@ -222,6 +228,7 @@ pub(super) fn write(
         unexplained: findings.omitted,
         files,
         setting: setting(run),
+        planned: config.scenario.plan().map(|_| counted(config.scenario.operations(), unit)),
         results: assessment.map(|assessment| abridged(&assessment.to_edn())),
         challenges: Challenge::efficiency().map(|challenge| (challenge.name, challenge.limits)).collect(),
         challenged: Challenge::measures(config),
@@ -375,14 +382,15 @@ fn setting(run: &Run<'_>) -> Vec<(&'static str, String)> {
         (mean, Shape::Uniform) => format!("{mean} ms, uniform"),
         (mean, Shape::Exponential) => format!("{mean} ms, exponential"),
     };
-    let mut setting = vec![
-        ("nodes", config.nodes.len().to_string()),
-        ("clients", config.concurrency.to_string()),
-        ("rate", format!("{} {} per second", config.rate, run.outcome.extended.throughput.unit())),
-        ("time limit", format!("{} s", config.time_limit.as_secs_f64())),
-        ("main phase", run.outcome.extended.throughput.describe()),
-        ("latency", latency),
-    ];
+    let mut setting = vec![("nodes", config.nodes.len().to_string()), ("clients", config.concurrency.to_string())];
+    if config.scenario.plan().is_none() {
+        setting.extend([
+            ("rate", format!("{} {} per second", config.rate, run.outcome.extended.throughput.unit())),
+            ("time limit", format!("{} s", config.time_limit.as_secs_f64())),
+            ("main phase", run.outcome.extended.throughput.describe()),
+        ]);
+    }
+    setting.push(("latency", latency));
     if !config.nemesis.is_empty() {
         let faults: Vec<_> = config.nemesis.iter().copied().map(Fault::name).collect();
         let every = config.nemesis_interval.as_secs_f64();

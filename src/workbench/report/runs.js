@@ -23,6 +23,6 @@ function offerRuns() {
   find("runs").hidden = !hasMinimalRun;
   if (!hasMinimalRun) return;
   const link = (href, name, run) =>
-    make("a", { href, "aria-current": run === report ? "page" : "false" }, `${name} (${plural(run.operations.total, "operation")})`);
+    make("a", { href, "aria-current": run === report ? "page" : "false" }, `${name} (${run.planned ?? plural(run.operations.total, "operation")})`);
   find("runs").replaceChildren(link("?minimal", "Minimal test", minimalReport), link("?full", "Full run", fullReport));
 }

@@ -31,10 +31,10 @@ const stderr = {
     for (const [lane, { times }] of this.byLane) {
       if (!diagram.row.has(lane)) continue;
       const y = diagram.y(lane) + 1;
-      for (let i = lowerBound(times, diagram.from); i < times.length && times[i] <= diagram.to;) {
-        const x = Math.floor(diagram.x(times[i]));
+      for (let i = lowerBound(times, scale.time(diagram.from)); i < times.length && times[i] <= scale.time(diagram.to);) {
+        const x = Math.floor(diagram.x(scale.position(times[i])));
         context.fillRect(x - 1, y, 3, height);
-        i = Math.max(i + 1, lowerBound(times, diagram.at(x + 1)));
+        i = Math.max(i + 1, lowerBound(times, scale.time(diagram.at(x + 1))));
       }
     }
   },
@@ -52,7 +52,7 @@ const stderr = {
   at(x, y) {
     const lane = diagram.rows.find((lane) => this.byLane.has(lane) && y >= diagram.y(lane) && y <= diagram.y(lane) + diagram.pitch / 2);
     if (lane === undefined) return "";
-    const told = this.between(lane, diagram.at(x - 3), diagram.at(x + 4), MOST_TOLD);
+    const told = this.between(lane, scale.time(diagram.at(x - 3)), Math.floor(scale.time(diagram.at(x + 4))) + 1, MOST_TOLD);
     return told && `${lanes[lane].name} wrote to stderr:\n${told}`;
   },
 

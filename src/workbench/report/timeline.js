@@ -4,9 +4,9 @@ const timeline = {
   /** The operations that are in view. */
   inView() {
     const { start_us: start, took_us: took } = report.operations;
-    const found = [];
-    for (let i = 0; i < start.length && start[i] <= diagram.to; i += 1) {
-      if (start[i] + took[i] >= diagram.from) found.push(i);
+    const [found, from, to] = [[], scale.time(diagram.from), scale.time(diagram.to)];
+    for (let i = 0; i < start.length && start[i] <= to; i += 1) {
+      if (start[i] + took[i] >= from) found.push(i);
     }
     return found;
   },
@@ -18,7 +18,8 @@ const timeline = {
   /** Left, top, width and height of the bar of an operation. */
   bar(i) {
     const { start_us: start, took_us: took } = report.operations;
-    const [left, right] = [Math.max(diagram.x(start[i]), diagram.left), Math.min(diagram.x(start[i] + took[i]), diagram.width)];
+    const left = Math.max(diagram.x(scale.position(start[i])), diagram.left);
+    const right = Math.min(diagram.x(scale.lastPosition(start[i] + took[i])), diagram.width);
     const gap = this.pitch > 6 ? 1 : 0;
     return [left, TOP + this.row(i) * this.pitch + gap, Math.max(right - left, 1.5), this.pitch - 2 * gap];
   },
