@@ -62,7 +62,7 @@ pub struct Diagnosis {
 
 /// Whether a test may run again to find its source lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Replay {
+pub enum ReplayPolicy {
     /// The test is replayed if there is anything to look for.
     IfNeeded,
     /// Only the stack traces that the nodes printed are used.
@@ -71,13 +71,13 @@ pub enum Replay {
 
 impl Diagnosis {
     /// Adds source lines to the findings and the trace of a failed test, and returns them. Ctrl-C cancels the replay.
-    pub fn locate(&mut self, test: &FinishedTest<'_>, replay: Replay) -> Locations {
+    pub fn locate(&mut self, test: &FinishedTest<'_>, replay: ReplayPolicy) -> Locations {
         if !self.has_failed || test.was_stopped() || !test.config.has_programs() {
             return Locations::default();
         }
         let (evidence, explanations) = (test.evidence(), &self.findings.explanations);
         let trace = ShortTrace::of(&evidence, explanations.first());
-        let replayed = (replay == Replay::IfNeeded && !interrupts::is_raised()).then(|| {
+        let replayed = (replay == ReplayPolicy::IfNeeded && !interrupts::is_raised()).then(|| {
             let _activity = Activity::begin("replaying the test to find source lines");
             let is_cut_short = test.outcome.aborted_by.is_some();
             Locations::find(test.config, &evidence, explanations, &trace.messages(), is_cut_short)

@@ -1,7 +1,7 @@
 //! The phases of a test that has a run folder. Each phase stores its result at once, so that Ctrl-C in a later phase
 //! does not lose it.
 
-use gossip_gloomers_diagnosis::diagnose::{Diagnosis, FinishedTest, Replay};
+use gossip_gloomers_diagnosis::diagnose::{Diagnosis, FinishedTest, ReplayPolicy};
 use gossip_gloomers_diagnosis::{explain, locate};
 use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
 use gossip_gloomers_simulator::judge::{self, Judgement};
@@ -68,7 +68,7 @@ pub(super) fn judge(test: &FinishedTest<'_>, options: &ReportOptions) -> Judgeme
 }
 
 /// Adds source lines to a diagnosis, and stores them.
-pub(super) fn locate(test: &FinishedTest<'_>, diagnosis: &mut Diagnosis, replay: Replay, store: &mut RunFolder) {
+pub(super) fn locate(test: &FinishedTest<'_>, diagnosis: &mut Diagnosis, replay: ReplayPolicy, store: &mut RunFolder) {
     let locations = diagnosis.locate(test, replay);
     if !locations.is_empty() {
         store.write(locate::FILE_NAME, |file| Ok(serde_json::to_writer(file, &locations)?));

@@ -1,7 +1,7 @@
 //! Adds and replaces entries in a file that several tests share, such as a job summary.
 //!
-//! The file is the user's, and may be mounted or open elsewhere, so it is edited in place. A lock keeps other `gloomers`
-//! processes out, and Ctrl-C waits for the end of the edit.
+//! The file is the user's, and may be mounted or open elsewhere, so it is edited in place. A lock keeps other
+//! `gloomers` processes out, and Ctrl-C waits for the end of the edit.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};

@@ -3,7 +3,7 @@
 //! The result files are written first, with the explanation that needs no further run. The failure is then shrunk, the
 //! smallest test that shows it is replayed for its source lines, and the files are written again.
 
-use gossip_gloomers_diagnosis::diagnose::{FinishedTest, Replay, diagnose};
+use gossip_gloomers_diagnosis::diagnose::{FinishedTest, ReplayPolicy, diagnose};
 use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::judge::Judgement;
 
@@ -38,7 +38,12 @@ pub(in crate::cli) fn complete<'a>(
         cause = find_cause(options, test, judgement, &diagnosis.findings, store);
     }
     let has_smaller_test = cause.as_ref().is_some_and(|cause| cause.minimal.is_some());
-    phases::locate(test, &mut diagnosis, if has_smaller_test { Replay::Never } else { Replay::IfNeeded }, store);
+    phases::locate(
+        test,
+        &mut diagnosis,
+        if has_smaller_test { ReplayPolicy::Never } else { ReplayPolicy::IfNeeded },
+        store,
+    );
     let report = RunReport::new(test, judgement, diagnosis, cause, &options.report, store);
     save(&report, store);
     report.export(&options.report, Destinations::Streams, &mut drafts, store);

@@ -5,7 +5,7 @@ use std::sync::Once;
 use std::thread;
 
 use gossip_gloomers_checker::terminal;
-use gossip_gloomers_diagnosis::diagnose::{FinishedTest, Replay, diagnose};
+use gossip_gloomers_diagnosis::diagnose::{FinishedTest, ReplayPolicy, diagnose};
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::limits::Limits;
@@ -86,7 +86,7 @@ fn run_minimal_test(
         let test = phases::record(config, outcome, &mut folder);
         let mut judgement = phases::judge(&test, &options);
         let mut diagnosis = Some(diagnose(&test, &judgement)).filter(|it| it.has_failed && !interrupts::is_raised())?;
-        phases::locate(&test, &mut diagnosis, Replay::IfNeeded, &mut folder);
+        phases::locate(&test, &mut diagnosis, ReplayPolicy::IfNeeded, &mut folder);
         let trace = diagnosis.trace.clone();
         let report = RunReport::new(&test, &mut judgement, diagnosis, None, &options, &mut folder);
         report.write_files(&mut folder);
