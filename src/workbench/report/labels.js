@@ -1,5 +1,7 @@
 // The text in a diagram whose events are in order: their times, the idle time between them, and each message's content.
 
+// oxlint-disable no-unused-vars -- The page's scripts share one scope, and the others use these names.
+
 /** The maximum number of characters of a message's values in its label. */
 const MAX_LABEL = 24;
 /** The height of a line of a label, and the minimum distance between two times on the axis, in pixels. */

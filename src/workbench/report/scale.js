@@ -1,6 +1,8 @@
 // The horizontal scale of the diagram, which maps times and messages to positions. A position is usually the time in
 // microseconds. A plan's few events lie far apart or at one instant, so they are spaced evenly, in their order.
 
+// oxlint-disable no-unused-vars -- The page's scripts share one scope, and the others use these names.
+
 /** The distance between two events of a plan. */
 const SLOT = 1000;
 /** A plan with more messages is drawn by time, because sorting its events would delay the page. */
