@@ -30,7 +30,7 @@ function positionOf(step) {
   const { time_us: time, node } = step;
   if (!scale.isOrdered) return time;
   const lane = laneOfName.get(node);
-  const named = messagesOf({ messages: step.messages, op: undefined });
+  const named = messagesOf({ messages: step.messages ?? step.sites?.map(({ message }) => message), op: undefined });
   const own = named.length > 0 ? named : messagesOf(step);
   // A step with a request and its reply is about the reply, unless it names the invocation.
   if (!report.operations.begun.includes(step.op)) own.sort((a, b) => b - a);
