@@ -11,7 +11,6 @@
 //! prints an invalid line: as in Maelstrom, all of its later output is ignored.
 
 mod assertions;
-mod bodies;
 mod calls;
 mod clients;
 mod commits;
@@ -19,10 +18,7 @@ mod cost;
 mod counters;
 mod crashes;
 mod disagreements;
-mod evidence;
-mod excerpt;
 mod facts;
-mod faults;
 pub mod file;
 mod flood;
 mod hints;
@@ -37,7 +33,6 @@ mod registers;
 mod remarks;
 mod reported;
 mod requests;
-mod run_info;
 mod sets;
 mod sites;
 mod sockets;
@@ -47,7 +42,6 @@ pub mod text;
 mod topic;
 mod transactions;
 mod unexplained;
-pub mod words;
 
 use std::any::Any;
 use std::mem::{Discriminant, discriminant};
@@ -59,6 +53,7 @@ pub use cost::cost;
 pub use crashes::summarize_crashes;
 pub use disagreements::disagreement;
 pub use evidence::Evidence;
+pub use evidence::place::{Place, SOURCE_SEPARATOR};
 pub use facts::{
     BatchValue, LocalReply, MessageAt, MessageFrom, NodeAdds, OutcomeCount, PollExchange, QuotedOp, ServiceCall,
     Transaction, TypeCount, Witness,
@@ -68,8 +63,7 @@ pub use hints::Hint;
 pub use remarks::{BadWrite, StepFact};
 pub use reported::violated_facts;
 pub use run_info::{ClientProgramInfo, DivergedRegister, LocatedViolation, RunInfo};
-pub use sites::SOURCE_SEPARATOR;
-pub use sites::{NoOrigin, Place, Site, SiteEvent};
+pub use sites::{NoOrigin, Site, SiteEvent};
 pub use stuck::silent_nodes;
 pub use suspicions::Suspicion;
 pub use text::ReportLine;
@@ -82,6 +76,10 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 use gossip_gloomers_simulator::workload::Data;
+
+use crate::evidence::{self, bodies, faults, run_info};
+use crate::excerpt;
+pub use crate::words;
 
 /// The maximum number of explanations per run.
 const MAX_EXPLAINED: usize = 100;

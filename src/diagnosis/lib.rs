@@ -14,6 +14,12 @@
     reason = "`pub` marks the items that the workbench's modules and crates share, not an API for users"
 )]
 
+pub mod words;
+
+mod excerpt;
+
+mod evidence;
+
 pub mod explain;
 
 #[cfg_attr(

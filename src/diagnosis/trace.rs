@@ -17,7 +17,7 @@ use std::ops::RangeInclusive;
 
 pub use short::ShortTrace;
 
-use crate::explain::Evidence;
+use crate::evidence::Evidence;
 use crate::locate::Locations;
 use event::Event;
 use folding::{FoldRole, Folding};

@@ -7,8 +7,10 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use gossip_gloomers_simulator::network::MessageRecord;
 use serde::Serialize;
 
+use crate::evidence::Evidence;
 use crate::explain::words::{duration, seconds};
 
 /// Declares an enum of facts together with a sentence for each variant. The sentence can use the variant's fields by
@@ -49,6 +51,13 @@ pub(super) use facts;
 pub struct MessageAt {
     pub(super) message: u64,
     pub(super) time_us: i64,
+}
+
+impl Evidence<'_> {
+    /// Returns a message's ID and send time.
+    pub(super) fn when(&self, record: &MessageRecord) -> MessageAt {
+        MessageAt { message: record.id, time_us: self.us(record.sent) }
+    }
 }
 
 impl Display for MessageAt {

@@ -15,8 +15,8 @@ use gossip_gloomers_simulator::network::{Fate, MessageRecord, Stderr};
 use super::echoes::Echoes;
 use super::event::{Event, EventKind};
 use super::faults;
-use crate::explain::Evidence;
-use crate::explain::words::counted;
+use crate::evidence::Evidence;
+use crate::words::counted;
 
 /// The types of the messages that prepare a node for the test.
 const SETUP: [&str; 4] = ["init", "init_ok", "topology", "topology_ok"];

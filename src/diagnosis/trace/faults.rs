@@ -6,7 +6,8 @@ use gossip_gloomers_simulator::nemesis::{Family, FaultSpan, SpanKind};
 use gossip_gloomers_simulator::network::{client_id, client_name};
 
 use super::event::EventKind;
-use crate::explain::{Evidence, PartitionSpan};
+use crate::evidence::Evidence;
+use crate::evidence::faults::PartitionSpan;
 
 /// Returns the rows for each position of the history at which an operation of the nemesis was invoked.
 pub(super) fn rows<'a>(evidence: &Evidence<'a>) -> BTreeMap<usize, Vec<EventKind<'a>>> {

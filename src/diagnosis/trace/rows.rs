@@ -9,10 +9,10 @@ use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 use super::event::{Event, EventKind};
 use super::excerpt::CitedData;
 use super::folding::{FoldRole, Row};
-use crate::explain::Evidence;
+use crate::evidence::Evidence;
 use crate::explain::text::INDENT;
-use crate::explain::words::{counted, list};
 use crate::locate::Locations;
+use crate::words::{counted, list};
 
 /// The precision of the printed times, in microseconds.
 pub(super) const TICK_US: i64 = 100;

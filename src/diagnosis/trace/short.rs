@@ -7,9 +7,9 @@ use super::folding::{Folding, Row, fold};
 use super::ranks::{Ranking, is_final};
 use super::rows::RowWriter;
 use crate::explain::text::INDENT;
-use crate::explain::words::{counted, list};
 use crate::explain::{Evidence, Explanation, ReportLine};
 use crate::locate::Locations;
+use crate::words::{counted, list};
 
 /// The number of lines to which a long trace is cut. With the finding and the plan, they fill one screen.
 pub(super) const MAX_LINES: usize = 25;

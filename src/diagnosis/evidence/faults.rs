@@ -4,7 +4,7 @@ use gossip_gloomers_checker::history::History;
 use gossip_gloomers_simulator::nemesis::{Family, FaultSpan, FaultSpans, HistoryPoint, SpanKind};
 use serde::Serialize;
 
-use crate::explain::words::seconds;
+use crate::words::seconds;
 
 /// A network partition, possibly one-way, and its duration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -138,7 +138,7 @@ impl Outage {
     }
 
     /// Returns the description without the start time, for a step that displays that time itself.
-    pub(super) fn describe_from_start(&self) -> String {
+    pub(crate) fn describe_from_start(&self) -> String {
         self.describe_with_start("")
     }
 

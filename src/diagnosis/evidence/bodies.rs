@@ -147,7 +147,7 @@ pub struct ClientValues<'a> {
 
 impl<'a> ClientValues<'a> {
     /// Records an item that a client sent to a node.
-    pub(super) fn note(&mut self, node: &'a str, item: TracedItem, at: u64) {
+    pub(crate) fn note(&mut self, node: &'a str, item: TracedItem, at: u64) {
         if let Ok(number) = item.value.parse() {
             self.note_number(node, number, at);
         }
@@ -160,7 +160,7 @@ impl<'a> ClientValues<'a> {
     }
 
     /// Records every value in requests that come from a scenario rather than the workload.
-    pub(super) fn learn(&mut self, roles: &Roles, requests: impl Iterator<Item = &'a MessageRecord>) {
+    pub(crate) fn learn(&mut self, roles: &Roles, requests: impl Iterator<Item = &'a MessageRecord>) {
         let has_keys = self.has_keys();
         for request in requests {
             walk(roles, has_keys, request, &mut |scalar| {
@@ -178,7 +178,7 @@ impl<'a> ClientValues<'a> {
     }
 
     /// Returns the running maximum of the numbers sent, as (time, maximum) pairs.
-    pub(super) fn greatest(&self) -> Vec<(u64, u64)> {
+    pub(crate) fn greatest(&self) -> Vec<(u64, u64)> {
         let numbers = self.items.iter().filter_map(|(item, at)| Some((*at, item.value.parse().ok()?)));
         let mut numbers: Vec<(u64, u64)> = numbers.collect();
         numbers.sort_unstable();
@@ -261,7 +261,7 @@ impl ValuePaths {
     }
 
     /// Returns whether messages of this type hold values.
-    pub(super) fn are_in(&self, kind: &str) -> bool {
+    pub(crate) fn are_in(&self, kind: &str) -> bool {
         self.paths.iter().any(|path| path.strip_prefix(kind).is_some_and(|rest| rest.starts_with('.')))
     }
 

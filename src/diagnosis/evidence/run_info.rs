@@ -9,7 +9,7 @@ use gossip_gloomers_simulator::runner::{ClientFailure, Convergence, Divergence, 
 use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::explain::sites::Place;
+use crate::evidence::place::Place;
 
 /// The part of the test configuration and of the outcome that explanations need.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

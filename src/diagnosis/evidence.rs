@@ -1,4 +1,9 @@
-//! The inputs to explanations, and the lookups that link them, such as from an operation to its messages.
+//! The inputs to traces and explanations, and the lookups that link them, such as from an operation to its messages.
+
+pub(crate) mod bodies;
+pub(crate) mod faults;
+pub(crate) mod place;
+pub(crate) mod run_info;
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -12,10 +17,9 @@ use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::{Journal, MessageRecord, client_id};
 use gossip_gloomers_simulator::workload::roles::{ENVELOPE, Roles};
 
-use crate::explain::bodies::{ClientValues, TracedItem, ValuePaths};
-use crate::explain::facts::MessageAt;
-use crate::explain::faults::Faults;
-use crate::explain::run_info::RunInfo;
+use crate::evidence::bodies::{ClientValues, TracedItem, ValuePaths};
+use crate::evidence::faults::Faults;
+use crate::evidence::run_info::RunInfo;
 
 /// The configuration, history and journal of one run.
 #[derive(Debug)]
@@ -44,7 +48,7 @@ pub struct Evidence<'a> {
 pub(crate) type OpPair<'a> = (&'a Op, Option<&'a Op>);
 
 /// Returns the interval from an operation's invocation to its completion, in microseconds.
-pub(super) fn span((begin, end): OpPair<'_>) -> RangeInclusive<i64> {
+pub(crate) fn span((begin, end): OpPair<'_>) -> RangeInclusive<i64> {
     begin.time / 1_000..=end.map_or(i64::MAX, |end| end.time / 1_000)
 }
 
@@ -117,7 +121,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// Returns the time of the last operation.
-    pub(super) fn end_us(&self) -> i64 {
+    pub(crate) fn end_us(&self) -> i64 {
         self.history.ops().last().map_or(0, |op| op.time / 1_000)
     }
 
@@ -144,13 +148,13 @@ impl<'a> Evidence<'a> {
     }
 
     /// Returns the time at which the journal of a long run was truncated. Messages after that time are unknown.
-    pub(super) fn truncated_at(&self) -> Option<i64> {
+    pub(crate) fn truncated_at(&self) -> Option<i64> {
         self.journal.truncated_at().into_iter().flatten().min().map(|end| self.us(end))
     }
 
     /// Returns whether, at or after `since`, a node was sent messages whose type is not in `known`. Such messages may
     /// carry a value in a form that we cannot recognize, such as a range, a delta or compressed data.
-    pub(super) fn has_other_messages(&self, node: &str, since: i64, known: &[Option<String>]) -> bool {
+    pub(crate) fn has_other_messages(&self, node: &str, since: i64, known: &[Option<String>]) -> bool {
         let latest = self.latest.get_or_init(|| {
             let has_content = |record: &&MessageRecord| {
                 json::members(&record.body).is_ok_and(|all| all.iter().any(|(name, _)| !ENVELOPE.contains(&&**name)))
@@ -161,16 +165,16 @@ impl<'a> Evidence<'a> {
     }
 
     /// Returns whether data may take paths that cannot be traced: over sockets, or in a client program's own protocol.
-    pub(super) fn has_unknown_paths(&self) -> bool {
+    pub(crate) fn has_unknown_paths(&self) -> bool {
         !self.journal.transfers().is_empty() || !self.setting.guarantees().speaks_maelstrom
     }
 
-    pub(super) fn is_node(&self, name: &str) -> bool {
+    pub(crate) fn is_node(&self, name: &str) -> bool {
         self.setting.nodes.iter().any(|node| node == name)
     }
 
     /// Returns whether a node crashed or was muted.
-    pub(super) fn has_crashed_or_is_muted(&self, node: &str) -> bool {
+    pub(crate) fn has_crashed_or_is_muted(&self, node: &str) -> bool {
         let Self { journal, .. } = self;
         journal.crashes().iter().any(|death| &*death.node == node)
             || journal.mutes().iter().any(|mute| &*mute.node == node)
@@ -193,13 +197,8 @@ impl<'a> Evidence<'a> {
     }
 
     /// Returns the completions of the successful operations, in history order.
-    pub(super) fn successes(&self) -> impl DoubleEndedIterator<Item = &'a Op> + Clone + use<'a> {
+    pub(crate) fn successes(&self) -> impl DoubleEndedIterator<Item = &'a Op> + Clone + use<'a> {
         self.history.ops().iter().filter(|op| op.is_client() && op.kind == OpKind::Ok)
-    }
-
-    /// Returns a message's ID and send time.
-    pub(super) fn when(&self, record: &MessageRecord) -> MessageAt {
-        MessageAt { message: record.id, time_us: self.us(record.sent) }
     }
 
     /// Returns the messages between a client and its node from an operation's invocation to its completion. This
@@ -267,7 +266,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// Returns the messages between servers in send order, followed by the ignored messages of muted nodes.
-    pub(super) fn server_messages(&self) -> impl Iterator<Item = &'a MessageRecord> + '_ {
+    pub(crate) fn server_messages(&self) -> impl Iterator<Item = &'a MessageRecord> + '_ {
         let records = self.journal.records();
         let indices = self
             .between_servers
@@ -278,7 +277,7 @@ impl<'a> Evidence<'a> {
 
     /// Returns the JSON paths that hold values in messages between servers. `items` extracts the values that a client
     /// operation sends.
-    pub(super) fn paths(&self, items: impl Fn(&Op) -> Vec<TracedItem>) -> &ValuePaths {
+    pub(crate) fn paths(&self, items: impl Fn(&Op) -> Vec<TracedItem>) -> &ValuePaths {
         self.paths.get_or_init(|| {
             let zero = self.journal.zero_ns();
             let mut given = ClientValues::default();
@@ -310,7 +309,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// Returns, for each item, the messages between servers that carry it, in send order.
-    pub(super) fn carriers(&self, paths: &ValuePaths, items: &[TracedItem]) -> Vec<Vec<&'a MessageRecord>> {
+    pub(crate) fn carriers(&self, paths: &ValuePaths, items: &[TracedItem]) -> Vec<Vec<&'a MessageRecord>> {
         let messages: Vec<&MessageRecord> = self.server_messages().collect();
         let carriers = paths.carriers(messages.iter().copied(), items);
         let of = |indices: Vec<usize>| {
@@ -322,7 +321,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// Returns the last successful read of each node that has one.
-    pub(super) fn last_reads(&self) -> Vec<(&'a str, &'a Op)> {
+    pub(crate) fn last_reads(&self) -> Vec<(&'a str, &'a Op)> {
         let reads = self.successes().filter(|op| op.f == "read");
         let last: HashMap<_, _> = reads.map(|op| (self.node_of(op), op)).collect();
         self.setting.nodes.iter().filter_map(|node| Some((&**node, *last.get(&**node)?))).collect()

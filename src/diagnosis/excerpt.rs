@@ -15,7 +15,7 @@ const MAX_DEPTH: usize = 6;
 
 /// A part of some JSON that an excerpt must keep.
 #[derive(Debug, Clone)]
-pub(super) enum Focus {
+pub(crate) enum Focus {
     /// The data of a key, a value, or a value within the data of a key. Strings are unquoted.
     Item { key: Option<String>, value: Option<String> },
     /// The first place at which the JSON differs from this other JSON.
@@ -23,7 +23,7 @@ pub(super) enum Focus {
 }
 
 impl Focus {
-    pub(super) fn item(key: Option<&Value>, value: Option<&Value>) -> Self {
+    pub(crate) fn item(key: Option<&Value>, value: Option<&Value>) -> Self {
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_json(), str::to_owned);
         Self::Item { key: key.map(text), value: value.map(text) }
     }
@@ -87,7 +87,7 @@ fn parts(json: &Json) -> Vec<(Option<&str>, &Json)> {
 }
 
 /// Returns JSON text unchanged if it has at most `max_chars` characters, and otherwise an excerpt of about that length.
-pub(super) fn excerpt(text: &str, max_chars: usize, focus: &[Focus]) -> String {
+pub(crate) fn excerpt(text: &str, max_chars: usize, focus: &[Focus]) -> String {
     if text.chars().nth(max_chars).is_none() {
         return text.to_owned();
     }
@@ -96,7 +96,7 @@ pub(super) fn excerpt(text: &str, max_chars: usize, focus: &[Focus]) -> String {
 }
 
 /// Returns an [`excerpt`] of a message's body.
-pub(super) fn body_excerpt(record: &MessageRecord, max_chars: usize, focus: &[Focus]) -> String {
+pub(crate) fn body_excerpt(record: &MessageRecord, max_chars: usize, focus: &[Focus]) -> String {
     excerpt(&record.body_prefix(usize::MAX).0, max_chars, focus)
 }
 
