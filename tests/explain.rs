@@ -4,6 +4,7 @@
 //! The tests are skipped with a notice if Python is missing or the system forbids ptrace.
 #![cfg(all(feature = "workbench", target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 
+mod citations;
 mod expected;
 mod lookalikes;
 mod minimal_test;

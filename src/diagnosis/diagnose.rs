@@ -76,7 +76,7 @@ impl Diagnosis {
             return Locations::default();
         }
         let (evidence, explanations) = (test.evidence(), &self.findings.explanations);
-        let trace = ShortTrace::of(&evidence, explanations.first());
+        let trace = ShortTrace::of(&evidence, self.findings.trace_subject());
         let replayed = (replay == ReplayPolicy::IfNeeded && !interrupts::is_raised()).then(|| {
             let _activity = Activity::begin("replaying the test to find source lines");
             let is_cut_short = test.outcome.aborted_by.is_some();
@@ -85,7 +85,7 @@ impl Diagnosis {
         // A canceled replay looks as if the program were not deterministic.
         let replayed = replayed.filter(|_| !interrupts::is_raised());
         let locations = replayed.unwrap_or_else(|| Locations::without_replay(test.config, explanations));
-        self.trace = trace.lines(&evidence, &locations);
+        self.trace = rows(&trace, &evidence, &locations);
         self.findings.add_locations(&evidence, &locations);
         locations
     }
@@ -100,8 +100,12 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
     if has_passed || test.was_stopped() {
         return Diagnosis { has_failed: judgement.verdict() == Verdict::False, findings, ..Diagnosis::default() };
     }
-    let trace = ShortTrace::of(&evidence, findings.explanations.first());
-    Diagnosis { has_failed: true, trace: trace.lines(&evidence, &Locations::default()), findings }
+    let trace = ShortTrace::of(&evidence, findings.trace_subject());
+    Diagnosis { has_failed: true, trace: rows(&trace, &evidence, &Locations::default()), findings }
+}
+
+fn rows<'a>(trace: &ShortTrace<'a>, evidence: &Evidence<'a>, locations: &Locations) -> Vec<ReportLine> {
+    trace.lines(evidence, &locations.send_places()).into_iter().map(ReportLine::Row).collect()
 }
 
 /// Explains a test that did not pass, without replaying it.

@@ -14,7 +14,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, Op, OpKind, Process};
 use gossip_gloomers_checker::json;
 use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::network::{Journal, MessageRecord, client_id};
+use gossip_gloomers_simulator::network::{Journal, MessageRecord, StepEffect, client_id};
 use gossip_gloomers_simulator::workload::roles::{ENVELOPE, Roles};
 
 use crate::evidence::bodies::{ClientValues, TracedItem, ValuePaths};
@@ -199,6 +199,13 @@ impl<'a> Evidence<'a> {
     /// Returns the completions of the successful operations, in history order.
     pub(crate) fn successes(&self) -> impl DoubleEndedIterator<Item = &'a Op> + Clone + use<'a> {
         self.history.ops().iter().filter(|op| op.is_client() && op.kind == OpKind::Ok)
+    }
+
+    /// Returns what the steps of the scenario did to the message with this ID.
+    pub(crate) fn step_effects(&self, id: u64) -> impl Iterator<Item = StepEffect> {
+        let all = &self.journal.step_effects;
+        let later = all[all.partition_point(|(other, _)| *other < id)..].iter();
+        later.take_while(move |(other, _)| *other == id).map(|(_, effect)| *effect)
     }
 
     /// Returns the messages between a client and its node from an operation's invocation to its completion. This

@@ -1,4 +1,4 @@
-//! Shortens long JSON for a sentence, and keeps the part that the sentence is about.
+//! Shortens long JSON for a sentence or a row of a trace, and keeps the part that a finding is about.
 //!
 //! An excerpt replaces each run of omitted elements or members with `…`. Apart from the parts in focus, it prefers the
 //! short members of an object, such as `type`, and both ends of a list.
@@ -14,8 +14,8 @@ const MIN_CHARS: usize = 24;
 const MAX_DEPTH: usize = 6;
 
 /// A part of some JSON that an excerpt must keep.
-#[derive(Debug, Clone)]
-pub(crate) enum Focus {
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Focus {
     /// The data of a key, a value, or a value within the data of a key. Strings are unquoted.
     Item { key: Option<String>, value: Option<String> },
     /// The first place at which the JSON differs from this other JSON.
@@ -86,13 +86,21 @@ fn parts(json: &Json) -> Vec<(Option<&str>, &Json)> {
     json.as_array().into_iter().flatten().map(|element| (None, element)).chain(members).collect()
 }
 
-/// Returns JSON text unchanged if it has at most `max_chars` characters, and otherwise an excerpt of about that length.
+/// Returns text unchanged if it has at most `max_chars` characters, and otherwise an excerpt of about that length.
 pub(crate) fn excerpt(text: &str, max_chars: usize, focus: &[Focus]) -> String {
     if text.chars().nth(max_chars).is_none() {
         return text.to_owned();
     }
-    serde_json::from_str(text)
-        .map_or_else(|_| truncate_chars(text, max_chars), |json| shorten(&json, max_chars, focus, 0))
+    serde_json::from_str(text).map_or_else(|_| both_ends(text, max_chars), |json| shorten(&json, max_chars, focus, 0))
+}
+
+/// Omits the middle of a text that has more than `max_chars` characters. The end often holds the conclusion.
+pub(crate) fn both_ends(text: &str, max_chars: usize) -> String {
+    let (mut text, starts) = (text.to_owned(), text.char_indices().map(|(start, _)| start).collect::<Vec<_>>());
+    if starts.len() > max_chars {
+        text.replace_range(starts[max_chars / 2]..starts[starts.len() - max_chars.div_ceil(2)], "…");
+    }
+    text
 }
 
 /// Returns an [`excerpt`] of a message's body.
@@ -197,9 +205,13 @@ mod tests {
     }
 
     #[test]
-    fn deep_or_invalid_json_is_cut_off() {
+    fn deep_json_is_cut_off() {
         let deep = format!("{}1{}", "[".repeat(100), "]".repeat(100));
         assert!(excerpt(&deep, 60, &[item(None, Some(1))]).chars().count() < 80);
-        assert_eq!(excerpt("not JSON", 3, &[]), "not…");
+    }
+
+    #[test]
+    fn other_text_keeps_both_ends() {
+        assert_eq!([both_ends("éééé", 4), excerpt("né JSON", 4, &[])], ["éééé", "né…ON"]);
     }
 }

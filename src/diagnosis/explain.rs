@@ -12,6 +12,7 @@
 
 mod assertions;
 mod calls;
+mod citations;
 mod clients;
 mod commits;
 mod cost;
@@ -78,7 +79,7 @@ use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 use gossip_gloomers_simulator::workload::Data;
 
 use crate::evidence::{self, bodies, faults, run_info};
-use crate::excerpt;
+use crate::excerpt::{self, Focus};
 pub use crate::words;
 
 /// The maximum number of explanations per run.
@@ -118,6 +119,12 @@ pub struct Explanation {
     /// Node output, such as an error or an exception, that distinguishes explanations with the same topic.
     #[serde(skip)]
     pub symptom: String,
+    /// The parts that an excerpt of a long message must keep, in addition to the key and the value.
+    #[serde(skip)]
+    pub focus: Vec<Focus>,
+    /// The indices of the operations that only the title names.
+    #[serde(skip)]
+    pub title_ops: Vec<u64>,
 }
 
 /// One step of an explanation.
@@ -200,6 +207,8 @@ impl Explanation {
             listing: Vec::new(),
             command: None,
             symptom: String::new(),
+            focus: Vec::new(),
+            title_ops: Vec::new(),
         }
     }
 

@@ -13,6 +13,7 @@ use crate::explain::{
     violated_assertions, violated_facts,
 };
 use crate::locate::Locations;
+use crate::trace::{MARK, TraceSubject};
 
 /// The maximum number of explanations in a short report, not counting the cause.
 const MAX_SHOWN: usize = 3;
@@ -82,6 +83,11 @@ impl Findings {
         self.distinct().min_by_key(|it| !it.topic.is_node_failure())
     }
 
+    /// Returns what the trace beside the [first](Self::first) explanation must show.
+    pub fn trace_subject(&self) -> TraceSubject {
+        self.first().map(Explanation::trace_subject).unwrap_or_default()
+    }
+
     /// Returns, for each explanation, the index of the first explanation with the [same
     /// cause](Explanation::has_same_cause).
     pub fn groups(&self) -> Vec<usize> {
@@ -136,28 +142,34 @@ impl Findings {
     /// Formats the most important explanations, each after a blank line, followed by the command that shows the rest.
     /// The caller prints the command that reproduces the failure.
     ///
-    /// With a cause, these are the first finding of the minimal test, its plan and its `trace`. Otherwise they are up
-    /// to three explanations of different kinds, and the `trace`, if there is one.
+    /// With a cause or a `trace`, these are the first finding, the plan, the trace and the titles of other findings.
+    /// Otherwise they are up to three explanations of different kinds.
     pub fn short_report(&self, trace: &[ReportLine], run: &Path) -> Vec<ReportLine> {
         let mut shown: Vec<_> = self.distinct().take(MAX_SHOWN).collect();
         shown.sort_by_key(|it| !it.topic.is_node_failure());
         let paragraph = |it: &Explanation, max_lines| std::iter::once(ReportLine::Blank).chain(it.lines(max_lines));
         let folder = if self.of_minimal_test.is_some() { run.join(MINIMAL_TEST) } else { run.to_owned() };
         let command = format!("gloomers trace {}", shell_word(&folder.display().to_string()));
-        let heading = [ReportLine::Blank, ReportLine::Title(format!("trace (`{command}` prints all of it):"))];
+        let heading =
+            format!("trace (`{command}` prints all of it; {MARK} marks what the finding or a fault refers to):");
+        let heading = [ReportLine::Blank, ReportLine::Title(heading)];
         let trace: Vec<_> = heading.into_iter().filter(|_| !trace.is_empty()).chain(trace.iter().cloned()).collect();
         let cause = self.explanations.iter().find(|it| it.topic.is_cause());
         let minimal = self.of_minimal_test.as_ref().map(|it| prefixed(IN_MINIMAL_TEST, it));
         let mut lines = Vec::new();
-        if let Some((cause, first)) = cause.zip(minimal.as_ref().or(self.first())) {
+        if let Some(first) = minimal.as_ref().or(self.first()).filter(|_| cause.is_some() || !trace.is_empty()) {
             let first = if trace.is_empty() { first.clone() } else { first.beside_trace() };
             lines.extend(paragraph(&first, MAX_LINES));
-            lines.extend(paragraph(&Explanation { command: None, ..cause.clone() }, MAX_CAUSE_LINES).chain(trace));
+            if let Some(cause) = cause {
+                lines.extend(paragraph(&Explanation { command: None, ..cause.clone() }, MAX_CAUSE_LINES));
+            }
+            lines.extend(trace);
             shown.retain(|other| {
                 other.topic != first.topic && !matches!(other.topic, Topic::NoSuccess | Topic::Refused)
             });
             shown.dedup_by_key(|other| other.topic);
-            let others = shown.iter().map(|it| format!("{}: in the full test, {}", it.topic.label(), it.title));
+            let scope = if cause.is_some() { "in the full test, " } else { "" };
+            let others = shown.iter().map(|it| format!("{}: {scope}{}", it.topic.label(), it.title));
             lines
                 .extend(others.flat_map(|title| [ReportLine::Blank, ReportLine::Title(one_line(&title).into_owned())]));
             shown.clear();
@@ -257,7 +269,7 @@ mod tests {
         let expected = [
             "wrong sum: in the minimal test, small",
             "cause: plan",
-            "trace (`gloomers trace run/minimal` prints all of it):",
+            "trace (`gloomers trace run/minimal` prints all of it; > marks what the finding or a fault refers to):",
             "vanished: in the full test, key",
         ];
         assert_eq!(titles[..titles.len() - 1], expected);

@@ -20,6 +20,8 @@ mod excerpt;
 
 mod evidence;
 
+pub mod trace;
+
 pub mod explain;
 
 #[cfg_attr(
@@ -27,8 +29,6 @@ pub mod explain;
     allow(dead_code, reason = "only traced programs can be replayed")
 )]
 pub mod locate;
-
-pub mod trace;
 
 pub mod findings;
 

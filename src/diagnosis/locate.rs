@@ -35,7 +35,8 @@ use recorder::StackRecorder;
 use serde::{Deserialize, Serialize};
 use sources::Sources;
 
-use crate::explain::{Evidence, Explanation, Hint, Place, Site, SiteEvent, Topic};
+use crate::explain::{Evidence, Explanation, Hint, Site, SiteEvent, Topic};
+use crate::trace::SendPlaces;
 
 /// The name of the file in a run's folder that holds the [`Locations`].
 pub const FILE_NAME: &str = "source-lines.json";
@@ -163,9 +164,9 @@ impl Locations {
         }
     }
 
-    /// Returns the place at which a message was sent, if it is known.
-    pub fn origin_of(&self, id: u64) -> Option<&Place> {
-        self.sites.iter().find(|site| site.message() == Some(id))?.origin()
+    /// Returns the place that each message came from, as far as it is known.
+    pub fn send_places(&self) -> SendPlaces<'_> {
+        self.sites.iter().filter_map(|site| site.message().zip(site.origin())).collect()
     }
 
     /// Returns whether there is nothing to store.

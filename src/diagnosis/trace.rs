@@ -1,24 +1,25 @@
 //! The trace of a run: its messages, operations, faults and log lines, verbatim and in one order.
 //!
 //! `events` puts everything into that order. [`whole`] prints all of it, and [`ShortTrace`] picks the rows that fit
-//! into a report.
+//! into a report. An explanation refers to an event by a [`Citation`], and the short trace then contains and marks it.
 
 mod echoes;
 mod event;
 mod events;
-mod excerpt;
 mod faults;
 mod folding;
+mod marks;
 mod ranks;
 mod rows;
 mod short;
 
 use std::ops::RangeInclusive;
 
-pub use short::ShortTrace;
+pub use marks::{Citation, TraceSubject};
+pub use rows::{INDENT, SendPlaces};
+pub use short::{MARK, ShortTrace};
 
 use crate::evidence::Evidence;
-use crate::locate::Locations;
 use event::Event;
 use folding::{FoldRole, Folding};
 use rows::{RowWriter, TICK_US};
@@ -54,11 +55,11 @@ pub fn has_host(evidence: &Evidence<'_>, name: &str) -> bool {
 }
 
 /// Returns one row for each event that passes the filter. Only socket transfers are folded, and nothing is cut.
-pub fn whole(evidence: &Evidence<'_>, locations: &Locations, filter: &Filter) -> Vec<String> {
+pub fn whole(evidence: &Evidence<'_>, places: &SendPlaces<'_>, filter: &Filter) -> Vec<String> {
     let mut events = events::of(evidence);
-    events.retain(|event| filter.admits(evidence, event));
+    events.retain(|event| !(event.is_setup && event.message().is_some()) && filter.admits(evidence, event));
     let rows = folding::fold(&events, &vec![FoldRole::Other; events.len()], Folding::Transfers);
-    let writer = RowWriter { evidence, events: &events, locations, focus: None };
+    let writer = RowWriter { evidence, events: &events, places, focus: None };
     rows.iter().map(|row| writer.text(row)).collect()
 }
 

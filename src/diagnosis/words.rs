@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use serde::Serialize;
 
 /// The maximum number of items shown in a list.
-const MAX_LISTED: usize = 6;
+pub(crate) const MAX_LISTED: usize = 6;
 
 /// Formats microseconds as seconds, such as `1.31 s`.
 #[must_use]

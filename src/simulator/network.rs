@@ -40,7 +40,7 @@ use smallvec::SmallVec;
 
 use crate::network::jitter::{Delays, OutputReader, stream};
 pub use client_programs::MAX_CLIENT_PROGRAMS;
-pub use fault::MessageFault;
+pub use fault::{MessageFault, StepEffect};
 pub use gossip_gloomers_checker::check::net::{Counts, Traffic};
 pub use header::{Header, RequestId};
 pub use inbox::Delivery;

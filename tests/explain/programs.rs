@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{env, thread};
 
 use crate::command_line::cause::{builtin_test, verify_causes};
+use crate::explain::citations::checked_marks;
 use crate::explain::expected::{assert_expected, transcript};
 use crate::explain::oracle::Oracle;
 use crate::explain::run::{Run, SOURCES, hints, is_possible};
@@ -163,6 +164,38 @@ fn a_broken_program_is_explained_line_by_line() {
 #[ignore = "run by .ci/repetitions"]
 fn each_other_broken_program_is_explained_line_by_line() {
     assert_explained_line_by_line(&BROKEN[1..]);
+}
+
+/// Returns the options of a test with about 40 operations, which is small enough to get a trace.
+fn with_few_operations(options: &str) -> String {
+    let mut words: Vec<_> = options.split_whitespace().map(str::to_owned).collect();
+    let position = |name| 1 + words.iter().position(|word| word == name).expect("every test has the option");
+    let (rate, limit) = (position("--rate"), position("--time-limit"));
+    // Faults need the time, and races need the rate.
+    let order = if options.contains("--nemesis") { [limit, rate] } else { [rate, limit] };
+    let mut operations = 40;
+    for position in order {
+        let factor = words[position].parse::<u32>().expect("a whole number").min(operations);
+        words[position] = factor.to_string();
+        operations /= factor;
+    }
+    words.join(" ")
+}
+
+/// One experiment turns a run into a plan without shrinking it, so the trace must leave out many rows.
+#[test]
+#[ignore = "run by .ci/repetitions"]
+fn the_trace_of_each_broken_program_marks_what_its_finding_and_its_plan_refer_to() {
+    if !is_possible() {
+        return;
+    }
+    let with_marks = AtomicUsize::new(0);
+    in_parallel(BROKEN.len(), |index| {
+        let BuggyProgram { program, options, .. } = BROKEN[index];
+        let run = Run::with_experiments(program, &format!("{} --virtual-time", with_few_operations(options)), 1, 1);
+        with_marks.fetch_add(usize::from(!checked_marks(&run.printed).is_empty()), Ordering::Relaxed);
+    });
+    assert!(with_marks.into_inner() > BROKEN.len() / 2, "most programs should fail a short test too");
 }
 
 /// Checks every claim in `SEEDS` runs per workload, divided among that workload's programs:

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
+use crate::explain::citations::checked_marks;
+
 pub(crate) const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs");
 
 /// A run in its own temporary folder.
@@ -29,7 +31,7 @@ impl Run {
         Self::with_experiments(program, options, seed, 0)
     }
 
-    /// Like [`Run::with`], but allows up to this many experiments.
+    /// Like [`Run::with`], but allows up to this many experiments. Checks the marks of any printed trace.
     pub(crate) fn with_experiments(program: &str, options: &str, seed: u64, experiments: u32) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         // The expected texts have exact times, which must not depend on the default jitter.
@@ -43,7 +45,18 @@ impl Run {
             .output()
             .expect("gloomers runs");
         let status = output.status.code().expect("gloomers exits normally");
-        Self { folder, status, printed: String::from_utf8_lossy(&output.stdout).into_owned() }
+        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+        checked_marks(&printed);
+        Self { folder, status, printed }
+    }
+
+    /// Runs a program under a plan without shrinking it. Each step is its time and its action.
+    pub(crate) fn of_plan(program: &str, options: &str, steps: &[(&str, &str)]) -> Self {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let steps: Vec<_> = steps.iter().map(|(at, action)| format!("{{ at = '{at}', do = '{action}' }}")).collect();
+        std::fs::write(&file, format!("version = 2\nstep = [{}]\n[plan]\n", steps.join(", ")))
+            .expect("a writable file");
+        Self::of(program, &format!("{options} --scenario {}", file.path().display()), 1)
     }
 
     /// Returns the output of `gloomers explain` for this run.

@@ -1,5 +1,6 @@
-//! Tests `gloomers trace` on real programs.
+//! Tests `gloomers trace` and the trace of a report on real programs.
 
+use crate::explain::citations::checked_marks;
 use crate::explain::run::{Run, is_possible};
 
 /// Returns the rows that the command prints, each as its time in seconds and its text.
@@ -55,5 +56,28 @@ fn a_small_failed_run_has_the_place_of_each_send_and_can_be_filtered() {
     ] {
         let (status, text) = run.command("trace", arguments);
         assert!(status == Some(254) && text.contains(error), "{text}");
+    }
+}
+
+#[test]
+fn the_message_of_each_step_is_marked_whether_or_not_the_finding_cites_it() {
+    if !is_possible() {
+        return;
+    }
+    let steps = [
+        ("1s", r#"invoke n0 {"type":"broadcast","message":11}"#),
+        ("1s", "lose n0 > n1 news"),
+        ("2s", r#"invoke n0 {"type":"broadcast","message":12}"#),
+        ("2s", "repeat n0 > n1 news after 500ms"),
+        ("3s", r#"invoke n0 {"type":"broadcast","message":13}"#),
+        ("3s", "postpone n0 > n1 news by 500ms"),
+        ("4s", r#"invoke n0 {"type":"broadcast","message":14}"#),
+        ("4s", "delay n0 > n1 news by 500ms"),
+    ];
+    let run = Run::of_plan("broadcast_once.py", "-w broadcast --node-count 2", &steps);
+    let (marked, stored) = (checked_marks(&run.printed), rows(&run, &[]));
+    for word in ["DROPPED", "DUPLICATED", "again, which n0 sent", "POSTPONED", "LATENCY"] {
+        assert!(marked.iter().any(|row| row.contains(word)), "{word}: {}", run.printed);
+        assert!(stored.iter().any(|(_, row)| row.contains(word)), "{word}: {stored:#?}");
     }
 }

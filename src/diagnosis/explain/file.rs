@@ -18,7 +18,7 @@ use gossip_gloomers_checker::edn::{DeltaEncoder, Ints};
 use gossip_gloomers_checker::format::{self, Version};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::{
-    CrashRecord, EmbeddedList, Fate, Header, Journal, MessageRecord, MuteRecord, Stderr,
+    CrashRecord, EmbeddedList, Fate, Header, Journal, MessageRecord, MuteRecord, Stderr, StepEffect,
 };
 use ruzstd::decoding::StreamingDecoder;
 use serde::{Deserialize, Serialize};
@@ -79,6 +79,8 @@ struct StoredHeader {
     died: Vec<StoredCrash>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     stderr: Vec<StoredStderr>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    step_effects: Vec<(u64, StepEffect)>,
 }
 
 /// A node's stderr output. Each line's time is stored as a delta from the previous line.
@@ -194,6 +196,7 @@ pub fn serialize(setting: &RunInfo, journal: &Journal) -> io::Result<Vec<u8>> {
         muted: muted.collect(),
         died: died.collect(),
         stderr: journal.stderr().iter().map(StoredStderr::of).collect(),
+        step_effects: journal.step_effects.clone(),
     };
     let mut text = serde_json::to_vec(&header)?;
     text.push(b'\n');
@@ -302,7 +305,8 @@ fn read_within(text: impl Read, limits: JournalLimits) -> io::Result<StoredJourn
     let crashes = header.died.into_iter().map(crash).collect();
     let ends = header.missing_from_ns.map(|end| end.map(Time::from_nanos));
     let journal = Journal::stored(Time::from_nanos(header.zero_ns), records, ignored, mutes, header.threads, ends);
-    let journal = journal.with_stored_transfers(transfers);
+    let mut journal = journal.with_stored_transfers(transfers);
+    journal.step_effects = header.step_effects;
     let setting = header.setting;
     let stderr = header.stderr.into_iter().map(StoredStderr::restored).collect();
     Ok(StoredJournal { setting, journal: journal.with_crashes(crashes).with_stderr(stderr), ignored: ignored_keys })

@@ -14,6 +14,7 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 use index::{LogIndex, PolledEntry};
 use polls::Poll;
 
+use crate::excerpt::Focus;
 use crate::explain::bodies::TracedItem;
 use crate::explain::evidence::{Evidence, OpPair};
 use crate::explain::journey::TracedValue;
@@ -94,10 +95,21 @@ pub(super) fn cases(evidence: &Evidence<'_>, report: &KafkaReport) -> ExplainedA
         })
     });
     // Wrong commits fail a test with `--strict`, whereas the allowed anomalies never do.
-    let commits = report.extended_violations();
-    let paragraphs = report.paragraphs().into_iter().filter(|it| commits.iter().any(|of| of.anomaly == it.anomaly));
-    cases.explanations.splice(decisive..decisive, paragraphs.map(Explanation::from_paragraph));
+    cases.explanations.splice(decisive..decisive, wrong_commits(report));
     ExplainedAnomalies { decisive, ..cases }
+}
+
+/// Explains the wrong replies to `list_committed_offsets`. The checker describes the first ones of each kind, in order.
+fn wrong_commits(report: &KafkaReport) -> impl Iterator<Item = Explanation> {
+    let mut remaining: Vec<_> = report.wrong_offsets.iter().collect();
+    report.paragraphs().into_iter().filter_map(move |paragraph| {
+        let wrong = remaining.remove(remaining.iter().position(|it| it.anomaly().name() == paragraph.anomaly)?);
+        Some(Explanation {
+            focus: vec![Focus::item(Some(&wrong.key), None)],
+            title_ops: wrong.forgotten.iter().map(|(_, poll)| *poll).chain([wrong.index]).collect(),
+            ..Explanation::from_paragraph(paragraph)
+        })
+    })
 }
 
 /// Returns whether a poll returned another value at the offset that an entry was assigned.

@@ -2,17 +2,16 @@
 
 use gossip_gloomers_checker::quote::one_line;
 
+use crate::excerpt::both_ends;
 use crate::explain::words::seconds;
-use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Site, StepFact};
+use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Site, StepFact, Topic};
+pub use crate::trace::INDENT;
 
 /// The maximum line length in characters. It is generous because explanations are short and long lines wrap.
 const MAX_CHARS: usize = 400;
 
 /// The width of the time column.
-const WIDTH: usize = 9;
-
-/// The column at which a step's text starts.
-pub const INDENT: usize = WIDTH + 2;
+const WIDTH: usize = INDENT - 2;
 
 /// A line of a report. The variant decides how a terminal wraps it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,6 +67,7 @@ impl Explanation {
     /// the source code that follow them do not count.
     #[must_use]
     pub fn lines(&self, max_lines: usize) -> Vec<ReportLine> {
+        let shortened = |line: String| both_ends(&line, MAX_CHARS);
         let mut now = i64::MIN;
         let mut line = |step: &ExplanationStep| {
             // A claim such as "no node sent the value" holds from some time onward. If that time precedes the previous
@@ -120,19 +120,9 @@ impl Explanation {
     }
 }
 
-/// Omits the middle of a line that has more than [`MAX_CHARS`] characters. The end often holds the conclusion.
-fn shortened(mut line: String) -> String {
-    let starts: Vec<_> = line.char_indices().map(|(start, _)| start).collect();
-    if starts.len() > MAX_CHARS {
-        line.replace_range(starts[MAX_CHARS / 2]..starts[starts.len() - MAX_CHARS / 2], "…");
-    }
-    line
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::explain::Topic;
 
     #[test]
     fn a_step_that_precedes_the_previous_one_keeps_its_time() {
@@ -144,13 +134,6 @@ mod tests {
         ];
         let lines = ReportLine::texts(&Explanation::new(Topic::Journey, String::new(), steps).lines(12));
         assert_eq!(lines[1..], ["   2.00 s  late", "   1.00 s  early", "           never"]);
-    }
-
-    #[test]
-    fn a_long_line_keeps_both_ends() {
-        assert_eq!(shortened("é".repeat(MAX_CHARS)), "é".repeat(MAX_CHARS));
-        let line = shortened(format!("a read returned {}, which is wrong", "é".repeat(MAX_CHARS)));
-        assert!(line.starts_with("a read") && line.ends_with("is wrong") && line.chars().count() == MAX_CHARS + 1);
     }
 
     #[test]

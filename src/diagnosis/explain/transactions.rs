@@ -200,7 +200,7 @@ fn explain(
         steps.extend(named.map(|(index, op)| transaction(evidence, &format!("T{}", index + 1), op, focus)));
         meaning
     };
-    Explanation::new(Topic::Anomaly(anomaly), title, steps)
+    Explanation { focus: focus.clone(), ..Explanation::new(Topic::Anomaly(anomaly), title, steps) }
 }
 
 /// Returns the transaction, key and value for each of a case's reads that missed a value or saw a forbidden one.

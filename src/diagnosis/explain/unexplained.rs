@@ -18,14 +18,17 @@ const MAX_BODY: usize = 160;
 
 /// Explains why the checker rejected the history. Returns `None` if the nodes are not to blame.
 pub(super) fn undecided(evidence: &Evidence<'_>, error: &CheckError) -> Option<Explanation> {
-    let steps = if let CheckError::Impossible { ops, key, value, .. } = error {
+    let (pairs, focus) = if let CheckError::Impossible { ops, key, value, .. } = error {
         let [key, value] = [key, value].map(|text| json::value(text.as_ref()?).ok());
         let pairs = ops.iter().filter_map(|index| evidence.pair(*index)).collect();
-        quoted(evidence, pairs, &[Focus::item(key.as_ref(), value.as_ref())])
+        (pairs, vec![Focus::item(key.as_ref(), value.as_ref())])
     } else {
-        quoted(evidence, samples(evidence), &[])
+        (samples(evidence), Vec::new())
     };
-    error.is_contradiction().then(|| Explanation::new(Topic::Anomaly("undecided"), error.to_string(), steps))
+    let steps = quoted(evidence, pairs, &focus);
+    error
+        .is_contradiction()
+        .then(|| Explanation { focus, ..Explanation::new(Topic::Anomaly("undecided"), error.to_string(), steps) })
 }
 
 /// Explains a check that did not pass for the reason `why`.

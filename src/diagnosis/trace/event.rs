@@ -1,13 +1,24 @@
 //! One thing that happened in a run.
 
-use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::network::MessageRecord;
+use std::collections::BTreeSet;
+
+use gossip_gloomers_runtime::time::{Duration, Time};
+use gossip_gloomers_simulator::network::{Fate, MessageRecord};
+
+/// A message that is under way for this long is shown with its arrival time. Jitter alone rarely takes longer.
+pub(super) const MIN_NOTABLE_DELAY: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
 pub(super) struct Event<'a> {
     /// When it happened. For a message, this is when it was sent.
     pub(super) at: Time,
     pub(super) kind: EventKind<'a>,
+    /// Whether it is a regular `init` or `topology` exchange, or a log line before the test's first step.
+    pub(super) is_setup: bool,
+    /// Whether an explanation cites it, or a step of the plan selected it.
+    pub(super) is_marked: bool,
+    /// The indices in the history by which an explanation cites it.
+    pub(super) cited_ops: BTreeSet<u64>,
 }
 
 #[derive(Debug)]
@@ -15,17 +26,22 @@ pub(super) enum EventKind<'a> {
     Message(&'a MessageRecord),
     /// Data that a program sent over its own socket.
     Transfer(&'a MessageRecord),
-    /// A line of stderr. `is_startup` is whether the host wrote it before the test's first step.
+    /// The arrival of a message that a step postponed, or of the late copy that a step made.
+    LateArrival {
+        record: &'a MessageRecord,
+        is_repeat: bool,
+    },
+    /// A line of stderr, which may be part of a call stack.
     Log {
         host: &'a str,
         line: &'a str,
-        is_startup: bool,
+        is_call_stack: bool,
     },
-    /// An entry of the history that no message shows, such as a timeout. `op` is the index of the invocation.
+    /// An entry of the history that no message shows, such as a timeout. The parts of its text are cut separately.
     Operation {
         hosts: [&'a str; 2],
-        op: u64,
-        text: String,
+        index: u64,
+        parts: Vec<String>,
     },
     /// A fault, a crash, a mute or the end of a recording. It concerns every host if `hosts` is empty.
     Incident {
@@ -35,6 +51,20 @@ pub(super) enum EventKind<'a> {
 }
 
 impl<'a> Event<'a> {
+    pub(super) const fn new(at: Time, kind: EventKind<'a>) -> Self {
+        Self { at, kind, is_setup: false, is_marked: false, cited_ops: BTreeSet::new() }
+    }
+
+    /// Returns the ID of a message or a transfer. The ignored messages of a muted node have no IDs of their own.
+    pub(super) fn id(&self) -> Option<u64> {
+        self.record().filter(|record| record.fates.iter().all(|(_, fate)| *fate != Fate::Ignored)).map(|it| it.id)
+    }
+
+    /// Returns the text of a line that this host wrote to stderr.
+    pub(super) fn line_of(&self, name: &str) -> Option<&'a str> {
+        if let EventKind::Log { host, line, .. } = self.kind { (host == name).then_some(line) } else { None }
+    }
+
     /// Returns the record of a message or a transfer.
     pub(super) const fn record(&self) -> Option<&'a MessageRecord> {
         if let EventKind::Message(record) | EventKind::Transfer(record) = self.kind { Some(record) } else { None }
@@ -49,7 +79,7 @@ impl<'a> Event<'a> {
         match self.kind {
             EventKind::Message(record) | EventKind::Transfer(record) => Some([&record.src, &record.dest]),
             EventKind::Log { host, .. } => Some([host, ""]),
-            EventKind::Operation { .. } | EventKind::Incident { .. } => None,
+            EventKind::LateArrival { .. } | EventKind::Operation { .. } | EventKind::Incident { .. } => None,
         }
     }
 
@@ -57,6 +87,7 @@ impl<'a> Event<'a> {
     pub(super) fn concerns(&self, name: &str) -> bool {
         match &self.kind {
             EventKind::Message(record) | EventKind::Transfer(record) => &*record.src == name || &*record.dest == name,
+            EventKind::LateArrival { record, .. } => &*record.dest == name,
             EventKind::Log { host, .. } => *host == name,
             EventKind::Operation { hosts, .. } => hosts.contains(&name),
             EventKind::Incident { hosts, .. } => hosts.is_empty() || hosts.iter().any(|host| host == name),

@@ -10,54 +10,82 @@ use std::ops::Range;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::network::{Fate, MessageRecord, Stderr};
+use gossip_gloomers_simulator::cluster::crash_output::call_stack_lines;
+use gossip_gloomers_simulator::network::{Fate, Header, MessageRecord, Stderr, StepEffect};
 
 use super::echoes::Echoes;
-use super::event::{Event, EventKind};
+use super::event::{Event, EventKind, MIN_NOTABLE_DELAY};
 use super::faults;
 use crate::evidence::Evidence;
 use crate::words::counted;
 
-/// The types of the messages that prepare a node for the test.
-const SETUP: [&str; 4] = ["init", "init_ok", "topology", "topology_ok"];
-
 /// An event and its slot.
 type Slotted<'a> = (usize, Event<'a>);
 
-/// Returns the events in order, without the messages that prepare the nodes and the log lines that repeat a message.
+/// Returns the events in order, without the log lines that repeat a message.
 pub(super) fn of<'a>(evidence: &Evidence<'a>) -> Vec<Event<'a>> {
     let wire = Wire::of(evidence);
     let mut all = of_history(evidence, &wire);
+    all.extend(late_arrivals(evidence, &wire));
     for (host, stderr) in evidence.journal.stderr() {
         all.extend(of_stderr(&wire, host, stderr));
     }
     all.extend(incidents(evidence, &wire));
-    let is_setup = |record: &MessageRecord| {
-        !evidence.is_between_servers(record) && record.kind().is_some_and(|kind| SETUP.contains(&&*kind))
-    };
-    let mut setup_end = evidence.time(0);
+    let (mut setup, mut setup_end) = (SetupRequests::default(), evidence.time(0));
     for (index, &(record, is_transfer)) in wire.0.iter().enumerate() {
-        if is_setup(record) {
+        let is_setup = setup.includes(evidence, record);
+        if is_setup {
             setup_end = setup_end.max(record.sent);
-        } else {
-            let kind = if is_transfer { EventKind::Transfer(record) } else { EventKind::Message(record) };
-            all.push((index, Event { at: record.sent, kind }));
         }
+        let kind = if is_transfer { EventKind::Transfer(record) } else { EventKind::Message(record) };
+        all.push((index, Event { is_setup, ..Event::new(record.sent, kind) }));
     }
     // The sort is stable, so a record follows the events in its slot.
     all.sort_by_key(|(slot, event)| (event.at, *slot));
     let mut events: Vec<_> = all.into_iter().map(|(_, event)| event).collect();
     let is_step = |event: &Event<'_>| match event.kind {
-        EventKind::Message(record) => !evidence.is_between_servers(record),
-        EventKind::Transfer(_) | EventKind::Log { .. } => false,
+        EventKind::Message(record) => !event.is_setup && !evidence.is_between_servers(record),
+        EventKind::Transfer(_) | EventKind::LateArrival { .. } | EventKind::Log { .. } => false,
         EventKind::Operation { .. } | EventKind::Incident { .. } => true,
     };
     for event in events.iter_mut().take_while(|event| event.at <= setup_end && !is_step(event)) {
-        if let EventKind::Log { is_startup, .. } = &mut event.kind {
-            *is_startup = true;
-        }
+        event.is_setup |= matches!(event.kind, EventKind::Log { .. });
     }
     events
+}
+
+/// The `init` and `topology` requests that await their replies, by client and node.
+#[derive(Default)]
+struct SetupRequests<'a>(HashMap<[&'a str; 2], &'a Header>);
+
+impl<'a> SetupRequests<'a> {
+    /// Returns whether the next message is such a request or its proper reply. Any other `topology_ok` may be the bug.
+    fn includes(
+        &mut self,
+        evidence: &Evidence<'_>,
+        MessageRecord { src, dest, header, .. }: &'a MessageRecord,
+    ) -> bool {
+        if evidence.is_client(src) && matches!(header.kind_or_empty(), "init" | "topology") {
+            self.0.insert([src, dest], header);
+            return true;
+        }
+        self.0.remove(&[&**dest, &**src]).is_some_and(|request| {
+            header.replies_to(request) && header.kind_or_empty().strip_suffix("_ok") == Some(request.kind_or_empty())
+        })
+    }
+}
+
+/// Returns the last arrival of each message that a step postponed or repeated, unless it directly follows the previous
+/// event of that message.
+fn late_arrivals<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<Slotted<'a>> {
+    let arrival = |record: &'a MessageRecord| {
+        evidence.step_effects(record.id).find(|it| matches!(it, StepEffect::Postponed | StepEffect::Duplicated))?;
+        let times: Vec<_> = std::iter::once(record.sent).chain(record.arrivals()).collect();
+        let [.., previous, at] = times[..] else { return None };
+        let kind = EventKind::LateArrival { record, is_repeat: record.arrivals().count() > 1 };
+        (at.since(previous) >= MIN_NOTABLE_DELAY).then(|| (wire.instant(at).start, Event::new(at, kind)))
+    };
+    evidence.journal.records().iter().filter_map(arrival).collect()
 }
 
 /// The messages and the socket transfers in the order of sending, each with whether it is a transfer.
@@ -105,7 +133,7 @@ fn of_history<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<Slotted<'a>> 
         let at = time_of(evidence, op);
         slot = wire.instant(at).start.max(slot);
         if !op.is_client() {
-            events.extend(faults.remove(&position).into_iter().flatten().map(|kind| (slot, Event { at, kind })));
+            events.extend(faults.remove(&position).into_iter().flatten().map(|kind| (slot, Event::new(at, kind))));
             continue;
         }
         let Some((begin, end)) = evidence.pair(op.index) else { continue };
@@ -124,21 +152,22 @@ fn of_history<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<Slotted<'a>> 
             let last = if op.kind == OpKind::Invoke { exchange.requests.first() } else { exchange.replies.last() };
             let index = last.and_then(|last| wire.find(at, |it| it.id == last.id).next());
             slot = index.map_or(slot, |index| slot.max(index + 1));
-            exchange.requests.last().and_then(|request| Some((&*request.src, describe_failure(request, op)?)))
+            exchange.requests.last().and_then(|request| Some((&*request.src, vec![describe_failure(request, op)?])))
         };
-        if let Some((client, text)) = described {
-            let kind = EventKind::Operation { hosts: [client, node], op: begin.index, text };
-            events.push((slot, Event { at, kind }));
+        if let Some((client, parts)) = described {
+            let kind = EventKind::Operation { hosts: [client, node], index: op.index, parts };
+            events.push((slot, Event::new(at, kind)));
         }
     }
     events
 }
 
 /// Describes an entry that a client program recorded.
-fn describe_operation(client: &str, op: &Op) -> String {
-    let value = if op.value == Value::Nil { String::new() } else { format!(" {}", op.value.to_json()) };
-    let error = op.error.as_ref().map_or_else(String::new, |error| format!(", error {}", error.to_json()));
-    format!("{client} {}: {}{value}{error}", op.kind.name(), op.f)
+fn describe_operation(client: &str, op: &Op) -> Vec<String> {
+    let value = (op.value != Value::Nil).then(|| [" ".to_owned(), op.value.to_json()]);
+    let error = op.error.as_ref().map(|error| [", error ".to_owned(), error.to_json()]);
+    let start = format!("{client} {}: {}", op.kind.name(), op.f);
+    std::iter::once(start).chain(value.into_iter().chain(error).flatten()).collect()
 }
 
 /// Describes how a built-in client's operation failed, unless an error reply shows that.
@@ -161,15 +190,15 @@ fn of_stderr<'a>(wire: &Wire<'a>, host: &'a str, stderr: &'a Stderr) -> Vec<Slot
     let messages = wire.0.iter().filter(|(record, is_transfer)| !is_transfer && is_own(record));
     let echoes = Echoes::new(stderr, messages.map(|(record, _)| *record));
     let lines: Vec<_> = stderr.times.iter().zip(stderr.text.lines()).enumerate().collect();
-    let mut events = Vec::new();
+    let (mut events, call_stack) = (Vec::new(), call_stack_lines(&stderr.text));
     for at_once in lines.chunk_by(|(_, (one, _)), (_, (other, _))| one == other) {
         let (_, (&at, _)) = at_once[0];
         let sent: Vec<_> = wire.find(at, |it| &*it.src == host).filter(|index| !wire.0[*index].1).collect();
         let end = wire.find(at, is_own).next_back().map_or(wire.instant(at).start, |last| last + 1);
         for &(number, (_, line)) in at_once.iter().filter(|(_, (_, line))| !echoes.is_echo(line)) {
             let next = stderr.printed_before.get(number).and_then(|count| sent.get(*count as usize));
-            let kind = EventKind::Log { host, line, is_startup: false };
-            events.push((next.copied().unwrap_or(end), Event { at, kind }));
+            let kind = EventKind::Log { host, line, is_call_stack: call_stack[number] };
+            events.push((next.copied().unwrap_or(end), Event::new(at, kind)));
         }
     }
     events
@@ -180,7 +209,7 @@ fn incidents<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<Slotted<'a>> {
     let journal = evidence.journal;
     let last = |at: Time, host: Option<&str>, text: String| {
         let hosts = host.into_iter().map(str::to_owned).collect();
-        (wire.instant(at).end, Event { at, kind: EventKind::Incident { hosts, text } })
+        (wire.instant(at).end, Event::new(at, EventKind::Incident { hosts, text }))
     };
     let mut events = Vec::new();
     for mute in journal.mutes() {

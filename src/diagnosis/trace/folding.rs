@@ -89,7 +89,7 @@ fn likeness<'a>(event: &Event<'a>, role: FoldRole, folding: Folding, stretch: us
         _ if role == FoldRole::Other && folding == Folding::Transfers => return None,
         EventKind::Message(record) => without_ids(record),
         EventKind::Log { line, .. } => line.replace(|letter: char| letter.is_ascii_digit(), ""),
-        EventKind::Operation { .. } | EventKind::Incident { .. } => return None,
+        EventKind::LateArrival { .. } | EventKind::Operation { .. } | EventKind::Incident { .. } => return None,
     };
     let link = event.link().filter(|_| role == FoldRole::Other && folding < Folding::AcrossLinks);
     let fates = event.record().into_iter().flat_map(|record| &record.fates).map(|(_, fate)| fate.name()).collect();

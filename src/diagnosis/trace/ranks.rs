@@ -9,10 +9,8 @@ use gossip_gloomers_simulator::services::Services;
 
 use super::event::{Event, EventKind};
 use super::folding::FoldRole;
-use crate::explain::{Evidence, Explanation, Hint, Topic};
-
-/// The maximum number of messages that count as cited by one step, which may name every retry.
-const MAX_CITED_PER_STEP: usize = 2;
+use super::marks::{Citation, TraceSubject};
+use crate::evidence::Evidence;
 
 /// A message follows a request if it reaches or leaves the node within this time. Most timers of nodes are shorter.
 const AFTERMATH: Duration = Duration::from_secs(1);
@@ -29,11 +27,11 @@ const FLOOD_START: usize = 8;
 /// The reasons to show an event, most important first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reason {
-    /// The explanation names the message or its operation.
-    Cited,
+    /// A marked event, or the start of a cited operation. Such an event is never left out.
+    Required,
     /// A fault, a crash, or the cause of an exception.
     Incident,
-    /// The start of a flood, or a message that reaches a node right after a cited request.
+    /// The start of a flood, the first effects of a fault, or a message that reaches a node right after a cited request.
     NearCited,
     /// A request, a reply or a timeout.
     Operation,
@@ -60,16 +58,22 @@ pub(super) struct Ranking {
 }
 
 impl Ranking {
-    pub(super) fn of(evidence: &Evidence<'_>, events: &[Event<'_>], first: Option<&Explanation>) -> Self {
-        let citations = Citations::of(evidence, first);
+    pub(super) fn of(evidence: &Evidence<'_>, events: &[Event<'_>], subject: &TraceSubject) -> Self {
+        let marked: Vec<_> = events.iter().filter(|event| event.is_marked).collect();
+        let cited_ops: HashSet<_> = marked
+            .iter()
+            .flat_map(|it| &it.cited_ops)
+            .filter_map(|index| Some(evidence.pair(*index)?.0.index))
+            .collect();
+        let distance_to_mark = |us| marked.iter().map(|it| evidence.us(it.at).abs_diff(us)).min().unwrap_or_default();
         let operations = operations_of_messages(evidence);
         let mut ranking = Self { ranks: Vec::new(), roles: Vec::new() };
-        let mut last_step = None;
+        let (mut last_step, mut begun) = (None, HashSet::new());
         for event in events {
-            let op = match &event.kind {
-                EventKind::Operation { op, .. } => evidence.pair(*op).map(|(begin, _)| begin),
-                EventKind::Message(record) => operations.get(&record.id).copied(),
-                EventKind::Transfer(_) | EventKind::Log { .. } | EventKind::Incident { .. } => None,
+            let op = if let EventKind::Operation { index, .. } = event.kind {
+                evidence.pair(index).map(|(begin, _)| begin)
+            } else {
+                event.id().and_then(|id| operations.get(&id).copied())
             };
             let is_final = op.is_some_and(is_final);
             let mut reason = own_reason(evidence, event);
@@ -77,15 +81,16 @@ impl Ranking {
                 last_step = Some(event.at);
             }
             let distance = match op {
-                Some(op) => citations.distance(op.time / 1_000),
-                None if reason == Reason::Incident => citations.distance(evidence.us(event.at)),
+                Some(op) => distance_to_mark(op.time / 1_000),
+                None if reason == Reason::Incident => distance_to_mark(evidence.us(event.at)),
                 None => last_step.map_or(u64::MAX, |step| event.at.as_nanos() - step.as_nanos()),
             };
-            let is_cited = event.message().is_some_and(|record| citations.messages.contains(&record.id));
-            if is_cited || op.is_some_and(|op| citations.ops.contains(&op.index)) {
-                reason = Reason::Cited;
+            let starts_cited_op = op.is_some_and(|op| cited_ops.contains(&op.index) && begun.insert(op.index));
+            if event.is_marked || starts_cited_op {
+                reason = Reason::Required;
             }
             ranking.roles.push(match event.message() {
+                _ if event.is_marked => FoldRole::Pinned,
                 Some(record) if is_final && evidence.is_client(&record.src) => FoldRole::FinalRequest,
                 Some(_) if is_final => FoldRole::FinalReply,
                 // An exception that repeats is folded like any other line.
@@ -95,9 +100,10 @@ impl Ranking {
             ranking.ranks.push(Rank { reason, distance });
         }
         ranking.raise_aftermaths(evidence, events);
-        ranking.raise_calls(evidence, events, &citations);
-        if let Some(flood) = first.filter(|first| first.topic == Topic::Flood) {
-            ranking.raise_flood(evidence, events, flood);
+        ranking.raise_calls(evidence, events, &cited_ops);
+        ranking.raise_effects(events);
+        if subject.is_flood {
+            ranking.raise_flood(evidence, events, &subject.citations);
         }
         ranking
     }
@@ -128,7 +134,7 @@ impl Ranking {
                 .collect();
             incoming.sort_by_key(|(at, index, _)| (*at, *index));
             let reason =
-                if self.ranks[position].reason == Reason::Cited { Reason::NearCited } else { Reason::Aftermath };
+                if self.ranks[position].reason == Reason::Required { Reason::NearCited } else { Reason::Aftermath };
             for (order, index) in first_of_each_kind(incoming.into_iter().map(|(_, index, it)| (index, it))) {
                 self.raise(index, reason, order);
             }
@@ -141,9 +147,25 @@ impl Ranking {
         }
     }
 
+    /// Raises the first dropped messages of different links and types, and what a node sends next after a late arrival.
+    fn raise_effects(&mut self, events: &[Event<'_>]) {
+        let records = || events.iter().enumerate().filter_map(|(index, event)| Some((index, event.record()?)));
+        let dropped = records().filter(|(_, it)| it.fates.iter().any(|(_, fate)| *fate != Fate::Delivered));
+        for (order, index) in first_of_each_kind(dropped) {
+            self.ranks[index] = self.ranks[index].min(Rank { reason: Reason::NearCited, distance: order as u64 });
+        }
+        for (position, event) in events.iter().enumerate().filter(|(_, event)| event.is_marked) {
+            if let EventKind::LateArrival { record, .. } = event.kind
+                && let Some((index, _)) = records().find(|(index, it)| *index > position && it.src == record.dest)
+            {
+                self.raise(index, Reason::NearCited, 0);
+            }
+        }
+    }
+
     /// Raises the calls to services that nodes make for operations. Those of the earliest cited operations come before
     /// the other operations, because they show how two requests interleave.
-    fn raise_calls(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], citations: &Citations) {
+    fn raise_calls(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], cited_ops: &HashSet<u64>) {
         let spans: Vec<_> = (evidence.history.pairs().filter(|(begin, _)| !is_final(begin)))
             .map(|(begin, end)| (begin, begin.time / 1_000..=end.map_or(i64::MAX, |end| end.time / 1_000)))
             .collect();
@@ -151,7 +173,7 @@ impl Ranking {
         let is_service = |name: &str| Services::NAMES.contains(&name);
         for (order, (index, call)) in calls.filter(|(_, it)| is_service(&it.src) || is_service(&it.dest)).enumerate() {
             let during = spans.iter().filter(|(_, span)| span.contains(&evidence.us(call.sent)));
-            if let Some(is_cited) = during.map(|(begin, _)| citations.ops.contains(&begin.index)).max() {
+            if let Some(is_cited) = during.map(|(begin, _)| cited_ops.contains(&begin.index)).max() {
                 let reason = if is_cited && order < MAX_CALLS { Reason::NearCited } else { Reason::Call };
                 self.ranks[index] = self.ranks[index].min(Rank { reason, distance: order as u64 });
             }
@@ -159,11 +181,11 @@ impl Ranking {
     }
 
     /// Raises the first messages between servers, starting with the first one of the flood's type.
-    fn raise_flood(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], flood: &Explanation) {
+    fn raise_flood(&mut self, evidence: &Evidence<'_>, events: &[Event<'_>], citations: &[Citation]) {
         let messages = events.iter().enumerate().filter_map(|(index, event)| Some((index, event.message()?)));
         let messages = messages.filter(|(_, record)| evidence.is_between_servers(record));
-        let cited = flood.steps.iter().flat_map(|step| &step.messages).next();
-        let kind = messages.clone().find(|(_, record)| Some(&record.id) == cited).map(|(_, record)| record.kind());
+        let cited = messages.clone().find(|(_, record)| citations.contains(&Citation::Message(record.id)));
+        let kind = cited.map(|(_, record)| record.kind());
         let start = messages.skip_while(|(_, record)| kind.as_ref().is_some_and(|kind| record.kind() != *kind));
         for (index, _) in start.take(FLOOD_START) {
             self.raise(index, Reason::NearCited, 0);
@@ -187,6 +209,7 @@ fn first_of_each_kind<'a>(messages: impl Iterator<Item = (usize, &'a MessageReco
 fn own_reason(evidence: &Evidence<'_>, event: &Event<'_>) -> Reason {
     match event.kind {
         EventKind::Incident { .. } => Reason::Incident,
+        EventKind::LateArrival { .. } => Reason::Unusual,
         EventKind::Operation { .. } => Reason::Operation,
         EventKind::Message(record) if !evidence.is_between_servers(record) => Reason::Operation,
         EventKind::Message(record) | EventKind::Transfer(record) => {
@@ -209,30 +232,4 @@ fn operations_of_messages<'a>(evidence: &Evidence<'a>) -> HashMap<u64, &'a Op> {
         operations.extend(exchange.requests.iter().chain(&exchange.replies).map(|record| (record.id, begin)));
     }
     operations
-}
-
-/// The parts of a run that an explanation names.
-#[derive(Default)]
-struct Citations {
-    messages: HashSet<u64>,
-    /// The indices of invocations.
-    ops: HashSet<u64>,
-    times_us: Vec<i64>,
-}
-
-impl Citations {
-    fn of(evidence: &Evidence<'_>, explanation: Option<&Explanation>) -> Self {
-        let Some(Explanation { steps, hints, .. }) = explanation else { return Self::default() };
-        let messages = steps.iter().flat_map(|step| step.messages.iter().copied().take(MAX_CITED_PER_STEP));
-        Self {
-            messages: messages.chain(hints.iter().flat_map(Hint::messages)).collect(),
-            ops: steps.iter().filter_map(|step| Some(evidence.pair(step.op?)?.0.index)).collect(),
-            times_us: steps.iter().filter_map(|step| step.time_us).collect(),
-        }
-    }
-
-    /// Returns the time between an instant and the nearest step of the explanation.
-    fn distance(&self, us: i64) -> u64 {
-        self.times_us.iter().map(|cited| cited.abs_diff(us)).min().unwrap_or_default()
-    }
 }

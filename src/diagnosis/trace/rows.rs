@@ -1,41 +1,46 @@
 //! Formats the rows of a trace.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use gossip_gloomers_checker::quote::one_line;
-use gossip_gloomers_runtime::time::{Duration, Time};
-use gossip_gloomers_simulator::network::{Fate, MessageRecord};
+use gossip_gloomers_runtime::time::Time;
+use gossip_gloomers_simulator::network::{Fate, MessageRecord, StepEffect};
 
-use super::event::{Event, EventKind};
-use super::excerpt::CitedData;
+use super::event::{Event, EventKind, MIN_NOTABLE_DELAY};
 use super::folding::{FoldRole, Row};
 use crate::evidence::Evidence;
-use crate::explain::text::INDENT;
-use crate::locate::Locations;
+use crate::evidence::place::Place;
+use crate::excerpt::{Focus, excerpt};
 use crate::words::{counted, list};
 
 /// The precision of the printed times, in microseconds.
 pub(super) const TICK_US: i64 = 100;
 
-/// A message that is under way for this long is shown with its arrival time. Jitter alone rarely takes longer.
-const MIN_NOTABLE_DELAY: Duration = Duration::from_millis(5);
+/// The column at which the text starts in a row, and in a step of an explanation.
+pub const INDENT: usize = 11;
+
+/// The length to which a short trace cuts a text. Requests, and most replies in a minimal test, are shorter.
+pub(super) const MAX_CHARS: usize = 110;
 
 /// The number of later events that are searched for one that overtakes a message.
 const MAX_LOOKAHEAD: usize = 100;
 
+/// The places at which messages were sent, by the IDs of the messages.
+pub type SendPlaces<'a> = HashMap<u64, &'a Place>;
+
 pub(super) struct RowWriter<'a> {
     pub(super) evidence: &'a Evidence<'a>,
     pub(super) events: &'a [Event<'a>],
-    pub(super) locations: &'a Locations,
+    pub(super) places: &'a SendPlaces<'a>,
     /// The parts of a long text that are kept. Without it, nothing is cut.
-    pub(super) focus: Option<&'a CitedData>,
+    pub(super) focus: Option<&'a [Focus]>,
 }
 
 impl<'a> RowWriter<'a> {
     /// Returns a row as one line: the time, the event, notes in parentheses, and the place of the send.
     pub(super) fn text(&self, row: &Row) -> String {
         let event = &self.events[row.shown];
-        let cut = |text: &str| self.focus.map_or_else(|| text.to_owned(), |focus| focus.excerpt(text));
+        let cut = |text: &str| self.focus.map_or_else(|| text.to_owned(), |focus| excerpt(text, MAX_CHARS, focus));
         let what = match &event.kind {
             EventKind::Message(it) => format!("{} -> {} {}", it.src, it.dest, cut(&it.body_prefix(usize::MAX).0)),
             EventKind::Transfer(record) => {
@@ -49,15 +54,33 @@ impl<'a> RowWriter<'a> {
                 )
             }
             EventKind::Log { host, line, .. } => format!("{host} stderr: {}", cut(line)),
-            EventKind::Operation { text, .. } => cut(text),
+            EventKind::LateArrival { record, is_repeat } => {
+                let (sent, again) = (self.time(record.sent), if *is_repeat { " again" } else { "" });
+                format!("{} receives message {}{again}, which {} sent at {sent}", record.dest, record.id, record.src)
+            }
+            EventKind::Operation { parts, .. } => parts.iter().map(String::as_str).map(cut).collect(),
             EventKind::Incident { text, .. } => text.clone(),
         };
-        let notes: Vec<_> = self.fate(row.shown).into_iter().chain(self.repeats(row)).collect();
+        let notes: Vec<_> = self.labels(event).chain(self.fate(row.shown)).chain(self.repeats(row)).collect();
         let notes = if notes.is_empty() { String::new() } else { format!("  ({})", notes.join("; ")) };
-        let place = event.message().and_then(|record| self.locations.origin_of(record.id));
+        let place = event.id().and_then(|id| self.places.get(&id));
         let place = place.map(|it| format!("  {}:{}", it.file.rsplit('/').next().unwrap_or_default(), it.line));
         let (at, width) = (self.time(event.at), INDENT - 2);
         one_line(format!("{at:>width$}  {what}{notes}{}", place.unwrap_or_default()).trim_end()).into_owned()
+    }
+
+    /// Returns the numbers by which an explanation refers to an event, and the effects of steps that its fate omits.
+    fn labels(&self, event: &Event<'_>) -> impl Iterator<Item = String> {
+        let message = event.record().filter(|_| event.is_marked).map(|record| format!("message {}", record.id));
+        let ops = event.cited_ops.iter().map(|index| format!("operation {index}"));
+        let effects = event.id().into_iter().flat_map(|id| self.evidence.step_effects(id));
+        let effects = effects.filter_map(|effect| match effect {
+            StepEffect::Delayed => Some("LATENCY set by a step"),
+            StepEffect::Postponed => Some("POSTPONED"),
+            StepEffect::StaleReply => Some("STALE"),
+            StepEffect::Dropped | StepEffect::Duplicated | StepEffect::StaleRequest => None,
+        });
+        message.into_iter().chain(ops).chain(effects.map(str::to_owned))
     }
 
     /// Formats a time of the history to a tenth of a millisecond, such as `1.6334 s`.

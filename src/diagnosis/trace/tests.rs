@@ -4,14 +4,18 @@ use std::fmt::Write as _;
 
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::network::{CrashRecord, Fate, Header, Journal, MessageRecord, MuteRecord, Stderr};
+use gossip_gloomers_simulator::network::{
+    CrashRecord, Fate, Header, Journal, MessageRecord, MuteRecord, Stderr, StepEffect,
+};
 use serde_json::json;
 
-use super::excerpt::{CitedData, MAX_BYTES};
 use super::folding::MIN_REPEATS;
-use super::short::{MAX_LINES, MAX_OPERATIONS};
+use super::marks::MAX_SELECTED;
+use super::rows::MAX_CHARS;
+use super::short::{MAX_LINES, MAX_OPERATIONS, MAX_WHOLE_LINES, MIN_CONTEXT};
 use super::*;
-use crate::explain::{Explanation, ReportLine, RunInfo, Topic};
+use crate::evidence::run_info::RunInfo;
+use crate::excerpt::Focus;
 
 const GOSSIP: &str = r#"{"type":"gossip","values":[]}"#;
 const GOSSIP_OK: &str = r#"{"type":"gossip_ok"}"#;
@@ -25,6 +29,7 @@ struct Run {
     stderr: Stderr,
     mutes: Vec<MuteRecord>,
     crashes: Vec<CrashRecord>,
+    step_effects: Vec<(u64, StepEffect)>,
 }
 
 impl Run {
@@ -88,33 +93,52 @@ impl Run {
         let mut messages = self.messages.clone();
         messages.sort_by_key(|record| record.sent);
         let threads = vec![(0, 0), (1, 1), (2, 2)];
-        let journal = Journal::stored(Time::ZERO, messages, Vec::new(), self.mutes.clone(), threads, [None; 2])
+        let mut journal = Journal::stored(Time::ZERO, messages, Vec::new(), self.mutes.clone(), threads, [None; 2])
             .with_stored_transfers(self.transfers.clone())
             .with_crashes(self.crashes.clone())
             .with_stderr(vec![("n0".into(), self.stderr.clone())]);
+        journal.step_effects.clone_from(&self.step_effects);
         read(&Evidence::new(&setting, &history, &journal))
     }
 
     /// Returns the rows of the whole trace without their times.
     fn whole(&self) -> Vec<String> {
-        let rows = self.with_evidence(|it| whole(it, &Locations::default(), &Filter::new(Vec::new(), None, None)));
+        let rows = self.with_evidence(|it| whole(it, &SendPlaces::new(), &Filter::new(Vec::new(), None, None)));
         rows.iter().map(|row| row.split_once(" s  ").expect("a time").1.to_owned()).collect()
     }
 
-    fn short(&self, topic: Topic) -> Vec<String> {
-        let first = Explanation::new(topic, String::new(), Vec::new());
-        let lines = self.with_evidence(|it| ShortTrace::of(it, Some(&first)).lines(it, &Locations::default()));
-        assert!(lines.len() <= MAX_LINES, "{lines:#?}");
-        ReportLine::texts(&lines).iter().map(|line| line.trim_start().to_owned()).collect()
+    fn about(&self, subject: TraceSubject) -> Vec<String> {
+        let lines = self.with_evidence(|it| ShortTrace::of(it, subject).lines(it, &SendPlaces::new()));
+        lines.iter().map(|line| line.trim_start().to_owned()).collect()
     }
+
+    fn citing(&self, citations: impl IntoIterator<Item = Citation>) -> Vec<String> {
+        self.about(TraceSubject { citations: citations.into_iter().collect(), ..TraceSubject::default() })
+    }
+
+    fn short(&self) -> Vec<String> {
+        let lines = self.citing([]);
+        assert!(lines.len() <= MAX_LINES, "{lines:#?}");
+        lines
+    }
+
+    /// Adds messages that cannot be folded, one in each millisecond.
+    fn chatter(&mut self, count: usize) {
+        (0..count as u64).for_each(|ms| self.send(ms, "n1 n2", &format!(r#"{{"term":{ms}}}"#)));
+    }
+}
+
+/// Returns the marked rows without their times.
+fn marked(rows: &[String]) -> Vec<&str> {
+    rows.iter().filter_map(|row| Some(row.strip_prefix(MARK)?.split_once(" s  ")?.1)).collect()
 }
 
 #[test]
 fn a_quiet_run_is_shown_whole_without_its_setup_and_with_equal_final_reads_in_one_row() {
     let mut run = Run::default();
-    run.send(0, "c9 n0", r#"{"type":"init"}"#);
+    run.send(0, "c9 n0", r#"{"type":"init","msg_id":1}"#);
     run.log(0, "started");
-    run.send(0, "n0 c9", r#"{"type":"init_ok"}"#);
+    run.send(0, "n0 c9", r#"{"type":"init_ok","in_reply_to":1}"#);
     run.send(0, "c9 n0", r#"{"type":"topology"}"#);
     run.operation(100, 0, "broadcast", "", "");
     run.log(100, "stored");
@@ -129,7 +153,7 @@ fn a_quiet_run_is_shown_whole_without_its_setup_and_with_equal_final_reads_in_on
         r#"9.0000 s  n0 -> c0 {"type":"read_ok","messages":[5],"in_reply_to":9000}"#,
         r#"9.0000 s  n2 -> c2 {"type":"read_ok","messages":[],"in_reply_to":9000}  (the same from n1)"#,
     ];
-    assert_eq!(run.short(Topic::Journey), expected);
+    assert_eq!(run.short(), expected);
 }
 
 #[test]
@@ -142,7 +166,7 @@ fn a_final_read_that_is_repeated_on_one_node_is_counted() {
         r#"9.0000 s  c0 -> n0 {"type":"read","msg_id":9000}  (1 more like it to n0)"#,
         r#"9.5000 s  n0 -> c0 {"type":"read_ok","messages":[],"in_reply_to":9500}  (1 more like it from n0)"#,
     ];
-    assert_eq!(run.short(Topic::Journey), expected);
+    assert_eq!(run.short(), expected);
 }
 
 #[test]
@@ -153,7 +177,7 @@ fn a_message_that_reaches_a_node_right_after_a_request_is_not_folded() {
         run.send_with(ms + 20, "n1 n0", GOSSIP_OK, &[(ms + 40, Fate::Delivered)]);
     }
     run.operation(1_630, 0, "broadcast", "", "");
-    let rows = run.short(Topic::Journey);
+    let rows = run.short();
     assert_eq!(
         rows[1],
         format!("0.0200 s  n1 -> n0 {GOSSIP_OK}  (arrives at 0.0400 s; 48 more like it until 9.8200 s)")
@@ -167,9 +191,9 @@ fn only_frequent_messages_are_folded_and_never_with_those_of_another_fate() {
     let mut run = Run::default();
     (0..MAX_LINES as u64).for_each(|ms| run.send(ms, "n0 n1", GOSSIP));
     (1..MIN_REPEATS as u64).for_each(|ms| run.send_with(100 + ms, "n0 n1", GOSSIP, &[(100 + ms, Fate::Lost)]));
-    assert_eq!(run.short(Topic::Journey).len(), MIN_REPEATS);
+    assert_eq!(run.short().len(), MIN_REPEATS);
     run.send_with(200, "n0 n1", GOSSIP, &[(200, Fate::Lost)]);
-    assert_eq!(run.short(Topic::Journey).len(), 2);
+    assert_eq!(run.short().len(), 2);
 }
 
 #[test]
@@ -177,7 +201,7 @@ fn a_flood_is_shown_from_its_start() {
     let mut run = Run::default();
     (0..1_000)
         .for_each(|ms| run.send(ms, ["n0 n1", "n1 n2", "n2 n0"][usize::try_from(ms % 3).expect("small")], GOSSIP));
-    let rows = run.short(Topic::Flood);
+    let rows = run.about(TraceSubject { is_flood: true, ..TraceSubject::default() });
     assert!(
         rows[..6].iter().all(|row| row.ends_with(GOSSIP)) && rows[3].starts_with("0.0030 s  n0 -> n1"),
         "{rows:#?}"
@@ -187,10 +211,10 @@ fn a_flood_is_shown_from_its_start() {
 #[test]
 fn requests_and_faults_outlast_other_rows_and_the_rest_is_counted() {
     let mut run = Run::default();
-    (0..100).for_each(|ms| run.send(ms, "n1 n2", &format!(r#"{{"term":{ms}}}"#)));
+    run.chatter(100);
     run.operation(5_000, 0, "read", "", "");
     run.fault(6_000, "kill", r#"{"n1" :killed}"#);
-    let rows = run.short(Topic::Journey);
+    let rows = run.short();
     assert!(rows[MAX_LINES - 4].contains("c0 -> n0") && rows[MAX_LINES - 2].ends_with("n1 is killed"), "{rows:#?}");
     assert_eq!(rows[MAX_LINES - 1], format!("Not shown: {} messages between servers.", 100 - (MAX_LINES - 4)));
 }
@@ -199,9 +223,9 @@ fn requests_and_faults_outlast_other_rows_and_the_rest_is_counted() {
 fn a_run_with_many_operations_has_no_short_trace() {
     let mut run = Run::default();
     (0..MAX_OPERATIONS as u64).for_each(|ms| run.operation(ms, 0, "read", "", ""));
-    assert_eq!(run.short(Topic::Journey).len(), MAX_LINES);
+    assert_eq!(run.short().len(), MAX_LINES);
     run.operation(100, 0, "read", "", "");
-    assert_eq!(run.short(Topic::Journey), [""; 0]);
+    assert_eq!(run.short(), [""; 0]);
 }
 
 #[test]
@@ -302,15 +326,101 @@ fn a_long_body_keeps_its_type_and_the_key_and_value_of_the_finding() {
         log(100),
         log(0)
     );
-    let finding = Explanation::new(Topic::Journey, String::new(), Vec::new());
-    let focus = CitedData::of(&Explanation { key: Some("\"9\"".into()), value: Some("130".into()), ..finding });
-    let excerpt = focus.excerpt(&body);
-    let (_, after_key) = excerpt.split_once(r#""9":["#).expect("the key is kept");
-    assert!(after_key.contains("[9,130]") && after_key.contains(r#""type":"poll_ok""#), "{excerpt}");
-    assert!(excerpt.replace('…', "").len() <= MAX_BYTES && excerpt.split('…').all(|part| body.contains(part)));
-    for letter in ["x", "é"] {
-        let longest = letter.repeat(MAX_BYTES / letter.len());
-        assert_eq!(focus.excerpt(&longest), longest);
-        assert!(focus.excerpt(&(longest + letter)).contains('…'));
+    let (mut run, longest) = (Run::default(), "é".repeat(MAX_CHARS));
+    run.send(1, "n1 n2", &body);
+    run.log(2, &longest);
+    run.log(3, &format!("{longest}!"));
+    let focus = vec![Focus::Item { key: Some("9".into()), value: Some("130".into()) }];
+    let rows = run.about(TraceSubject { focus, ..TraceSubject::default() });
+    let (_, after_key) = rows[0].split_once(r#""9":["#).expect("the key is kept");
+    assert!(after_key.contains("[9,130]") && after_key.contains(r#""type":"poll_ok""#), "{rows:#?}");
+    assert_eq!(rows.iter().map(|row| row.contains('…')).collect::<Vec<_>>(), [true, false, true]);
+}
+
+#[test]
+fn each_kind_of_cited_event_is_marked_even_if_it_would_be_folded_or_left_out() {
+    let mut run = Run::default();
+    run.send(0, "c9 n0", r#"{"type":"init"}"#);
+    run.log(0, "started without a file");
+    run.chatter(100);
+    run.fault(200, "kill", r#"{"n1" :killed, "n2" :killed}"#);
+    (0..3).for_each(|node| run.operation(9_000, node, "read", "", ":final? true"));
+    let rows = run.citing([
+        Citation::Message(0),
+        Citation::Log { host: "n0".into(), quote: "started…".into() },
+        Citation::Incident { host: Some("n2".into()), time_us: 200_000 },
+        Citation::Operation(3),
+        Citation::Operation(4),
+    ]);
+    let expected = [
+        r#"c9 -> n0 {"type":"init"}  (message 0)"#,
+        "n0 stderr: started without a file",
+        "fault: n2 is killed",
+        r#"n0 -> c0 {"type":"read_ok","in_reply_to":9000}  (message 102; operation 3)"#,
+        r#"c1 -> n1 {"type":"read","msg_id":9000}  (message 103; operation 4)"#,
+    ];
+    assert_eq!(marked(&rows), expected);
+}
+
+#[test]
+fn a_trace_grows_to_hold_every_cited_message_and_some_context() {
+    let mut run = Run::default();
+    run.chatter(2 * MAX_WHOLE_LINES);
+    let rows = run.citing((0..MAX_WHOLE_LINES as u64).map(|id| Citation::Message(2 * id)));
+    assert_eq!((marked(&rows).len(), rows.len()), (MAX_WHOLE_LINES, MAX_WHOLE_LINES + MIN_CONTEXT + 1));
+}
+
+#[test]
+fn a_message_that_a_step_repeated_is_shown_with_its_late_arrival_and_the_reaction() {
+    let mut run = Run { step_effects: vec![(100, StepEffect::Duplicated)], ..Run::default() };
+    run.chatter(100);
+    run.send_with(200, "n0 n2", "{}", &[(200, Fate::Delivered), (900, Fate::Delivered)]);
+    run.send(900, "n2 n0", GOSSIP_OK);
+    let rows = run.short();
+    let expected = [
+        "n0 -> n2 {}  (message 100; DUPLICATED: arrives at 0.2000 s, and arrives at 0.9000 s)",
+        "n2 receives message 100 again, which n0 sent at 0.2000 s",
+    ];
+    assert_eq!(marked(&rows), expected);
+    assert!(rows[MAX_LINES - 2].ends_with(GOSSIP_OK), "{rows:#?}");
+}
+
+#[test]
+fn selected_messages_beyond_the_limit_are_counted() {
+    let step_effects = (0..=MAX_SELECTED as u64).map(|id| (id, StepEffect::Delayed)).collect();
+    let mut run = Run { step_effects, ..Run::default() };
+    run.chatter(2 * MAX_SELECTED);
+    let rows = run.citing([]);
+    assert_eq!(marked(&rows).len(), MAX_SELECTED);
+    assert_eq!(rows[rows.len() - 1], "The plan's steps selected 1 more message.");
+}
+
+#[test]
+fn a_setup_reply_is_left_out_only_if_it_properly_answers_its_request() {
+    for (request, reply, in_reply_to, rows) in [
+        ("topology", "topology", 1, 0),
+        ("topology", "topology", 2, 1),
+        ("topology", "init", 1, 1),
+        ("read", "topology", 1, 2),
+    ] {
+        let mut run = Run::default();
+        run.send(0, "c0 n0", &format!(r#"{{"type":"{request}","msg_id":1}}"#));
+        run.send(0, "n0 c0", &format!(r#"{{"type":"{reply}_ok","in_reply_to":{in_reply_to}}}"#));
+        assert_eq!([run.short().len(), run.whole().len()], [rows; 2], "{request} {reply} {in_reply_to}");
+    }
+}
+
+#[test]
+fn a_short_trace_has_an_error_without_its_call_stack() {
+    for text in [
+        "boom\nstack backtrace:\n   0: node::main\n             at ./src/main.rs:4:3\n   1: _start",
+        "Traceback (most recent call last):\n  File \"n.py\", line 4, in f\n    g()\n    ^^^\nboom",
+        "boom\ngoroutine 1 [running]:\nmain.main()\n\t/src/main.go:30 +0x3be",
+        "boom\n\tat Node.main(Node.java:4)\n\t... 3 more",
+    ] {
+        let (mut run, count) = (Run::default(), text.lines().count());
+        text.lines().for_each(|line| run.log(1, line));
+        assert_eq!(run.short(), ["0.0010 s  n0 stderr: boom", &format!("Not shown: {} lines of stderr.", count - 1)]);
+        assert_eq!(run.whole().len(), count);
     }
 }

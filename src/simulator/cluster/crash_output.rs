@@ -72,6 +72,21 @@ pub fn cause_signature(lines: &[String]) -> String {
     cause(lines).unwrap_or_default().replace(|letter: char| letter.is_ascii_digit(), "")
 }
 
+/// Returns for each line of stderr whether it only lists a call stack: a heading, a frame, a function or quoted code.
+#[must_use]
+pub fn call_stack_lines(text: &str) -> Vec<bool> {
+    let (mut lines, mut found) = (text.lines().peekable(), Vec::new());
+    while let Some(line) = lines.next() {
+        let is_heading = line.eq_ignore_ascii_case("stack backtrace:")
+            || line == "Traceback (most recent call last):"
+            || line.starts_with("goroutine ") && line.ends_with("]:");
+        let continues = found.last() == Some(&true) && (line.is_empty() || traces::is_indented(line));
+        let is_go_function = lines.peek().is_some_and(|next| next.contains(".go:") && StackFrame::of(next).is_some());
+        found.push(is_heading || continues || is_go_function || StackFrame::of(line).is_some());
+    }
+    found
+}
+
 /// Two unsynchronized accesses to the same memory, as reported by a race detector.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Race([Access; 2]);

@@ -20,7 +20,31 @@ pub enum MessageFault {
     Stale(u64),
 }
 
+/// What a step of a scenario did to a message. The journal stores these names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum StepEffect {
+    Dropped,
+    Duplicated,
+    Delayed,
+    Postponed,
+    /// The message is a request that seq-kv was allowed to answer from an old state.
+    StaleRequest,
+    /// The message is the reply to such a request, and does come from an old state.
+    StaleReply,
+}
+
 impl MessageFault {
+    pub(super) const fn effect(self) -> StepEffect {
+        match self {
+            Self::Dropped => StepEffect::Dropped,
+            Self::Duplicated | Self::RepeatedAfter(_) => StepEffect::Duplicated,
+            Self::Delayed(_) => StepEffect::Delayed,
+            Self::Postponed(_) => StepEffect::Postponed,
+            Self::Stale(_) => StepEffect::StaleRequest,
+        }
+    }
+
     /// Returns the name of the scenario's action that injects the fault.
     pub const fn name(self) -> &'static str {
         match self {

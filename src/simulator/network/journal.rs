@@ -12,7 +12,7 @@ use gossip_gloomers_checker::json;
 use gossip_gloomers_runtime::time::Time;
 use smallvec::SmallVec;
 
-use super::{BadLine, EmbeddedList, Header, MessageFault, Muted, line};
+use super::{BadLine, EmbeddedList, Header, MessageFault, Muted, StepEffect, line};
 
 /// The maximum number of messages recorded, applied separately to client and server messages. This is twice what is
 /// needed for a one-minute test in which 25 nodes exchange 100,000 messages.
@@ -226,6 +226,8 @@ pub struct Journal {
     /// The IDs of the recorded messages that had another latency than the mean or got a stale reply, each with that
     /// choice. A run's folder does not store them.
     pub(crate) choices: Vec<(u64, MessageFault)>,
+    /// What the steps of a scenario did to single messages, in the order of the messages' IDs.
+    pub step_effects: Vec<(u64, StepEffect)>,
     ignored: Vec<MessageRecord>,
     transfers: Vec<MessageRecord>,
     mutes: Vec<MuteRecord>,

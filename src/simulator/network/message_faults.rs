@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use rand::RngExt as _;
 
-use super::fault::{Faults, MessageFault, add};
+use super::fault::{Faults, MessageFault, StepEffect, add};
 use super::output::Copies;
 use super::selection::{Selection, Selections};
 use super::{Conditions, Endpoint, Fate, Message, Network};
@@ -113,7 +113,7 @@ impl Network {
         now: Time,
     ) {
         let mut copies = Copies::default();
-        for fault in self.pick_faults(ends, message.header.kind_or_empty(), now) {
+        for fault in self.pick_faults(ends, &message, now) {
             match fault {
                 MessageFault::Dropped => return self.settle(message.slot, now, Fate::Lost),
                 MessageFault::Duplicated => copies.repeated_after = Some(Duration::ZERO),
@@ -143,7 +143,14 @@ impl Network {
         }
     }
 
-    fn pick_faults(&mut self, ends: [Endpoint; 2], kind: &str, now: Time) -> Faults {
+    /// Records in the journal what a step of the scenario did to the message that was just sent.
+    pub(crate) fn record_step_effect(&mut self, message: &Message, effect: StepEffect) {
+        if let (Some(journal), Some(_)) = (&mut self.journal, message.slot) {
+            journal.step_effects.push((message.id, effect));
+        }
+    }
+
+    fn pick_faults(&mut self, ends: [Endpoint; 2], message: &Message, now: Time) -> Faults {
         let MessageFaults { planned, applied, selections, counts, .. } = &mut self.faults;
         let mut faults = Faults::new();
         if let [Endpoint::Receiver(from), Endpoint::Receiver(to)] = ends {
@@ -155,10 +162,13 @@ impl Network {
                 applied.extend(found.iter().map(|fault| (*position, *fault)));
                 faults.clone_from(found);
             }
-            selections.apply([from, to], now, kind, &mut faults);
+            selections.apply([from, to], now, message.header.kind_or_empty(), &mut faults);
         }
         let Conditions { loss, duplication, .. } = self.conditions;
         if !faults.is_empty() {
+            for fault in &faults {
+                self.record_step_effect(message, fault.effect());
+            }
             return faults;
         }
         let mut happens = |probability: f64| probability > 0.0 && self.fault_rng.random_bool(probability);

@@ -10,7 +10,9 @@ use super::observer::Watch;
 use crate::cluster::{Cluster, Halt, Status};
 use crate::flood::FloodWatch;
 use crate::nemesis::{Recipient, Sent};
-use crate::network::{BadLine, MAX_LINE_BYTES, Message, MessageFault, Network, RequestId, client_id, client_name};
+use crate::network::{
+    BadLine, MAX_LINE_BYTES, Message, MessageFault, Network, RequestId, StepEffect, client_id, client_name,
+};
 use crate::services::Services;
 use crate::workload::client::{ClientReply, ClientSession, PartialLine, Request, StrayMessage};
 
@@ -418,6 +420,9 @@ impl<'a> Router<'a> {
                 }
                 // Sending fails if a node used a client's ID as `src` and that client has since been closed.
                 let reply = self.network.send(&message.dest, &message.src, &body, now).ok();
+                if let (Some(reply), Some(_), Some(1..)) = (&reply, message.staleness, staleness) {
+                    self.network.record_step_effect(reply, StepEffect::StaleReply);
+                }
                 if let Some((flood, reply)) = self.flood.as_mut().zip(reply) {
                     flood.on_served(&message, &reply, now);
                 }

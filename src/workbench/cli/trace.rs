@@ -104,5 +104,5 @@ fn rows(run: &Path, filter: &Filter) -> Result<Vec<String>, TraceError> {
     if let Some(name) = filter.hosts.iter().find(|name| !trace::has_host(&evidence, name)) {
         return Err(TraceError::UnknownHost { name: name.clone(), nodes: setting.nodes.clone() });
     }
-    Ok(trace::whole(&evidence, &Locations::stored(folder), filter))
+    Ok(trace::whole(&evidence, &Locations::stored(folder).send_places(), filter))
 }

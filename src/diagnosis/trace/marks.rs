@@ -1,0 +1,99 @@
+//! Finds the events that a short trace must contain and mark: those that an explanation cites, and the messages that
+//! steps of the plan selected.
+
+use std::collections::{BTreeSet, HashSet};
+
+use gossip_gloomers_simulator::cluster::facts::{FactReport, fingerprint};
+
+use super::event::{Event, EventKind};
+use crate::evidence::Evidence;
+use crate::excerpt::Focus;
+
+/// The maximum number of selected messages that are marked. A plan that was not shrunk may delay every message.
+pub(super) const MAX_SELECTED: usize = 100;
+
+/// A reference to an event of a run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Citation {
+    /// The message or the socket transfer with this ID.
+    Message(u64),
+    /// A message that a muted node printed. It shares its ID with the next message that was really sent.
+    IgnoredMessage { id: u64, to: String },
+    /// The invocation or the completion with this index in the history.
+    Operation(u64),
+    /// The first fault or mute of an instant, on a host or on the whole cluster.
+    Incident { host: Option<String>, time_us: i64 },
+    /// The last line of a host's stderr that matches a quote, which may be cut off.
+    Log { host: String, quote: String },
+    /// The line of stderr that reported a fact.
+    Fact(FactReport),
+}
+
+/// What a short trace is about.
+#[derive(Debug, Default)]
+pub struct TraceSubject {
+    pub(crate) citations: Vec<Citation>,
+    /// The parts of a long message that are kept.
+    pub(crate) focus: Vec<Focus>,
+    /// Whether the cited messages are part of a flood.
+    pub(crate) is_flood: bool,
+}
+
+impl Citation {
+    /// Returns the position of the cited event, if the run recorded it.
+    fn find(&self, evidence: &Evidence<'_>, events: &[Event<'_>]) -> Option<usize> {
+        let mut all = events.iter();
+        match self {
+            Self::Message(id) => all.position(|event| event.id() == Some(*id)),
+            Self::IgnoredMessage { id, to } => all.position(|event| {
+                event.id().is_none() && event.message().is_some_and(|it| it.id == *id && *it.dest == **to)
+            }),
+            Self::Operation(cited) => {
+                let own_row =
+                    all.position(|it| matches!(it.kind, EventKind::Operation { index, .. } if index == *cited));
+                own_row.or_else(|| Self::Message(message_of(evidence, *cited)?).find(evidence, events))
+            }
+            Self::Incident { host, time_us } => all.position(|event| {
+                matches!(&event.kind, EventKind::Incident { hosts, .. } if hosts.first() == host.as_ref())
+                    && evidence.us(event.at) == *time_us
+            }),
+            Self::Log { host, quote } => all.rposition(|event| {
+                let is_quoted = |line: &str| {
+                    quote.strip_suffix('…').map_or(line.trim() == quote.trim(), |start| line.starts_with(start))
+                };
+                event.line_of(host).is_some_and(is_quoted)
+            }),
+            Self::Fact(report) => all.position(|event| {
+                // A report rounds its time and the start of the history separately.
+                evidence.us(event.at).abs_diff(report.time_us) <= 1
+                    && event.line_of(&report.host).is_some_and(|line| fingerprint(line.as_bytes()) == report.line)
+            }),
+        }
+    }
+}
+
+/// Returns the ID of the message that shows an entry of the history: the reply of a completion, or else the request.
+fn message_of(evidence: &Evidence<'_>, index: u64) -> Option<u64> {
+    let (begin, end) = evidence.pair(index)?;
+    let reply = evidence.reply_of(index).filter(|_| index != begin.index);
+    Some(reply.or_else(|| evidence.exchange(begin, end).requests.first().copied())?.id)
+}
+
+/// Marks the cited events, and the first [`MAX_SELECTED`] messages that steps selected. Returns the number of further
+/// selected messages.
+pub(super) fn mark(evidence: &Evidence<'_>, events: &mut [Event<'_>], citations: &[Citation]) -> usize {
+    for citation in citations {
+        let Some(position) = citation.find(evidence, events) else { continue };
+        events[position].is_marked = true;
+        if let Citation::Operation(index) = citation {
+            events[position].cited_ops.insert(*index);
+        }
+    }
+    let selected: BTreeSet<u64> = evidence.journal.step_effects.iter().map(|(id, _)| *id).collect();
+    let first: HashSet<_> = selected.iter().take(MAX_SELECTED).collect();
+    for event in events {
+        let id = if let EventKind::LateArrival { record, .. } = event.kind { Some(record.id) } else { event.id() };
+        event.is_marked |= id.is_some_and(|id| first.contains(&id));
+    }
+    selected.len() - first.len()
+}

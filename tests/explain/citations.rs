@@ -1,0 +1,61 @@
+//! Checks that a printed trace contains and marks whatever the finding above it and the plan's faults refer to.
+
+use crate::prose::collapse_whitespace;
+
+/// The actions that select one message, each with the word that the row of that message must have.
+const ACTIONS: [(&str, &str); 5] = [
+    ("lose", "DROPPED"),
+    ("repeat", "DUPLICATED"),
+    ("postpone", "POSTPONED"),
+    ("delay", "LATENCY"),
+    ("stale", "seq-kv"),
+];
+
+/// Returns the numbers that follow a noun, as in `message 4` or `messages 4, 5 and 6`, but not the 6 of `and 6 more`.
+fn numbers(text: &str, noun: &str) -> Vec<u64> {
+    let after = |rest: &str| {
+        let mut found = Vec::new();
+        for word in rest.strip_prefix('s').unwrap_or(rest).split_terminator(' ').skip_while(|word| word.is_empty()) {
+            match word.trim_end_matches([',', ';', '.', ':', ')']).parse::<u64>() {
+                Ok(number) => found.push(number),
+                Err(_) if word == "more" => found.truncate(found.len().saturating_sub(1)),
+                Err(_) if word == "and" && !found.is_empty() => {}
+                Err(_) => break,
+            }
+            if word.contains([';', '.', ':', ')']) {
+                break;
+            }
+        }
+        found
+    };
+    text.to_lowercase().split(noun).skip(1).flat_map(after).collect()
+}
+
+/// Checks a report, and returns the marked rows of its trace. A report without a trace has none.
+pub(crate) fn checked_marks(report: &str) -> Vec<&str> {
+    let Some((above, trace)) = report.split_once("\n\ntrace (") else { return Vec::new() };
+    let (above, plan) = above.split_once("\n\ncause: ").unwrap_or((above, ""));
+    let finding = collapse_whitespace(above.rsplit("\n\n").next().expect("a paragraph"));
+    let marked: Vec<_> = trace.lines().take_while(|row| !row.is_empty()).filter(|row| row.starts_with('>')).collect();
+    for noun in ["message", "operation"] {
+        let shown: Vec<_> = marked.iter().flat_map(|row| numbers(row, noun)).collect();
+        for number in numbers(&finding, noun) {
+            assert!(shown.contains(&number), "{noun} {number} is not marked:\n{report}");
+        }
+    }
+    for step in plan.lines().filter(|_| !trace.contains("The plan's steps selected")) {
+        if let [_, "s", action, src, ">", dest, ..] = step.split_whitespace().collect::<Vec<_>>()[..]
+            && let Some((_, word)) = ACTIONS.iter().find(|(name, _)| *name == action)
+        {
+            let is_marked = marked.iter().any(|row| row.contains(&format!("{src} -> {dest} ")) && row.contains(word));
+            assert!(is_marked, "the message of `{step}` is not marked:\n{report}");
+        }
+    }
+    marked
+}
+
+#[test]
+#[should_panic(expected = "message 7 is not marked")]
+fn a_cited_message_without_a_mark_is_noticed() {
+    checked_marks("lost: (messages 4, 5 and\n 7).\n\ntrace (…):\n> (message 4)\n> (message 5; STALE)\n  (message 7)");
+}
