@@ -1,7 +1,8 @@
 //! Tests `gloomers trace` and the trace of a report on real programs.
 
 use crate::explain::citations::checked_marks;
-use crate::explain::run::{Run, is_possible};
+use crate::explain::oracle::Oracle;
+use crate::explain::run::{Run, hints, is_possible};
 
 /// Returns the rows that the command prints, each as its time in seconds and its text.
 fn rows(run: &Run, arguments: &[&str]) -> Vec<(f64, String)> {
@@ -80,4 +81,18 @@ fn the_message_of_each_step_is_marked_whether_or_not_the_finding_cites_it() {
         assert!(marked.iter().any(|row| row.contains(word)), "{word}: {}", run.printed);
         assert!(stored.iter().any(|(_, row)| row.contains(word)), "{word}: {stored:#?}");
     }
+}
+
+#[test]
+fn a_stale_read_of_the_value_that_created_a_key_is_marked_and_gets_its_hint() {
+    if !is_possible() {
+        return;
+    }
+    let steps = [("1s", r#"invoke n0 {"type":"add","delta":2}"#), ("1s", "stale n1 > seq-kv read by 1")];
+    let run = Run::of_plan("counter_creates.py", "-w g-counter --node-count 2", &steps);
+    let stale: Vec<_> = checked_marks(&run.printed).into_iter().filter(|row| row.contains("STALE")).collect();
+    assert!(matches!(stale[..], [row] if row.contains("seq-kv -> n1")), "{}", run.printed);
+    let explanation = &run.explanations(&[])[0];
+    assert_eq!(hints(explanation), ["stale-reads"]);
+    Oracle::of(&run).check(explanation);
 }

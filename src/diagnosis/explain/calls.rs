@@ -231,8 +231,8 @@ pub(super) fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>]) -> Vec<Cal
                 last_read.insert(own, call);
                 continue;
             }
-            // seq-kv may order a cas that changes nothing at an earlier point in time.
-            CallKind::Swap { from, to } if from == to => continue,
+            // seq-kv may order a cas that changes nothing at an earlier point in time. The first one creates the key.
+            CallKind::Swap { from, to } if from == to && !past.versions.is_empty() => continue,
             CallKind::Refused(_) => continue,
             CallKind::Write(value) | CallKind::Swap { to: value, .. } => value,
         };

@@ -79,7 +79,7 @@ impl Oracle {
                         _ => false,
                     });
                 }
-                if !is_swap || body["from"] != *value {
+                if !is_swap || body["from"] != *value || values.is_empty() {
                     values.push((src, value));
                 }
             }
@@ -106,7 +106,8 @@ impl Oracle {
         let calls = self.calls();
         let is_replaced = calls.get(&format!("{} {}", fact["service"], fact.text("key")))?.iter().any(|call| {
             let body = &call.request["body"];
-            let new = body.get("to").or_else(|| body.get("value")).filter(|new| **new != body["from"]);
+            let new =
+                body.get("to").or_else(|| body.get("value")).filter(|new| **new != body["from"] || held.is_none());
             let is_match = call.request["src"] == fact["writer"] && fact["age_us"] == handled - call.at;
             new.is_some_and(|new| held.replace(new) == reply["body"].get("value") && is_match)
         });
