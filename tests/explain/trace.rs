@@ -3,6 +3,7 @@
 use crate::explain::citations::checked_marks;
 use crate::explain::oracle::Oracle;
 use crate::explain::run::{Run, hints, is_possible};
+use crate::prose::collapse_whitespace;
 
 /// Returns the rows that the command prints, each as its time in seconds and its text.
 fn rows(run: &Run, arguments: &[&str]) -> Vec<(f64, String)> {
@@ -95,4 +96,16 @@ fn a_stale_read_of_the_value_that_created_a_key_is_marked_and_gets_its_hint() {
     let explanation = &run.explanations(&[])[0];
     assert_eq!(hints(explanation), ["stale-reads"]);
     Oracle::of(&run).check(explanation);
+}
+
+#[test]
+fn the_report_of_a_lost_value_says_each_thing_once() {
+    if !is_possible() {
+        return;
+    }
+    let steps = [("1s", r#"invoke n1 {"type":"broadcast","message":12}"#), ("1s", "lose n1 > n0 news")];
+    let run = Run::of_plan("broadcast_once.py", "-w broadcast --node-count 2", &steps);
+    let report = collapse_whitespace(&run.printed);
+    let counts = ["never resent", " differ", "--strict"].map(|words| report.matches(words).count());
+    assert_eq!(counts, [1, 1, 0], "{}", run.printed);
 }

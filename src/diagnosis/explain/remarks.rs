@@ -208,12 +208,14 @@ facts! {
             longest_hold_us: i64,
             longest_holder: String,
         } => format!(
-            "{node} was the last to receive the value, after {}. The value spent {} in transit and {} waiting on \
-             nodes. The longest wait was {}, on {longest_holder}.",
+            "{node} was the last to receive the value, after {}. The value spent {} in transit and {} waiting on {}.",
             counted(*hops, "hop"),
             duration(*in_transit_us),
             duration(*held_us),
-            duration(*longest_hold_us)
+            match hops {
+                1 => longest_holder.clone(),
+                _ => format!("nodes. The longest wait was {}, on {longest_holder}", duration(*longest_hold_us)),
+            }
         ),
         /// The most frequent message types between servers. In a long run, only messages up to `until_us` are counted.
         MessagesPerOperation { operations: usize, until_us: Option<i64>, counts: Vec<TypeCount> } => {
@@ -278,7 +280,7 @@ facts! {
         } else {
             let share =
                 |NodeAdds { node, adds, sum }: &NodeAdds| format!("{sum} from {} on {node}", counted(*adds, "add"));
-            format!("The acknowledged adds total {sum} ({}).", list(shares.iter().map(share)))
+            format!("The total consists of {}.", list(shares.iter().map(share)))
         },
         /// Adds that timed out or never completed.
         IndeterminateAdds { count: usize } =>

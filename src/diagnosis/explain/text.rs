@@ -46,7 +46,7 @@ impl ReportLine {
 }
 
 impl Explanation {
-    /// Returns the explanation without the steps that only retell where a value went, which a trace shows.
+    /// Returns the explanation without the steps that only retell what a trace shows.
     #[must_use]
     pub fn beside_trace(&self) -> Self {
         let has_switch = |step: &ExplanationStep| {
@@ -55,10 +55,24 @@ impl Explanation {
         let is_in_trace = |step: &ExplanationStep| match step.claim {
             _ if has_switch(step) => false,
             Claim::Sent { .. } | Claim::Had => true,
-            Claim::Operation { .. } | Claim::Has | Claim::Lacks => self.value.is_some(),
-            Claim::NotSent | Claim::Outage | Claim::Remark { .. } => false,
+            Claim::Operation { .. } | Claim::Has | Claim::Lacks => {
+                self.value.is_some() || self.topic == Topic::WrongSum
+            }
+            Claim::Remark { .. } => matches!(step.fact(), Some(StepFact::AnsweredNobody { .. })),
+            Claim::NotSent | Claim::Outage => false,
         };
         Self { steps: self.steps.iter().filter(|step| !is_in_trace(step)).cloned().collect(), ..self.clone() }
+    }
+
+    /// Returns whether a hint already says what a step says.
+    fn is_in_hint(&self, step: &ExplanationStep) -> bool {
+        self.hints.iter().any(|hint| match (hint, &step.claim) {
+            (Hint::NoRetry { to, .. }, Claim::NotSent) => step.node.as_ref() == Some(to),
+            (Hint::IdsRepeatAfterRestart { outage, .. }, Claim::Outage) => {
+                step.time_us == Some(outage.from_us) && outage.undone.is_empty()
+            }
+            _ => false,
+        })
     }
 
     /// Returns the title, the hints (first, because they are the most useful), the steps, the listing and the command.
@@ -84,7 +98,8 @@ impl Explanation {
         let title = ReportLine::Title(shortened(format!("{}: {}", self.topic.label(), self.title)));
         let mut entries: Vec<(ReportLine, &[Site])> = vec![(title, &self.sites)];
         entries.extend(self.hints.iter().map(|it| (ReportLine::Step(hint(it)), &[][..])));
-        entries.extend(self.steps.iter().map(|step| (ReportLine::Step(line(step)), &step.sites[..])));
+        let steps = self.steps.iter().filter(|step| !self.is_in_hint(step));
+        entries.extend(steps.map(|step| (ReportLine::Step(line(step)), &step.sites[..])));
         if entries.len() > max_lines {
             // The conclusion is at the end, so omit the middle.
             let omitted = max_lines - max_lines / 2 - 1..entries.len() - max_lines / 2;

@@ -66,6 +66,11 @@ pub fn summary(assessment: &Assessment, facts: &SummaryContext, screen: Screen) 
         for outcome in assessment.set_aside() {
             details.line("set aside", &format!("{} check: {}", outcome.check.name(), outcome.brief()));
         }
+    } else if assessment.early_end.is_none() {
+        // A flood and the replicas have their own lines.
+        for warning in assessment.warnings.iter().filter(|it| !matches!(it.check, Check::Flood | Check::Converged)) {
+            details.line("also found", &warning.brief());
+        }
     }
     details.notes_and_files(facts);
     let mut look_at: Vec<&str> = Vec::new();
@@ -98,6 +103,9 @@ pub fn warnings(assessment: &Assessment) -> Vec<String> {
 fn warnings_by_check(assessment: &Assessment) -> Vec<(Check, String)> {
     let others = assessment.warnings.iter().filter(|warning| Some(*warning) != assessment.caveat());
     let sentence = |warning: &CheckOutcome| {
+        if assessment.verdict == Verdict::False {
+            return format!("also found: {}", warning.brief());
+        }
         // These findings are the reason why Maelstrom has no verdict, so it does not ignore them.
         let is_reason = warning.check == Check::Evidence && assessment.verdict == Verdict::Unknown;
         let maelstrom = if is_reason { "" } else { "Maelstrom ignores this, but " };
@@ -106,10 +114,12 @@ fn warnings_by_check(assessment: &Assessment) -> Vec<(Check, String)> {
     others.map(|warning| (warning.check, sentence(warning))).collect()
 }
 
-/// Formats the [`warnings`] as labeled lines, apart from a flood, which is printed with the verdict.
+/// Formats the [`warnings`] as labeled lines, apart from a flood, which is printed with the verdict. An invalid test
+/// needs no warning, so its [`summary`] lists these findings.
 pub fn warning_lines(assessment: &Assessment, screen: Screen) -> String {
     let mut lines = SummaryText::new(screen);
-    for (_, warning) in warnings_by_check(assessment).into_iter().filter(|(check, _)| *check != Check::Flood) {
+    let is_needed = |(check, _): &(Check, String)| *check != Check::Flood && assessment.verdict != Verdict::False;
+    for (_, warning) in warnings_by_check(assessment).into_iter().filter(is_needed) {
         lines.painted("warning", &screen.paint(Color::Yellow, &warning));
     }
     lines.text
