@@ -50,9 +50,15 @@ pub fn cost(evidence: &Evidence<'_>) -> Option<Explanation> {
     steps.extend(copies(evidence, &journeys));
     steps.extend(growth(evidence));
     let name = slowest.to_json();
-    let took = duration(latency * 1_000);
-    let title =
-        format!("no values were lost; the slowest, {name}, was visible everywhere {took} after it was acknowledged");
+    // The stable latency only says what the reads saw. The value may have arrived long after the last read missed it.
+    let title = if *latency == 0 {
+        format!("no values were lost, and no read found one missing for 1 ms or more; value {name} is an example")
+    } else {
+        let took = duration(latency * 1_000);
+        format!(
+            "no values were lost; the slowest, {name}, was last missing from a read {took} after it was acknowledged"
+        )
+    };
     Some(Explanation { value: Some(name), ..Explanation::new(Topic::Cost, title, steps) })
 }
 
