@@ -76,7 +76,7 @@ fn the_message_of_each_step_is_marked_whether_or_not_the_finding_cites_it() {
         ("4s", r#"invoke n0 {"type":"broadcast","message":14}"#),
         ("4s", "delay n0 > n1 news by 500ms"),
     ];
-    let run = Run::of_plan("broadcast_once.py", "-w broadcast --node-count 2", &steps);
+    let run = Run::of_plan("broadcast_once.py", "-w broadcast --node-count 2 --strict", &steps);
     let (marked, stored) = (checked_marks(&run.printed), rows(&run, &[]));
     for word in ["DROPPED", "DUPLICATED", "again, which n0 sent", "POSTPONED", "LATENCY"] {
         assert!(marked.iter().any(|row| row.contains(word)), "{word}: {}", run.printed);
@@ -103,7 +103,13 @@ fn the_report_of_a_lost_value_says_each_thing_once() {
     if !is_possible() {
         return;
     }
-    let steps = [("1s", r#"invoke n1 {"type":"broadcast","message":12}"#), ("1s", "lose n1 > n0 news")];
+    // Each node lacks a value, so one is lost in whichever order the final reads occur.
+    let steps = [
+        ("1s", r#"invoke n0 {"type":"broadcast","message":11}"#),
+        ("1s", "lose n0 > n1 news"),
+        ("2s", r#"invoke n1 {"type":"broadcast","message":12}"#),
+        ("2s", "lose n1 > n0 news"),
+    ];
     let run = Run::of_plan("broadcast_once.py", "-w broadcast --node-count 2", &steps);
     let report = collapse_whitespace(&run.printed);
     let counts = ["never resent", " differ", "--strict"].map(|words| report.matches(words).count());
