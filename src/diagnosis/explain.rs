@@ -49,21 +49,21 @@ use std::mem::{Discriminant, discriminant};
 
 use serde::Serialize;
 
+pub use crate::evidence::Evidence;
+pub use crate::evidence::faults::{Faults, Outage, OutageKind, PartitionSpan};
+pub use crate::evidence::place::{Place, SOURCE_SEPARATOR};
+pub use crate::evidence::run_info::{ClientProgramInfo, DivergedRegister, LocatedViolation, RunInfo};
 pub use assertions::violated_assertions;
 pub use cost::cost;
 pub use crashes::summarize_crashes;
 pub use disagreements::disagreement;
-pub use evidence::Evidence;
-pub use evidence::place::{Place, SOURCE_SEPARATOR};
 pub use facts::{
     BatchValue, LocalReply, MessageAt, MessageFrom, NodeAdds, OutcomeCount, PollExchange, QuotedOp, ServiceCall,
     Transaction, TypeCount, Witness,
 };
-pub use faults::{Faults, Outage, OutageKind, PartitionSpan};
 pub use hints::Hint;
 pub use remarks::{BadWrite, StepFact};
 pub use reported::violated_facts;
-pub use run_info::{ClientProgramInfo, DivergedRegister, LocatedViolation, RunInfo};
 pub use sites::{NoOrigin, Site, SiteEvent};
 pub use stuck::silent_nodes;
 pub use suspicions::Suspicion;
@@ -78,8 +78,7 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 use gossip_gloomers_simulator::workload::Data;
 
-use crate::evidence::{self, bodies, faults, run_info};
-use crate::excerpt::{self, Focus};
+use crate::excerpt::Focus;
 pub use crate::words;
 
 /// The maximum number of explanations per run.

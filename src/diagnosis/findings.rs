@@ -7,13 +7,13 @@ use gossip_gloomers_checker::check::CheckReport;
 use gossip_gloomers_checker::quote::{one_line, shell_word};
 use gossip_gloomers_simulator::judge::{AddedFindings, Results};
 
-use crate::explain::words::counted;
 use crate::explain::{
     Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost, disagreement, failed_check,
     violated_assertions, violated_facts,
 };
 use crate::locate::Locations;
 use crate::trace::{MARK, TraceSubject};
+use crate::words::counted;
 
 /// The maximum number of explanations in a short report, not counting the cause.
 const MAX_SHOWN: usize = 3;

@@ -1,10 +1,10 @@
 //! Explains violated assertions: the host, the time, the source line, the details, and what had just happened.
 
+use crate::evidence::Evidence;
+use crate::evidence::run_info::LocatedViolation;
 use crate::explain::crashes::last_received;
-use crate::explain::evidence::Evidence;
-use crate::explain::run_info::LocatedViolation;
-use crate::explain::words::seconds;
 use crate::explain::{Explanation, ExplanationStep, Place, Site, SiteEvent, StepFact, Topic, hosts, sort_by_time};
+use crate::words::seconds;
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::cluster::assertions::Violation;
 

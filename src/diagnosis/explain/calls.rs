@@ -9,9 +9,9 @@ use gossip_gloomers_simulator::services::Services;
 use gossip_gloomers_simulator::workload::Data;
 use serde_json::Value as Json;
 
-use crate::explain::bodies::TracedItem;
-use crate::explain::evidence::{Evidence, OpPair, span};
-use crate::explain::excerpt::{Focus, excerpt};
+use crate::evidence::bodies::TracedItem;
+use crate::evidence::{Evidence, OpPair, span};
+use crate::excerpt::{Focus, excerpt};
 use crate::explain::{BadWrite, ExplanationStep, Hint, MessageAt, OutageKind, ServiceCall, StepFact};
 
 /// The error code for a missing key (protocol §2.3).

@@ -6,8 +6,8 @@
 use gossip_gloomers_checker::history::{Op, OpKind, Process};
 use gossip_gloomers_simulator::runner::ClientFailure;
 
-use crate::explain::evidence::{Evidence, OpPair};
-use crate::explain::excerpt::excerpt;
+use crate::evidence::{Evidence, OpPair};
+use crate::excerpt::excerpt;
 use crate::explain::operations::error_of;
 use crate::explain::{Explanation, ExplanationStep, Topic, sort_by_time};
 

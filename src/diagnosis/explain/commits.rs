@@ -6,10 +6,10 @@ use std::slice::from_ref;
 use gossip_gloomers_checker::history::OpKind;
 use serde_json::Value as Json;
 
+use crate::evidence::bodies::TracedItem;
+use crate::evidence::{Evidence, OpPair};
 use crate::explain::Hint;
-use crate::explain::bodies::TracedItem;
 use crate::explain::calls::{self, KvCall};
-use crate::explain::evidence::{Evidence, OpPair};
 use crate::explain::operations::{parts, written_items};
 
 /// Returns the first hint that matches the service calls of these transactions.

@@ -9,11 +9,11 @@ use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::workload::Data;
 
-use crate::explain::evidence::Evidence;
+use crate::evidence::Evidence;
 use crate::explain::journey::Journey;
 use crate::explain::sets::subjects;
-use crate::explain::words::duration;
 use crate::explain::{Explanation, ExplanationStep, StepFact, Topic, TypeCount};
+use crate::words::duration;
 
 /// The maximum number of values whose messages are counted. The slowest values are chosen.
 const MAX_VALUES: usize = 100;

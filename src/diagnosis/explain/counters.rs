@@ -8,13 +8,13 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
 use serde_json::Value as Json;
 
+use crate::evidence::{Evidence, OpPair, span};
 use crate::explain::calls::{CallKind, CallProblem, KvCall};
-use crate::explain::evidence::{Evidence, OpPair, span};
-use crate::explain::words::counted;
 use crate::explain::{
     ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, NodeAdds, StepFact, Topic, calls,
     outcome_step,
 };
+use crate::words::counted;
 
 /// Explains one wrong final read for each distinct value.
 pub(super) fn cases(evidence: &Evidence<'_>, report: &CounterReport) -> ExplainedAnomalies {

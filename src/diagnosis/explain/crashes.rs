@@ -7,11 +7,11 @@ use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::cluster::crash_output::{cause, cause_signature};
 use gossip_gloomers_simulator::network::{CrashRecord, Journal, MessageRecord};
 
-use crate::explain::evidence::Evidence;
-use crate::explain::excerpt::body_excerpt;
+use crate::evidence::Evidence;
+use crate::excerpt::body_excerpt;
 use crate::explain::requests::{message_step, reply_to};
-use crate::explain::words::{duration, of_nodes, seconds};
 use crate::explain::{Claim, Explanation, ExplanationStep, StepFact, Topic};
+use crate::words::{duration, of_nodes, seconds};
 
 /// The maximum number of causes in the one-line summary.
 const MAX_CAUSES: usize = 2;

@@ -7,12 +7,12 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_simulator::judge::Check;
 use gossip_gloomers_simulator::network::MessageRecord;
 
-use crate::explain::bodies::TracedItem;
-use crate::explain::evidence::Evidence;
-use crate::explain::excerpt::Focus;
+use crate::evidence::bodies::TracedItem;
+use crate::evidence::run_info::DivergedRegister;
+use crate::evidence::{Evidence, OpPair};
+use crate::excerpt::Focus;
 use crate::explain::journey::{Journey, TracedValue};
 use crate::explain::operations::{writes, written_items};
-use crate::explain::run_info::DivergedRegister;
 use crate::explain::unexplained::quoted;
 use crate::explain::{Claim, Explanation, ExplanationStep, Topic};
 
@@ -26,14 +26,17 @@ const MIN_OBSERVED_US: i64 = 5_000_000;
 pub fn disagreement(evidence: &Evidence<'_>, check: &str, why: &str) -> Option<Explanation> {
     let explanation = |steps| Explanation::new(Topic::FailedCheck, why.to_owned(), steps);
     if check == Check::FinalReads.name() {
-        return final_reads(evidence).map(explanation);
+        return final_reads(evidence).map(|(reads, focus)| {
+            let steps = quoted(evidence, reads, &focus);
+            Explanation { focus, ..explanation(steps) }
+        });
     }
     (check == Check::Converged.name()).then(|| missing_write(evidence, why).unwrap_or_else(|| explanation(Vec::new())))
 }
 
-/// Quotes the first final read, and the first one that differs from it. Returns `None` if the check met a read that did
-/// not succeed before it met a difference.
-fn final_reads(evidence: &Evidence<'_>) -> Option<Vec<ExplanationStep>> {
+/// Returns the first final read, the first one that differs from it, and the difference. Returns `None` if the check
+/// met a read that did not succeed before it met a difference.
+fn final_reads<'a>(evidence: &Evidence<'a>) -> Option<(Vec<OpPair<'a>>, Vec<Focus>)> {
     let reads: Vec<_> = evidence.history.pairs().filter(|(begin, _)| begin.f == "read").collect();
     let (first, others) = reads[reads.len().checked_sub(evidence.setting.concurrency)?..].split_first()?;
     let contents = |end: Option<&Op>| -> Option<BTreeSet<i64>> {
@@ -43,10 +46,10 @@ fn final_reads(evidence: &Evidence<'_>) -> Option<Vec<ExplanationStep>> {
     let expected = contents(first.1)?;
     for other in others {
         if let Some(value) = expected.symmetric_difference(&contents(other.1)?).next() {
-            return Some(quoted(evidence, vec![*first, *other], &[Focus::item(None, Some(&Value::Int(*value)))]));
+            return Some((vec![*first, *other], vec![Focus::item(None, Some(&Value::Int(*value)))]));
         }
     }
-    Some(quoted(evidence, vec![*first], &[]))
+    Some((vec![*first], Vec::new()))
 }
 
 /// Traces a write that one replica of a register has and the other lacks. If there are two such writes, one that never

@@ -11,7 +11,7 @@ use gossip_gloomers_simulator::network::MessageRecord;
 use serde::Serialize;
 
 use crate::evidence::Evidence;
-use crate::explain::words::{duration, seconds};
+use crate::words::{duration, seconds};
 
 /// Declares an enum of facts together with a sentence for each variant. The sentence can use the variant's fields by
 /// name. In JSON, `type` holds the name of the variant.

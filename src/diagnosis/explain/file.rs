@@ -24,7 +24,7 @@ use ruzstd::decoding::StreamingDecoder;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::explain::run_info::RunInfo;
+use crate::evidence::run_info::RunInfo;
 
 pub use compress::compress;
 

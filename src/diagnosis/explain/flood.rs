@@ -8,8 +8,8 @@ use std::collections::HashMap;
 
 use gossip_gloomers_simulator::network::MessageRecord;
 
-use crate::explain::evidence::Evidence;
-use crate::explain::excerpt::excerpt;
+use crate::evidence::Evidence;
+use crate::excerpt::excerpt;
 use crate::explain::requests::{error_text, message_step, reply_to};
 use crate::explain::{Explanation, Topic};
 

@@ -7,7 +7,7 @@ use serde::{Serialize, Serializer};
 
 use crate::explain::Outage;
 use crate::explain::facts::{BatchValue, LocalReply, MessageAt, PollExchange, ServiceCall, Witness, facts};
-use crate::explain::words::{counted, duration, seconds};
+use crate::words::{counted, duration, seconds};
 
 facts! {
     /// A notable fact of a run. "The value" means the value being explained.

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use gossip_gloomers_simulator::nemesis::{Family, FaultSpan, HistoryPoint};
 
-use crate::explain::evidence::Evidence;
+use crate::evidence::Evidence;
 use crate::explain::{ExplanationStep, StepFact};
 
 /// The maximum number of faults that are added to one explanation, so that they do not bury its other steps.

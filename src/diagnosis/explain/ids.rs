@@ -6,11 +6,11 @@ use gossip_gloomers_checker::check::unique_ids::UniqueIdsReport;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
 
+use crate::evidence::faults::Outage;
+use crate::evidence::{Evidence, OpPair};
 use crate::explain::calls::{self, CallKind, CallProblem, KvCall};
-use crate::explain::evidence::{Evidence, OpPair};
-use crate::explain::faults::Outage;
-use crate::explain::words::{list, times};
 use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, Topic};
+use crate::words::{list, times};
 
 /// The maximum number of requests listed.
 const MAX_REQUESTS: usize = 4;

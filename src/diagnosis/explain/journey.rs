@@ -6,12 +6,12 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 
-use crate::explain::bodies::TracedItem;
-use crate::explain::evidence::Evidence;
-use crate::explain::faults::{OutageKind, PartitionSpan};
+use crate::evidence::Evidence;
+use crate::evidence::bodies::TracedItem;
+use crate::evidence::faults::{OutageKind, PartitionSpan};
 use crate::explain::requests::describe_fate;
-use crate::explain::words::{counted, duration, list, seconds, subject_and_verb, times};
 use crate::explain::{Claim, Explanation, ExplanationStep, StepFact, Topic, outcome_step};
+use crate::words::{counted, duration, list, seconds, subject_and_verb, times};
 
 /// The shortest gap in socket traffic that is reported. It is longer than typical heartbeat intervals.
 const MIN_SILENCE: Duration = Duration::from_secs(1);

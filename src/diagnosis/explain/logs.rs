@@ -14,16 +14,16 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 use index::{LogIndex, PolledEntry};
 use polls::Poll;
 
+use crate::evidence::bodies::TracedItem;
+use crate::evidence::{Evidence, OpPair};
 use crate::excerpt::Focus;
-use crate::explain::bodies::TracedItem;
-use crate::explain::evidence::{Evidence, OpPair};
 use crate::explain::journey::TracedValue;
 use crate::explain::operations::parts;
 use crate::explain::requests::local_reply;
-use crate::explain::words::list;
 use crate::explain::{
     ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, StepFact, Topic, calls, sort_by_time,
 };
+use crate::words::list;
 
 /// The maximum number of operations listed for one log entry.
 const MAX_LISTED: usize = 2;

@@ -11,8 +11,8 @@ use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::MessageRecord;
 use serde_json::Map;
 
-use crate::explain::bodies::TracedItem;
-use crate::explain::evidence::Evidence;
+use crate::evidence::Evidence;
+use crate::evidence::bodies::TracedItem;
 use crate::explain::journey::{Journey, TracedValue};
 use crate::explain::operations::{added_items, has};
 use crate::explain::{BatchValue, Claim, ExplanationStep, Hint, Witness, stuck};

@@ -2,9 +2,9 @@
 
 use gossip_gloomers_simulator::network::{MessageRecord, MuteRecord};
 
-use crate::explain::evidence::Evidence;
-use crate::explain::words::seconds;
+use crate::evidence::Evidence;
 use crate::explain::{Explanation, ExplanationStep, Hint, StepFact, Topic};
+use crate::words::seconds;
 
 /// Returns one explanation for each muted node.
 pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanation> {

@@ -1,6 +1,6 @@
 //! Reads the contents of an operation: its error, the elements of a set, and the micro-operations of a transaction.
 
-use crate::explain::bodies::TracedItem;
+use crate::evidence::bodies::TracedItem;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_checker::quote::truncate_chars;

@@ -7,12 +7,12 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_simulator::network::MessageRecord;
 use serde_json::Value as Json;
 
+use crate::evidence::{Evidence, OpPair, span};
 use crate::explain::calls::{self, CallKind, CallProblem, KvCall};
-use crate::explain::evidence::{Evidence, OpPair, span};
 use crate::explain::operations::error_of;
 use crate::explain::requests::{local_reply, message_step};
-use crate::explain::words::{counted, duration, seconds};
 use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, StepFact, Topic, sockets};
+use crate::words::{counted, duration, seconds};
 
 /// This many cas operations are unlikely to all succeed by chance. Clients use five different values, so each
 /// cas succeeds about one time in five.

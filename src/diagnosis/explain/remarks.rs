@@ -8,8 +8,8 @@ use serde::Serialize;
 use crate::explain::facts::{
     MessageAt, MessageFrom, NodeAdds, OutcomeCount, PollExchange, QuotedOp, Transaction, TypeCount, facts,
 };
-use crate::explain::words::{NodeList, counted, duration, list, seconds};
 use crate::explain::{Outage, PartitionSpan};
+use crate::words::{NodeList, counted, duration, list, seconds};
 
 facts! {
     /// The fact behind a [remark](super::Claim::Remark). "The value" means the value being explained.

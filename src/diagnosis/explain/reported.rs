@@ -3,8 +3,8 @@
 use gossip_gloomers_simulator::cluster::assertions::Location;
 use gossip_gloomers_simulator::cluster::facts::{FactReport, FactViolation};
 
+use crate::evidence::Evidence;
 use crate::explain::assertions::context;
-use crate::explain::evidence::Evidence;
 use crate::explain::{Explanation, Place, Site, SiteEvent, StepFact, Topic, sort_by_time};
 
 /// Returns one explanation for each violation, in the order in which they were found.

@@ -8,16 +8,16 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 
+use crate::evidence::faults::Outage;
+use crate::evidence::{Evidence, OpPair, span};
+use crate::excerpt::excerpt;
 use crate::explain::clients::on_node;
-use crate::explain::evidence::{Evidence, OpPair, span};
-use crate::explain::excerpt::excerpt;
-use crate::explain::faults::Outage;
 use crate::explain::operations::error_of;
-use crate::explain::words::{duration, seconds};
 use crate::explain::{
     Claim, Explanation, ExplanationStep, LocalReply, MAX_EXPLAINED, OutcomeCount, StepFact, Topic, hosts, sockets,
     sort_by_time,
 };
+use crate::words::{duration, seconds};
 
 /// The maximum number of a node's messages that the explanation of an operation lists.
 const MAX_LISTED: usize = 5;

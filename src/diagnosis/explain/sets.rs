@@ -5,16 +5,16 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_simulator::network::Fate;
 
-use crate::explain::bodies::TracedItem;
-use crate::explain::evidence::Evidence;
-use crate::explain::excerpt::{Focus, excerpt};
+use crate::evidence::Evidence;
+use crate::evidence::bodies::TracedItem;
+use crate::excerpt::{Focus, excerpt};
 use crate::explain::journey::TracedValue;
 use crate::explain::operations::{added_items, has};
-use crate::explain::words::{duration, list, seconds, times};
 use crate::explain::{
     Claim, ExplainedAnomalies, Explanation, ExplanationStep, MAX_EXPLAINED, MessageFrom, StepFact, Topic, losses,
     outcome_step,
 };
+use crate::words::{duration, list, seconds, times};
 
 /// The maximum number of undelivered messages listed when a value cannot be traced.
 const MAX_FAILED: usize = 5;

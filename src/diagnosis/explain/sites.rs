@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use serde::{Deserialize, Serialize};
 
 use crate::evidence::place::Place;
-use crate::explain::words::{counted, seconds};
+use crate::words::{counted, seconds};
 
 /// The reason why no line is shown as the origin of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

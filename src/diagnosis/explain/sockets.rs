@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::explain::evidence::{Evidence, span};
+use crate::evidence::{Evidence, span};
 use crate::explain::{Claim, ExplanationStep, StepFact, sort_by_time};
 
 /// The maximum number of faults that are added to one explanation.

@@ -10,12 +10,12 @@ use gossip_gloomers_simulator::cluster::crash_output::{DataRace, cause, cause_si
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::workload::Data;
 
+use crate::evidence::Evidence;
 use crate::explain::crashes::{last_received, wrote};
-use crate::explain::evidence::Evidence;
 use crate::explain::operations::is_update;
 use crate::explain::requests::message_step;
-use crate::explain::words::{after_time, at_time, counted, list, of_nodes, seconds};
 use crate::explain::{Explanation, OutageKind, StepFact, Topic};
+use crate::words::{after_time, at_time, counted, list, of_nodes, seconds};
 
 /// In real time, the arrival of a request and the exception that it caused may be recorded up to this far apart.
 const MAX_EXCEPTION_DELAY: Duration = Duration::from_millis(100);

@@ -2,7 +2,7 @@
 
 use gossip_gloomers_simulator::network::Fate;
 
-use crate::explain::evidence::Evidence;
+use crate::evidence::Evidence;
 use crate::explain::stuck::unanswered;
 use crate::explain::{Claim, Explanation, ExplanationStep, StepFact, Topic};
 

@@ -3,9 +3,9 @@
 use gossip_gloomers_checker::quote::one_line;
 
 use crate::excerpt::both_ends;
-use crate::explain::words::seconds;
 use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Site, StepFact, Topic};
 pub use crate::trace::INDENT;
+use crate::words::seconds;
 
 /// The maximum line length in characters. It is generous because explanations are short and long lines wrap.
 const MAX_CHARS: usize = 400;

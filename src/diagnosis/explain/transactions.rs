@@ -10,17 +10,17 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::workload::Data;
 
-use crate::explain::bodies::TracedItem;
-use crate::explain::evidence::Evidence;
-use crate::explain::excerpt::{Focus, excerpt};
+use crate::evidence::Evidence;
+use crate::evidence::bodies::TracedItem;
+use crate::excerpt::{Focus, excerpt};
 use crate::explain::journey::TracedValue;
 use crate::explain::operations::{parts, steps, writes, written_items};
 use crate::explain::remarks::describe_cycle;
-use crate::explain::words::seconds;
 use crate::explain::{
     Claim, ExplainedAnomalies, Explanation, ExplanationStep, Hint, QuotedOp, StepFact, Topic, Transaction, calls,
     commits,
 };
+use crate::words::seconds;
 
 /// The maximum number of characters quoted from a transaction.
 const MAX_CHARS: usize = 120;

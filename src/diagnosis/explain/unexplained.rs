@@ -5,9 +5,9 @@ use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_checker::json;
 use gossip_gloomers_simulator::network::MessageRecord;
 
+use crate::evidence::{Evidence, OpPair};
+use crate::excerpt::{Focus, body_excerpt};
 use crate::explain::clients::on_node;
-use crate::explain::evidence::{Evidence, OpPair};
-use crate::explain::excerpt::{Focus, body_excerpt};
 use crate::explain::operations::error_of;
 use crate::explain::{Explanation, ExplanationStep, Topic};
 

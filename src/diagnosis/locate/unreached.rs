@@ -19,8 +19,8 @@ use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::replay::{self, Diverged};
 use super::sources::Sources;
-use crate::explain::words::counted;
 use crate::explain::{Evidence, Explanation, Topic};
+use crate::words::counted;
 
 /// The module that installs the trace function. Python imports a module with this name when it starts.
 const PYTHON_HOOK: (&str, &str) = ("sitecustomize.py", include_str!("unreached/sitecustomize.py"));

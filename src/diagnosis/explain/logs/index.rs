@@ -7,7 +7,7 @@ use gossip_gloomers_checker::history::Op;
 
 use super::polls::{self, Poll};
 use super::{polled, sent, text};
-use crate::explain::evidence::{Evidence, OpPair};
+use crate::evidence::{Evidence, OpPair};
 
 /// A log entry that a successful poll returned.
 pub(super) struct PolledEntry<'a> {

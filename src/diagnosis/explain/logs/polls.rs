@@ -6,8 +6,8 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_simulator::network::MessageRecord;
 use serde_json::Value as Json;
 
-use crate::explain::evidence::{Evidence, Exchange};
-use crate::explain::excerpt::{Focus, body_excerpt};
+use crate::evidence::{Evidence, Exchange};
+use crate::excerpt::{Focus, body_excerpt};
 use crate::explain::{ExplanationStep, PollExchange, StepFact};
 
 /// The maximum number of characters quoted from a reply.
