@@ -26,7 +26,9 @@ fn a_padded_list_is_quoted_and_gets_no_hint() {
 #[test]
 fn an_overwrite_without_concurrency_is_not_called_a_race() {
     let Some((run, all)) = run("overwrites", "-w g-counter --node-count 2 --rate 5 --time-limit 3") else { return };
-    assert!(hints(&all[0]).contains(&"lost-updates") && !run.explained(&[]).contains("race"), "{}", run.printed);
+    // The path of the checkout may contain the word.
+    let explained = run.explained(&[]).replace(env!("CARGO_MANIFEST_DIR"), "");
+    assert!(hints(&all[0]).contains(&"lost-updates") && !explained.contains("race"), "{}", run.printed);
 }
 
 #[test]

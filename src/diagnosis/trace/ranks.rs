@@ -31,7 +31,7 @@ pub(super) enum Reason {
     Required,
     /// A fault, a crash, or the cause of an exception.
     Incident,
-    /// The start of a flood, the first effects of a fault, or a message that reaches a node right after a cited request.
+    /// The start of a flood, the first effects of a fault, or what reaches a node right after a cited request.
     NearCited,
     /// A request, a reply or a timeout.
     Operation,
