@@ -14,6 +14,7 @@ mod oracle;
 mod programs;
 mod run;
 mod sets;
+mod shrinking;
 mod slow_start;
 mod source_lines;
 mod trace;

@@ -1,33 +1,38 @@
 //! Shrinks a failed test to a minimal plan that has the same finding. Both `gloomers test` and the swarm use it.
 //!
-//! The failed run is recorded as a plan. The shrinker then edits that plan in passes, and keeps every variant whose
-//! report starts with the same finding, until no pass changes anything. It removes the end of the test, faults,
+//! The failed run is recorded as a plan. The shrinker then edits that plan in passes, and keeps every simpler variant
+//! whose report starts with the same finding, until no pass gains anything. It removes the end of the test, faults,
 //! operations, choices, nodes, clients, parts of requests and idle time.
 
+mod chance;
 mod ddmin;
 mod edits;
 mod finding;
 mod hosts;
+mod idle;
 mod latency;
+mod order;
 mod passes;
+mod profile;
 mod reproduction;
 mod requests;
+mod schedule;
 mod search;
 mod summaries;
 mod times;
 
 use gossip_gloomers_simulator::judge::{Assessment, Judgement};
-use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
-use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::plan::FinishedRun;
+use gossip_gloomers_simulator::runner::{NodeSource, TestConfig, is_requested};
 
 use crate::diagnose::{FinishedTest, explain};
+use crate::explain::Topic;
 use crate::limits::{Cost, EarlyStop, Limits};
-use crate::trials::{JudgedRun, Trial, Trials, Unfinished, run_and_judge};
+use crate::trials::{JudgedRun, Trial, Trials, Unfinished, run_and_judge, run_until_crash};
 use crate::workers::IsCanceled;
 use finding::FindingKey;
-use passes::SearchRules;
 pub use reproduction::Reproduction;
-use search::Search;
+use search::{Search, SearchRules};
 
 /// The settings of a search.
 #[derive(Clone, Copy)]
@@ -61,53 +66,89 @@ pub struct Shrunk {
     pub early_stop: Option<EarlyStop>,
     /// The number of runs.
     pub runs: usize,
+    /// Whether the plan has only a few operations, or at least fewer than the failed test. If not, a report must not
+    /// call it minimal.
+    pub is_reduced: bool,
+}
+
+/// Returns whether a test can be replayed exactly, or may be once it has only one processor.
+pub fn can_shrink(FinishedTest { config, outcome, .. }: &FinishedTest<'_>) -> bool {
+    let may_become_exact = config.processors > 1 && !outcome.extended.is_exact;
+    outcome.extended.is_reproducible || may_become_exact && !outcome.aborted_by.as_ref().is_some_and(is_requested)
 }
 
 /// Shrinks a test that did not pass. Returns `None` if the test shows no misbehavior that a plan reproduces.
 pub fn shrink(test: &FinishedTest<'_>, judgement: &Judgement, settings: Settings<'_>) -> Option<Shrunk> {
     let run = FinishedRun { config: test.config, outcome: &test.outcome };
     let findings = explain(test, &test.evidence(), judgement);
-    let first = findings.first().filter(|_| test.outcome.extended.is_reproducible)?;
+    let first = findings.first().filter(|_| can_shrink(test))?;
     let finding = FindingKey::of(first, judgement)?;
-    let try_variant = |variant: &TestConfig, max_work| try_variant(variant, max_work, &finding, settings);
-    let original =
-        Reproduction { config: run.to_plan(Messages::Seeded), ..Reproduction::of(run, first, judgement.failure()) };
-    let mut search = Search::new(Trials::new(&try_variant, settings.limits), original);
+    let original = Reproduction::of(run, first, judgement.failure(), false);
+    let is_declined = first.topic == Topic::Refused || finding.is_statistical() && !original.has_unexpected_errors;
     let rules = SearchRules {
         min_nodes: settings.min_nodes,
+        narrows_partitions: settings.narrows_partitions,
         is_statistical: finding.is_statistical(),
+        has_reference: is_declined && test.config.guarantees().obeys_generator,
         is_flood: finding.is_flood(),
     };
-    let result = search.shrink(rules).and_then(|()| {
-        if settings.narrows_partitions {
-            search.narrow_partitions()?;
-        }
-        search.polish()?;
-        if rules.is_flood { Ok(None) } else { search.latency_threshold() }
-    });
+    let try_variant = |variant: &TestConfig, max_work| try_variant(variant, max_work, &finding, rules, settings);
+    let mut search = Search::new(Trials::new(&try_variant, settings.limits), rules, original);
+    if !test.outcome.extended.is_reproducible && search.restart_on_one_processor(test.config) != Ok(true) {
+        return None;
+    }
+    let (operations_before, gains_before) = (search.operations(), search.gains);
+    let latency_threshold = search.shrink().ok().flatten();
+    search.profile.print_if_requested();
     // The recorded plan repeats the run, but a plan is judged more leniently if it has very few operations of a type.
-    let is_confirmed = search.improvements > 0 || !rules.is_statistical;
+    if rules.is_statistical && search.gains == gains_before {
+        return None;
+    }
+    search.settle_idle_steps();
+    let is_reduced = search.operations() <= edits::SMALL || search.operations() < operations_before;
     let Search { best: minimal, trials: Trials { early_stop, runs, .. }, .. } = search;
-    is_confirmed.then(|| Shrunk { minimal, latency_threshold: result.ok().flatten(), early_stop, runs })
+    Some(Shrunk { minimal, latency_threshold, early_stop, runs, is_reduced })
 }
 
 fn try_variant(
     config: &TestConfig,
     max_work: u64,
     finding: &FindingKey,
+    rules: SearchRules,
     settings: Settings<'_>,
 ) -> Result<(Trial<Reproduction>, Cost), Unfinished> {
     (settings.before_run)(config);
-    let JudgedRun { outcome, judgement } = run_and_judge(config, Some(max_work), settings.is_canceled)?;
+    let run = if finding.allows_crash() { run_and_judge } else { run_until_crash };
+    let JudgedRun { outcome, judgement } = run(config, Some(max_work), settings.is_canceled)?;
     let cost = Cost { work: outcome.work, startup_work: outcome.startup_work };
     (settings.after_run)(cost);
     if !finding.fits(&judgement) || !outcome.extended.is_reproducible {
         let is_valid = judgement.assessment().is_some_and(Assessment::is_valid);
         return Ok((if is_valid { Trial::Valid } else { Trial::Other }, cost));
     }
+    if rules.has_reference
+        && finding.fits(&run_and_judge(&with_built_in_nodes(config), None, settings.is_canceled)?.judgement)
+    {
+        return Ok((Trial::Other, cost));
+    }
     let test = FinishedTest::new(config, outcome);
     let findings = explain(&test, &test.evidence(), &judgement);
     let first = findings.first().filter(|first| finding.is_shown_by(first));
-    let keep = |first| Reproduction::of(FinishedRun { config, outcome: &test.outcome }, first, judgement.failure());
+    let run = FinishedRun { config, outcome: &test.outcome };
+    let keep = |first| Reproduction::of(run, first, judgement.failure(), config.scenario.plan().is_some());
     Ok((first.map(keep).map_or(Trial::Other, Trial::Fails), cost))
 }
+
+fn with_built_in_nodes(test: &TestConfig) -> TestConfig {
+    TestConfig {
+        subject: NodeSource::Builtin,
+        arguments: Vec::new(),
+        checker: None,
+        assertions: false,
+        durable: test.durable && test.workload.has_durable_node(),
+        ..chance::with_one_processor(test)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -10,9 +10,9 @@ use std::path::Path;
 use std::rc::Rc;
 
 use gossip_gloomers_checker::check::SearchBudget;
-use gossip_gloomers_simulator::cluster::Halt;
+use gossip_gloomers_simulator::cluster::{Halt, OutputTail};
 use gossip_gloomers_simulator::judge::{Judgement, judge};
-use gossip_gloomers_simulator::runner::{HostResources, Outcome, TestConfig, TestError, Watch, execute};
+use gossip_gloomers_simulator::runner::{HostResources, Outcome, Phase, TestConfig, TestError, Watch, execute};
 
 use crate::limits::{Cost, EarlyStop, Limits};
 use crate::workers::{IsCanceled, parallel_map};
@@ -44,11 +44,23 @@ pub enum Unfinished {
 struct Limited<'a> {
     is_canceled: &'a IsCanceled<'a>,
     max_work: Option<u64>,
+    ends_at_crash: bool,
 }
 
 impl Watch for Limited<'_> {
     fn is_interrupted(&self) -> bool {
         (self.is_canceled)()
+    }
+
+    fn on_phase(&mut self, phase: Phase) {
+        // A crash after the end of the history does not replace the history's findings.
+        self.ends_at_crash &= phase != Phase::Observing;
+    }
+
+    fn on_death(&mut self, _node: &str, _status: &str, _output: &OutputTail) {
+        if self.ends_at_crash {
+            self.max_work = Some(0);
+        }
     }
 
     fn work_limit(&self) -> Option<u64> {
@@ -73,9 +85,27 @@ pub fn run_and_judge_within(
     budget: impl FnOnce() -> SearchBudget,
     is_canceled: &IsCanceled<'_>,
 ) -> Result<JudgedRun, Unfinished> {
-    let mut outcome = match execute(config, &HostResources::default(), &mut Limited { is_canceled, max_work }) {
+    run_limited(config, Limited { is_canceled, max_work, ends_at_crash: false }, budget)
+}
+
+/// Like [`run_and_judge`], but ends the test at the first crash, which decides its verdict.
+pub(crate) fn run_until_crash(
+    config: &TestConfig,
+    max_work: Option<u64>,
+    is_canceled: &IsCanceled<'_>,
+) -> Result<JudgedRun, Unfinished> {
+    run_limited(config, Limited { is_canceled, max_work, ends_at_crash: true }, || SearchBudget::Steps)
+}
+
+fn run_limited(
+    config: &TestConfig,
+    mut watch: Limited<'_>,
+    budget: impl FnOnce() -> SearchBudget,
+) -> Result<JudgedRun, Unfinished> {
+    let Limited { is_canceled, max_work, .. } = watch;
+    let mut outcome = match execute(config, &HostResources::default(), &mut watch) {
         _ if is_canceled() => return Err(Unfinished::Canceled),
-        Err(TestError::Halt(Halt::Stopped)) => return Err(Unfinished::OverBudget),
+        Err(TestError::Halt(Halt::Stopped)) if watch.max_work == max_work => return Err(Unfinished::OverBudget),
         Err(error) => {
             let outcome = Outcome { work: FAILED_START_WORK, ..Outcome::default() };
             return Ok(JudgedRun { outcome, judgement: Judgement::of_error(&error) });
@@ -173,6 +203,21 @@ impl<'a, T: Send> Trials<'a, T> {
                 return Ok(Some(kept));
             }
         }
+    }
+
+    /// Runs a new variant without counting it, even if the search has reached its limits, but not if it was canceled.
+    /// Returns the extracted data if the variant reproduces the failure.
+    pub fn run_beyond_limits(&self, variant: &TestConfig) -> Option<T> {
+        if self.early_stop == Some(EarlyStop::Canceled) || self.tried.contains_key(&fingerprint(variant)) {
+            return None;
+        }
+        let (Trial::Fails(kept), _) = (self.try_variant)(variant, self.max_run_work).ok()? else { return None };
+        Some(kept)
+    }
+
+    /// Returns the total cost of the runs so far.
+    pub const fn spent(&self) -> Cost {
+        self.spent
     }
 
     fn work_left(&self) -> u64 {

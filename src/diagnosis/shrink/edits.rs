@@ -1,9 +1,26 @@
 //! Edits that remove steps from a plan. Every function returns a new test, and leaves it to the caller to run it.
 
 use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::nemesis::{ActiveFaults, Fault, FaultTransition};
+use gossip_gloomers_simulator::network::Shape;
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{PlanSettings, Scenario, ScenarioAction, ScenarioStep};
+
+/// A plan with at most this many operations is small. Only then are its requests edited one by one.
+pub(super) const SMALL: usize = 12;
+
+/// A plan with at most this many operations is tiny. Its variants are never tried with several seeds.
+pub(super) const TINY: usize = 4;
+
+/// What became of an operation or a turn.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct OperationFacts {
+    /// The time of the completion.
+    pub(super) end: Duration,
+    /// Whether the explanation of the finding mentions it, or else an event that directly followed it.
+    pub(super) is_cited: bool,
+}
 
 /// A class of steps that are removed in one pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,4 +127,18 @@ pub(super) fn changed(test: &TestConfig, change: impl FnOnce(&mut TestConfig)) -
     let mut test = test.clone();
     change(&mut test);
     test
+}
+
+/// Returns the test without any fault or choice, whether it comes from a step or from an option.
+pub(super) fn without_faults(test: &TestConfig) -> TestConfig {
+    let steps = test.scenario.steps().iter().filter(|step| !step.action.is_fault());
+    changed(&with_steps(test, steps.cloned()), |test| {
+        (test.loss, test.duplication, test.latency.shape, test.power_loss) = (0.0, 0.0, Shape::Constant, false);
+        test.late = 0.0;
+    })
+}
+
+/// Returns whether the seed decides where threads are preempted.
+pub(super) fn has_random_switches(test: &TestConfig) -> bool {
+    test.processors > 1 && !test.scenario.steps().iter().any(|it| matches!(it.action, ScenarioAction::Preempt { .. }))
 }

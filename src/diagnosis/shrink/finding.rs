@@ -1,9 +1,11 @@
 //! The finding that the shrinker preserves: the one that a report shows first.
 
+use std::mem::{Discriminant, discriminant};
+
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_simulator::judge::{Assessment, Check, Judgement, Signature};
 
-use crate::explain::{Explanation, Topic};
+use crate::explain::{Explanation, Hint, Topic};
 
 /// Identifies a finding independently of the nodes, values and times involved.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -11,6 +13,8 @@ pub(super) struct FindingKey {
     topic: Topic,
     /// The letters of the error that the finding is about, if different errors have the same topic.
     symptom: String,
+    /// The type of the first hint that [blames a write](blames_a_write).
+    faulty_write: Option<Discriminant<Hint>>,
     consequence: Consequence,
 }
 
@@ -24,8 +28,22 @@ enum Consequence {
 }
 
 fn symptom(explanation: &Explanation) -> String {
-    let is_about_an_error = matches!(explanation.topic, Topic::NoSuccess | Topic::Silent);
+    let is_about_an_error = matches!(explanation.topic, Topic::NoSuccess | Topic::Refused | Topic::Silent);
     explanation.symptom.chars().filter(|letter| is_about_an_error && letter.is_alphabetic()).collect()
+}
+
+/// Returns whether a hint shows how data was destroyed. A stale read can cause the same anomaly with fewer operations,
+/// and would take the place of that bug. Other hints may change, because one bug has different ones in different tests.
+const fn blames_a_write(hint: &Hint) -> bool {
+    matches!(
+        hint,
+        Hint::LostUpdates { .. }
+            | Hint::InitRaces { .. }
+            | Hint::AddedTwice { .. }
+            | Hint::ValueNeverStored { .. }
+            | Hint::IdAfterFailedCas { .. }
+            | Hint::WrittenBeforeAbort { .. }
+    )
 }
 
 impl FindingKey {
@@ -47,7 +65,8 @@ impl FindingKey {
             ) || first.topic == Topic::EMPTY_GRAPH;
             (!is_vague || matches!(check, Check::Progress | Check::Completed)).then_some(Consequence::Doubt(check))?
         };
-        Some(Self { topic: first.topic, symptom: symptom(first), consequence })
+        let faulty_write = first.hints.iter().find(|hint| blames_a_write(hint)).map(discriminant);
+        Some(Self { topic: first.topic, symptom: symptom(first), faulty_write, consequence })
     }
 
     /// Returns whether the verdict of another test allows it to have this finding. This is cheaper than explaining it.
@@ -67,7 +86,15 @@ impl FindingKey {
 
     /// Returns whether another test's first explanation is about this finding.
     pub(super) fn is_shown_by(&self, first: &Explanation) -> bool {
-        first.topic == self.topic && symptom(first) == self.symptom
+        // Without any hint, nothing points to another bug.
+        let has_no_rival =
+            |wanted| first.hints.is_empty() || first.hints.iter().any(|hint| discriminant(hint) == wanted);
+        first.topic == self.topic && symptom(first) == self.symptom && self.faulty_write.is_none_or(has_no_rival)
+    }
+
+    /// Returns whether a run in which a node crashes can have this finding.
+    pub(super) fn allows_crash(&self) -> bool {
+        self.topic == Topic::Crashed
     }
 
     pub(super) fn is_flood(&self) -> bool {
@@ -78,6 +105,6 @@ impl FindingKey {
     /// consists only of its worst moments.
     pub(super) fn is_statistical(&self) -> bool {
         let Consequence::Invalid(checks) = &self.consequence else { return false };
-        checks[0].is_of(Check::Stats) || checks[0].is_of(Check::Evidence) && self.topic == Topic::NoSuccess
+        checks[0].is_of(Check::Stats) || checks[0].is_of(Check::Evidence) && self.topic.is_unsuccessful()
     }
 }

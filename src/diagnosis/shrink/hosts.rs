@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gossip_gloomers_simulator::nemesis::NemesisAction;
+use gossip_gloomers_simulator::nemesis::{FaultEffect, NemesisAction};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{ScenarioAction, ScenarioStep};
 
@@ -65,13 +65,17 @@ fn with_nodes(test: &TestConfig, kept: &[usize]) -> TestConfig {
     smaller
 }
 
-/// Returns the variants in which one node of a small cluster receives all operations, unless that is already so.
-pub(super) fn with_one_recipient(test: &TestConfig) -> Vec<TestConfig> {
+/// Returns the number of nodes that receive an operation.
+pub(super) fn count_recipients(test: &TestConfig) -> usize {
     let recipient = |step: &ScenarioStep| {
         if let ScenarioAction::Invoke { node, .. } = step.action { Some(node) } else { None }
     };
-    let recipients: BTreeSet<_> = operations(test).filter_map(recipient).collect();
-    if recipients.len() <= 1 || test.nodes.len() > SMALL_CLUSTER {
+    operations(test).filter_map(recipient).collect::<BTreeSet<_>>().len()
+}
+
+/// Returns the variants in which one node of a small cluster receives all operations, unless that is already so.
+pub(super) fn with_one_recipient(test: &TestConfig) -> Vec<TestConfig> {
+    if count_recipients(test) <= 1 || test.nodes.len() > SMALL_CLUSTER {
         return Vec::new();
     }
     let sent_to = |recipient: usize| {
@@ -84,6 +88,19 @@ pub(super) fn with_one_recipient(test: &TestConfig) -> Vec<TestConfig> {
         })
     };
     (0..test.nodes.len()).map(sent_to).collect()
+}
+
+/// Returns the total number of hosts and links that the faults other than partitions name.
+pub(super) fn count_victims(test: &TestConfig) -> usize {
+    let victims = |step: &ScenarioStep| {
+        let ScenarioAction::Fault(NemesisAction { effect, .. }) = &step.action else { return 0 };
+        if let FaultEffect::Hold(links) | FaultEffect::Lag(links, _) = effect {
+            links.iter().map(Vec::len).sum()
+        } else {
+            effect.hosts().len()
+        }
+    };
+    test.scenario.steps().iter().map(victims).sum()
 }
 
 /// Returns the variants in which one fault other than a partition spares one of its several victims.

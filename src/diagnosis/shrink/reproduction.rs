@@ -1,19 +1,21 @@
 //! The data that the shrinker keeps of a run that has the finding.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_gloomers_checker::history::{OpKind, Process};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::cluster::Switch;
 use gossip_gloomers_simulator::judge::Failure;
-use gossip_gloomers_simulator::network::Fate;
+use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
-use gossip_gloomers_simulator::runner::TestConfig;
-use gossip_gloomers_simulator::scenario::{ScenarioAction, ScenarioStep};
+use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
+use gossip_gloomers_simulator::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
+use gossip_gloomers_simulator::services::Services;
 
-use super::edits::{normalized, operations};
+use super::edits::{OperationFacts, normalized, operations};
+use super::order::Complexity;
 use super::summaries::summaries;
-use crate::explain::Explanation;
+use crate::explain::{Explanation, ExplanationStep, Topic};
 
 /// A plan with at most this many steps for single messages has them in their [open](Messages::Open) form.
 const MAX_OPEN_STEPS: usize = 8;
@@ -21,15 +23,22 @@ const MAX_OPEN_STEPS: usize = 8;
 /// The maximum number of messages that are tried one by one in place of the partitions that dropped them.
 const MAX_PARTITIONED: usize = 16;
 
+/// The maximum number of messages that are delayed one by one in place of jitter.
+const MAX_DELAYED: usize = 10;
+
 /// A run that has the finding.
 #[derive(Debug, Clone)]
 pub struct Reproduction {
-    /// The test as it was run.
+    /// The test as it was run, with a plan.
     pub config: TestConfig,
     /// The failure, if the test is invalid.
     pub failure: Option<Failure>,
     /// A description of each operation, if there are only a few.
     pub summaries: Vec<String>,
+    /// The sort key of `config`.
+    pub(super) complexity: Complexity,
+    /// The indices of the steps of `config` that are faults and had no effect.
+    pub(super) idle_steps: Vec<usize>,
     /// The plan that repeats the run exactly, with the seed choosing what the test's own plan leaves open.
     pub(super) plan: TestConfig,
     /// The same plan with a step for each message that was lost, repeated, late or answered from a stale state.
@@ -42,6 +51,8 @@ pub struct Reproduction {
     pub(super) operations: Vec<OperationFacts>,
     /// The nodes that the explanation of the finding mentions.
     pub(super) cited_nodes: Vec<usize>,
+    /// The first messages that servers sent to nodes, counted from the first operation, each with its link.
+    pub(super) first_messages: Vec<([usize; 2], MessageChoice)>,
     /// A step for each suspension of a thread.
     pub(super) switches: Vec<ScenarioStep>,
     /// Whether an operation has an unknown outcome, as after a timeout.
@@ -51,20 +62,14 @@ pub struct Reproduction {
     pub(super) work: u64,
 }
 
-/// What became of an operation or a turn.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct OperationFacts {
-    /// The time of the completion.
-    pub(super) end: Duration,
-    /// Whether the explanation of the finding mentions it.
-    pub(super) is_cited: bool,
-}
-
 impl Reproduction {
-    /// Extracts the data from a run. `finding` is the run's first explanation.
-    pub(super) fn of(run: FinishedRun<'_>, finding: &Explanation, failure: Option<Failure>) -> Self {
+    /// Extracts the data from a run. `finding` is the run's first explanation. Unless the run `is_variant` of a
+    /// recorded plan, its own recording becomes its test.
+    pub(super) fn of(run: FinishedRun<'_>, finding: &Explanation, failure: Option<Failure>, is_variant: bool) -> Self {
         let FinishedRun { config, outcome } = run;
-        let plan = normalized(&run.to_plan(Messages::Seeded));
+        let recorded = run.to_plan(Messages::Seeded);
+        let plan = normalized(&recorded);
+        let test = if is_variant { config.clone() } else { recorded };
         let in_periods = run.to_plan(Messages::InPeriods);
         let is_short = in_periods.scenario.steps().iter().filter(|it| !it.action.is_timed()).count() <= MAX_OPEN_STEPS;
         let is_partitioned = |fates: &[(_, Fate)]| fates.iter().any(|(_, fate)| *fate == Fate::Partitioned);
@@ -78,13 +83,16 @@ impl Reproduction {
                 .then(|| ScenarioStep::of(at, ScenarioAction::Preempt { node, switch }, &config.nodes))
         };
         Self {
-            config: config.clone(),
+            complexity: Complexity::of(&test),
+            idle_steps: idle_steps(run, &test),
+            config: test,
             failure,
             summaries: summaries(outcome, config),
             listed: normalized(&if is_short { run.to_plan(Messages::Open) } else { in_periods }),
             without_partitions: can_replace_partitions.then(|| normalized(&run.to_plan(Messages::WithoutPartitions))),
             with_fault_free_period: run.with_fault_free_period(Messages::Seeded).as_ref().map(normalized),
             operations: facts(run, &plan, finding),
+            first_messages: first_messages(run, &plan),
             plan,
             cited_nodes: named.filter_map(|name| config.nodes.iter().position(|node| node == name)).collect(),
             switches: outcome.recording.switches.iter().filter_map(switch).collect(),
@@ -121,5 +129,60 @@ fn facts(
             facts.is_cited |= std::iter::once(begin).chain(end).any(|op| cited.contains(&op.index));
         }
     }
+    if !facts.iter().any(|facts| facts.is_cited) {
+        for (at, node) in finding.steps.iter().flat_map(|step| events(outcome, finding.topic, step)) {
+            let earlier = &steps[..steps.partition_point(|step| step.at <= at)];
+            let node = config.nodes.iter().position(|name| name == node);
+            let is_on_node =
+                |it: &&ScenarioStep| matches!(it.action, ScenarioAction::Invoke { node: own, .. } if Some(own) == node);
+            if let Some(index) = earlier.iter().rposition(is_on_node).or(earlier.len().checked_sub(1)) {
+                facts[index].is_cited = true;
+            }
+        }
+    }
     facts
+}
+
+/// Returns the time and the node of each event that a step of an explanation mentions. The event behind a flood is the
+/// first copy of its message.
+fn events<'a>(outcome: &'a Outcome, topic: Topic, step: &'a ExplanationStep) -> Vec<(Duration, &'a str)> {
+    let records = outcome.journal.records();
+    let sending = |id: &u64| {
+        let cited = records.iter().find(|record| record.id == *id)?;
+        let is_copy = |it: &&MessageRecord| it.header.fingerprint == cited.header.fingerprint;
+        let first = if topic == Topic::Flood { records.iter().find(is_copy)? } else { cited };
+        Some((first.sent.since(outcome.journal.zero()), &*first.src))
+    };
+    if step.messages.is_empty() && step.op.is_none() {
+        // The time of a step is rounded down.
+        let at = step.time_us.and_then(|us| u64::try_from(us).ok()).map(|us| Duration::from_micros(us + 1));
+        return Vec::from_iter(at.zip(step.node.as_deref()));
+    }
+    step.messages.iter().filter_map(sending).collect()
+}
+
+fn idle_steps(run: FinishedRun<'_>, test: &TestConfig) -> Vec<usize> {
+    let mut missed: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for step in &run.outcome.recording.idle_steps {
+        missed.entry(step.at).or_default().push(step);
+    }
+    let is_idle = |step: &ScenarioStep| {
+        let was_recorded_as_idle = step.is_optional && step.action.is_timed();
+        was_recorded_as_idle || missed.get(&step.at).is_some_and(|steps| steps.contains(&step))
+    };
+    let steps = test.scenario.steps().iter().enumerate();
+    steps.filter(|(_, step)| step.action.is_fault() && is_idle(step)).map(|(index, _)| index).collect()
+}
+
+fn first_messages(run: FinishedRun<'_>, plan: &TestConfig) -> Vec<([usize; 2], MessageChoice)> {
+    let (journal, nodes) = (&run.outcome.journal, || plan.nodes.iter().map(String::as_str));
+    let start = journal.zero() + operations(plan).next().map_or(Duration::ZERO, |step| step.at);
+    let mut counts = BTreeMap::new();
+    let select = |record: &MessageRecord| {
+        let from = nodes().chain(Services::NAMES).position(|name| *name == *record.src)?;
+        let (ends, kind) = ([from, nodes().position(|name| *name == *record.dest)?], record.kind()?);
+        let nth = *counts.entry((ends, kind.clone())).and_modify(|count| *count += 1).or_insert(1);
+        Some((ends, MessageChoice::OfType(kind, nth)))
+    };
+    journal.records().iter().filter(|record| record.sent >= start).filter_map(select).take(MAX_DELAYED).collect()
 }

@@ -1,6 +1,6 @@
 //! Edits of the requests in a plan.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{ScenarioAction, ScenarioStep};
@@ -71,6 +71,13 @@ pub(super) fn retain_parts(test: &TestConfig, keep: impl Fn(usize) -> bool) -> T
 /// Returns the values of each operation, each with its key.
 fn values(test: &TestConfig) -> Vec<Vec<(Json, Json)>> {
     operations(test).map(|step| test.workload.descriptor().values_of(&request(step))).collect()
+}
+
+/// Returns the number of values that are 0, plus the number of those that repeat an earlier value of their key.
+pub(super) fn count_ambiguous_values(test: &TestConfig) -> usize {
+    let all = values(test).concat();
+    let repeated = all.len() - all.iter().collect::<HashSet<_>>().len();
+    repeated + all.iter().filter(|(_, value)| *value == 0).count()
 }
 
 /// Returns the test in which each value for which `is_replaced` is true has become one that no request has.

@@ -4,8 +4,7 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::ScenarioStep;
 
-use super::edits::{operations, with_steps};
-use super::reproduction::OperationFacts;
+use super::edits::{OperationFacts, operations, with_steps};
 
 /// The lengths to which idle time is cut. The longer one leaves time for a round of gossip.
 const GAPS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
@@ -27,14 +26,33 @@ fn moved(test: &TestConfig, mut new_time: impl FnMut(&ScenarioStep) -> Duration)
     with_steps(test, test.scenario.steps().iter().map(step))
 }
 
-/// Returns the test with the time before its first step cut to `lead`, and each later gap cut to `gap`.
-fn compressed(test: &TestConfig, lead: Duration, gap: Duration) -> TestConfig {
+/// Returns the test with the time before its first step cut to `lead`, and each later gap changed by `new_gap`.
+fn with_gaps(test: &TestConfig, lead: Duration, new_gap: impl Fn(Duration) -> Duration) -> TestConfig {
     let mut previous: Option<[Duration; 2]> = None;
     moved(test, |step| {
-        let at = previous.map_or(step.at.min(lead), |[old, new]| new + step.at.saturating_sub(old).min(gap));
+        let at = previous.map_or(step.at.min(lead), |[old, new]| new + new_gap(step.at.saturating_sub(old)));
         previous = Some([step.at, at]);
         at
     })
+}
+
+/// Returns the test in which steps that follow each other closely are exactly `spacing` apart.
+pub(super) fn evenly_spaced(test: &TestConfig, spacing: Duration) -> TestConfig {
+    with_gaps(test, Duration::MAX, |gap| if gap < GAPS[0] { spacing } else { gap })
+}
+
+/// Counts each gap before a timed step once for each of the [`GAPS`] that it exceeds. Unlike the length of the test,
+/// this measure never grows when times are rounded.
+pub(super) fn count_long_gaps(test: &TestConfig) -> usize {
+    let times = test.scenario.steps().iter().filter(|step| step.action.is_timed()).map(|step| step.at);
+    let gaps = times.scan(Duration::ZERO, |previous, at| Some(at.saturating_sub(std::mem::replace(previous, at))));
+    gaps.map(|gap| GAPS.iter().filter(|limit| gap > **limit).count()).sum()
+}
+
+/// Counts the time of each step once for each of the [`UNITS`] that it is not a multiple of.
+pub(super) fn count_digits(test: &TestConfig) -> usize {
+    let digits = |at: Duration| UNITS.iter().filter(|unit| !at.as_nanos().is_multiple_of(unit.as_nanos())).count();
+    test.scenario.steps().iter().map(|step| digits(step.at)).sum()
 }
 
 /// Returns variants with less idle time, shortest first. The nodes may need the time before the first step to elect a
@@ -42,7 +60,7 @@ fn compressed(test: &TestConfig, lead: Duration, gap: Duration) -> TestConfig {
 pub(super) fn with_less_idle_time(test: &TestConfig) -> [TestConfig; 5] {
     let ([short, long], all) = (GAPS, Duration::MAX);
     [(short, short), (all, short), (short, long), (all, long), (short, all)]
-        .map(|(lead, gap)| compressed(test, lead, gap))
+        .map(|(lead, max_gap)| with_gaps(test, lead, |gap| gap.min(max_gap)))
 }
 
 /// Returns variants with rounded times, roundest first.

@@ -64,13 +64,13 @@ enum Source {
     Option(String),
     /// One action of the nemesis. Its effects also count for the option that named the fault.
     Nemesis,
-    /// A step, as [`ScenarioStep::describe`] words it.
-    Step { text: String, is_optional: bool },
+    /// A step of the scenario.
+    Step(Box<ScenarioStep>),
 }
 
 impl Source {
     fn of(step: &ScenarioStep) -> Self {
-        Self::Step { text: step.describe(), is_optional: step.is_optional }
+        Self::Step(Box::new(step.clone()))
     }
 }
 
@@ -270,8 +270,13 @@ impl FaultLedger {
         recording: &mut Recording,
     ) -> (Vec<EffectiveFault>, Vec<IneffectiveFault>) {
         self.complete(testbed, ending);
-        for step in self.entries.iter().filter(|entry| entry.effects == 0).filter_map(|entry| entry.recorded) {
-            recording.steps[step].is_idle = true;
+        for entry in self.entries.iter().filter(|entry| entry.effects == 0) {
+            if let Some(step) = entry.recorded {
+                recording.steps[step].is_idle = true;
+            }
+            if let Source::Step(step) = &entry.source {
+                recording.idle_steps.push(ScenarioStep::clone(step));
+            }
         }
         let actions: Vec<_> = self.entries.extract_if(.., |entry| matches!(entry.source, Source::Nemesis)).collect();
         for action in actions {
@@ -297,8 +302,8 @@ impl FaultLedger {
         let explain = |entry: &LedgerEntry| {
             let (request, is_required) = match &entry.source {
                 // The end of a fault cannot hide a bug by having no effect.
-                Source::Step { .. } if is_plan && entry.kind == RequestedFault::Ending => return None,
-                Source::Step { text, is_optional } => (text.clone(), is_plan && !is_optional),
+                Source::Step(_) if is_plan && entry.kind == RequestedFault::Ending => return None,
+                Source::Step(step) => (step.describe(), is_plan && !step.is_optional),
                 Source::Option(text) => (text.clone(), false),
                 Source::Nemesis => unreachable!("the actions of the nemesis were merged"),
             };

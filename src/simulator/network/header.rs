@@ -47,7 +47,7 @@ pub struct Header {
     pub in_reply_to: Option<RequestId>,
     /// A hash of the body without its two IDs, which a message shares with its retransmissions. A long list counts
     /// only with its length.
-    pub(crate) fingerprint: u64,
+    pub fingerprint: u64,
 }
 
 impl Header {

@@ -3,7 +3,7 @@
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use crate::cluster::Switch;
-use crate::scenario::ScenarioAction;
+use crate::scenario::{ScenarioAction, ScenarioStep};
 
 /// A fault, a turn or another step that a run performed. The history already has the operations of built-in clients.
 #[derive(Debug, Clone)]
@@ -21,6 +21,8 @@ pub struct PerformedStep {
 pub struct Recording {
     /// The steps, in the order in which they were performed.
     pub steps: Vec<PerformedStep>,
+    /// The steps of the test's own scenario that had no effect or were never performed.
+    pub idle_steps: Vec<ScenarioStep>,
     /// The ID of the first message after the setup. Only the messages from this one on can be selected by their time.
     pub first_timed_message: u64,
     /// The time and the length of the history at the end of the main phase, if that phase was completed.

@@ -81,8 +81,13 @@ impl<'a> RunReport<'a> {
                 cause = Some(cause::to_edn(&shrunk, command));
                 // Running a plan shrinks it further.
                 let longer = || command.replacen(" test ", &format!(" test --experiments {doubled_runs} "), 1);
+                let title = if shrunk.is_reduced { MINIMAL } else { REPRODUCE };
                 reproduction =
-                    Some(if shrunk.early_stop.is_some() { (CONTINUE, longer()) } else { (MINIMAL, command.clone()) });
+                    Some(if shrunk.early_stop.is_some() { (CONTINUE, longer()) } else { (title, command.clone()) });
+            }
+            if shrunk.minimal.config != **config {
+                // The trace of the full test does not belong under another plan.
+                trace.clear();
             }
             findings.add_cause(explanation, minimal.as_ref().map(|(findings, _)| findings));
             trace = minimal.map_or(trace, |(_, trace)| trace);

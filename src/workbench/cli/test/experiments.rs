@@ -9,7 +9,7 @@ use gossip_gloomers_diagnosis::diagnose::{FinishedTest, ReplayPolicy, diagnose};
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::limits::Limits;
-use gossip_gloomers_diagnosis::shrink::{Settings, Shrunk, shrink};
+use gossip_gloomers_diagnosis::shrink::{Settings, Shrunk, can_shrink, shrink};
 use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::judge::Judgement;
@@ -49,14 +49,14 @@ pub(super) fn find_cause(
     findings: &Findings,
     store: &mut RunFolder,
 ) -> Option<FoundCause> {
-    if options.experiments == 0 || !test.outcome.extended.is_reproducible || interrupts::is_raised() {
+    if options.experiments == 0 || !can_shrink(test) || interrupts::is_raised() {
         return None;
     }
     let threads = thread::available_parallelism().map_or(1, usize::from);
     let limits = Limits::for_cause(options.experiments, threads, test.outcome.work);
     let shrunk = search(options, test, judgement, findings, limits)?;
     let config = &shrunk.minimal.config;
-    let minimal = if *config == options.config {
+    let minimal = if *config == options.config || !shrunk.is_reduced {
         None
     } else {
         // After Ctrl-C, the plan has no trace. The trace of the full test does not belong under it.

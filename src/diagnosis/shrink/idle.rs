@@ -1,0 +1,43 @@
+//! Edits of the steps that had no effect. A test does not pass if a required step has none, so such a step would keep
+//! even a fixed program from passing the plan.
+
+use gossip_gloomers_simulator::nemesis::FaultTransition;
+use gossip_gloomers_simulator::network::MessageFault;
+use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::scenario::{Scenario, ScenarioAction, ScenarioStep};
+
+use super::edits::{changed, normalized, with_steps};
+
+/// Returns the test without the steps at the `idle` indices, which are sorted. If that shortens the main phase, a
+/// second variant waits until its old end.
+pub(super) fn without_idle_steps(test: &TestConfig, idle: &[usize]) -> Vec<TestConfig> {
+    if idle.is_empty() {
+        return Vec::new();
+    }
+    let replace = |(index, step): (usize, &ScenarioStep)| {
+        if idle.binary_search(&index).is_err() {
+            return Some(step.clone());
+        }
+        // A partition that drops nothing still ends the previous one.
+        let ScenarioAction::Fault(action) = &step.action else { return None };
+        let FaultTransition::Begins(fault) = action.transition else { return None };
+        fault.family().is_of_links().then(|| ScenarioStep::of(step.at, ScenarioAction::Fault(fault.end()), &test.nodes))
+    };
+    let without = normalized(&with_steps(test, test.scenario.steps().iter().enumerate().filter_map(replace)));
+    let end = |test: &TestConfig| test.scenario.steps().iter().rfind(|step| step.action.is_timed()).map(|step| step.at);
+    let waiting = end(test)
+        .filter(|old| end(&without) < Some(*old))
+        .map(|old| changed(&without, |it| it.scenario.add(ScenarioStep::of(old, ScenarioAction::Wait, &test.nodes))));
+    std::iter::once(without).chain(waiting).collect()
+}
+
+/// Returns the test in which the steps at the `idle` indices are optional, which does not change its run. Delays become
+/// optional too, because the fix of a race often removes the delayed message.
+pub(super) fn with_optional_steps(test: &TestConfig, idle: &[usize]) -> TestConfig {
+    let mark = |(index, step): (usize, &ScenarioStep)| {
+        let is_delay = matches!(step.action, ScenarioAction::Message { message_fault: MessageFault::Delayed(_), .. });
+        ScenarioStep { is_optional: step.is_optional || is_delay || idle.binary_search(&index).is_ok(), ..step.clone() }
+    };
+    let settings = test.scenario.plan().cloned().expect("the test has a plan");
+    changed(test, |it| it.scenario = Scenario::plan_of(test.scenario.steps().iter().enumerate().map(mark), settings))
+}

@@ -1,0 +1,53 @@
+//! Counts what each pass of a search costs and gains, so that a developer can order the passes by it.
+
+use std::fmt;
+use std::io::Write as _;
+
+use gossip_gloomers_checker::terminal;
+
+/// The environment variable that makes each search print its profile to stderr.
+const VARIABLE: &str = "GLOOMERS_SHRINK_PROFILE";
+
+/// The totals of a pass or of a whole search.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct PassCounts {
+    pub(super) runs: usize,
+    /// The number of variants that replaced the best run.
+    pub(super) gains: usize,
+    pub(super) work: u64,
+}
+
+/// The counts of each pass that ran a variant, in the order of their first runs.
+#[derive(Debug, Default)]
+pub(super) struct ShrinkProfile(Vec<(&'static str, PassCounts)>);
+
+impl ShrinkProfile {
+    /// Credits a pass with the growth of the search's totals.
+    pub(super) fn add(&mut self, pass: &'static str, before: PassCounts, after: PassCounts) {
+        if after.runs == before.runs {
+            return;
+        }
+        let index = self.0.iter().position(|(name, _)| *name == pass).unwrap_or_else(|| {
+            self.0.push((pass, PassCounts::default()));
+            self.0.len() - 1
+        });
+        let (_, counts) = &mut self.0[index];
+        counts.runs += after.runs - before.runs;
+        counts.gains += after.gains - before.gains;
+        counts.work += after.work - before.work;
+    }
+
+    pub(super) fn print_if_requested(&self) {
+        if std::env::var_os(VARIABLE).is_some() {
+            terminal::Stderr::default().write_all(self.to_string().as_bytes()).ok();
+        }
+    }
+}
+
+impl fmt::Display for ShrinkProfile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|(name, PassCounts { runs, gains, work })| {
+            writeln!(f, "pass {name:<20} runs {runs:>3}  gains {gains:>3}  work {:>6} ms", work / 1_000)
+        })
+    }
+}

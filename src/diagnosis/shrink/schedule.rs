@@ -1,0 +1,113 @@
+//! The course of a search: its preconditions, the rounds over the list of passes, and the finish.
+
+use gossip_gloomers_simulator::runner::TestConfig;
+
+use super::chance::with_one_processor;
+use super::edits::{Class, SMALL, TINY, changed, prefix, retain, without_faults};
+use super::idle::{with_optional_steps, without_idle_steps};
+use super::passes::{FINISH, NEEDED_FAULTS, ROUND, ShrinkPass};
+use super::search::{Search, Searched};
+
+/// The number of parts into which the first round splits a list. A finer split costs many runs, so it waits until the
+/// other passes have had their turn.
+const COARSE_PARTS: usize = 4;
+
+/// The number of seeds that each variant gets if the plan depends on chance and is not [`TINY`].
+const SEEDS: u64 = 4;
+
+/// The number of operations that are tried first if the nodes declined all those of one type. It usually includes the
+/// ten of that type that fail a plan.
+const DECLINED_SAMPLE: usize = 48;
+
+impl Search<'_> {
+    /// Replaces a run that was not exact by one on a single processor. Returns whether that has the finding too.
+    pub(super) fn restart_on_one_processor(&mut self, original: &TestConfig) -> Searched<bool> {
+        // The seed gives the same test every time, which the recording of an inexact run does not.
+        let seeded = original.scenario.plan().is_none().then(|| changed(original, |test| test.processors = 1));
+        let variants = seeded.into_iter().chain([with_one_processor(&self.best.plan)]);
+        self.counted("one processor", |search| search.restart_from(variants))
+    }
+
+    /// Runs the passes until none of them gains anything. Returns the latency threshold, if the result has one.
+    pub(super) fn shrink(&mut self) -> Searched<Option<[u64; 2]>> {
+        if !self.rules.is_statistical || self.counted("late operations", Self::keep_late_operations)? {
+            self.run_rounds()?;
+        } else {
+            self.run_passes(NEEDED_FAULTS)?;
+        }
+        self.run_passes(FINISH)?;
+        while self.run_passes(NEEDED_FAULTS)? {}
+        if self.rules.is_flood { Ok(None) } else { self.counted("latency threshold", Self::latency_threshold) }
+    }
+
+    /// Removes the steps that had no effect, even if the search has reached its limits. If the failure needs such a
+    /// step, or if the search was canceled, the step becomes optional.
+    pub(super) fn settle_idle_steps(&mut self) {
+        let variants = without_idle_steps(&self.best.config, &self.best.idle_steps);
+        if let Some(found) = variants.iter().find_map(|variant| self.trials.run_beyond_limits(variant)) {
+            self.best = found;
+        }
+        self.best.config = with_optional_steps(&self.best.config, &self.best.idle_steps);
+    }
+
+    /// Runs each pass that applies. Returns whether any gained something.
+    fn run_passes(&mut self, passes: &[ShrinkPass]) -> Searched<bool> {
+        let before = self.gains;
+        for pass in passes {
+            if (pass.applies)(self) {
+                self.counted(pass.name, pass.run)?;
+            }
+        }
+        Ok(self.gains > before)
+    }
+
+    fn run_rounds(&mut self) -> Searched {
+        self.max_parts = COARSE_PARTS;
+        let mut is_chance_tested = false;
+        loop {
+            let is_stuck = !self.run_passes(ROUND)?;
+            let (is_small, is_tiny) = (self.operations() <= SMALL, self.operations() <= TINY);
+            let resists_shrinking = !is_small || is_stuck && !is_tiny;
+            if resists_shrinking && !is_chance_tested {
+                is_chance_tested = true;
+                if self.counted("other seeds", Self::depends_on_seed)? {
+                    self.seeds = SEEDS;
+                    continue;
+                }
+            }
+            if is_tiny {
+                self.seeds = 1;
+            }
+            if self.max_parts == COARSE_PARTS && (is_stuck || is_small) {
+                self.max_parts = usize::MAX;
+            } else if is_stuck {
+                self.seeds = 1;
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns whether the plan loses its finding with another seed, as a race or a random election makes it do.
+    fn depends_on_seed(&mut self) -> Searched<bool> {
+        for offset in [SEEDS, 2 * SEEDS] {
+            let other = changed(&self.best.plan, |test| test.seed = test.seed.wrapping_add(offset));
+            if self.reproduce([other])?.is_none() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Reduces the test to its second half without any fault, where even a slow cluster must serve its clients. Returns
+    /// whether operations may then be removed, which they may not if a correct node could refuse the remaining ones.
+    fn keep_late_operations(&mut self) -> Searched<bool> {
+        let (half, whole) = (self.operations() / 2, without_faults(&self.best.plan));
+        let late = retain(&whole, Class::Operation, |index| index >= half);
+        if self.rules.has_reference {
+            let start = prefix(&late, DECLINED_SAMPLE);
+            self.restart_from([start, late, whole])
+        } else {
+            Ok(self.best.has_unexpected_errors && self.restart_from([late])?)
+        }
+    }
+}
