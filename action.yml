@@ -13,7 +13,7 @@ inputs:
     default: ""
   tests:
     description: >-
-      One test per line. Each line is either `challenges` or a workload followed by options, such as
+      One test per line. Each line is `challenges`, `regress FOLDER`, or a workload followed by options, such as
       `broadcast --node-count 5 --rate 10`. The options go to `gloomers test`, or to `gloomers swarm` if `seeds` is set
     required: true
   arguments:

@@ -128,8 +128,8 @@ while IFS= read -r line; do
         continue
     fi
     if [[ $shard == merge ]]; then
-        # Each shard wrote a report for this line, unless the line runs the challenges.
-        [[ ${words[0]} != challenges ]] || continue
+        # Each shard wrote a report for this line, unless the line runs the challenges or regression tests.
+        [[ ${words[0]} != challenges && ${words[0]} != regress ]] || continue
         if ! compgen -G "gloomers-$number-*.json" >/dev/null; then
             workflow_command error "found no shard reports (gloomers-$number-*.json) to merge for: $line"
             [[ $status -ne 0 ]] || status=254
@@ -141,6 +141,9 @@ while IFS= read -r line; do
     elif [[ ${words[0]} == challenges ]]; then
         command=(gloomers challenges --markdown --junit "gloomers-$number.xml" --bin-dir "${GLOOMERS_BIN:-}" "${words[@]:1}")
         [[ ${#clock[@]} -gt 0 ]] || command+=(--real)
+    elif [[ ${words[0]} == regress ]]; then
+        command=(gloomers "${words[@]}" ${subject[@]+"${subject[@]}"} --markdown "$summary"
+            --junit "gloomers-$number.xml" --quiet)
     elif [[ $seeds != 0 ]]; then
         command=(gloomers swarm -w "${words[@]}" ${subject[@]+"${subject[@]}"} --seeds "$seeds" --shard "$shard"
             --markdown "$summary" --json "gloomers-$number-${shard//\//-of-}.json"
@@ -166,11 +169,13 @@ while IFS= read -r line; do
         # shellcheck disable=SC2016 # the backticks are Markdown
         failure=$(awk -F' [|] ' '$3 == "invalid" && $2 ~ /^`/ { print $2; exit }' "$printed" |
             sed -E 's/^`+ ?//; s/ ?`+$//; s/\\[|]/|/g')
+    elif [[ ${words[0]} == regress ]]; then
+        failure=$(awk '/^failed / { failed = 1 } failed && sub(/^    gloomers test /, "") { print; exit }' "$printed")
     elif [[ $seeds != 0 && $shard != merge ]]; then
         failure=$(awk 'sub(/^    gloomers test /, "") { found = $0 } /^$/ && found { exit } END { print found }' "$printed")
     fi
     if [[ $exit_code -eq 1 && -n $failure ]]; then
-        # Neither the challenges table nor a swarm explains a failure, so replay the first one to get an explanation.
+        # Only `gloomers test` explains a failure, so replay the first one to get an explanation.
         # For a swarm, this replays the shrunk test.
         bash -c "gloomers test --quiet --markdown $(printf %q "$summary") $failure"
     fi
@@ -185,7 +190,7 @@ if [[ $number -eq 0 ]]; then
     echo "::error::no tests to run: GLOOMERS_TESTS is empty"
     status=254
 elif [[ $shard == merge && $merged -eq 0 && $status -eq 0 ]]; then
-    echo "::error::no reports to merge: challenges does not write any"
+    echo "::error::no reports to merge: only swarms write them"
     status=254
 fi
 exit "$status"

@@ -24,6 +24,7 @@ mod named_faults;
 mod overlap;
 mod pages;
 mod races;
+mod regressions;
 mod scenario;
 mod sealing;
 mod servers;

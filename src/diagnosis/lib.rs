@@ -41,3 +41,5 @@ pub mod limits;
 pub mod trials;
 
 pub mod shrink;
+
+pub mod regression;

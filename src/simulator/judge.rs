@@ -116,7 +116,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     } else if standard != Standard::Maelstrom {
         checks.extend(stored::model_coverage(&options, &results));
     }
-    checks.extend(evidence::plan_steps(outcome).filter(|_| is_plan));
+    checks.extend(evidence::plan_steps(outcome, config).filter(|_| is_plan));
     let checks = checks.into_iter().map(|check| excuses.review(check)).collect();
     let mut assessment = Assessment::new(results, checks, standard, outcome.aborted_by.as_ref().map(EarlyEnd::of));
     if let (Verdict::True, Some(extended)) = (assessment.verdict, &mut assessment.results.extended) {

@@ -33,3 +33,4 @@ pub mod runner;
 
 pub mod judge;
 pub mod plan;
+pub mod regression;

@@ -11,6 +11,7 @@ mod output;
 mod phases;
 mod progress;
 mod prompt;
+mod regress;
 mod server;
 mod slow_start;
 mod stored_run;
@@ -85,6 +86,7 @@ enum ReportingCommand {
     Debug(debug::DebugArguments),
     Challenges(Box<challenges::ChallengesArguments>),
     Swarm(Box<swarm::SwarmArguments>),
+    Regress(Box<regress::RegressArguments>),
     Completions(completions::CompletionsArguments),
     Man(manual::ManArguments),
     /// Removed: reports no longer need a web server.
@@ -100,6 +102,7 @@ impl ReportingCommand {
             Self::Check(arguments) => Some(&mut arguments.config),
             Self::Challenges(arguments) => Some(&mut arguments.config),
             Self::Swarm(arguments) => Some(&mut arguments.config),
+            Self::Regress(arguments) => Some(&mut arguments.config),
             Self::Explain(_)
             | Self::Trace(_)
             | Self::Debug(_)
@@ -118,6 +121,7 @@ impl ReportingCommand {
             Self::Debug(arguments) => Some(&arguments.common),
             Self::Challenges(arguments) => Some(&arguments.common),
             Self::Swarm(arguments) => Some(&arguments.common),
+            Self::Regress(arguments) => Some(&arguments.common),
             Self::Completions(_) | Self::Man(_) | Self::Serve(_) => None,
         }
     }
@@ -262,6 +266,7 @@ fn run(command: ReportingCommand, output: &mut Output<'_>) -> io::Result<u8> {
         ReportingCommand::Debug(arguments) => debug::debug(&arguments, output),
         ReportingCommand::Challenges(arguments) => challenges::challenges(&arguments, output),
         ReportingCommand::Swarm(arguments) => swarm::swarm(&arguments, output),
+        ReportingCommand::Regress(arguments) => regress::regress(&arguments, output),
         ReportingCommand::Completions(arguments) => completions::completions(&arguments, output),
         ReportingCommand::Man(arguments) => manual::man(&arguments, output),
         ReportingCommand::Serve(ServeArguments { ignored: _ }) => {

@@ -20,6 +20,7 @@ mod page;
 pub mod print;
 #[cfg(test)]
 mod recorded_runs;
+pub mod regression;
 pub mod render;
 pub mod run_report;
 pub mod screen;

@@ -24,6 +24,7 @@
 mod determinism;
 mod faults;
 mod jitter;
+mod regression;
 mod report;
 mod summary;
 mod workload;
@@ -60,6 +61,7 @@ pub use gossip_gloomers_simulator::runner::{Phase, TestError, Unwatched, Watch};
 pub use gossip_gloomers_simulator::services::Services;
 pub use gossip_gloomers_simulator::workload::topology::Topology;
 pub use jitter::Jitter;
+pub use regression::RegressionReport;
 pub use report::Report;
 pub use workload::WorkloadKind as Workload;
 

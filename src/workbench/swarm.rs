@@ -13,7 +13,6 @@ mod report;
 mod rows;
 mod seeds;
 mod shrunk;
-mod stored;
 mod undecided;
 
 use std::ops::RangeInclusive;
@@ -23,17 +22,17 @@ use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::config::options::{self, Overrides};
 use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::regression::RegressionTest;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
 pub(crate) use case::print_command_on_panic;
-use case::{run_case, shrink_case};
+use case::{CaseOutcome, run_case, shrink_case};
 use coverage::Coverage;
 pub use generate::SwarmGenerator;
 pub use replay::Replay;
 pub use report::{FailedCase, MergeError, SwarmReport};
 pub use seeds::{Seeds, Shard, ShardError};
-pub use stored::StoredTest;
 
 /// The default number of seeds in a swarm.
 pub const DEFAULT_SEEDS: u64 = 1000;
@@ -79,7 +78,7 @@ pub struct Swarm {
     pub seeds: Seeds,
     pub generator: SwarmGenerator,
     /// The tests of a corpus, which run before the seeds.
-    pub stored: Vec<TestConfig>,
+    pub stored: Vec<RegressionTest>,
     /// Whether the report says how to store each failure in a corpus.
     pub keeps_plans: bool,
     /// The maximum number of failures to shrink.
@@ -144,22 +143,28 @@ impl Swarm {
     }
 
     /// Returns the test of a case, and the way to print its command.
-    fn test(&self, case: CaseSource) -> (TestConfig, Replay) {
+    fn test(&self, case: CaseSource) -> (RegressionTest, Replay) {
         match case {
-            CaseSource::Seed(seed) => (self.config(seed), self.replay.clone()),
+            CaseSource::Seed(seed) => (RegressionTest::single(self.config(seed)), self.replay.clone()),
             CaseSource::Stored(index) => {
-                let config = self.stored[index].clone();
-                let is_plan = config.scenario.plan().is_some();
-                let replay =
-                    if is_plan { self.replay.with_plan(&config.scenario.to_toml()) } else { self.replay.clone() };
-                (config, replay)
+                let test = self.stored[index].clone();
+                let replay = self.replay.with_plan(&test.config.scenario.to_toml());
+                (test, replay)
             }
         }
     }
 
+    /// Returns the run that decided the outcome of a case, and the way to print its command.
+    fn deciding_run(&self, case: CaseSource, outcome: &CaseOutcome) -> (TestConfig, Replay) {
+        let (test, replay) = self.test(case);
+        (TestConfig { seed: outcome.seed, ..test.config }, replay)
+    }
+
     /// Returns the shard's share of the stored tests.
     fn stored_cases(&self) -> impl Iterator<Item = CaseSource> {
-        (0..self.stored.len()).filter(|index| self.seeds.is_in_shard(self.stored[*index].seed)).map(CaseSource::Stored)
+        (0..self.stored.len())
+            .filter(|index| self.seeds.is_in_shard(self.stored[*index].config.seed))
+            .map(CaseSource::Stored)
     }
 
     /// Returns the shard's share of the corpus.
@@ -184,7 +189,7 @@ impl Swarm {
         if self.generator == SwarmGenerator::Classic {
             self.seeds.corpus.push(seed);
         } else {
-            self.stored.push(self.config_by(SwarmGenerator::Classic, seed));
+            self.stored.push(RegressionTest::single(self.config_by(SwarmGenerator::Classic, seed)));
         }
     }
 
@@ -204,8 +209,9 @@ impl Swarm {
         let coverage = Mutex::new(Coverage::default());
         let cases = self.stored_cases().chain(self.seeds.iter().map(CaseSource::Seed));
         let outcomes = parallel_map(self.jobs, cases, &is_over, |case| {
-            let (config, replay) = self.test(case);
-            let mut outcome = run_case(&config, &replay, self.check_timeout, is_canceled)?;
+            let (test, replay) = self.test(case);
+            let mut outcome = run_case(&test, &replay, self.check_timeout, is_canceled)?;
+            let config = TestConfig { seed: outcome.seed, ..test.config };
             if let Some(assertions) = outcome.assertions.take() {
                 coverage.lock().expect("merging does not panic").merge(Coverage::of(assertions));
             }
@@ -215,10 +221,10 @@ impl Swarm {
         });
         let is_complete = !is_canceled();
         let is_over = || should_stop(SwarmPhase::Shrinking) || is_canceled();
-        let failing = outcomes.iter().filter_map(|(case, outcome)| outcome.failure.as_ref().map(|_| *case));
+        let failing = outcomes.iter().filter(|(_, outcome)| outcome.failure.is_some());
         let min_nodes = self.nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start());
-        let shrunk = parallel_map(self.jobs, failing.take(self.max_shrunk), &is_over, |case| {
-            let (config, replay) = self.test(case);
+        let shrunk = parallel_map(self.jobs, failing.take(self.max_shrunk), &is_over, |(case, outcome)| {
+            let (config, replay) = self.deciding_run(*case, outcome);
             Some(shrink_case(&config, &replay, min_nodes, &is_over))
         });
         let assertions = self.overrides.test.assertions.then(|| coverage.into_inner().expect("merging does not panic"));

@@ -145,3 +145,14 @@ fn files_that_the_upload_would_reject_are_archived() {
                     ./files/work/1:2\n./files/work/shut/lock\n";
     assert_eq!(String::from_utf8_lossy(&listed.expect("bash runs").stdout), expected);
 }
+
+#[test]
+fn a_regress_line_runs_its_tests_once_even_if_other_lines_are_swarms() {
+    if !tools::has(SUBJECT, "bash") {
+        return;
+    }
+    let (status, text, calls) = record_calls(&[("TESTS", "regress 'my tests'"), ("SEEDS", "9"), ("ARGUMENTS", "a")]);
+    let expected =
+        "[regress][my tests][--bin][./node][--markdown][summary.md][--junit][gloomers-1.xml][--quiet][--][a]\n";
+    assert_eq!((status, &*calls), (Some(0), expected), "{text}");
+}

@@ -52,6 +52,11 @@ pub struct Facts {
 }
 
 impl Facts {
+    /// Returns false if it is certain that no fact with this name was checked.
+    pub fn may_have(&self, name: &str) -> bool {
+        self.by_name.contains_key(name) || self.by_name.len() == MAX_NAMES
+    }
+
     /// Describes the malformed facts, if there are any.
     pub fn describe_malformed(&self) -> Option<String> {
         self.malformed.as_ref().map(|(count, first)| match count {

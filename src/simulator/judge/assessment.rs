@@ -1,6 +1,7 @@
 //! Combines the outcomes of the checks into a verdict.
 
 use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_checker::check::set_full::SetAnomaly;
 
 use super::checks::{Check, CheckOutcome, CheckResult, Excuse, NO_SUCCESS};
 use super::failure::Failure;
@@ -13,7 +14,8 @@ use crate::runner::TestError;
 pub enum Standard {
     /// Maelstrom's checks, and those that options add.
     Maelstrom,
-    /// Those and the [caveats](Check::is_caveat), because a regression test must not pass on a node that does not work.
+    /// Those, the [caveats](Check::is_caveat) and values that a final read lacks, because a plan must not pass on a
+    /// node that does not work.
     Plan,
     /// All checks.
     Strict,
@@ -25,9 +27,11 @@ impl Standard {
         if is_strict { Self::Strict } else { Self::Maelstrom }
     }
 
-    fn counts(self, check: Check) -> bool {
+    fn counts(self, &CheckOutcome { check, ref anomalies, .. }: &CheckOutcome) -> bool {
+        // Maelstrom calls such a value lost only if its node happens to be read last, which the seed decides.
+        let lacks_value = check == Check::Gloomers && anomalies.contains(&SetAnomaly::Missing.name());
         // A test that was cut short has its own exit status.
-        let counts_in_plan = check.is_caveat() && check != Check::Completed;
+        let counts_in_plan = lacks_value || check.is_caveat() && check != Check::Completed;
         !check.is_strict() || self == Self::Strict || self == Self::Plan && counts_in_plan
     }
 }
@@ -76,13 +80,13 @@ impl Assessment {
     /// Sorts the outcomes by whether they count.
     pub fn new(results: Results, mut all: Vec<CheckOutcome>, standard: Standard, early_end: Option<EarlyEnd>) -> Self {
         if standard != Standard::Maelstrom && early_end.is_some_and(|end| end != EarlyEnd::Aborted) {
-            let failed = all.iter_mut().filter(|it| it.result == CheckResult::Failed && standard.counts(it.check));
+            let failed = all.iter_mut().filter(|it| it.result == CheckResult::Failed && standard.counts(it));
             failed.for_each(|outcome| outcome.result = CheckResult::Excused(Excuse::Stopped));
         }
         // If no operation succeeded, Maelstrom's stats check has usually reported that already.
         let fails_stats = all.iter().any(|it| it.check == Check::Stats && it.result == CheckResult::Failed);
         all.retain(|it| standard == Standard::Strict || !(fails_stats && it.anomalies == [NO_SUCCESS]));
-        let (checks, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| standard.counts(it.check));
+        let (checks, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| standard.counts(it));
         let others = others.into_iter().filter(|it| it.result != CheckResult::Passed);
         let (warnings, unchecked) = others.partition(|it| it.result == CheckResult::Failed);
         let verdict = checks.iter().map(CheckOutcome::verdict).fold(Verdict::True, Verdict::merge);

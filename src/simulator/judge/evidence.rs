@@ -8,14 +8,18 @@ use super::{Check, CheckOutcome, Results, progress};
 use crate::cluster::Threads;
 use crate::network::jitter::Jitter;
 use crate::runner::{Outcome, OverlapRemedy, Remark, RequestResult, TestConfig};
+use crate::scenario::{ScenarioAction, ScenarioStep};
 
 /// Returns an undecided check if a step that a plan requires had no effect.
-pub(super) fn plan_steps(outcome: &Outcome) -> Option<CheckOutcome> {
+pub(super) fn plan_steps(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutcome> {
     let step = outcome.extended.missed_step.as_ref()?;
-    let why = format!(
-        "{step} had no effect, so this run did not test what the plan describes; adapt the step, or give it \
-         `optional = true`"
-    );
+    let is_switch = |it: &ScenarioStep| matches!(it.action, ScenarioAction::Preempt { .. }) && it.describe() == *step;
+    let advice = if config.scenario.steps().iter().any(is_switch) {
+        "such a step fits only one build, so check a changed program with `gloomers regress`"
+    } else {
+        "adapt the step, or give it `optional = true`"
+    };
+    let why = format!("{step} had no effect, so this run did not test what the plan describes; {advice}");
     Some(CheckOutcome::undecided(Check::Plan, "step-without-effect", why))
 }
 

@@ -59,7 +59,8 @@ impl Signature {
 }
 
 impl Failure {
-    pub(super) fn of_check(outcome: &CheckOutcome) -> Self {
+    /// Returns the failure that a failed check describes.
+    pub fn of_check(outcome: &CheckOutcome) -> Self {
         let prefix = if outcome.check.is_strict() { "" } else { "invalid: " };
         Self {
             signature: Signature::new(outcome.check.name(), outcome.anomalies.iter().copied()),

@@ -30,6 +30,8 @@ pub enum ScenarioError {
     TooManySteps(usize),
     #[error("the file has two `[plan]` tables")]
     TwoPlans,
+    #[error("this is a regression test, which has its own options; run it with `gloomers regress FILE`")]
+    RegressionTest,
     #[error(transparent)]
     Version(#[from] NewerVersion),
     /// A step is invalid. Steps are numbered from 1, in file order.

@@ -8,7 +8,7 @@ use gossip_gloomers_checker::quote::is_visible;
 use gossip_gloomers_checker::terminal::Filter;
 use memchr::memmem;
 use serde::Deserialize;
-use serde::de::IntoDeserializer as _;
+use serde::de::{DeserializeOwned, IntoDeserializer as _};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -21,6 +21,8 @@ use crate::nemesis::{Fault, FaultTransition, NemesisAction};
 /// The version of the scenario file format. Version 2 added plans, and only a plan states its version, so that earlier
 /// releases can read the other files.
 const VERSION: u64 = 2;
+/// The version that the file of a [regression test](crate::regression) states. It adds two tables before the steps.
+pub(crate) const SAVED_VERSION: u64 = 3;
 
 /// The maximum number of bytes that are parsed at once. The TOML parser needs many times as much memory, so a longer
 /// file is split between its steps.
@@ -33,6 +35,7 @@ const STEP_HEADER: &[u8] = b"\n[[step]]";
 /// The start of a run's `cause.toml`. In version 1, that file had no steps if the failure needed no fault.
 const CAUSE_HEADER: &str = "# cause";
 const FILE_KEYS: &[&str] = &["version", "plan", "step"];
+const SAVED_KEYS: &[&str] = &["version", "test", "options", "plan", "step"];
 const STEP_KEYS: &[&str] = &["at", "do", "until", "as", "optional"];
 
 #[derive(Deserialize)]
@@ -128,6 +131,8 @@ fn label(step: &ScenarioStep) -> Option<String> {
 /// The contents of the parts of a file that have been read.
 #[derive(Default)]
 struct Reader {
+    /// Whether the text is that of a regression test.
+    is_saved: bool,
     lines: usize,
     steps: Vec<ScenarioStep>,
     settings: Option<PlanSettings>,
@@ -140,30 +145,70 @@ struct Reader {
     first_misused: Option<ScenarioError>,
 }
 
+/// Describes an error in a part of a file that starts at `first_line`.
+fn toml_error(part: &str, first_line: usize, error: &toml::de::Error) -> ScenarioError {
+    let index = memchr::memchr_iter(b'\n', part.as_bytes())
+        .take_while(|at| *at < error.span().unwrap_or_default().start)
+        .count();
+    let text = part.lines().nth(index).unwrap_or_default().to_owned();
+    ScenarioError::Toml { line: first_line + index, problem: error.message().to_owned(), text }
+}
+
+/// Parses a part of a file, and checks its version first, because a later version may have a different structure.
+fn parse_part(part: &str, first_line: usize, is_saved: bool) -> Result<Spanned<DeTable<'_>>, ScenarioError> {
+    let invalid = |error| toml_error(part, first_line, &error);
+    let table = DeTable::parse(part).map_err(invalid)?;
+    let Some(version) = table.get_ref().get("version") else { return Ok(table) };
+    match u64::deserialize(version.clone().into_deserializer()).map_err(invalid)? {
+        version if is_saved => _ = Version::<SAVED_VERSION>::check(version)?,
+        SAVED_VERSION if table.get_ref().contains_key("options") => return Err(ScenarioError::RegressionTest),
+        version => _ = Version::<VERSION>::check(version)?,
+    }
+    Ok(table)
+}
+
+/// Reads the tables at the start of a regression test, which are needed before its steps can be parsed.
+pub(crate) fn read_saved_header<T: DeserializeOwned>(text: &str) -> Result<T, ScenarioError> {
+    let part = &text[..part_length(text).ok_or(ScenarioError::LongPart { line: 1, limit: MAX_PART_BYTES })?];
+    T::deserialize(parse_part(part, 1, true)?.into_deserializer()).map_err(|error| toml_error(part, 1, &error))
+}
+
 impl Reader {
+    /// Reads a whole text. The problems that need not be errors are left in the reader.
+    fn read_all(&mut self, text: &str, nodes: &[String]) -> Result<Scenario, ScenarioError> {
+        if memmem::find_iter(text.as_bytes(), STEP_HEADER.trim_ascii()).count() > MAX_STEPS && !text.contains("[plan]")
+        {
+            return Err(ScenarioError::TooManySteps(MAX_STEPS));
+        }
+        let mut rest = text;
+        while !rest.is_empty() {
+            let too_long = ScenarioError::LongPart { line: self.lines + 1, limit: MAX_PART_BYTES };
+            let (part, after) = rest.split_at(part_length(rest).ok_or(too_long)?);
+            self.read(part, nodes)?;
+            rest = after;
+        }
+        let steps = std::mem::take(&mut self.steps);
+        Ok(match self.settings.take() {
+            Some(settings) => Scenario::plan_of(steps, settings),
+            None => Scenario::of(steps),
+        })
+    }
+
     fn read(&mut self, part: &str, nodes: &[String]) -> Result<(), ScenarioError> {
         let newlines: Vec<usize> = memchr::memchr_iter(b'\n', part.as_bytes()).collect();
         let first_line = self.lines + 1;
         self.lines += newlines.len();
         let line_of = |span: Range<usize>| first_line + newlines.partition_point(|at| *at < span.start);
-        let invalid = |error: toml::de::Error| {
-            let line = line_of(error.span().unwrap_or_default());
-            let text = part.lines().nth(line - first_line).unwrap_or_default().to_owned();
-            ScenarioError::Toml { line, problem: error.message().to_owned(), text }
-        };
-        let table = DeTable::parse(part).map_err(invalid)?;
-        // Check the version first, because a later version may have a different structure.
-        if let Some(version) = table.get_ref().get("version") {
-            Version::<VERSION>::check(u64::deserialize(version.clone().into_deserializer()).map_err(invalid)?)?;
-        }
+        let table = parse_part(part, first_line, self.is_saved)?;
         let steps = table.get_ref().get("step").and_then(|steps| steps.get_ref().as_array());
         let steps = steps.into_iter().flatten().filter_map(|step| step.get_ref().as_table());
         for (number, step) in (self.steps.len() + 1..).zip(steps) {
             self.check_keys(step, &format!("step.{number}."), STEP_KEYS, &line_of)?;
         }
-        self.check_keys(table.get_ref(), "", FILE_KEYS, &line_of)?;
+        self.check_keys(table.get_ref(), "", if self.is_saved { SAVED_KEYS } else { FILE_KEYS }, &line_of)?;
 
-        let file = File::deserialize(table.into_deserializer()).map_err(invalid)?;
+        let file =
+            File::deserialize(table.into_deserializer()).map_err(|error| toml_error(part, first_line, &error))?;
         for fields in &file.step {
             let number = self.steps.len() + 1;
             let locate = |(span, error)| ScenarioError::Step { line: line_of(span), number, error };
@@ -220,21 +265,8 @@ impl Scenario {
     /// Parses a scenario file for a test with these nodes. Also returns a warning if it has ignored any keys. Those
     /// are an error in a plan, because a misspelled key would change a regression test.
     pub fn parse(text: &str, nodes: &[String]) -> Result<(Self, Option<String>), ScenarioError> {
-        if memmem::find_iter(text.as_bytes(), STEP_HEADER.trim_ascii()).count() > MAX_STEPS && !text.contains("[plan]")
-        {
-            return Err(ScenarioError::TooManySteps(MAX_STEPS));
-        }
-        let (mut reader, mut rest) = (Reader::default(), text);
-        while !rest.is_empty() {
-            let too_long = ScenarioError::LongPart { line: reader.lines + 1, limit: MAX_PART_BYTES };
-            let (part, after) = rest.split_at(part_length(rest).ok_or(too_long)?);
-            reader.read(part, nodes)?;
-            rest = after;
-        }
-        let scenario = match reader.settings {
-            Some(settings) => Self::plan_of(reader.steps, settings),
-            None => Self::of(reader.steps),
-        };
+        let mut reader = Reader::default();
+        let scenario = reader.read_all(text, nodes)?;
         let misused = reader.first_misused.as_ref().map(|error| match reader.misused - 1 {
             0 => format!("ignoring a key in {error}"),
             more => format!("ignoring a key in {error} (and {more} more)"),
@@ -251,14 +283,26 @@ impl Scenario {
         }
     }
 
+    /// Parses the steps of a regression test. It may have none, and no key is ignored.
+    pub(crate) fn parse_saved(text: &str, nodes: &[String]) -> Result<Self, ScenarioError> {
+        let mut reader = Reader { is_saved: true, ..Reader::default() };
+        let scenario = reader.read_all(text, nodes)?;
+        reader.first_unknown.or(reader.first_misused).map_or(Ok(scenario), Err)
+    }
+
     /// Returns the scenario in the file format that [`Scenario::parse`] reads.
     pub fn to_toml(&self) -> String {
+        self.plan().map(|_| format!("version = {VERSION}\n\n")).unwrap_or_default() + &self.to_tables()
+    }
+
+    /// Returns the tables of the scenario's file, without its version.
+    pub(crate) fn to_tables(&self) -> String {
         let header = self.plan().map(|PlanSettings { has_fresh_reads, heals, recovers }| {
             let fresh_reads = if *has_fresh_reads { "fresh-reads = true\n" } else { "" };
             let names: Vec<_> = heals.iter().map(|fault| fault.name()).collect();
             let heals = if names.is_empty() { String::new() } else { format!("heals = {names:?}\n") };
             let recovers = if *recovers { "recovers = true\n" } else { "" };
-            format!("version = {VERSION}\n\n[plan]\n{fresh_reads}{heals}{recovers}")
+            format!("[plan]\n{fresh_reads}{heals}{recovers}")
         });
         let step = |step: &ScenarioStep| {
             let until = step.until.map(|until| format!("until = \"{}\"\n", format_duration(until)));
@@ -271,7 +315,8 @@ impl Scenario {
     }
 }
 
-fn quoted(text: &str) -> String {
+/// Formats text as a TOML string.
+pub(crate) fn quoted(text: &str) -> String {
     if text.contains('"') && text.chars().all(|letter| letter != '\'' && is_visible(letter)) {
         // TOML's literal strings need no escapes, which keeps JSON bodies readable.
         return format!("'{text}'");

@@ -20,6 +20,7 @@ pub(super) use arguments::TestArguments;
 pub use error::Rejection;
 pub(super) use groups::{
     CheckTimeout, CommonArguments, ConfigFile, JsonFile, OUTPUT, Printing, ReportFiles, StoreConfigFile, change,
+    with_default_in_steps,
 };
 pub(super) use parse::parse;
 pub(super) use read::{clock_note, node_errors, options as read};

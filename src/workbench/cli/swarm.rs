@@ -22,13 +22,12 @@ use progress::SwarmProgress;
 use super::options::help::{DURATIONS, workload_names, workloads};
 use super::options::{
     CheckTimeout, CommonArguments, ConfigFile, OptionReader, Rejection, ReportFiles, TableArguments, change,
-    clock_note, node_errors,
+    clock_note, node_errors, with_default_in_steps,
 };
 use super::output::warn;
 use super::{Output, reject};
 use crate::exit_status::{BROKEN, INTERRUPTED, status_of};
-use crate::report::{cause, store};
-use crate::report::{junit, markdown};
+use crate::report::{junit, markdown, store};
 use crate::swarm::{
     DEFAULT_SEEDS, FailedCase, MAX_SHRUNK, MIN_NODES, Replay, Seeds, Shard, ShardError, Swarm, SwarmGenerator,
     SwarmPhase, SwarmReport, print_command_on_panic,
@@ -84,13 +83,6 @@ fn with_json_alias(argument: Arg) -> Arg {
     argument.visible_alias("json").help("Write the report as JSON, for `gloomers swarm merge`")
 }
 
-/// Replaces the default in the help of `--check-timeout`.
-fn with_default_in_steps(argument: Arg) -> Arg {
-    let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
-    let default = "a fixed number of steps, which gives the same verdict on every machine; 60s for --checker";
-    argument.help(help.replace("60s", default))
-}
-
 /// The seeds to run and the conditions for stopping early.
 #[derive(Debug, Args)]
 struct SeedArguments {
@@ -99,7 +91,7 @@ struct SeedArguments {
     /// Number of seeds to run [default: 1000, or unlimited with --time-budget]
     #[arg(long, visible_alias = "test-count", value_name = "N")]
     seeds: Option<String>,
-    /// Run the tests in this file first, and append the plans of new failures to it
+    /// Run the regression tests in this file or folder first, and add those of new failures to it
     #[arg(long, value_name = "FILE")]
     corpus: Option<PathBuf>,
     /// Stop after this time, such as 10m
@@ -312,7 +304,7 @@ fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
 
 /// Prints a report, writes it to the requested files, and returns the exit status.
 fn finish(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) -> io::Result<u8> {
-    for error in report.plans().filter_map(|plan| store::share(output.store, cause::PLAN, plan).err()) {
+    for error in report.files().filter_map(|(name, text)| store::share(output.store, name, text).err()) {
         warn(error);
     }
     write!(output.writer, "{report}")?;

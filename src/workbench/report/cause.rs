@@ -17,6 +17,7 @@ use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{Scenario, ScenarioAction, ScenarioStep, format_duration};
 use serde_json::Value as Json;
 
+use super::regression::RegressionOffer;
 use super::store::RunFolder;
 
 /// The file in a run's folder that holds the plan.
@@ -101,7 +102,7 @@ fn describe(step: &ScenarioStep) -> String {
             let writes = counted(usize::try_from(*writes).unwrap_or(usize::MAX), "write");
             format!("  (seq-kv may ignore the last {writes})")
         }
-        ScenarioAction::Preempt { .. } => "  (a thread is suspended at that instruction)".to_owned(),
+        ScenarioAction::Preempt { .. } => "  (a thread is suspended at that instruction of this build)".to_owned(),
         ScenarioAction::Fault(_)
         | ScenarioAction::Aimed(_)
         | ScenarioAction::Message { .. }
@@ -158,7 +159,7 @@ fn describe_early_stop(shrunk: &Shrunk) -> Option<String> {
 }
 
 /// Returns the machine-readable form of a cause, for the results map.
-pub fn to_edn(Shrunk { minimal, early_stop, runs, .. }: &Shrunk, command: &str) -> Value {
+pub fn to_edn(Shrunk { minimal, early_stop, runs, .. }: &Shrunk, command: &str, regression: &RegressionOffer) -> Value {
     let scenario = &minimal.config.scenario;
     let step = |step: &ScenarioStep| {
         Value::record([("at", Value::str(format_duration(step.at))), ("do", Value::str(step.text.as_str()))])
@@ -176,6 +177,7 @@ pub fn to_edn(Shrunk { minimal, early_stop, runs, .. }: &Shrunk, command: &str) 
         ("runs", Value::count(*runs)),
         ("finished", early_stop.is_none().into()),
         ("command", Value::str(command)),
+        ("regression", regression.to_edn()),
         ("plan", Value::Vector(scenario.steps().iter().map(step).collect())),
     ];
     let lists = [("machine-faults", random_faults(&minimal.config)), ("operations", minimal.summaries.clone())];

@@ -6,6 +6,7 @@ use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_diagnosis::diagnose::{Diagnosis, FinishedTest};
 use gossip_gloomers_diagnosis::explain::{ReportLine, summarize_crashes};
 use gossip_gloomers_diagnosis::findings::Findings;
+use gossip_gloomers_diagnosis::regression::Regression;
 use gossip_gloomers_diagnosis::shrink::Shrunk;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::config::options::with_store;
@@ -15,6 +16,7 @@ use gossip_gloomers_simulator::runner::{ClientFailure, Outcome, TestConfig, clie
 use super::cause;
 use super::no_verdict::error_to_edn;
 use super::options::{ReportOptions, RunPath};
+use super::regression::RegressionOffer;
 use super::store::RunFolder;
 use crate::exit_status::{BROKEN, status_of_error};
 
@@ -32,6 +34,7 @@ const CONTINUE: &str = "To reproduce the failure and continue the search:";
 pub struct FoundCause {
     /// The minimal plan.
     pub shrunk: Shrunk,
+    pub regression: Regression,
     /// A value of `--experiments` with which a search goes on for at least twice as long.
     pub doubled_runs: usize,
     /// The explanations and the trace of the minimal test, if that is another test.
@@ -71,14 +74,14 @@ impl<'a> RunReport<'a> {
         store: &mut RunFolder,
     ) -> Self {
         let FinishedTest { config, outcome, .. } = test;
-        let (mut cause, mut reproduction) = (None, None);
+        let (mut cause, mut reproduction, mut offer) = (None, None, None);
         if found.is_none() && config.scenario.plan().is_none() {
             trace.clear();
         }
-        if let Some(FoundCause { shrunk, doubled_runs, minimal }) = found {
+        if let Some(FoundCause { shrunk, regression, doubled_runs, minimal }) = found {
             let explanation = cause::explain(&shrunk, store);
             if let Some(command) = &explanation.command {
-                cause = Some(cause::to_edn(&shrunk, command));
+                cause = Some(cause::to_edn(&shrunk, command, offer.insert(RegressionOffer::store(&regression, store))));
                 // Running a plan shrinks it further.
                 let longer = || command.replacen(" test ", &format!(" test --experiments {doubled_runs} "), 1);
                 let title = if shrunk.is_reduced { MINIMAL } else { REPRODUCE };
@@ -117,6 +120,7 @@ impl<'a> RunReport<'a> {
                 ReportLine::Title(title.to_owned()),
                 ReportLine::Command(one_line(&with_store(command, options.store.as_deref())).into_owned()),
             ]);
+            explained.extend(offer.iter().flat_map(RegressionOffer::lines));
         }
         Self { config, outcome, judgement, broken, findings, explained, has_command, edn }
     }

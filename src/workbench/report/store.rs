@@ -223,6 +223,11 @@ impl RunFolder {
         shared_path(&self.root, name, text)
     }
 
+    /// Returns the folder that holds all runs.
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
     /// Compresses and writes the journal on a background thread, because that takes as long as writing everything else.
     /// [`Self::write_html_report`] joins the thread.
     pub fn write_journal(&mut self, text: io::Result<Vec<u8>>) {

@@ -9,6 +9,7 @@ use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::terminal;
 use gossip_gloomers_diagnosis::diagnose::FinishedTest;
 use gossip_gloomers_diagnosis::limits::{Limits, MAX_RUNS};
+use gossip_gloomers_diagnosis::regression::{self, Regression};
 use gossip_gloomers_diagnosis::shrink::{Settings, Shrunk, shrink};
 use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge, run_and_judge_within};
 use gossip_gloomers_diagnosis::workers::IsCanceled;
@@ -16,20 +17,22 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::assertions::Assertions;
 use gossip_gloomers_simulator::judge::Failure;
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
+use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::replay::Replay;
-use super::stored::StoredTest;
 use super::undecided::UndecidedCase;
 use crate::time_limit::time_limit;
 
 /// The outcome of one test.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CaseOutcome {
+    /// The seed of the run that decided the outcome. Only a test of the corpus has several runs.
+    pub seed: u64,
     /// The failure, if any.
     pub failure: Option<Failure>,
     /// The plan that replays the test, if it failed.
-    pub plan: Option<StoredTest>,
+    pub plan: Option<Box<RegressionTest>>,
     /// The reason why the verdict is unknown, if it is.
     pub undecided_case: Option<UndecidedCase>,
     /// Whether the run depended on the real clock, so that the same seed may produce a different run.
@@ -66,39 +69,56 @@ pub(crate) fn print_command_on_panic() {
 /// Runs a test and checks it, within `check_timeout` if there is one. Returns `None` if the test was canceled.
 #[must_use]
 pub fn run_case(
-    config: &TestConfig,
+    test: &RegressionTest,
     replay: &Replay,
     check_timeout: Option<Duration>,
     is_canceled: &IsCanceled<'_>,
 ) -> Option<CaseOutcome> {
+    let runs = test.runs().map_while(|config| run_once(&config, &test.needs, replay, check_timeout, is_canceled));
+    test.decide(runs).map(|result| result.data)
+}
+
+fn run_once(
+    config: &TestConfig,
+    needs: &[Need],
+    replay: &Replay,
+    check_timeout: Option<Duration>,
+    is_canceled: &IsCanceled<'_>,
+) -> Option<(RunVerdict, CaseOutcome)> {
     COMMAND.replace(replay.command(config));
     let budget = || check_timeout.map_or(SearchBudget::Steps, time_limit);
     let JudgedRun { outcome, judgement } = run_and_judge_within(config, None, budget, is_canceled).ok()?;
     let results = judgement.assessment().map(|assessment| &assessment.results);
     let measured = results.filter(|_| judgement.verdict() == Verdict::True);
-    Some(CaseOutcome {
-        failure: judgement.failure(),
-        plan: judgement
-            .failure()
-            .map(|_| StoredTest::of(&FinishedRun { config, outcome: &outcome }.to_plan(Messages::Seeded))),
-        undecided_case: judgement.assessment().and_then(|it| UndecidedCase::of(config, replay, it)),
+    let verdict = RunVerdict::of(&outcome, &judgement, needs);
+    let plan = |failure: &Failure| RegressionTest {
+        finding: failure.to_string(),
+        needs: Need::of(config, &outcome),
+        ..RegressionTest::single(FinishedRun { config, outcome: &outcome }.to_plan(Messages::Seeded))
+    };
+    let case = CaseOutcome {
+        seed: config.seed,
+        failure: verdict.failure().cloned(),
+        plan: verdict.failure().map(plan).map(Box::new),
+        undecided_case: UndecidedCase::of(config, replay, &verdict),
         is_inexact: outcome.extended.virtual_time && !outcome.extended.is_exact,
         operations: outcome.history.invocation_count(),
         succeeded: outcome.history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok).count(),
         staleness_ms: measured.and_then(|results| results.workload.stable_latencies()?.at(1.0)),
         messages: measured.and_then(|results| results.net.as_ref()?.servers_per_op()),
         assertions: outcome.extended.assertions,
-    })
+    };
+    Some((verdict, case))
 }
 
 /// Shrinks a failing test, keeping at least `min_nodes` nodes. If canceled, returns the smallest plan found so far.
-/// Returns `None` if the test does not fail again.
+/// Also tries to make a regression test. Returns `None` if the test does not fail again.
 pub(super) fn shrink_case(
     config: &TestConfig,
     replay: &Replay,
     min_nodes: usize,
     is_canceled: &IsCanceled<'_>,
-) -> Option<Shrunk> {
+) -> Option<(Shrunk, Regression)> {
     let command = replay.command(config);
     COMMAND.replace(command.clone());
     let JudgedRun { outcome, judgement } = run_and_judge(config, None, is_canceled).ok()?;
@@ -113,5 +133,8 @@ pub(super) fn shrink_case(
         before_run: &|_| drop(COMMAND.replace(command.clone())),
         after_run: &|_| {},
     };
-    shrink(&FinishedTest::new(config, outcome), &judgement, settings)
+    let test = FinishedTest::new(config, outcome);
+    let shrunk = shrink(&test, &judgement, settings)?;
+    let regression = regression::make(&test, &shrunk.minimal.config, MAX_RUNS, is_canceled);
+    Some((shrunk, regression))
 }

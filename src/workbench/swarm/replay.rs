@@ -20,8 +20,17 @@ pub struct Replay {
 impl Replay {
     /// Returns the way to replay a test that has this plan, which is shared under the store's `causes` folder.
     pub(super) fn with_plan(&self, plan: &str) -> Self {
-        let file = shared_path(self.store.as_deref().unwrap_or(Path::new(ROOT)), PLAN, plan);
-        Self { scenario: Some(file), store: self.store.clone() }
+        Self { scenario: (!plan.is_empty()).then(|| shared_path(self.root(), PLAN, plan)), store: self.store.clone() }
+    }
+
+    /// Returns the text of the test's steps, if its command reads them from the store.
+    pub(super) fn shared_plan(&self, config: &TestConfig) -> Option<String> {
+        Some(config.scenario.to_toml()).filter(|plan| !plan.is_empty() && self.with_plan(plan) == *self)
+    }
+
+    /// Returns the folder of the store.
+    pub(super) fn root(&self) -> &Path {
+        self.store.as_deref().unwrap_or(Path::new(ROOT))
     }
 
     /// Returns the command for a test, quoted for a shell.

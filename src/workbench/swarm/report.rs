@@ -5,8 +5,10 @@ use std::fmt::{self, Write as _};
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::format::Version;
+use gossip_gloomers_diagnosis::regression::Regression;
 use gossip_gloomers_diagnosis::shrink::Shrunk;
 use gossip_gloomers_simulator::judge::{Failure, Signature};
+use gossip_gloomers_simulator::regression::RegressionTest;
 use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 
@@ -17,9 +19,11 @@ use super::rows::{write_command, write_row};
 use super::seeds::{SwarmCase, UNLIMITED};
 use super::shrunk::ShrunkCase;
 use super::undecided::UndecidedCase;
-use super::{CaseSource, Seeds, StoredTest, Swarm};
+use super::{CaseSource, Seeds, Swarm};
+use crate::report::cause::PLAN;
 use crate::report::junit::{self, CaseResult, FailureDetails, Suite};
 use crate::report::markdown;
+use crate::report::regression::{REGRESSION_TEST, RegressionOffer};
 
 /// The `expect` message for writes to a string.
 const INFALLIBLE: &str = "writing to a String cannot fail";
@@ -32,7 +36,7 @@ const MAX_PRINTED: usize = 10;
 const MAX_SEEDS: usize = 20;
 
 /// A test that failed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FailedCase {
     #[serde(flatten)]
     pub case: SwarmCase,
@@ -49,14 +53,18 @@ pub struct FailedCase {
     pub plan: Option<String>,
     /// The entry to add to the corpus, unless the test came from there.
     #[serde(skip)]
-    pub entry: Option<StoredTest>,
+    pub entry: Option<RegressionTest>,
 }
 
 impl FailedCase {
     pub(super) fn of(config: &TestConfig, replay: &Replay, failure: &Failure) -> Self {
         let signature = Some(failure.signature.clone());
-        let (case, plan) = (SwarmCase::of(config, replay), config.scenario.plan().map(|_| config.scenario.to_toml()));
+        let (case, plan) = (SwarmCase::of(config, replay), replay.shared_plan(config));
         Self { case, failure: failure.to_string(), signature, shrunk: None, plan, entry: None }
+    }
+
+    fn regression(&self) -> Option<&RegressionOffer> {
+        self.shrunk.as_ref()?.regression.as_ref()
     }
 
     fn notes(&self) -> impl Iterator<Item = String> {
@@ -74,6 +82,10 @@ impl fmt::Display for FailedCase {
             let outcome = if shrunk_failure == failure { "the same failure" } else { shrunk_failure };
             write_row(f, "  shrunk", format_args!("after {}: {outcome}", counted(*tries, "run")))?;
             write_command(f, &case.command)?;
+        }
+        if let Some(RegressionOffer { summary, command, .. }) = self.regression() {
+            write_row(f, "  regression", summary)?;
+            command.iter().try_for_each(|command| write_command(f, command))?;
         }
         self.notes().try_for_each(|note| write_row(f, "  note", note))?;
         writeln!(f)
@@ -161,7 +173,7 @@ impl SwarmReport {
     pub(super) fn of(
         swarm: &Swarm,
         outcomes: &[(CaseSource, CaseOutcome)],
-        shrunk: Vec<Option<Shrunk>>,
+        shrunk: Vec<Option<(Shrunk, Regression)>>,
         is_complete: bool,
     ) -> Self {
         let Seeds { first, count, shard, .. } = swarm.seeds;
@@ -173,7 +185,7 @@ impl SwarmReport {
         let generated = outcomes.iter().filter(|(case, _)| !corpus.contains(case));
         let has_failed = outcomes.iter().any(|(_, outcome)| outcome.failure.is_some());
         let undecided_entry = |entry: &CaseSource| {
-            let (config, replay) = swarm.test(*entry);
+            let (RegressionTest { config, .. }, replay) = swarm.test(*entry);
             let not_run = || UndecidedCase::new(&config, &replay, "the swarm ended before this test".to_owned());
             let outcome = outcomes.iter().find(|(case, _)| case == entry);
             outcome.map_or_else(|| (!has_failed).then(not_run), |(_, outcome)| outcome.undecided_case.clone())
@@ -203,19 +215,23 @@ impl SwarmReport {
         };
         let mut shrunk = shrunk.into_iter();
         for (case, outcome) in outcomes {
-            let (config, replay) = swarm.test(*case);
+            let (config, replay) = swarm.deciding_run(*case, outcome);
             if let Some(failure) = &outcome.failure {
-                let shrunk = shrunk.next().flatten().filter(|shrunk| shrunk.minimal.failure.is_some());
+                let shrunk = shrunk.next().flatten().filter(|(shrunk, _)| shrunk.minimal.failure.is_some());
                 let is_new = matches!(case, CaseSource::Seed(seed) if !swarm.seeds.corpus.contains(seed));
-                let smallest = |whole| shrunk.as_ref().map_or(whole, |it| StoredTest::of(&it.minimal.config));
+                let best = |whole: Box<RegressionTest>| match &shrunk {
+                    Some((_, Regression::Reliable(test, _))) => (**test).clone(),
+                    Some((shrunk, _)) => RegressionTest { config: shrunk.minimal.config.clone(), ..*whole },
+                    None => *whole,
+                };
                 report.failures.push(FailedCase {
-                    entry: outcome.plan.clone().filter(|_| is_new).map(smallest),
-                    shrunk: shrunk.and_then(|shrunk| ShrunkCase::of(&shrunk, &replay)),
+                    entry: outcome.plan.clone().filter(|_| is_new).map(best),
+                    shrunk: shrunk.and_then(|(shrunk, regression)| ShrunkCase::of(&shrunk, &regression, &replay)),
                     ..FailedCase::of(&config, &replay, failure)
                 });
                 continue;
             }
-            if config.scenario.plan().is_some() {
+            if replay.shared_plan(&config).is_some() {
                 continue;
             }
             let case = SwarmCase::of(&config, &replay);
@@ -227,11 +243,13 @@ impl SwarmReport {
         report
     }
 
-    /// Returns the text of each plan that a command of this report refers to.
-    pub fn plans(&self) -> impl Iterator<Item = &str> {
+    /// Returns the name and the text of each file that a command of this report refers to.
+    pub fn files(&self) -> impl Iterator<Item = (&str, &str)> {
         let shrunk = self.failures.iter().filter_map(|failed| failed.shrunk.as_ref()?.plan.as_deref());
         let undecided = self.undecided_corpus.iter().filter_map(|case| case.plan.as_deref());
-        shrunk.chain(undecided).chain(self.failures.iter().filter_map(|failed| failed.plan.as_deref()))
+        let plans = shrunk.chain(undecided).chain(self.failures.iter().filter_map(|failed| failed.plan.as_deref()));
+        let tests = self.failures.iter().filter_map(|failed| failed.regression()?.text.as_deref());
+        plans.map(|plan| (PLAN, plan)).chain(tests.map(|test| (REGRESSION_TEST, test)))
     }
 
     /// Sorts all lists and keeps only the worst of the valid tests.
@@ -392,7 +410,7 @@ impl SwarmReport {
         // Earlier releases did not count the skipped seeds, and their shards could overlap if they shared a corpus.
         let has_all_shards = self.shards().count() as u64 == *shards && *seeds < UNLIMITED;
         let shortfall = seeds.checked_sub(*tests as u64).filter(|shortfall| has_all_shards && *shortfall > 0);
-        if self.failures.windows(2).any(|pair| pair[0].case.seed == pair[1].case.seed) {
+        if *shards > 1 && self.failures.windows(2).any(|pair| pair[0].case == pair[1].case) {
             format!("{text}; the shards repeated some seeds, and may have skipped others")
         } else if let Some(skipped) = self.skipped_seeds.max(shortfall) {
             format!("{text}; {skipped} of the range did not run")

@@ -1,5 +1,6 @@
 //! The minimal plan of a failing seed, as a swarm's report has it.
 
+use gossip_gloomers_diagnosis::regression::Regression;
 use gossip_gloomers_diagnosis::shrink::Shrunk;
 use gossip_gloomers_simulator::judge::{Failure, Signature};
 use gossip_gloomers_simulator::nemesis::Fault;
@@ -10,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::replay::Replay;
 use super::seeds::SwarmCase;
+use crate::report::regression::RegressionOffer;
 
 /// The only fault that the Gossip Glomers challenges use.
 const USED_BY_CHALLENGES: Fault = Fault::Partition;
@@ -32,6 +34,9 @@ pub struct ShrunkCase {
     /// The text of the plan that the command runs. Absent in reports from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<String>,
+    /// The regression test. Absent in reports from earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub regression: Option<RegressionOffer>,
 }
 
 /// A fault that a shrunk test needs, but that a solution to the challenges does not have to tolerate.
@@ -44,7 +49,11 @@ pub struct ExtraFault {
 }
 
 impl ShrunkCase {
-    pub(super) fn of(Shrunk { minimal, early_stop, runs, .. }: &Shrunk, replay: &Replay) -> Option<Self> {
+    pub(super) fn of(
+        Shrunk { minimal, early_stop, runs, .. }: &Shrunk,
+        regression: &Regression,
+        replay: &Replay,
+    ) -> Option<Self> {
         let (Failure { signature, description: failure }, config) = (minimal.failure.clone()?, &minimal.config);
         let plan = config.scenario.to_toml();
         // After an early stop, the plan may have faults that it does not need.
@@ -56,6 +65,7 @@ impl ShrunkCase {
             tries: *runs,
             extra_faults: if has_needs { extra_faults(config) } else { Vec::new() },
             plan: Some(plan),
+            regression: Some(RegressionOffer::of(regression, replay.root())),
         })
     }
 

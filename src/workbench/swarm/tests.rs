@@ -31,7 +31,9 @@ fn report(swarm: &Swarm) -> SwarmReport {
 
 fn failure(config: &TestConfig) -> Option<Failure> {
     let replay = Replay { scenario: (!config.scenario.steps().is_empty()).then(|| "plan.toml".into()), store: None };
-    run_case(config, &replay, None, &|| false).expect("the test is never canceled").failure
+    run_case(&RegressionTest::single(config.clone()), &replay, None, &|| false)
+        .expect("the test is never canceled")
+        .failure
 }
 
 /// Generates the test for a seed with the given cluster size and no latency, loss or duplication.

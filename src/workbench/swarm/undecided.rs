@@ -2,8 +2,7 @@
 
 use std::fmt;
 
-use gossip_gloomers_checker::check::Verdict;
-use gossip_gloomers_simulator::judge::{AssertionsReport, Assessment, Check, FactsReport};
+use gossip_gloomers_simulator::regression::RunVerdict;
 use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 
@@ -29,20 +28,14 @@ pub struct UndecidedCase {
 
 impl UndecidedCase {
     pub(super) fn new(config: &TestConfig, replay: &Replay, reason: String) -> Self {
-        let plan = config.scenario.plan().map(|_| config.scenario.to_toml());
+        let plan = replay.shared_plan(config);
         Self { case: SwarmCase::of(config, replay), reason, is_broken: false, plan }
     }
 
     /// Describes a test if its verdict is unknown.
-    pub(super) fn of(config: &TestConfig, replay: &Replay, assessment: &Assessment) -> Option<Self> {
-        let is_added = |check| matches!(check, Check::Checker | Check::Assertions | Check::Facts | Check::Plan);
-        let outcome = assessment.not_passed().min_by_key(|outcome| !is_added(outcome.check))?;
-        (assessment.verdict == Verdict::Unknown).then(|| Self {
-            is_broken: assessment.results.has_broken_checker()
-                || assessment.results.assertions.as_ref().is_some_and(AssertionsReport::is_incomplete)
-                || assessment.results.facts.as_ref().is_some_and(FactsReport::is_incomplete),
-            ..Self::new(config, replay, outcome.reason())
-        })
+    pub(super) fn of(config: &TestConfig, replay: &Replay, verdict: &RunVerdict) -> Option<Self> {
+        let RunVerdict::Undecided { reason, is_broken } = verdict else { return None };
+        Some(Self { is_broken: *is_broken, ..Self::new(config, replay, reason.clone()) })
     }
 
     /// Picks the test that a report shows: the lowest seed, preferably one on which the program failed.

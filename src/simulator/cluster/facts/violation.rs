@@ -84,7 +84,7 @@ pub struct FactViolation {
 }
 
 impl FactViolation {
-    pub(super) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         name_of(&self.key)
     }
 

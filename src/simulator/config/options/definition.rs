@@ -10,6 +10,7 @@ pub enum Command {
     Swarm,
     Check,
     Challenges,
+    Regress,
 }
 
 /// A section of `--help`.

@@ -2,7 +2,7 @@
 
 use gossip_gloomers_runtime::time::Duration;
 
-use super::definition::Command::{Challenges, Check, Swarm, Test};
+use super::definition::Command::{Challenges, Check, Regress, Swarm, Test};
 use super::definition::{Group, OPTION, Printed, TestOption};
 use super::values::{
     BareNumber, MAX_DURATION, Refusal, be_an_interval, be_positive, duration, each, is_interval, list, number, one,
@@ -123,12 +123,12 @@ pub(super) const OPTIONS: &[TestOption] = &[
         name: "seed",
         alias: Some("first-seed"),
         value: Some("N"),
-        commands: &[Test, Swarm, Challenges],
+        commands: &[Test, Swarm, Challenges, Regress],
         group: Group::Seeds,
         help: "Seed for all random choices; a series of tests starts at this seed",
         brief: Some("Seed for all choices"),
         default: Some("1"),
-        other_defaults: &[(Test, "random")],
+        other_defaults: &[(Test, "random"), (Regress, "as in each file")],
         example: "18446744073709551615",
         read: |test, text| set(&mut test.seed, parsed(text)),
         must: || format!("be an integer from 0 to {}", u64::MAX),

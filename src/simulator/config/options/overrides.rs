@@ -11,6 +11,7 @@ use super::load::NODE_OPTIONS;
 use super::table::{all, named};
 use super::values::Refusal;
 use crate::config::TestConfig;
+use crate::workload::WorkloadKind;
 
 /// A value that an option refuses.
 #[derive(Debug)]
@@ -105,6 +106,33 @@ impl Overrides {
         for given in &self.given {
             (given.option().read)(test, &given.input).expect("the value was accepted when it was read");
         }
+    }
+
+    /// Returns the test with the defaults that depend on other options. `is_named` says whether `-w` was given.
+    pub fn with_defaults(&self, is_named: bool) -> TestConfig {
+        let mut config = self.test.clone();
+        if config.client.is_some() {
+            config.workload = if is_named { config.workload } else { WorkloadKind::Custom };
+            // Maelstrom cannot run a client program, so there is no more lenient verdict to agree with.
+            config.rules.is_strict = true;
+        }
+        if !self.has("concurrency") {
+            // The workload's options have not been checked yet, and its number of threads does not depend on them.
+            let TestConfig { workload, subject, client, nodes, .. } = config.clone();
+            let plain = TestConfig { workload, subject, nodes, client, ..TestConfig::default() };
+            // The default is doubled if the workload needs more threads, but only if -w was given, so that a bare
+            // `gloomers test` remains an error, as in Maelstrom.
+            let count = config.nodes.len();
+            let fits = !is_named || plain.check_size(count).is_ok();
+            config.concurrency = config.default_concurrency(if fits { count } else { 2 * count });
+        }
+        if !self.has("jitter") {
+            config.jitter = config.default_jitter();
+        }
+        if !self.has("durable") {
+            config.durable = config.has_disks_by_default();
+        }
+        config
     }
 
     /// Returns the notes about the options in the complete `test`.

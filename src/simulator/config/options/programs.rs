@@ -1,6 +1,6 @@
 //! The options for the user's programs, their disks, and the scenario.
 
-use super::definition::Command::{Check, Swarm, Test};
+use super::definition::Command::{Check, Regress, Swarm, Test};
 use super::definition::{Group, OPTION, Printed, TestOption};
 use super::values::{Refusal, each, one, parsed, set};
 use crate::config::{ClientProgram, NodeSource, Server, TestConfig};
@@ -9,6 +9,7 @@ use crate::scenario::Scenario;
 pub(super) const OPTIONS: &[TestOption] = &[
     TestOption {
         name: "bin",
+        commands: &[Test, Swarm, Regress],
         value: Some("FILE"),
         help: "The node executable, which runs in a temporary folder",
         brief: Some("Your node"),
@@ -20,6 +21,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
     },
     TestOption {
         name: "server",
+        commands: &[Test, Swarm, Regress],
         value: Some("COMMAND"),
         needs: Some("ready"),
         excludes: Some("bin"),
@@ -34,6 +36,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
     },
     TestOption {
         name: "ready",
+        commands: &[Test, Swarm, Regress],
         value: Some("PORT|COMMAND"),
         needs: Some("server"),
         help: "A TCP port that the server opens once it is ready, or a shell command that then succeeds",
@@ -45,6 +48,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
     },
     TestOption {
         name: "peer",
+        commands: &[Test, Swarm, Regress],
         value: Some("TEMPLATE"),
         needs: Some("server"),
         help: "How each node appears in the comma-separated list $PEERS, such as '$NODE:2380'",
@@ -57,6 +61,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
     },
     TestOption {
         name: "client",
+        commands: &[Test, Swarm, Regress],
         value: Some("PROGRAM"),
         help: "A program that performs and reports the operations, on hosts of its own",
         default: Some("the built-in clients"),
@@ -67,6 +72,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
     },
     TestOption {
         name: "client-arg",
+        commands: &[Test, Swarm, Regress],
         value: Some("ARGUMENT"),
         is_repeatable: true,
         needs: Some("client"),
@@ -82,7 +88,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
     TestOption {
         name: "checker",
         value: Some("PROGRAM"),
-        commands: &[Test, Swarm, Check],
+        commands: &[Test, Swarm, Check, Regress],
         group: Group::Verdict,
         help: "A program that checks the history too; it reads the operations on stdin and prints its verdict",
         example: "my checker",

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use gossip_gloomers_checker::quote::shell_word;
 
-use super::definition::{Printed, TestOption};
+use super::definition::{Command, Printed, TestOption};
 use super::{checks, faults, load, network, programs};
 use crate::config::{ConfigProblem, TestConfig};
 
@@ -24,6 +24,10 @@ pub fn with_store(command: String, store: Option<&Path>) -> String {
     command.replacen(" test ", &format!(" test --store {} ", shell_word(&store.to_string_lossy())), 1)
 }
 
+fn command_line(name: &str, arguments: &[String]) -> String {
+    format!("gloomers {name} {}", arguments.iter().map(|word| shell_word(word)).collect::<Vec<_>>().join(" "))
+}
+
 impl TestConfig {
     /// Returns a problem for each value that is outside the range of its option.
     pub fn values_out_of_range(&self) -> Vec<ConfigProblem> {
@@ -34,8 +38,13 @@ impl TestConfig {
     /// Returns the `gloomers test` command, quoted for a shell. `scenario` is the path of the test's scenario file, if
     /// any.
     pub fn command(&self, scenario: Option<&Path>) -> String {
-        let words: Vec<_> = self.to_arguments(scenario).iter().map(|word| shell_word(word).into_owned()).collect();
-        format!("gloomers test {}", words.join(" "))
+        command_line("test", &self.to_arguments(scenario))
+    }
+
+    /// Returns the `gloomers regress` command that runs `file` with the programs of this test, quoted for a shell.
+    pub fn regress_command(&self, file: &Path) -> String {
+        let programs = self.words(|option| option.commands.contains(&Command::Regress) && option.name != "seed", None);
+        command_line("regress", &[vec![file.display().to_string()], programs].concat())
     }
 
     /// Returns the options that the test's command has, each with its values.
@@ -55,9 +64,14 @@ impl TestConfig {
             !self.scenario.is_empty(),
             "a path is required if and only if there is a scenario"
         );
+        self.words(|_| true, scenario)
+    }
+
+    fn words(&self, is_wanted: fn(&TestOption) -> bool, scenario: Option<&Path>) -> Vec<String> {
+        let wanted = self.printed_options().filter(|(option, _)| is_wanted(option));
         let occurrences =
             |(option, values): (&'static TestOption, Vec<_>)| values.into_iter().map(|it| option.words(it));
-        let mut words: Vec<_> = self.printed_options().flat_map(occurrences).flatten().collect();
+        let mut words: Vec<_> = wanted.flat_map(occurrences).flatten().collect();
         words.extend(scenario.into_iter().flat_map(|path| programs::SCENARIO.words(path.display().to_string())));
         if !self.arguments.is_empty() {
             words.push("--".to_owned());

@@ -99,3 +99,10 @@ pub(in crate::cli) struct ReportFiles {
 pub(in crate::cli) fn change(id: &'static str, change: fn(Arg) -> Arg) -> impl Fn(Arg) -> Arg {
     move |argument| if argument.get_id() == id { change(argument) } else { argument }
 }
+
+/// Replaces the default in the help of `--check-timeout`.
+pub(in crate::cli) fn with_default_in_steps(argument: Arg) -> Arg {
+    let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
+    let default = "a fixed number of steps, which gives the same verdict on every machine; 60s for --checker";
+    argument.help(help.replace("60s", default))
+}

@@ -1,11 +1,11 @@
-//! Validates the arguments of `gloomers test`, and chooses the defaults that depend on other options.
+//! Validates the arguments of `gloomers test`.
 
 use std::path::Path;
 
 use gossip_gloomers_diagnosis::limits::MAX_RUNS;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::can_trace;
-use gossip_gloomers_simulator::config::options::{BareNumber, Overrides};
+use gossip_gloomers_simulator::config::options::BareNumber;
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
 use gossip_gloomers_simulator::workload::WorkloadKind;
@@ -22,7 +22,7 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     let mut reader = OptionReader::of(&arguments.config);
     let given = reader.table(table, TestConfig { arguments: arguments.arguments.clone(), ..TestConfig::default() });
     let is_named = table.has("workload");
-    let config = with_defaults(&given, is_named);
+    let config = given.with_defaults(is_named);
     let report = reader.report(&arguments.check_timeout, &arguments.printing, &arguments.files);
     let report = ReportOptions { store: arguments.common.store(), is_seed_random: !given.has("seed"), ..report };
     let test_count = reader.count("test-count", arguments.test_count.as_ref(), u64::MAX);
@@ -85,33 +85,6 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
         interactive: time.interactive,
         quiet: arguments.common.quiet,
     })
-}
-
-/// Returns the test with the defaults that depend on other options. `is_named` says whether `-w` was given.
-fn with_defaults(given: &Overrides, is_named: bool) -> TestConfig {
-    let mut config = given.test.clone();
-    if config.client.is_some() {
-        config.workload = if is_named { config.workload } else { WorkloadKind::Custom };
-        // Maelstrom cannot run a client program, so there is no more lenient verdict to agree with.
-        config.rules.is_strict = true;
-    }
-    if !given.has("concurrency") {
-        // The workload's options have not been checked yet, and its number of threads does not depend on them.
-        let TestConfig { workload, subject, client, nodes, .. } = config.clone();
-        let plain = TestConfig { workload, subject, client, nodes, ..TestConfig::default() };
-        // The default is doubled if the workload needs more threads, but only if -w was given, so that a bare
-        // `gloomers test` remains an error, as in Maelstrom.
-        let count = config.nodes.len();
-        let fits = !is_named || plain.check_size(count).is_ok();
-        config.concurrency = config.default_concurrency(if fits { count } else { 2 * count });
-    }
-    if !given.has("jitter") {
-        config.jitter = config.default_jitter();
-    }
-    if !given.has("durable") {
-        config.durable = config.has_disks_by_default();
-    }
-    config
 }
 
 /// Returns a note if the built-in nodes may restart with an earlier wall clock and no disk, which they do not support.

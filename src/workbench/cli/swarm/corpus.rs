@@ -1,90 +1,68 @@
-//! A swarm's corpus: a text file of tests that have failed, which later swarms run first.
-//!
-//! Each line holds a workload, a seed and a [`StoredTest`] as JSON, and `#` starts a comment. A line without the JSON
-//! stands for the test that the classic generator derives from the seed. A comment on the first line gives the format
-//! version.
+//! A swarm's corpus: the regression tests of earlier failures, which run before the seeds. It is either a folder with a
+//! file for each test, or one file with a line for each.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::io::Write as _;
+use std::path::Path;
+use std::{fs, io};
 
-use gossip_gloomers_checker::format::{NewerVersion, Version};
-use gossip_gloomers_checker::quote::{abridge, one_line};
+use gossip_gloomers_checker::quote::abridge;
 use gossip_gloomers_checker::text_file;
+use gossip_gloomers_simulator::regression::corpus::{self, CorpusEntry};
+use gossip_gloomers_simulator::regression::{RegressionTest, read_all};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
-use crate::swarm::{StoredTest, Swarm, SwarmReport};
+use crate::swarm::{Swarm, SwarmReport};
 
-/// The first line of a new corpus, up to the version number.
-const HEADER: &str = "# gloomers corpus, version ";
-const VERSION: u64 = 2;
-
-/// The reason why a corpus cannot be loaded.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum CorpusError {
-    #[error("Cannot read {}: {source}", .path.display())]
-    Unreadable { path: PathBuf, source: io::Error },
-    #[error("Cannot read {}: {source}", .path.display())]
-    NewerVersion { path: PathBuf, source: NewerVersion },
-    #[error("{}, line {number}: expected a workload and a seed, but found \"{line}\"", .path.display())]
-    InvalidLine { path: PathBuf, number: usize, line: String },
-    #[error("{}, line {number}: {reason}", .path.display())]
-    InvalidTest { path: PathBuf, number: usize, reason: String },
-}
-
-/// Adds the tests of the swarm's workload to the swarm, without duplicates. A missing file is an empty corpus.
-pub(super) fn read(path: &Path, swarm: &mut Swarm) -> Result<(), CorpusError> {
-    let text = match text_file::read(path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(source) => return Err(CorpusError::Unreadable { path: path.to_owned(), source }),
-    };
-    if let Some(version) = text.lines().next().and_then(|line| line.strip_prefix(HEADER)?.trim().parse().ok()) {
-        Version::<VERSION>::check(version)
-            .map_err(|source| CorpusError::NewerVersion { path: path.to_owned(), source })?;
+/// Adds the tests of the swarm's workload to the swarm. A path that does not exist is an empty corpus.
+pub(super) fn read(path: &Path, swarm: &mut Swarm) -> Result<(), String> {
+    let programs = swarm.config(0);
+    if path.is_dir() {
+        for saved in read_all(path)? {
+            let workload = saved.test.workload().and_then(|name| WorkloadKind::named(name).ok());
+            if workload.is_none_or(|workload| workload == swarm.workload) {
+                swarm.stored.push(saved.bind(&programs)?);
+            }
+        }
+        return Ok(());
     }
-    let mut entries = BTreeSet::new();
-    for (number, line) in (1..).zip(text.lines()) {
-        let invalid =
-            |reason: String| CorpusError::InvalidTest { path: path.to_owned(), number, reason: abridge(&reason) };
-        let (head, rest) = line.split_at(line.find(['#', '{']).unwrap_or(line.len()));
-        let entry = match *head.split_whitespace().collect::<Vec<_>>() {
-            [] if !rest.starts_with('{') => continue,
-            [name, seed] => WorkloadKind::named(name).ok().zip(seed.parse::<u64>().ok()),
-            _ => None,
-        };
-        let Some((kind, seed)) = entry else {
-            return Err(CorpusError::InvalidLine { path: path.to_owned(), number, line: abridge(line) });
-        };
-        let json = if rest.starts_with('{') { rest } else { "" };
-        let stored = serde_json::Deserializer::from_str(json).into_iter::<StoredTest>().next().transpose();
-        let entry = (seed, stored.map_err(|error| invalid(error.to_string()))?);
-        if kind != swarm.workload || entries.contains(&entry) {
+    let content = match text_file::read(path) {
+        Ok(content) => content,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) => return Err(format!("Cannot read {}: {error}", path.display())),
+    };
+    let mut seen = BTreeSet::new();
+    for CorpusEntry { place, workload, seed, test } in corpus::parse(path, &content)? {
+        if workload != swarm.workload || !seen.insert((seed, test.clone())) {
             continue;
         }
-        match &entry.1 {
-            Some(stored) => swarm.stored.push(stored.config(swarm).map_err(invalid)?),
+        match test {
+            Some(test) => swarm.stored.push(test.bind(&programs).map_err(|why| format!("{place}: {}", abridge(&why)))?),
             None => swarm.add_classic_seed(seed),
         }
-        entries.insert(entry);
     }
     Ok(())
 }
 
-/// Appends the plans of the failures, except those that `swarm` has already read from the corpus.
+/// Adds the tests of the failures, except those that `swarm` has already read from the corpus.
 pub(super) fn add(path: &Path, swarm: &Swarm, report: &SwarmReport) -> io::Result<()> {
-    let mut lines = String::new();
-    for failed in &report.failures {
-        let Some(entry) = &failed.entry else { continue };
-        if entry.config(swarm).is_ok_and(|test| swarm.stored.contains(&test)) {
-            continue;
+    // Options that have no effect are not saved, so tests are compared by their text.
+    let known: BTreeSet<_> = swarm.stored.iter().map(RegressionTest::to_toml).collect();
+    let entries = report.failures.iter().filter_map(|failed| Some((failed.case.seed, failed.entry.as_ref()?)));
+    let is_folder = path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/");
+    let add = if is_folder { add_file } else { corpus::append };
+    entries.filter(|(_, test)| !known.contains(&test.to_toml())).try_for_each(|(seed, test)| add(path, seed, test))
+}
+
+/// Writes a test to a new file, whose name has the workload and the swarm's seed.
+fn add_file(folder: &Path, seed: u64, test: &RegressionTest) -> io::Result<()> {
+    fs::create_dir_all(folder)?;
+    let mut number = 1;
+    loop {
+        let suffix = if number == 1 { String::new() } else { format!("-{number}") };
+        match fs::File::create_new(folder.join(format!("{}-{seed}{suffix}.toml", test.config.workload.name()))) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
+            file => return file?.write_all(test.to_toml().as_bytes()),
         }
-        let (seed, json, failure) = (failed.case.seed, serde_json::to_string(entry)?, one_line(&failed.failure));
-        writeln!(lines, "{} {seed} {json} # {failure}", report.workload).expect("writing to a String cannot fail");
     }
-    if lines.is_empty() {
-        return Ok(());
-    }
-    text_file::append(path, &format!("{HEADER}{VERSION}\n"), &lines)
 }

@@ -9,6 +9,7 @@ use gossip_gloomers_diagnosis::diagnose::{FinishedTest, ReplayPolicy, diagnose};
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::limits::Limits;
+use gossip_gloomers_diagnosis::regression;
 use gossip_gloomers_diagnosis::shrink::{Settings, Shrunk, can_shrink, shrink};
 use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
@@ -63,7 +64,9 @@ pub(super) fn find_cause(
         let unexplained = || interrupts::is_raised().then(<_>::default);
         Some(run_minimal_test(config, &options.report, store).or_else(unexplained)?)
     };
-    Some(FoundCause { shrunk, doubled_runs: limits.doubled_runs(), minimal })
+    let _activity = Activity::begin("trying the plan with other seeds");
+    let regression = regression::make(test, config, options.experiments, &interrupts::is_raised);
+    Some(FoundCause { shrunk, regression, doubled_runs: limits.doubled_runs(), minimal })
 }
 
 /// Runs the minimal test and stores it within the run's folder. Returns its findings and its trace, if it fails again

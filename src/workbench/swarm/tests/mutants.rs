@@ -39,7 +39,8 @@ pub(super) fn assert_found(workload: WorkloadKind, mutant: NodeSource, seeds: u6
     let first = found.failures.first().unwrap_or_else(|| panic!("the swarm did not find the bug\n{found}"));
     let config = swarm.config(first.case.seed);
     let original = failure(&config).expect("the failure reproduces");
-    let Shrunk { minimal, runs, .. } = shrink_case(&config, &swarm.replay, MIN_NODES, &|| false).expect("it is shrunk");
+    let (Shrunk { minimal, runs, .. }, _) =
+        shrink_case(&config, &swarm.replay, MIN_NODES, &|| false).expect("it is shrunk");
     let printed = first.shrunk.as_ref().expect("the first failures are shrunk");
     assert_eq!((printed.plan.clone(), printed.tries), (Some(minimal.config.scenario.to_toml()), runs));
     assert!(

@@ -1,0 +1,131 @@
+//! The tests that may serve as the regression test of a failure. None of them depends on one build of the program.
+
+use std::collections::BTreeSet;
+
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::network::MessageFault;
+use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::scenario::{Scenario, ScenarioAction, ScenarioStep};
+
+/// How long a partition outlasts the steps that it replaces. This covers the usual intervals of gossip, and it leaves a
+/// node that retries enough time to reply before its client gives up.
+const PARTITION_MARGIN: Duration = Duration::from_secs(2);
+
+/// The number of operations in the shortened form of a long test.
+const SHORT_TEST_OPERATIONS: f64 = 200.0;
+
+/// Returns the forms of a minimal plan, starting with the one that knows least about the program.
+pub(super) fn of_plan(minimal: &TestConfig) -> Vec<TestConfig> {
+    with_partition(minimal).iter().chain([minimal]).map(portable).collect()
+}
+
+/// Returns the forms of the test that failed, each with an estimate of its work. With another seed, such a test has
+/// other operations and faults. It can therefore find a bug that needs many attempts, or a fault aimed at the leader.
+pub(super) fn of_whole_test(original: &TestConfig, work: u64) -> Vec<(TestConfig, u64)> {
+    let mut tests = vec![(portable(original), work)];
+    let is_long = original.rate * original.time_limit.as_secs_f64() > 2.0 * SHORT_TEST_OPERATIONS;
+    if is_long && original.nemesis.is_empty() && original.scenario.is_empty() {
+        let time_limit = Duration::from_secs_f64((SHORT_TEST_OPERATIONS * 1e3 / original.rate).ceil() / 1e3);
+        let parts = u64::try_from(original.time_limit.as_nanos() / time_limit.as_nanos()).unwrap_or(u64::MAX);
+        tests.insert(0, (TestConfig { time_limit, ..original.clone() }, work / parts.max(1)));
+    }
+    tests
+}
+
+/// Returns whether a fixed program may not pass the test. A whole test can find other bugs, and a step for a message
+/// has no effect if the fix no longer sends that message.
+pub(super) fn has_drawback(test: &TestConfig) -> bool {
+    let needs_message = |it: &ScenarioStep| matches!(it.action, ScenarioAction::Message { .. }) && !it.is_optional;
+    test.scenario.plan().is_none() || test.scenario.steps().iter().any(needs_message)
+}
+
+/// Returns the test with steps that suit a changed program.
+fn portable(test: &TestConfig) -> TestConfig {
+    let convert = |step: &ScenarioStep| {
+        let is_optional = match &step.action {
+            // Without such steps, the seed chooses where threads are preempted.
+            ScenarioAction::Preempt { .. } => return None,
+            // A renamed message must not turn the test into one that passes the bug. Services keep their names.
+            ScenarioAction::Message { ends, .. } => step.is_optional && ends.iter().any(|end| *end >= test.nodes.len()),
+            // Any program is exposed to these faults, although a fixed one may have no message for a partition to drop.
+            ScenarioAction::Fault(_) | ScenarioAction::Loss(_) => true,
+            ScenarioAction::Aimed(_)
+            | ScenarioAction::Send { .. }
+            | ScenarioAction::Invoke { .. }
+            | ScenarioAction::Turn { .. }
+            | ScenarioAction::Wait => step.is_optional,
+        };
+        Some(ScenarioStep { is_optional, ..step.clone() })
+    };
+    with_steps(test, test.scenario.steps().iter().filter_map(convert))
+}
+
+/// Replaces the lost messages between nodes by a partition of their links, which needs no names of messages.
+fn with_partition(plan: &TestConfig) -> Option<TestConfig> {
+    let (nodes, steps) = (&plan.nodes, plan.scenario.steps());
+    let link = |step: &ScenarioStep| {
+        let ScenarioAction::Message { ends: [from, to], message_fault: MessageFault::Dropped, .. } = step.action else {
+            return None;
+        };
+        Some(format!("{} > {}", nodes.get(from)?, nodes.get(to)?))
+    };
+    let (lost, others): (Vec<_>, Vec<_>) = steps.iter().cloned().partition(|step| link(step).is_some());
+    // A partition would replace the plan's own.
+    if others.iter().any(|step| step.action.fault().is_some_and(Fault::cuts)) {
+        return None;
+    }
+    let links = Vec::from_iter(lost.iter().filter_map(link).collect::<BTreeSet<_>>()).join(", ");
+    let step = |at, text: &str| Some(ScenarioStep::of(at, ScenarioAction::parse(text, nodes).ok()?, nodes));
+    let faults = [step(lost.first()?.at, &format!("cut {links}"))?, step(lost.last()?.at + PARTITION_MARGIN, "heal")?];
+    Some(with_steps(plan, faults.into_iter().chain(others)))
+}
+
+fn with_steps(test: &TestConfig, steps: impl Iterator<Item = ScenarioStep>) -> TestConfig {
+    let scenario = match test.scenario.plan() {
+        Some(settings) => Scenario::plan_of(steps, settings.clone()),
+        None => Scenario::of(steps),
+    };
+    TestConfig { scenario, ..test.clone() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the steps of each candidate for a plan. A question mark stands for an optional step.
+    fn candidates(steps: &[&str]) -> Vec<String> {
+        let nodes = TestConfig::numbered_nodes(3);
+        let step = |text: &&str| {
+            let action = ScenarioAction::parse(text.trim_end_matches('?'), &nodes).expect("a valid step");
+            ScenarioStep { is_optional: text.ends_with('?'), ..ScenarioStep::of(Duration::ZERO, action, &nodes) }
+        };
+        let plan = TestConfig { scenario: Scenario::of(steps.iter().map(step)), nodes, ..TestConfig::default() };
+        let text = |step: &ScenarioStep| step.text.clone() + if step.is_optional { "?" } else { "" };
+        of_plan(&plan).iter().map(|it| it.scenario.steps().iter().map(text).collect::<Vec<_>>().join("; ")).collect()
+    }
+
+    #[test]
+    fn lost_messages_between_nodes_are_first_tried_as_a_partition() {
+        assert_eq!(
+            candidates(&["wait", "lose n1 > n0 news"]),
+            ["cut n1 > n0?; wait; heal?", "wait; lose n1 > n0 news"]
+        );
+        assert_eq!(candidates(&["lose n1 > lin-kv cas"]).len(), 1);
+        assert_eq!(candidates(&["cut n0 | n2", "lose n1 > n0 news"]).len(), 1);
+    }
+
+    #[test]
+    fn no_candidate_has_an_address_or_passes_because_a_message_was_renamed() {
+        let steps = ["preempt n0 4a3f21:48894c2408488b44", "delay n0 > n1 a by 1s?", "delay n0 > lin-kv cas by 1s?"];
+        assert_eq!(candidates(&steps), ["delay n0 > n1 a by 1s; delay n0 > lin-kv cas by 1s?"]);
+    }
+
+    #[test]
+    fn a_long_test_without_faults_is_first_tried_in_a_short_form() {
+        let long = TestConfig { rate: 1000.0, time_limit: Duration::from_secs(20), ..TestConfig::default() };
+        let forms: Vec<_> =
+            of_whole_test(&long, 500).iter().map(|(it, work)| (it.time_limit.as_millis(), *work)).collect();
+        assert_eq!(forms, [(200, 5), (20_000, 500)]);
+    }
+}

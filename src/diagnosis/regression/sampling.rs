@@ -1,0 +1,145 @@
+//! Shares a budget of runs among the candidates for a regression test, and derives the repetitions from their results.
+
+use crate::limits::Cost;
+use crate::trials::SearchAborted;
+
+/// The first candidate that has failed this often is chosen.
+const WANTED_HITS: u32 = 5;
+/// If the budget ends before that, a candidate must have failed this often.
+const MIN_HITS: u32 = 3;
+
+/// A candidate is given up when it has this many misses for each hit, and this many more.
+const MISSES_PER_HIT: u64 = 60;
+
+/// The work that may be spent on runs that do not fail, about 40 s, and the same again on starting their programs.
+const MAX_WASTED_WORK: u64 = 40_000_000;
+
+/// The work that is assumed for starting a run. The real figure depends on wrapper scripts, which must not change the
+/// choice of a candidate.
+const START_WORK: u64 = 50_000;
+
+/// The work of a candidate with a [drawback](super::candidates::has_drawback) counts this many times.
+const DRAWBACK_PENALTY: u64 = 4;
+
+/// The accepted probability that all repetitions miss the bug.
+const MISS_PROBABILITY: f64 = 0.001;
+/// That probability should still hold if an edit makes the failure this many times rarer.
+const SAFETY_FACTOR: u32 = 2;
+/// The maximum number of repetitions that is offered: a few minutes for a small plan.
+const MAX_OFFERED: u32 = 2_000;
+
+/// The results of a test with several seeds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SeedTally {
+    pub runs: u32,
+    /// The number of runs that showed the failure.
+    pub hits: u32,
+}
+
+impl SeedTally {
+    pub(super) fn total(contenders: &[Contender]) -> Self {
+        let sum = |count: fn(&Contender) -> u32| contenders.iter().map(count).sum();
+        Self { runs: sum(|it| it.tally.runs), hits: sum(|it| it.tally.hits) }
+    }
+
+    /// Returns the number of runs that makes a miss unlikely, unless the failure is too rare for that.
+    pub(super) fn repetitions(self) -> Option<u32> {
+        // Laplace's rule of succession gives the probability of each further miss. It allows for the small sample.
+        let (misses, mut all_miss) = (self.runs - self.hits, 1.0);
+        let needed = (1..=MAX_OFFERED / SAFETY_FACTOR).find(|further| {
+            all_miss *= f64::from(misses + further) / f64::from(self.runs + further + 1);
+            all_miss <= MISS_PROBABILITY
+        });
+        needed.filter(|_| self.hits >= MIN_HITS).map(|needed| needed * SAFETY_FACTOR)
+    }
+}
+
+/// The state of one candidate.
+#[derive(Debug)]
+pub(super) struct Contender {
+    pub(super) tally: SeedTally,
+    /// The expected work of one run, plus the work of the runs that did not fail.
+    work: u64,
+    penalty: u64,
+}
+
+impl Contender {
+    pub(super) fn new(work: u64, has_drawback: bool) -> Self {
+        let penalty = if has_drawback { DRAWBACK_PENALTY } else { 1 };
+        Self { tally: SeedTally::default(), work: work + START_WORK, penalty }
+    }
+}
+
+/// Runs the candidates, always the one that has needed the least work for a hit, and returns the index of the chosen
+/// one. Earlier candidates are preferred. `effort` multiplies the limits.
+///
+/// `run` gets the index of a candidate and the number of its earlier runs. It returns whether the run showed the
+/// failure, or `None` if it was canceled.
+pub(super) fn sample(
+    contenders: &mut [Contender],
+    effort: u64,
+    mut run: impl FnMut(usize, u32) -> Option<(bool, Cost)>,
+) -> Result<Option<usize>, SearchAborted> {
+    let mut wasted = Cost::default();
+    while wasted.work.max(wasted.startup_work) < MAX_WASTED_WORK.saturating_mul(effort) {
+        let is_open = |SeedTally { runs, hits }| u64::from((runs - hits) / (hits + 1)) / effort < MISSES_PER_HIT;
+        let open = contenders.iter_mut().enumerate().filter(|(_, it)| is_open(it.tally));
+        let next = open.min_by_key(|(index, it)| it.work * (it.penalty + *index as u64) / u64::from(it.tally.hits + 1));
+        let Some((index, Contender { tally, work, .. })) = next else { break };
+        let (is_hit, cost) = run(index, tally.runs).ok_or(SearchAborted)?;
+        *tally = SeedTally { runs: tally.runs + 1, hits: tally.hits + u32::from(is_hit) };
+        if tally.hits >= WANTED_HITS && tally.repetitions().is_some() {
+            return Ok(Some(index));
+        }
+        if !is_hit {
+            *work += cost.work + START_WORK;
+            wasted = Cost { work: wasted.work + cost.work, startup_work: wasted.startup_work + cost.startup_work };
+        }
+    }
+    Ok(contenders.iter().position(|it| it.tally.repetitions().is_some()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Samples a plan and a whole test, each of which fails once in its period. Returns the winner and all runs.
+    fn choose(periods: [u32; 2], cost: Cost, effort: u64) -> (Option<usize>, u32) {
+        let mut contenders = [false, true].map(|has_drawback| Contender::new(cost.work, has_drawback));
+        let run = |index: usize, number: u32| Some(((number + 1).is_multiple_of(periods[index]), cost));
+        (sample(&mut contenders, effort, run).expect("nothing cancels"), SeedTally::total(&contenders).runs)
+    }
+
+    #[test]
+    fn the_plan_is_chosen_unless_the_whole_test_fails_far_more_often() {
+        assert_eq!(choose([1, 1], Cost::default(), 1), (Some(0), WANTED_HITS));
+        assert_eq!(choose([3, 1], Cost::default(), 1).0, Some(0));
+        assert_eq!(choose([30, 1], Cost::default(), 1).0, Some(1));
+        assert_eq!(choose([30, u32::MAX], Cost::default(), 1).0, Some(0));
+    }
+
+    #[test]
+    fn each_limit_ends_the_sampling_and_grows_with_the_effort() {
+        let tenth = MAX_WASTED_WORK / 10;
+        for (work, startup_work, runs) in [(1, 1, 120), (tenth, 1, 10), (1, tenth, 10)] {
+            assert_eq!(choose([u32::MAX; 2], Cost { work, startup_work }, 1), (None, runs));
+            assert_eq!(choose([u32::MAX; 2], Cost { work, startup_work }, 2), (None, 2 * runs));
+        }
+        assert_eq!(SeedTally { runs: MIN_HITS - 1, hits: MIN_HITS - 1 }.repetitions(), None);
+        assert_eq!(SeedTally { runs: MAX_OFFERED, hits: WANTED_HITS }.repetitions(), None);
+    }
+
+    #[test]
+    fn whatever_the_true_rate_of_a_failure_a_test_that_misses_it_is_offered_less_than_once_in_500_times() {
+        for rate in [0.001_f64, 0.01, 0.03, 0.1, 0.3, 0.6, 0.9] {
+            // The probability that the last wanted hit comes in each run follows the negative binomial distribution.
+            let (mut probability, mut missed) = (rate.powf(WANTED_HITS.into()), 0.0);
+            for runs in WANTED_HITS..MAX_OFFERED {
+                let repetitions = SeedTally { runs, hits: WANTED_HITS }.repetitions();
+                missed += repetitions.map_or(0.0, |count| probability * (1.0 - rate).powf(count.into()));
+                probability *= (1.0 - rate) * f64::from(runs) / f64::from(runs + 1 - WANTED_HITS);
+            }
+            assert!(missed < 0.002, "{rate}: {missed}");
+        }
+    }
+}

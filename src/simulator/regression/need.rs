@@ -1,0 +1,78 @@
+//! The things that a regression test needs from its programs. Without them, it would pass without checking anything.
+
+use gossip_gloomers_checker::quote::quote;
+use serde::{Deserialize, Serialize};
+
+use crate::runner::{NodeSource, Outcome, TestConfig};
+
+/// Something that the failure was found with, and that a saved file cannot hold.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum Need {
+    /// Nodes other than the built-in ones.
+    Program,
+    Client,
+    Checker,
+    /// An evaluated assertion.
+    Assertions,
+    /// A report of a fact with this name.
+    Fact(String),
+}
+
+impl Need {
+    /// Returns the needs of a test for the failure of this run.
+    pub fn of(config: &TestConfig, outcome: &Outcome) -> Vec<Self> {
+        let programs = [Self::Program, Self::Client, Self::Checker].into_iter();
+        let mut needs: Vec<_> = programs.filter(|need| need.missing_option(config).is_none()).collect();
+        needs.extend(
+            outcome.extended.assertions.iter().filter(|it| !it.violations.is_empty()).map(|_| Self::Assertions),
+        );
+        let violation = outcome.extended.facts.as_ref().and_then(|facts| facts.violations.first());
+        needs.extend(violation.map(|it| Self::Fact(it.name().to_owned())));
+        needs
+    }
+
+    /// Returns the option that the test lacks, if this is the need for a program.
+    pub(super) fn missing_option(&self, config: &TestConfig) -> Option<&'static str> {
+        match self {
+            Self::Program => (config.subject == NodeSource::Builtin).then_some("--bin or --server"),
+            Self::Client => config.client.is_none().then_some("--client"),
+            Self::Checker => config.checker.is_none().then_some("--checker"),
+            Self::Assertions | Self::Fact(_) => None,
+        }
+    }
+
+    /// Describes what the programs did not report in a run, if this is the need for a report.
+    pub(super) fn missing_report(&self, Outcome { extended, .. }: &Outcome) -> Option<String> {
+        match self {
+            Self::Assertions => (!extended.assertions.as_ref().is_some_and(|it| it.has_evaluations))
+                .then(|| "the test is about an assertion, but none was evaluated".to_owned()),
+            Self::Fact(name) => (!extended.facts.as_ref().is_some_and(|facts| facts.may_have(name)))
+                .then(|| format!("the test is about the fact `{}`, which no program reported", quote(name))),
+            Self::Program | Self::Client | Self::Checker => None,
+        }
+    }
+}
+
+impl From<Need> for String {
+    fn from(need: Need) -> Self {
+        match need {
+            Need::Program => "program".into(),
+            Need::Client => "client".into(),
+            Need::Checker => "checker".into(),
+            Need::Assertions => "assertions".into(),
+            Need::Fact(name) => format!("fact {name}"),
+        }
+    }
+}
+
+impl TryFrom<String> for Need {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let fact = text.strip_prefix("fact ").map(|name| Self::Fact(name.to_owned()));
+        let mut all = [Self::Program, Self::Client, Self::Checker, Self::Assertions].into_iter().chain(fact);
+        all.find(|need| String::from(need.clone()) == text)
+            .ok_or("a test can need program, client, checker, assertions or `fact NAME`")
+    }
+}

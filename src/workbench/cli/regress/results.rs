@@ -1,0 +1,107 @@
+//! Prints the results of `gloomers regress`, and writes them as JSON, Markdown and `JUnit` XML.
+
+use std::{fs, io};
+
+use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_checker::quote::{abridge, one_line};
+use gossip_gloomers_simulator::regression::{RegressionResult, RegressionTest};
+use serde::Serialize;
+
+use crate::cli::options::ReportFiles;
+use crate::cli::{LABEL_WIDTH, Output};
+use crate::exit_status::{BROKEN, status_of};
+use crate::report::junit::{self, Case, CaseResult, FailureDetails, Suite};
+use crate::report::markdown;
+use crate::report::screen::Color;
+
+/// The result of one test. `--json-file` stores a list of these.
+#[derive(Serialize)]
+pub(super) struct TestLine<'a> {
+    name: &'a str,
+    /// The failure that the test was made for.
+    finding: &'a str,
+    #[serde(skip)]
+    verdict: Verdict,
+    result: &'static str,
+    details: String,
+    /// The command that replays and explains the run that did not pass.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    command: Option<String>,
+}
+
+impl<'a> TestLine<'a> {
+    /// Describes a test. It has no `result` if it was interrupted.
+    pub(super) fn new(
+        name: &'a str,
+        test: &'a RegressionTest,
+        result: Option<&RegressionResult<()>>,
+        command: Option<String>,
+    ) -> Self {
+        let (verdict, result, details) = match result {
+            Some(result) => (result.verdict(), result.word(), result.to_string()),
+            None => (Verdict::Unknown, "undecided", "interrupted".to_owned()),
+        };
+        Self { name, finding: &test.finding, verdict, result, details, command }
+    }
+
+    /// Names the saved finding if the test failed in other words, because the program may have another bug.
+    fn other_finding(&self) -> Option<String> {
+        let differs = self.verdict == Verdict::False && !self.details.ends_with(self.finding);
+        differs.then(|| format!("The test was saved for: {}", abridge(self.finding)))
+    }
+
+    pub(super) fn print(&self, Output { writer, screen, .. }: &mut Output<'_>) -> io::Result<()> {
+        let color = match self.verdict {
+            Verdict::True => Color::Green,
+            Verdict::False => Color::Red,
+            Verdict::Unknown => Color::Yellow,
+        };
+        let label = screen.paint(color, &format!("{:<LABEL_WIDTH$}", self.result));
+        let line = format!("{label}{}: {}", one_line(self.name), one_line(&self.details));
+        writeln!(writer, "{}", screen.wrap_painted(&line, LABEL_WIDTH))?;
+        if let Some(finding) = self.other_finding() {
+            writeln!(writer, "{}", screen.wrap(&format!("{:LABEL_WIDTH$}{finding}", ""), LABEL_WIDTH))?;
+        }
+        self.command.iter().try_for_each(|command| writeln!(writer, "    {}", one_line(command)))?;
+        writer.flush()
+    }
+
+    fn to_case(&self) -> Case {
+        let lines = [Some(self.details.clone()), self.other_finding(), self.command.clone()];
+        let text = lines.into_iter().flatten().collect::<Vec<_>>().join("\n");
+        let details = FailureDetails { message: self.details.clone(), text };
+        let result = match self.verdict {
+            Verdict::True => CaseResult::Passed,
+            Verdict::False => CaseResult::Failed(details),
+            Verdict::Unknown => CaseResult::Undecided(details),
+        };
+        Case { name: self.name.to_owned(), result }
+    }
+
+    fn to_markdown(&self) -> String {
+        let text = markdown::escape(&format!("{}: {}", self.name, self.details));
+        let command = self.command.as_ref().map(|command| format!("\n{}", markdown::code("console", command)));
+        format!("\n**{}** {text}\n{}", self.result, command.unwrap_or_default())
+    }
+}
+
+/// Prints the totals, writes the requested files, and returns the exit status.
+pub(super) fn finish(lines: &[TestLine<'_>], files: &ReportFiles, output: &mut Output<'_>) -> io::Result<u8> {
+    let count = |verdict| lines.iter().filter(|line| line.verdict == verdict).count();
+    let [passed, failed, undecided] = [Verdict::True, Verdict::False, Verdict::Unknown].map(count);
+    let totals = format!("{passed} passed, {failed} failed, {undecided} undecided");
+    writeln!(output.writer, "\n{totals}")?;
+
+    let cases = lines.iter().map(TestLine::to_case).collect();
+    let suite = Suite { name: "gloomers.regress".to_owned(), seed: None, seconds: None, cases, output: Vec::new() };
+    let (status, json) = (status_of(suite.verdict()), serde_json::to_vec_pretty(lines)?);
+    let summary: String = lines.iter().map(TestLine::to_markdown).collect();
+    let errors = [
+        files.json.json_file.as_ref().and_then(|path| {
+            fs::write(path, json).err().map(|error| format!("cannot write {}: {error}", path.display()))
+        }),
+        markdown::write(files.markdown_file.as_deref(), || format!("### gloomers regress: {totals}\n{summary}")),
+        junit::write(&[suite], files.junit.as_deref()),
+    ];
+    errors.iter().flatten().try_fold(status, |_, error| output.print(error).map(|()| BROKEN))
+}

@@ -1,0 +1,76 @@
+//! Offers the regression test of a failure, in the reports of a test and of a swarm.
+
+use std::io::Write as _;
+use std::path::Path;
+
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_diagnosis::explain::ReportLine;
+use gossip_gloomers_diagnosis::regression::{Regression, SeedTally};
+use serde::{Deserialize, Serialize};
+
+use super::store::{RunFolder, shared_path};
+
+/// The file in a run's folder that holds the regression test.
+pub const REGRESSION_TEST: &str = "regression.toml";
+
+/// What a report says about the regression test of a failure.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RegressionOffer {
+    /// A sentence that introduces the command, or that says why there is none.
+    pub summary: String,
+    /// The command that runs the test, if a reliable one was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// The text of the file that the command runs. The caller shares it in the store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub text: Option<String>,
+}
+
+impl RegressionOffer {
+    pub fn of(regression: &Regression, store: &Path) -> Self {
+        let why = match regression {
+            Regression::Reliable(test, SeedTally { runs, hits }) => {
+                let toml = test.to_toml();
+                let command = test.config.regress_command(&shared_path(store, REGRESSION_TEST, &toml));
+                let summary = format!(
+                    "To check a fix, run this regression test, which tries {} seeds ({hits} of {runs} trial seeds failed):",
+                    test.repetitions
+                );
+                return Self { summary, command: Some(command), text: Some(toml) };
+            }
+            Regression::Unreliable(SeedTally { runs: 0, .. }) => "the minimal test has no failed check".to_owned(),
+            Regression::Unreliable(SeedTally { runs, hits }) => {
+                format!("the failure showed in {hits} of {runs} runs with other seeds")
+            }
+            Regression::Unchecked => "the search was stopped".to_owned(),
+        };
+        let summary = format!(
+            "No reliable regression test could be made, because {why}. The plan only replays this build, so a changed \
+             program may pass it and still have the bug."
+        );
+        Self { summary, command: None, text: None }
+    }
+
+    /// Makes the offer for a run, and stores the test in its folder and where the command expects it.
+    pub fn store(regression: &Regression, store: &mut RunFolder) -> Self {
+        let offer = Self::of(regression, store.root());
+        if let Some(text) = &offer.text {
+            store.share(REGRESSION_TEST, text);
+            store.write(REGRESSION_TEST, |file| file.write_all(text.as_bytes()));
+        }
+        offer
+    }
+
+    /// Returns the lines of a run's report.
+    pub fn lines(&self) -> impl Iterator<Item = ReportLine> {
+        let command = self.command.as_ref().map(|command| ReportLine::Command(one_line(command).into_owned()));
+        [ReportLine::Blank, ReportLine::Title(self.summary.clone())].into_iter().chain(command)
+    }
+
+    /// Returns the entry of the results map.
+    pub fn to_edn(&self) -> Value {
+        let command = self.command.as_deref().map(|command| ("command", Value::str(command)));
+        Value::record([("reliable", self.command.is_some().into())].into_iter().chain(command))
+    }
+}

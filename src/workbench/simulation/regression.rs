@@ -1,0 +1,104 @@
+//! Runs saved regression tests against the nodes of a simulation.
+
+use std::fmt;
+use std::path::Path;
+
+use gossip_gloomers_checker::check::SearchBudget;
+use gossip_gloomers_simulator::cluster::runtime_log::{Captured, capture, requested_level};
+use gossip_gloomers_simulator::cluster::warnings::Warnings;
+use gossip_gloomers_simulator::judge::{Failure, Signature, judge};
+use gossip_gloomers_simulator::regression::{Need, RunVerdict, read_all};
+use gossip_gloomers_simulator::runner::{HostResources, TestConfig, TestError, Unwatched, execute};
+
+use super::Simulation;
+use super::summary::ShortReport;
+
+/// The results of [`Simulation::regress`]. `Debug` and `Display` print a line for each test.
+#[must_use = "assert that the report is valid"]
+pub struct RegressionReport {
+    is_valid: bool,
+    text: String,
+}
+
+impl RegressionReport {
+    /// Returns whether every test passed. A test that is undecided has not passed.
+    #[must_use]
+    pub const fn is_valid(&self) -> bool {
+        self.is_valid
+    }
+}
+
+impl Simulation {
+    /// Runs the regression tests in a file or a folder, like `gloomers regress`. Only the nodes and their
+    /// [arguments](Self::arguments) come from this simulation, because each file has its own workload, options and
+    /// seeds. A node that panics fails its test.
+    ///
+    /// ```no_run
+    /// use gossip_gloomers::nodes::Broadcast;
+    /// use gossip_gloomers::simulation::Simulation;
+    ///
+    /// let report = Simulation::of::<Broadcast>().regress("tests/regressions")?;
+    /// assert!(report.is_valid(), "{report}");
+    /// # Ok::<(), gossip_gloomers::simulation::TestError>(())
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`TestError::InvalidConfig`] if there is no test, or if a file cannot be read or run with these nodes.
+    pub fn regress(&self, path: impl AsRef<Path>) -> Result<RegressionReport, TestError> {
+        let saved = read_all(path.as_ref()).map_err(TestError::InvalidConfig)?;
+        if saved.is_empty() {
+            return Err(TestError::InvalidConfig(format!(
+                "there are no regression tests in {}",
+                path.as_ref().display()
+            )));
+        }
+        let (mut is_valid, mut summary) = (true, ShortReport::new(&self.config));
+        for saved in saved {
+            let (test, name) = (saved.bind(&self.config).map_err(TestError::InvalidConfig)?, saved.name);
+            if !self.config.has_programs() && test.config.durable != self.config.durable {
+                let (disks, call) = if test.config.durable { ("with", "of_durable") } else { ("without", "of") };
+                let why = format!("{name}: this test was saved for nodes {disks} disks; use Simulation::{call}");
+                return Err(TestError::InvalidConfig(why));
+            }
+            let result = test.decide(test.runs().map(|config| run(&config, &test.needs)));
+            let Some(result) = result else { unreachable!("every run has a verdict") };
+            summary.line(format_args!("{} {name}: {result}", result.word()));
+            if result.run_verdict != RunVerdict::Passed {
+                is_valid = false;
+                summary.warnings(&result.data);
+            }
+        }
+        Ok(RegressionReport { is_valid, text: summary.to_string() })
+    }
+}
+
+fn run(config: &TestConfig, needs: &[Need]) -> (RunVerdict, Warnings) {
+    let host = HostResources { log_stderr: requested_level().is_some(), ..HostResources::default() };
+    let Captured { result, panicked, mut warnings } =
+        capture(&config.nodes, requested_level(), || execute(config, &host, &mut Unwatched));
+    let verdict = match result {
+        Ok(Ok(outcome)) => {
+            warnings.add_stderr(&outcome.journal);
+            RunVerdict::of(&outcome, &judge(&outcome, config, SearchBudget::Steps), needs)
+        }
+        Ok(Err(error)) => RunVerdict::Failed(Failure::of_error(&error)),
+        Err(_) => {
+            let place = panicked.map_or_else(|| "the simulation".to_owned(), |node| node.to_string());
+            let signature = Signature::new("crashed", ["panic"]);
+            RunVerdict::Failed(Failure { signature, description: format!("panicked: {place}") })
+        }
+    };
+    (verdict, warnings)
+}
+
+impl fmt::Display for RegressionReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl fmt::Debug for RegressionReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
