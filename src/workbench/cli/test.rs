@@ -82,9 +82,11 @@ fn run_test(
         saved_plan::save(&test, path);
     }
     let keep = |report: &RunReport<'_>, store: &RunFolder| {
-        let mut text = Vec::new();
-        if audience == Audience::User && report.render(&options.report, store, &mut text, Screen::Redirected).is_ok() {
-            *supervisor::unprinted_report() = text;
+        let mut rendered = Vec::new();
+        if audience == Audience::User
+            && report.render(&options.report, store, &mut rendered, Screen::Redirected).is_ok()
+        {
+            *supervisor::unprinted_report() = rendered;
         }
     };
     let report = completion::complete(&test, &mut judgement, options, &mut store, &keep);

@@ -259,6 +259,8 @@ fn run_as_test(
     }
     // The table already shows progress and failures.
     options.quiet = true;
+    // A search would delay the other challenges. The command that is printed for a failure performs it.
+    options.experiments = 0;
     options.report.run_path = RunPath::Folder;
     if let Err(why) = options.config.executable() {
         return Ok(Err(NotRun::Failed(why.to_string())));
