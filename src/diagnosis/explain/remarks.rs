@@ -294,7 +294,7 @@ facts! {
         ),
         /// None of the non-empty polls returned this log entry. `polls` is their count.
         InNoPoll { value: String, polls: usize } => match polls {
-            0 => "No poll returned anything.".to_owned(),
+            0 => "No poll that succeeded returned anything. A poll succeeds only if its commit does too.".to_owned(),
             1 => format!("The only non-empty poll did not return value {value} in this log."),
             _ => format!("None of the {polls} non-empty polls returned value {value} in this log."),
         },
