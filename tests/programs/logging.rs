@@ -42,6 +42,16 @@ fn a_request_or_a_timer_can_overtake_a_log_line() {
 }
 
 #[test]
+fn a_minimal_test_has_instant_logs_unless_its_race_needs_the_log_line() {
+    let Some((folder, node)) = program("logged_ids.c") else { return };
+    for (arguments, expected) in [(["sync", "quiet"], true), (["race", "log"], false)] {
+        let run = run_with(crate::binary::command(), folder.path(), &node, 1, IDS, &arguments.map(Path::new));
+        let saved = std::fs::read_to_string(folder.path().join("store/latest/cause.toml")).expect("a minimal test");
+        assert_eq!(saved.contains("instant-logs"), expected, "{saved}\n{}", run.stdout);
+    }
+}
+
+#[test]
 fn only_a_huge_environment_moves_the_stack() {
     let Some((folder, node)) = program("logged_ids.c") else { return };
     let runs = [0, 1, 20, 40].map(|kilobytes| {

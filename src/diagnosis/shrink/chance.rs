@@ -18,8 +18,9 @@ const SPACING: Duration = Duration::from_millis(10);
 /// The maximum number of operations that overtake a delayed message.
 const MAX_OVERTAKING: u32 = 2;
 
-fn steady(test: &TestConfig) -> TestConfig {
-    changed(test, |test| test.jitter = Jitter::None)
+/// Returns the test without jitter, which makes `--instant-logs` redundant.
+pub(super) fn steady(test: &TestConfig) -> TestConfig {
+    changed(test, |test| (test.jitter, test.has_instant_logs) = (Jitter::None, false))
 }
 
 /// Returns the test on one processor, where no thread is preempted.

@@ -63,6 +63,7 @@ impl Complexity {
             choices: Class::Choice.count(test),
             options: count(&[
                 !matches!(test.jitter, Jitter::None | Jitter::Quiet),
+                test.jitter != Jitter::None && !test.has_instant_logs,
                 test.processors > 1,
                 test.reads_back,
                 test.delivery != Delivery::Held,

@@ -68,6 +68,8 @@ pub(super) const ROUND: &[ShrinkPass] = &[
     CHOICES,
     pass("latency", remove_latency).when(|it| !it.rules.is_flood),
     pass("options", simplify_options),
+    pass("instant logs", |it| it.attempt([changed(&it.best.plan, |test| test.has_instant_logs = true)]))
+        .when(|it| it.best.has_threads && may_lose_jitter(it)),
     IDLE_TIME.when(|it| !it.rules.is_statistical),
     pass("one recipient", send_to_one_node).when(|it| !is_small(it)),
     pass("clients", |it| it.repeat(|best| hosts::with_fewer_clients(&best.plan).collect())),
@@ -126,10 +128,10 @@ fn focus(search: &mut Search<'_>) -> Searched<bool> {
     let count = operations(plan).take_while(|step| step.at < end).count().max(last + 1);
     let is_related = |index: usize| keys[index].is_empty() || keys[index].iter().any(|key| cited_keys.contains(key));
     let only_cited = retain(plan, Class::Operation, |index| facts[index].is_cited);
-    let jitter = if search.rules.is_flood { plan.jitter } else { Jitter::None };
+    let together = times::at_one_instant(&without_faults(&only_cited), 0);
     let variants = [
         only_cited.clone(),
-        changed(&times::at_one_instant(&without_faults(&only_cited), 0), |test| test.jitter = jitter),
+        if search.rules.is_flood { together } else { chance::steady(&together) },
         retain(&prefix(plan, count), Class::Operation, is_related),
         prefix(&search.best.plan, count),
     ];

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_gloomers_checker::history::{OpKind, Process};
 use gossip_gloomers_runtime::time::{Duration, Time};
-use gossip_gloomers_simulator::cluster::Switch;
+use gossip_gloomers_simulator::cluster::{Switch, Threads};
 use gossip_gloomers_simulator::judge::Failure;
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
@@ -55,6 +55,8 @@ pub struct Reproduction {
     pub(super) first_messages: Vec<([usize; 2], MessageChoice)>,
     /// A step for each suspension of a thread.
     pub(super) switches: Vec<ScenarioStep>,
+    /// Whether a program had several threads.
+    pub(super) has_threads: bool,
     /// Whether an operation has an unknown outcome, as after a timeout.
     pub(super) has_indeterminate: bool,
     /// Whether an operation failed with an error that a correct node does not return in normal operation.
@@ -96,6 +98,7 @@ impl Reproduction {
             plan,
             cited_nodes: named.filter_map(|name| config.nodes.iter().position(|node| node == name)).collect(),
             switches: outcome.recording.switches.iter().filter_map(switch).collect(),
+            has_threads: outcome.threads != Threads::Single,
             has_indeterminate: outcome.history.client_ops().any(|(_, op)| op.kind == OpKind::Info),
             has_unexpected_errors: outcome.extended.errors.iter().any(|error| !error.is_expected),
             work: outcome.work,
