@@ -7,12 +7,15 @@ mod candidates;
 mod sampling;
 
 use gossip_gloomers_checker::check::Verdict;
-use gossip_gloomers_simulator::judge::{Assessment, Check, Failure, Signature};
+use gossip_gloomers_checker::check::set_full::SetAnomaly;
+use gossip_gloomers_simulator::judge::{Assessment, Check, Failure, Judgement, Signature};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
-use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
 
-use crate::diagnose::FinishedTest;
+use crate::diagnose::{FinishedTest, explain};
+use crate::explain::Explanation;
 use crate::limits::{Cost, MAX_RUNS};
+use crate::shrink::FindingKey;
 use crate::trials::{JudgedRun, run_and_judge};
 use crate::workers::IsCanceled;
 pub use sampling::SeedTally;
@@ -52,17 +55,26 @@ fn try_to_make(
     run: impl Fn(&TestConfig) -> Option<JudgedRun>,
 ) -> Option<Regression> {
     let JudgedRun { outcome, judgement } = run(minimal)?;
-    let checks = judgement.assessment().into_iter().flat_map(Assessment::strict_findings);
-    let symptoms: Vec<_> = checks.filter(|it| it.verdict() == Verdict::False).map(Failure::of_check).collect();
-    let verdict = RunVerdict::of(&outcome, &judgement, &[]);
-    let Some(failure) = verdict.failure().or(symptoms.first()) else {
+    let verdict = RunVerdict::of(minimal, &outcome, &judgement, &[]);
+    let mut checks = judgement.assessment().into_iter().flat_map(Assessment::strict_findings);
+    let strict_failure = || checks.find(|it| it.verdict() == Verdict::False).map(Failure::of_check);
+    let Some(failure) = verdict.failure().cloned().or_else(strict_failure) else {
         return Some(Regression::Unreliable(SeedTally::default()));
     };
-    let is_known = |found: &Failure, config: &TestConfig| {
-        symptoms.iter().chain([failure]).any(|known| is_same_bug(&known.signature, &found.signature, config))
+    let (work, needs) = (outcome.work, Need::of(minimal, &outcome));
+    let finding = first_explanation(minimal, outcome, &judgement).and_then(|first| FindingKey::of(&first, &judgement));
+    let is_hit = |config: &TestConfig, JudgedRun { outcome, judgement }| {
+        let verdict = RunVerdict::of(config, &outcome, &judgement, &[]);
+        // After the fix, a run that misses a step would be undecided.
+        outcome.extended.missed_step.is_none()
+            && verdict.failure().is_some_and(|found| is_same_symptom(&failure.signature, &found.signature))
+            && !finding
+                .as_ref()
+                .zip(first_explanation(config, outcome, &judgement))
+                .is_some_and(|(key, it)| key.has_rival(&it))
     };
 
-    let plans = candidates::of_plan(minimal).into_iter().map(|config| (config, outcome.work));
+    let plans = candidates::of_plan(minimal).into_iter().map(|config| (config, work));
     let (mut configs, mut contenders) = (Vec::new(), Vec::new());
     for (mut config, work) in plans.chain(candidates::of_whole_test(original.config, original.outcome.work)) {
         // The verdict of the minimal test may be unknown, with a finding that only the strict rules count.
@@ -74,21 +86,30 @@ fn try_to_make(
     }
     let winner = sample(&mut contenders, effort, |index, number| {
         let seed = minimal.seed.wrapping_add((index as u64 + 1) * SEED_STRIDE + u64::from(number));
-        let JudgedRun { outcome, judgement } = run(&TestConfig { seed, ..configs[index].clone() })?;
-        let is_hit =
-            RunVerdict::of(&outcome, &judgement, &[]).failure().is_some_and(|it| is_known(it, &configs[index]));
-        Some((is_hit, Cost { work: outcome.work, startup_work: outcome.startup_work }))
+        let config = TestConfig { seed, ..configs[index].clone() };
+        let judged = run(&config)?;
+        let cost = Cost { work: judged.outcome.work, startup_work: judged.outcome.startup_work };
+        Some((is_hit(&config, judged), cost))
     });
     let Some(index) = winner.ok()? else { return Some(Regression::Unreliable(SeedTally::total(&contenders))) };
-    let (tally, needs) = (contenders[index].tally, Need::of(minimal, &outcome));
+    let tally = contenders[index].tally;
     let repetitions = tally.repetitions().expect("the winner has failed often enough");
     let test = RegressionTest { config: configs.swap_remove(index), finding: failure.to_string(), repetitions, needs };
     Some(Regression::Reliable(Box::new(test), tally))
 }
 
-/// Returns whether a failure of `test` is evidence for the bug that has the `known` symptom. In a plan, the seed may
-/// decide which anomaly the workload's checker sees. A whole test has enough operations to find other bugs too.
-fn is_same_bug(known: &Signature, found: &Signature, test: &TestConfig) -> bool {
-    let is_of_workload = |it: &Signature| it.is_of(Check::Workload) || it.is_of(Check::Gloomers);
-    known.matches(found) || test.scenario.plan().is_some() && is_of_workload(known) && is_of_workload(found)
+fn first_explanation(config: &TestConfig, outcome: Outcome, judgement: &Judgement) -> Option<Explanation> {
+    let test = FinishedTest::new(config, outcome);
+    explain(&test, &test.evidence(), judgement).first().cloned()
+}
+
+/// Returns whether two failures differ at most in a way that the seed decides: whether the node that lacks a value is
+/// read last, or whether a flood cuts the test short.
+fn is_same_symptom(known: &Signature, found: &Signature) -> bool {
+    let lacks_value = |it: &Signature| {
+        let forms = [(Check::Workload, "lost"), (Check::Gloomers, SetAnomaly::Missing.name())];
+        forms.into_iter().any(|(check, anomaly)| it.matches(&Signature::new(check.name(), [anomaly])))
+    };
+    let is_flood = |it: &Signature| it.is_of(Check::Flood) || it.is_of(Check::Completed);
+    known.matches(found) || lacks_value(known) && lacks_value(found) || is_flood(known) && is_flood(found)
 }

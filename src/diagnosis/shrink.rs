@@ -30,7 +30,7 @@ use crate::explain::Topic;
 use crate::limits::{Cost, EarlyStop, Limits};
 use crate::trials::{JudgedRun, Trial, Trials, Unfinished, run_and_judge, run_until_crash};
 use crate::workers::IsCanceled;
-use finding::FindingKey;
+pub(crate) use finding::FindingKey;
 pub use reproduction::Reproduction;
 use search::{Search, SearchRules};
 

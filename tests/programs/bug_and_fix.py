@@ -2,7 +2,7 @@
 """A node with the bug that its first argument names.
 
 Further arguments change it: `fixed` removes the bug, `logged` adds a log line and renames its messages, `silent` omits
-its facts, and `dead` makes it answer nothing after the set-up.
+its facts, `aborts` refuses every transaction, and `dead` makes it answer nothing after the set-up.
 """
 
 import json
@@ -93,6 +93,8 @@ def handle(src, body):
         ok()
     elif body["type"] == "topology":
         ok()
+    elif "aborts" in sys.argv:
+        ok(type="error", code=30)
     elif "dead" not in sys.argv:
         {"txn": transact, "generate": generate, "echo": echo}.get(body["type"], broadcast)(body, ok)
 

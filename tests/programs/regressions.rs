@@ -76,7 +76,10 @@ fn the_test_of_a_lost_value_survives_a_renamed_message_and_runs_in_the_test_kit(
 #[test]
 #[ignore = "run by .ci/repetitions"]
 fn the_test_of_a_cycle_fails_until_the_fix() {
-    assert_python_loop("cycle", "-w txn-list-append --node-count 2 --rate 20 --time-limit 3 --key-count 2", "G-single");
+    let options = "-w txn-list-append --node-count 2 --rate 20 --time-limit 3 --key-count 2";
+    let Some(folder) = assert_python_loop("cycle", options, "G-single") else { return };
+    let (status, text) = run(folder.path(), &format!("gloomers regress kept {}", python("cycle aborts")));
+    assert!(matches!(status, 1 | 2), "{text}");
 }
 
 #[test]

@@ -23,6 +23,10 @@ pub(super) fn of_plan(minimal: &TestConfig) -> Vec<TestConfig> {
 /// Returns the forms of the test that failed, each with an estimate of its work. With another seed, such a test has
 /// other operations and faults. It can therefore find a bug that needs many attempts, or a fault aimed at the leader.
 pub(super) fn of_whole_test(original: &TestConfig, work: u64) -> Vec<(TestConfig, u64)> {
+    // Only a plan notices that a step has missed its message.
+    if original.scenario.plan().is_none() && needs_message(original) {
+        return Vec::new();
+    }
     let mut tests = vec![(portable(original), work)];
     let is_long = original.rate * original.time_limit.as_secs_f64() > 2.0 * SHORT_TEST_OPERATIONS;
     if is_long && original.nemesis.is_empty() && original.scenario.is_empty() {
@@ -36,8 +40,11 @@ pub(super) fn of_whole_test(original: &TestConfig, work: u64) -> Vec<(TestConfig
 /// Returns whether a fixed program may not pass the test. A whole test can find other bugs, and a step for a message
 /// has no effect if the fix no longer sends that message.
 pub(super) fn has_drawback(test: &TestConfig) -> bool {
-    let needs_message = |it: &ScenarioStep| matches!(it.action, ScenarioAction::Message { .. }) && !it.is_optional;
-    test.scenario.plan().is_none() || test.scenario.steps().iter().any(needs_message)
+    test.scenario.plan().is_none() || needs_message(test)
+}
+
+fn needs_message(test: &TestConfig) -> bool {
+    test.scenario.steps().iter().any(|it| matches!(it.action, ScenarioAction::Message { .. }) && !it.is_optional)
 }
 
 /// Returns the test with steps that suit a changed program.

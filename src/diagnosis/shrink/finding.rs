@@ -9,7 +9,7 @@ use crate::explain::{Explanation, Hint, Topic};
 
 /// Identifies a finding independently of the nodes, values and times involved.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct FindingKey {
+pub(crate) struct FindingKey {
     topic: Topic,
     /// The letters of the error that the finding is about, if different errors have the same topic.
     symptom: String,
@@ -48,7 +48,7 @@ const fn blames_a_write(hint: &Hint) -> bool {
 
 impl FindingKey {
     /// Returns the finding of a test whose report starts with `first`, unless the test shows no misbehavior.
-    pub(super) fn of(first: &Explanation, judgement: &Judgement) -> Option<Self> {
+    pub(crate) fn of(first: &Explanation, judgement: &Judgement) -> Option<Self> {
         let consequence = if let Some(failure) = judgement.failure() {
             let checks = judgement.assessment().into_iter().flat_map(Assessment::not_passed);
             let others = checks.filter(|it| it.verdict() == Verdict::False && it.check != Check::Stats);
@@ -86,10 +86,12 @@ impl FindingKey {
 
     /// Returns whether another test's first explanation is about this finding.
     pub(super) fn is_shown_by(&self, first: &Explanation) -> bool {
-        // Without any hint, nothing points to another bug.
-        let has_no_rival =
-            |wanted| first.hints.is_empty() || first.hints.iter().any(|hint| discriminant(hint) == wanted);
-        first.topic == self.topic && symptom(first) == self.symptom && self.faulty_write.is_none_or(has_no_rival)
+        first.topic == self.topic && symptom(first) == self.symptom && !self.has_rival(first)
+    }
+
+    /// Returns whether the hints of another test's first explanation point to another bug with the same symptom.
+    pub(crate) fn has_rival(&self, Explanation { hints, .. }: &Explanation) -> bool {
+        self.faulty_write.is_some_and(|wanted| !hints.is_empty() && hints.iter().all(|it| discriminant(it) != wanted))
     }
 
     /// Returns whether a run in which a node crashes can have this finding.

@@ -121,7 +121,7 @@ impl<'a> Excuses<'a> {
                 self.kills().map(Excuse::LostState)
             }
             (Check::Workload, _) if has_empty_graph => Some(Excuse::TooFewSuccesses),
-            (Check::Evidence, [NO_SUCCESS]) if !self.is_plan && !self.has_result(|it| it == RequestResult::Success) => {
+            (Check::Evidence, [NO_SUCCESS]) if !self.is_plan && !self.outcome.requests.has_success() => {
                 self.lost_quorum().map(Excuse::Disturbed)
             }
             (Check::Stats, _) | (Check::Evidence, [NO_SUCCESS]) => self.no_success(),

@@ -13,8 +13,8 @@ pub enum Need {
     Program,
     Client,
     Checker,
-    /// An evaluated assertion.
-    Assertions,
+    /// An evaluation of the assertion with this message.
+    Assertion(String),
     /// A report of a fact with this name.
     Fact(String),
 }
@@ -24,9 +24,8 @@ impl Need {
     pub fn of(config: &TestConfig, outcome: &Outcome) -> Vec<Self> {
         let programs = [Self::Program, Self::Client, Self::Checker].into_iter();
         let mut needs: Vec<_> = programs.filter(|need| need.missing_option(config).is_none()).collect();
-        needs.extend(
-            outcome.extended.assertions.iter().filter(|it| !it.violations.is_empty()).map(|_| Self::Assertions),
-        );
+        let violated = outcome.extended.assertions.as_ref().and_then(|all| Some(&all.violations.first()?.assertion));
+        needs.extend(violated.filter(|it| it.kind.must_be_reached()).map(|it| Self::Assertion(it.message.clone())));
         let violation = outcome.extended.facts.as_ref().and_then(|facts| facts.violations.first());
         needs.extend(violation.map(|it| Self::Fact(it.name().to_owned())));
         needs
@@ -38,15 +37,20 @@ impl Need {
             Self::Program => (config.subject == NodeSource::Builtin).then_some("--bin or --server"),
             Self::Client => config.client.is_none().then_some("--client"),
             Self::Checker => config.checker.is_none().then_some("--checker"),
-            Self::Assertions | Self::Fact(_) => None,
+            Self::Assertion(_) | Self::Fact(_) => None,
         }
     }
 
     /// Describes what the programs did not report in a run, if this is the need for a report.
     pub(super) fn missing_report(&self, Outcome { extended, .. }: &Outcome) -> Option<String> {
         match self {
-            Self::Assertions => (!extended.assertions.as_ref().is_some_and(|it| it.has_evaluations))
-                .then(|| "the test is about an assertion, but none was evaluated".to_owned()),
+            Self::Assertion(message) => {
+                let is_reached = extended.assertions.as_ref().is_some_and(|all| {
+                    all.is_truncated || all.known.iter().any(|(it, usage)| it.message == *message && usage.is_reached)
+                });
+                (!is_reached)
+                    .then(|| format!("the test is about the assertion `{}`, which was not reached", quote(message)))
+            }
             Self::Fact(name) => (!extended.facts.as_ref().is_some_and(|facts| facts.may_have(name)))
                 .then(|| format!("the test is about the fact `{}`, which no program reported", quote(name))),
             Self::Program | Self::Client | Self::Checker => None,
@@ -60,7 +64,7 @@ impl From<Need> for String {
             Need::Program => "program".into(),
             Need::Client => "client".into(),
             Need::Checker => "checker".into(),
-            Need::Assertions => "assertions".into(),
+            Need::Assertion(message) => format!("assertion {message}"),
             Need::Fact(name) => format!("fact {name}"),
         }
     }
@@ -70,9 +74,13 @@ impl TryFrom<String> for Need {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let fact = text.strip_prefix("fact ").map(|name| Self::Fact(name.to_owned()));
-        let mut all = [Self::Program, Self::Client, Self::Checker, Self::Assertions].into_iter().chain(fact);
-        all.find(|need| String::from(need.clone()) == text)
-            .ok_or("a test can need program, client, checker, assertions or `fact NAME`")
+        match text.split_once(' ').unwrap_or((&text, "")) {
+            ("program", "") => Ok(Self::Program),
+            ("client", "") => Ok(Self::Client),
+            ("checker", "") => Ok(Self::Checker),
+            ("assertion", message) => Ok(Self::Assertion(message.to_owned())),
+            ("fact", name) => Ok(Self::Fact(name.to_owned())),
+            _ => Err("a test can need program, client, checker, `assertion MESSAGE` or `fact NAME`"),
+        }
     }
 }

@@ -4,7 +4,6 @@ use std::fs;
 
 use gossip_gloomers_checker::check::Verdict;
 
-use super::verdict::MIN_PASSED;
 use super::*;
 use crate::config::options;
 use crate::judge::{Failure, Signature};
@@ -107,12 +106,13 @@ fn a_test_passes_only_if_no_run_fails_and_enough_runs_pass() {
         'f' => RunVerdict::Failed(Failure { signature: Signature::new("", [""]), description: String::new() }),
         _ => RunVerdict::Undecided { reason: String::new(), is_broken: letter == 'b' },
     };
-    assert_eq!(MIN_PASSED, 3);
     for (repetitions, runs, expected) in [
         (1, "p", Some((Verdict::True, 0))),
         (2, "pu", Some((Verdict::Unknown, 1))),
-        (5, "upppu", Some((Verdict::True, 1))),
-        (5, "ppuuu", Some((Verdict::Unknown, 2))),
+        (9, "upppppppu", Some((Verdict::True, 1))),
+        (9, "ppuuupppp", Some((Verdict::Unknown, 2))),
+        (80, &"puuuuuuuuu".repeat(8), Some((Verdict::True, 0))),
+        (90, &"puuuuuuuuuuu".repeat(8), Some((Verdict::Unknown, 1))),
         (5, "ppppb", Some((Verdict::Unknown, 4))),
         (9, "upppf", Some((Verdict::False, 4))),
         (5, "pppp", None),

@@ -7,11 +7,13 @@ use gossip_gloomers_checker::check::Verdict;
 use super::need::Need;
 use super::saved::RegressionTest;
 use crate::judge::{AssertionsReport, Check, FactsReport, Failure, Judgement};
-use crate::runner::Outcome;
+use crate::runner::{Outcome, TestConfig};
 
 /// The number of runs that must pass, if a test has that many. The others may be undecided, because with some seeds a
 /// step misses its message. The repetitions are chosen so that more than ten runs are expected to reach the bug.
-pub(super) const MIN_PASSED: u32 = 3;
+const MIN_PASSED: u32 = 7;
+/// At least one in this many runs must pass, too.
+const MAX_RUNS_PER_PASS: u32 = 10;
 
 /// The verdict on one run. Unlike in a plain test, a run fails if it stalls, floods the network or is cut short.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,7 +30,7 @@ pub enum RunVerdict {
 
 impl RunVerdict {
     /// Judges a run of a test with these `needs`.
-    pub fn of(outcome: &Outcome, judgement: &Judgement, needs: &[Need]) -> Self {
+    pub fn of(config: &TestConfig, outcome: &Outcome, judgement: &Judgement, needs: &[Need]) -> Self {
         if let Some(failure) = judgement.failure() {
             return Self::Failed(failure);
         }
@@ -38,7 +40,10 @@ impl RunVerdict {
         }
         let is_added = |check| matches!(check, Check::Checker | Check::Assertions | Check::Facts | Check::Plan);
         let undecided = assessment.not_passed().min_by_key(|outcome| !is_added(outcome.check));
-        let missing = || needs.iter().find_map(|need| need.missing_report(outcome));
+        // A plan's own operations may all be declined, but the fault-free period then follows.
+        let is_unserved = config.scenario.plan().is_some() && !outcome.requests.has_success();
+        let unserved = is_unserved.then(|| "no operation succeeded, not even after the plan".to_owned());
+        let missing = || unserved.or_else(|| needs.iter().find_map(|need| need.missing_report(outcome)));
         let results = &assessment.results;
         undecided.map_or_else(missing, |check| Some(check.reason())).map_or(Self::Passed, |reason| Self::Undecided {
             reason,
@@ -81,7 +86,8 @@ impl RegressionTest {
                 RunVerdict::Passed => (passed, first_passed) = (passed + 1, first_passed.or(Some(result))),
             }
         }
-        let deciding = if passed >= MIN_PASSED.min(self.repetitions) { first_passed } else { first_undecided };
+        let needed = MIN_PASSED.clamp(self.repetitions / MAX_RUNS_PER_PASS, self.repetitions);
+        let deciding = if passed >= needed { first_passed } else { first_undecided };
         Some(RegressionResult { runs: self.repetitions, passed, ..deciding.expect("a test has at least one run") })
     }
 }

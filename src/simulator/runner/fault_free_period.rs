@@ -1,7 +1,7 @@
 //! The fault-free period at the end of a test, in which clients check that the cluster still makes progress.
 //!
 //! The period runs if `--check-progress` is given. In virtual time, it also runs if the last requests of the test
-//! failed, or if a plan had no requests.
+//! failed, or if no operation of a plan succeeded.
 //!
 //! New writes can repair the damage done by a fault: a node that forwards its whole state with each new value would
 //! never appear to lose a value. The period therefore comes after the final reads and the replica comparison, and is
@@ -125,7 +125,7 @@ impl Test<'_> {
     /// recorded in the request log.
     pub(super) fn run_post_checks(&mut self, outcome: &mut Outcome, is_required: bool) {
         let log = &self.testbed.log;
-        let is_untested_plan = self.config.scenario.plan().is_some() && log.requests.is_empty();
+        let is_untested_plan = self.config.scenario.plan().is_some() && !log.has_success();
         let is_suspect = self.config.virtual_time && (is_untested_plan || log.last_results().any(|it| !it.is_served()));
         if self.config.virtual_time || is_required {
             self.testbed.router.watch.on_phase(Phase::Observing);

@@ -30,6 +30,11 @@ pub struct RequestLog {
 }
 
 impl RequestLog {
+    /// Returns whether any operation succeeded, also after the end of the history.
+    pub fn has_success(&self) -> bool {
+        self.requests.iter().any(|it| it.result == RequestResult::Success && it.f.is_some())
+    }
+
     /// Returns the result of each node's last request for each operation type.
     pub(crate) fn last_results(&self) -> impl Iterator<Item = RequestResult> {
         let mut seen = BTreeSet::new();

@@ -133,7 +133,7 @@ fn run(test: &RegressionTest, options: &RegressOptions) -> Option<RegressionResu
         let budget = || options.check_timeout.map_or(SearchBudget::Steps, time_limit);
         let JudgedRun { outcome, judgement } =
             run_and_judge_within(&config, None, budget, &interrupts::is_raised).ok()?;
-        Some((RunVerdict::of(&outcome, &judgement, &test.needs), ()))
+        Some((RunVerdict::of(&config, &outcome, &judgement, &test.needs), ()))
     };
     let mut runs = test.runs();
     let batch = || parallel_map(options.jobs, runs.by_ref().take(options.jobs), &interrupts::is_raised, judge);

@@ -91,7 +91,8 @@ struct SeedArguments {
     /// Number of seeds to run [default: 1000, or unlimited with --time-budget]
     #[arg(long, visible_alias = "test-count", value_name = "N")]
     seeds: Option<String>,
-    /// Run the regression tests in this file or folder first, and add those of new failures to it
+    /// Run the regression tests in this file or folder first, and add those of new failures to it; the name of a
+    /// new folder must end with a slash
     #[arg(long, value_name = "FILE")]
     corpus: Option<PathBuf>,
     /// Stop after this time, such as 10m

@@ -159,7 +159,11 @@ fn describe_early_stop(shrunk: &Shrunk) -> Option<String> {
 }
 
 /// Returns the machine-readable form of a cause, for the results map.
-pub fn to_edn(Shrunk { minimal, early_stop, runs, .. }: &Shrunk, command: &str, regression: &RegressionOffer) -> Value {
+pub fn to_edn(
+    Shrunk { minimal, early_stop, runs, is_reduced, .. }: &Shrunk,
+    command: &str,
+    regression: &RegressionOffer,
+) -> Value {
     let scenario = &minimal.config.scenario;
     let step = |step: &ScenarioStep| {
         Value::record([("at", Value::str(format_duration(step.at))), ("do", Value::str(step.text.as_str()))])
@@ -172,7 +176,7 @@ pub fn to_edn(Shrunk { minimal, early_stop, runs, .. }: &Shrunk, command: &str, 
     let length = Duration::from_secs(scenario.steps().last().map_or(0, |step| step.at.as_secs()) + 1);
     let entries = [
         ("needs", Value::Vector(faults(scenario).into_iter().map(need).collect())),
-        ("smallest", early_stop.is_none().into()),
+        ("smallest", (early_stop.is_none() && *is_reduced).into()),
         ("time-limit", Value::str(format_duration(length))),
         ("runs", Value::count(*runs)),
         ("finished", early_stop.is_none().into()),

@@ -79,7 +79,7 @@ fn run(config: &TestConfig, needs: &[Need]) -> (RunVerdict, Warnings) {
     let verdict = match result {
         Ok(Ok(outcome)) => {
             warnings.add_stderr(&outcome.journal);
-            RunVerdict::of(&outcome, &judge(&outcome, config, SearchBudget::Steps), needs)
+            RunVerdict::of(config, &outcome, &judge(&outcome, config, SearchBudget::Steps), needs)
         }
         Ok(Err(error)) => RunVerdict::Failed(Failure::of_error(&error)),
         Err(_) => {

@@ -90,7 +90,7 @@ fn run_once(
     let JudgedRun { outcome, judgement } = run_and_judge_within(config, None, budget, is_canceled).ok()?;
     let results = judgement.assessment().map(|assessment| &assessment.results);
     let measured = results.filter(|_| judgement.verdict() == Verdict::True);
-    let verdict = RunVerdict::of(&outcome, &judgement, needs);
+    let verdict = RunVerdict::of(config, &outcome, &judgement, needs);
     let plan = |failure: &Failure| RegressionTest {
         finding: failure.to_string(),
         needs: Need::of(config, &outcome),

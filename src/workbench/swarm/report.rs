@@ -221,8 +221,11 @@ impl SwarmReport {
                 let is_new = matches!(case, CaseSource::Seed(seed) if !swarm.seeds.corpus.contains(seed));
                 let best = |whole: Box<RegressionTest>| match &shrunk {
                     Some((_, Regression::Reliable(test, _))) => (**test).clone(),
-                    Some((shrunk, _)) => RegressionTest { config: shrunk.minimal.config.clone(), ..*whole },
-                    None => *whole,
+                    // With several processors, a shrunk plan may have addresses, which no other build could pass.
+                    Some((Shrunk { minimal, .. }, _)) if minimal.config.processors == 1 => {
+                        RegressionTest { config: minimal.config.clone(), ..*whole }
+                    }
+                    Some(_) | None => *whole,
                 };
                 report.failures.push(FailedCase {
                     entry: outcome.plan.clone().filter(|_| is_new).map(best),

@@ -8,10 +8,12 @@ use std::{fs, io};
 
 use gossip_gloomers_checker::quote::abridge;
 use gossip_gloomers_checker::text_file;
+use gossip_gloomers_diagnosis::words::counted;
 use gossip_gloomers_simulator::regression::corpus::{self, CorpusEntry};
 use gossip_gloomers_simulator::regression::{RegressionTest, read_all};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
+use crate::cli::output::warn;
 use crate::swarm::{Swarm, SwarmReport};
 
 /// Adds the tests of the swarm's workload to the swarm. A path that does not exist is an empty corpus.
@@ -51,7 +53,16 @@ pub(super) fn add(path: &Path, swarm: &Swarm, report: &SwarmReport) -> io::Resul
     let entries = report.failures.iter().filter_map(|failed| Some((failed.case.seed, failed.entry.as_ref()?)));
     let is_folder = path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/");
     let add = if is_folder { add_file } else { corpus::append };
-    entries.filter(|(_, test)| !known.contains(&test.to_toml())).try_for_each(|(seed, test)| add(path, seed, test))
+    let new: Vec<_> = entries.filter(|(_, test)| !known.contains(&test.to_toml())).collect();
+    new.iter().try_for_each(|(seed, test)| add(path, *seed, test))?;
+    let replays = new.iter().filter(|(_, test)| test.repetitions == 1).count();
+    if replays > 0 {
+        let (failures, path) = (counted(replays, "failure"), path.display());
+        warn(format_args!(
+            "For {failures}, {path} got only a replay of this build, which may miss the bug after an edit."
+        ));
+    }
+    Ok(())
 }
 
 /// Writes a test to a new file, whose name has the workload and the swarm's seed.

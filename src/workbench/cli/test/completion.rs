@@ -4,6 +4,7 @@
 //! smallest test that shows it is replayed for its source lines, and the files are written again.
 
 use gossip_gloomers_diagnosis::diagnose::{FinishedTest, ReplayPolicy, diagnose};
+use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::judge::Judgement;
 
@@ -44,7 +45,13 @@ pub(in crate::cli) fn complete<'a>(
         if has_smaller_test { ReplayPolicy::Never } else { ReplayPolicy::IfNeeded },
         store,
     );
-    let report = RunReport::new(test, judgement, diagnosis, cause, &options.report, store);
+    let was_searched = test.config.virtual_time && options.experiments > 0 && !interrupts::is_raised();
+    let lacks_plan = was_searched && cause.is_none() && judgement.failure().is_some();
+    let mut report = RunReport::new(test, judgement, diagnosis, cause, &options.report, store);
+    if lacks_plan {
+        let sentence = "No regression test could be made, because no plan was found for this failure.";
+        report.explained.extend([ReportLine::Blank, ReportLine::Title(sentence.to_owned())]);
+    }
     save(&report, store);
     report.export(&options.report, Destinations::Streams, &mut drafts, store);
     report
