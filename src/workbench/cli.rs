@@ -47,14 +47,15 @@ const LABEL_WIDTH: usize = 16;
 
 /// The examples that both `-h` and `--help` show.
 const FIRST_EXAMPLES: &str = "
-  gloomers test -w broadcast --node-count 25 --rate 100 --latency 100
   gloomers test -w echo --bin ./my-node";
 
 const MORE_EXAMPLES: &str = "
+  gloomers test -w broadcast --node-count 25 --rate 100 --latency 100
   gloomers test --config my-test.toml
   gloomers check store/latest
   gloomers explain store/latest
-  gloomers swarm -w broadcast --seeds 1000";
+  gloomers swarm -w broadcast --seeds 1000
+  gloomers regress regressions --bin ./my-node";
 
 /// Test the nodes of a distributed system the way Maelstrom does, without a JVM
 #[derive(Debug, Parser)]

@@ -21,8 +21,9 @@ fn assert_same_cause(options: impl Fn(u32) -> String) {
         let results = std::fs::read(run.file("results.json")).expect("the test has results");
         let mut cause = serde_json::from_slice::<Value>(&results).expect("JSON")["gloomers"]["cause"].take();
         assert_eq!(cause["finished"], true, "{}", run.printed);
-        // The command has the wrapper's arguments.
+        // The commands have the wrapper's arguments.
         cause["command"].take();
+        cause["regression"]["command"].take();
         cause
     });
     assert_eq!(slow, fast);

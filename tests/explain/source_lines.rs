@@ -129,7 +129,7 @@ fn a_race_leads_to_thread_switches_and_to_the_line_at_which_a_thread_was_suspend
         "test -w unique-ids --node-count 1 --concurrency 4 --rate 2000 --time-limit 1 --processors 4 --jitter none \
          --virtual-time --seed 1 --bin ./node",
     );
-    assert!(mentions(&printed, "(a thread is suspended at that instruction)"), "{printed}");
+    assert!(mentions(&printed, "(a thread is suspended at that instruction of this build)"), "{printed}");
     assert!(mentions(&printed, &format!("was suspended at {}:", program.source)), "{printed}");
 }
 

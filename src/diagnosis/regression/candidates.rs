@@ -124,7 +124,8 @@ mod tests {
 
     #[test]
     fn no_candidate_has_an_address_or_passes_because_a_message_was_renamed() {
-        let steps = ["preempt n0 4a3f21:48894c2408488b44", "delay n0 > n1 a by 1s?", "delay n0 > lin-kv cas by 1s?"];
+        let steps =
+            ["preempt n0 4a3f21:48894c2408488b44 for 3ms", "delay n0 > n1 a by 1s?", "delay n0 > lin-kv cas by 1s?"];
         assert_eq!(candidates(&steps), ["delay n0 > n1 a by 1s; delay n0 > lin-kv cas by 1s?"]);
     }
 

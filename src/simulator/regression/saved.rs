@@ -103,6 +103,10 @@ impl SavedTest {
         config.scenario = Scenario::parse_saved(&self.plan, &config.nodes).map_err(|error| error.to_string())?;
         let Self { finding, repetitions, needs, .. } = self;
         match config.problems().into_iter().next().or_else(|| config.workload_problems().into_iter().next()) {
+            // A file that has lost its plan must not turn into a test with the default load.
+            None if config.scenario.is_empty() && !self.options.contains_key("time-limit") => {
+                Err("the test has no steps; a test without a plan needs the option time-limit".to_owned())
+            }
             None if !config.virtual_time => Err("a regression test runs only in virtual time".to_owned()),
             None => {
                 Ok(RegressionTest { config, finding: finding.clone(), repetitions: *repetitions, needs: needs.clone() })

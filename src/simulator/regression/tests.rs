@@ -11,7 +11,8 @@ use crate::runner::{NodeSource, TestConfig};
 use crate::scenario::Scenario;
 use crate::workload::WorkloadKind;
 
-const FILE: &str = "version = 3\n[test]\nrepetitions = 2\n[options]\nworkload = 'echo'\nnode-count = 2\n";
+const FILE: &str =
+    "version = 3\n[test]\nrepetitions = 2\n[options]\nworkload = 'echo'\ntime-limit = 1\nnode-count = 2\n";
 
 fn programs() -> TestConfig {
     TestConfig { subject: NodeSource::Program("./node".into()), ..TestConfig::default() }
@@ -54,7 +55,8 @@ fn every_option_survives_a_file_and_a_corpus() {
 fn a_file_with_a_mistake_is_refused_with_the_reason() {
     assert!(bind(&FILE.replace("= 2\n[", &format!("= {MAX_REPETITIONS}\n["))).is_ok());
     for (old, new, reason) in [
-        ("version = 3", "version = 4", "version 4"),
+        ("version = 3", "version = 4", "a later version"),
+        ("time-limit = 1", "", "has no steps"),
         ("[test]", "[tests]", "not a regression test"),
         ("repetitions", "repetition", "line 3: unknown field `repetition`"),
         ("repetitions = 2", "repetitions = 0", "repetitions must be"),
@@ -68,7 +70,7 @@ fn a_file_with_a_mistake_is_refused_with_the_reason() {
         ("node-count = 2", "real = true", "only in virtual time"),
         ("node-count = 2", "[plans]", "unknown key `plans`"),
         ("node-count = 2", "[[steps]]\ndo = 'heal'", "would not run"),
-        ("node-count = 2", "[[step]]\nat = '1s'\ndo = 'explode'", "line 8, step 1"),
+        ("node-count = 2", "[[step]]\nat = '1s'\ndo = 'explode'", "line 9, step 1"),
     ] {
         let error = bind(&FILE.replace(old, new)).expect_err(new);
         assert!(error.contains(reason), "{new}: {error}");

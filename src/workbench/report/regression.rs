@@ -34,7 +34,8 @@ impl RegressionOffer {
                 let toml = test.to_toml();
                 let command = test.config.regress_command(&shared_path(store, REGRESSION_TEST, &toml));
                 let summary = format!(
-                    "To check a fix, run this regression test, which tries {} seeds ({hits} of {runs} trial seeds failed):",
+                    "To check a fix, run this regression test, which tries {} seeds ({hits} of {runs} trial \
+                     seeds failed):",
                     test.repetitions
                 );
                 return Self { summary, command: Some(command), text: Some(toml) };
