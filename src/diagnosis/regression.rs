@@ -10,7 +10,7 @@ use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::check::set_full::SetAnomaly;
 use gossip_gloomers_simulator::judge::{Assessment, Check, Failure, Judgement, Signature};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
-use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
+use gossip_gloomers_simulator::runner::{Outcome, TestConfig, is_flood};
 
 use crate::diagnose::{FinishedTest, explain};
 use crate::explain::Explanation;
@@ -61,6 +61,7 @@ fn try_to_make(
     let Some(failure) = verdict.failure().cloned().or_else(strict_failure) else {
         return Some(Regression::Unreliable(SeedTally::default()));
     };
+    let expects_flood = outcome.aborted_by.as_ref().is_some_and(is_flood);
     let (work, needs) = (outcome.work, Need::of(minimal, &outcome));
     let finding = first_explanation(minimal, outcome, &judgement).and_then(|first| FindingKey::of(&first, &judgement));
     let is_hit = |config: &TestConfig, JudgedRun { outcome, judgement }| {
@@ -86,7 +87,7 @@ fn try_to_make(
     }
     let winner = sample(&mut contenders, effort, |index, number| {
         let seed = minimal.seed.wrapping_add((index as u64 + 1) * SEED_STRIDE + u64::from(number));
-        let config = TestConfig { seed, ..configs[index].clone() };
+        let config = TestConfig { seed, expects_flood, ..configs[index].clone() };
         let judged = run(&config)?;
         let cost = Cost { work: judged.outcome.work, startup_work: judged.outcome.startup_work };
         Some((is_hit(&config, judged), cost))
@@ -110,6 +111,6 @@ fn is_same_symptom(known: &Signature, found: &Signature) -> bool {
         let forms = [(Check::Workload, "lost"), (Check::Gloomers, SetAnomaly::Missing.name())];
         forms.into_iter().any(|(check, anomaly)| it.matches(&Signature::new(check.name(), [anomaly])))
     };
-    let is_flood = |it: &Signature| it.is_of(Check::Flood) || it.is_of(Check::Completed);
-    known.matches(found) || lacks_value(known) && lacks_value(found) || is_flood(known) && is_flood(found)
+    let floods = |it: &Signature| it.is_of(Check::Flood) || it.is_of(Check::Completed);
+    known.matches(found) || lacks_value(known) && lacks_value(found) || floods(known) && floods(found)
 }

@@ -91,6 +91,7 @@ pub fn shrink(test: &FinishedTest<'_>, judgement: &Judgement, settings: Settings
         is_statistical: finding.is_statistical(),
         has_reference: is_declined && test.config.guarantees().obeys_generator,
         is_flood: finding.is_flood(),
+        expects_flood: test.setting.is_flooded,
     };
     let try_variant = |variant: &TestConfig, max_work| try_variant(variant, max_work, &finding, rules, settings);
     let mut search = Search::new(Trials::new(&try_variant, settings.limits), rules, original);
@@ -119,7 +120,11 @@ fn try_variant(
 ) -> Result<(Trial<Reproduction>, Cost), Unfinished> {
     (settings.before_run)(config);
     let run = if finding.allows_crash() { run_and_judge } else { run_until_crash };
-    let JudgedRun { outcome, judgement } = run(config, Some(max_work), settings.is_canceled)?;
+    let JudgedRun { outcome, judgement } = run(
+        &TestConfig { expects_flood: rules.expects_flood, ..config.clone() },
+        Some(max_work),
+        settings.is_canceled,
+    )?;
     let cost = Cost { work: outcome.work, startup_work: outcome.startup_work };
     (settings.after_run)(cost);
     if !finding.fits(&judgement) || !outcome.extended.is_reproducible {

@@ -112,6 +112,9 @@ pub struct TestConfig {
     pub jitter: Jitter,
     /// Whether the jitter spares the programs' writes to stderr, so that more logging does not shift the run.
     pub has_instant_logs: bool,
+    /// Whether the test is a variant of one that a flood cut short, so that less traffic suffices to end it. No option
+    /// sets this, and no reported verdict comes from such a run.
+    pub expects_flood: bool,
     /// The number of CPUs that programs see in virtual time. With more than one, threads are also preempted while they
     /// compute.
     pub processors: u32,
@@ -177,6 +180,7 @@ impl Default for TestConfig {
             virtual_time: false,
             jitter: Jitter::None,
             has_instant_logs: false,
+            expects_flood: false,
             processors: 1,
             power_loss: false,
             damages_minority: false,

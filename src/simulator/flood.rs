@@ -17,6 +17,7 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use limit::WorkLimit;
 use traffic::{Meter, is_answer};
 
+use crate::config::TestConfig;
 use crate::network::{Message, Network};
 pub use experiment::SlowFlood;
 pub use limit::Flooded;
@@ -45,12 +46,14 @@ pub(crate) struct FloodWatch {
 }
 
 impl FloodWatch {
-    /// Creates the watch for a test with this mean latency and this rate of requests.
-    pub(crate) fn new(nodes: usize, latency: Duration, rate: f64, has_programs: bool) -> Self {
+    /// Creates the watch for a test with this mean latency.
+    pub(crate) fn new(nodes: usize, latency: Duration, config: &TestConfig) -> Self {
+        let mut limit = WorkLimit::new(nodes, config.rate, config.has_programs());
+        limit.expects_flood = config.expects_flood;
         Self {
             nodes,
             latency,
-            limit: WorkLimit::new(nodes, rate, has_programs),
+            limit,
             meter: Meter::new(nodes),
             expensive_work: Some(EXPENSIVE_WORK),
             experiment: None,

@@ -83,7 +83,7 @@ impl<'a> Testbed<'a> {
         let services = Services::new(stream(config.seed, 3));
         let mut router = Router::new(network, services, &config.nodes, cluster, watch);
         let (nodes, latency) = (config.nodes.len(), Duration::from_millis(config.latency.mean_ms));
-        router.flood = config.virtual_time.then(|| FloodWatch::new(nodes, latency, config.rate, config.has_programs()));
+        router.flood = config.virtual_time.then(|| FloodWatch::new(nodes, latency, config));
         router.allows_exit = config.allows_exit;
         router.open_client_programs(config.client_hosts().len());
         Self {

@@ -35,6 +35,8 @@ pub(super) struct SearchRules {
     pub(super) has_reference: bool,
     /// Whether the finding is a flood, which only becomes more expensive without jitter and latency.
     pub(super) is_flood: bool,
+    /// See [`TestConfig::expects_flood`].
+    pub(super) expects_flood: bool,
 }
 
 pub(super) struct Search<'a> {

@@ -61,6 +61,8 @@ struct CopySeries {
 /// Counts the traffic of one test against the limit.
 #[derive(Debug, Default)]
 pub(super) struct WorkLimit {
+    /// Whether [`MIN_EXPENSIVE_EXCESS`] is enough whatever its work.
+    pub(super) expects_flood: bool,
     nodes: u64,
     /// The number of requests that clients have sent.
     requests: u64,
@@ -154,7 +156,7 @@ impl WorkLimit {
         self.excess.take_if(|excess| now.since(excess.last) > MAX_PAUSE);
         let Some(excess) = &mut self.excess else { return Ok(()) };
         let is_expensive = work - *excess.work_before.get_or_insert(work) >= MAX_WORK;
-        let min_excess = if is_expensive { MIN_EXPENSIVE_EXCESS } else { MIN_EXCESS };
+        let min_excess = if is_expensive || self.expects_flood { MIN_EXPENSIVE_EXCESS } else { MIN_EXCESS };
         let ms = excess.last.since(excess.first).as_millis();
         // The allowance covers all requests so far, because nodes may work off a backlog while the clients are idle.
         // Equal requests that are forwarded to every peer cause one repeat per node.
@@ -243,6 +245,15 @@ mod tests {
             ("a backlog after a partition", Traffic { count: backlog, content: |_, number| number, ..GRID }),
         ] {
             assert_eq!(limit_of(traffic), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_trial_that_expects_a_flood_ends_at_a_smaller_excess() {
+        for expects_flood in [false, true] {
+            let mut limit = WorkLimit { expects_flood, ..WorkLimit::new(2, 0.0, false) };
+            (0..MIN_EXCESS / 2).for_each(|_| limit.on_message([1, 0], 1, false, Time::ZERO));
+            assert_eq!(limit.check(Time::ZERO, 0).is_err(), expects_flood);
         }
     }
 

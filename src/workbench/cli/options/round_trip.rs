@@ -122,6 +122,7 @@ prop_compose! {
             virtual_time,
             jitter: if virtual_time { jitter } else { Jitter::None },
             has_instant_logs,
+            expects_flood: false,
             processors: if virtual_time { processors } else { 1 },
             ..cluster
         }
