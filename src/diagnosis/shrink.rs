@@ -66,8 +66,8 @@ pub struct Shrunk {
     pub early_stop: Option<EarlyStop>,
     /// The number of runs.
     pub runs: usize,
-    /// Whether the plan has only a few operations, or at least fewer than the failed test. If not, a report must not
-    /// call it minimal.
+    /// Whether the plan has only a few operations, or at most half of those of the failed test. If not, a report
+    /// must not call it minimal.
     pub is_reduced: bool,
 }
 
@@ -106,7 +106,7 @@ pub fn shrink(test: &FinishedTest<'_>, judgement: &Judgement, settings: Settings
         return None;
     }
     search.settle_idle_steps();
-    let is_reduced = search.operations() <= edits::SMALL || search.operations() < operations_before;
+    let is_reduced = search.operations() <= edits::SMALL || 2 * search.operations() <= operations_before;
     let Search { best: minimal, trials: Trials { early_stop, runs, .. }, .. } = search;
     Some(Shrunk { minimal, latency_threshold, early_stop, runs, is_reduced })
 }

@@ -138,7 +138,7 @@ fn explanation(shrunk: &Shrunk) -> Explanation {
         let round_trip = format!("a round trip of {} ms", 2 * fails);
         format!("This test passes with a latency of {passes} ms and fails with {fails} ms ({round_trip}).")
     }));
-    remarks.extend((!shrunk.is_reduced).then(|| format!("The search removed no {unit}.")));
+    remarks.extend((!shrunk.is_reduced).then(|| format!("The search kept most of the {unit}s.")));
     remarks.extend(describe_early_stop(shrunk));
     steps.extend(remarks.into_iter().map(ExplanationStep::remark));
     Explanation::new(Topic::Cause { needs_no_fault: faults == 0 && random.is_empty() }, title, steps)
