@@ -33,7 +33,7 @@ fn a_search_that_stops_early_leaves_no_step_without_an_effect() {
     let Some(run) = shrink("hard_to_shrink.py", options, 1) else { return };
     assert!(mentions(&run.printed, "stopped early") && !plan(&run).contains("cut "), "{}", run.printed);
     assert!(
-        mentions(&run.printed, "removed no operation") && !mentions(&run.printed, "minimal test"),
+        mentions(&run.printed, "kept most of the operations") && !mentions(&run.printed, "minimal test"),
         "{}",
         run.printed
     );
