@@ -6,7 +6,7 @@ use gossip_gloomers_checker::history::{OpKind, Process};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::cluster::{Switch, Threads};
 use gossip_gloomers_simulator::judge::Failure;
-use gossip_gloomers_simulator::network::{Fate, MessageRecord};
+use gossip_gloomers_simulator::network::{Fate, MessageFault, MessageRecord};
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
 use gossip_gloomers_simulator::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
@@ -35,6 +35,8 @@ pub struct Reproduction {
     pub failure: Option<Failure>,
     /// A description of each operation, if there are only a few.
     pub summaries: Vec<String>,
+    /// For the first `stale` steps of the test, by their indices, the time of the request that the step selected.
+    pub stale_times: BTreeMap<usize, Duration>,
     /// The sort key of `config`.
     pub(super) complexity: Complexity,
     /// The indices of the steps of `config` that are faults and had no effect.
@@ -87,6 +89,7 @@ impl Reproduction {
         Self {
             complexity: Complexity::of(&test),
             idle_steps: idle_steps(run, &test),
+            stale_times: stale_times(run, &test),
             config: test,
             failure,
             summaries: summaries(outcome, config),
@@ -104,6 +107,28 @@ impl Reproduction {
             work: outcome.work,
         }
     }
+}
+
+/// Finds the requests of the `stale` steps that select the next message of a type.
+fn stale_times(run: FinishedRun<'_>, test: &TestConfig) -> BTreeMap<usize, Duration> {
+    let journal = &run.outcome.journal;
+    let time = |step: &ScenarioStep| {
+        let ScenarioAction::Message {
+            ends,
+            choice: MessageChoice::OfType(kind, 1),
+            message_fault: MessageFault::Stale(_),
+        } = &step.action
+        else {
+            return None;
+        };
+        let node = test.nodes.get(ends[0])?;
+        let timed = journal.records().iter().filter(|it| it.id >= run.outcome.recording.first_timed_message);
+        let on_link = timed.filter(|it| *it.src == **node && *it.dest == *Services::SEQUENTIAL);
+        let of_type = on_link.filter(|it| it.kind().as_ref() == Some(kind));
+        of_type.map(|it| it.sent.since(journal.zero())).find(|sent| *sent >= step.at)
+    };
+    let steps = test.scenario.steps().iter().enumerate();
+    steps.filter_map(|(index, step)| Some((index, time(step)?))).take(MAX_OPEN_STEPS).collect()
 }
 
 /// Returns the facts about each operation of a run's `plan`.

@@ -126,10 +126,13 @@ fn explanation(shrunk: &Shrunk) -> Explanation {
         count => format!(" and {}", counted(count, "fault")),
     };
     let title = format!("this plan reproduces the failure, with {operations}{faults_clause} on {nodes}.");
-    let step = |step: &ScenarioStep| {
-        ExplanationStep::remark(describe(step)).at(i64::try_from(step.at.as_micros()).unwrap_or(i64::MAX))
+    let step = |(index, step): (usize, &ScenarioStep)| {
+        // A step may wait for many seconds, as it does for a final read.
+        let at = shrunk.minimal.stale_times.get(&index).unwrap_or(&step.at);
+        ExplanationStep::remark(describe(step)).at(i64::try_from(at.as_micros()).unwrap_or(i64::MAX))
     };
-    let mut steps: Vec<_> = config.scenario.steps().iter().take(MAX_STEPS).map(step).collect();
+    let mut steps: Vec<_> = config.scenario.steps().iter().take(MAX_STEPS).enumerate().map(step).collect();
+    steps.sort_by_key(|step| step.time_us);
     let omitted = config.scenario.steps().len() - steps.len();
     let rest = || format!("After step {MAX_STEPS}, {PLAN} has {}.", counted(omitted, "more step"));
     let mut remarks = Vec::from_iter((omitted > 0).then(rest));

@@ -88,8 +88,9 @@ impl<'a> RunReport<'a> {
                 reproduction =
                     Some(if shrunk.early_stop.is_some() { (CONTINUE, longer()) } else { (title, command.clone()) });
             }
-            if shrunk.minimal.config != **config {
-                // The trace of the full test does not belong under another plan.
+            let mut steps = shrunk.minimal.config.scenario.steps().iter();
+            if shrunk.minimal.config != **config && steps.any(|step| !step.action.is_timed()) {
+                // The trace of the full test would not show the messages that these steps select.
                 trace.clear();
             }
             findings.add_cause(explanation, minimal.as_ref().map(|(findings, _)| findings));
