@@ -269,7 +269,12 @@ pub trait Cluster {
     }
 
     /// Returns the role that was last reported for a node since its process started, if there is one.
-    fn role(&self, _node: usize) -> Option<Rc<str>> {
+    fn role(&self, node: usize) -> Option<Rc<str>> {
+        self.facts()?.role(node)
+    }
+
+    #[doc(hidden)]
+    fn facts(&self) -> Option<&facts::FactChecker> {
         None
     }
 

@@ -162,3 +162,21 @@ fn a_valid_test_quotes_the_exception_that_ended_a_thread() {
         &["and of 2 more: ValueError", &place],
     );
 }
+
+#[test]
+fn a_follower_fails_only_if_neither_the_heal_nor_further_operations_let_it_catch_up() {
+    let Some((folder, source)) = program("follower.py") else { return };
+    let folder = Folder(folder);
+    let plan =
+        r#"step = [{ at = "1s", do = "cut n0 | n1" }, { at = "2s", do = 'invoke n0 {"type":"echo","echo":"a"}' }]"#;
+    fs::write(folder.0.path().join("plan.toml"), plan).expect("a writable folder");
+    executables::copy(&source, &folder.0.path().join("node"));
+    let line = "test -w echo --virtual-time --node-count 2 --scenario plan.toml --experiments 0 --bin ./node";
+    folder.expect(line, 0, &[]);
+    folder.expect(
+        &format!("{line} -- stuck"),
+        1,
+        &["`applied` did not catch up on n1", "it is 0, but n0 had reached 1"],
+    );
+    assert_eq!(folder.results()["facts"]["violations"][0]["rule"], "converge");
+}

@@ -13,12 +13,13 @@ pub fn violated_facts(evidence: &Evidence<'_>) -> Vec<Explanation> {
 }
 
 fn explain(evidence: &Evidence<'_>, violation: &FactViolation) -> Explanation {
-    let FactViolation { key, reports: reports @ [_, second], .. } = violation;
+    let FactViolation { key, reports: [_, second], silent, .. } = violation;
+    let reports = violation.distinct_reports();
     let step = |report: &FactReport| {
         let remark = StepFact::FactReported { key: key.clone(), report: report.clone() };
         remark.step().at(report.time_us).on(&report.host)
     };
-    let mut steps = context(evidence, second.subject(), second.time_us);
+    let mut steps = context(evidence, silent.as_deref().unwrap_or(second.subject()), second.time_us);
     steps.extend(reports.iter().map(step));
     sort_by_time(&mut steps);
     // A replay finds the places that the reports do not name themselves.

@@ -34,7 +34,8 @@ impl ReportSearch {
     pub(super) fn of(evidence: &Evidence<'_>, count: usize) -> Self {
         let (hosts, mut wanted) = (evidence.setting.hosts(), Vec::new());
         for violation in evidence.setting.fact_violations.iter().take(count) {
-            let unplaced = violation.reports.iter().zip([true, false]).filter(|(report, _)| report.location.is_none());
+            let unplaced =
+                violation.distinct_reports().iter().zip([true, false]).filter(|(report, _)| report.location.is_none());
             for (FactReport { host, time_us, line, .. }, is_first) in unplaced {
                 let micros = (evidence.journal.zero_ns() / 1_000).saturating_add_signed(*time_us);
                 wanted.push(Wanted {

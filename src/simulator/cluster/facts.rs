@@ -3,6 +3,7 @@
 //! A fact is a line on stderr, such as `@fact agree leader 3 = n1`, or an event of an Antithesis SDK. Facts are checked
 //! as they arrive, so only one report is kept for each key. `docs/facts.md` has the format and the rules.
 
+mod convergence;
 mod line;
 mod logged;
 mod table;
@@ -13,6 +14,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::rc::Rc;
 
+use convergence::{ConvergingKey, MAX_CONVERGING_KEYS};
 use gossip_gloomers_checker::quote::{quote, truncate_chars};
 use gossip_gloomers_runtime::time::Time;
 use line::{Fact, FactClaim};
@@ -57,6 +59,11 @@ impl Facts {
         self.by_name.contains_key(name) || self.by_name.len() == MAX_NAMES
     }
 
+    /// Returns whether all problems are values that did not catch up, as in a cluster that is right to have stopped.
+    pub fn fail_only_to_converge(&self) -> bool {
+        self.malformed.is_none() && self.violations.iter().all(|violation| violation.rule == Rule::Converge)
+    }
+
     /// Describes the malformed facts, if there are any.
     pub fn describe_malformed(&self) -> Option<String> {
         self.malformed.as_ref().map(|(count, first)| match count {
@@ -88,7 +95,7 @@ pub fn fingerprint(bytes: &[u8]) -> u64 {
 
 /// The checker of a cluster's facts. Its clones share their state, so that every source of facts can hold one.
 #[derive(Debug, Clone)]
-pub(super) struct FactChecker(Rc<RefCell<State>>);
+pub struct FactChecker(Rc<RefCell<State>>);
 
 #[derive(Debug)]
 struct State {
@@ -96,6 +103,7 @@ struct State {
     hosts: Vec<Host>,
     nodes: usize,
     kept: KeyTable<Key, Kept>,
+    converging: BTreeMap<String, ConvergingKey>,
     /// The times of the violations are measured from the origin of the cluster's clock.
     facts: Facts,
 }
@@ -122,7 +130,7 @@ struct Key {
 }
 
 /// The report with which the next report of its key is compared: the first if all must agree, and otherwise the latest.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Kept {
     hosts: [usize; 2],
     at: Time,
@@ -141,7 +149,8 @@ impl FactChecker {
     /// Creates the checker for hosts with these names, the first `nodes` of which are nodes.
     pub(super) fn new(names: &[String], nodes: usize) -> Self {
         let hosts = names.iter().map(|name| Host { name: name.clone(), ..Host::default() }).collect();
-        Self(Rc::new(RefCell::new(State { hosts, nodes, kept: KeyTable::default(), facts: Facts::default() })))
+        let (kept, converging, facts) = Default::default();
+        Self(Rc::new(RefCell::new(State { hosts, nodes, kept, converging, facts })))
     }
 
     /// Notes that a host starts a new process.
@@ -242,6 +251,14 @@ impl State {
                 return Err(format!("only a node has a role; name one, as in `{MARK} for n0 role leader`"));
             }
             FactClaim::Role(name) => *role = is_up.then(|| name.into()),
+            FactClaim::Value { rule: Rule::Converge, .. } if subject >= self.nodes => {
+                return Err(format!("only nodes converge; name one, as in `{MARK} for n0 converge applied = 1`"));
+            }
+            FactClaim::Value { rule: Rule::Converge, key, .. }
+                if self.converging.len() == MAX_CONVERGING_KEYS && !self.converging.contains_key(&key) =>
+            {
+                return Err(format!("at most {MAX_CONVERGING_KEYS} keys can have the rule converge"));
+            }
             FactClaim::Value { rule, key, value, number } => {
                 let measure = number.unwrap_or_else(|| fingerprint(value.as_bytes()).into());
                 let (hosts, value) = ([host, subject], truncate_chars(&value, MAX_VALUE_CHARS));
@@ -260,6 +277,10 @@ impl State {
         } else if self.facts.by_name.len() < MAX_NAMES {
             self.facts.by_name.insert(name.to_owned(), 1);
         }
+        if key.rule == Rule::Converge {
+            self.converging.entry(key.text).or_default().latest.insert(new.hosts[1], new);
+            return;
+        }
         let old = self.kept.remove(&key);
         let is_same_process = old.as_ref().is_some_and(|old| old.starts == new.starts);
         // Another host's first report after a restart may rest on a reply of the previous process.
@@ -268,15 +289,16 @@ impl State {
             Rule::Agree => new.measure != old.measure,
             Rule::Monotonic => new.measure < old.measure && is_same_process && !old.may_be_stale,
             Rule::Durable => new.measure < old.measure,
+            Rule::Converge => unreachable!("such values are judged at the end"),
         };
         if let Some(old) = old.as_ref().filter(is_violated) {
-            self.add_violation(&key, old, &new);
+            self.add_violation(&key, old, &new, None);
         }
         let kept = old.filter(|_| key.rule == Rule::Agree).unwrap_or(new);
         self.kept.insert(key, kept);
     }
 
-    fn add_violation(&mut self, Key { rule, text, .. }: &Key, old: &Kept, new: &Kept) {
+    fn add_violation(&mut self, Key { rule, text, .. }: &Key, old: &Kept, new: &Kept, silent: Option<String>) {
         let violations = &mut self.facts.violations;
         let is_known = violations.iter().any(|it| it.rule == *rule && it.name() == violation::name_of(text));
         if is_known || violations.len() == MAX_VIOLATIONS {
@@ -296,6 +318,7 @@ impl State {
             key: text.clone(),
             reports: [old, new].map(report),
             spans_restart,
+            silent,
         });
     }
 }

@@ -13,7 +13,6 @@ mod reaper;
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _};
-use std::rc::Rc;
 use std::time::Instant;
 
 use child::Child;
@@ -266,8 +265,8 @@ impl Cluster for Processes<'_> {
         self.children[node].as_ref().map(|child| child.log.capture.kept()).unwrap_or_default()
     }
 
-    fn role(&self, node: usize) -> Option<Rc<str>> {
-        self.facts.role(node)
+    fn facts(&self) -> Option<&FactChecker> {
+        Some(&self.facts)
     }
 
     fn take_dead(&mut self) -> Option<usize> {

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
-use std::rc::Rc;
 
 use chacha20::ChaCha8Rng;
 use gossip_gloomers_runtime::engine::{Engine, EngineConfig, StateMachine};
@@ -526,8 +525,8 @@ impl Cluster for SimulatedCluster {
         self.hosts[node].has_seen_disk_error
     }
 
-    fn role(&self, node: usize) -> Option<Rc<str>> {
-        self.facts.role(node)
+    fn facts(&self) -> Option<&FactChecker> {
+        Some(&self.facts)
     }
 
     fn take_dead(&mut self) -> Option<usize> {

@@ -540,8 +540,8 @@ impl Cluster for TracedCluster {
         self.hosts[node].log.as_ref().map(|log| log.capture.kept()).unwrap_or_default()
     }
 
-    fn role(&self, node: usize) -> Option<Rc<str>> {
-        self.facts.role(node)
+    fn facts(&self) -> Option<&FactChecker> {
+        Some(&self.facts)
     }
 
     fn take_dead(&mut self) -> Option<usize> {

@@ -15,6 +15,7 @@ use super::discount::{discounted, has_kills, loses_quorum, until_total_state_los
 use super::muting::Muting;
 use super::results::report;
 use super::{Layout, Results};
+use crate::cluster::facts::Facts;
 use crate::nemesis::{FaultSpan, FaultSpans};
 use crate::runner::{Convergence, Outcome, RECOVERY, RequestRecord, RequestResult, TestConfig};
 use crate::workload::{Data, LossOnKill, WorkloadKind};
@@ -126,6 +127,9 @@ impl<'a> Excuses<'a> {
             }
             (Check::Stats, _) | (Check::Evidence, [NO_SUCCESS]) => self.no_success(),
             (Check::Progress, _) => self.lost_quorum().map(Excuse::LostState),
+            (Check::Facts, _) if extended.facts.as_ref().is_some_and(Facts::fail_only_to_converge) => {
+                self.lost_quorum().map(Excuse::LostState)
+            }
             _ => None,
         }
     }

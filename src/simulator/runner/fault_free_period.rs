@@ -10,7 +10,8 @@
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::{Convergence, Divergence, Outcome, Phase, RECOVERY, Test, TestError};
+use super::{Convergence, Divergence, Outcome, Phase, RECOVERY, Remark, Test, TestError};
+use crate::cluster::facts::FactChecker;
 use crate::flood::{FloodWatch, SlowFlood, WINDOW, WINDOWS};
 use crate::testbed::error::{client_failure, is_requested};
 
@@ -35,6 +36,10 @@ const MAX_ROUND: Duration = Duration::from_secs(5);
 /// have been served.
 const SHORT_RECOVERY_PACE: u32 = 2;
 const MIN_SERVED: usize = 6;
+
+/// The interval at which converging values are compared while the clients rest, and the number of rounds after that.
+const CATCH_UP_POLL: Duration = Duration::from_millis(100);
+const CATCH_UP_ROUNDS: u32 = 20;
 
 impl Test<'_> {
     /// Heals all faults, lets the nodes recover, and then runs batches of operations.
@@ -139,6 +144,9 @@ impl Test<'_> {
         let is_flooding = self.testbed.router.has_expensive_flood();
         let needs_operations = (is_required || is_suspect) && !is_flooding;
         let mut result = if needs_operations && can_continue { self.run_fault_free_period() } else { Ok(()) };
+        if can_continue && result.is_ok() && self.testbed.crashes().is_empty() {
+            result = self.await_converging_facts(outcome);
+        }
         let crash = self.testbed.crashes().first().map(|crash| format!("{} crashed ({})", crash.node, crash.status));
         if self.config.virtual_time && can_continue && result.is_ok() && crash.is_none() {
             let has_final_reads = self.has_final_state() && self.generator.has_final_phase();
@@ -154,6 +162,37 @@ impl Test<'_> {
             }
             result => self.testbed.log.aborted = crash.or(result.err().map(|error| error.to_string())),
         }
+    }
+
+    /// Heals the faults, and gives the values with the rule `converge` time to catch up. The second part of that time has
+    /// operations, because a correct follower may learn of old entries only together with a new one.
+    fn await_converging_facts(&mut self, outcome: &mut Outcome) -> Result<(), TestError> {
+        let Some(facts) = self.testbed.router.cluster.facts().cloned().filter(FactChecker::set_targets) else {
+            return Ok(());
+        };
+        self.testbed.router.watch.on_phase(Phase::Observing);
+        if self.healed_at.is_none() {
+            self.heal()?;
+        }
+        let is_done = |test: &Self| {
+            test.testbed.router.has_expensive_flood()
+                || test.testbed.router.cluster.facts().is_none_or(FactChecker::has_converged)
+        };
+        let end_of_rest = self.testbed.router.cluster.now() + RECOVERY;
+        while !is_done(self) && self.testbed.router.cluster.now() < end_of_rest {
+            self.idle_for(CATCH_UP_POLL)?;
+        }
+        if !is_done(self) {
+            self.generator.begin_fault_free_period(self.operation_interval());
+            self.run_operations_until(end_of_rest + CATCH_UP_ROUNDS * self.round(), is_done)?;
+        }
+        if self.testbed.router.network.muted().is_empty() && !self.testbed.router.has_expensive_flood() {
+            facts.judge_convergence();
+        } else {
+            let why = "the facts with the rule converge were not checked, because of a muted node or a flood";
+            outcome.extended.remarks.push(Remark::Reported(why.to_owned()));
+        }
+        Ok(())
     }
 
     /// Leaves the nodes alone while the flood watch measures their traffic and decides. `has_recovered` is whether the

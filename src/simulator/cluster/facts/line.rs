@@ -133,7 +133,7 @@ fn claim(word: &str, key: &str, value: &str) -> Result<FactClaim, String> {
         let problem = || format!("a role must be one word of up to {MAX_ROLE_BYTES} letters, digits, `-` or `_`");
         return is_role_name(value).then(|| FactClaim::Role(value.to_owned())).ok_or_else(problem);
     }
-    let unknown = || format!("the rule must be agree, monotonic, durable or role, and not {}", quote(word));
+    let unknown = || format!("the rule must be agree, monotonic, durable, converge or role, and not {}", quote(word));
     let rule = Rule::named(word).ok_or_else(unknown)?;
     let key = key.split_whitespace().collect::<Vec<_>>().join(" ");
     if key.is_empty() || value.is_empty() {

@@ -203,3 +203,36 @@ fn old_keys_and_further_violations_are_forgotten_beyond_the_limits() {
     assert_eq!((facts.violations.len(), &facts.violations[0].key), (MAX_VIOLATIONS, &format!("k{KEPT_KEYS}")));
     assert_eq!((facts.notes().count(), facts.by_name.len()), (1, MAX_NAMES));
 }
+
+#[test]
+fn every_running_node_must_reach_the_highest_value_from_before_the_wait() {
+    let [one, five, nine] = ["@fact converge a = 1", "@fact converge a = 5", "@fact converge a = 9"];
+    for (before, during, expected) in [
+        (&[(0, five), (1, one)][..], &[][..], Some("it is 1, but n0 had reached 5")),
+        (&[(0, five), (1, one)], &[(0, nine), (1, five)], None),
+        (&[(0, five), (1, one)], &[(0, one)], None),
+        (&[(0, five), (1, one), (1, "kill")], &[], None),
+        (&[(0, five)], &[(2, "@fact for n1 converge a = 5")], None),
+        (&[(0, five)], &[], Some("it has no report since n1 last started")),
+        (&[(0, five), (1, five), (1, "restart")], &[], Some("it has no report since n1 last started")),
+    ] {
+        let checker = run(before);
+        assert!(checker.set_targets());
+        for (host, line) in during {
+            checker.read_stderr(*host, Time::ZERO, format!("{line}\n").as_bytes());
+        }
+        assert_eq!(checker.has_converged(), expected.is_none(), "{before:?} {during:?}");
+        checker.judge_convergence();
+        let found = checker.take(Time::ZERO).and_then(|facts| facts.violations.first().map(ToString::to_string));
+        assert_eq!(found.is_some(), expected.is_some());
+        assert!(found.unwrap_or_default().contains(expected.unwrap_or_default()), "{before:?}");
+    }
+}
+
+#[test]
+fn only_nodes_have_converging_values_and_their_keys_are_bounded() {
+    let lines: Vec<_> = (0..=MAX_CONVERGING_KEYS).map(|key| format!("@fact converge a {key} = 1")).collect();
+    let script: Vec<_> = lines.iter().chain(&lines[..1]).map(|line| (0, &**line)).collect();
+    assert_eq!(facts(&script).malformed.map(|(count, _)| count), Some(1));
+    assert!(facts(&[(2, &lines[0])]).malformed.is_some());
+}

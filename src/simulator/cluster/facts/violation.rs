@@ -17,6 +17,8 @@ pub enum Rule {
     Monotonic,
     /// The value never decreases on a host, even if that host restarts.
     Durable,
+    /// Once the faults have healed, every running node reaches the highest value.
+    Converge,
 }
 
 impl Rule {
@@ -26,11 +28,12 @@ impl Rule {
             Self::Agree => "agree",
             Self::Monotonic => "monotonic",
             Self::Durable => "durable",
+            Self::Converge => "converge",
         }
     }
 
     pub(super) fn named(word: &str) -> Option<Self> {
-        [Self::Agree, Self::Monotonic, Self::Durable].into_iter().find(|rule| rule.name() == word)
+        [Self::Agree, Self::Monotonic, Self::Durable, Self::Converge].into_iter().find(|rule| rule.name() == word)
     }
 }
 
@@ -77,15 +80,23 @@ impl FactReport {
 pub struct FactViolation {
     pub rule: Rule,
     pub key: String,
-    /// The earlier report and the later one.
+    /// The earlier report and the later one. For [`Rule::Converge`], the target and the report of the node behind it.
     pub reports: [FactReport; 2],
     /// Whether both reports are about the same host, which restarted between them.
     pub spans_restart: bool,
+    /// The node that is behind, if its process has no report. Both reports are then the target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silent: Option<String>,
 }
 
 impl FactViolation {
     pub fn name(&self) -> &str {
         name_of(&self.key)
+    }
+
+    /// Returns the reports without a repetition.
+    pub fn distinct_reports(&self) -> &[FactReport] {
+        &self.reports[..if self.silent.is_some() { 1 } else { 2 }]
     }
 
     /// Returns the rule and the fact's name, as in `agree leader`. They identify the violation across tests.
@@ -102,6 +113,17 @@ impl fmt::Display for FactViolation {
         match self.rule {
             Rule::Agree if first == second => write!(f, "`{key}` changed on {first}")?,
             Rule::Agree => write!(f, "{first} and {second} disagree about `{key}`")?,
+            Rule::Converge => {
+                let (node, state) = match &self.silent {
+                    Some(node) => (&**node, format!("has no report since {node} last started")),
+                    None => (second, format!("is {}", new.value)),
+                };
+                return write!(
+                    f,
+                    "`{key}` did not catch up on {node}: it {state}, but {first} had reached {}",
+                    old.value
+                );
+            }
             Rule::Monotonic | Rule::Durable => {
                 write!(f, "`{key}` decreased from {} to {} on {first}", old.value, new.value)?;
             }
