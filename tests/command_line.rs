@@ -93,6 +93,12 @@ fn help_and_version_exit_with_0() {
     assert_eq!(help("analyze"), help("check"));
 }
 
+#[test]
+fn the_help_of_node_lists_only_workloads_that_have_a_node() {
+    let text = help("node");
+    assert!(text.contains("lin-kv") && !text.contains("mutex"), "{text}");
+}
+
 /// Returns the output of `gloomers COMMAND --help`.
 fn help(command: &str) -> String {
     let (status, text) = without_files(&format!("{command} --help"));
@@ -113,6 +119,7 @@ fn the_documented_options_match_the_help_of_every_command() {
         "challenges",
         "swarm",
         "swarm merge",
+        "regress",
         "node",
         "completions",
         "man",

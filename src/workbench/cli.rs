@@ -137,7 +137,7 @@ struct ServeArguments {
 
 /// Run a workload's built-in node on stdin and stdout
 #[derive(Debug, Args)]
-#[command(after_help = workload_names(), after_long_help = workloads(""))]
+#[command(after_help = workload_names())]
 struct NodeArguments {
     /// The workload to serve (listed below)
     #[arg(value_name = "WORKLOAD")]

@@ -68,6 +68,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
         help: "Probability that a message between servers is postponed by 20 ms to 4 s, until the final heal; if it is \
                above 0, half of the duplicates are that late too",
         default: Some("0"),
+        other_defaults: &[(Swarm, "random, 0 to 0.1, but 0 with --nemesis or --generator classic")],
         example: "0.05",
         read: |test, text| set(&mut test.late, number(text)),
         is_in_range: |test| is_probability(test.late),

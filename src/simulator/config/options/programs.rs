@@ -159,7 +159,7 @@ pub(super) const SCENARIO: TestOption = TestOption {
     value: Some("FILE"),
     reads_file: true,
     group: Group::Faults,
-    help: "File of faults and requests to inject at given times, or a plan, which also lists the operations",
+    help: "File of faults and requests to inject at given times; a single test also takes a plan",
     example: "[[step]]\nat = \"0.01m\"\ndo = \"kill n1\"\n",
     read: |test, text| {
         let (scenario, _) = Scenario::parse(text, &test.nodes).map_err(Refusal::because)?;
