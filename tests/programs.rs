@@ -31,6 +31,7 @@ mod servers;
 mod sockets;
 mod stored_runs;
 mod swarm;
+mod swarm_kinds;
 mod system_calls;
 mod systems;
 mod verdicts;

@@ -19,10 +19,10 @@ use crate::words::counted;
 const MAX_SHOWN: usize = 3;
 
 /// The maximum number of lines per explanation in a short report.
-const MAX_LINES: usize = 12;
+pub const MAX_LINES: usize = 12;
 
 /// The maximum number of lines for the cause in a short report.
-const MAX_CAUSE_LINES: usize = 16;
+pub const MAX_CAUSE_LINES: usize = 16;
 
 /// The folder within a run's folder that holds the run of its minimal test.
 pub const MINIMAL_TEST: &str = "minimal";

@@ -8,7 +8,7 @@ mod sampling;
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::check::set_full::SetAnomaly;
-use gossip_gloomers_simulator::judge::{Assessment, Check, Failure, Judgement, Signature};
+use gossip_gloomers_simulator::judge::{Assessment, Check, Failure, FailureKind, Judgement, Signature};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
 use gossip_gloomers_simulator::runner::{Outcome, TestConfig, is_flood};
 
@@ -37,20 +37,23 @@ pub enum Regression {
 
 /// Makes a regression test for the failure of `original`, which has been shrunk to `minimal`. If the
 /// shrinker was allowed more than [`MAX_RUNS`] `runs`, the limits of the trials grow too.
+/// With a `kind`, a trial counts only if it has that kind of failure.
 pub fn make(
     original: &FinishedTest<'_>,
     minimal: &TestConfig,
+    kind: Option<&FailureKind>,
     runs: usize,
     is_canceled: &IsCanceled<'_>,
 ) -> Regression {
     let run = |config: &TestConfig| if is_canceled() { None } else { run_and_judge(config, None, is_canceled).ok() };
-    try_to_make(original, minimal, runs.div_ceil(MAX_RUNS).max(1) as u64, run).unwrap_or(Regression::Unchecked)
+    try_to_make(original, minimal, kind, runs.div_ceil(MAX_RUNS).max(1) as u64, run).unwrap_or(Regression::Unchecked)
 }
 
 /// Returns `None` if `run` was canceled.
 fn try_to_make(
     original: &FinishedTest<'_>,
     minimal: &TestConfig,
+    kind: Option<&FailureKind>,
     effort: u64,
     run: impl Fn(&TestConfig) -> Option<JudgedRun>,
 ) -> Option<Regression> {
@@ -58,7 +61,8 @@ fn try_to_make(
     let verdict = RunVerdict::of(minimal, &outcome, &judgement, &[]);
     let mut checks = judgement.assessment().into_iter().flat_map(Assessment::strict_findings);
     let strict_failure = || checks.find(|it| it.verdict() == Verdict::False).map(Failure::of_check);
-    let Some(failure) = verdict.failure().cloned().or_else(strict_failure) else {
+    let of_kind = kind.and_then(|kind| kind.find(&outcome, &judgement));
+    let Some(failure) = of_kind.or_else(|| verdict.failure().cloned()).or_else(strict_failure) else {
         return Some(Regression::Unreliable(SeedTally::default()));
     };
     let expects_flood = outcome.aborted_by.as_ref().is_some_and(is_flood);
@@ -66,9 +70,13 @@ fn try_to_make(
     let finding = first_explanation(minimal, outcome, &judgement).and_then(|first| FindingKey::of(&first, &judgement));
     let is_hit = |config: &TestConfig, JudgedRun { outcome, judgement }| {
         let verdict = RunVerdict::of(config, &outcome, &judgement, &[]);
+        let is_same = |found: &Failure| match kind {
+            Some(kind) => kind.find(&outcome, &judgement).is_some(),
+            None => is_same_symptom(&failure.signature, &found.signature),
+        };
         // After the fix, a run that misses a step would be undecided.
         outcome.extended.missed_step.is_none()
-            && verdict.failure().is_some_and(|found| is_same_symptom(&failure.signature, &found.signature))
+            && verdict.failure().is_some_and(is_same)
             && !finding
                 .as_ref()
                 .zip(first_explanation(config, outcome, &judgement))

@@ -8,6 +8,7 @@ mod chance;
 mod ddmin;
 mod edits;
 mod finding;
+mod goal;
 mod hosts;
 mod idle;
 mod latency;
@@ -21,16 +22,17 @@ mod search;
 mod summaries;
 mod times;
 
-use gossip_gloomers_simulator::judge::{Assessment, Judgement};
+use gossip_gloomers_simulator::judge::{Assessment, FailureKind, Judgement};
 use gossip_gloomers_simulator::plan::FinishedRun;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig, is_requested};
 
-use crate::diagnose::{FinishedTest, explain};
+use crate::diagnose::FinishedTest;
 use crate::explain::Topic;
 use crate::limits::{Cost, EarlyStop, Limits};
 use crate::trials::{JudgedRun, Trial, Trials, Unfinished, run_and_judge, run_until_crash};
 use crate::workers::IsCanceled;
 pub(crate) use finding::FindingKey;
+use goal::ShrinkGoal;
 pub use reproduction::Reproduction;
 use search::{Search, SearchRules};
 
@@ -38,6 +40,8 @@ use search::{Search, SearchRules};
 #[derive(Clone, Copy)]
 pub struct Settings<'a> {
     pub limits: Limits,
+    /// The kind of failure to preserve, even if a report starts with another finding.
+    pub kind: Option<&'a FailureKind>,
     /// The smallest cluster to try.
     pub min_nodes: usize,
     /// Whether a few lost messages may take the place of a partition.
@@ -80,9 +84,12 @@ pub fn can_shrink(FinishedTest { config, outcome, .. }: &FinishedTest<'_>) -> bo
 /// Shrinks a test that did not pass. Returns `None` if the test shows no misbehavior that a plan reproduces.
 pub fn shrink(test: &FinishedTest<'_>, judgement: &Judgement, settings: Settings<'_>) -> Option<Shrunk> {
     let run = FinishedRun { config: test.config, outcome: &test.outcome };
-    let findings = explain(test, &test.evidence(), judgement);
-    let first = findings.first().filter(|_| can_shrink(test))?;
-    let finding = FindingKey::of(first, judgement)?;
+    let goal = ShrinkGoal::of(test, judgement, settings.kind);
+    let first = &goal.explain(test, judgement).filter(|_| can_shrink(test))?;
+    let mut finding = FindingKey::of(first, judgement)?;
+    if let ShrinkGoal::Among(kind) = goal {
+        finding = finding.among_others(kind.find(&test.outcome, judgement)?.signature, judgement);
+    }
     let original = Reproduction::of(run, first, judgement.failure(), false);
     let is_declined = first.topic == Topic::Refused || finding.is_statistical() && !original.has_unexpected_errors;
     let rules = SearchRules {
@@ -93,7 +100,7 @@ pub fn shrink(test: &FinishedTest<'_>, judgement: &Judgement, settings: Settings
         is_flood: finding.is_flood(),
         expects_flood: test.setting.is_flooded,
     };
-    let try_variant = |variant: &TestConfig, max_work| try_variant(variant, max_work, &finding, rules, settings);
+    let try_variant = |variant: &TestConfig, max_work| try_variant(variant, max_work, goal, &finding, rules, settings);
     let mut search = Search::new(Trials::new(&try_variant, settings.limits), rules, original);
     if !test.outcome.extended.is_reproducible && search.restart_on_one_processor(test.config) != Ok(true) {
         return None;
@@ -114,6 +121,7 @@ pub fn shrink(test: &FinishedTest<'_>, judgement: &Judgement, settings: Settings
 fn try_variant(
     config: &TestConfig,
     max_work: u64,
+    goal: ShrinkGoal<'_>,
     finding: &FindingKey,
     rules: SearchRules,
     settings: Settings<'_>,
@@ -137,11 +145,10 @@ fn try_variant(
         return Ok((Trial::Other, cost));
     }
     let test = FinishedTest::new(config, outcome);
-    let findings = explain(&test, &test.evidence(), &judgement);
-    let first = findings.first().filter(|first| finding.is_shown_by(first));
+    let first = goal.explain(&test, &judgement).filter(|first| finding.is_shown_by(first));
     let run = FinishedRun { config, outcome: &test.outcome };
     let keep = |first| Reproduction::of(run, first, judgement.failure(), config.scenario.plan().is_some());
-    Ok((first.map(keep).map_or(Trial::Other, Trial::Fails), cost))
+    Ok((first.as_ref().map(keep).map_or(Trial::Other, Trial::Fails), cost))
 }
 
 fn with_built_in_nodes(test: &TestConfig) -> TestConfig {

@@ -18,6 +18,7 @@ pub mod exit_status;
 mod facts;
 mod failure;
 mod final_reads;
+mod kinds;
 pub mod metrics;
 mod muting;
 mod outcomes;
@@ -43,6 +44,7 @@ pub use discount::Layout;
 pub use excuses::check_after_kills;
 pub use facts::FactsReport;
 pub use failure::{Failure, Signature};
+pub use kinds::{FailureKind, failures_by_kind};
 pub use results::Results;
 pub use stored::{Note, RunFinding, StoredJudgement, StoredRules, judge_stored};
 

@@ -1,13 +1,15 @@
 //! Runs many tests in virtual time, each generated from a seed. Every test injects faults, heals them, and then
 //! requires the cluster to make progress.
 //!
-//! The report lists the failures, reduces the first few to minimal plans, and names the valid tests
+//! The report groups the failures by kind, reduces one of each kind to a minimal plan, and names the valid tests
 //! with the worst performance. Each test is shown as the `gloomers test` command that reproduces it. The report depends
 //! only on the seeds, not on the number of threads. For external programs, each worker thread runs its own tracer.
 
 mod case;
 mod coverage;
+mod failed;
 mod generate;
+mod groups;
 mod replay;
 mod report;
 mod rows;
@@ -27,18 +29,18 @@ use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
 pub(crate) use case::print_command_on_panic;
-use case::{CaseOutcome, run_case, shrink_case};
+use case::{CaseOutcome, corpus_entry, run_case, shrink_case};
 use coverage::Coverage;
+pub use failed::{FailedCase, KnownKinds};
 pub use generate::SwarmGenerator;
+use groups::Standing;
 pub use replay::Replay;
-pub use report::{FailedCase, MergeError, SwarmReport};
+pub use report::{MergeError, SwarmReport};
 pub use seeds::{Seeds, Shard, ShardError};
+use shrunk::ShrunkCase;
 
 /// The default number of seeds in a swarm.
 pub const DEFAULT_SEEDS: u64 = 1000;
-
-/// The maximum number of failures that are shrunk.
-pub const MAX_SHRUNK: usize = 3;
 
 /// No cluster is smaller than this, even after shrinking, unless `--node-count` sets a different minimum.
 pub const MIN_NODES: usize = 2;
@@ -49,12 +51,23 @@ const FIRST_OPTIONS: &str = "time-limit processors node-count nemesis loss dupli
     availability consistency-models key-count max-txn-length max-writes-per-key client client-arg checker assertions \
     check-timeout bin server ready peer";
 
-/// The phases of a swarm: it runs all tests, then shrinks the first failures.
+/// The phases of a swarm: it runs all tests, then shrinks one failure of each kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SwarmPhase {
     /// Running the test for each seed.
     Tests,
     /// Running smaller tests to shrink failures.
+    Shrinking,
+}
+
+/// A step of a running swarm. The start and the end of a test are reported on the thread that runs the test.
+#[derive(Debug)]
+pub enum SwarmEvent<'a> {
+    /// A test starts. A test of the corpus has no command, because it may have many runs.
+    Started { seed: u64, command: Option<String> },
+    /// A test has ended, with this failure if it failed.
+    Finished(Option<&'a FailedCase>),
+    /// The tests are over, and a failure is being shrunk.
     Shrinking,
 }
 
@@ -79,10 +92,12 @@ pub struct Swarm {
     pub generator: SwarmGenerator,
     /// The tests of a corpus, which run before the seeds.
     pub stored: Vec<RegressionTest>,
-    /// Whether the report says how to store each failure in a corpus.
+    /// Whether the report says how to store each kind of failure in a corpus.
     pub keeps_plans: bool,
-    /// The maximum number of failures to shrink.
-    pub max_shrunk: usize,
+    /// Whether failures are shrunk.
+    pub shrinks: bool,
+    /// The kinds of failure that are only counted.
+    pub known: KnownKinds,
     /// The number of worker threads.
     pub jobs: usize,
     /// The allowed cluster sizes.
@@ -109,7 +124,8 @@ impl Swarm {
             generator: SwarmGenerator::default(),
             stored: Vec::new(),
             keeps_plans: false,
-            max_shrunk: MAX_SHRUNK,
+            shrinks: true,
+            known: KnownKinds::default(),
             jobs: 1,
             nodes: None,
             faults: None,
@@ -193,14 +209,13 @@ impl Swarm {
         }
     }
 
-    /// Runs the test for every seed, then shrinks the first failures.
+    /// Runs the test for every seed, then shrinks one failure of each kind.
     ///
     /// Once `should_stop` returns true for a phase, that phase starts no more tests. Once `is_canceled` returns true,
-    /// running tests are abandoned too. `on_outcome` is called for each finished test, in any order, with the failure
-    /// if the test failed.
+    /// running tests are abandoned too.
     pub fn run(
         &self,
-        on_outcome: &(dyn Fn(Option<&FailedCase>) + Sync),
+        on_event: &(dyn Fn(SwarmEvent<'_>) + Sync),
         should_stop: &(dyn Fn(SwarmPhase) -> bool + Sync),
         is_canceled: &IsCanceled<'_>,
     ) -> SwarmReport {
@@ -208,27 +223,64 @@ impl Swarm {
         // Coverage is summed up at once, because each test may have thousands of assertions.
         let coverage = Mutex::new(Coverage::default());
         let cases = self.stored_cases().chain(self.seeds.iter().map(CaseSource::Seed));
-        let outcomes = parallel_map(self.jobs, cases, &is_over, |case| {
+        let run = |case| {
             let (test, replay) = self.test(case);
-            let mut outcome = run_case(&test, &replay, self.check_timeout, is_canceled)?;
-            let config = TestConfig { seed: outcome.seed, ..test.config };
+            let command = matches!(case, CaseSource::Seed(_)).then(|| replay.command(&test.config));
+            on_event(SwarmEvent::Started { seed: test.config.seed, command });
+            let mut outcome = run_case(&test, &replay, &self.known, self.check_timeout, is_canceled)?;
             if let Some(assertions) = outcome.assertions.take() {
                 coverage.lock().expect("merging does not panic").merge(Coverage::of(assertions));
             }
             outcome.plan.take_if(|_| !self.keeps_plans);
-            on_outcome(outcome.failure.as_ref().map(|failure| FailedCase::of(&config, &replay, failure)).as_ref());
+            on_event(SwarmEvent::Finished(outcome.failure.as_ref()));
             Some((case, outcome))
-        });
+        };
+        // If a slow test is canceled, the tests that have overtaken it still count.
+        let outcomes = parallel_map(self.jobs, cases, &is_over, |case| Some(run(case)));
+        let mut outcomes: Vec<_> = outcomes.into_iter().flatten().collect();
+        outcomes.sort_by_key(|(_, outcome)| outcome.seed);
         let is_complete = !is_canceled();
         let is_over = || should_stop(SwarmPhase::Shrinking) || is_canceled();
-        let failing = outcomes.iter().filter(|(_, outcome)| outcome.failure.is_some());
-        let min_nodes = self.nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start());
-        let shrunk = parallel_map(self.jobs, failing.take(self.max_shrunk), &is_over, |(case, outcome)| {
-            let (config, replay) = self.deciding_run(*case, outcome);
-            Some(shrink_case(&config, &replay, min_nodes, &is_over))
-        });
+        let entries = self.shrink_each_kind(&mut outcomes, on_event, &is_over);
         let assertions = self.overrides.test.assertions.then(|| coverage.into_inner().expect("merging does not panic"));
-        SwarmReport { assertions, ..SwarmReport::of(self, &outcomes, shrunk, is_complete) }
+        SwarmReport { assertions, entries, ..SwarmReport::of(self, &outcomes, is_complete) }
+    }
+
+    /// Adds a shrunk test to one failure of each new kind. Returns the [entries](SwarmReport::entries) for the corpus.
+    fn shrink_each_kind(
+        &self,
+        outcomes: &mut [(CaseSource, CaseOutcome)],
+        on_event: &(dyn Fn(SwarmEvent<'_>) + Sync),
+        is_over: &IsCanceled<'_>,
+    ) -> Vec<(u64, RegressionTest)> {
+        let failures: Vec<_> = outcomes.iter().filter_map(|(_, outcome)| outcome.failure.clone()).collect();
+        let mut failing: Vec<_> = outcomes.iter_mut().filter(|(_, outcome)| outcome.failure.is_some()).collect();
+        let groups = groups::by_kind(&failures, &self.known);
+        let chosen = groups::detailed(&groups).filter(|group| group.standing == Standing::New).map(|group| {
+            // An inexact test may not fail again, and `gloomers test` explains a test's first kind best.
+            let best = group.members.iter().min_by_key(|it| (failing[it.index].1.is_inexact, it.position));
+            (group, best.expect("a group has a member").index)
+        });
+        let chosen: Vec<_> = chosen.collect();
+        let min_nodes = self.nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start());
+        let shrunk = parallel_map(self.jobs, chosen.iter().filter(|_| self.shrinks), is_over, |(group, index)| {
+            on_event(SwarmEvent::Shrinking);
+            let (case, outcome) = &*failing[*index];
+            let (config, replay) = self.deciding_run(*case, outcome);
+            Some(shrink_case(&config, &replay, &group.kind, min_nodes, is_over))
+        });
+        let corpus: Vec<_> = self.corpus_cases().collect();
+        let (mut shrunk, mut entries) = (shrunk.into_iter(), Vec::new());
+        for (group, index) in chosen {
+            let is_in_corpus = group.members.iter().any(|it| corpus.contains(&failing[it.index].0));
+            let (shrunk, (_, outcome)) = (shrunk.next().flatten(), &mut *failing[index]);
+            let whole = outcome.plan.as_deref().filter(|_| !is_in_corpus);
+            entries.extend(whole.map(|whole| (outcome.seed, corpus_entry(whole, shrunk.as_ref()))));
+            if let Some(shrunk) = shrunk.and_then(|(it, test)| ShrunkCase::of(&group.kind, &it, &test, &self.replay)) {
+                outcome.failure.as_mut().expect("the test has failed").add_shrunk(shrunk);
+            }
+        }
+        entries
     }
 }
 

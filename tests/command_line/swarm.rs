@@ -147,6 +147,29 @@ fn a_failure_is_printed_as_soon_as_it_is_found() {
 }
 
 #[test]
+fn the_consequences_of_lost_values_are_not_kinds_and_the_corpus_gets_one_test() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let line = format!("{FAILING} --seeds 6 --rate 20 --nemesis none --no-shrink --corpus kept/");
+    for first_seed in [1, 100] {
+        let (_, text) = swarm(folder.path(), &format!("{line} --first-seed {first_seed}"), true);
+        assert!(text.matches("\n  kind ").count() == 1 && text.contains("workload:lost, seeds "), "{text}");
+        assert_eq!(fs::read_dir(folder.path().join("kept")).expect("a corpus").count(), 1);
+    }
+}
+
+#[test]
+fn a_slow_seed_is_named_with_its_command_even_in_a_quiet_swarm() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    // The test cannot end before the note has been printed.
+    let checker = r#"until grep -q 'gloomers test' notes; do sleep 0.1; done; echo '{"valid": true}'"#;
+    crate::executables::script(&folder.path().join("checker"), checker);
+    let line = "GLOOMERS_PROGRESS_DELAY=0 gloomers swarm -w echo --seeds 1 --quiet --checker checker 2>notes";
+    crate::binary::shell(folder.path(), line).output().expect("the shell starts");
+    let notes = fs::read_to_string(folder.path().join("notes")).expect("the shell has created the file");
+    assert!(notes.starts_with("Seed 1 is still running after ") && notes.contains(" --seed 1 "), "{notes}");
+}
+
+#[test]
 fn a_swarm_stops_when_its_time_budget_is_spent() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (status, text) = swarm(folder.path(), "-w echo --time-budget 200ms --quiet", false);

@@ -27,8 +27,8 @@ fn first_shrunk_test(report: &str) -> Option<(&str, &str)> {
     let (original, shrunk) = report.split_once("\n  shrunk ")?;
     let (failure, rest) = shrunk.split_at(shrunk.find(COMMAND)?);
     let command = rest.trim_start().lines().next()?;
-    // An unchanged failure is described only once, above the original command.
-    let failure = if failure.ends_with(": the same failure") { original.split_once(COMMAND)?.0 } else { failure };
+    // An unchanged failure is described only once, above its kind.
+    let failure = if failure.ends_with(": the same failure") { original.split_once("\n  kind ")?.0 } else { failure };
     Some((failure, command))
 }
 

@@ -1,4 +1,4 @@
-//! The finding that the shrinker preserves: the one that a report shows first.
+//! The finding that the shrinker preserves, usually the one that a report shows first.
 
 use std::mem::{Discriminant, discriminant};
 
@@ -23,6 +23,9 @@ pub(crate) struct FindingKey {
 enum Consequence {
     /// The verdict is invalid. Holds the signature of the failure, followed by those of the other failed checks.
     Invalid(Vec<Signature>),
+    /// The verdict is invalid, and this failure is one of several. The others may come and go, except that a node may
+    /// crash only if one did in the original test.
+    Among { signature: Signature, has_crash: bool },
     /// The verdict is unknown, or it is valid with a caveat, because this check did not pass.
     Doubt(Check),
 }
@@ -69,6 +72,11 @@ impl FindingKey {
         Some(Self { topic: first.topic, symptom: symptom(first), faulty_write, consequence })
     }
 
+    /// Makes the key independent of the test's failures other than the one with this signature.
+    pub(super) fn among_others(self, signature: Signature, judgement: &Judgement) -> Self {
+        Self { consequence: Consequence::Among { signature, has_crash: judgement.assessment().is_none() }, ..self }
+    }
+
     /// Returns whether the verdict of another test allows it to have this finding. This is cheaper than explaining it.
     pub(super) fn fits(&self, judgement: &Judgement) -> bool {
         let mut checks = judgement.assessment().into_iter().flat_map(|it| it.checks.iter().chain(&it.warnings));
@@ -79,6 +87,9 @@ impl FindingKey {
             _ if self.is_flood() => has_failed(&[Check::Completed, Check::Flood]),
             Consequence::Invalid(all) => {
                 judgement.failure().is_some_and(|it| all.iter().any(|one| it.signature.matches(one)))
+            }
+            Consequence::Among { has_crash, .. } => {
+                judgement.assessment().map_or(*has_crash, |it| it.verdict == Verdict::False)
             }
             Consequence::Doubt(check) => has_failed(&[*check]),
         }
@@ -96,7 +107,7 @@ impl FindingKey {
 
     /// Returns whether a run in which a node crashes can have this finding.
     pub(super) fn allows_crash(&self) -> bool {
-        self.topic == Topic::Crashed
+        self.topic == Topic::Crashed || matches!(self.consequence, Consequence::Among { has_crash: true, .. })
     }
 
     pub(super) fn is_flood(&self) -> bool {
@@ -106,7 +117,11 @@ impl FindingKey {
     /// Returns whether the finding is that too few operations succeeded. A correct node has that finding too if a test
     /// consists only of its worst moments.
     pub(super) fn is_statistical(&self) -> bool {
-        let Consequence::Invalid(checks) = &self.consequence else { return false };
-        checks[0].is_of(Check::Stats) || checks[0].is_of(Check::Evidence) && self.topic.is_unsuccessful()
+        let signature = match &self.consequence {
+            Consequence::Invalid(all) => &all[0],
+            Consequence::Among { signature, .. } => signature,
+            Consequence::Doubt(_) => return false,
+        };
+        signature.is_of(Check::Stats) || signature.is_of(Check::Evidence) && self.topic.is_unsuccessful()
     }
 }

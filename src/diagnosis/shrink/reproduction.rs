@@ -33,6 +33,8 @@ pub struct Reproduction {
     pub config: TestConfig,
     /// The failure, if the test is invalid.
     pub failure: Option<Failure>,
+    /// The explanation of the finding, without source lines.
+    pub finding: Explanation,
     /// A description of each operation, if there are only a few.
     pub summaries: Vec<String>,
     /// For the first `stale` steps of the test, by their indices, the time of the request that the step selected.
@@ -67,7 +69,7 @@ pub struct Reproduction {
 }
 
 impl Reproduction {
-    /// Extracts the data from a run. `finding` is the run's first explanation. Unless the run `is_variant` of a
+    /// Extracts the data from a run. `finding` is the preserved explanation. Unless the run `is_variant` of a
     /// recorded plan, its own recording becomes its test.
     pub(super) fn of(run: FinishedRun<'_>, finding: &Explanation, failure: Option<Failure>, is_variant: bool) -> Self {
         let FinishedRun { config, outcome } = run;
@@ -92,6 +94,7 @@ impl Reproduction {
             stale_times: stale_times(run, &test),
             config: test,
             failure,
+            finding: finding.clone(),
             summaries: summaries(outcome, config),
             listed: normalized(&if is_short { run.to_plan(Messages::Open) } else { in_periods }),
             without_partitions: can_replace_partitions.then(|| normalized(&run.to_plan(Messages::WithoutPartitions))),

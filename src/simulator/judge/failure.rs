@@ -17,6 +17,9 @@ use crate::runner::{Crash, TestError};
 /// The maximum number of characters of a finding or of a node's output that a description quotes.
 const MAX_QUOTE: usize = 160;
 
+/// The check in the signature of a crash.
+const CRASHED: &str = "crashed";
+
 /// The failure of a test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
@@ -30,9 +33,9 @@ pub struct Failure {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signature {
     /// The name of the failed check, or `crashed`, or `start` if the test could not start.
-    check: String,
+    pub(super) check: String,
     /// The names of the anomalies. For a crash, the nodes' last error messages with numbers removed.
-    anomalies: BTreeSet<String>,
+    pub(super) anomalies: BTreeSet<String>,
 }
 
 impl Signature {
@@ -49,6 +52,14 @@ impl Signature {
     /// Returns whether `check` is the check that failed.
     pub fn is_of(&self, check: Check) -> bool {
         self.check == check.name()
+    }
+
+    pub fn is_crash(&self) -> bool {
+        self.check == CRASHED
+    }
+
+    pub fn anomalies(&self) -> impl Iterator<Item = &str> {
+        self.anomalies.iter().map(String::as_str)
     }
 
     /// Returns the `:signature` entry of the results map.
@@ -74,7 +85,7 @@ impl Failure {
         let kinds = crashes.iter().map(|crash| cause_signature(&crash.output_tail.stderr));
         let seconds = after.as_secs_f64();
         let description = format!("{node} crashed after {seconds:.1} s ({status}){}", stderr(output_tail));
-        Some(Self { signature: Signature::new("crashed", kinds), description })
+        Some(Self { signature: Signature::new(CRASHED, kinds), description })
     }
 
     /// Returns the failure of a test that has this crash and this report on its assertions or its facts. A violation

@@ -3,6 +3,7 @@
 mod corpus;
 mod merge;
 mod progress;
+mod slow;
 
 use std::fs;
 use std::io;
@@ -29,15 +30,15 @@ use super::{Output, reject};
 use crate::exit_status::{BROKEN, INTERRUPTED, status_of};
 use crate::report::{junit, markdown, store};
 use crate::swarm::{
-    DEFAULT_SEEDS, FailedCase, MAX_SHRUNK, MIN_NODES, Replay, Seeds, Shard, ShardError, Swarm, SwarmGenerator,
-    SwarmPhase, SwarmReport, print_command_on_panic,
+    DEFAULT_SEEDS, KnownKinds, MIN_NODES, Replay, Seeds, Shard, ShardError, Swarm, SwarmGenerator, SwarmPhase,
+    SwarmReport, print_command_on_panic,
 };
 
 const AFTER_HELP: &str = "Each seed determines the cluster size, the request rate, the network, the faults and the \
     jitter. Each test runs as `gloomers test --strict --excuse-faults --check-progress`: the history must be valid, \
     all nodes must converge once the faults are healed, and the cluster must then make progress. Replies from a \
     node that is later killed are treated as indeterminate, because the node may have lost what it acknowledged. \
-    The first three failures are shrunk to minimal plans that fail in the same way. \
+    Failures are grouped by kind, and one of each kind is shrunk to a minimal plan. \
     If a program replies to a client that has stopped waiting, for example after a pause, its \
     later output is ignored, as in Maelstrom, and the test is undecided. A swarm saves no runs, and adds \
     --store to the commands that it prints.\n\n\
@@ -91,7 +92,7 @@ struct SeedArguments {
     /// Number of seeds to run [default: 1000, or unlimited with --time-budget]
     #[arg(long, visible_alias = "test-count", value_name = "N")]
     seeds: Option<String>,
-    /// Run the regression tests in this file or folder first, and add those of new failures to it; the name of a
+    /// Run the regression tests in this file or folder first, and add one for each new kind of failure; the name of a
     /// new folder must end with a slash
     #[arg(long, value_name = "FILE")]
     corpus: Option<PathBuf>,
@@ -100,9 +101,13 @@ struct SeedArguments {
     /// Stop starting tests after this much time, such as 90s, 10m or 2h; shrinking failures may add another 50%
     #[arg(long, value_name = "TIME")]
     time_budget: Option<String>,
-    /// Stop starting tests after the first failure
+    /// Stop starting tests after the first failure that is not --known
     #[arg(long)]
     until_failure: bool,
+    /// Count and show this kind of failure, but do not fail because of it; use the name in the report, such as
+    /// workload:lost, or its start followed by *; may be repeated
+    #[arg(long, value_name = "KIND")]
+    known: Vec<String>,
     /// Report failures without shrinking them
     #[arg(long)]
     no_shrink: bool,
@@ -159,6 +164,7 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
         budget.is_zero().then_some("be positive")
     });
     let shard = reader.value("shard", selection.shard.as_ref(), read_shard).unwrap_or(Shard::WHOLE);
+    let known = selection.known.iter().filter_map(|it| reader.value("known", Some(it), read_kinds)).flatten().collect();
     reader.check()?;
 
     let given = TestConfig { virtual_time: true, ..overrides.test.clone() };
@@ -179,7 +185,8 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
         seeds: Seeds { first: given.seed, count, corpus: Vec::new(), shard },
         generator: selection.generator,
         keeps_plans: selection.corpus.is_some(),
-        max_shrunk: if selection.no_shrink { 0 } else { MAX_SHRUNK },
+        shrinks: !selection.no_shrink,
+        known: KnownKinds(known),
         jobs: jobs.map_or_else(|| thread::available_parallelism().map_or(1, usize::from), usize::from),
         nodes,
         faults: has_faults.then_some(given.nemesis),
@@ -219,6 +226,12 @@ fn read_nodes(text: &str) -> Result<RangeInclusive<usize>, String> {
     let range = min.parse().ok().zip(max.parse().ok()).map(|(min, max)| min..=max);
     let range = range.filter(|range| *range.start() > 0 && !range.is_empty() && *range.end() <= MAX_NODES);
     range.ok_or(format!("Must be a positive integer, at most {MAX_NODES}, or a range such as 3-5"))
+}
+
+fn read_kinds(text: &str) -> Result<Vec<String>, &'static str> {
+    let is_name = |name: &&str| name.starts_with(char::is_alphabetic) && !name.contains(char::is_whitespace);
+    let names = text.split(',').map(|name| Some(name.trim()).filter(is_name).map(str::to_owned));
+    names.collect::<Option<_>>().ok_or("Must be a kind from a swarm's report, such as facts:agree-leader")
 }
 
 fn read_shard(text: &str) -> Result<Shard, ShardError> {
@@ -279,14 +292,13 @@ fn try_program(swarm: &Swarm) -> Result<(), StartError> {
 fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
     let SwarmPlan { swarm, ends, .. } = plan;
     let seeds = swarm.test_count();
-    let progress = SwarmProgress::new(seeds, plan.quiet);
+    let progress = SwarmProgress::new(seeds, swarm.known.clone(), plan.quiet);
     let is_late = |budget: Option<Duration>| budget.is_some_and(|budget| progress.elapsed() >= budget);
     let ends = |phase| match phase {
-        SwarmPhase::Tests => ends.at_failure && progress.has_failures() || is_late(ends.budget),
+        SwarmPhase::Tests => ends.at_failure && progress.has_new_failures() || is_late(ends.budget),
         SwarmPhase::Shrinking => is_late(ends.budget.map(|budget| budget * 3 / 2)),
     };
-    let on_outcome = |failed: Option<&FailedCase>| progress.on_outcome(failed);
-    let report = progress.during(|| swarm.run(&on_outcome, &ends, &interrupts::is_raised));
+    let report = progress.during(|| swarm.run(&|event| progress.on_event(event), &ends, &interrupts::is_raised));
     if let Some(path) = &plan.corpus
         && let Err(error) = corpus::add(path, swarm, &report)
     {
@@ -480,6 +492,8 @@ mod tests {
             "-w echo --time-budget 0s",
             "-w echo --shard 4/3",
             "-w echo --shard auto/x",
+            "-w echo --known *",
+            "-w echo --known flood,",
             "merge",
             "-w echo -- --fast",
         ] {

@@ -115,7 +115,8 @@ fn describe(step: &ScenarioStep) -> String {
     format!("{}{remark}", step.text)
 }
 
-fn explanation(shrunk: &Shrunk) -> Explanation {
+/// Describes the plan and lists its steps.
+pub fn explanation(shrunk: &Shrunk) -> Explanation {
     let config = &shrunk.minimal.config;
     let (faults, random) = (faults(&config.scenario).len(), random_faults(config));
     let unit = if config.guarantees().obeys_generator { "operation" } else { "turn" };

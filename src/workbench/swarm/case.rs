@@ -15,11 +15,12 @@ use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge, run_and_judge_
 use gossip_gloomers_diagnosis::workers::IsCanceled;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::assertions::Assertions;
-use gossip_gloomers_simulator::judge::Failure;
+use gossip_gloomers_simulator::judge::{Failure, FailureKind, failures_by_kind};
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
 use gossip_gloomers_simulator::runner::TestConfig;
 
+use super::failed::{FailedCase, KindFinding, KnownKinds};
 use super::replay::Replay;
 use super::undecided::UndecidedCase;
 use crate::time_limit::time_limit;
@@ -30,7 +31,7 @@ pub struct CaseOutcome {
     /// The seed of the run that decided the outcome. Only a test of the corpus has several runs.
     pub seed: u64,
     /// The failure, if any.
-    pub failure: Option<Failure>,
+    pub failure: Option<FailedCase>,
     /// The plan that replays the test, if it failed.
     pub plan: Option<Box<RegressionTest>>,
     /// The reason why the verdict is unknown, if it is.
@@ -67,15 +68,26 @@ pub(crate) fn print_command_on_panic() {
 }
 
 /// Runs a test and checks it, within `check_timeout` if there is one. Returns `None` if the test was canceled.
+///
+/// A test with several runs goes on after a `known` failure, which must not hide the bug that the test guards against.
 #[must_use]
 pub fn run_case(
     test: &RegressionTest,
     replay: &Replay,
+    known: &KnownKinds,
     check_timeout: Option<Duration>,
     is_canceled: &IsCanceled<'_>,
 ) -> Option<CaseOutcome> {
     let runs = test.runs().map_while(|config| run_once(&config, &test.needs, replay, check_timeout, is_canceled));
-    test.decide(runs).map(|result| result.data)
+    let mut first_known = None;
+    let result = test.decide(runs.map(|(verdict, outcome)| {
+        if outcome.failure.as_ref().is_some_and(|failed| known.covers(failed)) {
+            first_known.get_or_insert_with(|| outcome.clone());
+            return (RunVerdict::Passed, outcome);
+        }
+        (verdict, outcome)
+    }))?;
+    Some(first_known.filter(|_| result.verdict() == Verdict::True).unwrap_or(result.data))
 }
 
 fn run_once(
@@ -96,9 +108,14 @@ fn run_once(
         needs: Need::of(config, &outcome),
         ..RegressionTest::single(FinishedRun { config, outcome: &outcome }.to_plan(Messages::Seeded))
     };
+    let failed = |failure| {
+        let kinds = failures_by_kind(&outcome, &judgement).into_iter();
+        let kinds = kinds.map(|(kind, failure)| KindFinding { kind, failure: failure.description });
+        FailedCase::of(config, replay, failure, kinds.collect())
+    };
     let case = CaseOutcome {
         seed: config.seed,
-        failure: verdict.failure().cloned(),
+        failure: verdict.failure().map(failed),
         plan: verdict.failure().map(plan).map(Box::new),
         undecided_case: UndecidedCase::of(config, replay, &verdict),
         is_inexact: outcome.extended.virtual_time && !outcome.extended.is_exact,
@@ -111,11 +128,12 @@ fn run_once(
     Some((verdict, case))
 }
 
-/// Shrinks a failing test, keeping at least `min_nodes` nodes. If canceled, returns the smallest plan found so far.
-/// Also tries to make a regression test. Returns `None` if the test does not fail again.
+/// Shrinks a failing test, keeping its `kind` of failure and at least `min_nodes` nodes. If canceled, returns the
+/// smallest plan found so far. Also tries to make a regression test. Returns `None` if the test does not fail again.
 pub(super) fn shrink_case(
     config: &TestConfig,
     replay: &Replay,
+    kind: &FailureKind,
     min_nodes: usize,
     is_canceled: &IsCanceled<'_>,
 ) -> Option<(Shrunk, Regression)> {
@@ -125,6 +143,7 @@ pub(super) fn shrink_case(
     let settings = Settings {
         // Use one thread, because the swarm already shrinks several failures in parallel.
         limits: Limits::for_cause(MAX_RUNS, 1, outcome.work),
+        kind: Some(kind),
         min_nodes,
         // The report says which kinds of fault the plan has, and a lost message would hide that a partition is enough.
         narrows_partitions: false,
@@ -134,7 +153,19 @@ pub(super) fn shrink_case(
         after_run: &|_| {},
     };
     let test = FinishedTest::new(config, outcome);
-    let shrunk = shrink(&test, &judgement, settings)?;
-    let regression = regression::make(&test, &shrunk.minimal.config, MAX_RUNS, is_canceled);
+    let shrunk = shrink(&test, &judgement, settings).filter(|shrunk| shrunk.minimal.failure.is_some())?;
+    let regression = regression::make(&test, &shrunk.minimal.config, Some(kind), MAX_RUNS, is_canceled);
     Some((shrunk, regression))
+}
+
+/// Returns the best test that a corpus can keep of a failure. `whole` replays the failed run.
+pub(super) fn corpus_entry(whole: &RegressionTest, shrunk: Option<&(Shrunk, Regression)>) -> RegressionTest {
+    match shrunk {
+        Some((_, Regression::Reliable(test, _))) => (**test).clone(),
+        // With several processors, a shrunk plan may have addresses, which no other build could pass.
+        Some((Shrunk { minimal, .. }, _)) if minimal.config.processors == 1 => {
+            RegressionTest { config: minimal.config.clone(), ..whole.clone() }
+        }
+        Some(_) | None => whole.clone(),
+    }
 }

@@ -1,101 +1,36 @@
-//! The report of a swarm: its failures, and the valid tests with the worst performance.
+//! The report of a swarm: its failures by kind, and the valid tests with the worst performance.
 
 use std::cmp::Reverse;
 use std::fmt::{self, Write as _};
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::format::Version;
-use gossip_gloomers_diagnosis::regression::Regression;
-use gossip_gloomers_diagnosis::shrink::Shrunk;
-use gossip_gloomers_simulator::judge::{Failure, Signature};
+use gossip_gloomers_diagnosis::words::counted;
 use gossip_gloomers_simulator::regression::RegressionTest;
-use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 
 use super::case::CaseOutcome;
 use super::coverage::Coverage;
-use super::replay::Replay;
+use super::failed::{FailedCase, KnownKinds};
+use super::groups::{self, KindGroup, Standing};
 use super::rows::{write_command, write_row};
 use super::seeds::{SwarmCase, UNLIMITED};
-use super::shrunk::ShrunkCase;
 use super::undecided::UndecidedCase;
 use super::{CaseSource, Seeds, Swarm};
 use crate::report::cause::PLAN;
 use crate::report::junit::{self, CaseResult, FailureDetails, Suite};
 use crate::report::markdown;
-use crate::report::regression::{REGRESSION_TEST, RegressionOffer};
+use crate::report::regression::REGRESSION_TEST;
 
 /// The `expect` message for writes to a string.
 const INFALLIBLE: &str = "writing to a String cannot fail";
 
 /// The maximum number of worst-performing tests that are kept for each metric.
 const MAX_WORST: usize = 3;
-/// The maximum number of failures that are printed in full.
+/// The maximum number of undecided tests of the corpus that are printed.
 const MAX_PRINTED: usize = 10;
-/// The maximum number of additional failures that are listed by seed only.
-const MAX_SEEDS: usize = 20;
-
-/// A test that failed.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct FailedCase {
-    #[serde(flatten)]
-    pub case: SwarmCase,
-    /// A description of the failure.
-    pub failure: String,
-    /// The signature of the failure that the command reproduces. Absent in reports from earlier releases.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub signature: Option<Signature>,
-    /// A smaller test that fails in the same way, if this failure was shrunk.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub shrunk: Option<ShrunkCase>,
-    /// The text of the plan that the command runs, if the test came from a corpus.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub plan: Option<String>,
-    /// The entry to add to the corpus, unless the test came from there.
-    #[serde(skip)]
-    pub entry: Option<RegressionTest>,
-}
-
-impl FailedCase {
-    pub(super) fn of(config: &TestConfig, replay: &Replay, failure: &Failure) -> Self {
-        let signature = Some(failure.signature.clone());
-        let (case, plan) = (SwarmCase::of(config, replay), replay.shared_plan(config));
-        Self { case, failure: failure.to_string(), signature, shrunk: None, plan, entry: None }
-    }
-
-    fn regression(&self) -> Option<&RegressionOffer> {
-        self.shrunk.as_ref()?.regression.as_ref()
-    }
-
-    fn notes(&self) -> impl Iterator<Item = String> {
-        self.shrunk.iter().flat_map(ShrunkCase::notes)
-    }
-}
-
-impl fmt::Display for FailedCase {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { case, failure, shrunk, .. } = self;
-        write_row(f, &format!("seed {}", case.seed), failure)?;
-        write_command(f, &case.command)?;
-        let smaller = shrunk.as_ref().filter(|shrunk| shrunk.case.command != case.command);
-        if let Some(ShrunkCase { case, failure: shrunk_failure, tries, .. }) = smaller {
-            let outcome = if shrunk_failure == failure { "the same failure" } else { shrunk_failure };
-            write_row(f, "  shrunk", format_args!("after {}: {outcome}", counted(*tries, "run")))?;
-            write_command(f, &case.command)?;
-        }
-        if let Some(RegressionOffer { summary, command, .. }) = self.regression() {
-            write_row(f, "  regression", summary)?;
-            command.iter().try_for_each(|command| write_command(f, command))?;
-        }
-        self.notes().try_for_each(|note| write_row(f, "  note", note))?;
-        writeln!(f)
-    }
-}
-
-/// Formats a count followed by a noun with a regular plural.
-fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
+/// The maximum number of rows in the table of kinds, which is about a screenful. JSON and `JUnit` have all kinds.
+const MAX_KINDS: usize = 40;
 
 /// A measurement and the test that produced it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -147,8 +82,14 @@ pub struct SwarmReport {
     pub undecided_corpus: Vec<UndecidedCase>,
     /// The number of tests that depended on the real clock and may not replay exactly.
     pub inexact: usize,
-    /// The failures, sorted by seed.
+    /// The failures, including the known ones, sorted by seed.
     pub failures: Vec<FailedCase>,
+    /// The kinds of failure that do not fail the swarm.
+    #[serde(default, skip_serializing_if = "KnownKinds::is_empty")]
+    pub known: KnownKinds,
+    /// A test for each new kind that no test of the corpus has shown, with the seed that found it.
+    #[serde(skip)]
+    pub entries: Vec<(u64, RegressionTest)>,
     /// The valid tests with the highest maximum stable latency, in milliseconds.
     pub stalest: Vec<Measured<i64>>,
     /// The valid tests with the most server-to-server messages per operation.
@@ -169,13 +110,8 @@ pub enum MergeError {
 }
 
 impl SwarmReport {
-    /// Builds the report for `outcomes`. `shrunk` holds the shrunk tests for the first failures, in the same order.
-    pub(super) fn of(
-        swarm: &Swarm,
-        outcomes: &[(CaseSource, CaseOutcome)],
-        shrunk: Vec<Option<(Shrunk, Regression)>>,
-        is_complete: bool,
-    ) -> Self {
+    /// Builds the report for `outcomes`.
+    pub(super) fn of(swarm: &Swarm, outcomes: &[(CaseSource, CaseOutcome)], is_complete: bool) -> Self {
         let Seeds { first, count, shard, .. } = swarm.seeds;
         let (done_shards, interrupted_shards) =
             if is_complete { (vec![shard.number], vec![]) } else { (vec![], vec![shard.number]) };
@@ -183,7 +119,8 @@ impl SwarmReport {
         let run = outcomes.iter().filter(|(case, _)| is_in_range(*case)).count() as u64;
         let corpus: Vec<_> = swarm.corpus_cases().collect();
         let generated = outcomes.iter().filter(|(case, _)| !corpus.contains(case));
-        let has_failed = outcomes.iter().any(|(_, outcome)| outcome.failure.is_some());
+        let failures: Vec<_> = outcomes.iter().filter_map(|(_, outcome)| outcome.failure.clone()).collect();
+        let has_failed = failures.iter().any(|failed| !swarm.known.covers(failed));
         let undecided_entry = |entry: &CaseSource| {
             let (RegressionTest { config, .. }, replay) = swarm.test(*entry);
             let not_run = || UndecidedCase::new(&config, &replay, "the swarm ended before this test".to_owned());
@@ -208,32 +145,15 @@ impl SwarmReport {
             undecided_case: UndecidedCase::first(generated.filter_map(|(_, it)| it.undecided_case.clone())),
             undecided_corpus: corpus.iter().filter_map(undecided_entry).collect(),
             inexact: outcomes.iter().filter(|(_, outcome)| outcome.is_inexact).count(),
-            failures: Vec::new(),
+            failures,
+            known: swarm.known.clone(),
+            entries: Vec::new(),
             stalest: Vec::new(),
             costliest: Vec::new(),
             assertions: None,
         };
-        let mut shrunk = shrunk.into_iter();
-        for (case, outcome) in outcomes {
+        for (case, outcome) in outcomes.iter().filter(|(_, outcome)| outcome.failure.is_none()) {
             let (config, replay) = swarm.deciding_run(*case, outcome);
-            if let Some(failure) = &outcome.failure {
-                let shrunk = shrunk.next().flatten().filter(|(shrunk, _)| shrunk.minimal.failure.is_some());
-                let is_new = matches!(case, CaseSource::Seed(seed) if !swarm.seeds.corpus.contains(seed));
-                let best = |whole: Box<RegressionTest>| match &shrunk {
-                    Some((_, Regression::Reliable(test, _))) => (**test).clone(),
-                    // With several processors, a shrunk plan may have addresses, which no other build could pass.
-                    Some((Shrunk { minimal, .. }, _)) if minimal.config.processors == 1 => {
-                        RegressionTest { config: minimal.config.clone(), ..*whole }
-                    }
-                    Some(_) | None => *whole,
-                };
-                report.failures.push(FailedCase {
-                    entry: outcome.plan.clone().filter(|_| is_new).map(best),
-                    shrunk: shrunk.and_then(|(shrunk, regression)| ShrunkCase::of(&shrunk, &regression, &replay)),
-                    ..FailedCase::of(&config, &replay, failure)
-                });
-                continue;
-            }
             if replay.shared_plan(&config).is_some() {
                 continue;
             }
@@ -248,10 +168,11 @@ impl SwarmReport {
 
     /// Returns the name and the text of each file that a command of this report refers to.
     pub fn files(&self) -> impl Iterator<Item = (&str, &str)> {
-        let shrunk = self.failures.iter().filter_map(|failed| failed.shrunk.as_ref()?.plan.as_deref());
+        let all_shrunk = || self.failures.iter().flat_map(FailedCase::all_shrunk);
+        let shrunk = all_shrunk().filter_map(|shrunk| shrunk.plan.as_deref());
         let undecided = self.undecided_corpus.iter().filter_map(|case| case.plan.as_deref());
         let plans = shrunk.chain(undecided).chain(self.failures.iter().filter_map(|failed| failed.plan.as_deref()));
-        let tests = self.failures.iter().filter_map(|failed| failed.regression()?.text.as_deref());
+        let tests = all_shrunk().filter_map(|shrunk| shrunk.regression.as_ref()?.text.as_deref());
         plans.map(|plan| (PLAN, plan)).chain(tests.map(|test| (REGRESSION_TEST, test)))
     }
 
@@ -296,6 +217,7 @@ impl SwarmReport {
         self.undecided_corpus.extend(other.undecided_corpus);
         self.inexact += other.inexact;
         self.failures.extend(other.failures);
+        self.known.0.extend(other.known.0);
         self.stalest.extend(other.stalest);
         self.costliest.extend(other.costliest);
         if let Some(coverage) = other.assertions {
@@ -322,41 +244,37 @@ impl SwarmReport {
         self.to_suite().verdict()
     }
 
-    /// Formats the report as Markdown: a summary table, then each failure with the command that reproduces it.
+    /// Formats the report as Markdown: a summary table, a table of the kinds of failure, and an example of each.
     #[must_use]
     pub fn to_markdown(&self) -> String {
         let Self { workload, tests, failures, .. } = self;
         let tests = counted(*tests, "test");
         let mut text = format!("### gloomers swarm: {workload}, {tests}, {} failed", failures.len());
+        text.extend(self.known_clause());
         text.extend(self.incomplete().map(|what| format!(", incomplete: {what}")));
         text.push_str("\n\n");
         text.push_str("| seeds | operations | undecided | failures |\n|---|--:|--:|--:|\n");
         let (seeds, operations, undecided) = (self.seeds(), self.operations, self.undecided);
         writeln!(text, "| {seeds} | {operations} | {undecided} | {} |", failures.len()).expect(INFALLIBLE);
-        for failed @ FailedCase { case, failure, shrunk, .. } in failures.iter().take(MAX_PRINTED) {
-            let command = shrunk.as_ref().map_or(&case.command, |shrunk| &shrunk.case.command);
-            let failure = markdown::escape(failure);
-            write!(text, "\nSeed {}: {failure}\n\n{}", case.seed, markdown::code("console", command))
-                .expect(INFALLIBLE);
-            text.extend(failed.notes().map(|note| format!("\n{}\n", markdown::escape(&note))));
+        let groups = self.groups();
+        if !groups.is_empty() {
+            text.push_str("\n| kind | tests | seeds |\n|---|--:|---|\n");
         }
-        if failures.len() > MAX_PRINTED {
-            writeln!(text, "\nand {} more", failures.len() - MAX_PRINTED).expect(INFALLIBLE);
-        }
+        text.extend(groups.iter().take(MAX_KINDS).map(KindGroup::to_markdown_row));
+        let notes = unlisted(&groups).into_iter().chain(self.unused_known(&groups));
+        text.extend(notes.map(|note| format!("\n{}\n", markdown::escape(&note))));
+        text.extend(groups::detailed(&groups).map(KindGroup::to_markdown));
         text.extend(self.undecided_case.iter().chain(self.printed_corpus()).map(UndecidedCase::to_markdown));
         text.extend(self.assertions.iter().map(Coverage::to_markdown));
         text
     }
 
-    /// Converts the report to a test suite with one test case per failing seed. The other seeds are grouped by
+    /// Converts the report to a test suite with one test case per kind of failure. The other seeds are grouped by
     /// verdict. Undecided seeds are an error only if they are the majority, or if the user's own checks are broken.
     #[must_use]
     pub fn to_suite(&self) -> Suite {
-        let failed = self.failures.iter().map(|failed @ FailedCase { case, failure, .. }| {
-            let lines: Vec<_> = [failure.clone(), case.command.clone()].into_iter().chain(failed.notes()).collect();
-            let reason = FailureDetails { message: failure.clone(), text: lines.join("\n") };
-            junit::Case { name: format!("seed {}", case.seed), result: CaseResult::Failed(reason) }
-        });
+        let groups = self.groups();
+        let failed = groups.iter().map(KindGroup::to_junit);
         let case = |name: String, result| junit::Case { name, result };
         let details = |message: String| FailureDetails { text: message.clone(), message };
         let undecided = (self.undecided > 0).then(|| {
@@ -378,8 +296,25 @@ impl SwarmReport {
             seed: Some(self.first_seed),
             seconds: None,
             cases: failed.chain(corpus).chain(undecided).chain(incomplete).chain([valid]).collect(),
-            output: self.assertions.iter().flat_map(Coverage::lines).collect(),
+            output: self.assertions.iter().flat_map(Coverage::lines).chain(self.unused_known(&groups)).collect(),
         }
+    }
+
+    fn groups(&self) -> Vec<KindGroup<'_>> {
+        groups::by_kind(&self.failures, &self.known)
+    }
+
+    /// Says how many of the failed tests have only known kinds, if any.
+    fn known_clause(&self) -> Option<String> {
+        let known = self.failures.iter().filter(|failed| self.known.covers(failed)).count();
+        (known > 0).then(|| format!(" ({known} known)"))
+    }
+
+    /// Returns a note for each value of `--known` that matches no failure.
+    fn unused_known(&self, groups: &[KindGroup<'_>]) -> impl Iterator<Item = String> {
+        let unused = self.known.0.iter().filter(|pattern| !groups.iter().any(|group| group.kind.matches(pattern)));
+        unused
+            .map(|it| format!("--known {it} matches no failure. Check its spelling, or remove it if the bug is fixed."))
     }
 
     fn printed_corpus(&self) -> impl Iterator<Item = &UndecidedCase> {
@@ -423,25 +358,20 @@ impl SwarmReport {
     }
 }
 
-/// Formats the report that `gloomers swarm` prints: the failures with their commands, then the figures.
+/// Says how many kinds do not fit into the table, if any.
+fn unlisted(groups: &[KindGroup<'_>]) -> Option<String> {
+    (groups.len() > MAX_KINDS)
+        .then(|| format!("--json and --junit have {}.", counted(groups.len() - MAX_KINDS, "more kind")))
+}
+
+/// Formats the report that `gloomers swarm` prints: an example of each kind of failure, then the figures.
 impl fmt::Display for SwarmReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for failed in self.failures.iter().take(MAX_PRINTED) {
-            failed.fmt(f)?;
-        }
-        if let Some(more) = self.failures.get(MAX_PRINTED..).filter(|more| !more.is_empty()) {
-            let named: Vec<_> = more.iter().take(MAX_SEEDS).map(|failed| failed.case.seed.to_string()).collect();
-            let rest = if more.len() > MAX_SEEDS { ", ..." } else { "" };
-            write_row(f, "also failed", format_args!("{}: {}{rest}", counted(more.len(), "seed"), named.join(", ")))?;
-            write_row(
-                f,
-                "",
-                format_args!("To see the first, rerun this swarm with --first-seed {} --seeds 1", named[0]),
-            )?;
-            writeln!(f)?;
-        }
-        if !self.failures.is_empty() {
-            writeln!(f, "A swarm does not save run folders. Run one of the commands above for a full report.\n")?;
+        let groups = self.groups();
+        groups::detailed(&groups).try_for_each(|group| writeln!(f, "{group}"))?;
+        if groups.iter().any(|group| group.standing == Standing::New) {
+            writeln!(f, "A swarm does not save run folders. Run one of the commands above for a full report.")?;
+            writeln!(f, "To see seed N, add --first-seed N --seeds 1. To set a kind aside, add --known KIND.\n")?;
         }
         if !self.stalest.is_empty() {
             writeln!(f, "valid tests with the highest stable latency")?;
@@ -482,7 +412,14 @@ impl fmt::Display for SwarmReport {
         if let Some(what) = self.incomplete() {
             write_row(f, "incomplete", what)?;
         }
-        write_row(f, "failures", self.failures.len())
+        write_row(f, "failures", format_args!("{}{}", self.failures.len(), self.known_clause().unwrap_or_default()))?;
+        for group in groups.iter().take(MAX_KINDS) {
+            write_row(f, &format!("  {}", group.size()), group.summary())?;
+        }
+        unlisted(&groups)
+            .into_iter()
+            .chain(self.unused_known(&groups))
+            .try_for_each(|note| write_row(f, "  note", note))
     }
 }
 

@@ -1,8 +1,10 @@
 //! The minimal plan of a failing seed, as a swarm's report has it.
 
+use gossip_gloomers_diagnosis::explain::ReportLine;
+use gossip_gloomers_diagnosis::findings::{MAX_CAUSE_LINES, MAX_LINES};
 use gossip_gloomers_diagnosis::regression::Regression;
 use gossip_gloomers_diagnosis::shrink::Shrunk;
-use gossip_gloomers_simulator::judge::{Failure, Signature};
+use gossip_gloomers_simulator::judge::{Failure, FailureKind, Signature};
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::network::MessageFault;
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -11,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::replay::Replay;
 use super::seeds::SwarmCase;
+use crate::report::cause;
 use crate::report::regression::RegressionOffer;
 
 /// The only fault that the Gossip Glomers challenges use.
@@ -37,6 +40,15 @@ pub struct ShrunkCase {
     /// The regression test. Absent in reports from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub regression: Option<RegressionOffer>,
+    /// The kind of failure that was preserved. Absent in reports from earlier releases, as are the next two fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<FailureKind>,
+    /// The lines that explain the finding of that kind, with its hints.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub finding: Vec<String>,
+    /// The lines that describe the plan.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cause: Vec<String>,
 }
 
 /// A fault that a shrunk test needs, but that a solution to the challenges does not have to tolerate.
@@ -50,7 +62,8 @@ pub struct ExtraFault {
 
 impl ShrunkCase {
     pub(super) fn of(
-        Shrunk { minimal, early_stop, runs, .. }: &Shrunk,
+        kind: &FailureKind,
+        shrunk @ Shrunk { minimal, early_stop, runs, .. }: &Shrunk,
         regression: &Regression,
         replay: &Replay,
     ) -> Option<Self> {
@@ -66,6 +79,9 @@ impl ShrunkCase {
             extra_faults: if has_needs { extra_faults(config) } else { Vec::new() },
             plan: Some(plan),
             regression: Some(RegressionOffer::of(regression, replay.root())),
+            kind: Some(kind.clone()),
+            finding: ReportLine::texts(&minimal.finding.lines(MAX_LINES)),
+            cause: ReportLine::texts(&cause::explanation(shrunk).lines(MAX_CAUSE_LINES)),
         })
     }
 

@@ -3,6 +3,9 @@
 mod misreadings;
 mod mutants;
 
+use std::sync::Barrier;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::judge::Failure;
 use gossip_gloomers_simulator::network::{Delivery, Latency, Shape};
@@ -31,9 +34,9 @@ fn report(swarm: &Swarm) -> SwarmReport {
 
 fn failure(config: &TestConfig) -> Option<Failure> {
     let replay = Replay { scenario: (!config.scenario.steps().is_empty()).then(|| "plan.toml".into()), store: None };
-    run_case(&RegressionTest::single(config.clone()), &replay, None, &|| false)
-        .expect("the test is never canceled")
-        .failure
+    let outcome = run_case(&RegressionTest::single(config.clone()), &replay, &KnownKinds::default(), None, &|| false);
+    let failed = outcome.expect("the test is never canceled").failure?;
+    Some(Failure { signature: failed.signature.expect("a new failure has a signature"), description: failed.failure })
 }
 
 /// Generates the test for a seed with the given cluster size and no latency, loss or duplication.
@@ -257,6 +260,19 @@ fn voting_for_the_founder_does_not_prove_that_a_leader_exists() {
 #[test]
 fn the_report_does_not_depend_on_the_number_of_threads() {
     assert_eq!(report(&swarm(WorkloadKind::Broadcast, 12, 1)), report(&swarm(WorkloadKind::Broadcast, 12, 5)));
+}
+
+#[test]
+fn canceling_a_slow_test_keeps_the_results_of_later_seeds() {
+    let (last_has_started, is_canceled) = (Barrier::new(2), AtomicBool::new(false));
+    let on_event = |event: SwarmEvent<'_>| {
+        if matches!(event, SwarmEvent::Started { seed: 1 | 4, .. }) {
+            last_has_started.wait();
+            is_canceled.store(true, Ordering::SeqCst);
+        }
+    };
+    let report = swarm(WorkloadKind::Echo, 4, 2).run(&on_event, &|_| false, &|| is_canceled.load(Ordering::SeqCst));
+    assert_eq!((report.tests, report.skipped_seeds), (2, Some(2)));
 }
 
 #[test]

@@ -46,14 +46,13 @@ pub(super) fn read(path: &Path, swarm: &mut Swarm) -> Result<(), String> {
     Ok(())
 }
 
-/// Adds the tests of the failures, except those that `swarm` has already read from the corpus.
+/// Adds the test of each new kind of failure, except those that `swarm` has already read from the corpus.
 pub(super) fn add(path: &Path, swarm: &Swarm, report: &SwarmReport) -> io::Result<()> {
     // Options that have no effect are not saved, so tests are compared by their text.
-    let known: BTreeSet<_> = swarm.stored.iter().map(RegressionTest::to_toml).collect();
-    let entries = report.failures.iter().filter_map(|failed| Some((failed.case.seed, failed.entry.as_ref()?)));
+    let mut saved: BTreeSet<_> = swarm.stored.iter().map(RegressionTest::to_toml).collect();
     let is_folder = path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/");
     let add = if is_folder { add_file } else { corpus::append };
-    let new: Vec<_> = entries.filter(|(_, test)| !known.contains(&test.to_toml())).collect();
+    let new: Vec<_> = report.entries.iter().filter(|(_, test)| saved.insert(test.to_toml())).collect();
     new.iter().try_for_each(|(seed, test)| add(path, *seed, test))?;
     let replays = new.iter().filter(|(_, test)| test.repetitions == 1).count();
     if replays > 0 {

@@ -1,33 +1,50 @@
-//! Shows the progress of a swarm on stderr. On a terminal, it draws a progress bar. Otherwise, it prints each failure
-//! as it is found and a periodic status line, so that a CI job that hits its time limit still leaves useful output.
+//! Shows the progress of a swarm on stderr. On a terminal, it draws a progress bar. Otherwise, it prints the first
+//! failure of each kind and a periodic status line, so that a CI job that hits its time limit still leaves useful
+//! output. A slow test gets a note even with `--quiet`.
 
 #![expect(clippy::disallowed_methods, reason = "progress is shown in real time; the tests read no clock")]
 
+use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _, Write as _};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Instant;
 
 use gossip_gloomers_checker::terminal;
 use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::judge::FailureKind;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
+use super::slow::SlowSeeds;
 use crate::cli::supervisor::progress_delay;
-use crate::swarm::FailedCase;
+use crate::swarm::{FailedCase, KnownKinds, SwarmEvent};
 
 /// The bounds on the interval between status lines. The interval grows with the elapsed time, to keep logs short.
 const MIN_LINE_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_LINE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The interval at which the display looks for slow tests.
+const TICK: Duration = Duration::from_millis(100);
 
 /// Shows the progress of one swarm on stderr.
 pub(super) struct SwarmProgress {
     display: ProgressMode,
     /// The total number of seeds, or `None` if there is no limit.
     seeds: Option<u64>,
-    done: AtomicU64,
-    failed: AtomicU64,
+    known: KnownKinds,
+    counts: Mutex<SwarmCounts>,
     started_at: Instant,
+}
+
+#[derive(Default)]
+struct SwarmCounts {
+    done: u64,
+    failed: u64,
+    /// The kinds of failure so far, without the known ones.
+    new_kinds: BTreeSet<FailureKind>,
+    is_shrinking: bool,
+    slow: SlowSeeds,
 }
 
 enum ProgressMode {
@@ -37,13 +54,14 @@ enum ProgressMode {
 }
 
 impl SwarmProgress {
-    pub(super) fn new(seeds: Option<u64>, quiet: bool) -> Self {
+    pub(super) fn new(seeds: Option<u64>, known: KnownKinds, quiet: bool) -> Self {
         let display = match quiet {
             true => ProgressMode::Hidden,
             false if io::stderr().is_terminal() && io::stdout().is_terminal() => ProgressMode::Bar(bar(seeds)),
             false => ProgressMode::Lines,
         };
-        Self { display, seeds, done: AtomicU64::new(0), failed: AtomicU64::new(0), started_at: Instant::now() }
+        let counts = Mutex::new(SwarmCounts { slow: SlowSeeds::new(progress_delay()), ..SwarmCounts::default() });
+        Self { display, seeds, known, counts, started_at: Instant::now() }
     }
 
     /// Returns the time since the swarm started.
@@ -51,15 +69,35 @@ impl SwarmProgress {
         self.started_at.elapsed()
     }
 
-    pub(super) fn has_failures(&self) -> bool {
-        self.failed.load(Ordering::Relaxed) > 0
+    fn counts(&self) -> MutexGuard<'_, SwarmCounts> {
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether a test has had a kind of failure that is not known.
+    pub(super) fn has_new_failures(&self) -> bool {
+        !self.counts().new_kinds.is_empty()
+    }
+
+    pub(super) fn on_event(&self, event: SwarmEvent<'_>) {
+        match event {
+            SwarmEvent::Started { seed, command } => self.counts().slow.start(seed, command, self.elapsed()),
+            SwarmEvent::Finished(failed) => self.on_outcome(failed),
+            SwarmEvent::Shrinking => self.counts().is_shrinking = true,
+        }
     }
 
     /// Records that a test has finished, with its failure if it failed.
-    pub(super) fn on_outcome(&self, failed: Option<&FailedCase>) {
-        self.done.fetch_add(1, Ordering::Relaxed);
-        self.failed.fetch_add(u64::from(failed.is_some()), Ordering::Relaxed);
-        match (&self.display, failed) {
+    fn on_outcome(&self, failed: Option<&FailedCase>) {
+        let kinds = failed.into_iter().flat_map(FailedCase::findings).map(|it| it.kind);
+        let mut counts = self.counts();
+        counts.slow.finish(self.elapsed());
+        counts.done += 1;
+        counts.failed += u64::from(failed.is_some());
+        let kinds_before = counts.new_kinds.len();
+        counts.new_kinds.extend(kinds.filter(|kind| !self.known.contains(kind)));
+        let first_of_kind = failed.filter(|_| counts.new_kinds.len() > kinds_before);
+        drop(counts);
+        match (&self.display, first_of_kind) {
             (ProgressMode::Bar(bar), _) => {
                 bar.set_message(self.state());
                 bar.inc(1);
@@ -73,19 +111,12 @@ impl SwarmProgress {
     pub(super) fn during<T>(&self, work: impl FnOnce() -> T) -> T {
         thread::scope(|scope| {
             let (is_working, is_over) = mpsc::channel::<()>();
-            if !matches!(self.display, ProgressMode::Hidden) {
-                scope.spawn(move || {
-                    let mut interval = progress_delay();
-                    while is_over.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-                        if let ProgressMode::Bar(bar) = &self.display {
-                            bar.set_message(self.state());
-                        } else {
-                            print(&format!("{:>4} s  {}\n", self.elapsed().as_secs(), self.state()));
-                        }
-                        interval = (self.elapsed() / 10).clamp(MIN_LINE_INTERVAL, MAX_LINE_INTERVAL);
-                    }
-                });
-            }
+            scope.spawn(move || {
+                let mut next_line = progress_delay();
+                while is_over.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
+                    self.tick(&mut next_line);
+                }
+            });
             let result = work();
             drop(is_working);
             if let ProgressMode::Bar(bar) = &self.display {
@@ -95,12 +126,32 @@ impl SwarmProgress {
         })
     }
 
+    /// Prints the note on a slow test and the status, if they are due.
+    fn tick(&self, next_line: &mut Duration) {
+        let now = self.elapsed();
+        let note = self.counts().slow.next_note(now);
+        match (&self.display, note) {
+            (ProgressMode::Bar(bar), Some(note)) => bar.suspend(|| print(&note)),
+            (ProgressMode::Lines | ProgressMode::Hidden, Some(note)) => print(&note),
+            (_, None) => {}
+        }
+        if now >= *next_line {
+            *next_line = now + (now / 10).clamp(MIN_LINE_INTERVAL, MAX_LINE_INTERVAL);
+            match &self.display {
+                ProgressMode::Bar(bar) => bar.set_message(self.state()),
+                ProgressMode::Lines => print(&format!("{:>4} s  {}\n", now.as_secs(), self.state())),
+                ProgressMode::Hidden => {}
+            }
+        }
+    }
+
     /// Returns the status text, such as `40 of 1000 seeds, 2 failed`.
     fn state(&self) -> String {
-        let (done, failed) = (self.done.load(Ordering::Relaxed), self.failed.load(Ordering::Relaxed));
+        let SwarmCounts { done, failed, is_shrinking, slow, .. } = &*self.counts();
         let of = self.seeds.map_or_else(String::new, |seeds| format!(" of {seeds}"));
-        let shrinks = if failed > 0 && Some(done) == self.seeds { ", shrinking failures" } else { "" };
-        format!("{done}{of} seeds, {failed} failed{shrinks}")
+        let activity =
+            if *is_shrinking { Some(", shrinking failures".to_owned()) } else { slow.clause(self.elapsed()) };
+        format!("{done}{of} seeds, {failed} failed{}", activity.unwrap_or_default())
     }
 }
 

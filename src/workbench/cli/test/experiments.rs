@@ -65,7 +65,7 @@ pub(super) fn find_cause(
         Some(run_minimal_test(config, &options.report, store).or_else(unexplained)?)
     };
     let _activity = Activity::begin("trying the plan with other seeds");
-    let regression = regression::make(test, config, options.experiments, &interrupts::is_raised);
+    let regression = regression::make(test, config, None, options.experiments, &interrupts::is_raised);
     Some(FoundCause { shrunk, regression, doubled_runs: limits.doubled_runs(), minimal })
 }
 
@@ -117,6 +117,7 @@ fn search(
     let _activity = Activity::begin("searching for the cause").shown_by(progress(bar.clone(), findings));
     let settings = Settings {
         limits,
+        kind: None,
         min_nodes: 1,
         narrows_partitions: true,
         is_canceled: &interrupts::is_raised,

@@ -1,21 +1,39 @@
 //! Tests of a swarm's report: its formats, and the merging of shards.
 
+use gossip_gloomers_simulator::judge::{FailureKind, Signature};
+
 use super::*;
+use crate::swarm::failed::KindFinding;
+use crate::swarm::groups::MAX_DETAILED;
 
 fn case(seed: u64) -> SwarmCase {
     SwarmCase { seed, command: format!("gloomers test --seed {seed}") }
 }
 
+/// Creates a failure as the first releases stored it, without a signature or kinds.
+fn failed(seed: u64) -> FailedCase {
+    let (case, failure) = (case(seed), "something is lost".into());
+    FailedCase { case, failure, signature: None, kinds: vec![], shrunk: None, also_shrunk: vec![], plan: None }
+}
+
+/// Creates a report with a failure for each list of kinds, from seed 1.
+fn with_kinds(tests: &[&str], known: &[&str]) -> SwarmReport {
+    let finding = |name: &str| {
+        let (check, anomaly) = name.split_once(':').expect("a check and an anomaly");
+        KindFinding { kind: FailureKind::new(check, anomaly), failure: anomaly.into() }
+    };
+    let test =
+        |(seed, kinds): (u64, &&str)| FailedCase { kinds: kinds.split(' ').map(finding).collect(), ..failed(seed) };
+    let known = KnownKinds(known.iter().map(|name| (*name).to_owned()).collect());
+    SwarmReport { failures: (1..).zip(tests).map(test).collect(), known, ..report(1, 1, []) }
+}
+
+fn summaries(report: &SwarmReport) -> Vec<String> {
+    report.groups().iter().map(KindGroup::summary).collect()
+}
+
 /// Creates the report of shard `number` of `total`, with one failure for each seed in `failing`.
 fn report(number: u64, total: u64, failing: impl IntoIterator<Item = u64>) -> SwarmReport {
-    let failed = |seed| FailedCase {
-        plan: None,
-        entry: None,
-        case: case(seed),
-        failure: "something is lost".into(),
-        signature: None,
-        shrunk: None,
-    };
     SwarmReport {
         version: Version,
         workload: "echo".into(),
@@ -35,6 +53,8 @@ fn report(number: u64, total: u64, failing: impl IntoIterator<Item = u64>) -> Sw
         undecided_corpus: Vec::new(),
         inexact: 0,
         failures: failing.into_iter().map(failed).collect(),
+        known: KnownKinds::default(),
+        entries: Vec::new(),
         stalest: vec![Measured { case: case(number), value: 7 }],
         costliest: Vec::new(),
         assertions: None,
@@ -42,40 +62,60 @@ fn report(number: u64, total: u64, failing: impl IntoIterator<Item = u64>) -> Sw
 }
 
 #[test]
-fn failures_beyond_the_first_ten_are_listed_by_seed() {
-    let text = |failures| report(1, 1, 1..=failures).to_string();
-    assert!(text(10).contains("seed 10 ") && !text(10).contains("also failed"), "{}", text(10));
-    assert!(text(12).contains("\nalso failed     2 seeds: 11, 12\n"), "{}", text(12));
-    assert!(text(12).contains("--first-seed 11 --seeds 1\n"), "{}", text(12));
-    let text = text(99);
-    assert!(text.contains("\nalso failed     89 seeds: 11, ") && text.contains(", 30, ...\n"), "{text}");
-    assert!(text.contains("\nfailures        99\n"), "{text}");
+fn a_kind_lists_only_its_first_seeds() {
+    assert_eq!(summaries(&report(1, 1, 1..=5)), ["unclassified, seeds 1, 2, 3, 4, 5"]);
+    let text = report(1, 1, 1..=6).to_string();
+    assert!(text.ends_with("\nfailures        6\n  6 tests       unclassified, seeds 1, 2, 3, 4, 5, …\n"), "{text}");
+}
+
+#[test]
+fn a_swarm_passes_only_if_every_kind_of_every_test_is_known() {
+    let verdict = |known| with_kinds(&["progress:stall", "progress:stall workload:lost"], known).verdict();
+    assert_eq!(verdict(&["progress:stall"]), Verdict::False);
+    assert_eq!(verdict(&["progress:stall", "workload:los"]), Verdict::False);
+    assert_eq!(verdict(&["progress:*", "workload:lost"]), Verdict::True);
+}
+
+#[test]
+fn an_anomaly_that_never_occurs_alone_is_only_listed_until_the_others_are_known() {
+    let tests = ["workload:G0", "workload:G0 workload:G1c"];
+    assert_eq!(summaries(&with_kinds(&tests, &[]))[1], "workload:G1c (only with other anomalies), seed 2");
+    let expected = ["workload:G1c, seed 2", "workload:G0 (known), seeds 1, 2"];
+    assert_eq!(summaries(&with_kinds(&tests, &["workload:G0"])), expected);
+}
+
+#[test]
+fn many_kinds_of_one_check_are_cut_off_and_do_not_hide_another_check() {
+    let crashes: Vec<_> = (0..MAX_KINDS).map(|number| format!("crashed:{number}")).collect();
+    let text = with_kinds(&[&crashes.join(" "), "workload:lost"], &[]).to_string();
+    assert_eq!([text.matches("\n  kind ").count(), text.matches("\n  1 test ").count()], [MAX_DETAILED, MAX_KINDS]);
+    assert!(text.contains("workload:lost, in 1 test") && text.contains("have 1 more kind."), "{text}");
+}
+
+#[test]
+fn a_failure_from_an_earlier_release_joins_the_group_of_its_signature() {
+    let mut report = with_kinds(&["workload:lost"], &[]);
+    let signature = Some(Signature::new("workload", ["lost", "none-stable"]));
+    report.failures.push(FailedCase { signature, ..failed(2) });
+    assert_eq!(summaries(&report), ["workload:lost, seeds 1, 2"]);
 }
 
 #[test]
 fn a_long_description_is_wrapped_but_the_command_is_not() {
     let command = format!("gloomers test{}", " --strict".repeat(20));
     let case = SwarmCase { seed: 1, command: command.clone() };
-    let text = FailedCase {
-        plan: None,
-        entry: None,
-        case,
-        failure: "a value was lost; ".repeat(20),
-        signature: None,
-        shrunk: None,
-    };
-    let text = text.to_string();
+    let text = FailedCase { case, failure: "a value was lost; ".repeat(20), ..failed(1) }.to_string();
     let long_lines: Vec<_> = text.lines().filter(|line| line.len() > 120).map(str::trim).collect();
     assert_eq!(long_lines, [command]);
 }
 
 #[test]
-fn each_failure_is_a_junit_case_and_the_other_seeds_are_grouped() {
+fn each_kind_is_a_junit_case_and_the_other_seeds_are_grouped() {
     let suite = report(1, 1, [7, 9]).to_suite();
     let names: Vec<_> = suite.cases.iter().map(|case| &*case.name).collect();
-    assert_eq!(names, ["seed 7", "seed 9", "undecided seeds (1)", "valid seeds (30)"]);
+    assert_eq!(names, ["unclassified", "undecided seeds (1)", "valid seeds (30)"]);
     let CaseResult::Failed(FailureDetails { text, .. }) = &suite.cases[0].result else { panic!("{suite:?}") };
-    assert_eq!(text, "something is lost\ngloomers test --seed 7");
+    assert!(text.contains("something is lost\n") && text.ends_with(" gloomers test --seed 7\n"), "{text}");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Nodes with deliberate bugs. The swarm must find each bug using seeds that the correct nodes pass.
 
 use gossip_gloomers_diagnosis::shrink::Shrunk;
+use gossip_gloomers_diagnosis::trials::run_and_judge;
 use gossip_gloomers_runtime::engine::{EngineConfig, StateMachine};
 use gossip_gloomers_runtime::nodes::program::{self, Program};
 use gossip_gloomers_runtime::raft::checked::SharedInvariants;
@@ -18,8 +19,7 @@ use serde_json::{Value as Json, json};
 
 use super::{Swarm, failure, report, swarm};
 use crate::swarm::case::shrink_case;
-use crate::swarm::report::FailedCase;
-use crate::swarm::{MIN_NODES, SwarmPhase, SwarmReport};
+use crate::swarm::{FailedCase, MIN_NODES, SwarmPhase, SwarmReport};
 
 /// Creates a built-in node. The node has a disk if `stored` is `Some`.
 pub(super) fn engine(program: Program, incarnation: u64, seed: u64, stored: Option<Stored>) -> Box<dyn StateMachine> {
@@ -36,19 +36,21 @@ pub(super) fn assert_found(workload: WorkloadKind, mutant: NodeSource, seeds: u6
     let correct = swarm(workload, seeds, 2);
     let swarm = Swarm { subject: mutant, ..correct.clone() };
     let found = report(&swarm);
-    let first = found.failures.first().unwrap_or_else(|| panic!("the swarm did not find the bug\n{found}"));
+    let first = found.failures.iter().find_map(|failed| Some((failed, failed.shrunk.as_ref()?)));
+    let (first, printed) = first.unwrap_or_else(|| panic!("the swarm did not find the bug\n{found}"));
     let config = swarm.config(first.case.seed);
-    let original = failure(&config).expect("the failure reproduces");
+    let kind = printed.kind.as_ref().expect("a new report has kinds");
+    assert_eq!(failure(&config).map(|failure| failure.signature), first.signature);
     let (Shrunk { minimal, runs, .. }, _) =
-        shrink_case(&config, &swarm.replay, MIN_NODES, &|| false).expect("it is shrunk");
-    let printed = first.shrunk.as_ref().expect("the first failures are shrunk");
+        shrink_case(&config, &swarm.replay, kind, MIN_NODES, &|| false).expect("it is shrunk");
     assert_eq!((printed.plan.clone(), printed.tries), (Some(minimal.config.scenario.to_toml()), runs));
     assert!(
         minimal.config.scenario.operations() <= 10 && minimal.config.nodes.len() <= config.nodes.len(),
         "{printed:?}"
     );
     assert_eq!(failure(&minimal.config), minimal.failure, "{found}");
-    assert!(minimal.failure.is_some_and(|failure| failure.signature.matches(&original.signature)), "{found}");
+    let replayed = run_and_judge(&minimal.config, None, &|| false).expect("the test is never canceled");
+    assert!(kind.find(&replayed.outcome, &replayed.judgement).is_some(), "{found}");
     let passed = report(&correct);
     assert!(passed.failures.is_empty(), "{passed}");
     found

@@ -1,0 +1,111 @@
+//! A failed test of a swarm with its kinds of failure, and the kinds that the user has set aside.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use gossip_gloomers_simulator::judge::{Failure, FailureKind, Signature};
+use gossip_gloomers_simulator::runner::TestConfig;
+use serde::{Deserialize, Serialize};
+
+use super::replay::Replay;
+use super::rows::{write_command, write_row};
+use super::seeds::SwarmCase;
+use super::shrunk::ShrunkCase;
+
+/// A test that failed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedCase {
+    #[serde(flatten)]
+    pub case: SwarmCase,
+    /// A description of the failure.
+    pub failure: String,
+    /// The signature of the failure that the command reproduces. Absent in reports from earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signature: Option<Signature>,
+    /// The test's kinds of failure. Absent in reports from earlier releases, so use [`Self::findings`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kinds: Vec<KindFinding>,
+    /// A smaller test that has one of those kinds, if this test was shrunk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shrunk: Option<ShrunkCase>,
+    /// The smaller tests for further kinds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub also_shrunk: Vec<ShrunkCase>,
+    /// The text of the plan that the command runs, if the test came from a corpus.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
+}
+
+/// One kind of failure in a test.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KindFinding {
+    pub kind: FailureKind,
+    /// A description of the test's first failure of this kind.
+    pub failure: String,
+}
+
+impl FailedCase {
+    pub(super) fn of(config: &TestConfig, replay: &Replay, failure: &Failure, kinds: Vec<KindFinding>) -> Self {
+        let signature = Some(failure.signature.clone());
+        let (case, plan) = (SwarmCase::of(config, replay), replay.shared_plan(config));
+        Self { case, failure: failure.to_string(), signature, kinds, shrunk: None, also_shrunk: Vec::new(), plan }
+    }
+
+    /// Returns the kinds of failure, of which there is at least one.
+    pub fn findings(&self) -> Vec<KindFinding> {
+        if !self.kinds.is_empty() {
+            return self.kinds.clone();
+        }
+        let unclassified = || vec![FailureKind::new("unclassified", "")];
+        let kinds = self.signature.as_ref().map_or_else(unclassified, FailureKind::of_signature);
+        kinds.into_iter().map(|kind| KindFinding { kind, failure: self.failure.clone() }).collect()
+    }
+
+    pub(super) fn add_shrunk(&mut self, shrunk: ShrunkCase) {
+        if self.shrunk.is_none() {
+            self.shrunk = Some(shrunk);
+        } else {
+            self.also_shrunk.push(shrunk);
+        }
+    }
+
+    pub(super) fn all_shrunk(&self) -> impl Iterator<Item = &ShrunkCase> {
+        self.shrunk.iter().chain(&self.also_shrunk)
+    }
+
+    /// Returns the smaller test that has `kind`. A report from an earlier release has at most the test's signature.
+    pub(super) fn shrunk_to(&self, kind: &FailureKind) -> Option<&ShrunkCase> {
+        let fits = |it: &ShrunkCase| it.signature.iter().all(|it| FailureKind::of_signature(it).contains(kind));
+        self.all_shrunk().find(|it| it.kind.as_ref().map_or_else(|| fits(it), |own| own == kind))
+    }
+}
+
+/// Formats the rows that announce a failure while the swarm still runs.
+impl fmt::Display for FailedCase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_row(f, &format!("seed {}", self.case.seed), &self.failure)?;
+        write_command(f, &self.case.command)?;
+        let kinds: Vec<_> = self.findings().iter().map(|it| it.kind.to_string()).collect();
+        write_row(f, if kinds.len() == 1 { "  kind" } else { "  kinds" }, kinds.join(", "))?;
+        writeln!(f)
+    }
+}
+
+/// The values of `--known`, each of which is a [pattern](FailureKind::matches).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KnownKinds(pub BTreeSet<String>);
+
+impl KnownKinds {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn contains(&self, kind: &FailureKind) -> bool {
+        self.0.iter().any(|pattern| kind.matches(pattern))
+    }
+
+    /// Returns whether all kinds of a failed test are known.
+    pub fn covers(&self, failed: &FailedCase) -> bool {
+        failed.findings().iter().all(|it| self.contains(&it.kind))
+    }
+}
