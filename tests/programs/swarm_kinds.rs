@@ -83,3 +83,10 @@ fn known_kinds_neither_stop_nor_fail_a_swarm_and_a_misspelled_one_is_noted() {
     assert!(parts.iter().all(|part| mentions(&text, part)), "{text}");
     assert_eq!(read(&folder, "all.xml").matches("<skipped").count(), 3);
 }
+
+#[test]
+fn a_known_kind_does_not_hide_a_fact_that_cannot_be_read() {
+    let Some(folder) = folder() else { return };
+    let text = run(&folder, &format!("{SWARM} --known 'facts:*' -- 'echo @fact agree leader >&2'"), 2);
+    assert!(mentions(&text, "a fact needs a key and a value"), "{text}");
+}

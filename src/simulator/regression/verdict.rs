@@ -6,7 +6,7 @@ use gossip_gloomers_checker::check::Verdict;
 
 use super::need::Need;
 use super::saved::RegressionTest;
-use crate::judge::{AssertionsReport, Check, FactsReport, Failure, Judgement};
+use crate::judge::{AssertionsReport, Check, CheckOutcome, FactsReport, Failure, Judgement, Results};
 use crate::runner::{Outcome, TestConfig};
 
 /// The number of runs that must pass, if a test has that many. The others may be undecided, because with some seeds a
@@ -44,18 +44,30 @@ impl RunVerdict {
         let is_unserved = config.scenario.plan().is_some() && !outcome.requests.has_success();
         let unserved = is_unserved.then(|| "no operation succeeded, not even after the plan".to_owned());
         let missing = || unserved.or_else(|| needs.iter().find_map(|need| need.missing_report(outcome)));
-        let results = &assessment.results;
-        undecided.map_or_else(missing, |check| Some(check.reason())).map_or(Self::Passed, |reason| Self::Undecided {
-            reason,
-            is_broken: results.has_broken_checker()
-                || results.assertions.as_ref().is_some_and(AssertionsReport::is_incomplete)
-                || results.facts.as_ref().is_some_and(FactsReport::is_incomplete),
-        })
+        undecided
+            .map_or_else(missing, |check| Some(check.reason()))
+            .map_or(Self::Passed, |reason| Self::Undecided { reason, is_broken: has_broken_check(&assessment.results) })
+    }
+
+    /// Returns an undecided verdict if one of the user's own checks is broken, whether or not the run has failed.
+    pub fn of_broken_check(outcome: &Outcome, judgement: &Judgement) -> Option<Self> {
+        let assessment = judgement.assessment().filter(|it| has_broken_check(&it.results))?;
+        let checker = assessment.not_passed().find(|it| it.check == Check::Checker);
+        let reason = checker.filter(|_| assessment.results.has_broken_checker()).map(CheckOutcome::reason);
+        let reason = reason.or_else(|| outcome.extended.facts.as_ref()?.describe_malformed());
+        let reason = reason.unwrap_or_else(|| "an assertion could not be read".to_owned());
+        Some(Self::Undecided { reason, is_broken: true })
     }
 
     pub const fn failure(&self) -> Option<&Failure> {
         if let Self::Failed(failure) = self { Some(failure) } else { None }
     }
+}
+
+fn has_broken_check(results: &Results) -> bool {
+    results.has_broken_checker()
+        || results.assertions.as_ref().is_some_and(AssertionsReport::is_incomplete)
+        || results.facts.as_ref().is_some_and(FactsReport::is_incomplete)
 }
 
 /// The result of a regression test, which is that of the run that decided it.

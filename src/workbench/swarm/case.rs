@@ -78,7 +78,8 @@ pub fn run_case(
     check_timeout: Option<Duration>,
     is_canceled: &IsCanceled<'_>,
 ) -> Option<CaseOutcome> {
-    let runs = test.runs().map_while(|config| run_once(&config, &test.needs, replay, check_timeout, is_canceled));
+    let runs =
+        test.runs().map_while(|config| run_once(&config, &test.needs, replay, known, check_timeout, is_canceled));
     let mut first_known = None;
     let result = test.decide(runs.map(|(verdict, outcome)| {
         if outcome.failure.as_ref().is_some_and(|failed| known.covers(failed)) {
@@ -94,6 +95,7 @@ fn run_once(
     config: &TestConfig,
     needs: &[Need],
     replay: &Replay,
+    known: &KnownKinds,
     check_timeout: Option<Duration>,
     is_canceled: &IsCanceled<'_>,
 ) -> Option<(RunVerdict, CaseOutcome)> {
@@ -102,20 +104,27 @@ fn run_once(
     let JudgedRun { outcome, judgement } = run_and_judge_within(config, None, budget, is_canceled).ok()?;
     let results = judgement.assessment().map(|assessment| &assessment.results);
     let measured = results.filter(|_| judgement.verdict() == Verdict::True);
-    let verdict = RunVerdict::of(config, &outcome, &judgement, needs);
+    let mut verdict = RunVerdict::of(config, &outcome, &judgement, needs);
     let plan = |failure: &Failure| RegressionTest {
         finding: failure.to_string(),
         needs: Need::of(config, &outcome),
         ..RegressionTest::single(FinishedRun { config, outcome: &outcome }.to_plan(Messages::Seeded))
     };
-    let failed = |failure| {
+    let failed = |failure: &Failure| {
         let kinds = failures_by_kind(&outcome, &judgement).into_iter();
         let kinds = kinds.map(|(kind, failure)| KindFinding { kind, failure: failure.description });
         FailedCase::of(config, replay, failure, kinds.collect())
     };
+    let mut failure = verdict.failure().map(failed);
+    // A known failure must not let a test pass whose other checks are broken.
+    if failure.as_ref().is_some_and(|failed| known.covers(failed))
+        && let Some(broken) = RunVerdict::of_broken_check(&outcome, &judgement)
+    {
+        (verdict, failure) = (broken, None);
+    }
     let case = CaseOutcome {
         seed: config.seed,
-        failure: verdict.failure().map(failed),
+        failure,
         plan: verdict.failure().map(plan).map(Box::new),
         undecided_case: UndecidedCase::of(config, replay, &verdict),
         is_inexact: outcome.extended.virtual_time && !outcome.extended.is_exact,
