@@ -162,3 +162,13 @@ fn a_swarm_keeps_its_tests_in_a_folder_or_a_file_and_each_format_has_their_resul
     assert!(status == 0 && text.contains("2 passed, 0 failed"), "{text}");
     assert_eq!(run("mkdir empty && gloomers regress empty").0, 254);
 }
+
+#[test]
+fn a_fault_in_the_last_step_of_a_plan_is_healed_before_the_fault_free_period() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let plan = "step = [{ at = \"1s\", do = \"kill n0\" }]\n[plan]\n";
+    fs::write(folder.path().join("plan.toml"), plan).expect("the folder is writable");
+    let line = "gloomers test -w echo --virtual-time --seed 1 --node-count 1 --experiments 0 --scenario plan.toml";
+    let (status, text) = run(folder.path(), line);
+    assert_eq!(status, 0, "{text}");
+}

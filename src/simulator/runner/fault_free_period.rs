@@ -49,7 +49,8 @@ impl Test<'_> {
         }
         let (now, is_healed) = (self.testbed.elapsed(), self.healed_at.is_some());
         let is_planned = !is_healed && self.config.scenario.plan().is_some_and(|plan| plan.recovers);
-        if is_planned || !self.testbed.log.fault_free.covers(now..now, RECOVERY) {
+        // The span reaches beyond this instant, at which the last step of a plan may have begun a fault.
+        if is_planned || !self.testbed.log.fault_free.covers(now..now + Duration::from_nanos(1), RECOVERY) {
             self.testbed.recorder.recording.has_recovered_for_check = !is_healed;
             self.recover()?;
         }
