@@ -165,8 +165,8 @@ impl Test<'_> {
         }
     }
 
-    /// Heals the faults, and gives the values with the rule `converge` time to catch up. The second part of that time has
-    /// operations, because a correct follower may learn of old entries only together with a new one.
+    /// Heals the faults, and gives the values with the rule `converge` time to catch up. The second part of that time
+    /// has operations, because a correct follower may learn of old entries only together with a new one.
     fn await_converging_facts(&mut self, outcome: &mut Outcome) -> Result<(), TestError> {
         let Some(facts) = self.testbed.router.cluster.facts().cloned().filter(FactChecker::set_targets) else {
             return Ok(());
