@@ -14,7 +14,7 @@ use serde_json::{Value as Json, json};
 
 use super::mutants::{assert_found, engine};
 use crate::gossip_meta::Meta;
-use crate::swarm::report::FailedCase;
+use crate::swarm::FailedCase;
 
 /// A function that alters a received message and the contents of its `meta` field.
 type Misread = Box<dyn FnMut(&mut Json, &mut Meta<'_>)>;
