@@ -41,6 +41,7 @@ mod stuck;
 mod suspicions;
 pub mod text;
 mod topic;
+mod topology;
 mod transactions;
 mod unexplained;
 
@@ -511,6 +512,9 @@ impl ExplainedAnomalies {
         // latest is the least likely to be part of a normal start.
         let mut counts = [explanations.len(), uncounted.len()];
         explanations.extend(uncounted);
+        for explanation in &mut explanations {
+            topology::add_hint(evidence, explanation);
+        }
         if let Some(exception) = exceptions.pop() {
             explanations.insert(explanations.len().min(1), exception);
             counts[usize::from(counts[0] == 0)] += 1;

@@ -63,6 +63,8 @@ pub struct TestConfig {
     pub time_limit: Duration,
     /// How long a node may take to reply to `init`.
     pub init_timeout: Duration,
+    /// Whether random loss and lateness wait for the end of the setup, and restarted nodes are set up again.
+    pub has_reliable_setup: bool,
     /// How long a client waits for a reply; `None` for the workload's own timeout.
     pub client_timeout: Option<Duration>,
     /// Latency between servers.
@@ -155,6 +157,7 @@ impl Default for TestConfig {
             rate: 5.0,
             time_limit: Duration::from_secs(60),
             init_timeout: INIT_TIMEOUT,
+            has_reliable_setup: false,
             client_timeout: None,
             latency: Latency { shape: Shape::Constant, mean_ms: 0 },
             delivery: Delivery::Held,
@@ -270,7 +273,8 @@ impl TestConfig {
     pub(crate) fn set_up_request(&self) -> Option<Request> {
         let built_in =
             self.workload.descriptor().built_in.as_ref().filter(|_| !matches!(self.subject, NodeSource::Server(_)))?;
-        (built_in.set_up)(&self.workload_options(), &self.nodes)
+        let request = (built_in.set_up)(&self.workload_options(), &self.nodes)?;
+        Some(Request { timeout: self.own_request_timeout(request.timeout), ..request })
     }
 
     /// Returns the settings of the simulated network.

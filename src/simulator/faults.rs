@@ -17,15 +17,24 @@ use crate::testbed::Testbed;
 use crate::testbed::error::TestError;
 use crate::testbed::remark::{NodeEvent, Remark};
 use crate::testbed::router::{CLEAN_EXIT, ClientCondition};
-use crate::workload::client::ClientReply;
+use crate::testbed::startup::setup_problem;
+use crate::workload::client::{ClientReply, Request};
 use damage::DamageLog;
 use disks::{Disks, Events};
 
-/// A restart in progress. The nemesis is busy until every restarted node has replied to `init`.
+/// A request that a restarted node must reply to before clients can reach it.
+#[derive(Debug)]
+struct StartupRequest {
+    client: usize,
+    node: usize,
+    /// The workload's setup request, or `None` for `init`.
+    setup: Option<Request>,
+}
+
+/// A restart in progress. The nemesis is busy until every restarted node is ready.
 #[derive(Debug, Default)]
 struct PendingRestart {
-    /// The outstanding `init` requests, as pairs of client ID and node index.
-    awaited: Vec<(usize, usize)>,
+    awaited: Vec<StartupRequest>,
     /// The name and the value of the operation to record in the history when the restart completes.
     done: (&'static str, Value),
 }
@@ -68,9 +77,9 @@ impl Injector {
         self.restart.awaited.is_empty()
     }
 
-    /// Returns whether this client has sent `init` to a restarted node.
+    /// Returns whether this client has sent `init` or the setup request to a restarted node.
     pub(crate) fn awaits(&self, client: usize) -> bool {
-        self.restart.awaited.iter().any(|(sender, _)| *sender == client)
+        self.restart.awaited.iter().any(|request| request.client == client)
     }
 
     /// Records the nodes that have just exited after a disk error, or have left the test.
@@ -86,11 +95,11 @@ impl Injector {
             testbed.log.fault_free.on_instant(testbed.elapsed());
         }
         // A restart does not wait for a node that has left, or that has crashed on its damaged files.
-        while let Some(index) = self.restart.awaited.iter().position(|(_, node)| {
+        while let Some(index) = self.restart.awaited.iter().position(|StartupRequest { node, .. }| {
             let has_crashed = testbed.router.crashed_at[*node].is_some();
             testbed.router.departed.contains(node) || has_crashed && self.damage.has_damaged(*node)
         }) {
-            let (client, node) = self.restart.awaited.swap_remove(index);
+            let StartupRequest { client, node, .. } = self.restart.awaited.swap_remove(index);
             testbed.router.close_client(client);
             self.complete_restart(testbed, node);
         }
@@ -225,21 +234,34 @@ impl Injector {
         Ok(())
     }
 
-    /// Handles the result of a restarted node's `init`.
+    /// Handles the result of a restarted node's `init` or setup request.
     pub(crate) fn on_restarted(
         &mut self,
         testbed: &mut Testbed<'_>,
         client: usize,
         reply: ClientReply,
     ) -> Result<(), TestError> {
-        testbed.router.close_client(client);
-        let index = self.restart.awaited.iter().position(|(sender, _)| *sender == client);
-        let (_, node) = self.restart.awaited.swap_remove(index.expect("the client sent `init` to a restarted node"));
-        if let Some(what) = testbed.init_problem(node, client, reply) {
+        let index = self.restart.awaited.iter().position(|request| request.client == client);
+        let StartupRequest { node, setup, .. } =
+            self.restart.awaited.swap_remove(index.expect("a restart awaits this client"));
+        // The client of a setup request stays open, as at the first start.
+        let problem = if let Some(request) = &setup {
+            setup_problem(request, reply)
+        } else {
+            testbed.router.close_client(client);
+            testbed.init_problem(node, client, reply)
+        };
+        if let Some(what) = problem {
             let why = if self.restart.done.0 == RESTART { "exited on a disk error and was" } else { "was killed and" };
             return Err(testbed.startup_error(node, format!("{what} (after it {why} restarted)")));
         }
-        self.complete_restart(testbed, node);
+        if setup.is_none()
+            && let Some((client, request)) = testbed.repeat_setup(node)
+        {
+            self.restart.awaited.push(StartupRequest { client, node, setup: Some(request) });
+        } else {
+            self.complete_restart(testbed, node);
+        }
         Ok(())
     }
 
@@ -307,7 +329,7 @@ impl Injector {
         testbed.router.paused[node] = false;
         testbed.router.network.expect_init(node);
         let client = testbed.launch(node)?;
-        self.restart.awaited.push((client, node));
+        self.restart.awaited.push(StartupRequest { client, node, setup: None });
         Ok("started")
     }
 }

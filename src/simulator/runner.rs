@@ -178,6 +178,7 @@ impl Test<'_> {
     fn run_operations(&mut self) -> Result<Outcome, TestError> {
         let config = self.config;
         self.testbed.set_message_loss(config.loss);
+        self.testbed.router.network.postpone_at_random(config.late);
         let pause = self.testbed.delays.beginning();
         self.idle_for(pause)?;
         let has_final_state = self.has_final_state();
@@ -386,7 +387,7 @@ impl Test<'_> {
         }
     }
 
-    /// Waits until every restarted node has replied to `init`.
+    /// Waits until every restarted node is ready.
     fn await_restart(&mut self) -> Result<(), TestError> {
         self.handle_replies()?;
         while !self.injector.is_idle() {

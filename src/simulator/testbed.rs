@@ -11,7 +11,7 @@ pub(crate) mod recording;
 pub(crate) mod remark;
 pub(crate) mod request_log;
 pub(crate) mod router;
-mod startup;
+pub(crate) mod startup;
 
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind, Process};
@@ -71,7 +71,11 @@ impl<'a> Testbed<'a> {
         let mut network = Network::new(config.conditions(), config.seed);
         let delays = |stream_id| Delays::new(config.jitter, config.seed, stream_id);
         network.delay(delays(4));
-        network.postpone_at_random(config.late);
+        if config.has_reliable_setup {
+            network.lose(0.0);
+        } else {
+            network.postpone_at_random(config.late);
+        }
         cluster.delay(delays(5).with_instant_logs(config.has_instant_logs));
         cluster.wire(network.socket_links());
         cluster.set_processors(config.processors);

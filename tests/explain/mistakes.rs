@@ -232,3 +232,14 @@ fn every_report_shows_the_cause_and_the_diagram_once() {
         assert_eq!(report.matches(diagram).count(), 1, "{report}");
     }
 }
+
+#[test]
+fn a_restarted_node_gets_its_topology_again_or_a_hint_says_that_it_has_none() {
+    let plan = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs/restart.toml");
+    let options = format!("-w broadcast --node-count 2 --scenario {plan}");
+    assert_hint("neighborly", &options, &json!({"type": "no-topology", "node": "n1"}), &[]);
+    if is_possible() {
+        let run = Run::with("mistakes.py", &format!("{options} --reliable-setup --virtual-time -- neighborly"), 1);
+        assert!(run.printed.contains("Everything looks good!"), "{}", run.printed);
+    }
+}

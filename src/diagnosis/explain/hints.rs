@@ -22,6 +22,12 @@ facts! {
 
         // Sets.
 
+        /// A restarted broadcast node got no new `topology`, and sent the other nodes at most replies.
+        NoTopology { node: String, restarted_us: i64 } => format!(
+            "{node} restarted at {} and has since received no `topology` and sent no request to another node. \
+             Maelstrom sends `topology` only once; --reliable-setup repeats it.",
+            seconds(*restarted_us)
+        ),
         /// A node had the value, received other values from `sender`, and then omitted the value from the read `op`.
         ValueReplaced {
             node: String,
@@ -318,6 +324,7 @@ impl Hint {
         match self {
             Self::NoCommunication => "nodes never communicate",
             Self::LateReply { .. } => "reply after the client's timeout",
+            Self::NoTopology { .. } => "no topology after a restart",
             Self::ValueReplaced { .. } => "value disappeared from a node",
             Self::ReplyBeforeReplication { .. } => "reply before replication",
             Self::NotPassedOn { .. } => "value not forwarded",

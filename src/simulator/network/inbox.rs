@@ -30,7 +30,7 @@ const WAKING: Duration = Duration::from_micros(50);
 /// The messages that a receiver may get. A restarted node passes through these stages in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Admission {
-    /// Only `init`, which is the message with this ID.
+    /// Only `init` or the setup request, which is the message with this ID.
     Init(u64),
     /// Messages from nodes and services, which the node may need to reply to `init`.
     Servers,

@@ -14,8 +14,8 @@ impl Network {
         self.on_inbox_changed(receiver, now, Fate::Discarded);
     }
 
-    /// Lets nothing reach a node before the next message that is sent, which must be its `init`. Messages from clients
-    /// then wait for [`Network::admit_clients`].
+    /// Lets nothing reach a node before the next message that is sent, which must be its `init` or its setup request.
+    /// Messages from clients then wait for [`Network::admit_clients`].
     pub fn expect_init(&mut self, node: usize) {
         self.receivers[node].inbox.admission = Admission::Init(self.next_id);
     }

@@ -59,6 +59,7 @@ fn random_test(seed: u64) -> TestConfig {
         aims_faults: rng.random(),
         reads_back: rng.random(),
         has_short_recovery: rng.random(),
+        has_reliable_setup: seed.is_multiple_of(2),
         durable,
         virtual_time: true,
         seed,

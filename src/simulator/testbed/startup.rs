@@ -104,9 +104,7 @@ impl Testbed<'_> {
         self.router.watch.on_phase(Phase::SettingUp);
         let clients: Vec<usize> =
             (0..self.config.nodes.len()).map(|node| self.router.open_client(node, node)).collect();
-        let Some(mut request) = self.config.set_up_request() else { return Ok(()) };
-        request.timeout = self.config.own_request_timeout(request.timeout);
-        let request_type = request.reply.kind.trim_end_matches("_ok");
+        let Some(request) = self.config.set_up_request() else { return Ok(()) };
         let start = self.router.cluster.now();
         let mut round = RequestRound::new(clients.len(), start, || self.delays.setting_up());
         while !round.is_over() {
@@ -116,14 +114,24 @@ impl Testbed<'_> {
             }
             self.router.turn(round.next_due())?;
             while let Some((node, _, reply)) = self.router.next_reply() {
-                if let Err(reason) = reply.validate(|members| request.reply.violation(members)) {
-                    return Err(self.startup_error(node, reason.describe_request(request_type)));
+                if let Some(what) = setup_problem(&request, reply) {
+                    return Err(self.startup_error(node, what));
                 }
                 round.on_reply(node);
             }
-            self.check_can_reply(request_type, &round)?;
+            self.check_can_reply(request_type(&request), &round)?;
         }
         Ok(())
+    }
+
+    /// Under `--reliable-setup`, makes the workload's setup request the next message of a restarted node. Returns the
+    /// ID of its client and the request.
+    pub(crate) fn repeat_setup(&mut self, node: usize) -> Option<(usize, Request)> {
+        let request = self.config.has_reliable_setup.then(|| self.config.set_up_request())??;
+        let client = self.router.open_client(node, node);
+        self.router.network.expect_init(node);
+        self.router.send_request(client, &request);
+        Some((client, request))
     }
 
     /// Fails if a node can no longer send an outstanding reply because it is muted or has exited.
@@ -193,6 +201,16 @@ impl Testbed<'_> {
         let output_tail = self.router.cluster.output_tail(node);
         TestError::Unready { node: self.config.nodes[node].clone(), what, output_tail }
     }
+}
+
+fn request_type(request: &Request) -> &'static str {
+    request.reply.kind.trim_end_matches("_ok")
+}
+
+/// Checks the reply to a setup request. Returns a description of the problem, worded to follow the node's name.
+pub(crate) fn setup_problem(request: &Request, reply: ClientReply) -> Option<String> {
+    let reason = reply.validate(|members| request.reply.violation(members)).err()?;
+    Some(reason.describe_request(request_type(request)))
 }
 
 #[cfg(test)]

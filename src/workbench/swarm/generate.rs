@@ -88,6 +88,7 @@ impl Swarm {
             durable: self.durable,
             virtual_time: true,
             rules: RULES,
+            has_reliable_setup: generator != SwarmGenerator::Classic,
             seed,
             ..default
         };

@@ -11,6 +11,7 @@ impl Oracle {
     pub(super) fn hint_holds(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         match fact.text("type") {
             "no-communication" => Some(self.between_servers().next().is_none()),
+            "no-topology" => Some(self.lacks_topology(fact)),
             "late-reply" => self.was_late(fact),
             "value-replaced" => self.was_replaced(fact, context),
             "reply-before-replication" => self.was_acknowledged_early(fact, context),
@@ -24,6 +25,16 @@ impl Oracle {
             "same-ids-on-each-node" => self.match_across_nodes(fact),
             _ => self.mistake_holds(fact, context),
         }
+    }
+
+    fn lacks_topology(&self, fact: &Value) -> bool {
+        let node = fact.text("node");
+        self.outages(node, "started").filter(|us| fact["restarted_us"] == *us).any(|restarted| {
+            let is_later = |it: &&Value| self.sent_us(it) >= restarted;
+            let is_request = |it: &Value| it["src"] == *node && it["body"]["in_reply_to"].is_null();
+            !self.messages.iter().filter(is_later).any(|it| it["dest"] == *node && it["body"]["type"] == "topology")
+                && !self.between_servers().filter(is_later).any(is_request)
+        })
     }
 
     fn was_late(&self, fact: &Value) -> Option<bool> {

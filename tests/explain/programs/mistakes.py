@@ -283,4 +283,17 @@ def halves(body: dict, ok: Callable[..., None]) -> None:
     ok(id=10**18 + next(count) // 2)
 
 
+def neighborly(body: dict, ok: Callable[..., None]) -> None:
+    """Sends each value to the neighbors that `topology` has named."""
+    if body["type"] == "read":
+        return ok(messages=list(values))
+    if body["type"] == "topology":
+        state.update(body["topology"])
+    else:
+        values.add(body["message"])
+    for neighbor in state.get(node.id, []) if body["type"] == "broadcast" else []:
+        node.send(neighbor, {"type": "news", "message": body["message"]})
+    return ok()
+
+
 node.serve(globals()[sys.argv[1]])

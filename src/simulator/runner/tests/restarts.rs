@@ -1,7 +1,9 @@
-//! Tests which nodes a restart starts, and what they receive first.
+//! Tests which nodes a restart starts, and what a starting node receives first.
 
 use gossip_gloomers_runtime::time::Duration;
+use serde_json::{Value as Json, json};
 
+use super::{Script, Scripted, config, echo, kind_of};
 use crate::nemesis::FaultSpans;
 use crate::runner::{HostResources, Outcome, TestConfig, Unwatched, execute};
 use crate::scenario::{Scenario, ScenarioAction, ScenarioStep};
@@ -42,4 +44,25 @@ fn a_request_waits_until_the_restarted_node_has_replied_to_init() {
     let outcome = run(&[(0, "slow n0 100ms"), (100, "kill n0"), (200, "start"), (210, request)]);
     // The node takes 100 ms for `init`, and another 100 ms for the request.
     assert_eq!(outcome.requests.requests[0].ended, Duration::from_millis(400));
+}
+
+#[test]
+fn a_reliable_setup_loses_no_message_before_the_nodes_are_ready() {
+    // The node replies to `init` once a service has replied to it.
+    let script = |node| -> Script {
+        let (mut init, mut echo) = (Json::Null, echo(node));
+        Box::new(move |message| match kind_of(message) {
+            "init" => {
+                init = message.clone();
+                vec![json!({"src": "n0", "dest": "lin-tso", "body": {"type": "ts", "msg_id": 1}}).to_string()]
+            }
+            "ts_ok" => echo(&init),
+            _ => echo(message),
+        })
+    };
+    for has_reliable_setup in [false, true] {
+        let config = TestConfig { workload: WorkloadKind::Echo, loss: 1.0, has_reliable_setup, ..config(1) };
+        let result = crate::runner::run(&config, &mut Scripted::new(1, script), &mut Unwatched);
+        assert_eq!(result.is_ok(), has_reliable_setup);
+    }
 }
