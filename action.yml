@@ -13,8 +13,8 @@ inputs:
     default: ""
   tests:
     description: >-
-      One test per line. Each line is `challenges`, `regress FOLDER`, or a workload followed by options, such as
-      `broadcast --node-count 5 --rate 10`. The options go to `gloomers test`, or to `gloomers swarm` if `seeds` is set
+      One test per line. Each line is `challenges`, `regress FOLDER`, options such as `--challenge 3c`, or a workload
+      followed by options. The options go to `gloomers test`, or to `gloomers swarm` if `seeds` is set
     required: true
   arguments:
     description: Arguments for the node, on one or more lines. Shell quoting applies, but nothing is expanded

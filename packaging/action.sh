@@ -112,6 +112,7 @@ while IFS= read -r line; do
         arguments=("${words[@]:index+1}" ${arguments[@]+"${arguments[@]}"})
         words=("${words[@]:0:index}")
     done
+    [[ ${words[0]} == -* || ${words[0]} == challenges || ${words[0]} == regress ]] || words=(-w "${words[@]}")
     subject=()
     if has_option --server; then
         # The shared arguments are meant for the program in `bin`.
@@ -145,11 +146,11 @@ while IFS= read -r line; do
         command=(gloomers "${words[@]}" ${subject[@]+"${subject[@]}"} --markdown "$summary"
             --junit "gloomers-$number.xml" --quiet)
     elif [[ $seeds != 0 ]]; then
-        command=(gloomers swarm -w "${words[@]}" ${subject[@]+"${subject[@]}"} --seeds "$seeds" --shard "$shard"
+        command=(gloomers swarm "${words[@]}" ${subject[@]+"${subject[@]}"} --seeds "$seeds" --shard "$shard"
             --markdown "$summary" --json "gloomers-$number-${shard//\//-of-}.json"
             --junit "gloomers-$number-${shard//\//-of-}.xml" --quiet)
     else
-        command=(gloomers test -w "${words[@]}" ${subject[@]+"${subject[@]}"} ${clock[@]+"${clock[@]}"}
+        command=(gloomers test "${words[@]}" ${subject[@]+"${subject[@]}"} ${clock[@]+"${clock[@]}"}
             --markdown "$summary" --junit "gloomers-$number.xml" --quiet)
     fi
     if [[ ${#arguments[@]} -gt 0 && ${words[0]} == challenges ]]; then

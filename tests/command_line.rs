@@ -2,6 +2,7 @@
 
 mod action;
 pub(crate) mod cause;
+mod challenge;
 mod check;
 mod checker;
 mod completion;

@@ -128,6 +128,8 @@ pub struct TestConfig {
     pub allows_exit: bool,
     /// The options that make the verdict stricter or more lenient than Maelstrom's.
     pub rules: Rules,
+    /// Whether the verdict follows the rules for a solution to a challenge, unless the test is strict.
+    pub has_challenge_rules: bool,
     /// The seed of all random choices.
     pub seed: u64,
 }
@@ -189,6 +191,7 @@ impl Default for TestConfig {
             damages_minority: false,
             allows_exit: false,
             rules: Rules::default(),
+            has_challenge_rules: false,
             seed: 0,
         }
     }

@@ -98,8 +98,11 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         ..Results::with_report(checked.report, history, &options, Some(&outcome.counts))
     };
     let is_plan = config.scenario.plan().is_some();
-    let standard =
-        if is_plan && !config.rules.is_strict { Standard::Plan } else { Standard::of(config.rules.is_strict) };
+    let standard = match (config.rules.is_strict, is_plan) {
+        (false, true) => Standard::Plan,
+        (false, false) if config.has_challenge_rules => Standard::Challenge,
+        (is_strict, _) => Standard::of(is_strict),
+    };
     let mut checks = outcomes::of_results(&results);
     let progress = progress::check(&outcome.requests, config);
     let excuses = Excuses::of(outcome, config, &results, &progress);

@@ -28,6 +28,7 @@ use gossip_gloomers_simulator::regression::RegressionTest;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
+use crate::report::challenges::Challenge;
 pub(crate) use case::print_command_on_panic;
 use case::{CaseOutcome, corpus_entry, run_case, shrink_case};
 use coverage::Coverage;
@@ -90,6 +91,8 @@ pub struct Swarm {
     pub arguments: Vec<String>,
     pub seeds: Seeds,
     pub generator: SwarmGenerator,
+    /// The challenge whose conditions every test has. Its options are among the other fields, except for its load.
+    pub challenge: Option<&'static Challenge>,
     /// The tests of a corpus, which run before the seeds.
     pub stored: Vec<RegressionTest>,
     /// Whether the report says how to store each kind of failure in a corpus.
@@ -122,6 +125,7 @@ impl Swarm {
             arguments: Vec::new(),
             seeds: Seeds { first: 1, count: DEFAULT_SEEDS, corpus: Vec::new(), shard: Shard::WHOLE },
             generator: SwarmGenerator::default(),
+            challenge: None,
             stored: Vec::new(),
             keeps_plans: false,
             shrinks: true,
@@ -155,7 +159,8 @@ impl Swarm {
         let options = names.filter_map(|name| Some(format!(" --{name} {}", value(name)?).trim_end().to_owned()));
         // The reports of earlier releases name no generator, and theirs is the classic one.
         let generator = if self.generator == SwarmGenerator::Classic { "" } else { " --generator aimed" };
-        [self.workload.name(), generator, &options.collect::<String>()].concat()
+        let generator = self.challenge.map_or_else(|| generator.to_owned(), |it| format!(" --challenge {}", it.id()));
+        [self.workload.name(), &generator, &options.collect::<String>()].concat()
     }
 
     /// Returns the test of a case, and the way to print its command.

@@ -58,6 +58,15 @@ fn a_test_line_may_contain_quotes_a_comment_and_node_arguments() {
 }
 
 #[test]
+fn a_line_may_start_with_a_challenge_in_place_of_a_workload() {
+    if !tools::has(SUBJECT, "bash") {
+        return;
+    }
+    let (status, text, calls) = record_calls(&[("TESTS", "--challenge 3c")]);
+    assert!(status == Some(0) && calls.starts_with("[test][--challenge][3c][--bin]"), "{calls}{text}");
+}
+
+#[test]
 fn a_backslash_continues_a_line_unless_it_is_escaped_or_in_a_comment() {
     if !tools::has(SUBJECT, "bash") {
         return;

@@ -15,6 +15,7 @@ mod table;
 mod values;
 
 pub use definition::{Command, Group, TestOption};
+pub use load::NODE_OPTIONS;
 pub use overrides::{InvalidValue, Overrides};
 pub use table::{all, named, with_store};
 pub use values::{BareNumber, Refusal, duration};

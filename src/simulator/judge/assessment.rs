@@ -17,6 +17,8 @@ pub enum Standard {
     /// Those, the [caveats](Check::is_caveat) and values that a final read lacks, because a plan must not pass on a
     /// node that does not work.
     Plan,
+    /// The same checks as in a plan, under `--challenge-rules`.
+    Challenge,
     /// All checks.
     Strict,
 }
@@ -32,7 +34,7 @@ impl Standard {
         let lacks_value = check == Check::Gloomers && anomalies.contains(&SetAnomaly::Missing.name());
         // A test that was cut short has its own exit status.
         let counts_in_plan = lacks_value || check.is_caveat() && check != Check::Completed;
-        !check.is_strict() || self == Self::Strict || self == Self::Plan && counts_in_plan
+        !check.is_strict() || self == Self::Strict || self != Self::Maelstrom && counts_in_plan
     }
 }
 
@@ -134,7 +136,7 @@ impl Assessment {
     /// counts only in a plan comes last, so that a test and its plan have the same signature.
     pub fn failure(&self) -> Option<Failure> {
         let failed = self.checks.iter().filter(|check| check.result == CheckResult::Failed);
-        let order = |it: &&CheckOutcome| (self.standard == Standard::Plan && it.check.is_strict(), it.check.rank());
+        let order = |it: &&CheckOutcome| (self.standard != Standard::Strict && it.check.is_strict(), it.check.rank());
         failed.min_by_key(order).map(Failure::of_check)
     }
 }

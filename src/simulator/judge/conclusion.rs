@@ -39,7 +39,11 @@ impl Assessment {
             }
             (Some(_), _) => " (--strict would fail the test)".to_owned(),
             (None, rules) if is_due_to_standard => {
-                let standard = if self.standard == Standard::Plan { "as a plan" } else { "with --strict" };
+                let standard = match self.standard {
+                    Standard::Plan => "as a plan",
+                    Standard::Challenge => "with --challenge-rules",
+                    Standard::Maelstrom | Standard::Strict => "with --strict",
+                };
                 format!(" {standard}{}", rules.map(|rules| format!(" ({rules})")).unwrap_or_default())
             }
             (None, _) => String::new(),

@@ -4,6 +4,7 @@
 //! field in the arguments of its command, or in `groups.rs` if several commands have it.
 
 mod arguments;
+mod challenge;
 mod config_file;
 mod error;
 mod groups;
@@ -17,6 +18,7 @@ mod typo;
 use std::ffi::OsString;
 
 pub(super) use arguments::TestArguments;
+pub(super) use challenge::{ChallengeArgument, WithChallenge};
 pub use error::Rejection;
 pub(super) use groups::{
     CheckTimeout, CommonArguments, ConfigFile, JsonFile, OUTPUT, Printing, ReportFiles, StoreConfigFile, change,

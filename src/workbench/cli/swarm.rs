@@ -22,8 +22,8 @@ use progress::SwarmProgress;
 
 use super::options::help::{DURATIONS, workload_names, workloads};
 use super::options::{
-    CheckTimeout, CommonArguments, ConfigFile, OptionReader, Rejection, ReportFiles, TableArguments, change,
-    clock_note, node_errors, with_default_in_steps,
+    ChallengeArgument, CheckTimeout, CommonArguments, ConfigFile, OptionReader, Rejection, ReportFiles, TableArguments,
+    WithChallenge, change, clock_note, node_errors, with_default_in_steps,
 };
 use super::output::warn;
 use super::{Output, reject};
@@ -42,6 +42,8 @@ const AFTER_HELP: &str = "Each seed determines the cluster size, the request rat
     If a program replies to a client that has stopped waiting, for example after a pause, its \
     later output is ignored, as in Maelstrom, and the test is undecided. A swarm saves no runs, and adds \
     --store to the commands that it prints.\n\n\
+    With --challenge, the seed determines only the length, the rate, the timing of the faults, the jitter and the \
+    CPUs, and --challenge-rules takes the place of --strict.\n\n\
     A swarm can be split across machines. Each machine runs one shard, as in --shard 3/16 --json 3.json, and \
     `gloomers swarm merge *.json` prints the combined report. In a Kubernetes indexed job, or a Slurm job array that \
     starts at 1, --shard auto/16 takes the shard number from the task index.\n\n\
@@ -57,6 +59,8 @@ const AFTER_HELP: &str = "Each seed determines the cluster size, the request rat
 pub(super) struct SwarmArguments {
     #[command(subcommand)]
     command: Option<SwarmCommand>,
+    #[command(flatten)]
+    challenge: ChallengeArgument,
     #[command(flatten)]
     table: TableArguments<{ Command::Swarm as u8 }>,
     #[command(flatten)]
@@ -112,7 +116,7 @@ struct SeedArguments {
     #[arg(long)]
     no_shrink: bool,
     /// How seeds become tests
-    #[arg(long, value_name = "NAME", value_enum, default_value_t)]
+    #[arg(long, value_name = "NAME", value_enum, default_value_t, conflicts_with = "challenge")]
     generator: SwarmGenerator,
     /// Run only one shard of the seeds, such as 3/16
     #[arg(long, value_name = "K/N")]
@@ -147,16 +151,19 @@ struct StopConditions {
 /// Validates the arguments.
 fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
     let SwarmArguments { table, selection, common, .. } = arguments;
+    let mut reader = OptionReader::of(&arguments.config);
+    let WithChallenge { challenge, table, node_arguments } =
+        arguments.challenge.complete(table, &arguments.arguments, &["rate", "time-limit"], &mut reader)?;
     if !table.has("workload") && !table.has("client") {
         return Err(Rejection::error("Missing required argument: --workload NAME"));
     }
-    let mut reader = OptionReader::of(&arguments.config);
-    let nodes = reader.value("node-count", arguments.node_count.as_ref(), read_nodes);
+    let node_count = arguments.node_count.clone().or_else(|| challenge?.value("node-count").map(str::to_owned));
+    let nodes = reader.value("node-count", node_count.as_ref(), read_nodes);
     // A scenario must fit the smallest cluster.
     let smallest = TestConfig::numbered_nodes(nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start()));
     let base = TestConfig { workload: WorkloadKind::Custom, nodes: smallest, seed: 1, ..TestConfig::default() };
-    let mut overrides = reader.table(table, TestConfig { arguments: arguments.arguments.clone(), ..base });
-    reader.errors.extend(remove_fixed_switches(&mut overrides));
+    let mut overrides = reader.table(&table, TestConfig { arguments: node_arguments, ..base });
+    reader.errors.extend(remove_fixed_switches(&mut overrides, challenge.is_some()));
     let check_timeout = reader.check_timeout(&arguments.check_timeout);
     let count = reader.count("seeds", selection.seeds.as_ref(), u64::MAX);
     let jobs = reader.count("jobs", selection.jobs.as_ref(), u16::MAX);
@@ -189,7 +196,8 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
         known: KnownKinds(known),
         jobs: jobs.map_or_else(|| thread::available_parallelism().map_or(1, usize::from), usize::from),
         nodes,
-        faults: has_faults.then_some(given.nemesis),
+        challenge,
+        faults: (has_faults || challenge.is_some()).then_some(given.nemesis),
         durable: if has_durable { given.durable } else { is_built_in && needs_disks },
         overrides,
         check_timeout,
@@ -210,9 +218,10 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
 }
 
 /// Removes the switches that are the same in every swarm. Returns an error for each that asks for the opposite.
-fn remove_fixed_switches(overrides: &mut Overrides) -> Vec<String> {
+fn remove_fixed_switches(overrides: &mut Overrides, has_challenge: bool) -> Vec<String> {
     let mut errors = Vec::new();
-    for (name, is_on) in options::all().filter_map(|option| Some((option.name, option.fixed_in_swarm?))) {
+    let fixed = options::all().filter(|option| !(has_challenge && option.name == "strict"));
+    for (name, is_on) in fixed.filter_map(|option| Some((option.name, option.fixed_in_swarm?))) {
         if overrides.text(name).is_some_and(|text| text != is_on.to_string()) {
             errors.push(format!("--{name} is always {} in a swarm", if is_on { "on" } else { "off" }));
         }
@@ -393,6 +402,26 @@ mod tests {
         assert_eq!((seeds(&swarm), swarm.jobs), ((70, 5), 3));
         assert_eq!(swarm.config(70).arguments, ["--max-staleness", "1s"]);
         assert_eq!(swarm.config(71).time_limit, Duration::from_secs(4));
+    }
+
+    #[test]
+    fn a_challenge_gives_its_options_to_a_test_and_its_conditions_to_every_seed() {
+        let test = |line: &str| {
+            let words = std::iter::once("--virtual-time").chain(line.split_whitespace()).map(Into::into);
+            crate::cli::options::TestOptions::parse(words).expect("valid input").config
+        };
+        for challenge in &crate::report::challenges::ALL {
+            let (line, own) = (format!("--challenge {}", challenge.id()), test(&challenge.command()));
+            assert_eq!(test(&line), own);
+            let swarm = swarm(&line).expect("valid input");
+            for drawn in (0..30).map(|seed| swarm.config(seed)) {
+                let TestConfig { seed, rate, time_limit, nemesis_interval, jitter, rules, .. } = drawn;
+                assert!(rate <= own.rate && time_limit <= own.time_limit && !rules.is_strict, "{drawn:?}");
+                let mut wanted = TestConfig { seed, rate, time_limit, nemesis_interval, jitter, rules, ..own.clone() };
+                (wanted.has_challenge_rules, wanted.has_short_recovery, wanted.has_reliable_setup) = (true, true, true);
+                assert_eq!(drawn, wanted);
+            }
+        }
     }
 
     #[test]

@@ -32,7 +32,7 @@ fn the_words_the_status_the_json_and_junit_never_contradict_each_other() {
     let ends = [None, Some(EarlyEnd::Interrupted), Some(EarlyEnd::Stopped), Some(EarlyEnd::Aborted)];
     for combination in 0..5_usize.pow(4) {
         let chosen = [1, 5, 25, 125].map(|place| all_results()[combination / place % 5].clone());
-        for standard in [Standard::Maelstrom, Standard::Plan, Standard::Strict] {
+        for standard in [Standard::Maelstrom, Standard::Plan, Standard::Challenge, Standard::Strict] {
             for (early_end, is_discounted) in ends.map(|end| (end, false)).into_iter().chain([(None, true)]) {
                 let mut all: Vec<_> =
                     CHECKS.iter().zip(&chosen).map(|(check, it)| outcome(*check, it.0.clone())).collect();
@@ -81,7 +81,8 @@ fn assert_agreement(assessment: &Assessment, all: &[CheckOutcome], maelstrom: Op
         assert!(!case.is_some_and(|case| matches!(case.result, CaseResult::Passed)), "{}", context());
         let is_optional = matches!(
             (standard, outcome.check),
-            (Standard::Maelstrom, Check::Converged | Check::Progress) | (Standard::Plan, Check::Converged)
+            (Standard::Maelstrom, Check::Converged | Check::Progress)
+                | (Standard::Plan | Standard::Challenge, Check::Converged)
         );
         let has_recovered = matches!(outcome.result, CheckResult::Excused(Excuse::Recovered(_)));
         assert!(status != 0 || is_optional || has_recovered, "{}", context());

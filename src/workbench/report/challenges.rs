@@ -17,7 +17,7 @@ pub use shortcoming::Shortcoming;
 pub use table::{Grade, Table, TableFormat};
 
 /// One challenge.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 #[non_exhaustive]
 pub struct Challenge {
     /// The name, such as `3d`.
@@ -37,7 +37,7 @@ pub struct Challenge {
 }
 
 /// The results of another solution.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Published {
     /// The metrics, formatted as in the table.
     pub metrics: &'static str,
@@ -169,6 +169,22 @@ impl Challenge {
 
     const fn best(self, metrics: &'static str, source: &'static str) -> Self {
         Self { best: Some(Published { metrics, source }), ..self }
+    }
+
+    /// Returns the name as `--challenge` takes it, such as `6b-cut`.
+    pub fn id(&self) -> String {
+        self.name.replace(',', "").replace(' ', "-")
+    }
+
+    /// Returns the value that the challenge gives to the option with this long name.
+    pub fn value(&self, name: &str) -> Option<&'static str> {
+        let flag = if name == "workload" { "-w".to_owned() } else { format!("--{name}") };
+        self.options.split_whitespace().skip_while(|word| *word != flag).nth(1)
+    }
+
+    /// Returns the IDs of a workload's challenges.
+    pub fn ids_of(workload: WorkloadKind) -> Vec<String> {
+        ALL.iter().filter(|it| it.value("workload") == Some(workload.name())).map(Self::id).collect()
     }
 
     /// Returns all arguments to `gloomers test`, including the node arguments.

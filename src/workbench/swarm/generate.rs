@@ -4,6 +4,7 @@
 //! Older corpora store only seeds, so the classic generator's calls to the random number generator must not change.
 
 mod aimed;
+mod challenge;
 
 use std::ops::RangeInclusive;
 
@@ -98,7 +99,9 @@ impl Swarm {
         let is_named = |fault: &Fault| self.faults.as_ref().is_some_and(|named| named.contains(fault));
         let others = Fault::ALL.into_iter().filter(|fault| !Fault::STANDARD.contains(fault));
         config.nemesis.extend(others.filter(|_| rng.random()).filter(is_named));
-        if generator == SwarmGenerator::Aimed {
+        if let Some(challenge) = self.challenge {
+            config = self.within(challenge, config, rng);
+        } else if generator == SwarmGenerator::Aimed {
             self.aim(&mut config);
         }
         self.apply_overrides(&mut config);

@@ -16,7 +16,7 @@ use crate::workload::WorkloadKind;
 const MAX_THREADS: usize = 100_000;
 
 /// The options that add nodes to a test, in the order of protocol §4.3.
-pub(super) const NODE_OPTIONS: [&str; 4] = ["nodes-file", "node-count", "nodes", "node"];
+pub const NODE_OPTIONS: [&str; 4] = ["nodes-file", "node-count", "nodes", "node"];
 
 pub(super) const OPTIONS: &[TestOption] = &[
     TestOption {
@@ -76,6 +76,16 @@ pub(super) const OPTIONS: &[TestOption] = &[
             (test.rules.is_strict && text == "false").then(|| "--strict is always on with --client".to_owned())
         },
         show: |test| one(test.rules.is_strict),
+        ..OPTION
+    },
+    TestOption {
+        name: "challenge-rules",
+        commands: &[Test],
+        group: Group::Verdict,
+        help: "The part of --strict that a swarm with --challenge uses: also fail a run that is inconclusive, stalled \
+               or flooded, or whose final read lacks a value",
+        read: |test, text| set(&mut test.has_challenge_rules, parsed(text)),
+        show: |test| one(test.has_challenge_rules),
         ..OPTION
     },
     TestOption {

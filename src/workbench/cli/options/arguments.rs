@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser};
 use gossip_gloomers_simulator::config::options::{Command, Group};
 
+use super::challenge::ChallengeArgument;
 use super::groups::{CheckTimeout, CommonArguments, ConfigFile, OUTPUT, Printing, ReportFiles};
 use super::help::{DURATIONS, workload_names, workloads};
 use super::table::TableArguments;
@@ -25,6 +26,8 @@ pub(in crate::cli) struct TestArguments {
     /// Arguments for the node's executable
     #[arg(value_name = "ARGUMENTS")]
     pub(super) arguments: Vec<String>,
+    #[command(flatten)]
+    pub(super) challenge: ChallengeArgument,
     #[command(flatten)]
     pub(super) table: TableArguments<{ Command::Test as u8 }>,
     #[command(flatten)]

@@ -12,15 +12,18 @@ use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use super::TestOptions;
 use super::arguments::TestArguments;
+use super::challenge::WithChallenge;
 use super::error::Rejection;
 use super::reader::OptionReader;
 use crate::report::options::ReportOptions;
 
 /// Converts arguments to options, or returns all errors.
 pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, Rejection> {
-    let TestArguments { table, time, logs, .. } = arguments;
+    let TestArguments { challenge, table, time, logs, .. } = arguments;
     let mut reader = OptionReader::of(&arguments.config);
-    let given = reader.table(table, TestConfig { arguments: arguments.arguments.clone(), ..TestConfig::default() });
+    let WithChallenge { table, node_arguments, .. } =
+        challenge.complete(table, &arguments.arguments, &[], &mut reader)?;
+    let given = reader.table(&table, TestConfig { arguments: node_arguments, ..TestConfig::default() });
     let is_named = table.has("workload");
     let config = given.with_defaults(is_named);
     let report = reader.report(&arguments.check_timeout, &arguments.printing, &arguments.files);

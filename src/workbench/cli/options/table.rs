@@ -23,6 +23,15 @@ impl<const COMMAND: u8> TableArguments<COMMAND> {
         self.0.get(name).map_or(&[], Vec::as_slice)
     }
 
+    /// Returns these arguments together with the `default`, if any, of each option that was not given.
+    pub(super) fn with_defaults(&self, default: impl Fn(&str) -> Option<&'static str>) -> Self {
+        let mut all = self.0.clone();
+        for (name, value) in Self::options().filter_map(|(option, _)| Some((option.name, default(option.name)?))) {
+            all.entry(name).or_insert_with(|| vec![value.to_owned()]);
+        }
+        Self(all)
+    }
+
     /// Returns whether the option was given, even with an invalid value.
     pub(in crate::cli) fn has(&self, name: &str) -> bool {
         !self.values(name).is_empty()

@@ -1,0 +1,78 @@
+//! The tests of a swarm with `--challenge`: short runs with the challenge's network, operations and faults.
+
+use chacha20::ChaCha8Rng;
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::runner::{Rules, TestConfig};
+
+use super::one_of;
+use crate::report::challenges::Challenge;
+use crate::swarm::Swarm;
+
+/// The lengths of the main phase. Short tests can afford the rate that races need, and long tests have partitions that
+/// outlast timeouts.
+const LENGTHS_MS: [u32; 6] = [400, 1_000, 2_000, 5_000, 10_000, 20_000];
+
+/// With fewer operations, a test would often have nothing to check.
+const MIN_OPERATIONS: u32 = 40;
+/// The rate is lowered so that a test has about this many operations at most, which keeps a seed cheap.
+const MAX_OPERATIONS: u32 = 400;
+/// The same limit for operations times nodes, because an operation may reach every node.
+const MAX_NODE_OPERATIONS: u32 = 2_500;
+
+/// The mean numbers of nemesis operations in a test. The challenges have two or three.
+const NEMESIS_OPERATIONS: [u32; 3] = [2, 4, 8];
+
+impl Swarm {
+    /// Removes from a `drawn` test what no challenge has. The challenge's own options are applied later, as the user's.
+    pub(super) fn within(&self, challenge: &Challenge, drawn: TestConfig, rng: &mut ChaCha8Rng) -> TestConfig {
+        let plain = TestConfig::default();
+        let number = |name| challenge.value(name).map(|text| text.parse::<f64>().expect("the table has a number"));
+        let full_rate = number("rate").unwrap_or(plain.rate);
+        let full_length = number("time-limit").expect("every challenge has a time limit");
+        let seconds = f64::from(one_of(&LENGTHS_MS, rng)) / 1e3;
+        let seconds = seconds.clamp(f64::from(MIN_OPERATIONS) / full_rate, full_length);
+        let time_limit = if self.overrides.has("time-limit") {
+            self.overrides.test.time_limit
+        } else {
+            self.main_phase(0) + Duration::from_secs_f64(seconds)
+        };
+        let nodes = u32::try_from(drawn.nodes.len()).expect("the number of nodes is bounded");
+        let operations = (MAX_NODE_OPERATIONS / nodes).clamp(MIN_OPERATIONS, MAX_OPERATIONS);
+        TestConfig {
+            time_limit,
+            rate: (f64::from(operations) / time_limit.as_secs_f64()).ceil().min(full_rate),
+            concurrency: drawn.nodes.len(),
+            latency: plain.latency,
+            delivery: plain.delivery,
+            loss: 0.0,
+            duplication: 0.0,
+            nemesis: self.faults.clone().unwrap_or_default(),
+            nemesis_interval: Duration::from_secs_f64(seconds) / one_of(&NEMESIS_OPERATIONS, rng),
+            rules: Rules { is_strict: drawn.client.is_some(), ..drawn.rules },
+            has_challenge_rules: true,
+            has_short_recovery: true,
+            ..drawn
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_gloomers_simulator::workload::WorkloadKind;
+
+    use super::*;
+    use crate::report::challenges::ALL;
+
+    #[test]
+    fn a_test_has_enough_operations_to_check_and_few_enough_to_be_cheap() {
+        for (nodes, max) in [(2, MAX_OPERATIONS), (25, MAX_NODE_OPERATIONS / 25)] {
+            for challenge in ALL.iter().map(Some) {
+                let swarm = Swarm { challenge, nodes: Some(nodes..=nodes), ..Swarm::of(WorkloadKind::Echo) };
+                for test in (0..30).map(|seed| swarm.config(seed)) {
+                    let operations = (test.rate * test.time_limit.as_secs_f64()).round();
+                    assert!((f64::from(MIN_OPERATIONS)..=f64::from(max)).contains(&operations), "{test:?}");
+                }
+            }
+        }
+    }
+}

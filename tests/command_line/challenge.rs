@@ -1,0 +1,32 @@
+//! Tests `--challenge` in `test` and `swarm`, and what other swarms say about the challenges.
+
+use std::fs;
+
+use super::configuration::run;
+use super::mentions;
+
+#[test]
+fn a_file_can_name_a_challenge_and_other_options_override_it() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    fs::write(folder.path().join("f.toml"), "challenge = 4\ntime-limit = 1\n").expect("the folder is writable");
+    let text = run(folder.path(), "swarm --config f.toml --seeds 1 --node-count 2 --strict", 0);
+    for option in ["-w g-counter", "--nemesis partition ", "--time-limit 1 ", "--node-count 2", "--strict"] {
+        assert!(text.contains(option), "{option}: {text}");
+    }
+    run(folder.path(), "test --config f.toml --virtual-time --nodes a,b", 0);
+    let results = fs::read_to_string(folder.path().join("store/g-counter/latest/history.edn")).expect("a history");
+    assert!(!results.contains("\"n0\""), "{results}");
+}
+
+#[test]
+fn an_unknown_challenge_or_another_workload_is_refused() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    for (line, phrase) in [
+        ("test --challenge 3", "Must be one of 1, 2, 3a, 3b,"),
+        ("swarm --challenge 3c -w echo", "Its workload is broadcast"),
+        ("swarm --challenge 3c --generator classic", "--generator"),
+    ] {
+        let text = run(folder.path(), line, 254);
+        assert!(mentions(&text, phrase), "{text}");
+    }
+}
