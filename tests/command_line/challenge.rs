@@ -13,9 +13,8 @@ fn a_file_can_name_a_challenge_and_other_options_override_it() {
     for option in ["-w g-counter", "--nemesis partition ", "--time-limit 1 ", "--node-count 2", "--strict"] {
         assert!(text.contains(option), "{option}: {text}");
     }
-    run(folder.path(), "test --config f.toml --virtual-time --nodes a,b", 0);
-    let results = fs::read_to_string(folder.path().join("store/g-counter/latest/history.edn")).expect("a history");
-    assert!(!results.contains("\"n0\""), "{results}");
+    run(folder.path(), "test --config f.toml --virtual-time", 0);
+    assert!(folder.path().join("store/g-counter").is_dir());
 }
 
 #[test]
@@ -29,4 +28,14 @@ fn an_unknown_challenge_or_another_workload_is_refused() {
         let text = run(folder.path(), line, 254);
         assert!(mentions(&text, phrase), "{text}");
     }
+}
+
+#[test]
+fn a_failure_that_needs_a_fault_outside_the_challenges_says_so_in_its_first_line() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    fs::write(folder.path().join("kill.toml"), "step = [{ at = '0s', do = 'kill n1' }]").expect("a writable folder");
+    let options = "--node-count 2 --nemesis none --scenario kill.toml --availability total --time-limit 1 --rate 20";
+    let text = run(folder.path(), &format!("swarm -w unique-ids --seeds 1 --quiet {options}"), 1);
+    let line = text.lines().next().unwrap_or_default();
+    assert!(line.contains("needs kill, which no challenge uses"), "{text}");
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::explain::expected::assert_expected;
 use crate::explain::oracle::Oracle;
-use crate::explain::run::{Run, assert_fits, has_part, hints, is_possible};
+use crate::explain::run::{Run, assert_fits, has_part, hints, is_possible, plan_file};
 use crate::prose::collapse_whitespace;
 
 const SET: &str = "-w g-set --node-count 2 --rate 40 --time-limit 2 --latency 30 --strict";
@@ -235,8 +235,9 @@ fn every_report_shows_the_cause_and_the_diagram_once() {
 
 #[test]
 fn a_restarted_node_gets_its_topology_again_or_a_hint_says_that_it_has_none() {
-    let plan = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs/restart.toml");
-    let options = format!("-w broadcast --node-count 2 --scenario {plan}");
+    let plan =
+        plan_file(&[("0.1s", "kill n1"), ("0.2s", "start"), ("1s", r#"invoke n1 {"type":"broadcast","message":16}"#)]);
+    let options = format!("-w broadcast --node-count 2 --scenario {}", plan.path().display());
     assert_hint("neighborly", &options, &json!({"type": "no-topology", "node": "n1"}), &[]);
     if is_possible() {
         let run = Run::with("mistakes.py", &format!("{options} --reliable-setup --virtual-time -- neighborly"), 1);

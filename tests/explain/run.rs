@@ -20,6 +20,14 @@ pub(crate) fn is_possible() -> bool {
     crate::binary::can_trace_python("explanations of programs")
 }
 
+/// Writes a plan to a file. Each step is its time and its action.
+pub(crate) fn plan_file(steps: &[(&str, &str)]) -> tempfile::NamedTempFile {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let steps: Vec<_> = steps.iter().map(|(at, action)| format!("{{ at = '{at}', do = '{action}' }}")).collect();
+    std::fs::write(&file, format!("version = 2\nstep = [{}]\n[plan]\n", steps.join(", "))).expect("a writable file");
+    file
+}
+
 impl Run {
     /// Runs a program from `SOURCES` in virtual time. The options are passed to `gloomers test`.
     pub(crate) fn of(program: &str, options: &str, seed: u64) -> Self {
@@ -50,12 +58,9 @@ impl Run {
         Self { folder, status, printed }
     }
 
-    /// Runs a program under a plan without shrinking it. Each step is its time and its action.
+    /// Runs a program under a plan without shrinking it.
     pub(crate) fn of_plan(program: &str, options: &str, steps: &[(&str, &str)]) -> Self {
-        let file = tempfile::NamedTempFile::new().expect("a file");
-        let steps: Vec<_> = steps.iter().map(|(at, action)| format!("{{ at = '{at}', do = '{action}' }}")).collect();
-        std::fs::write(&file, format!("version = 2\nstep = [{}]\n[plan]\n", steps.join(", ")))
-            .expect("a writable file");
+        let file = plan_file(steps);
         Self::of(program, &format!("{options} --scenario {}", file.path().display()), 1)
     }
 

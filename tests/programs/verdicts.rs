@@ -121,7 +121,7 @@ fn a_failure_that_needs_a_kill_names_the_option_that_disables_kills() {
     assert_eq!(status, 1, "{out}");
     let shrunk = &read_json(&folder.path().join("swarm.json"))["failures"][0]["shrunk"];
     assert_eq!(shrunk["extra_faults"], json!([{"fault": "kill", "left_out_by": "--nemesis partition"}]), "{out}");
-    assert!(mentions(&out, "Disable it with --nemesis partition."), "{out}");
+    assert!(mentions(&out, "use --challenge 4."), "{out}");
     assert_replays(folder.path(), &shrunk["command"], &shrunk["signature"]);
     assert_eq!(swarm("--nemesis partition").0, 0);
 }

@@ -410,6 +410,7 @@ mod tests {
             let words = std::iter::once("--virtual-time").chain(line.split_whitespace()).map(Into::into);
             crate::cli::options::TestOptions::parse(words).expect("valid input").config
         };
+        assert_eq!(test("--challenge 4 --nodes a,b").nodes, ["a", "b"]);
         for challenge in &crate::report::challenges::ALL {
             let (line, own) = (format!("--challenge {}", challenge.id()), test(&challenge.command()));
             assert_eq!(test(&line), own);

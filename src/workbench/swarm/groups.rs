@@ -95,7 +95,9 @@ impl KindGroup<'_> {
 
     /// Returns the text of the group's first line.
     fn headline(&self) -> String {
-        self.example().0.description.clone()
+        let (member, shrunk) = self.example();
+        let clause = shrunk.and_then(ShrunkCase::extra_fault_clause).map(|clause| format!("({clause}) "));
+        clause.unwrap_or_default() + &member.description
     }
 
     /// Returns the number of tests, as in `4 tests`.

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::replay::Replay;
 use super::seeds::SwarmCase;
 use crate::report::cause;
+use crate::report::challenges::Challenge;
 use crate::report::regression::RegressionOffer;
 
 /// The only fault that the Gossip Glomers challenges use.
@@ -34,6 +35,12 @@ pub struct ShrunkCase {
     /// The faults that the shrunk test needs and that the challenges never inject.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extra_faults: Vec<ExtraFault>,
+    /// The names of such faults in the plan if the search stopped early, so that they may be needless.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub untried_faults: Vec<String>,
+    /// The challenges that the user's program may be a solution to, unless the swarm has named one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub challenges: Vec<String>,
     /// The text of the plan that the command runs. Absent in reports from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<String>,
@@ -69,14 +76,18 @@ impl ShrunkCase {
     ) -> Option<Self> {
         let (Failure { signature, description: failure }, config) = (minimal.failure.clone()?, &minimal.config);
         let plan = config.scenario.to_toml();
-        // After an early stop, the plan may have faults that it does not need.
-        let has_needs = early_stop.is_none() && config.guarantees().speaks_maelstrom;
+        let speaks_maelstrom = config.guarantees().speaks_maelstrom;
+        let extra = extra_faults(config).into_iter().filter(|_| speaks_maelstrom);
+        let (extra_faults, untried): (Vec<_>, Vec<_>) = extra.partition(|_| early_stop.is_none());
+        let may_be_solution = speaks_maelstrom && config.has_programs() && !config.has_challenge_rules;
         Some(Self {
             case: SwarmCase::of(config, &replay.with_plan(&plan)),
             failure,
             signature: Some(signature),
             tries: *runs,
-            extra_faults: if has_needs { extra_faults(config) } else { Vec::new() },
+            extra_faults,
+            untried_faults: untried.into_iter().map(|it| it.fault).collect(),
+            challenges: if may_be_solution { Challenge::ids_of(config.workload) } else { Vec::new() },
             plan: Some(plan),
             regression: Some(RegressionOffer::of(regression, replay.root())),
             kind: Some(kind.clone()),
@@ -85,12 +96,20 @@ impl ShrunkCase {
         })
     }
 
-    /// Returns a note for each extra fault.
+    /// Returns the clause for the failure's first line that names its faults outside the challenges, if it has any.
+    pub(super) fn extra_fault_clause(&self) -> Option<String> {
+        let names: Vec<_> = self.extra_faults.iter().map(|it| &it.fault).chain(&self.untried_faults).cloned().collect();
+        let verb = if self.untried_faults.is_empty() { "needs" } else { "may need" };
+        (!names.is_empty()).then(|| format!("{verb} {}, which no challenge uses", names.join(" and ")))
+    }
+
+    /// Returns the notes on how to stay within a challenge, or else on how to leave out each extra fault.
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
-        self.extra_faults.iter().map(|ExtraFault { fault, left_out_by }| {
-            let remedy = format!("Disable it with {left_out_by}");
-            format!("The shrunk test needs the {fault} fault, which the challenges do not use. {remedy}.")
-        })
+        let ids = Some(self.challenges.join(" or ")).filter(|ids| !ids.is_empty());
+        let faults = self.extra_faults.iter().filter(|_| self.challenges.is_empty());
+        faults
+            .map(|ExtraFault { fault, left_out_by }| format!("Disable the {fault} fault with {left_out_by}."))
+            .chain(ids.map(|ids| format!("To test only what a challenge asks, use --challenge {ids}.")))
     }
 }
 
@@ -110,7 +129,7 @@ fn extra_faults(config: &TestConfig) -> Vec<ExtraFault> {
         ends.iter().any(|end| *end >= config.nodes.len())
     });
     let random = [
-        ("loss", is_service_lost),
+        ("loss", is_service_lost || config.loss > 0.0),
         ("duplication", has("repeat") || config.duplication > 0.0),
         ("late", has("postpone") || config.late > 0.0),
     ];
