@@ -64,6 +64,7 @@ mod sockets;
 mod spins;
 mod stack;
 mod stalls;
+mod sweeper;
 mod switches;
 mod syscalls;
 mod system;

@@ -83,6 +83,7 @@ impl Tracer {
         }
         self.threads[thread].last_call = call.number;
         self.threads[thread].entered = Some(call);
+        self.threads[thread].sweeping = Polling::default();
         let decision = self.pace_call(thread, &call)?.map_or_else(|| self.decide(thread, &call), Ok);
         let (waiting, due, on_timeout, mask) = match decision {
             // An argument points to invalid memory. Let the call run so that the kernel reports the error.
@@ -134,6 +135,7 @@ impl Tracer {
             let parent = &self.processes[parent];
             (process.clock_table, process.table) = (parent.clock_table, parent.table);
             (process.points, process.breakpoints) = (parent.points.clone(), parent.breakpoints.clone());
+            process.sweeper = parent.sweeper;
             process.traps_stdout = parent.traps_stdout;
             process.watched.clone_from(&parent.watched);
             process.random_instructions.clone_from(&parent.random_instructions);
@@ -163,6 +165,7 @@ impl Tracer {
             delay: None,
             replaced: None,
             polling: Polling::default(),
+            sweeping: Polling::default(),
             last_call: -1,
         });
         self.processes[process].threads.push(thread);
@@ -296,6 +299,7 @@ impl Tracer {
                 .refused(name, "executed a set-user-ID program, which ran without its owner's privileges");
         }
         self.replace_clock(process)?;
+        self.watch_sweeper(process);
         self.watch_instructions(process);
         Ok(())
     }

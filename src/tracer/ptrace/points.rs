@@ -20,6 +20,8 @@ const MAIN: [&str; 1] = ["main."];
 const MAP_WRITES: [&str; 2] = ["runtime.mapassign", "runtime.mapdelete"];
 /// The rest of Go's runtime is never preempted, because its other threads would spin meanwhile.
 const RUNTIME: [&str; 3] = ["runtime.", "runtime/", "internal/runtime/"];
+/// The function that [Go's sweeper](super::sweeper) calls in each round of its loop, and that rarely runs otherwise.
+const SWEEPER: &str = "runtime.freeSomeWbufs";
 
 /// The kinds of code from which points are picked, each with its weight.
 const WEIGHTS: [(Kind, u32); 3] = [(Kind::Main, 4), (Kind::MapWrite, 1), (Kind::Other, 1)];
@@ -52,6 +54,8 @@ pub(super) struct FilePoints {
     /// The starts of the functions, indexed by kind.
     starts: [Vec<u64>; 4],
     executed: RefCell<Executed>,
+    /// The start of [`SWEEPER`].
+    sweeper: Option<u64>,
 }
 
 /// The instructions that threads have been seen to execute.
@@ -67,7 +71,8 @@ impl FilePoints {
         let symbols = Symbols::read(file).unwrap_or_default();
         let sized = symbols.functions().filter(|function| function.length > 0);
         let functions = sized.map(|it| (it.offset, it.offset.saturating_add(it.length), Kind::of(&it)));
-        Self::new(symbols.entry, functions.collect())
+        let sweeper = symbols.find(SWEEPER).map(|function| function.offset);
+        Self { sweeper, ..Self::new(symbols.entry, functions.collect()) }
     }
 
     fn new(entry: u64, mut functions: Vec<(u64, u64, Kind)>) -> Self {
@@ -77,7 +82,7 @@ impl FilePoints {
         for (start, _, kind) in &functions {
             starts[*kind as usize].push(*start);
         }
-        Self { entry, functions, starts, executed: RefCell::default() }
+        Self { entry, functions, starts, executed: RefCell::default(), sweeper: None }
     }
 }
 
@@ -103,6 +108,11 @@ impl Points {
     /// Converts an address of the process into one of the file.
     pub(super) const fn in_file(&self, address: u64) -> u64 {
         address.wrapping_sub(self.offset)
+    }
+
+    /// Returns an address that Go's sweeper passes in each round of its loop.
+    pub(super) fn sweeper(&self) -> Option<u64> {
+        self.file.sweeper.map(|address| self.in_process(address))
     }
 
     /// Returns the kind of code at an address, or `None` if it is outside the executable's functions. Without symbols

@@ -14,7 +14,7 @@ use super::memory::Memory;
 use super::messages::Operation;
 use super::points::Points;
 use super::program::{Breakpoint, RandomSites, Watched};
-use super::registers::{ArgumentChange, Call};
+use super::registers::{ArgumentChange, BREAKPOINT, Call};
 use super::siginfo::Layout;
 use super::vdso::ClockTable;
 pub(super) use crate::kernel::clocks::Deadline;
@@ -51,6 +51,8 @@ pub(super) struct Process {
     /// The candidates for `breakpoints`.
     pub(super) points: Points,
     pub(super) breakpoints: Vec<Breakpoint>,
+    /// The address of the breakpoint in [Go's sweeper](super::sweeper), and the code that it replaced.
+    pub(super) sweeper: Option<(u64, [u8; BREAKPOINT.len()])>,
     /// The instructions that the observer watches.
     pub(super) watched: Watched,
     /// The addresses at which the executable may contain `RDRAND` or `RDSEED`.
@@ -89,6 +91,7 @@ impl Process {
             threads: Vec::new(),
             points: Points::default(),
             breakpoints: Vec::new(),
+            sweeper: None,
             watched: Watched::default(),
             random_instructions: RandomSites::default(),
             started_at,
@@ -180,6 +183,8 @@ pub(super) struct Thread {
     /// The original system call, while the thread executes a substitute.
     pub(super) replaced: Option<Call>,
     pub(super) polling: Polling,
+    /// The rounds of [Go's sweeper](super::sweeper) since the thread's last trapped system call.
+    pub(super) sweeping: Polling,
     /// The number of the last system call, for the error message if the run makes no progress.
     pub(super) last_call: i64,
 }

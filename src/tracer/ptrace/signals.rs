@@ -32,6 +32,7 @@ impl Tracer {
                 return Ok(None);
             }
             libc::SIGTRAP if self.emulate_random_instruction(thread)? => return Ok(Some(Resume::Continue)),
+            libc::SIGTRAP if self.is_in_sweeper(thread)? => return self.on_sweeper_round(thread),
             libc::SIGTRAP => {
                 if let Some(breakpoint) = self.on_trap(thread)? {
                     return self.step(thread, breakpoint);

@@ -1,0 +1,56 @@
+//! Puts Go's background sweeper to sleep while it waits for another thread.
+//!
+//! At the end of each garbage collection, `runtime.bgsweep` loops until all other threads have finished sweeping. The
+//! loop makes no system call and reads no clock, so only real time could interrupt it. A permanent breakpoint in the
+//! loop makes it a [polling loop](crate::kernel::polling) like any other.
+
+use std::io;
+
+use super::Tracer;
+use super::process::{OnTimeout, Parked, Process, ProcessId, Resume, Thread, ThreadId, ThreadState, Waiting};
+use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call};
+use super::system::{self, STEPPED, Until};
+
+/// The sweeper sleeps from this round of its loop on. If it has nothing to wait for, it usually needs one round.
+const FREE_ROUNDS: u32 = 3;
+
+impl Tracer {
+    /// Sets the breakpoint in a newly executed program, if its points include the sweeper's loop.
+    pub(super) fn watch_sweeper(&mut self, process: ProcessId) {
+        let Process { points, memory, sweeper, .. } = &mut self.processes[process];
+        *sweeper = points.sweeper().and_then(|address| {
+            let former = memory.read(address).ok()?;
+            memory.write(address, &BREAKPOINT).ok().map(|()| (address, former))
+        });
+    }
+
+    /// Returns whether a thread that has received `SIGTRAP` has hit the breakpoint.
+    pub(super) fn is_in_sweeper(&self, thread: ThreadId) -> io::Result<bool> {
+        let Thread { tid, process, .. } = self.threads[thread];
+        let Some((address, _)) = self.processes[process].sweeper else { return Ok(false) };
+        Ok(Call::none(tid)?.position() == address + AFTER_BREAKPOINT)
+    }
+
+    /// Steps a thread over the breakpoint, and parks the thread if it keeps looping.
+    pub(super) fn on_sweeper_round(&mut self, thread: ThreadId) -> io::Result<Option<Resume>> {
+        let Thread { tid, process, node, .. } = self.threads[thread];
+        let (address, former) = self.processes[process].sweeper.expect("the thread has hit the breakpoint");
+        let call = Call::none(tid)?;
+        call.jump(tid, address)?;
+        // These writes fail only if the process has been killed, which the wait reports.
+        self.processes[process].memory.write(address, &former).ok();
+        self.threads[thread].state = ThreadState::Running;
+        system::resume(tid, Until::NextInstruction, 0)?;
+        let status = self.wait_for(thread)?;
+        self.processes[process].memory.write(address, &BREAKPOINT).ok();
+        if status != Some(STEPPED) {
+            return status.map_or(Ok(None), |status| self.on_stop(thread, status));
+        }
+        let Some(sleep) = self.threads[thread].sweeping.on_empty_poll(FREE_ROUNDS) else {
+            return Ok(Some(Resume::Continue));
+        };
+        let due = Some(self.due(node, self.node_time(node) + sleep));
+        self.park(thread, Parked { call, waiting: Waiting::Time, due, on_timeout: OnTimeout::Run, mask: None });
+        Ok(None)
+    }
+}
