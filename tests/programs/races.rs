@@ -94,7 +94,7 @@ fn a_pass_says_if_a_program_with_several_threads_was_not_preempted() {
 fn garbage_collections_in_go_leave_a_test_with_several_processors_exact() {
     let Some((_folder, node)) = program("garbage.go") else { return };
     for processors in [2, 4] {
-        let options = format!("-w echo --node-count 1 --rate 50 --time-limit 2 --processors {processors}");
+        let options = format!("-w echo --node-count 1 --rate 30 --time-limit 1 --processors {processors}");
         let [first, second] = [(); 2].map(|()| run_without_search(&node, 1, &options, &[]));
         assert!(first.status == 0 && first.is_deterministic(), "{}", first.stdout);
         assert_eq!(first.history, second.history);

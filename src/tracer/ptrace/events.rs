@@ -299,7 +299,7 @@ impl Tracer {
                 .refused(name, "executed a set-user-ID program, which ran without its owner's privileges");
         }
         self.replace_clock(process)?;
-        self.watch_sweeper(process);
+        self.patch_go_runtime(process);
         self.watch_instructions(process);
         Ok(())
     }

@@ -20,8 +20,10 @@ const MAIN: [&str; 1] = ["main."];
 const MAP_WRITES: [&str; 2] = ["runtime.mapassign", "runtime.mapdelete"];
 /// The rest of Go's runtime is never preempted, because its other threads would spin meanwhile.
 const RUNTIME: [&str; 3] = ["runtime.", "runtime/", "internal/runtime/"];
-/// The function that [Go's sweeper](super::sweeper) calls in each round of its loop, and that rarely runs otherwise.
+/// The function that [Go's sweeper](super::go_runtime) calls in each round of its loop, and that rarely runs otherwise.
 const SWEEPER: &str = "runtime.freeSomeWbufs";
+/// The names that Go's function for pausing the CPU has had, newest first.
+const PAUSE: [&str; 3] = ["runtime.procyieldAsm.abi0", "runtime.procyield.abi0", "runtime.procyield"];
 
 /// The kinds of code from which points are picked, each with its weight.
 const WEIGHTS: [(Kind, u32); 3] = [(Kind::Main, 4), (Kind::MapWrite, 1), (Kind::Other, 1)];
@@ -56,6 +58,8 @@ pub(super) struct FilePoints {
     executed: RefCell<Executed>,
     /// The start of [`SWEEPER`].
     sweeper: Option<u64>,
+    /// The start of [`PAUSE`].
+    pause: Option<u64>,
 }
 
 /// The instructions that threads have been seen to execute.
@@ -71,8 +75,9 @@ impl FilePoints {
         let symbols = Symbols::read(file).unwrap_or_default();
         let sized = symbols.functions().filter(|function| function.length > 0);
         let functions = sized.map(|it| (it.offset, it.offset.saturating_add(it.length), Kind::of(&it)));
-        let sweeper = symbols.find(SWEEPER).map(|function| function.offset);
-        Self { sweeper, ..Self::new(symbols.entry, functions.collect()) }
+        let start = |name| symbols.find(name).map(|function| function.offset);
+        let (sweeper, pause) = (start(SWEEPER), PAUSE.into_iter().find_map(start));
+        Self { sweeper, pause, ..Self::new(symbols.entry, functions.collect()) }
     }
 
     fn new(entry: u64, mut functions: Vec<(u64, u64, Kind)>) -> Self {
@@ -82,7 +87,7 @@ impl FilePoints {
         for (start, _, kind) in &functions {
             starts[*kind as usize].push(*start);
         }
-        Self { entry, functions, starts, executed: RefCell::default(), sweeper: None }
+        Self { entry, functions, starts, executed: RefCell::default(), sweeper: None, pause: None }
     }
 }
 
@@ -113,6 +118,11 @@ impl Points {
     /// Returns an address that Go's sweeper passes in each round of its loop.
     pub(super) fn sweeper(&self) -> Option<u64> {
         self.file.sweeper.map(|address| self.in_process(address))
+    }
+
+    /// Returns the start of the function with which Go pauses the CPU.
+    pub(super) fn pause(&self) -> Option<u64> {
+        self.file.pause.map(|address| self.in_process(address))
     }
 
     /// Returns the kind of code at an address, or `None` if it is outside the executable's functions. Without symbols

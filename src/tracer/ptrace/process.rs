@@ -51,7 +51,7 @@ pub(super) struct Process {
     /// The candidates for `breakpoints`.
     pub(super) points: Points,
     pub(super) breakpoints: Vec<Breakpoint>,
-    /// The address of the breakpoint in [Go's sweeper](super::sweeper), and the code that it replaced.
+    /// The address of the breakpoint in [Go's sweeper](super::go_runtime), and the code that it replaced.
     pub(super) sweeper: Option<(u64, [u8; BREAKPOINT.len()])>,
     /// The instructions that the observer watches.
     pub(super) watched: Watched,
@@ -183,7 +183,7 @@ pub(super) struct Thread {
     /// The original system call, while the thread executes a substitute.
     pub(super) replaced: Option<Call>,
     pub(super) polling: Polling,
-    /// The rounds of [Go's sweeper](super::sweeper) since the thread's last trapped system call.
+    /// The rounds of [Go's sweeper](super::go_runtime) since the thread's last trapped system call.
     pub(super) sweeping: Polling,
     /// The number of the last system call, for the error message if the run makes no progress.
     pub(super) last_call: i64,

@@ -20,7 +20,7 @@ use x86_64 as arch;
 
 pub(super) use arch::{
     AFTER_BREAKPOINT, ARCHITECTURE, BREAKPOINT, CLONE_CHILD_TID, CycleCounter, FUNCTIONS, GET_CPU, GETRANDOM_STUB,
-    PROLOGUE, RandomInstruction, budgeted, calls, read_clock, start_at_prologue,
+    PROLOGUE, RETURN, RandomInstruction, budgeted, calls, read_clock, start_at_prologue,
 };
 
 /// The index of a system call argument and its new value.

@@ -97,6 +97,8 @@ impl RandomInstruction {
 pub(in crate::ptrace) const BREAKPOINT: [u8; 4] = [0x00, 0x00, 0x20, 0xd4];
 /// How far the instruction pointer is past a breakpoint when the thread stops.
 pub(in crate::ptrace) const AFTER_BREAKPOINT: u64 = 0;
+/// The `ret` instruction.
+pub(in crate::ptrace) const RETURN: [u8; 4] = 0xd65f_03c0_u32.to_le_bytes();
 
 /// Returns whether the next instruction can safely be single-stepped, which is always the case on ARM64.
 pub(super) fn can_step(_: [u8; 5]) -> bool {

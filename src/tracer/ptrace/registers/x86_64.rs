@@ -127,6 +127,8 @@ impl RandomInstruction {
 pub(in crate::ptrace) const BREAKPOINT: [u8; 1] = [0xcc];
 /// How far the instruction pointer is past a breakpoint when the thread stops.
 pub(in crate::ptrace) const AFTER_BREAKPOINT: u64 = 1;
+/// The `ret` instruction.
+pub(in crate::ptrace) const RETURN: [u8; 1] = [0xc3];
 /// The maximum length of a call instruction in bytes.
 const MAX_CALL_LENGTH: u64 = 8;
 

@@ -1,23 +1,29 @@
-//! Puts Go's background sweeper to sleep while it waits for another thread.
+//! Makes the loops in which Go's runtime waits for another thread exact and cheap.
 //!
 //! At the end of each garbage collection, `runtime.bgsweep` loops until all other threads have finished sweeping. The
 //! loop makes no system call and reads no clock, so only real time could interrupt it. A permanent breakpoint in the
 //! loop makes it a [polling loop](crate::kernel::polling) like any other.
+//!
+//! The runtime's other loops do read the clock or yield, but they pause the CPU in between. No other thread runs during
+//! such a pause, so the tracer removes it.
 
 use std::io;
 
 use super::Tracer;
 use super::process::{OnTimeout, Parked, Process, ProcessId, Resume, Thread, ThreadId, ThreadState, Waiting};
-use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call};
+use super::registers::{AFTER_BREAKPOINT, BREAKPOINT, Call, RETURN};
 use super::system::{self, STEPPED, Until};
 
 /// The sweeper sleeps from this round of its loop on. If it has nothing to wait for, it usually needs one round.
 const FREE_ROUNDS: u32 = 3;
 
 impl Tracer {
-    /// Sets the breakpoint in a newly executed program, if its points include the sweeper's loop.
-    pub(super) fn watch_sweeper(&mut self, process: ProcessId) {
+    /// Removes the pauses and sets the breakpoint, if a newly executed program has the points of Go's runtime.
+    pub(super) fn patch_go_runtime(&mut self, process: ProcessId) {
         let Process { points, memory, sweeper, .. } = &mut self.processes[process];
+        if let Some(address) = points.pause() {
+            memory.write(address, &RETURN).ok();
+        }
         *sweeper = points.sweeper().and_then(|address| {
             let former = memory.read(address).ok()?;
             memory.write(address, &BREAKPOINT).ok().map(|()| (address, former))
