@@ -231,6 +231,8 @@ pub struct Tracer {
     network: Network,
     sandbox: Sandbox,
     inodes: Inodes,
+    /// The number of system calls with a path so far. Each may have renamed an open file.
+    path_calls: u64,
     /// The thread whose file descriptors were polled last, unless something may have changed them since.
     last_polled: Option<ThreadId>,
     /// Whether time was advanced while a thread was still ready.
@@ -328,6 +330,7 @@ impl Tracer {
             network: Network::new(&names, &mut stream(seed, Purpose::Ports, 0))?,
             sandbox: Sandbox::create(folder, &names, program)?,
             inodes: Inodes::default(),
+            path_calls: 0,
             names,
             last_polled: None,
             preempted: false,

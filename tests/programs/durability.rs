@@ -47,6 +47,17 @@ fn every_kind_of_change_can_be_lost_unless_it_is_synced() {
     assert_eq!(after_power_failures(["change", "synced"], 10, 500), Some(all("new").collect()));
 }
 
+#[test]
+fn a_file_in_place_of_stdout_can_lose_writes_and_a_replaced_stdin_is_polled() {
+    let Some(((folder, node), (_other, echo))) = program("streams.c").zip(program("node_echo.c")) else { return };
+    let steps = (1..=20).flat_map(|number| [(number * 50, "kill n0".into()), (number * 50 + 1, "start".into())]);
+    let options = format!("-w echo --node-count 1 --power-loss --time-limit 2 {}", scenario(folder.path(), steps));
+    for way in ["close", "close_range", "dup2", "exec"] {
+        let run = run_without_search(&node, 1, &options, &[&echo, way.as_ref()]);
+        assert_eq!(run.log.lines().collect::<BTreeSet<_>>(), ["old", "new"].into(), "{way}: {}", run.stdout);
+    }
+}
+
 fn assert_an_interrupted_sync_loses_only_its_data(ways: &[&str]) {
     for &way in ways {
         let Some(outcomes) = after_power_failures(["interrupt", way], 25, 15) else { return };

@@ -92,9 +92,10 @@ struct Dirty {
 }
 
 impl Dirty {
-    /// Records the changes that were made to a range through a mapping since the last look.
-    fn look(&mut self, range: &Range<u64>, serial: Serial) -> io::Result<()> {
-        if self.file.metadata()?.len() != self.length {
+    /// Records the changes that were made to a range through a mapping since the last look. `length` is the file's
+    /// real length.
+    fn look(&mut self, range: &Range<u64>, serial: Serial, length: u64) -> io::Result<()> {
+        if length != self.length {
             return Err(io::Error::other("something has changed the file without a record"));
         }
         let Some(former) = self.refresh(range)? else { return Ok(()) };
@@ -211,6 +212,8 @@ pub(super) struct Before {
 pub(super) struct Contents {
     /// The files, in the order of their first change.
     files: Vec<Dirty>,
+    /// The file that became clean last. It stays open, because the next write probably goes there too.
+    synced: Option<Dirty>,
     /// The most recently assigned serial number.
     serial: Serial,
     /// The first file in the node's folder of which some changes could not be recorded.
@@ -224,12 +227,15 @@ impl Contents {
     }
 
     /// Adds a file unless it is recorded already. `name` is its path within the node's folder, if it is there.
-    fn add(&mut self, file: &File, name: Option<&Path>) -> Option<FileId> {
+    /// Returns the file's ID and length.
+    fn add(&mut self, file: &File, name: Option<&Path>) -> Option<(FileId, u64)> {
         let status = file.metadata().ok()?;
         let (id, length, name) = (FileId::of(&status), status.len(), name.map(Path::to_owned));
         if let Some(dirty) = self.files.iter_mut().find(|dirty| dirty.id == id) {
             dirty.name = name.or(dirty.name.take());
-        } else if let Ok(file) = reopen(file, false) {
+        } else if let Ok(file) =
+            self.synced.take_if(|it| it.id == id).map_or_else(|| reopen(file, false), |it| Ok(it.file))
+        {
             let (unsynced, abandoned) = (Unsynced::new(length), Pages::new());
             self.files.push(Dirty { file, id, name, unsynced, length, begun: 0, recorded: None, abandoned });
         } else {
@@ -243,7 +249,7 @@ impl Contents {
             };
             self.forget(self.files.iter().min_by_key(value).expect("there are many files").id);
         }
-        Some(id)
+        Some((id, length))
     }
 
     /// Treats a file as synced from now until its next change by a system call.
@@ -271,10 +277,10 @@ impl Contents {
     /// Prepares for a system call that may change a range of a file. `name` is the file's path within the node's
     /// folder, if it is there.
     pub(super) fn before(&mut self, file: &File, name: Option<&Path>, range: Range<u64>) -> Option<Before> {
-        let id = self.add(file, name)?;
+        let (id, length) = self.add(file, name)?;
         let (earlier, serial) = (self.next_serial(), self.next_serial());
         self.update(id, |dirty| {
-            dirty.look(&range, earlier)?;
+            dirty.look(&range, earlier, length)?;
             dirty.begun = serial;
             let pages = if range.start < dirty.length { read_pages(&dirty.file, &range)? } else { Pages::new() };
             Ok(Before { id, serial, range, pages })
@@ -317,7 +323,7 @@ impl Contents {
     /// Records that a file is about to be writable through a mapping. From now on, it is compared with a copy, so it
     /// does not matter where and how often it is mapped.
     pub(super) fn on_map(&mut self, file: &File, name: &Path) {
-        let Some(id) = self.add(file, Some(name)) else { return };
+        let Some((id, _)) = self.add(file, Some(name)) else { return };
         self.update(id, |dirty| {
             if dirty.recorded.is_none() {
                 dirty.recorded = Some(read_pages(&dirty.file, &WHOLE_FILE)?);
@@ -335,20 +341,21 @@ impl Contents {
     pub(super) fn begin_sync(&mut self, ranges: &[(FileId, Range<u64>)]) -> Serial {
         for (id, range) in ranges {
             let serial = self.next_serial();
-            self.update(*id, |dirty| dirty.look(range, serial));
+            self.update(*id, |dirty| dirty.look(range, serial, dirty.file.metadata()?.len()));
         }
         self.serial
     }
 
     /// Makes the changes up to `serial` in some ranges durable.
     pub(super) fn sync(&mut self, ranges: &[(FileId, Range<u64>)], serial: Serial) {
-        self.files.retain_mut(|dirty| {
+        let clean = self.files.extract_if(.., |dirty| {
             for (_, range) in ranges.iter().filter(|(id, _)| *id == dirty.id) {
                 dirty.unsynced.sync(range, serial);
             }
             let is_clean = dirty.unsynced.is_empty() && dirty.recorded.is_none() && dirty.abandoned.is_empty();
-            !is_clean || dirty.begun > serial
+            is_clean && dirty.begun <= serial
         });
+        self.synced = clean.last().or(self.synced.take());
     }
 
     /// Records that a sync of some ranges has failed.

@@ -29,10 +29,13 @@ impl Tracer {
         }
         match row.support {
             Support::Handled(handler) | Support::Refused(handler) => handler(self, thread, call),
-            Support::Paths(paths, effect) => self.path_call(thread, call, paths, effect),
+            Support::Paths(paths, effect) => {
+                self.path_calls += 1;
+                self.path_call(thread, call, paths, effect)
+            }
             Support::Noted => Ok(Decision::noted(row.remark)),
             Support::Missing => Ok(self.refuse_missing(thread, call)),
-            // Only a filter that the program has installed itself traps these calls.
+            // These calls are trapped only to guard stdout, or by a filter that the program has installed.
             Support::Untrapped | Support::Harmless | Support::NotedIfItBlocks => Ok(Decision::Pass),
             Support::Fails(errno) => Ok(Decision::Return(-i64::from(errno))),
         }

@@ -199,7 +199,7 @@ impl Tracer {
             let available = ioctl_fionread(&input)?;
             let blocks =
                 flags as u32 & libc::SPLICE_F_NONBLOCK == 0 && !fcntl_getfl(&input)?.contains(OFlags::NONBLOCK);
-            let wanted = vec![(input, PollFlags::IN)];
+            let wanted = vec![(input.into(), PollFlags::IN)];
             if blocks && call.arguments[count_index] > 0 && !self.is_ready(thread, &wanted)? {
                 // The state of the file and of the disk counts when the data arrives.
                 let waiting = Waiting::Descriptors(wanted, DescriptorKind::Other);

@@ -15,7 +15,7 @@ use super::contents::FileId;
 use super::disk::{Cache, Demand};
 use super::file_calls::{DiskCall, DiskWork, FollowUp};
 use super::names::{Change, NameChange};
-use super::process::{Decision, Resume, Thread, ThreadId, ThreadState};
+use super::process::{Decision, KnownFile, Resume, Thread, ThreadId, ThreadState};
 use super::registers::Call;
 use crate::{Damage, DiskFault, damage};
 
@@ -183,8 +183,15 @@ impl Tracer {
         if !status.is_file() && !status.is_dir() || flags.contains(OFlags::PATH) {
             return Ok(None);
         }
-        let private = self.processes[process].path_of(fd as i32).and_then(|path| self.sandbox.private(node, &path));
-        let name = private.as_ref().and_then(|private| self.name_on_disk(node, private, &status));
+        // A program usually writes and syncs one file many times in a row.
+        let (process, key) = (&self.processes[process], (fd, FileId::of(&status), self.path_calls));
+        let known = process.last_file.take().filter(|known| known.key == key).unwrap_or_else(|| {
+            let private = process.path_of(fd as i32).and_then(|path| self.sandbox.private(node, &path));
+            let name = private.as_ref().and_then(|private| self.name_on_disk(node, private, &status));
+            KnownFile { key, paths: (private, name) }
+        });
+        let (private, name) = known.paths.clone();
+        process.last_file.replace((status.nlink() == 1).then_some(known));
         Ok(Some(OpenFile { file, status, private, name, flags }))
     }
 

@@ -84,7 +84,11 @@ impl Tracer {
         self.threads[thread].last_call = call.number;
         self.threads[thread].entered = Some(call);
         self.threads[thread].sweeping = Polling::default();
-        let decision = self.pace_call(thread, &call)?.map_or_else(|| self.decide(thread, &call), Ok);
+        let preparation = match self.guard_standard_streams(thread, &call)? {
+            None => self.pace_call(thread, &call)?,
+            guarded => guarded,
+        };
+        let decision = preparation.map_or_else(|| self.decide(thread, &call), Ok);
         let (waiting, due, on_timeout, mask) = match decision {
             // An argument points to invalid memory. Let the call run so that the kernel reports the error.
             Err(error) if matches!(error.raw_os_error(), Some(libc::EIO | libc::EFAULT)) => {
@@ -299,6 +303,7 @@ impl Tracer {
                 .refused(name, "executed a set-user-ID program, which ran without its owner's privileges");
         }
         self.replace_clock(process)?;
+        self.find_standard_streams(process);
         self.patch_go_runtime(process);
         self.watch_instructions(process);
         Ok(())

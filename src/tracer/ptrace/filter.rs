@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 
 use libc::sock_filter;
 
+use super::registers::calls;
 use super::syscalls::{self, Support, Syscall, Test, Trap};
 use super::{registers, system};
 
@@ -21,6 +22,8 @@ const FOREIGN: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS.cast_unsigned();
 
 /// The system calls with which programs write their messages.
 pub(super) const WRITES: [libc::c_long; 2] = [libc::SYS_write, libc::SYS_writev];
+/// The system calls that create threads and processes.
+pub(super) const SPAWNS: [libc::c_long; 4] = [libc::SYS_clone, libc::SYS_clone3, calls::SYS_fork, calls::SYS_vfork];
 /// The event message of a stop that happens only because writes are observed.
 pub(super) const OBSERVED_ONLY: u32 = 1;
 /// The event message of a stop that happens only because calls are logged.
@@ -29,7 +32,7 @@ pub(super) const LOGGED_ONLY: u32 = 2;
 /// The calls that a filter traps in order to simulate them.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Base {
-    /// All writes are trapped, so that they can be recorded for power failures.
+    /// Like `Pace`, for power failures. [`SPAWNS`] are trapped too, so that a process can first add [`for_stdout`].
     Disk,
     /// All writes are trapped except for `write` to stdout, which is too frequent. Redirecting stdout is trapped.
     Pace,
@@ -41,8 +44,7 @@ impl Base {
     /// Returns the file descriptors to which `write` is not trapped.
     const fn outputs(self) -> &'static [u32] {
         match self {
-            Self::Disk => &[],
-            Self::Pace => &[1],
+            Self::Disk | Self::Pace => &[1],
             Self::Plain => &[1, 2],
         }
     }
@@ -85,7 +87,9 @@ pub(super) fn for_stdout() -> Vec<sock_filter> {
 /// Builds the instructions that decide about one system call.
 fn rule(number: u32, row: Option<&Syscall>, settings: Settings) -> Vec<sock_filter> {
     let Some(row) = row else { return vec![end(TRAP)] };
-    let otherwise = if settings.is_logged {
+    let otherwise = if matches!(settings.base, Base::Disk) && SPAWNS.contains(&number.into()) {
+        TRAP
+    } else if settings.is_logged {
         TRAP | LOGGED_ONLY
     } else if let Support::Fails(errno) = row.support {
         libc::SECCOMP_RET_ERRNO | errno.cast_unsigned()
@@ -263,7 +267,7 @@ mod tests {
     fn only_writes_to_stdout_and_stderr_are_ever_left_untrapped() {
         let write = u32::try_from(libc::SYS_write).expect("the value is small");
         for (base, expected) in
-            [(Base::Disk, [true; 3]), (Base::Pace, [false, true, true]), (Base::Plain, [false, false, true])]
+            [(Base::Disk, [false, true, true]), (Base::Pace, [false, true, true]), (Base::Plain, [false, false, true])]
         {
             let filter = filter(base, false);
             let action = |descriptor| run_filter(filter, registers::ARCHITECTURE, write, [descriptor, 0, 0, 0, 0, 0]);

@@ -13,6 +13,14 @@ use super::process::{Decision, Parked, ThreadId, Waiting};
 use super::registers::Call;
 use crate::kernel::polling::FREE_READS;
 
+/// The flags with which `clone` creates a namespace or an untraced process.
+pub(super) const UNUSUAL_CLONE_FLAGS: i32 = libc::CLONE_UNTRACED
+    | libc::CLONE_NEWNS
+    | libc::CLONE_NEWIPC
+    | libc::CLONE_NEWPID
+    | libc::CLONE_NEWNET
+    | libc::CLONE_NEWUSER;
+
 impl Tracer {
     pub(super) fn on_getcwd(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         self.getcwd_call(thread, call)
@@ -58,10 +66,18 @@ impl Tracer {
         Ok(Decision::Pass)
     }
 
-    /// Handles a `clone` that creates a namespace or an untraced process.
-    pub(super) fn on_unusual_clone(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
+    /// Notes a `clone` that creates a namespace or an untraced process.
+    pub(super) fn on_clone(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let remark = "The tracer does not support a process that has its own namespaces or asks not to be traced.";
-        self.nondeterminism.unsimulated(&self.names[self.threads[thread].node], call.number, remark);
+        if call.arguments[0] as i32 & UNUSUAL_CLONE_FLAGS != 0 {
+            self.nondeterminism.unsimulated(&self.names[self.threads[thread].node], call.number, remark);
+        }
+        Ok(Decision::Pass)
+    }
+
+    /// Handles a call that may close stdin or stdout, for which [`Tracer::guard_standard_streams`] has prepared.
+    #[expect(clippy::unused_self, reason = "all handlers in the table of system calls have one type")]
+    pub(super) fn on_close(&mut self, _: ThreadId, _: &Call) -> io::Result<Decision> {
         Ok(Decision::Pass)
     }
 

@@ -1,14 +1,17 @@
 //! The tracer's records of processes and threads.
 
+use std::cell::RefCell;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
+use std::rc::Rc;
 
 use libc::pid_t;
 use rustix::event::PollFlags;
 use rustix::io::Errno;
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 
+use super::contents::FileId;
 use super::file_calls::FileCall;
 use super::memory::Memory;
 use super::messages::Operation;
@@ -47,6 +50,12 @@ pub(super) struct Process {
     pub(super) reported: u64,
     /// Whether the process has the filter that traps `write` to stdout.
     pub(super) traps_stdout: bool,
+    /// Whether the program started without a stdout, so that any file that it opens may become its stdout.
+    pub(super) lacks_stdout: bool,
+    /// A duplicate of file descriptor 0, for as long as that is known to be the node's stdin.
+    pub(super) stdin: Option<Rc<OwnedFd>>,
+    /// The open file whose paths were looked up last.
+    pub(super) last_file: RefCell<Option<KnownFile>>,
     pub(super) threads: Vec<ThreadId>,
     /// The candidates for `breakpoints`.
     pub(super) points: Points,
@@ -62,6 +71,14 @@ pub(super) struct Process {
     pub(super) state: ProcessState,
     /// The thread that created this process with `vfork` and is suspended until the process calls `execve` or exits.
     pub(super) vfork_caller: Option<ThreadId>,
+}
+
+/// The paths of an open file that has only one name.
+pub(super) struct KnownFile {
+    /// The file descriptor, its file, and the number of path calls before the lookup.
+    pub(super) key: (u64, FileId, u64),
+    /// The private path, and the path within the node's folder.
+    pub(super) paths: (Option<PathBuf>, Option<PathBuf>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,6 +105,9 @@ impl Process {
             reads_over_budget: 0,
             reported: 0,
             traps_stdout: false,
+            lacks_stdout: false,
+            stdin: None,
+            last_file: RefCell::default(),
             threads: Vec::new(),
             points: Points::default(),
             breakpoints: Vec::new(),
@@ -103,7 +123,7 @@ impl Process {
     /// Records that the process has exited with this wait status, and closes the tracer's file descriptors for it.
     pub(super) fn end(&mut self, status: i32) {
         self.state = ProcessState::Zombie(status);
-        self.handle = None;
+        (self.handle, self.stdin) = (None, None);
         self.memory.close();
     }
 
@@ -117,6 +137,16 @@ impl Process {
     pub(super) fn link_to(&self, fd: i32) -> PathBuf {
         let pid = self.pid;
         if fd == libc::AT_FDCWD { format!("/proc/{pid}/cwd") } else { format!("/proc/{pid}/fd/{fd}") }.into()
+    }
+
+    /// Like [`Process::descriptor`], but needs no system call for the node's stdin.
+    pub(super) fn shared_descriptor(&self, fd: i32) -> io::Result<Option<Rc<OwnedFd>>> {
+        if self.is_stdin(fd) { Ok(self.stdin.clone()) } else { Ok(self.descriptor(fd)?.map(Rc::new)) }
+    }
+
+    /// Returns whether a file descriptor is known to be the node's stdin.
+    pub(super) const fn is_stdin(&self, fd: i32) -> bool {
+        fd == libc::STDIN_FILENO && self.stdin.is_some()
     }
 
     /// Duplicates one of the process's file descriptors. Returns `None` if it is not open.
@@ -278,6 +308,9 @@ pub(super) struct Parked {
     pub(super) mask: Option<u64>,
 }
 
+/// A duplicate of a file descriptor, and the conditions that a call waits for on it.
+pub(super) type PollEvent = (Rc<OwnedFd>, PollFlags);
+
 /// The event that a parked call waits for.
 pub(super) enum Waiting {
     /// Only a timeout or a signal.
@@ -285,7 +318,7 @@ pub(super) enum Waiting {
     /// A futex wake-up.
     Futex(Waiter),
     /// Any of these poll events. For reads, the second field is the kind of the file descriptor.
-    Descriptors(Vec<(OwnedFd, PollFlags)>, DescriptorKind),
+    Descriptors(Vec<PollEvent>, DescriptorKind),
     /// The progress of a send or a receive that the tracer carries out.
     Operation(Box<Operation>),
     /// This many events in the ring of the call's AIO context.

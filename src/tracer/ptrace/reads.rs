@@ -3,6 +3,7 @@
 
 use std::io;
 use std::os::fd::OwnedFd;
+use std::rc::Rc;
 
 use rand::Rng as _;
 use rustix::event::PollFlags;
@@ -34,13 +35,14 @@ impl Tracer {
     pub(super) fn read_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
         let fd = call.arguments[0] as i32;
-        let Some(descriptor) = self.processes[process].descriptor(fd)? else { return Ok(Decision::Pass) };
-        let kind = self.kind_of(node, &descriptor);
+        let Some(descriptor) = self.processes[process].shared_descriptor(fd)? else { return Ok(Decision::Pass) };
+        let is_stdin = self.processes[process].is_stdin(fd);
+        let kind = if is_stdin { DescriptorKind::Input } else { self.kind_of(node, &descriptor) };
         let socket = if kind == DescriptorKind::Socket { self.locate(thread, call, &descriptor) } else { None };
         if let Some(id) = socket {
             let accepts = matches!(call.number, libc::SYS_accept | libc::SYS_accept4);
             let handle = if accepts { Self::accept_call } else { Self::socket_operation };
-            return handle(self, thread, call, descriptor, id);
+            return handle(self, thread, call, Rc::into_inner(descriptor).expect("only stdin is shared"), id);
         }
         if call.number == libc::SYS_read && call.arguments[2] == 0 {
             return Ok(Decision::Pass);
@@ -83,7 +85,7 @@ impl Tracer {
             timeout => timeout.map_or(Blocking::Forever, |timeout| Blocking::Until(now + timeout)),
         };
         let outcome = descriptors::call(state.can_accept(), blocking, now);
-        let waiting = Waiting::Descriptors(vec![(socket, PollFlags::IN)], DescriptorKind::Socket);
+        let waiting = Waiting::Descriptors(vec![(socket.into(), PollFlags::IN)], DescriptorKind::Socket);
         Ok(self.decide_wait(thread, outcome, waiting, OnTimeout::Return(-i64::from(libc::EAGAIN)), None))
     }
 

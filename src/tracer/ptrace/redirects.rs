@@ -1,20 +1,62 @@
 //! Traps the writes of a process that redirects its stdout to a pipe or a socket, as the commands of a shell pipeline
 //! do. The usual filter lets `write` to stdout pass, so such a write could block in real time. A write to
 //! a private file must be trapped too, and so must a write after which another thread may run.
+//!
+//! The calls that close or replace stdin are trapped too, so the tracer can keep a duplicate of it until then.
 
 use std::io;
+use std::rc::Rc;
 
 use rustix::fs::{FileType, fstat};
 
-use super::process::{AtExit, Decision, Thread, ThreadId};
-use super::registers::Call;
+use super::process::{AtExit, Decision, ProcessId, Thread, ThreadId};
+use super::registers::{Call, calls};
 use super::{Tracer, filter};
+use crate::kernel::descriptors::DescriptorKind;
+
+/// Returns whether a call may close or replace the file descriptor `fd`.
+fn closes(call: &Call, fd: u32) -> bool {
+    let [first, second, ..] = call.arguments.map(|argument| argument as u32);
+    match call.number {
+        libc::SYS_close => first == fd,
+        libc::SYS_close_range => (first..=second).contains(&fd),
+        calls::SYS_dup2 | libc::SYS_dup3 => second == fd,
+        _ => false,
+    }
+}
 
 impl Tracer {
+    /// Examines the stdin and the stdout of a process that has just called `execve`.
+    pub(super) fn find_standard_streams(&mut self, process: ProcessId) {
+        let state = &self.processes[process];
+        let [stdin, stdout] = [0, 1].map(|fd| state.descriptor(fd).ok().flatten());
+        self.processes[process].stdin =
+            stdin.filter(|file| self.kind_of(state.node, file) == DescriptorKind::Input).map(Rc::new);
+        self.processes[process].lacks_stdout = stdout.is_none();
+    }
+
+    /// Prepares for a call that may close or replace stdin or stdout. Returns a decision if the thread must first
+    /// install the filter for stdout. With power failures, only a lone thread with its original stdout goes without it.
+    pub(super) fn guard_standard_streams(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
+        let Thread { process, node, .. } = self.threads[thread];
+        if closes(call, 0) {
+            // Processes can share their table of file descriptors.
+            for process in &self.nodes[node].processes {
+                self.processes[*process].stdin = None;
+            }
+        }
+        let needs_filter = self.nodes[node].disk.cache.is_some()
+            && (closes(call, 1) || self.processes[process].lacks_stdout || filter::SPAWNS.contains(&call.number));
+        if needs_filter { self.trap_stdout(thread, call) } else { Ok(None) }
+    }
+
     /// Handles `dup2` or `dup3` onto stdout or stderr. If needed, the process first installs another filter, which its
     /// children inherit, and then repeats the call.
     pub(super) fn redirect_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
+        if closes(call, 0) {
+            return Ok(Decision::Pass);
+        }
         let is_private = self.open_file(thread, call.arguments[0])?.is_some_and(|open| open.private.is_some());
         let file = self.processes[process].descriptor(call.arguments[0] as i32)?.and_then(|file| fstat(file).ok());
         let may_block = file.is_some_and(|file| {

@@ -2,14 +2,15 @@
 //! thread enter its system call, and the kernel interrupts that call.
 
 use std::io;
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::AsRawFd as _;
 use std::sync::Mutex;
 
 use libc::{c_int, pid_t};
 use rustix::event::PollFlags;
 
 use super::process::{
-    Decision, OnTimeout, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting,
+    Decision, OnTimeout, Parked, PollEvent, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState,
+    Waiting,
 };
 use super::registers::{Call, CycleCounter, calls};
 use super::siginfo::{self, CODE_DISGUISE, Layout, SIGINFO, SIZE, SignalInfo};
@@ -195,7 +196,7 @@ impl Tracer {
 
 /// Returns the set of signals that can be read from the signalfds among `descriptors`, or from signalfds that they
 /// watch through epoll.
-fn read_as_signals(process: &Process, descriptors: &[(OwnedFd, PollFlags)]) -> u64 {
+fn read_as_signals(process: &Process, descriptors: &[PollEvent]) -> u64 {
     let Process { pid, reported, .. } = *process;
     let read = |path: String| std::fs::read_to_string(path).unwrap_or_default();
     let signals = |text: &str| {
@@ -239,7 +240,7 @@ impl Tracer {
     /// A `signalfd` reports the signals of the thread that polls it, which here is the tracer. The tracee's pending
     /// signals are therefore looked up separately, and the `SIGCHLD` that each ptrace stop sends to the tracer is
     /// discarded.
-    pub(super) fn is_ready(&self, thread: ThreadId, wanted: &[(OwnedFd, PollFlags)]) -> io::Result<bool> {
+    pub(super) fn is_ready(&self, thread: ThreadId, wanted: &[PollEvent]) -> io::Result<bool> {
         static TAKING: Mutex<()> = Mutex::new(());
         let Thread { process, node, .. } = self.threads[thread];
         if !self.nodes[node].reads_signals {
@@ -266,7 +267,7 @@ impl Tracer {
         let pending = self.signals(thread).map_or(0, |signals| signals.pending());
         let process = &mut self.processes[self.threads[thread].process];
         if pending != 0
-            && let Some(queue) = process.descriptor(fd)?
+            && let Some(queue) = process.shared_descriptor(fd)?
         {
             process.reported |= pending & read_as_signals(process, &[(queue, PollFlags::IN)]);
         }

@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::Tracer;
-use super::process::{Decision, OnTimeout, Parked, Thread, ThreadId, ThreadState, Waiting};
+use super::process::{Decision, OnTimeout, Parked, PollEvent, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::{Call, calls};
 use crate::kernel::descriptors::{self, Blocking, DescriptorKind, WaitOutcome, WakeReason};
 use crate::kernel::polling::FREE_POLLS;
@@ -27,7 +27,7 @@ impl Tracer {
             self.after_ms(thread, timeout)
         };
         let mask = if call.number == calls::SYS_epoll_wait { 0 } else { mask };
-        match self.processes[process].descriptor(descriptor as i32)? {
+        match self.processes[process].shared_descriptor(descriptor as i32)? {
             // The arguments are invalid, so let the kernel report the error.
             None => Ok(Decision::Pass),
             Some(_) if max_events as i32 <= 0 => Ok(Decision::Pass),
@@ -54,7 +54,7 @@ impl Tracer {
             let events = u16::from_ne_bytes([entry[4], entry[5]]);
             if fd >= 0 {
                 // A closed file descriptor also counts as an event (`POLLNVAL`).
-                let Some(descriptor) = process.descriptor(fd)? else { return Ok(Decision::Pass) };
+                let Some(descriptor) = process.shared_descriptor(fd)? else { return Ok(Decision::Pass) };
                 wanted.push((descriptor, PollFlags::from_bits_retain(events)));
             }
         }
@@ -75,7 +75,7 @@ impl Tracer {
             process.memory.read_into(set, &mut bits)?;
             for fd in (0..count).filter(|fd| bits.get(fd / 8).is_some_and(|b| b >> (fd % 8) & 1 == 1)) {
                 let fd = i32::try_from(fd).expect("the count is at most `MAX_SELECTED`");
-                let Some(descriptor) = process.descriptor(fd)? else { return Ok(Decision::Pass) };
+                let Some(descriptor) = process.shared_descriptor(fd)? else { return Ok(Decision::Pass) };
                 wanted.push((descriptor, flags));
             }
         }
@@ -87,7 +87,7 @@ impl Tracer {
     fn wait_for_descriptors(
         &mut self,
         thread: ThreadId,
-        wanted: Vec<(OwnedFd, PollFlags)>,
+        wanted: Vec<PollEvent>,
         due: Option<Time>,
         on_timeout: OnTimeout,
         mask: u64,
@@ -211,7 +211,7 @@ pub(super) fn has_wall_clock_deadline(call: &Call) -> bool {
 }
 
 /// Returns whether any of these poll events is ready.
-pub(super) fn is_ready(wanted: &[(OwnedFd, PollFlags)]) -> io::Result<bool> {
+pub(super) fn is_ready(wanted: &[PollEvent]) -> io::Result<bool> {
     let mut entries: Vec<_> = wanted.iter().map(|(descriptor, flags)| PollFd::new(descriptor, *flags)).collect();
     let ready = rustix::io::retry_on_intr(|| poll(&mut entries, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })))?;
     Ok(ready > 0)

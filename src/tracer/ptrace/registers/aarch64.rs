@@ -28,6 +28,9 @@ pub(in crate::ptrace) mod calls {
     pub(in crate::ptrace) const SYS_utime: c_long = -8;
     pub(in crate::ptrace) const SYS_utimes: c_long = -9;
     pub(in crate::ptrace) const SYS_futimesat: c_long = -10;
+    pub(in crate::ptrace) const SYS_dup2: c_long = -11;
+    pub(in crate::ptrace) const SYS_fork: c_long = -12;
+    pub(in crate::ptrace) const SYS_vfork: c_long = -13;
 }
 
 /// The register indices of the system call number, arguments and result, and of the stack and instruction pointers.

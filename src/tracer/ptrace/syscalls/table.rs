@@ -7,6 +7,7 @@ use super::row::Argument::{
 };
 use super::row::{NONE, Syscall, Test, Trap, call};
 use crate::ptrace::disk_writes::CLONE_REQUESTS;
+use crate::ptrace::handlers::UNUSUAL_CLONE_FLAGS;
 use crate::ptrace::interfaces::INTERFACE_REQUESTS;
 use crate::ptrace::path_calls::Effect::{
     ChangesAttributes, Creates, Describes, DescribesVolume, Links, Opens, Other, ReadsLink, Removes, Renames, Truncates,
@@ -24,8 +25,9 @@ const REMAPS: &str = "A power failure finds the changes to a mapped file whereve
 const AIO_EVENTS: &str = "It waits in real time, with a note, only after a request that was left to the kernel.";
 const PROTECTS: &str = "It is trapped if it allows writing, which may change a mapped file.";
 const MOUNTS: &str = "The tracer does not follow changes to the mounts, so files may escape the simulated disk.";
-const CLOSES: &str = "The simulated network notices when a socket has been closed.";
-const REDIRECTS: &str = "It is trapped if it replaces stdout or stderr.";
+const SPAWNS: &str = "The tracer follows it through ptrace events. With `--power-loss`, it is trapped.";
+const CLOSES: &str = "The simulated network notices when a socket has been closed. Closing stdin or stdout is trapped.";
+const REDIRECTS: &str = "It is trapped if it replaces stdin, stdout or stderr.";
 const ATTRIBUTES: &str = "The change is durable at once, and disk faults do not apply to it.";
 const UNPRIVILEGED: &str = "It fails with `EPERM`, as it does for an ordinary user.";
 const IPC: &str = "Each node has its own objects. Without namespaces they are shared, and the result has a note.";
@@ -37,7 +39,8 @@ const OBSOLETE: &str = "It fails with `ENOSYS`, as it does on current kernels.";
 /// Interpreters open a file for each module that they load, so this work includes the loading.
 const OPEN_WORK: u32 = 700;
 
-const ONTO_OUTPUT: Trap = Trap::If(&[&[Test::IsOutput(1)]]);
+const ONTO_STREAM: Trap = Trap::If(&[&[Test::IsOutput(1)], &[Test::Is(1, &[0])]]);
+const STDIN_OR_STDOUT: Trap = Trap::If(&[&[Test::Is(0, &[0, 1])]]);
 const UNLESS_OUTPUT: Trap = Trap::If(&[&[Test::IsNotOutput(0)]]);
 const FCNTL_WITH_PID: Trap = Trap::If(&[&[Test::Is(1, &pids::COMMANDS)]]);
 const SIMULATED_IOCTL: Trap = Trap::If(&[
@@ -47,9 +50,7 @@ const SIMULATED_IOCTL: Trap = Trap::If(&[
 ]);
 const CPU_CLOCK: Trap = Trap::If(&[&[Test::HasAny(0, i32::MIN)]]);
 const WITH_TIMEOUT: Trap = Trap::If(&[&[Test::IsNotNull(3)]]);
-const UNUSUAL_CLONE: Trap = Trap::If(&[&[Test::HasAny(0, libc::CLONE_UNTRACED | NEW_NAMESPACES)]]);
-const NEW_NAMESPACES: i32 =
-    libc::CLONE_NEWNS | libc::CLONE_NEWIPC | libc::CLONE_NEWPID | libc::CLONE_NEWNET | libc::CLONE_NEWUSER;
+const UNUSUAL_CLONE: Trap = Trap::If(&[&[Test::HasAny(0, UNUSUAL_CLONE_FLAGS)]]);
 const UNUSUAL_PRCTL: Trap = Trap::If(&[
     &[Test::Is(0, &[PR_SET_TSC]), Test::Is(1, &[PR_TSC_ENABLE])],
     &[Test::Is(0, &[libc::PR_SET_SECCOMP as u32, libc::PR_SET_CHILD_SUBREAPER as u32])],
@@ -93,11 +94,11 @@ pub(super) static TABLE: &[(&str, &[Syscall])] = &[
         call("open_by_handle_at", 304, 265, &[Fd, Hex, OpenFlags]).noted(HOST_FILES),
     ]),
     ("File descriptors", &[
-        call("close", 3, 57, &[Fd]).untrapped(CLOSES),
-        call("close_range", 436, 436, &[Fd, Fd, Hex]).untrapped(CLOSES),
+        call("close", 3, 57, &[Fd]).handled(Tracer::on_close).trap(STDIN_OR_STDOUT).remark(CLOSES),
+        call("close_range", 436, 436, &[Fd, Fd, Hex]).handled(Tracer::on_close).trap(STDIN_OR_STDOUT).remark(CLOSES),
         call("dup", 32, 23, &[Fd]).harmless(),
-        call("dup2", 33, NONE, &[Fd, Fd]).handled(Tracer::redirect_call).trap(ONTO_OUTPUT).remark(REDIRECTS),
-        call("dup3", 292, 24, &[Fd, Fd, Hex]).handled(Tracer::redirect_call).trap(ONTO_OUTPUT).remark(REDIRECTS),
+        call("dup2", 33, NONE, &[Fd, Fd]).handled(Tracer::redirect_call).trap(ONTO_STREAM).remark(REDIRECTS),
+        call("dup3", 292, 24, &[Fd, Fd, Hex]).handled(Tracer::redirect_call).trap(ONTO_STREAM).remark(REDIRECTS),
         call("fcntl", 72, 25, &[Fd, FcntlOp, Hex]).handled(Tracer::fcntl_call).trap(FCNTL_WITH_PID)
             .remark("Commands with a process ID are trapped. A wait for a lock is noted if it blocks."),
         call("ioctl", 16, 29, &[Fd, Hex, Hex]).handled(Tracer::on_ioctl).trap(SIMULATED_IOCTL)
@@ -347,11 +348,11 @@ pub(super) static TABLE: &[(&str, &[Syscall])] = &[
         call("mq_getsetattr", 245, 185, &[Fd, Hex, Hex]).noted(QUEUES),
     ]),
     ("Processes and threads", &[
-        call("clone", 56, 220, &[Hex, Hex, Hex, Hex, Hex]).handled(Tracer::on_unusual_clone).trap(UNUSUAL_CLONE)
+        call("clone", 56, 220, &[Hex, Hex, Hex, Hex, Hex]).handled(Tracer::on_clone).trap(UNUSUAL_CLONE)
             .remark("It is noted if it creates a namespace or an untraced process."),
-        call("clone3", 435, 435, &[Hex, Long]).untrapped(EVENTS),
-        call("fork", 57, NONE, &[]).untrapped(EVENTS),
-        call("vfork", 58, NONE, &[]).untrapped(EVENTS),
+        call("clone3", 435, 435, &[Hex, Long]).untrapped(SPAWNS),
+        call("fork", 57, NONE, &[]).untrapped(SPAWNS),
+        call("vfork", 58, NONE, &[]).untrapped(SPAWNS),
         call("exit", 60, 93, &[Int]).untrapped(EVENTS),
         call("exit_group", 231, 94, &[Int]).untrapped(EVENTS),
         call("execve", 59, 221, &[Path, Texts, Hex]).on_paths(FIRST, Other),
