@@ -167,8 +167,11 @@ fn a_valid_test_quotes_the_exception_that_ended_a_thread() {
 fn a_follower_fails_only_if_neither_the_heal_nor_further_operations_let_it_catch_up() {
     let Some((folder, source)) = program("follower.py") else { return };
     let folder = Folder(folder);
-    let plan =
-        r#"step = [{ at = "1s", do = "cut n0 | n1" }, { at = "2s", do = 'invoke n0 {"type":"echo","echo":"a"}' }]"#;
+    let plan = r#"step = [
+        { at = "1s", do = "cut n0 | n1" },
+        { at = "2s", do = 'invoke n0 {"type":"echo","echo":"a"}' },
+        { at = "3s", do = "wait" },
+    ]"#;
     fs::write(folder.0.path().join("plan.toml"), plan).expect("a writable folder");
     executables::copy(&source, &folder.0.path().join("node"));
     let line = "test -w echo --virtual-time --node-count 2 --scenario plan.toml --experiments 0 --bin ./node";
