@@ -91,6 +91,8 @@ pub struct TestConfig {
     pub max_clock_drift: f64,
     /// Whether the clients write unique values, and read them back after faults and at the end.
     pub reads_back: bool,
+    /// Whether the operations of the main phase go to the nodes that serve them.
+    pub finds_leader: bool,
     /// Whether the fault-free period ends as soon as every node has served a request.
     pub has_short_recovery: bool,
     /// Scripted faults and requests, in addition to those of the nemesis and the workload.
@@ -174,6 +176,7 @@ impl Default for TestConfig {
             // Far worse than any quartz clock.
             max_clock_drift: 0.05,
             reads_back: false,
+            finds_leader: false,
             has_short_recovery: false,
             scenario: Scenario::default(),
             availability: None,
@@ -228,6 +231,11 @@ impl TestConfig {
             max_writes_per_key: self.max_writes_per_key,
             has_unique_values: self.reads_back,
         }
+    }
+
+    /// Returns whether a follower may refuse an operation, and the test can then send it to another node.
+    pub fn can_find_leader(&self) -> bool {
+        self.guarantees().obeys_generator && self.workload.descriptor().data.may_have_leader()
     }
 
     #[expect(clippy::cast_possible_truncation, reason = "the drift is at most one half")]

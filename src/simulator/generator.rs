@@ -46,6 +46,17 @@ pub trait Generator {
     /// Called when a thread's operation completes. `op` is the completion in the history.
     fn on_completion(&mut self, thread: usize, op: &Op);
 
+    /// Returns the operation to try on another node in place of a refused one. It has new values if the checker needs
+    /// every write to have its own.
+    fn repeat(&mut self, refused: Invocation) -> Invocation {
+        refused
+    }
+
+    /// Returns whether this final read is of a key that has an acknowledged write.
+    fn reads_acknowledged_write(&self, _read: &Invocation) -> bool {
+        false
+    }
+
     /// Returns whether there is a final phase, which starts once the nodes have recovered from the faults.
     fn has_final_phase(&self) -> bool;
 
@@ -67,6 +78,11 @@ pub trait OperationMix {
     /// Returns one read for each key that a completed operation tried to change. See [`ReadBack`].
     fn reads_after(&self, _op: &Op) -> Vec<Invocation> {
         Vec::new()
+    }
+
+    /// See [`Generator::repeat`].
+    fn repeat(&mut self, refused: Invocation, _rng: &mut ChaCha8Rng) -> Invocation {
+        refused
     }
 
     /// See [`Generator::on_completion`].
@@ -120,6 +136,10 @@ impl Generator for RandomGenerator {
 
     fn on_completion(&mut self, thread: usize, op: &Op) {
         self.mix.on_completion(thread, op);
+    }
+
+    fn repeat(&mut self, refused: Invocation) -> Invocation {
+        self.mix.repeat(refused, &mut self.rng)
     }
 
     fn has_final_phase(&self) -> bool {

@@ -11,7 +11,7 @@ use gossip_gloomers_runtime::time::Duration;
 
 use crate::nemesis::{Fault, FaultTransition};
 use crate::network::Shape;
-use crate::runner::{Outcome, PerformedStep, TestConfig};
+use crate::runner::{Outcome, PerformedStep, RequestResult, TestConfig};
 use crate::scenario::{MessageChoice, Scenario, ScenarioAction, ScenarioStep};
 use crate::services::Services;
 
@@ -75,6 +75,7 @@ impl FinishedRun<'_> {
         let messages = if self.can_list_messages() { messages } else { Messages::Seeded };
         let mut test = TestConfig { nemesis: Vec::new(), warm_up: Duration::ZERO, ..config.clone() };
         (test.aims_faults, test.max_clock_drift) = (false, TestConfig::default().max_clock_drift);
+        test.finds_leader &= self.outcome.requests.requests.iter().any(|it| it.result == RequestResult::Refused);
         let mut steps = self.timed_steps(length);
         let is_injected = |fault: &Fault| steps.iter().any(|step| step.action.begins(*fault));
         let mut settings = config.scenario.plan().cloned().unwrap_or_default();

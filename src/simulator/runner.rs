@@ -20,8 +20,10 @@ mod client;
 mod convergence;
 mod facts;
 mod fault_free_period;
+mod final_operations;
 mod operation_queue;
 mod outcome;
+mod redirects;
 mod scenario_player;
 mod staleness;
 mod subject;
@@ -32,13 +34,14 @@ use breakpoint::Breakpoint;
 use chacha20::ChaCha8Rng;
 use client::{Client, Completion};
 use gossip_gloomers_runtime::time::{Duration, Time};
+use redirects::{Redirected, Redirects};
 use scenario_player::ScenarioPlayer;
 
 use crate::cluster::Cluster;
 use crate::faults::Injector;
 use crate::faults::ledger::FaultLedger;
 use crate::flood::FloodWatch;
-use crate::generator::{FinalStep, Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, ReadBack, Threads};
+use crate::generator::{Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, ReadBack, Threads};
 use crate::nemesis::{AimedNemesis, Fault, INSTANT, Nemesis, NemesisAction};
 use crate::network::jitter::{Delays, stream};
 use crate::scenario::ScenarioAction;
@@ -115,6 +118,7 @@ fn run_with_generator(
     watch: &mut dyn Watch,
 ) -> Result<Outcome, TestError> {
     let testbed = Testbed::new(config, cluster, watch);
+    let redirected = if config.finds_leader { Redirected::MainPhase } else { Redirected::Nothing };
     let mut test = Test {
         config,
         breakpoint: Breakpoint::new(testbed.router.watch.first_stop()),
@@ -122,6 +126,7 @@ fn run_with_generator(
         testbed,
         generator,
         threads: Threads::new(config.concurrency),
+        redirects: Redirects::new(config, redirected),
         client: client::create(config),
         nemesis: Nemesis::new(&config.nemesis, config.max_drift_ppm()),
         aimed: aimed_faults::nemesis(config),
@@ -153,6 +158,8 @@ struct Test<'a> {
     generator: &'a mut dyn Generator,
     /// The client threads that are free for an operation.
     threads: Threads,
+    /// Takes the refused operations of the current phase to other nodes.
+    redirects: Redirects,
     /// Performs the operations.
     client: Box<dyn Client>,
     /// Chooses random faults.
@@ -226,14 +233,18 @@ impl Test<'_> {
                 self.is_shortened |= phase.end_early(now);
             }
             let aimed_due = if phase.is_in_time(now) { self.inject_aimed_faults(start)? } else { None };
-            if phase.is_in_time(now) && self.generator.has_unscheduled(&self.threads) {
+            let has_unscheduled =
+                self.redirects.has_next(&self.threads) || self.generator.has_unscheduled(&self.threads);
+            if phase.is_in_time(now) && has_unscheduled {
                 self.invoke_unscheduled()?;
                 continue;
             }
             let step = phase.next(now, &self.threads, self.injector.is_idle(), &mut self.nemesis_rng);
             match step {
                 PhaseStep::Client => {
-                    if let Some((thread, invocation)) = self.generator.next(&self.threads, now) {
+                    let preferred = self.redirects.preferred(&self.threads);
+                    let threads = preferred.as_ref().unwrap_or(&self.threads);
+                    if let Some((thread, invocation)) = self.generator.next(threads, now) {
                         self.throughput.on_invoke(phase.client_due(), phase.began(), now);
                         phase.on_client_operation(now, self.generator.due());
                         self.invoke_in_main_phase(thread, invocation);
@@ -267,16 +278,36 @@ impl Test<'_> {
     /// time orders it after that event.
     fn invoke_unscheduled(&mut self) -> Result<(), TestError> {
         self.idle_for(INSTANT)?;
+        self.invoke_redirects();
         while let Some((thread, invocation)) = self.generator.next_unscheduled(&self.threads) {
             self.invoke_in_main_phase(thread, invocation);
         }
         Ok(())
     }
 
+    fn invoke_redirects(&mut self) {
+        while let Some((thread, invocation)) = self.redirects.next(&self.threads) {
+            self.invoke(thread, invocation);
+        }
+    }
+
+    /// Handles the replies after the main phase, and redirects operations until there is room for a new one.
+    fn redirect(&mut self) -> Result<(), TestError> {
+        loop {
+            self.handle_replies()?;
+            self.invoke_redirects();
+            if !self.redirects.is_full() {
+                return Ok(());
+            }
+            self.turn(None)?;
+        }
+    }
+
     fn inject_for_nemesis(&mut self, action: NemesisAction) -> Result<(), TestError> {
         let recorded = self.testbed.record_step(ScenarioAction::Fault(action.clone()));
         self.ledger.on_nemesis_action(recorded, &action, &mut self.testbed);
         self.generator.on_fault();
+        self.redirects.on_fault();
         self.injector.inject(&mut self.testbed, action)
     }
 
@@ -303,17 +334,7 @@ impl Test<'_> {
             self.testbed.router.cluster.delay(Delays::default());
         }
         self.testbed.router.watch.on_phase(Phase::Final);
-        let began = self.testbed.router.cluster.now();
-        loop {
-            self.handle_replies()?;
-            let elapsed = self.testbed.router.cluster.now().since(began);
-            match self.generator.next_final(&self.threads, elapsed) {
-                FinalStep::Begin(thread, invocation) => self.invoke(thread, invocation),
-                FinalStep::Wait(until) => self.turn(until.map(|until| began + until))?,
-                FinalStep::Over => break,
-            }
-        }
-        self.drain()?;
+        self.run_final_operations()?;
         self.testbed.log.final_phase = self.testbed.log.main_phase..self.testbed.log.requests.len();
         Ok(())
     }
@@ -351,14 +372,16 @@ impl Test<'_> {
     /// Has the client start an invocation on a free thread.
     fn invoke(&mut self, thread: usize, invocation: Invocation) {
         self.threads.begin(thread);
+        self.redirects.on_invoke(thread, &invocation);
         let completion = self.client.invoke(&mut self.testbed, thread, invocation);
         self.complete(completion);
     }
 
     /// Frees the thread of an invocation that has completed, and records the completion.
     fn complete(&mut self, completion: Option<Completion>) {
-        let Some(Completion { thread, op }) = completion else { return };
+        let Some(Completion { thread, op, result }) = completion else { return };
         self.threads.end(thread);
+        self.redirects.on_completion(thread, result, |refused| self.generator.repeat(refused));
         if let Some(op) = op {
             self.generator.on_completion(thread, &op);
             self.testbed.record(op);
@@ -379,7 +402,7 @@ impl Test<'_> {
     /// Waits until all outstanding client and nemesis operations have completed.
     fn drain(&mut self) -> Result<(), TestError> {
         loop {
-            self.handle_replies()?;
+            self.redirect()?;
             if self.threads.all_free() && self.injector.is_idle() {
                 return Ok(());
             }

@@ -66,6 +66,7 @@ impl Complexity {
                 test.jitter != Jitter::None && !test.has_instant_logs,
                 test.processors > 1,
                 test.reads_back,
+                test.finds_leader,
                 test.delivery != Delivery::Held,
             ]),
             latency_ms: test.latency.mean_ms,

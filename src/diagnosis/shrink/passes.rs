@@ -171,8 +171,9 @@ fn cut_end(search: &mut Search<'_>) -> Searched<bool> {
 
 /// Resets the options of the network and the machines to their defaults.
 fn simplify_options(search: &mut Search<'_>) -> Searched<bool> {
-    let edits: [fn(&mut TestConfig); 8] = [
+    let edits: [fn(&mut TestConfig); 9] = [
         |test| test.reads_back = false,
+        |test| test.finds_leader = false,
         |test| test.latency.shape = Shape::Constant,
         |test| test.loss = 0.0,
         |test| test.duplication = 0.0,

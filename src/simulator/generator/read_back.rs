@@ -29,6 +29,8 @@ pub struct ReadBack {
     /// One read for each key that may have been written, and the texts of their values.
     reads: Vec<Invocation>,
     known: HashSet<String>,
+    /// The texts of the reads whose keys have an acknowledged write.
+    acknowledged: HashSet<String>,
     /// The read for the latest acknowledged write, unless every node has been asked since.
     latest: Option<Invocation>,
     /// For each node, the reads that wait for one of its clients.
@@ -50,6 +52,7 @@ impl ReadBack {
             rng,
             reads,
             known,
+            acknowledged: HashSet::new(),
             latest: None,
             pending,
             awaits_write: false,
@@ -134,6 +137,9 @@ impl Generator for ReadBack {
         let reads = self.random.mix.reads_after(op);
         if self.final_reads.is_none() {
             self.reads.extend(reads.iter().filter(|read| self.known.insert(read.value.to_string())).cloned());
+            if op.kind == OpKind::Ok {
+                self.acknowledged.extend(reads.iter().map(|read| read.value.to_string()));
+            }
         }
         let Some(read) = reads.into_iter().next().filter(|_| op.kind == OpKind::Ok) else { return };
         if std::mem::take(&mut self.awaits_write) {
@@ -141,6 +147,14 @@ impl Generator for ReadBack {
             (0..nodes).filter(|node| *node != writer).for_each(|node| self.queue(node, &read));
         }
         self.latest = Some(read);
+    }
+
+    fn repeat(&mut self, refused: Invocation) -> Invocation {
+        self.random.repeat(refused)
+    }
+
+    fn reads_acknowledged_write(&self, read: &Invocation) -> bool {
+        self.acknowledged.contains(&read.value.to_string())
     }
 
     fn has_final_phase(&self) -> bool {

@@ -11,6 +11,9 @@ pub(super) const NOT_COMPARED: &str = "not-compared";
 /// The anomaly name for a history in which no operation succeeded.
 pub(super) const NO_SUCCESS: &str = "no-operation-succeeded";
 
+/// The anomaly name for acknowledged writes whose final read no node served.
+pub(super) const UNREAD_WRITES: &str = "unread-writes";
+
 /// The checks of a run. Maelstrom's checks come first, in the order of its results map, followed by the
 /// [added checks](Self::ADDED), the other checks that options turn on, and three checks for stored histories. The rest
 /// are [strict](Self::is_strict).

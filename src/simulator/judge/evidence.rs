@@ -2,7 +2,7 @@
 
 use gossip_gloomers_checker::check::{CheckReport, txn};
 
-use super::checks::{NO_SUCCESS, violation};
+use super::checks::{NO_SUCCESS, UNREAD_WRITES, violation};
 use super::failure::describe;
 use super::{Check, CheckOutcome, Results, progress};
 use crate::cluster::Threads;
@@ -32,11 +32,11 @@ pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
     CheckOutcome::of(Check::Completed, cut_short.as_slice(), &["report.html", "node-logs"])
 }
 
-/// Fails if the checker had nothing to check.
+/// Fails if the checker had nothing to check. The check is undecided if acknowledged writes could not be read back.
 pub(super) fn check(outcome: &Outcome, config: &TestConfig, results: &Results, has_stalled: bool) -> CheckOutcome {
     let log = &outcome.requests;
     // Final operations that the client chose may fail for a good reason, such as an empty queue.
-    // The reads that `--read-back` adds to other workloads are left to the progress check, like any other read.
+    // The reads that `--read-back` adds to other workloads cannot fail this check, only the progress check.
     let needs_final_reads = config.guarantees().obeys_generator && config.workload.descriptor().data.has_final_state();
     let final_phase = if needs_final_reads { &log.requests[log.final_phase.clone()] } else { &[] };
     // Question the cluster's recovery only if `--check-progress` did not test it and the progress check found no stall.
@@ -57,6 +57,11 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig, results: &Results, h
         let error = results.check_error().filter(|error| error.is_contradiction());
         error.map(|error| violation("uncheckable-replies", format!("the replies cannot be checked: {error}")))
     };
+    if missing.is_none() && log.unread_keys > 0 {
+        let keys = if log.unread_keys == 1 { "1 key".to_owned() } else { format!("{} keys", log.unread_keys) };
+        let why = format!("the acknowledged writes to {keys} could not be read back from any node in the end");
+        return CheckOutcome::undecided(Check::Evidence, UNREAD_WRITES, why);
+    }
     CheckOutcome::of(Check::Evidence, missing.as_slice(), &["history.txt", "report.html", "node-logs"])
 }
 

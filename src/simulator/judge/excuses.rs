@@ -10,7 +10,7 @@ use gossip_gloomers_checker::check::{CheckReport, CheckerOptions, Verdict};
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::checks::{Check, CheckOutcome, CheckResult, Excuse, NO_SUCCESS};
+use super::checks::{Check, CheckOutcome, CheckResult, Excuse, NO_SUCCESS, UNREAD_WRITES};
 use super::discount::{discounted, has_kills, loses_quorum, until_total_state_loss};
 use super::muting::Muting;
 use super::results::report;
@@ -126,10 +126,10 @@ impl<'a> Excuses<'a> {
                 self.lost_quorum().map(Excuse::Disturbed)
             }
             (Check::Stats, _) | (Check::Evidence, [NO_SUCCESS]) => self.no_success(),
-            (Check::Progress, _) => self.lost_quorum().map(Excuse::LostState),
             (Check::Facts, _) if extended.facts.as_ref().is_some_and(Facts::fail_only_to_converge) => {
                 self.lost_quorum().map(Excuse::LostState)
             }
+            (Check::Progress, _) | (Check::Evidence, [UNREAD_WRITES]) => self.lost_quorum().map(Excuse::LostState),
             _ => None,
         }
     }

@@ -60,6 +60,7 @@ fn random_test(seed: u64) -> TestConfig {
         reads_back: rng.random(),
         has_short_recovery: rng.random(),
         has_reliable_setup: seed.is_multiple_of(2),
+        finds_leader: rng.random(),
         durable,
         virtual_time: true,
         seed,

@@ -9,7 +9,7 @@ mod programs;
 use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_runtime::time::Time;
 
-use super::{TestConfig, TestError};
+use super::{RequestResult, TestConfig, TestError};
 use crate::generator::Invocation;
 use crate::testbed::Testbed;
 use crate::workload::ConvergenceProbe;
@@ -24,6 +24,8 @@ pub(super) struct Completion {
     pub(super) thread: usize,
     /// The completion for the history; `None` if the client has already recorded its operations.
     pub(super) op: Option<Op>,
+    /// The result of the last request, if a built-in client sent one.
+    pub(super) result: Option<RequestResult>,
 }
 
 /// Performs invocations on behalf of all client threads.

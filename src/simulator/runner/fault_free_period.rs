@@ -10,6 +10,7 @@
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
+use super::redirects::{Redirected, Redirects};
 use super::{Convergence, Divergence, Outcome, Phase, RECOVERY, Remark, Test, TestError};
 use crate::cluster::facts::FactChecker;
 use crate::flood::{FloodWatch, SlowFlood, WINDOW, WINDOWS};
@@ -59,7 +60,7 @@ impl Test<'_> {
         let data = self.config.workload.descriptor().data;
         for _ in 0..MAX_BATCHES {
             self.run_operations_until(self.testbed.router.cluster.now() + ROUNDS_PER_BATCH * round, |_| false)?;
-            if self.testbed.log.last_results().all(|result| result.is_healthy(data)) {
+            if self.testbed.log.ends_healthy(data) {
                 break;
             }
         }
@@ -101,14 +102,15 @@ impl Test<'_> {
         let has_answered = |node| since.iter().any(|it| it.node.is_none_or(|other| other == node));
         since.iter().filter(|it| it.result.is_served()).count() >= MIN_SERVED.max(self.config.nodes.len())
             && (0..self.config.nodes.len().min(self.config.concurrency)).all(has_answered)
-            && log.last_results().all(|result| result.is_healthy(data))
+            && log.ends_healthy(data)
     }
 
     /// Invokes operations until `end` or until the test `is_done`, then waits for them to complete.
     fn run_operations_until(&mut self, end: Time, is_done: fn(&Self) -> bool) -> Result<(), TestError> {
+        self.redirects = Redirects::new(self.config, Redirected::ProgressChecks);
         let mut checked = None;
         loop {
-            self.handle_replies()?;
+            self.redirect()?;
             let (now, completed) = (self.testbed.router.cluster.now(), self.testbed.log.requests.len());
             if now >= end || checked.replace(completed) != Some(completed) && is_done(self) {
                 return self.drain();

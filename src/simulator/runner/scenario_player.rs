@@ -7,6 +7,7 @@ use gossip_gloomers_runtime::time::Duration;
 use super::operation_queue::OperationQueue;
 use super::{Phase, Test, TestError};
 use crate::config::TestConfig;
+use crate::generator::Invocation;
 use crate::nemesis::{Fault, FaultTransition};
 use crate::network::Selection;
 use crate::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
@@ -182,7 +183,7 @@ impl Test<'_> {
             && step.is_none_or(|(other, _)| position < *other)
         {
             let invocation = operations.remove(position);
-            let invocation = self.generator.on_planned(&self.threads, self.testbed.router.cluster.now(), invocation);
+            let invocation = self.on_planned(thread, invocation);
             self.throughput.invoked += 1;
             self.invoke_in_main_phase(thread, invocation);
         } else {
@@ -190,6 +191,16 @@ impl Test<'_> {
             self.perform(&step)?;
         }
         Ok(true)
+    }
+
+    /// Takes the generator and the redirects through the same states as the run from which a plan was recorded.
+    fn on_planned(&mut self, thread: usize, planned: Invocation) -> Invocation {
+        self.redirects.next_planned(&self.threads, thread, &planned).unwrap_or_else(|| {
+            let is_scheduled = !self.generator.has_unscheduled(&self.threads);
+            let preferred = self.redirects.preferred(&self.threads).filter(|_| is_scheduled);
+            let threads = preferred.as_ref().unwrap_or(&self.threads);
+            self.generator.on_planned(threads, self.testbed.router.cluster.now(), planned)
+        })
     }
 
     fn perform(&mut self, step: &ScenarioStep) -> Result<(), TestError> {
@@ -209,6 +220,7 @@ impl Test<'_> {
                 }
                 self.ledger.on_fault_step(step, recorded, &action, &mut self.testbed);
                 self.generator.on_fault();
+                self.redirects.on_fault();
                 self.injector.inject(&mut self.testbed, action)?;
             }
             ScenarioAction::Message { choice: MessageChoice::OfType(..), .. } => self.select_message(step),

@@ -5,6 +5,7 @@ mod fault_ledger;
 mod floods;
 mod generators;
 mod hosts;
+mod leaders;
 mod restarts;
 mod swarm_options;
 

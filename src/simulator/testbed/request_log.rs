@@ -23,6 +23,8 @@ pub struct RequestLog {
     pub final_phase: Range<usize>,
     /// The number of requests whose operations are in the history.
     pub recorded: usize,
+    /// The number of keys with an acknowledged write whose final read no node served.
+    pub unread_keys: usize,
     /// The periods in which no fault was active.
     pub fault_free: FaultTimeline,
     /// A crash or other error that occurred after the history was closed.
@@ -33,6 +35,15 @@ impl RequestLog {
     /// Returns whether any operation succeeded, also after the end of the history.
     pub fn has_success(&self) -> bool {
         self.requests.iter().any(|it| it.result == RequestResult::Success && it.f.is_some())
+    }
+
+    /// Returns whether no type of request still fails on any node, or is still refused by all of them. A refused
+    /// operation goes on to the other nodes, so the last request of its type is a refusal only if none served it.
+    pub(crate) fn ends_healthy(&self, data: Data) -> bool {
+        let mut seen = BTreeSet::new();
+        let mut last_of_types = self.requests.iter().rev().filter(|it| it.f.is_some_and(|f| seen.insert(f)));
+        self.last_results().all(|result| result.is_healthy(data))
+            && last_of_types.all(|request| request.result != RequestResult::Refused)
     }
 
     /// Returns the result of each node's last request for each operation type.

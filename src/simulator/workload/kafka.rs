@@ -109,6 +109,11 @@ impl LogOperations {
     }
 }
 
+fn send((key, message): (i64, i64)) -> Invocation {
+    let send = vec![Value::keyword("send"), Value::str(key.to_string()), Value::Int(message)];
+    Invocation::new("send", Value::Vector(vec![Value::Vector(send)]))
+}
+
 impl OperationMix for LogOperations {
     fn next(&mut self, threads: &Threads, now: Time, rng: &mut ChaCha8Rng) -> Option<(usize, Invocation)> {
         let thread = threads.round_robin()?;
@@ -123,12 +128,15 @@ impl OperationMix for LogOperations {
             self.pending = Some(micro_op);
             self.assign(micro_op.key, rng)
         } else if let Some(message) = micro_op.value {
-            let send = vec![Value::keyword("send"), Value::str(micro_op.key.to_string()), Value::Int(message)];
-            Invocation::new("send", Value::Vector(vec![Value::Vector(send)]))
+            send((micro_op.key, message))
         } else {
             poll()
         };
         Some((thread, invocation))
+    }
+
+    fn repeat(&mut self, refused: Invocation, rng: &mut ChaCha8Rng) -> Invocation {
+        if refused.f == "send" { send(self.micro_ops.generate_write(rng)) } else { refused }
     }
 
     fn on_completion(&mut self, thread: usize, op: &Op) {

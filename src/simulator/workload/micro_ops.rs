@@ -51,6 +51,15 @@ impl MicroOps {
         }
     }
 
+    /// Returns the key and the value of the next write.
+    pub(super) fn generate_write(&mut self, rng: &mut ChaCha8Rng) -> (i64, i64) {
+        loop {
+            if let MicroOp { key, value: Some(value) } = self.generate(rng) {
+                return (key, value);
+            }
+        }
+    }
+
     /// Makes sure that later writes to `key` have values above `value`.
     pub(super) fn avoid(&mut self, key: i64, value: i64) {
         let next = self.next.entry(key).or_insert(1);

@@ -109,6 +109,15 @@ impl OperationMix for Transactions {
         Some((thread, Invocation::new("txn", Value::Vector(txn.collect()))))
     }
 
+    fn repeat(&mut self, refused: Invocation, rng: &mut ChaCha8Rng) -> Invocation {
+        let renew = |step: Value| {
+            let [f, _, Value::Int(_)] = &items(&step)[..] else { return step };
+            let (key, value) = self.micro_ops.generate_write(rng);
+            Value::Vector(vec![f.clone(), Value::Int(key), Value::Int(value)])
+        };
+        Invocation::new("txn", Value::Vector(items(&refused.value).into_iter().map(renew).collect()))
+    }
+
     fn reads_after(&self, op: &Op) -> Vec<Invocation> {
         let read = |step: &Value| {
             let [f, key @ Value::Int(_), _] = &items(step)[..] else { return None };

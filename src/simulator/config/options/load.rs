@@ -130,6 +130,19 @@ pub(super) const OPTIONS: &[TestOption] = &[
         ..OPTION
     },
     TestOption {
+        name: "find-leader",
+        group: Group::Load,
+        help: "Try a refused operation on the other nodes, and send most operations to nodes that serve them",
+        other_defaults: &[(Test, "off"), (Swarm, "on in most tests")],
+        read: |test, text| set(&mut test.finds_leader, parsed(text)),
+        note: |test, _| {
+            let note = "--find-leader affects only the built-in clients of kafka, lin-kv and the transaction workloads";
+            (test.finds_leader && !test.can_find_leader()).then(|| note.to_owned())
+        },
+        show: |test| one(test.finds_leader),
+        ..OPTION
+    },
+    TestOption {
         name: "seed",
         alias: Some("first-seed"),
         value: Some("N"),

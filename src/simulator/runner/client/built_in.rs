@@ -74,7 +74,7 @@ impl BuiltInClients {
             worker.process += count;
             worker.needs_new_client = !self.protocol.error_policy().reusable;
         }
-        Completion { thread, op: Some(Op { error, ..op }) }
+        Completion { thread, op: Some(Op { error, ..op }), result: None }
     }
 }
 
@@ -110,7 +110,7 @@ impl Client for BuiltInClients {
         });
         let node = Some(thread % testbed.router.nodes());
         testbed.log.requests.push(RequestRecord { node, f: Some(f), sent, ended: testbed.elapsed(), result });
-        match judged {
+        let completion = match judged {
             Ok(reply) => {
                 let action = self.protocol.on_reply(thread, &invocation, reply);
                 self.perform(testbed, thread, invocation, action)
@@ -121,7 +121,8 @@ impl Client for BuiltInClients {
                 let value = std::mem::take(&mut invocation.value);
                 Some(self.complete(thread, invocation, failure.kind, value, Some(failure.error)))
             }
-        }
+        };
+        completion.map(|completion| Completion { result: Some(result), ..completion })
     }
 
     fn convergence_probes(&self, history: &[Op]) -> Vec<Box<dyn ConvergenceProbe>> {

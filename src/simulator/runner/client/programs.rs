@@ -197,7 +197,7 @@ impl ClientPrograms {
             self.complete_open_operation(testbed, index, |_| killed(completion));
         }
         let turn = self.clients[index].turn.take();
-        turn.filter(|turn| turn.phase != Turns::SETUP).map(|_| Completion { thread: index, op: None })
+        turn.filter(|turn| turn.phase != Turns::SETUP).map(|_| Completion { thread: index, op: None, result: None })
     }
 
     fn await_setup(&mut self, testbed: &mut Testbed<'_>, index: usize, deadline: Time) -> Result<(), TestError> {
@@ -237,7 +237,7 @@ impl ClientPrograms {
             }
             (ClientLine::Done, _, None) => {
                 client.turn = None;
-                Ok(Some(Completion { thread: index, op: None }))
+                Ok(Some(Completion { thread: index, op: None, result: None }))
             }
             (ClientLine::Operation(..), Some(Turns::SETUP), _) => Err(LineError::InSetup),
             (ClientLine::Operation(op, _), Some(phase), None) if op.kind == OpKind::Invoke => {

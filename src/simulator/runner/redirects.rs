@@ -1,0 +1,195 @@
+//! Takes a refused operation to the other nodes, as a client does that looks for the leader.
+//!
+//! A thread is bound to one node, so each attempt is an operation of its own, on another thread. Nothing here is
+//! random, and a cluster that serves every request gets the same operations as without redirects.
+
+use std::collections::VecDeque;
+
+use super::{RequestResult, TestConfig};
+use crate::generator::{Invocation, Threads};
+
+/// One in this many operations may go to a node that has refused, because that node may have become the leader.
+const PROBE_ONE_IN: usize = 4;
+
+/// The operations that are redirected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Redirected {
+    Nothing,
+    /// The refused operations of the main phase. Most new operations also avoid the nodes that refuse.
+    MainPhase,
+    /// The refused operations of the fault-free period.
+    ProgressChecks,
+    /// The final reads that were not served, whatever the reason.
+    FinalReads,
+}
+
+/// An operation on its way from node to node.
+#[derive(Debug, Clone)]
+struct Errand {
+    invocation: Invocation,
+    /// The threads that may still try it, at most one for each node.
+    untried: Vec<usize>,
+}
+
+/// The redirects of one phase of a test.
+#[derive(Debug)]
+pub(super) struct Redirects {
+    scope: Redirected,
+    /// The latest result of each node since the last fault.
+    latest: Vec<Option<RequestResult>>,
+    /// The operation of each busy thread.
+    running: Vec<Option<Errand>>,
+    /// The operations that wait for a free thread, oldest first. See [`Self::is_full`] for their bound.
+    waiting: VecDeque<Errand>,
+    /// The number of operations, not counting further attempts.
+    operations: usize,
+    /// The final reads that no node served.
+    unserved: Vec<Invocation>,
+}
+
+impl Redirects {
+    pub(super) fn new(config: &TestConfig, scope: Redirected) -> Self {
+        Self {
+            scope: if config.can_find_leader() { scope } else { Redirected::Nothing },
+            latest: vec![None; config.nodes.len()],
+            running: vec![None; config.concurrency],
+            waiting: VecDeque::new(),
+            operations: 0,
+            unserved: Vec::new(),
+        }
+    }
+
+    fn latest_of(&self, thread: usize) -> Option<RequestResult> {
+        self.latest[thread % self.latest.len()]
+    }
+
+    fn serves(&self, thread: usize) -> bool {
+        self.latest_of(thread).is_some_and(RequestResult::is_served)
+    }
+
+    /// Returns whether the next operation is to avoid this thread's node. A node that does not answer is not avoided,
+    /// because it may be a deposed leader.
+    fn avoids(&self, thread: usize) -> bool {
+        self.scope == Redirected::MainPhase
+            && !self.operations.is_multiple_of(PROBE_ONE_IN)
+            && self.latest_of(thread) == Some(RequestResult::Refused)
+    }
+
+    /// Returns the threads for the next operation of the main phase, if it is to avoid some nodes.
+    pub(super) fn preferred(&self, threads: &Threads) -> Option<Threads> {
+        let mut nodes = 0..self.latest.len();
+        let knows_leader = nodes.clone().any(|node| self.avoids(node)) && nodes.any(|node| self.serves(node));
+        knows_leader.then(|| threads.only(|thread| !self.avoids(thread))).filter(Threads::any_free)
+    }
+
+    /// Forgets which nodes serve, because any fault may lead to a new leader.
+    pub(super) fn on_fault(&mut self) {
+        self.latest.fill(None);
+    }
+
+    pub(super) fn on_invoke(&mut self, thread: usize, invocation: &Invocation) {
+        if self.scope == Redirected::Nothing || self.running[thread].is_some() {
+            return;
+        }
+        // The k-th clients of all nodes have the same task, such as reading or working on one key.
+        let (nodes, count) = (self.latest.len(), self.running.len());
+        let client_of = |node| [thread - thread % nodes + node, node].into_iter().find(|other| *other < count);
+        let others = (1..nodes).filter_map(|step| client_of((thread + step) % nodes));
+        let untried = others.filter(|other| !self.avoids(*other)).collect();
+        self.running[thread] = Some(Errand { invocation: invocation.clone(), untried });
+        self.operations += 1;
+    }
+
+    /// Takes note of the result of an operation's last request. `repeat` returns the operation for the next attempt.
+    pub(super) fn on_completion(
+        &mut self,
+        thread: usize,
+        result: Option<RequestResult>,
+        repeat: impl FnOnce(Invocation) -> Invocation,
+    ) {
+        let (Some(Errand { invocation, untried }), Some(result)) = (self.running[thread].take(), result) else {
+            return;
+        };
+        let (node, is_final) = (thread % self.latest.len(), self.scope == Redirected::FinalReads);
+        self.latest[node] = Some(result);
+        if result.is_served() || result != RequestResult::Refused && !is_final {
+            return;
+        }
+        if untried.is_empty() {
+            self.unserved.extend(is_final.then_some(invocation));
+            return;
+        }
+        if self.scope == Redirected::MainPhase && self.is_full() {
+            self.waiting.pop_front();
+        }
+        self.waiting.push_back(Errand { invocation: repeat(invocation), untried });
+    }
+
+    /// Returns whether as many operations wait as there are threads. The main phase then gives up the oldest one, and
+    /// the other phases must start no new ones.
+    pub(super) fn is_full(&self) -> bool {
+        self.waiting.len() >= self.running.len()
+    }
+
+    /// Returns the position of the first operation that can be tried again, and its thread. An operation waits for a
+    /// node that serves, if it has not been there yet.
+    fn ready(&self, threads: &Threads) -> Option<(usize, usize)> {
+        self.waiting.iter().enumerate().find_map(|(position, Errand { untried, .. })| {
+            let knows_leader = untried.iter().any(|thread| self.serves(*thread));
+            let thread = untried.iter().find(|it| threads.is_free(**it) && self.serves(**it) == knows_leader)?;
+            Some((position, *thread))
+        })
+    }
+
+    pub(super) fn has_next(&self, threads: &Threads) -> bool {
+        self.ready(threads).is_some()
+    }
+
+    /// Returns the next attempt and its free thread. The caller must invoke it immediately.
+    pub(super) fn next(&mut self, threads: &Threads) -> Option<(usize, Invocation)> {
+        let (position, thread) = self.ready(threads)?;
+        let mut errand = self.waiting.remove(position)?;
+        errand.untried.retain(|other| *other != thread);
+        Some((thread, self.running[thread].insert(errand).invocation.clone()))
+    }
+
+    /// Like [`Self::next`], but only if the attempt is this operation of a plan. A recorded plan lists every attempt.
+    pub(super) fn next_planned(
+        &mut self,
+        threads: &Threads,
+        thread: usize,
+        planned: &Invocation,
+    ) -> Option<Invocation> {
+        let (position, _) = self.ready(threads).filter(|(_, ready)| *ready == thread)?;
+        let Invocation { f, value, .. } = &self.waiting[position].invocation;
+        let is_planned = *f == planned.f && *value == planned.value;
+        is_planned.then(|| self.next(threads))?.map(|(_, invocation)| invocation)
+    }
+
+    /// Removes and returns the final reads that every node has failed to serve.
+    pub(super) fn take_unserved(&mut self) -> Vec<Invocation> {
+        std::mem::take(&mut self.unserved)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_gloomers_checker::edn::Value;
+
+    use super::*;
+    use crate::workload::WorkloadKind;
+
+    #[test]
+    fn the_main_phase_keeps_only_the_newest_refused_operations() {
+        let (workload, nodes) = (WorkloadKind::LinKv, TestConfig::numbered_nodes(2));
+        let config = TestConfig { workload, nodes, concurrency: 4, ..TestConfig::default() };
+        let mut redirects = Redirects::new(&config, Redirected::MainPhase);
+        let read = |key| Invocation::new("read", Value::Int(key));
+        for key in 0..10 {
+            redirects.on_invoke(2, &read(key));
+            redirects.on_completion(2, Some(RequestResult::Refused), |same| same);
+        }
+        assert!(redirects.is_full());
+        assert_eq!(redirects.next(&Threads::new(4)), Some((3, read(6))));
+    }
+}

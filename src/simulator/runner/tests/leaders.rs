@@ -1,0 +1,147 @@
+//! Tests clusters in which only the leader serves requests.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use gossip_gloomers_checker::check::{SearchBudget, Verdict};
+
+use super::*;
+use crate::judge::{Assessment, assess};
+use crate::plan::{FinishedRun, Messages};
+use crate::scenario::Scenario;
+
+const NODES: usize = 5;
+
+/// Executes a request of lin-kv or txn-list-append.
+fn execute_on(data: &mut BTreeMap<String, Json>, body: &Json) -> Json {
+    if let Some(mut steps) = body["txn"].as_array().cloned() {
+        for step in &mut steps {
+            let list = data.entry(step[1].to_string()).or_insert(json!([]));
+            if step[0] == "r" {
+                step[2] = list.clone();
+            } else {
+                list.as_array_mut().expect("a list").push(step[2].clone());
+            }
+        }
+        return json!({"type": "txn_ok", "txn": steps});
+    }
+    let (kind, value) = (body["type"].as_str().expect("a type"), data.entry(body["key"].to_string()).or_default());
+    *value = match kind {
+        "write" => body["value"].clone(),
+        _ if value.is_null() => return json!({"type": "error", "code": 20}),
+        "read" => return json!({"type": "read_ok", "value": value}),
+        _ if *value == body["from"] => body["to"].clone(),
+        _ => return json!({"type": "error", "code": 22}),
+    };
+    json!({"type": format!("{kind}_ok")})
+}
+
+/// Runs a test on nodes that share one store, which a restart empties. `serves` takes a node and the current second.
+fn run_with(config: &TestConfig, serves: impl Fn(usize, usize) -> bool + Copy + 'static) -> Outcome {
+    let (clock, data) = (Rc::new(Cell::new(Time::ZERO)), Rc::new(RefCell::new(BTreeMap::new())));
+    let cluster = Scripted::new(NODES, |node| {
+        let (clock, data) = (Rc::clone(&clock), Rc::clone(&data));
+        Box::new(move |message| {
+            let second = clock.get().since(Time::ZERO).as_secs().try_into().expect("a short test");
+            let body = if kind_of(message) == "init" {
+                data.borrow_mut().clear();
+                json!({"type": "init_ok"})
+            } else if serves(node, second) {
+                execute_on(&mut data.borrow_mut(), &message["body"])
+            } else {
+                json!({"type": "error", "code": 11})
+            };
+            vec![reply(message, body)]
+        })
+    });
+    run(config, &mut Scripted { clock, ..cluster }, &mut Unwatched).expect("the test runs")
+}
+
+fn judged(config: &TestConfig, serves: impl Fn(usize, usize) -> bool + Copy + 'static) -> Assessment {
+    assess(&run_with(config, serves), config, SearchBudget::default())
+}
+
+fn registers() -> TestConfig {
+    let rules = Rules { is_strict: true, ..Rules::default() };
+    TestConfig { workload: WorkloadKind::LinKv, concurrency: 2 * NODES, rate: 20.0, rules, ..config(NODES) }
+}
+
+/// Returns a plan that writes to `leader` after one second, and then performs `steps`.
+fn one_write(leader: usize, steps: &str) -> TestConfig {
+    let write = format!(r#"{{ at = "1s", do = 'invoke n{leader} {{"type":"write","key":1,"value":10}}' }}"#);
+    let plan = Scenario::parse(&format!("version = 2\nstep = [{write}, {steps}]"), &registers().nodes);
+    TestConfig { scenario: plan.expect("a valid plan").0, reads_back: true, ..registers() }
+}
+
+#[test]
+fn the_final_read_finds_a_lost_write_whichever_node_leads() {
+    for leader in 0..NODES {
+        let verdict = |steps| judged(&one_write(leader, steps), move |node, _| node == leader).verdict;
+        assert_eq!(verdict("{ at = '2s', do = 'kill n0' }, { at = '3s', do = 'start' }"), Verdict::False);
+        assert_eq!(verdict(""), Verdict::True);
+    }
+}
+
+#[test]
+fn final_reads_wait_for_an_election() {
+    let assessment = judged(&one_write(0, ""), |node, second| node == 0 && !(2..14).contains(&second));
+    assert_eq!(assessment.verdict, Verdict::True);
+}
+
+#[test]
+fn a_write_that_no_node_reads_back_is_reported_even_if_the_cluster_recovers_later() {
+    let rules = Rules { checks_progress: true, ..registers().rules };
+    let config = TestConfig { rules, ..one_write(0, "") };
+    let assessment = judged(&config, |node, second| node == 0 && !(2..20).contains(&second));
+    assert_eq!(assessment.verdict, Verdict::Unknown);
+    assert!(assessment.not_passed().any(|check| check.anomalies == ["unread-writes"]));
+}
+
+#[test]
+fn the_progress_check_finds_a_late_leader_and_fails_without_one() {
+    let rules = Rules { is_strict: true, excuses_faults: true, checks_progress: true };
+    for seed in 0..20 {
+        let config = TestConfig { rules, seed, rate: 5.0, time_limit: Duration::from_secs(5), ..registers() };
+        assert_eq!(judged(&config, |node, second| node == NODES - 1 && second >= 6).verdict, Verdict::True, "{seed}");
+    }
+    let stalled = judged(&TestConfig { rules, ..registers() }, |_, second| second < 2);
+    assert!(stalled.not_passed().any(|check| check.anomalies == ["no-progress"]));
+}
+
+#[test]
+fn most_requests_go_to_the_leader_and_the_other_nodes_are_still_tried() {
+    let config = TestConfig { finds_leader: true, reads_back: true, rate: 200.0, ..registers() };
+    let log = run_with(&config, |node, second| node == second / 4).requests;
+    let late: Vec<_> = log.requests[..log.main_phase].iter().filter(|it| it.sent.as_secs() >= 5).collect();
+    assert!(4 * late.iter().filter(|it| it.result.is_served()).count() > 3 * late.len());
+    assert!((0..NODES).all(|node| late.iter().any(|it| it.node == Some(node))));
+}
+
+#[test]
+fn finding_the_leader_changes_nothing_if_no_node_refuses() {
+    let history = |finds_leader| run_with(&TestConfig { finds_leader, ..registers() }, |_, _| true).history;
+    assert_eq!(history(true), history(false));
+}
+
+#[test]
+fn a_run_with_redirects_is_valid_and_its_plan_replays_it() {
+    let serves = |node, second| node == second % (NODES + 1);
+    for seed in 0..16 {
+        let config = TestConfig {
+            workload: if seed % 2 == 0 { WorkloadKind::LinKv } else { WorkloadKind::TxnListAppend },
+            rules: Rules { is_strict: true, excuses_faults: true, checks_progress: true },
+            nemesis: vec![Fault::Partition, Fault::Pause],
+            finds_leader: true,
+            reads_back: seed >= 4,
+            has_short_recovery: true,
+            seed,
+            ..registers()
+        };
+        let outcome = run_with(&config, serves);
+        assert_eq!(assess(&outcome, &config, SearchBudget::default()).failure(), None, "{seed}");
+        let again = run_with(&FinishedRun { config: &config, outcome: &outcome }.to_plan(Messages::Seeded), serves);
+        let (first, again) = (outcome.history.ops(), again.history.ops());
+        assert_eq!(first.iter().zip(again).find(|(one, other)| one != other), None, "{seed}");
+        assert_eq!(first.len(), again.len(), "{seed}");
+    }
+}
