@@ -30,7 +30,8 @@ const LARGE_CLUSTER: usize = 25;
 /// The lengths of the main phase in seconds, not counting the warm-up.
 const SECONDS: RangeInclusive<u64> = 5..=25;
 
-const RATES: [f64; 5] = [5.0, 10.0, 20.0, 40.0, 80.0];
+const MAX_RATE: f64 = 80.0;
+const RATES: [f64; 5] = [5.0, 10.0, 20.0, 40.0, MAX_RATE];
 const LATENCIES_MS: [u64; 8] = [0, 0, 1, 5, 20, 50, 100, 200];
 const SHAPES: [Shape; 4] = [Shape::Constant, Shape::Constant, Shape::Uniform, Shape::Exponential];
 /// The jitter levels to choose from. `None` stands for the default, which depends on whether the nodes are an external
@@ -155,7 +156,7 @@ impl Swarm {
             let mut config = TestConfig {
                 nodes: TestConfig::numbered_nodes(nodes),
                 concurrency: rules.threads * nodes,
-                rate: RATES[RATES.len() - 1],
+                rate: MAX_RATE,
                 time_limit: self.main_phase(*SECONDS.end()),
                 nemesis: self.faults.clone().unwrap_or_else(|| rules.faults.to_vec()),
                 ..self.config(0)
@@ -252,6 +253,17 @@ mod tests {
         for config in (0..200).map(|seed| swarm.config(seed)) {
             assert!(config.nemesis.iter().all(|fault| *fault == Fault::Partition), "{config:?}");
             assert!(config.late + config.loss + config.duplication <= 0.0, "{config:?}");
+        }
+    }
+
+    #[test]
+    fn tests_of_a_replicated_log_find_the_leader_and_some_write_enough_for_snapshots() {
+        let generated = |swarm: Swarm| (0..1000).map(move |seed| swarm.config(seed));
+        let is_busy = |it: &TestConfig| it.aims_faults && it.rate * it.time_limit.as_secs_f64() >= 2_000.0;
+        assert!((25..100).contains(&generated(Swarm::of(WorkloadKind::LinKv)).filter(is_busy).count()));
+        assert!(generated(Swarm::of(WorkloadKind::LinKv)).all(|it| it.finds_leader));
+        for other in [classic(WorkloadKind::LinKv), Swarm::of(WorkloadKind::Broadcast)] {
+            assert!(!generated(other).any(|it| it.finds_leader || is_busy(&it)));
         }
     }
 

@@ -11,13 +11,13 @@ use gossip_gloomers_simulator::network::{Delivery, Latency, Shape};
 use gossip_gloomers_simulator::runner::TestConfig;
 use rand::RngExt as _;
 
-use super::{LARGE_CLUSTER, SHAPES, one_of};
+use super::{LARGE_CLUSTER, MAX_RATE, SHAPES, one_of};
 use crate::swarm::Swarm;
 
 /// The random stream of this generator's choices.
 const STREAM: u64 = 17;
 
-/// One in this many tests stays as the classic generator drew it. Those have Maelstrom's operations, long faults, slow
+/// One in this many tests keeps the classic generator's draws. Those have Maelstrom's operations, long faults, slow
 /// networks, all sizes of cluster, and the long quiet period that reveals stalls and floods.
 const CLASSIC_ONE_IN: u32 = 12;
 
@@ -30,6 +30,13 @@ const LATENCIES_MS: [u64; 7] = [0, 0, 1, 5, 10, 20, 50];
 const LATE_SHARES: [f64; 4] = [0.0, 0.0, 0.02, 0.1];
 const INTERVALS_MS: [u64; 4] = [400, 600, 900, 1500];
 
+/// If the nodes may keep a log, one in this many aimed tests writes enough to reach snapshots and compaction. It has
+/// the highest rate, a fast network, and faults that last long enough for a node to fall far behind.
+const BUSY_ONE_IN: u32 = 16;
+const BUSY_SECONDS: u64 = 25;
+const BUSY_MAX_LATENCY_MS: u64 = 5;
+const BUSY_INTERVAL: Duration = Duration::from_millis(2_500);
+
 /// The number of faults that are drawn before `--late`. Further faults are drawn last, so they change no stored seed.
 const FAULTS_BEFORE_LATE: usize = 19;
 
@@ -38,6 +45,7 @@ impl Swarm {
     pub(super) fn aim(&self, config: &mut TestConfig) {
         let rng = &mut stream(config.seed, STREAM);
         let candidates = self.faults.clone().unwrap_or_else(|| self.default_faults(config));
+        config.finds_leader = config.can_find_leader() && !candidates.is_empty();
         let is_classic = rng.random_ratio(1, CLASSIC_ONE_IN) || candidates.is_empty();
         if is_classic || config.nodes.len() == LARGE_CLUSTER && self.nodes.is_none() {
             return;
@@ -73,6 +81,11 @@ impl Swarm {
         config.aims_faults = true;
         config.reads_back = config.guarantees().obeys_generator;
         config.has_short_recovery = true;
+        if rng.random_ratio(1, BUSY_ONE_IN) && config.workload.descriptor().data.may_have_leader() {
+            (config.rate, config.time_limit) = (MAX_RATE, self.main_phase(BUSY_SECONDS));
+            config.latency.mean_ms = config.latency.mean_ms.min(BUSY_MAX_LATENCY_MS);
+            config.nemesis_interval = BUSY_INTERVAL;
+        }
     }
 
     /// Returns the faults that every correct program must survive, as far as they apply to this test.
