@@ -248,7 +248,7 @@ impl Swarm {
         let is_over = || should_stop(SwarmPhase::Shrinking) || is_canceled();
         let entries = self.shrink_each_kind(&mut outcomes, on_event, &is_over);
         let assertions = self.overrides.test.assertions.then(|| coverage.into_inner().expect("merging does not panic"));
-        SwarmReport { assertions, entries, ..SwarmReport::of(self, &outcomes, is_complete) }
+        SwarmReport { entries, assertions, ..SwarmReport::of(self, &outcomes, is_complete) }
     }
 
     /// Adds a shrunk test to one failure of each new kind. Returns the [entries](SwarmReport::entries) for the corpus.
