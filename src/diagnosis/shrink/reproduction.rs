@@ -20,6 +20,10 @@ use crate::explain::{Explanation, ExplanationStep, Topic};
 /// A plan with at most this many steps for single messages has them in their [open](Messages::Open) form.
 const MAX_OPEN_STEPS: usize = 8;
 
+/// The maximum number of steps for single messages that replace random faults. A search has too few runs to reduce a
+/// longer list, so the seed keeps drawing those faults until the test is smaller.
+const MAX_LISTED_STEPS: usize = 200;
+
 /// The maximum number of messages that are tried one by one in place of the partitions that dropped them.
 const MAX_PARTITIONED: usize = 16;
 
@@ -77,7 +81,15 @@ impl Reproduction {
         let plan = normalized(&recorded);
         let test = if is_variant { config.clone() } else { recorded };
         let in_periods = run.to_plan(Messages::InPeriods);
-        let is_short = in_periods.scenario.steps().iter().filter(|it| !it.action.is_timed()).count() <= MAX_OPEN_STEPS;
+        let message_steps = in_periods.scenario.steps().iter().filter(|it| !it.action.is_timed()).count();
+        let is_short = message_steps <= MAX_OPEN_STEPS;
+        let listed = if is_short {
+            run.to_plan(Messages::Open)
+        } else if message_steps <= MAX_LISTED_STEPS {
+            in_periods
+        } else {
+            plan.clone()
+        };
         let is_partitioned = |fates: &[(_, Fate)]| fates.iter().any(|(_, fate)| *fate == Fate::Partitioned);
         let partitioned = outcome.journal.records().iter().filter(|record| is_partitioned(&record.fates)).count();
         let can_replace_partitions =
@@ -96,7 +108,7 @@ impl Reproduction {
             failure,
             finding: finding.clone(),
             summaries: summaries(outcome, config),
-            listed: normalized(&if is_short { run.to_plan(Messages::Open) } else { in_periods }),
+            listed: normalized(&listed),
             without_partitions: can_replace_partitions.then(|| normalized(&run.to_plan(Messages::WithoutPartitions))),
             with_fault_free_period: run.with_fault_free_period(Messages::Seeded).as_ref().map(normalized),
             operations: facts(run, &plan, finding),
