@@ -102,6 +102,12 @@ impl Results {
         self.added.iter().filter_map(|it| (&*it.report as &dyn Any).downcast_ref()).any(CheckerReport::is_broken)
     }
 
+    /// Returns false, because only the command runs checker programs.
+    #[cfg(not(feature = "command"))]
+    pub const fn has_broken_checker(&self) -> bool {
+        false
+    }
+
     /// Returns the report of each of Maelstrom's checks.
     pub fn reports(&self) -> impl Iterator<Item = (Check, &dyn CheckReport)> {
         let plots = [(Check::Perf, &Plots::Perf), (Check::Timeline, &Plots::Timeline)];
