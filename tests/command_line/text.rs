@@ -220,17 +220,19 @@ fn a_node_cannot_forge_the_output_of_a_swarm() {
     for (seed, (workload, place)) in [("echo", "values"), ("echo", "crash"), ("echo", "stdout")].iter().enumerate() {
         let line = format!(
             "swarm -w {workload} --first-seed {seed} --seeds 1 --node-count 1 --time-limit 2 --nemesis none {files} \
-             --corpus corpus --json shard.json --bin"
+             --corpus corpus{seed} --json shard.json --bin"
         );
         let (status, text) = fixture.run(&line, &[&fixture.node, "--", place]);
         assert_eq!(status, 1, "{text}");
         fixture.assert_reports_are_inert();
         assert_eq!(fixture.run(&format!("swarm merge shard.json {files}"), &[]).0, 1);
         fixture.assert_reports_are_inert();
+        let corpus = fixture.read(&format!("corpus{seed}"));
+        assert_no_forged_line(&corpus, "the corpus");
+        assert_eq!(corpus.lines().count(), 2, "expected a header and one test: {corpus}");
+        assert_eq!(fixture.run(&format!("regress corpus{seed} {files} --bin"), &[&fixture.node, "--", place]).0, 1);
+        fixture.assert_reports_are_inert();
     }
-    let corpus = fixture.read("corpus");
-    assert_no_forged_line(&corpus, "the corpus");
-    assert_eq!(corpus.lines().count(), 4, "expected a header and three seeds: {corpus}");
 }
 
 #[test]
