@@ -8,8 +8,10 @@ use crate::explain::{Claim, Explanation, ExplanationStep, Hint, StepFact};
 
 /// Adds the hint if such a node acts in the explanation. The hint replaces the other accounts of the node's silence.
 pub(super) fn add_hint(evidence: &Evidence<'_>, explanation: &mut Explanation) {
-    let mut actions = explanation.steps.iter().filter(|step| !matches!(step.claim, Claim::Lacks | Claim::NotSent));
-    if let Some(hint) = actions.find_map(|step| missing_at(evidence, step)) {
+    let mut actions =
+        explanation.steps.iter().filter(|step| !matches!(step.claim, Claim::Lacks | Claim::NotSent | Claim::Outage));
+    if let Some(hint) = actions.find_map(|step| missing_at(evidence, step)).filter(|_| evidence.setting.nodes.len() > 1)
+    {
         explanation.steps.retain(|step| !matches!(step.fact(), Some(StepFact::LossNotTraceable)));
         explanation.hints.retain(|other| !matches!(other, Hint::NoCommunication));
         explanation.hints.insert(0, hint);
