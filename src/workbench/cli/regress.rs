@@ -7,6 +7,7 @@ use std::{io, iter, thread};
 
 use clap::Args;
 use gossip_gloomers_checker::check::SearchBudget;
+use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge_within};
 use gossip_gloomers_diagnosis::workers::parallel_map;
 use gossip_gloomers_runtime::time::Duration;
@@ -108,10 +109,8 @@ pub(super) fn regress(arguments: &RegressArguments, output: &mut Output<'_>) -> 
     let handlers = SignalHandlers::new()?;
     let _caught = handlers.catch();
     block_sigchld();
-    print_tested(
-        &if first.has_programs() { first.describe_nodes() } else { "the built-in nodes".into() },
-        output.writer,
-    )?;
+    let tested = if first.has_programs() { first.describe_nodes() } else { "the built-in nodes".to_owned() };
+    print_tested(&one_line(&tested), output.writer)?;
     let mut lines = Vec::new();
     for (name, test) in &options.tests {
         let result = run(test, &options);
