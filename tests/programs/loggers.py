@@ -17,7 +17,7 @@ def poll_a_pipe() -> None:
 
 
 def log(line: str) -> None:
-    logging.warning("received %s", line)
+    logging.getLogger(__name__).warning("received %s", line)
     os.writev(2, [b"in ", b"several "])
     os.write(duplicate, b"pieces\n")
 
