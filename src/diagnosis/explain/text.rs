@@ -64,6 +64,12 @@ impl Explanation {
         Self { steps: self.steps.iter().filter(|step| !is_in_trace(step)).cloned().collect(), ..self.clone() }
     }
 
+    /// Returns the explanation without the steps that a hint already states.
+    #[must_use]
+    pub fn without_repetitions(&self) -> Self {
+        Self { steps: self.steps.iter().filter(|step| !self.is_in_hint(step)).cloned().collect(), ..self.clone() }
+    }
+
     /// Returns whether a hint already says what a step says.
     fn is_in_hint(&self, step: &ExplanationStep) -> bool {
         self.hints.iter().any(|hint| match (hint, &step.claim) {

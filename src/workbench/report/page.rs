@@ -76,7 +76,7 @@ struct Page<'a> {
     workload: &'static str,
     verdict: &'static str,
     remarks: &'a [String],
-    explanations: &'a [Explanation],
+    explanations: Vec<Explanation>,
     /// The group of each explanation. Similar explanations share a group.
     causes: Vec<usize>,
     /// The indices of the explanations that are about routine exceptions.
@@ -222,7 +222,7 @@ pub(super) fn write(
         workload: config.workload.name(),
         verdict: assessment.map_or("none", |it| it.conclusion().word),
         remarks,
-        explanations: &findings.explanations,
+        explanations: findings.explanations.iter().map(Explanation::without_repetitions).collect(),
         causes: findings.groups(),
         routine: routine_exceptions(run),
         unexplained: findings.omitted,
