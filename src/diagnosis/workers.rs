@@ -6,6 +6,11 @@ use std::thread;
 /// A callback that returns whether work should stop early.
 pub type IsCanceled<'a> = dyn Fn() -> bool + Sync + 'a;
 
+/// Returns the default number of threads, which is one for each CPU core.
+pub fn default_threads() -> usize {
+    thread::available_parallelism().map_or(1, usize::from)
+}
+
 /// Applies `work` to the items in parallel and returns the results in item order.
 ///
 /// No new item is started once `is_over` returns true. The results always cover a prefix of the items, which ends

@@ -3,13 +3,13 @@
 mod results;
 
 use std::path::PathBuf;
-use std::{io, iter, thread};
+use std::{io, iter};
 
 use clap::Args;
 use gossip_gloomers_checker::check::SearchBudget;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge_within};
-use gossip_gloomers_diagnosis::workers::parallel_map;
+use gossip_gloomers_diagnosis::workers::{default_threads, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
@@ -73,7 +73,7 @@ fn read(arguments: &RegressArguments) -> Result<RegressOptions, Rejection> {
     let base = TestConfig { arguments: arguments.arguments.clone(), ..TestConfig::default() };
     let given = reader.table(&arguments.table, base);
     let jobs = reader.count("jobs", arguments.jobs.as_ref(), u16::MAX);
-    let jobs = jobs.map_or_else(|| thread::available_parallelism().map_or(1, usize::from), usize::from);
+    let jobs = jobs.map_or_else(default_threads, usize::from);
     let check_timeout = reader.check_timeout(&arguments.check_timeout);
     reader.check()?;
     let mut tests = Vec::new();

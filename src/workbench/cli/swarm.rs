@@ -9,9 +9,9 @@ use std::fs;
 use std::io;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
-use std::thread;
 
 use clap::{Arg, Args, Subcommand};
+use gossip_gloomers_diagnosis::workers::default_threads;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
@@ -194,7 +194,7 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
         keeps_plans: selection.corpus.is_some(),
         shrinks: !selection.no_shrink,
         known: KnownKinds(known),
-        jobs: jobs.map_or_else(|| thread::available_parallelism().map_or(1, usize::from), usize::from),
+        jobs: jobs.map_or_else(default_threads, usize::from),
         nodes,
         challenge,
         faults: (has_faults || challenge.is_some()).then_some(given.nemesis),

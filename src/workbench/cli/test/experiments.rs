@@ -2,7 +2,6 @@
 
 use std::io::{self, IsTerminal as _};
 use std::sync::Once;
-use std::thread;
 
 use gossip_gloomers_checker::terminal;
 use gossip_gloomers_diagnosis::diagnose::{FinishedTest, ReplayPolicy, diagnose};
@@ -11,6 +10,7 @@ use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::limits::Limits;
 use gossip_gloomers_diagnosis::regression;
 use gossip_gloomers_diagnosis::shrink::{Settings, Shrunk, can_shrink, shrink};
+use gossip_gloomers_diagnosis::workers::default_threads;
 use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::judge::Judgement;
@@ -53,8 +53,7 @@ pub(super) fn find_cause(
     if options.experiments == 0 || !can_shrink(test) || interrupts::is_raised() {
         return None;
     }
-    let threads = thread::available_parallelism().map_or(1, usize::from);
-    let limits = Limits::for_cause(options.experiments, threads, test.outcome.work);
+    let limits = Limits::for_cause(options.experiments, default_threads(), test.outcome.work);
     let shrunk = search(options, test, judgement, findings, limits)?;
     let config = &shrunk.minimal.config;
     let minimal = if *config == options.config || !shrunk.is_reduced {
