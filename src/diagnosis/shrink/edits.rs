@@ -13,7 +13,7 @@ pub(super) const SMALL: usize = 12;
 /// A plan with at most this many operations is tiny. Its variants are never tried with several seeds.
 pub(super) const TINY: usize = 4;
 
-/// What became of an operation or a turn.
+/// The outcome of an operation or a turn.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct OperationFacts {
     /// The time of the completion.

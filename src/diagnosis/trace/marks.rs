@@ -29,7 +29,7 @@ pub enum Citation {
     Fact(FactReport),
 }
 
-/// What a short trace is about.
+/// The subject of a short trace.
 #[derive(Debug, Default)]
 pub struct TraceSubject {
     pub(crate) citations: Vec<Citation>,

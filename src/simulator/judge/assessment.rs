@@ -14,8 +14,8 @@ use crate::runner::TestError;
 pub enum Standard {
     /// Maelstrom's checks, and those that options add.
     Maelstrom,
-    /// Those, the [caveats](Check::is_caveat) and values that a final read lacks, because a plan must not pass on a
-    /// node that does not work.
+    /// The checks of [`Self::Maelstrom`], the [caveats](Check::is_caveat) and the check for values that a final read
+    /// lacks, because a plan must not pass on a node that does not work.
     Plan,
     /// The same checks as in a plan, under `--challenge-rules`.
     Challenge,

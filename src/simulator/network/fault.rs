@@ -20,7 +20,7 @@ pub enum MessageFault {
     Stale(u64),
 }
 
-/// What a step of a scenario did to a message. The journal stores these names.
+/// The effect of a scenario's step on a message. The journal stores these names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StepEffect {

@@ -226,7 +226,7 @@ pub struct Journal {
     /// The IDs of the recorded messages that had another latency than the mean or got a stale reply, each with that
     /// choice. A run's folder does not store them.
     pub(crate) choices: Vec<(u64, MessageFault)>,
-    /// What the steps of a scenario did to single messages, in the order of the messages' IDs.
+    /// The effects of a scenario's steps on single messages, in the order of the messages' IDs.
     pub step_effects: Vec<(u64, StepEffect)>,
     ignored: Vec<MessageRecord>,
     transfers: Vec<MessageRecord>,

@@ -14,7 +14,7 @@ use super::store::{RunFolder, shared_path};
 /// The file in a run's folder that holds the regression test.
 pub const REGRESSION_TEST: &str = "regression.toml";
 
-/// What a report says about the regression test of a failure.
+/// The part of a report that offers the regression test of a failure.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegressionOffer {
     /// A sentence that introduces the command, or that says why there is none.
