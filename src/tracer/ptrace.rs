@@ -28,6 +28,7 @@ mod file_status;
 mod file_times;
 mod filter;
 mod futex;
+mod go_functions;
 mod go_runtime;
 mod handlers;
 mod host_changes;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{ECHO, SOURCES, can_trace, compile_c, program, run_without_search};
+use super::{ECHO, SOURCES, build, can_trace, compile_c, program, run_without_search};
 use crate::executables;
 use crate::skip::skip;
 
@@ -93,9 +93,10 @@ fn a_pass_says_if_a_program_with_several_threads_was_not_preempted() {
 #[test]
 fn garbage_collections_in_go_leave_a_test_with_several_processors_exact() {
     let Some((_folder, node)) = program("garbage.go") else { return };
-    for processors in [2, 4] {
+    let stripped = build("go", r#"go build -ldflags -s -o node "$@""#, &["garbage.go"]);
+    for (node, processors) in [(&node, 2), (&node, 4), (&stripped, 4)] {
         let options = format!("-w echo --node-count 1 --rate 30 --time-limit 1 --processors {processors}");
-        let [first, second] = [(); 2].map(|()| run_without_search(&node, 1, &options, &[]));
+        let [first, second] = [(); 2].map(|()| run_without_search(node, 1, &options, &[]));
         assert!(first.status == 0 && first.is_deterministic(), "{}", first.stdout);
         assert_eq!(first.history, second.history);
     }

@@ -14,6 +14,7 @@ use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use super::elf::{Symbol, Symbols};
+use super::go_functions::GoFunctions;
 
 /// A Go program has thousands of functions, but most of its races are in its own code and in map writes.
 const MAIN: [&str; 1] = ["main."];
@@ -75,9 +76,10 @@ impl FilePoints {
         let symbols = Symbols::read(file).unwrap_or_default();
         let sized = symbols.functions().filter(|function| function.length > 0);
         let functions = sized.map(|it| (it.offset, it.offset.saturating_add(it.length), Kind::of(&it)));
-        let start = |name| symbols.find(name).map(|function| function.offset);
+        let stripped = if symbols.find(SWEEPER).is_none() { GoFunctions::read(file) } else { None };
+        let start = |name| symbols.find(name).map(|function| function.offset).or_else(|| stripped.as_ref()?.find(name));
         let (sweeper, pause) = (start(SWEEPER), PAUSE.into_iter().find_map(start));
-        Self { sweeper, pause, ..Self::new(symbols.entry, functions.collect()) }
+        Self { sweeper, pause, ..Self::new(stripped.map_or(symbols.entry, |it| it.entry), functions.collect()) }
     }
 
     fn new(entry: u64, mut functions: Vec<(u64, u64, Kind)>) -> Self {
