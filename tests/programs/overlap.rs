@@ -108,9 +108,19 @@ fn a_race_across_each_other_kind_of_call_fails_and_its_fixed_version_passes() {
 
 #[test]
 #[ignore = "slow; run by .ci/thorough"]
-fn each_race_fails_in_nine_of_ten_seeds_and_its_fixed_version_in_none() {
+fn each_race_in_go_fails_in_nine_of_ten_seeds_and_its_fixed_version_in_none() {
+    assert_races_fail_reliably(|race| race.command.starts_with("go "));
+}
+
+#[test]
+#[ignore = "slow; run by .ci/thorough"]
+fn each_race_in_python_fails_in_nine_of_ten_seeds_and_its_fixed_version_in_none() {
+    assert_races_fail_reliably(|race| !race.command.starts_with("go "));
+}
+
+fn assert_races_fail_reliably(is_selected: fn(&Race) -> bool) {
     let Some(programs) = Programs::build() else { return };
-    for race in RACES {
+    for race in RACES.into_iter().filter(is_selected) {
         let full = |seed, arguments| programs.virtual_status(race, race.seconds, seed, arguments);
         // A race that shows in a tenth of the time needs no full test.
         let short = |seed| programs.virtual_status(race, race.seconds.div_ceil(10), seed, &[]);
