@@ -15,7 +15,7 @@ use crate::explain::{Explanation, Topic};
 
 /// The number of copies from which one message is named. Otherwise the flood is described by its message type.
 const MIN_COPIES: usize = 10;
-/// The maximum number of copies before those that are shown. The replay for their source lines runs up to them.
+/// The maximum number of the flood's copies before those that are shown. The replay for source lines runs up to them.
 const MAX_SKIPPED: usize = 500;
 /// The maximum number of characters quoted from a body.
 const MAX_BODY: usize = 100;
@@ -49,8 +49,8 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
         }
     };
     let at_least = if evidence.truncated_at().is_some() { "in the recorded part of the test, " } else { "" };
-    // The first copies may be legitimate, so show two later ones.
-    let later = &messages[(messages.len() / 2).min(MAX_SKIPPED)..];
+    let times: Vec<_> = messages.iter().map(|message| evidence.us(message.sent)).collect();
+    let later = &messages[first_shown(&times)..];
     let on_one_link = later.iter().filter(|it| (&it.src, &it.dest) == (&later[0].src, &later[0].dest));
     let step = |copy: &&MessageRecord| {
         let error =
@@ -60,6 +60,14 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
     };
     let steps = on_one_link.take(2).map(step).collect();
     Some(Explanation::new(Topic::Flood, format!("{at_least}the nodes sent {what}"), steps))
+}
+
+/// Returns the index of the first message to show, given the times of all. The first ones may be legitimate.
+fn first_shown(times: &[i64]) -> usize {
+    let middle = times.len() / 2;
+    // The first half of a flood takes about as long as the second, so much older messages are normal traffic.
+    let onset = times[middle] - 2 * (times[times.len() - 1] - times[middle]);
+    middle.min(times.partition_point(|time| *time < onset) + MAX_SKIPPED)
 }
 
 /// Returns the most common key and the messages that have it. Ties go to the key that occurs first.
@@ -72,4 +80,17 @@ fn most_common<'a, K: Eq + std::hash::Hash>(
         groups.entry(key(message)).or_default().push(message);
     }
     groups.into_iter().max_by_key(|(_, group)| (group.len(), Reverse(group[0].id)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_examples_come_from_the_flood_and_not_from_the_heartbeats_before_it() {
+        for heartbeats in [0, 3_000] {
+            let times: Vec<i64> = (-heartbeats..0).map(|beat| beat * 100_000).chain(0..50_000).collect();
+            assert_eq!(usize::try_from(times[first_shown(&times)]), Ok(MAX_SKIPPED));
+        }
+    }
 }
