@@ -64,6 +64,20 @@ impl OperationMix for UniqueRegisters {
         Some((thread, invocation))
     }
 
+    /// A refused write may take effect nevertheless, so the next attempt must neither explain nor overwrite its value.
+    fn repeat(&mut self, refused: Invocation, _: &mut ChaCha8Rng) -> Invocation {
+        let Some((key, _)) = stored(refused.f, &refused.value) else { return refused };
+        let value = Value::Int(self.next_value);
+        let invocation = if refused.f == "cas" {
+            let from = items(&items(&refused.value)[1]).swap_remove(0);
+            operation("cas", key, [from, value].into_iter().collect())
+        } else {
+            operation("write", self.next_key, value)
+        };
+        self.avoid_values_of(&invocation);
+        invocation
+    }
+
     fn avoid_values_of(&mut self, invocation: &Invocation) {
         if let Some((key, value)) = stored(invocation.f, &invocation.value) {
             self.next_key = self.next_key.max(key.saturating_add(1));
