@@ -110,9 +110,8 @@ fn rows<'a>(trace: &ShortTrace<'a>, evidence: &Evidence<'a>, locations: &Locatio
 
 /// Explains a test that did not pass, without replaying it.
 pub fn explain(test: &FinishedTest<'_>, evidence: &Evidence<'_>, judgement: &Judgement) -> Findings {
-    let assessment = judgement.assessment();
-    let mut findings = Findings::of(evidence, assessment.map(|it| &it.results), test.config.rules.is_strict);
-    if let Some(assessment) = assessment.filter(|_| test.outcome.aborted_by.is_none()) {
+    let mut findings = Findings::of(evidence, judgement.results(), test.config.rules.is_strict);
+    if let Some(assessment) = judgement.assessment().filter(|_| test.outcome.aborted_by.is_none()) {
         let failed = assessment.not_passed().map(|it| (it.check.name(), it.why.clone()));
         findings.add_failed_checks(evidence, failed.collect());
     }

@@ -65,6 +65,7 @@ pub use facts::{
 pub use hints::Hint;
 pub use remarks::{BadWrite, StepFact};
 pub use reported::violated_facts;
+pub(crate) use requests::may_be_from_follower;
 pub use sites::{NoOrigin, Site, SiteEvent};
 pub use stuck::silent_nodes;
 pub use suspicions::Suspicion;
@@ -478,10 +479,11 @@ pub struct ExplainedAnomalies {
 
 impl ExplainedAnomalies {
     /// Explains the problems visible in the journal and the anomalies in the checker's report. If a node crashed, the
-    /// test has no verdict and the report is ignored.
+    /// report is ignored, unless it has an anomaly that the crash cannot have caused.
     #[must_use]
     pub fn of(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>) -> Self {
-        let report = report.filter(|_| evidence.journal.crashes().is_empty());
+        let report =
+            report.filter(|it| evidence.journal.crashes().is_empty() || Self::is_invalid_despite_crash(evidence, *it));
         let mut of_values =
             report.and_then(|report| Self::of_values(evidence, report)).filter(|it| !it.explanations.is_empty());
         for explanation in of_values.iter_mut().flat_map(|cases| &mut cases.explanations) {
@@ -495,6 +497,10 @@ impl ExplainedAnomalies {
         }
         let mut uncounted = cases.explanations.split_off(cases.decisive);
         let [decisive, mut others, mut inconclusive] = requests::failures(evidence);
+        // A correct follower refuses requests too, so an anomaly that only the strict rules count says more.
+        if !decisive.is_empty() && decisive.iter().all(|it| requests::may_be_from_follower(evidence, it)) {
+            cases.explanations.append(&mut uncounted);
+        }
         inconclusive.extend(cases.explanations.extract_if(.., |it| it.topic == Topic::EMPTY_GRAPH));
         let (mut exceptions, stuck): (Vec<_>, Vec<_>) =
             stuck::explain(evidence).into_iter().partition(|it| it.topic == Topic::Exception);
@@ -524,6 +530,13 @@ impl ExplainedAnomalies {
         let left = cases.omitted + explanations.len().saturating_sub(MAX_EXPLAINED);
         explanations.truncate(MAX_EXPLAINED);
         Self { explanations, omitted: left, decisive, strict, has_workload_anomalies: cases.has_workload_anomalies }
+    }
+
+    /// Returns whether a node has crashed, and the report has an anomaly that the crash cannot have caused.
+    pub(crate) fn is_invalid_despite_crash(evidence: &Evidence<'_>, report: &dyn CheckReport) -> bool {
+        !evidence.journal.crashes().is_empty()
+            && evidence.setting.workload.descriptor().data.is_checkable_after_crash()
+            && report.verdict() == Verdict::False
     }
 
     /// Explains a history that fails Maelstrom's checks or the extended checks, without tracing any value.

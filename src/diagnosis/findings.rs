@@ -4,12 +4,13 @@
 use std::path::Path;
 
 use gossip_gloomers_checker::check::CheckReport;
+use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_checker::quote::{one_line, shell_word};
-use gossip_gloomers_simulator::judge::{AddedFindings, Results};
+use gossip_gloomers_simulator::judge::{AddedFindings, Check, Results};
 
 use crate::explain::{
     Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost, disagreement, failed_check,
-    violated_assertions, violated_facts,
+    may_be_from_follower, violated_assertions, violated_facts,
 };
 use crate::locate::Locations;
 use crate::trace::{MARK, TraceSubject};
@@ -54,7 +55,9 @@ impl Findings {
         let decisive = explanations.len().min(if is_strict { decisive + strict } else { decisive });
         // After a crash or a flood that cut the test short, every other finding may be a consequence, but a violated
         // assertion or fact may be the cause.
-        let crashed = if evidence.setting.has_slow_flood { 0 } else { count_crashes(&explanations) };
+        let is_invalid =
+            results.is_some_and(|it| ExplainedAnomalies::is_invalid_despite_crash(evidence, &*it.workload));
+        let crashed = if evidence.setting.has_slow_flood || is_invalid { 0 } else { count_crashes(&explanations) };
         let violations = evidence.setting.violations.len() + evidence.setting.fact_violations.len();
         let crashed = if crashed > 0 { crashed + violations } else { 0 };
         let important = [crashed, decisive].into_iter().find(|count| *count > 0).unwrap_or(explanations.len());
@@ -107,10 +110,21 @@ impl Findings {
     }
 
     /// Explains each failed check, given by its name and its reason, unless there already is an explanation of a
-    /// failure. Operations that did not succeed do not explain why replicas or final reads differ.
+    /// failure. Operations that did not succeed do not explain why replicas or final reads differ, and a follower's
+    /// refusal does not explain a stall.
     pub fn add_failed_checks(&mut self, evidence: &Evidence<'_>, checks: Vec<(&str, String)>) {
         let is_incidental = |it: &Explanation| matches!(it.topic, Topic::Cost | Topic::Exception);
         if checks.is_empty() || !self.explanations.iter().all(|it| is_incidental(it) || it.topic.is_unsuccessful()) {
+            return;
+        }
+        if let Some((_, stall)) = checks.iter().find(|(name, _)| *name == Check::Progress.name())
+            && let Some(refusal) = self.explanations.first().filter(|first| may_be_from_follower(evidence, first))
+            && evidence.history.client_ops().any(|(_, op)| op.kind == OpKind::Ok)
+        {
+            // The shrinker must recognize the finding whether or not the rules of a test count the stall.
+            let (topic, symptom) = (refusal.topic, refusal.symptom.clone());
+            self.explanations.insert(0, Explanation { topic, symptom, ..failed_check(evidence, stall.clone()) });
+            self.important = 1;
             return;
         }
         let is_unexplained = self.explanations.iter().all(is_incidental);

@@ -7,8 +7,7 @@ mod candidates;
 mod sampling;
 
 use gossip_gloomers_checker::check::Verdict;
-use gossip_gloomers_checker::check::set_full::SetAnomaly;
-use gossip_gloomers_simulator::judge::{Assessment, Check, Failure, FailureKind, Judgement, Signature};
+use gossip_gloomers_simulator::judge::{Assessment, Failure, FailureKind, Judgement};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
 use gossip_gloomers_simulator::runner::{Outcome, TestConfig, is_flood};
 
@@ -37,7 +36,7 @@ pub enum Regression {
 
 /// Makes a regression test for the failure of `original`, which has been shrunk to `minimal`. If the
 /// shrinker was allowed more than [`MAX_RUNS`] `runs`, the limits of the trials grow too.
-/// With a `kind`, a trial counts only if it has that kind of failure.
+/// A trial counts only if it has this `kind` of failure, or by default a kind of the minimal test's first failure.
 pub fn make(
     original: &FinishedTest<'_>,
     minimal: &TestConfig,
@@ -66,17 +65,15 @@ fn try_to_make(
         return Some(Regression::Unreliable(SeedTally::default()));
     };
     let expects_flood = outcome.aborted_by.as_ref().is_some_and(is_flood);
-    let (work, needs) = (outcome.work, Need::of(minimal, &outcome));
+    let kinds = kind.map_or_else(|| FailureKind::of_failure(&failure, &outcome), |kind| vec![kind.clone()]);
+    let (work, needs) = (outcome.work, Need::of(minimal, &outcome, &kinds[0]));
     let finding = first_explanation(minimal, outcome, &judgement).and_then(|first| FindingKey::of(&first, &judgement));
     let is_hit = |config: &TestConfig, JudgedRun { outcome, judgement }| {
         let verdict = RunVerdict::of(config, &outcome, &judgement, &[]);
-        let is_same = |found: &Failure| match kind {
-            Some(kind) => kind.find(&outcome, &judgement).is_some(),
-            None => is_same_symptom(&failure.signature, &found.signature),
-        };
         // After the fix, a run that misses a step would be undecided.
         outcome.extended.missed_step.is_none()
-            && verdict.failure().is_some_and(is_same)
+            && verdict.failure().is_some()
+            && kinds.iter().any(|kind| kind.find(&outcome, &judgement).is_some())
             && !finding
                 .as_ref()
                 .zip(first_explanation(config, outcome, &judgement))
@@ -110,15 +107,4 @@ fn try_to_make(
 fn first_explanation(config: &TestConfig, outcome: Outcome, judgement: &Judgement) -> Option<Explanation> {
     let test = FinishedTest::new(config, outcome);
     explain(&test, &test.evidence(), judgement).first().cloned()
-}
-
-/// Returns whether two failures differ at most in a way that the seed decides: whether the node that lacks a value is
-/// read last, or whether a flood cuts the test short.
-fn is_same_symptom(known: &Signature, found: &Signature) -> bool {
-    let lacks_value = |it: &Signature| {
-        let forms = [(Check::Workload, "lost"), (Check::Gloomers, SetAnomaly::Missing.name())];
-        forms.into_iter().any(|(check, anomaly)| it.matches(&Signature::new(check.name(), [anomaly])))
-    };
-    let floods = |it: &Signature| it.is_of(Check::Flood) || it.is_of(Check::Completed);
-    known.matches(found) || lacks_value(known) && lacks_value(found) || floods(known) && floods(found)
 }

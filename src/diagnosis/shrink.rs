@@ -27,7 +27,7 @@ use gossip_gloomers_simulator::plan::FinishedRun;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig, is_requested};
 
 use crate::diagnose::FinishedTest;
-use crate::explain::Topic;
+use crate::explain::{Explanation, Topic};
 use crate::limits::{Cost, EarlyStop, Limits};
 use crate::trials::{JudgedRun, Trial, Trials, Unfinished, run_and_judge, run_until_crash};
 use crate::workers::IsCanceled;
@@ -99,6 +99,7 @@ pub fn shrink(test: &FinishedTest<'_>, judgement: &Judgement, settings: Settings
         has_reference: is_declined && test.config.guarantees().obeys_generator,
         is_flood: finding.is_flood(),
         expects_flood: test.setting.is_flooded,
+        allows_late_violation: is_late_violation(first, test),
     };
     let try_variant = |variant: &TestConfig, max_work| try_variant(variant, max_work, goal, &finding, rules, settings);
     let mut search = Search::new(Trials::new(&try_variant, settings.limits), rules, original);
@@ -146,9 +147,18 @@ fn try_variant(
     }
     let test = FinishedTest::new(config, outcome);
     let first = goal.explain(&test, &judgement).filter(|first| finding.is_shown_by(first));
+    let first = first.filter(|first| rules.allows_late_violation || !is_late_violation(first, &test));
     let run = FinishedRun { config, outcome: &test.outcome };
     let keep = |first| Reproduction::of(run, first, judgement.failure(), config.scenario.plan().is_some());
     Ok((first.as_ref().map(keep).map_or(Trial::Other, Trial::Fails), cost))
+}
+
+/// Returns whether a fact or an assertion was violated only during the checks that follow a test. Neither the plan nor
+/// the trace has the operations and messages of that time.
+fn is_late_violation(finding: &Explanation, test: &FinishedTest<'_>) -> bool {
+    let mut times = finding.steps.iter().filter_map(|step| u128::try_from(step.time_us?).ok());
+    matches!(finding.topic, Topic::Fact | Topic::Assertion)
+        && times.any(|time| time > test.outcome.recording.closed_at.as_micros())
 }
 
 fn with_built_in_nodes(test: &TestConfig) -> TestConfig {

@@ -273,6 +273,7 @@ pub trait Cluster {
         self.facts()?.role(node)
     }
 
+    /// Returns the checker of the facts that the programs report, if they can report any.
     #[doc(hidden)]
     fn facts(&self) -> Option<&facts::FactChecker> {
         None

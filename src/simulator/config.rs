@@ -87,6 +87,8 @@ pub struct TestConfig {
     pub warm_up: Duration,
     /// Whether the nemesis chooses its moments and victims from the nodes' messages.
     pub aims_faults: bool,
+    /// Whether the aimed nemesis only cuts off each new leader.
+    pub chases_leaders: bool,
     /// The largest error of a clock's rate that the nemesis draws, as a fraction.
     pub max_clock_drift: f64,
     /// Whether the clients write unique values, and read them back after faults and at the end.
@@ -173,6 +175,7 @@ impl Default for TestConfig {
             nemesis_interval: Duration::from_secs(10),
             warm_up: Duration::ZERO,
             aims_faults: false,
+            chases_leaders: false,
             // Far worse than any quartz clock.
             max_clock_drift: 0.05,
             reads_back: false,

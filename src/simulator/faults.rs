@@ -253,7 +253,7 @@ impl Injector {
         };
         if let Some(what) = problem {
             let why = if self.restart.done.0 == RESTART { "exited on a disk error and was" } else { "was killed and" };
-            return Err(testbed.startup_error(node, format!("{what} (after it {why} restarted)")));
+            return Err(testbed.startup_error(node, format!("{why} restarted, and then {what}")));
         }
         if setup.is_none()
             && let Some((client, request)) = testbed.repeat_setup(node)

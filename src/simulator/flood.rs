@@ -185,7 +185,7 @@ impl FloodWatch {
     }
 
     /// Returns whether the nodes may be in a loop of messages, even a harmless one such as a token's.
-    pub(crate) const fn may_be_looping(&self) -> bool {
-        self.meter.may_be_looping
+    pub(crate) fn may_be_looping(&self, now: Time) -> bool {
+        self.meter.may_be_looping(now)
     }
 }

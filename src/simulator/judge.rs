@@ -44,7 +44,7 @@ pub use discount::Layout;
 pub use excuses::check_after_kills;
 pub use facts::FactsReport;
 pub use failure::{Failure, Signature};
-pub use kinds::{FailureKind, failures_by_kind};
+pub use kinds::{FailureKind, KnownKinds, failures_by_kind};
 pub use results::Results;
 pub use stored::{Note, RunFinding, StoredJudgement, StoredRules, judge_stored};
 
@@ -53,20 +53,35 @@ pub use stored::{Note, RunFinding, StoredJudgement, StoredRules, judge_stored};
 pub enum Judgement {
     /// The history was checked.
     Checked(Box<Assessment>),
-    /// The history was not checked, because a node crashed or the test could not start.
-    Broken(Failure),
+    /// The test has no verdict, because a node crashed or the test could not start.
+    Broken {
+        failure: Failure,
+        /// The assessment, if the history has an anomaly that the crash cannot have caused.
+        invalid_history: Option<Box<Assessment>>,
+    },
 }
 
 /// Judges a test by the rules in its configuration. `budget` limits the checkers' searches.
 pub fn judge(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> Judgement {
     match Failure::of_crashes(&outcome.crashes) {
-        Some(crash) => Judgement::Broken(
-            crash
+        Some(crash) => Judgement::Broken {
+            failure: crash
                 .with_violations(Check::Facts, FactsReport::of(outcome))
                 .with_violations(Check::Assertions, AssertionsReport::of(outcome, config)),
-        ),
+            invalid_history: invalid_history(outcome, config, budget),
+        },
         None => Judgement::Checked(Box::new(assess(outcome, config, budget))),
     }
+}
+
+/// Checks the history after a crash if the test has a swarm's rules, so that a common crash cannot hide a lost write.
+fn invalid_history(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> Option<Box<Assessment>> {
+    // The crashed node may have had the last copy of the data that killed nodes are allowed to lose.
+    let may_lose_data = config.excuses_kills() && discount::has_kills(&outcome.history);
+    let is_checked = config.rules.excuses_faults && config.workload.descriptor().data.is_checkable_after_crash();
+    let assessment = (is_checked && !may_lose_data).then(|| assess(outcome, config, budget))?;
+    let is_invalid = assessment.not_passed().any(|it| it.check == Check::Workload && it.result == CheckResult::Failed);
+    is_invalid.then(|| Box::new(assessment))
 }
 
 /// Checks the history of a test even if nodes crashed. The test kit needs this because its report always includes
@@ -133,14 +148,22 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
 impl Judgement {
     /// Returns the judgement for a test that could not start.
     pub fn of_error(error: &TestError) -> Self {
-        Self::Broken(Failure::of_error(error))
+        Self::Broken { failure: Failure::of_error(error), invalid_history: None }
     }
 
-    /// Returns the assessment, if the history was checked.
+    /// Returns the checkers' reports, unless a crash has made them meaningless.
+    pub fn results(&self) -> Option<&Results> {
+        match self {
+            Self::Checked(assessment) => Some(&assessment.results),
+            Self::Broken { invalid_history, .. } => invalid_history.as_ref().map(|it| &it.results),
+        }
+    }
+
+    /// Returns the assessment, if the test has a verdict.
     pub fn assessment(&self) -> Option<&Assessment> {
         match self {
             Self::Checked(assessment) => Some(assessment),
-            Self::Broken(_) => None,
+            Self::Broken { .. } => None,
         }
     }
 
@@ -153,7 +176,7 @@ impl Judgement {
     pub fn failure(&self) -> Option<Failure> {
         match self {
             Self::Checked(assessment) => assessment.failure(),
-            Self::Broken(failure) => Some(failure.clone()),
+            Self::Broken { failure, .. } => Some(failure.clone()),
         }
     }
 }

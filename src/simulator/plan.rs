@@ -74,7 +74,8 @@ impl FinishedRun<'_> {
         let config = self.config;
         let messages = if self.can_list_messages() { messages } else { Messages::Seeded };
         let mut test = TestConfig { nemesis: Vec::new(), warm_up: Duration::ZERO, ..config.clone() };
-        (test.aims_faults, test.max_clock_drift) = (false, TestConfig::default().max_clock_drift);
+        (test.aims_faults, test.chases_leaders) = (false, false);
+        test.max_clock_drift = TestConfig::default().max_clock_drift;
         test.finds_leader &= self.outcome.requests.requests.iter().any(|it| it.result == RequestResult::Refused);
         let mut steps = self.timed_steps(length);
         let is_injected = |fault: &Fault| steps.iter().any(|step| step.action.begins(*fault));

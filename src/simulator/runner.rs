@@ -34,13 +34,12 @@ use breakpoint::Breakpoint;
 use chacha20::ChaCha8Rng;
 use client::{Client, Completion};
 use gossip_gloomers_runtime::time::{Duration, Time};
-use redirects::{Redirected, Redirects};
+use redirects::{Redirects, RetryScope};
 use scenario_player::ScenarioPlayer;
 
 use crate::cluster::Cluster;
 use crate::faults::Injector;
 use crate::faults::ledger::FaultLedger;
-use crate::flood::FloodWatch;
 use crate::generator::{Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, ReadBack, Threads};
 use crate::nemesis::{AimedNemesis, Fault, INSTANT, Nemesis, NemesisAction};
 use crate::network::jitter::{Delays, stream};
@@ -118,7 +117,7 @@ fn run_with_generator(
     watch: &mut dyn Watch,
 ) -> Result<Outcome, TestError> {
     let testbed = Testbed::new(config, cluster, watch);
-    let redirected = if config.finds_leader { Redirected::MainPhase } else { Redirected::Nothing };
+    let scope = if config.finds_leader { RetryScope::MainPhase } else { RetryScope::Nothing };
     let mut test = Test {
         config,
         breakpoint: Breakpoint::new(testbed.router.watch.first_stop()),
@@ -126,7 +125,7 @@ fn run_with_generator(
         testbed,
         generator,
         threads: Threads::new(config.concurrency),
-        redirects: Redirects::new(config, redirected),
+        redirects: Redirects::new(config, scope),
         client: client::create(config),
         nemesis: Nemesis::new(&config.nemesis, config.max_drift_ppm()),
         aimed: aimed_faults::nemesis(config),
@@ -326,7 +325,8 @@ impl Test<'_> {
             self.recover()?;
         }
         // Without jitter, a message that circulates on a network without latency would stop the clock.
-        if self.config.has_programs() && !self.testbed.router.flood.as_ref().is_some_and(FloodWatch::may_be_looping) {
+        let now = self.testbed.router.cluster.now();
+        if self.config.has_programs() && !self.testbed.router.flood.as_ref().is_some_and(|it| it.may_be_looping(now)) {
             // Turn jitter off. It serves no purpose here, because final reads have no writes to race with, and it can
             // do harm: a final poll may call a service for each of thousands of messages. A real, warmed-up machine
             // does that within the timeout, but a simulated machine with the wake-up delays of an idle one does not.

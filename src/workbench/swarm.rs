@@ -23,6 +23,7 @@ use std::sync::Mutex;
 use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::config::options::{self, Overrides};
+use gossip_gloomers_simulator::judge::KnownKinds;
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::regression::RegressionTest;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
@@ -30,9 +31,9 @@ use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use crate::report::challenges::Challenge;
 pub(crate) use case::print_command_on_panic;
-use case::{CaseOutcome, corpus_entry, run_case, shrink_case};
+use case::{CaseOutcome, corpus_entry, run_case, shrink_kind};
 use coverage::Coverage;
-pub use failed::{FailedCase, KnownKinds};
+pub use failed::FailedCase;
 pub use generate::SwarmGenerator;
 use groups::Standing;
 pub use replay::Replay;
@@ -262,26 +263,34 @@ impl Swarm {
         let mut failing: Vec<_> = outcomes.iter_mut().filter(|(_, outcome)| outcome.failure.is_some()).collect();
         let groups = groups::by_kind(&failures, &self.known);
         let chosen = groups::detailed(&groups).filter(|group| group.standing == Standing::New).map(|group| {
-            // An inexact test may not fail again, and `gloomers test` explains a test's first kind best.
-            let best = group.members.iter().min_by_key(|it| (failing[it.index].1.is_inexact, it.position));
-            (group, best.expect("a group has a member").index)
+            // An inexact test may not fail again.
+            let mut members: Vec<_> = group.members.iter().collect();
+            members.sort_by_key(|it| (failing[it.index].1.is_inexact, it.rank()));
+            // The alternatives to the best test differ from it only in their length.
+            let (class, _) = members[0].rank();
+            members.retain(|it| it.rank().0 == class);
+            (group, members)
         });
         let chosen: Vec<_> = chosen.collect();
         let min_nodes = self.nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start());
-        let shrunk = parallel_map(self.jobs, chosen.iter().filter(|_| self.shrinks), is_over, |(group, index)| {
+        let shrunk = parallel_map(self.jobs, chosen.iter().filter(|_| self.shrinks), is_over, |(group, members)| {
             on_event(SwarmEvent::Shrinking);
-            let (case, outcome) = &*failing[*index];
-            let (config, replay) = self.deciding_run(*case, outcome);
-            Some(shrink_case(&config, &replay, &group.kind, min_nodes, is_over))
+            let tests = members.iter().map(|it| &*failing[it.index]).map(|(case, it)| self.deciding_run(*case, it));
+            Some(shrink_kind(tests, &group.kind, min_nodes, is_over))
         });
         let corpus: Vec<_> = self.corpus_cases().collect();
         let (mut shrunk, mut entries) = (shrunk.into_iter(), Vec::new());
-        for (group, index) in chosen {
+        for (group, members) in chosen {
             let is_in_corpus = group.members.iter().any(|it| corpus.contains(&failing[it.index].0));
-            let (shrunk, (_, outcome)) = (shrunk.next().flatten(), &mut *failing[index]);
-            let whole = outcome.plan.as_deref().filter(|_| !is_in_corpus);
-            entries.extend(whole.map(|whole| (outcome.seed, corpus_entry(whole, shrunk.as_ref()))));
-            if let Some(shrunk) = shrunk.and_then(|(it, test)| ShrunkCase::of(&group.kind, &it, &test, &self.replay)) {
+            let (index, shrunk) = shrunk.next().flatten().unzip();
+            let member = members[index.unwrap_or(0)];
+            let (_, outcome) = &mut *failing[member.index];
+            if self.keeps_plans && !is_in_corpus {
+                entries.push((outcome.seed, corpus_entry(outcome, member.position, shrunk.as_ref())));
+            }
+            if let Some(shrunk) =
+                shrunk.and_then(|(it, test)| ShrunkCase::of(&group.kind, &it, &test, &self.replay, &self.known))
+            {
                 outcome.failure.as_mut().expect("the test has failed").add_shrunk(shrunk);
             }
         }

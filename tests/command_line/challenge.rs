@@ -18,6 +18,16 @@ fn a_file_can_name_a_challenge_and_other_options_override_it() {
 }
 
 #[test]
+fn a_challenge_on_the_command_line_overrides_the_workload_the_nodes_and_the_faults_of_a_file() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    fs::write(folder.path().join("f.toml"), "workload = 'echo'\nnode-count = 2\nnemesis = 'kill'").expect("a file");
+    let text = run(folder.path(), "swarm --config f.toml --seeds 1 --challenge 4 --rate 2", 0);
+    for option in ["-w g-counter", "--nemesis partition ", "--node-count 3", "--time-limit 20"] {
+        assert!(text.contains(option), "{option}: {text}");
+    }
+}
+
+#[test]
 fn an_unknown_challenge_or_another_workload_is_refused() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     for (line, phrase) in [

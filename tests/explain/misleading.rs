@@ -253,3 +253,33 @@ fn final_reads_that_disagree_are_quoted_instead_of_an_earlier_timeout() {
     );
     Oracle::of(&run).check(explanation);
 }
+
+const LEADER_ONLY: &str = "-w lin-kv --node-count 3 --concurrency 2n --strict";
+const WRITE: &str = r#"invoke n0 {"type":"write","key":1,"value":10}"#;
+
+#[test]
+fn the_refusal_of_a_follower_precedes_neither_a_lost_write_nor_a_stall() {
+    if !is_possible() {
+        return;
+    }
+    let restart = [("1s", WRITE), ("2s", "kill n0"), ("3s", "start")];
+    let lost = Run::of_plan("kv_leader.py", &format!("{LEADER_ONLY} --read-back"), &restart);
+    let stalled = Run::of("kv_leader.py", &format!("{LEADER_ONLY} --rate 100 --time-limit 2"), 1);
+    for (Run { printed, .. }, title) in [(lost, "\nvanished: "), (stalled, "\nunsuccessful: no operation succeeded")] {
+        let (before, _) = printed.split_once(title).expect(&printed);
+        assert!(!before.contains("\nunsuccessful: "), "{printed}");
+    }
+}
+
+#[test]
+fn a_plan_with_many_operations_is_shown_by_its_faults() {
+    for (writes, is_listed) in [(22, true), (23, false)].into_iter().filter(|_| is_possible()) {
+        let read = r#"invoke n0 {"type":"read","key":1}"#;
+        let end = [("2s", read), ("3s", "kill n0"), ("4s", "start"), ("5s", read)];
+        let file = super::run::plan_file(&[&vec![("1s", WRITE); writes][..], &end].concat());
+        // The only experiment removes the fault-free period.
+        let options = format!("{LEADER_ONLY} --virtual-time --short-recovery --scenario {}", file.path().display());
+        let printed = Run::with_experiments("kv_leader.py", &options, 1, 1).printed;
+        assert!(printed.contains(" s  kill n0") && printed.contains(" s  invoke n0") == is_listed, "{printed}");
+    }
+}

@@ -53,8 +53,8 @@ fn a_kind_that_is_not_the_first_finding_is_shrunk_and_shown_in_every_format() {
         let Some(folder) = folder() else { return };
         let printed = run(&folder, &format!("{SWARM} --known 'facts:agree-common*' --json all.json -- '{bug}'"), 1);
         let report: Value = serde_json::from_str(&read(&folder, "all.json")).expect("JSON");
-        let failure = &report["failures"][0];
-        let mut all = failure["also_shrunk"].as_array().into_iter().flatten().chain([&failure["shrunk"]]);
+        let failures = report["failures"].as_array().expect("a list").iter();
+        let mut all = failures.flat_map(|it| it["also_shrunk"].as_array().into_iter().flatten().chain([&it["shrunk"]]));
         let shrunk = all.find(|it| it["kind"].to_string().contains(kind)).expect(&printed);
         assert!(shrunk["finding"][0].to_string().contains(finding), "{printed}");
         assert!(shrunk["plan"].to_string().matches("invoke").count() <= 4, "{printed}");
@@ -68,10 +68,42 @@ fn a_kind_that_is_not_the_first_finding_is_shrunk_and_shown_in_every_format() {
 
 #[test]
 fn each_kind_of_one_seed_gets_its_own_regression_test() {
+    for options in ["", "--no-shrink"] {
+        let Some(folder) = folder() else { return };
+        run(&folder, &format!("{SWARM} --known facts:agree-common-a --corpus kept {options}"), 1);
+        let corpus = read(&folder, "kept");
+        // A test names its fact in its finding and among its needs.
+        let count =
+            |name| [format!("`common-{name}`"), format!("fact common-{name}")].map(|it| corpus.matches(&it).count());
+        assert_eq!(["a", "b", "c"].map(count), [[0; 2], [1; 2], [1; 2]], "{corpus}");
+    }
+}
+
+#[test]
+fn a_known_crash_does_not_hide_an_anomaly_in_the_history() {
+    // n1 crashes at its first request. n0 either refuses everything, or acknowledges writes and invents a value.
+    let node = r#"while read -r line; do
+        id=${line#*\"msg_id\":} client=${line#*\"src\":\"} node=${line#*\"dest\":\"}
+        case $line in
+            *'"init"'*) body='"init_ok"' ;;
+            *'"dest":"n1"'*) echo oops >&2; exit 3 ;;
+            *'"write"'*) body=$1 ;;
+            *'"read"'*) body='"read_ok","value":-1'; [ "$1" = '"write_ok"' ] || body=$1 ;;
+            *) body='"error","code":20' ;;
+        esac
+        echo "{\"src\":\"${node%%\"*}\",\"dest\":\"${client%%\"*}\",\"body\":{\"type\":$body,\
+            \"in_reply_to\":${id%%[!0-9]*}}}"
+    done"#;
     let Some(folder) = folder() else { return };
-    run(&folder, &format!("{SWARM} --known facts:agree-common-a --corpus kept"), 1);
-    let corpus = read(&folder, "kept");
-    assert_eq!(["`common-a`", "`common-b`", "`common-c`"].map(|name| corpus.matches(name).count()), [0, 1, 1]);
+    executables::script(&folder.path().join("node"), node);
+    let swarm = SWARM.replace("echo", "lin-kv").replace("count 1", "count 2").replace("rate 20", "rate 200")
+        + " --known crashed:oops --no-shrink";
+    run(&folder, &format!(r#"{swarm} -- '"error","code":11'"#), 0);
+    let printed = run(&folder, &format!(r#"{swarm} -- '"write_ok"'"#), 1);
+    assert!(["2 tests workload:", "2 tests crashed:oops"].iter().all(|it| mentions(&printed, it)), "{printed}");
+    let command = printed.lines().find(|line| line.trim().starts_with("gloomers test")).expect("a command");
+    let replayed = run(&folder, &command.replacen(" test", " test --experiments 0", 1), 255);
+    assert!(mentions(&replayed, "not linearizable"), "{replayed}");
 }
 
 #[test]
@@ -82,6 +114,22 @@ fn known_kinds_neither_stop_nor_fail_a_swarm_and_a_misspelled_one_is_noted() {
     let parts = ["failures 2 (2 known)", "2 tests facts:agree-common-b (known)", "--known flod matches no failure"];
     assert!(parts.iter().all(|part| mentions(&text, part)), "{text}");
     assert_eq!(read(&folder, "all.xml").matches("<skipped").count(), 3);
+}
+
+#[test]
+fn the_regression_test_of_a_new_kind_passes_after_its_fix_while_a_known_kind_remains() {
+    let Some(folder) = folder() else { return };
+    let bug = |values| fs::write(folder.path().join("bug"), format!("printf '@fact agree rare = %s\\n' {values} >&2"));
+    bug("1 2").expect("a file");
+    fs::write(folder.path().join("known.toml"), "known = ['facts:agree-common-a']").expect("a file");
+    let known = "--config known.toml --known facts:agree-common-b,facts:agree-common-c";
+    let printed = run(&folder, &format!("{SWARM} {known} --corpus kept -- \". '$PWD/bug'\""), 1);
+    let command = printed.lines().find(|line| line.trim().starts_with("gloomers regress")).expect(&printed);
+    assert!(run(&folder, command, 1).contains("`rare`"));
+    bug("1 1").expect("a file");
+    assert!(run(&folder, command, 0).contains("the known failure facts:agree-common-a"));
+    let without_fact = run(&folder, &format!("{SWARM} {known} --corpus kept"), 2);
+    assert!(mentions(&without_fact, "the fact `rare`, which no program reported"), "{without_fact}");
 }
 
 #[test]

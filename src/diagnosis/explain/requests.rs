@@ -72,6 +72,12 @@ pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 3] {
     [decisive, others, refused]
 }
 
+/// Returns whether one of the [`failures`] has the error with which a follower may refuse a request.
+pub(crate) fn may_be_from_follower(evidence: &Evidence<'_>, failure: &Explanation) -> bool {
+    let may_refuse = evidence.setting.workload.descriptor().data.may_have_leader() && !evidence.setting.is_total;
+    may_refuse && failure.symptom.ends_with(" temporarily-unavailable")
+}
+
 /// Returns whether a correct node may return this error to reject a request.
 fn is_ordinary(error: &str) -> bool {
     ["key-does-not-exist", "key-already-exists", "precondition-failed", "txn-conflict"].contains(&error)

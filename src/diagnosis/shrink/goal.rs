@@ -17,7 +17,13 @@ pub(super) enum ShrinkGoal<'a> {
 
 impl<'a> ShrinkGoal<'a> {
     pub(super) fn of(test: &FinishedTest<'_>, judgement: &Judgement, kind: Option<&'a FailureKind>) -> Self {
-        kind.filter(|_| failures_by_kind(&test.outcome, judgement).len() > 1).map_or(Self::First(kind), Self::Among)
+        // After a failed restart or a stall of the whole cluster, the first explanation may be about something else.
+        let is_first = |kind: &FailureKind| {
+            kind.check() != Check::Completed.name()
+                && *kind != FailureKind::of_cluster_stall()
+                && failures_by_kind(&test.outcome, judgement).len() <= 1
+        };
+        kind.filter(|kind| !is_first(kind)).map_or(Self::First(kind), Self::Among)
     }
 
     /// Returns the explanation of the finding in a run, or `None` if the run lacks the kind.
@@ -28,8 +34,12 @@ impl<'a> ShrinkGoal<'a> {
         };
         let evidence = test.evidence();
         let findings = explain(test, &evidence, judgement);
-        let (Self::Among(_), Some(failure)) = (self, failure) else { return findings.first().cloned() };
-        let mut related = findings.explanations.iter().filter(|it| is_about_check(it.topic, &failure.signature));
+        let (Self::Among(kind), Some(failure)) = (self, failure) else { return findings.first().cloned() };
+        let is_stall = *kind == FailureKind::of_cluster_stall();
+        let mut related = findings
+            .explanations
+            .iter()
+            .filter(|it| is_about_check(it.topic, &failure.signature) && !(is_stall && it.topic.is_unsuccessful()));
         let named = related.clone().find(|it| failure.signature.anomalies().any(|anomaly| names(it, anomaly)));
         Some(named.or_else(|| related.next()).cloned().unwrap_or_else(|| failed_check(&evidence, failure.to_string())))
     }

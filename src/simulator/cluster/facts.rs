@@ -59,7 +59,7 @@ impl Facts {
         self.by_name.contains_key(name) || self.by_name.len() == MAX_NAMES
     }
 
-    /// Returns whether all problems are values that did not catch up, as in a cluster that is right to have stopped.
+    /// Returns whether all problems are values that did not catch up, which is expected after the loss of a quorum.
     pub fn fail_only_to_converge(&self) -> bool {
         self.malformed.is_none() && self.violations.iter().all(|violation| violation.rule == Rule::Converge)
     }

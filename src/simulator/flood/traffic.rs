@@ -150,7 +150,7 @@ pub(super) struct Meter {
     /// The time of the latest dense or cycling message, or of the latest refusal.
     pub(super) last_sign: Option<Time>,
     /// Whether the last window had cycling messages, heavy refusals or hardly a pause.
-    pub(super) may_be_looping: bool,
+    was_looping: bool,
 }
 
 impl Meter {
@@ -246,7 +246,7 @@ impl Meter {
         let window = Window { length, work: work.saturating_sub(self.began.1), ..std::mem::take(&mut self.current) };
         self.began = (now, work);
         let is_refused = window.refusals.keys().any(|node| window.heavy_refusals(*node).is_some());
-        self.may_be_looping = is_refused || window.is_cycling() || 2 * window.busy > length;
+        self.was_looping = is_refused || window.is_cycling() || 2 * window.busy > length;
         if is_refused || window.has_heavy_messages() {
             self.heavy.push(window);
             self.heavy.drain(..self.heavy.len().saturating_sub(WINDOWS as usize));
@@ -254,6 +254,12 @@ impl Meter {
             self.heavy.clear();
         }
         true
+    }
+
+    /// Returns whether the last window may have had a loop that still runs. Only an event ends a window, so after a
+    /// silence the last window can be long past.
+    pub(super) fn may_be_looping(&self, now: Time) -> bool {
+        self.was_looping && now.since(self.last_sent.max(self.last_sign.unwrap_or_default())) <= WINDOW * WINDOWS
     }
 
     /// Forgets for how long the traffic has been heavy, and for how long requests have been retried.
@@ -276,6 +282,14 @@ impl Meter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn traffic_without_a_pause_is_no_loop_once_it_has_stopped() {
+        let mut meter = Meter::new(2);
+        (0..300).for_each(|ms| meter.on_message([0, 1], ms, Time::from_millis(ms)));
+        assert!(meter.end_window(Time::from_millis(300), 0));
+        assert_eq!([300, 10_000].map(|ms| meter.may_be_looping(Time::from_millis(ms))), [true, false]);
+    }
 
     #[test]
     fn a_full_table_starts_again() {

@@ -1,6 +1,7 @@
 //! Checks that a run exercised the nodes enough to reveal the bugs that its workload looks for.
 
 use gossip_gloomers_checker::check::{CheckReport, txn};
+use gossip_gloomers_checker::history::OpKind;
 
 use super::checks::{NO_SUCCESS, UNREAD_WRITES, violation};
 use super::failure::describe;
@@ -57,9 +58,9 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig, results: &Results, h
         let error = results.check_error().filter(|error| error.is_contradiction());
         error.map(|error| violation("uncheckable-replies", format!("the replies cannot be checked: {error}")))
     };
-    if missing.is_none() && log.unread_keys > 0 {
-        let keys = if log.unread_keys == 1 { "1 key".to_owned() } else { format!("{} keys", log.unread_keys) };
-        let why = format!("the acknowledged writes to {keys} could not be read back from any node in the end");
+    if let (None, [first, others @ ..]) = (&missing, &log.unserved_reads[..]) {
+        let keys = if others.is_empty() { "1 key".to_owned() } else { format!("{} keys", others.len() + 1) };
+        let why = format!("the acknowledged writes to {keys} could not be read back: no node served the final {first}");
         return CheckOutcome::undecided(Check::Evidence, UNREAD_WRITES, why);
     }
     CheckOutcome::of(Check::Evidence, missing.as_slice(), &["history.txt", "report.html", "node-logs"])
@@ -78,6 +79,10 @@ pub(super) fn missing_overlap(outcome: &Outcome, config: &TestConfig) -> Option<
     let requests = &outcome.requests.requests[..outcome.requests.main_phase];
     // Requests are sorted by completion time, so a request that overlaps any earlier one also overlaps its predecessor.
     let overlaps = requests.windows(2).any(|pair| pair[1].sent < pair[0].ended);
+    // Without latency and jitter, only the history shows that operations of the same instant overlap.
+    let length = outcome.recording.main_phase_end.map_or(usize::MAX, |(_, length)| length);
+    let kinds = || outcome.history.ops().iter().take(length).filter(|op| op.is_client()).map(|op| op.kind);
+    let overlaps = overlaps || kinds().zip(kinds().skip(1)).any(|pair| pair == (OpKind::Invoke, OpKind::Invoke));
     if overlaps || requests.len() < 2 || !config.workload.descriptor().data.needs_overlap() {
         return None;
     }

@@ -52,12 +52,13 @@ impl CheckReport for FactsReport {
             ];
             Value::record(entries.into_iter().chain(about.as_deref().map(|node| ("for", Value::str(node)))))
         };
-        let violation = |FactViolation { rule, key, reports, .. }: &_| {
-            Value::record([
+        let violation = |it @ FactViolation { rule, key, silent, .. }: &FactViolation| {
+            let entries = [
                 ("rule", Value::keyword(rule.name())),
                 ("key", Value::str(key.as_str())),
-                ("reports", Value::Vector(reports.iter().map(report).collect())),
-            ])
+                ("reports", Value::Vector(it.distinct_reports().iter().map(report).collect())),
+            ];
+            Value::record(entries.into_iter().chain(silent.as_deref().map(|node| ("silent", Value::str(node)))))
         };
         let entries = [
             ("valid?", self.verdict().to_value()),

@@ -11,6 +11,7 @@ use gossip_gloomers_checker::check::{CheckReport, Violation};
 use serde::{Deserialize, Serialize};
 
 use super::checks::violation;
+use super::progress::NO_PROGRESS;
 use super::{Assessment, Check, CheckOutcome, CheckResult, Failure, Judgement, Signature, anomaly_name};
 use crate::runner::{Outcome, is_flood};
 
@@ -19,6 +20,9 @@ const MAX_ANOMALY_CHARS: usize = 60;
 
 /// The anomaly of a set in which no value became stable. It says nothing new if values were lost.
 const NONE_STABLE: &str = "none-stable";
+
+/// The anomalies of values that may only be delayed, if the test was cut short.
+const NEED_RECOVERY: [&str; 3] = ["lost", NONE_STABLE, "unseen"];
 
 /// The name of a kind of failure, such as `facts:agree-leader`. Users keep these names in their configuration files.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -41,11 +45,23 @@ impl FailureKind {
         Self(if is_plain { check.to_owned() } else { format!("{check}:{name}") })
     }
 
+    /// Returns the kind of a cluster in which no node serves some type of request.
+    pub fn of_cluster_stall() -> Self {
+        Self::new(Check::Progress.name(), NO_PROGRESS)
+    }
+
     /// Returns a kind for each anomaly of a signature, and at least one.
     pub fn of_signature(Signature { check, anomalies }: &Signature) -> Vec<Self> {
         let is_lost = anomalies.contains("lost");
         let names = anomalies.iter().map(String::as_str).filter(|name| !is_lost || *name != NONE_STABLE);
         names.chain(anomalies.is_empty().then_some("")).map(|anomaly| Self::new(check, anomaly)).collect()
+    }
+
+    /// Returns the kinds of one failure of a run, of which there is at least one.
+    pub fn of_failure(Failure { signature, .. }: &Failure, outcome: &Outcome) -> Vec<Self> {
+        // A flood that cuts a long test short may let a small one run to its end.
+        let floods = signature.is_of(Check::Completed) && outcome.aborted_by.as_ref().is_some_and(is_flood);
+        if floods { vec![Self::new(Check::Flood.name(), "")] } else { Self::of_signature(signature) }
     }
 
     /// Returns the name of the check, as a signature has it.
@@ -75,23 +91,40 @@ impl fmt::Display for FailureKind {
     }
 }
 
+/// The values of `--known`, each of which is a [pattern](FailureKind::matches).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KnownKinds(pub BTreeSet<String>);
+
+impl KnownKinds {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn contains(&self, kind: &FailureKind) -> bool {
+        self.0.iter().any(|pattern| kind.matches(pattern))
+    }
+}
+
 /// Returns the first failure of each kind that a test has. A likely cause precedes its effects.
 pub fn failures_by_kind(outcome: &Outcome, judgement: &Judgement) -> Vec<(FailureKind, Failure)> {
     let failures: Vec<Failure> = match judgement {
         Judgement::Checked(assessment) => of_checks(outcome, assessment),
-        Judgement::Broken(failure) if outcome.crashes.is_empty() => vec![failure.clone()],
-        Judgement::Broken(_) => {
+        Judgement::Broken { failure, .. } if outcome.crashes.is_empty() => vec![failure.clone()],
+        Judgement::Broken { invalid_history, .. } => {
             let reported = [Check::Assertions, Check::Facts].map(|check| each(check, &reported(check, outcome)));
-            reported.into_iter().flatten().chain(outcome.crashes.chunks(1).filter_map(Failure::of_crashes)).collect()
+            let crashes = outcome.crashes.chunks(1).filter_map(Failure::of_crashes);
+            let checked = invalid_history.iter().flat_map(|assessment| of_checks(outcome, assessment));
+            let anomalies = checked.filter(|failure| failure.signature.is_of(Check::Workload));
+            reported.into_iter().flatten().chain(crashes).chain(anomalies).collect()
         }
     };
-    let (mut all, mut seen) = (Vec::new(), BTreeSet::new());
+    let (mut all, mut skipped) = (Vec::new(), BTreeSet::new());
+    if outcome.requests.final_phase.is_empty() && failures.iter().any(|it| it.signature.is_of(Check::Completed)) {
+        skipped.extend(NEED_RECOVERY.map(|anomaly| FailureKind::new(Check::Workload.name(), anomaly)));
+    }
     for failure in failures {
-        // A flood that cuts a long test short may let a small one run to its end.
-        let floods = failure.signature.is_of(Check::Completed) && outcome.aborted_by.as_ref().is_some_and(is_flood);
-        let flood = floods.then(|| vec![FailureKind::new(Check::Flood.name(), "")]);
-        let kinds = flood.unwrap_or_else(|| FailureKind::of_signature(&failure.signature));
-        all.extend(kinds.into_iter().filter(|kind| seen.insert(kind.clone())).map(|kind| (kind, failure.clone())));
+        let kinds = FailureKind::of_failure(&failure, outcome);
+        all.extend(kinds.into_iter().filter(|kind| skipped.insert(kind.clone())).map(|kind| (kind, failure.clone())));
     }
     all
 }

@@ -34,6 +34,9 @@ const SHORT_RECOVERY: Duration = Duration::from_secs(2);
 /// The maximum number of nodes that a finding lists before it counts the rest.
 const MAX_NAMED: usize = 5;
 
+/// The anomaly of a stall that involves every node.
+pub(super) const NO_PROGRESS: &str = "no-progress";
+
 /// A series of failed requests that lasts until the end of the test.
 struct Stall {
     /// The send time of the first failed request.
@@ -144,11 +147,15 @@ fn cluster_violation(log: &RequestLog, config: &TestConfig) -> Option<Violation>
     let operations: Vec<_> = log.requests.iter().filter(|request| request.f.is_some()).collect();
     let by_f = by_operation(&operations);
     std::iter::once(("operation", operations)).chain(by_f).find_map(|(what, requests)| {
-        let Stall { since, requests, .. } = cluster_stall(&requests, log, config, RECOVERY)?;
-        let since = since.as_secs_f64();
-        let sentence =
-            format!("no {what} succeeded after {since:.2} s: {requests} requests failed{}", healed_clause(log));
-        Some(violation("no-progress", sentence))
+        let stall = cluster_stall(&requests, log, config, RECOVERY)?;
+        let since = requests.iter().rfind(|it| it.result.is_served()).map_or(stall.since, |it| it.ended).as_secs_f64();
+        let sentence = format!(
+            "no {what} succeeded after {since:.2} s: {} requests failed, including any final checks that the history \
+             omits{}",
+            stall.requests,
+            healed_clause(log)
+        );
+        Some(violation(NO_PROGRESS, sentence))
     })
 }
 

@@ -218,6 +218,8 @@ fn a_test_whose_operations_never_overlap_names_the_option_that_helps() {
     assert_eq!(remedy(TestConfig { concurrency: 1, ..jittery.clone() }), Some(OverlapRemedy::Concurrency));
     assert_eq!(remedy(TestConfig { rate: 2.0, ..jittery.clone() }), Some(OverlapRemedy::Rate));
     assert_eq!(remedy(jittery), None);
+    let reads = [r#"invoke n0 {"type": "read"}"#, r#"invoke n1 {"type": "read"}"#];
+    assert_eq!(remedy(planned(WorkloadKind::PnCounter, &reads.map(|read| (1, read)))), None);
     assert_eq!(remedy(config(WorkloadKind::Broadcast, Rules::default())), None, "broadcast does not look for races");
 }
 

@@ -2,8 +2,9 @@
 //!
 //! It repeats two steps. It waits for a moment, such as a node that starts to send a new type of message, and then
 //! injects a few faults around that node. It knows nothing about the meaning of any message. Each test prefers its own
-//! moments and faults, so that a rare sequence, such as cutting off every new leader, gets a whole test.
+//! moments and faults, so that a rare sequence, such as restarting every voter, gets a whole test.
 
+mod chase;
 mod schedule;
 mod strike;
 mod traffic;
@@ -15,6 +16,7 @@ use rand::seq::IndexedRandom as _;
 
 use super::{Fault, FaultEffect, Hosts, NemesisAction};
 use crate::network::log_uniform_ms;
+use chase::Chase;
 use schedule::Schedule;
 use strike::{Strike, StrikeTargets};
 use traffic::ObservedTraffic;
@@ -95,7 +97,9 @@ pub struct AimedNemesis {
     traffic: ObservedTraffic,
     /// The nodes that have been killed, if the nodes have no disks.
     killed: Vec<usize>,
-    /// `None` before the nemesis has started.
+    /// The chase that replaces all other strikes, if this test has one.
+    chase: Option<Chase>,
+    /// `None` before the nemesis has started, and during a chase.
     ambush: Option<Ambush>,
     /// The actions of earlier strikes that are still to come.
     scheduled: Schedule,
@@ -115,11 +119,22 @@ impl AimedNemesis {
         }
         let traffic = ObservedTraffic::new(scale.hosts.nodes, scale.interval.mul_f64(rng.random_range(0.2..0.6)));
         let (killed, scheduled) = Default::default();
-        Self { scale, rng, faults: listed, triggers, favorite: None, traffic, killed, ambush: None, scheduled }
+        Self {
+            scale,
+            rng,
+            faults: listed,
+            triggers,
+            favorite: None,
+            traffic,
+            killed,
+            chase: None,
+            ambush: None,
+            scheduled,
+        }
     }
 
     pub const fn has_started(&self) -> bool {
-        self.ambush.is_some()
+        self.ambush.is_some() || self.chase.is_some()
     }
 
     /// Starts to wait for the first moment.
@@ -127,9 +142,18 @@ impl AimedNemesis {
         self.ambush = Some(self.draw_ambush(now, true));
     }
 
+    /// Starts a chase in place of the usual strikes. Returns whether the faults and the traffic so far allow one.
+    pub fn start_chase(&mut self, now: Time) -> bool {
+        self.chase = Chase::start(&self.faults, self.scale, &self.traffic, now);
+        self.chase.is_some()
+    }
+
     /// Takes note of a message. If it is the awaited one, the strike becomes due shortly after `now`.
     pub fn observe(&mut self, sent: &Sent, now: Time) {
         let (kind, is_change) = self.traffic.record(sent);
+        if let (Some(chase), Some(kind)) = (&mut self.chase, kind) {
+            chase.observe(sent, kind, is_change, now, &mut self.rng);
+        }
         let Some(ambush) = self.ambush.as_mut().filter(|it| it.found.is_none() && it.from <= sent.at) else { return };
         let is_awaited = match (ambush.trigger, sent.to) {
             (Trigger::Reply, Recipient::Client) | (Trigger::Send, Recipient::Node(_)) => true,
@@ -150,7 +174,12 @@ impl AimedNemesis {
 
     /// Returns when the next action is due.
     pub fn due(&self) -> Option<Time> {
-        self.scheduled.due().into_iter().chain(self.ambush.as_ref().map(|it| it.at)).min()
+        self.scheduled
+            .due()
+            .into_iter()
+            .chain(self.ambush.as_ref().map(|it| it.at))
+            .chain(self.chase.as_ref().map(|it| it.due))
+            .min()
     }
 
     /// Returns the next action that is due by `now`. `roles` lists the nodes of each role that they have reported.
@@ -158,6 +187,10 @@ impl AimedNemesis {
         if let Some(ambush) = self.ambush.take_if(|ambush| ambush.at <= now) {
             let undisturbed = self.strike(now, ambush.found, &roles());
             self.ambush = Some(self.draw_ambush(now + undisturbed, false));
+        }
+        if let Some(chase) = self.chase.as_mut().filter(|chase| chase.due <= now) {
+            let (cut, length) = chase.cut(&self.traffic, now);
+            self.scheduled.add(now, cut, length);
         }
         self.scheduled.take(now)
     }

@@ -3,6 +3,7 @@
 use gossip_gloomers_checker::quote::quote;
 use serde::{Deserialize, Serialize};
 
+use crate::judge::{Check, FailureKind};
 use crate::runner::{NodeSource, Outcome, TestConfig};
 
 /// Something that the failure was found with, and that a saved file cannot hold.
@@ -20,14 +21,16 @@ pub enum Need {
 }
 
 impl Need {
-    /// Returns the needs of a test for the failure of this run.
-    pub fn of(config: &TestConfig, outcome: &Outcome) -> Vec<Self> {
+    /// Returns the needs of a test for one `kind` of failure in this run.
+    pub fn of(config: &TestConfig, Outcome { extended, .. }: &Outcome, kind: &FailureKind) -> Vec<Self> {
         let programs = [Self::Program, Self::Client, Self::Checker].into_iter();
         let mut needs: Vec<_> = programs.filter(|need| need.missing_option(config).is_none()).collect();
-        let violated = outcome.extended.assertions.as_ref().and_then(|all| Some(&all.violations.first()?.assertion));
-        needs.extend(violated.filter(|it| it.kind.must_be_reached()).map(|it| Self::Assertion(it.message.clone())));
-        let violation = outcome.extended.facts.as_ref().and_then(|facts| facts.violations.first());
-        needs.extend(violation.map(|it| Self::Fact(it.name().to_owned())));
+        let is_of_kind = |check: Check, anomaly: &str| FailureKind::new(check.name(), anomaly) == *kind;
+        let mut assertions = extended.assertions.iter().flat_map(|all| &all.violations).map(|it| &it.assertion);
+        let assertion = assertions.find(|it| is_of_kind(Check::Assertions, &it.message) && it.kind.must_be_reached());
+        needs.extend(assertion.map(|it| Self::Assertion(it.message.clone())));
+        let mut facts = extended.facts.iter().flat_map(|all| &all.violations);
+        needs.extend(facts.find(|it| is_of_kind(Check::Facts, &it.kind())).map(|it| Self::Fact(it.name().to_owned())));
         needs
     }
 

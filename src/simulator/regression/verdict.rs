@@ -6,7 +6,10 @@ use gossip_gloomers_checker::check::Verdict;
 
 use super::need::Need;
 use super::saved::RegressionTest;
-use crate::judge::{AssertionsReport, Check, CheckOutcome, FactsReport, Failure, Judgement, Results};
+use crate::judge::{
+    AssertionsReport, Assessment, Check, CheckOutcome, FactsReport, Failure, Judgement, KnownKinds, Results,
+    failures_by_kind,
+};
 use crate::runner::{Outcome, TestConfig};
 
 /// The number of runs that must pass, if a test has that many. The others may be undecided, because with some seeds a
@@ -38,30 +41,55 @@ impl RunVerdict {
         if let Some(caveat) = assessment.warnings.iter().find(|warning| warning.check.is_caveat()) {
             return Self::Failed(Failure::of_check(caveat));
         }
-        let is_added = |check| matches!(check, Check::Checker | Check::Assertions | Check::Facts | Check::Plan);
         let undecided = assessment.not_passed().min_by_key(|outcome| !is_added(outcome.check));
-        // A plan's own operations may all be declined, but the fault-free period then follows.
-        let is_unserved = config.scenario.plan().is_some() && !outcome.requests.has_success();
-        let unserved = is_unserved.then(|| "no operation succeeded, not even after the plan".to_owned());
-        let missing = || unserved.or_else(|| needs.iter().find_map(|need| need.missing_report(outcome)));
         undecided
-            .map_or_else(missing, |check| Some(check.reason()))
+            .map_or_else(|| missing(config, outcome, needs), |check| Some(check.reason()))
             .map_or(Self::Passed, |reason| Self::Undecided { reason, is_broken: has_broken_check(&assessment.results) })
     }
 
-    /// Returns an undecided verdict if one of the user's own checks is broken, whether or not the run has failed.
-    pub fn of_broken_check(outcome: &Outcome, judgement: &Judgement) -> Option<Self> {
-        let assessment = judgement.assessment().filter(|it| has_broken_check(&it.results))?;
-        let checker = assessment.not_passed().find(|it| it.check == Check::Checker);
-        let reason = checker.filter(|_| assessment.results.has_broken_checker()).map(CheckOutcome::reason);
-        let reason = reason.or_else(|| outcome.extended.facts.as_ref()?.describe_malformed());
-        let reason = reason.unwrap_or_else(|| "an assertion could not be read".to_owned());
-        Some(Self::Undecided { reason, is_broken: true })
+    /// Like [`Self::of`], but sets the `known` kinds of failure aside. A run with only those kinds passes, unless the
+    /// user's own checks or the plan have no result.
+    pub fn despite(
+        known: &KnownKinds,
+        config: &TestConfig,
+        outcome: &Outcome,
+        judgement: &Judgement,
+        needs: &[Need],
+    ) -> Self {
+        let kinds = failures_by_kind(outcome, judgement);
+        if !kinds.iter().any(|(kind, _)| known.contains(kind)) {
+            return Self::of(config, outcome, judgement, needs);
+        }
+        if let Some((_, failure)) = kinds.into_iter().find(|(kind, _)| !known.contains(kind)) {
+            return Self::Failed(failure);
+        }
+        let is_broken = judgement.assessment().is_some_and(|it| has_broken_check(&it.results));
+        let mut checks = judgement.assessment().into_iter().flat_map(Assessment::not_passed);
+        checks
+            .find(|it| is_added(it.check) && it.verdict() == Verdict::Unknown)
+            .map(CheckOutcome::reason)
+            .or_else(|| outcome.extended.facts.as_ref()?.describe_malformed())
+            .or_else(|| is_broken.then(|| "an assertion could not be read".to_owned()))
+            .or_else(|| missing(config, outcome, needs))
+            .map_or(Self::Passed, |reason| Self::Undecided { reason, is_broken })
     }
 
     pub const fn failure(&self) -> Option<&Failure> {
         if let Self::Failed(failure) = self { Some(failure) } else { None }
     }
+}
+
+/// Returns whether a check comes from the user's programs or from the plan.
+const fn is_added(check: Check) -> bool {
+    matches!(check, Check::Checker | Check::Assertions | Check::Facts | Check::Plan)
+}
+
+/// Describes the first thing that a run lacks to be a test of its bug.
+fn missing(config: &TestConfig, outcome: &Outcome, needs: &[Need]) -> Option<String> {
+    // A plan's own operations may all be declined, but the fault-free period then follows.
+    let is_unserved = config.scenario.plan().is_some() && !outcome.requests.has_success();
+    let unserved = is_unserved.then(|| "no operation succeeded, not even after the plan".to_owned());
+    unserved.or_else(|| needs.iter().find_map(|need| need.missing_report(outcome)))
 }
 
 fn has_broken_check(results: &Results) -> bool {

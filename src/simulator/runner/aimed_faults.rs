@@ -54,7 +54,9 @@ impl Test<'_> {
             if now < begin {
                 return Ok(Some(begin));
             }
-            nemesis.start(now);
+            if !(self.config.chases_leaders && nemesis.start_chase(now)) {
+                nemesis.start(now);
+            }
         }
         while self.injector.is_idle() {
             let nemesis = self.aimed.as_mut().expect("the test has an aimed nemesis");

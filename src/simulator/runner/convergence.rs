@@ -2,10 +2,12 @@
 //!
 //! The check runs after the history is closed, the messages are counted, all faults are healed and the recovery period
 //! is over. It reads all client-visible state from every running node and reports the first difference.
+//! A follower may refuse to return a key, as long as another node returns it.
 
 use std::fmt::{self, Display};
 use std::rc::Rc;
 
+use gossip_gloomers_checker::check::Availability;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_checker::quote::truncate_chars;
@@ -114,8 +116,8 @@ impl Display for Divergence {
 struct ReplicaReader {
     node: usize,
     client: usize,
-    /// The values returned for each completed probe.
-    replies: Vec<Rc<[Value]>>,
+    /// The values returned for each completed probe, or the error with which the node has refused it.
+    replies: Vec<Result<Rc<[Value]>, Value>>,
     /// The values received so far for the current probe, which may take several requests.
     received: Vec<Value>,
     /// The number of consecutive failed attempts at the current request.
@@ -170,6 +172,7 @@ impl Test<'_> {
         }
         let policy = ErrorPolicy { maps_errors: true, idempotent: &[], reusable: true };
         let mut first_replies: Vec<Option<Rc<[Value]>>> = vec![None; probes.len()];
+        let may_refuse = self.config.can_find_leader() && self.config.availability != Some(Availability::Total);
         let mut unprobed = 0..replicas.len();
         let (mut busy, mut silent) = (0, None);
         loop {
@@ -204,14 +207,18 @@ impl Test<'_> {
                         if !probe.receive(reply, received) || received.len() > max_values {
                             // Most nodes return the same values, so share one copy of them.
                             let reply = std::mem::take(received);
-                            replies.push(match &mut first_replies[replies.len()] {
+                            replies.push(Ok(match &mut first_replies[replies.len()] {
                                 Some(first) if **first == *reply => Rc::clone(first),
                                 Some(_) => reply.into(),
                                 first => Rc::clone(first.insert(reply.into())),
-                            });
+                            }));
                         }
                     }
                     Err(_) if *failures + 1 < MAX_ATTEMPTS => *failures += 1,
+                    Err(failure) if result == RequestResult::Refused && may_refuse => {
+                        (*failures, *received) = (0, Vec::new());
+                        replies.push(Err(failure.error));
+                    }
                     Err(failure) => {
                         let (key, node) = (probe.key(), self.config.nodes[*node].clone());
                         silent.get_or_insert(Divergence::Unresponsive { key, node, error: failure.error });
@@ -233,19 +240,22 @@ impl Test<'_> {
     }
 
     fn first_difference(&self, probes: &[Box<dyn ConvergenceProbe>], replicas: &[ReplicaReader]) -> Option<Divergence> {
-        let (first, others) = replicas.split_first()?;
-        let differs = |at: usize| others.iter().find(|other| other.replies[at] != first.replies[at]);
-        let (at, other) = (0..probes.len()).find_map(|at| Some((at, differs(at)?)))?;
-        let shown = |of: &ReplicaReader, beside: &ReplicaReader| {
-            let (mine, theirs) = (&of.replies[at], &beside.replies[at]);
-            let unique_values = mine.iter().filter(|value| !theirs.contains(value));
-            (self.config.nodes[of.node].clone(), unique_values.take(MAX_LISTED).cloned().collect())
+        let name = |replica: &ReplicaReader| self.config.nodes[replica.node].clone();
+        let served = |at: usize| replicas.iter().filter_map(move |it| Some((it, it.replies[at].as_ref().ok()?)));
+        if let Some(at) = (0..probes.len()).find(|at| served(*at).next().is_none()) {
+            let first = replicas.first()?;
+            let error = first.replies[at].clone().expect_err("no node has served the probe");
+            return Some(Divergence::Unresponsive { key: probes[at].key(), node: name(first), error });
+        }
+        let differing = |at: usize| {
+            let first = served(at).next()?;
+            Some((at, first, served(at).find(|other| other.1 != first.1)?))
         };
-        let equal = (at + 1..probes.len()).filter(|at| differs(*at).is_none()).count() + at;
-        Some(Divergence::Values {
-            key: probes[at].key(),
-            unique_values: [shown(first, other), shown(other, first)],
-            equal,
-        })
+        let (at, first, other) = (0..probes.len()).find_map(differing)?;
+        let unique_values = [(first, other), (other, first)].map(|((replica, mine), (_, theirs))| {
+            (name(replica), mine.iter().filter(|value| !theirs.contains(value)).take(MAX_LISTED).cloned().collect())
+        });
+        let equal = (0..probes.len()).filter(|at| differing(*at).is_none()).count();
+        Some(Divergence::Values { key: probes[at].key(), unique_values, equal })
     }
 }

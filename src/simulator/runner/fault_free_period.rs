@@ -10,7 +10,7 @@
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::redirects::{Redirected, Redirects};
+use super::redirects::{Redirects, RetryScope};
 use super::{Convergence, Divergence, Outcome, Phase, RECOVERY, Remark, Test, TestError};
 use crate::cluster::facts::FactChecker;
 use crate::flood::{FloodWatch, SlowFlood, WINDOW, WINDOWS};
@@ -107,7 +107,7 @@ impl Test<'_> {
 
     /// Invokes operations until `end` or until the test `is_done`, then waits for them to complete.
     fn run_operations_until(&mut self, end: Time, is_done: fn(&Self) -> bool) -> Result<(), TestError> {
-        self.redirects = Redirects::new(self.config, Redirected::ProgressChecks);
+        self.redirects = Redirects::new(self.config, RetryScope::ProgressChecks);
         let mut checked = None;
         loop {
             self.redirect()?;

@@ -11,9 +11,12 @@ use crate::generator::{Invocation, Threads};
 /// One in this many operations may go to a node that has refused, because that node may have become the leader.
 const PROBE_ONE_IN: usize = 4;
 
+/// The number of times that a final read is repeated on the same node after a conflict.
+const MAX_CONFLICTS: u32 = 3;
+
 /// The operations that are redirected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Redirected {
+pub(super) enum RetryScope {
     Nothing,
     /// The refused operations of the main phase. Most new operations also avoid the nodes that refuse.
     MainPhase,
@@ -25,22 +28,24 @@ pub(super) enum Redirected {
 
 /// An operation on its way from node to node.
 #[derive(Debug, Clone)]
-struct Errand {
+struct RetriedOperation {
     invocation: Invocation,
     /// The threads that may still try it, at most one for each node.
     untried: Vec<usize>,
+    /// The number of attempts that were repeated because of a conflict.
+    conflicts: u32,
 }
 
 /// The redirects of one phase of a test.
 #[derive(Debug)]
 pub(super) struct Redirects {
-    scope: Redirected,
+    scope: RetryScope,
     /// The latest result of each node since the last fault.
     latest: Vec<Option<RequestResult>>,
     /// The operation of each busy thread.
-    running: Vec<Option<Errand>>,
+    running: Vec<Option<RetriedOperation>>,
     /// The operations that wait for a free thread, oldest first. See [`Self::is_full`] for their bound.
-    waiting: VecDeque<Errand>,
+    waiting: VecDeque<RetriedOperation>,
     /// The number of operations, not counting further attempts.
     operations: usize,
     /// The final reads that no node served.
@@ -48,9 +53,9 @@ pub(super) struct Redirects {
 }
 
 impl Redirects {
-    pub(super) fn new(config: &TestConfig, scope: Redirected) -> Self {
+    pub(super) fn new(config: &TestConfig, scope: RetryScope) -> Self {
         Self {
-            scope: if config.can_find_leader() { scope } else { Redirected::Nothing },
+            scope: if config.can_find_leader() { scope } else { RetryScope::Nothing },
             latest: vec![None; config.nodes.len()],
             running: vec![None; config.concurrency],
             waiting: VecDeque::new(),
@@ -64,13 +69,13 @@ impl Redirects {
     }
 
     fn serves(&self, thread: usize) -> bool {
-        self.latest_of(thread).is_some_and(RequestResult::is_served)
+        self.latest_of(thread).is_some_and(|result| result.is_served() || result == RequestResult::Conflict)
     }
 
     /// Returns whether the next operation is to avoid this thread's node. A node that does not answer is not avoided,
     /// because it may be a deposed leader.
     fn avoids(&self, thread: usize) -> bool {
-        self.scope == Redirected::MainPhase
+        self.scope == RetryScope::MainPhase
             && !self.operations.is_multiple_of(PROBE_ONE_IN)
             && self.latest_of(thread) == Some(RequestResult::Refused)
     }
@@ -88,7 +93,7 @@ impl Redirects {
     }
 
     pub(super) fn on_invoke(&mut self, thread: usize, invocation: &Invocation) {
-        if self.scope == Redirected::Nothing || self.running[thread].is_some() {
+        if self.scope == RetryScope::Nothing || self.running[thread].is_some() {
             return;
         }
         // The k-th clients of all nodes have the same task, such as reading or working on one key.
@@ -96,7 +101,7 @@ impl Redirects {
         let client_of = |node| [thread - thread % nodes + node, node].into_iter().find(|other| *other < count);
         let others = (1..nodes).filter_map(|step| client_of((thread + step) % nodes));
         let untried = others.filter(|other| !self.avoids(*other)).collect();
-        self.running[thread] = Some(Errand { invocation: invocation.clone(), untried });
+        self.running[thread] = Some(RetriedOperation { invocation: invocation.clone(), untried, conflicts: 0 });
         self.operations += 1;
     }
 
@@ -107,22 +112,33 @@ impl Redirects {
         result: Option<RequestResult>,
         repeat: impl FnOnce(Invocation) -> Invocation,
     ) {
-        let (Some(Errand { invocation, untried }), Some(result)) = (self.running[thread].take(), result) else {
+        let (Some(RetriedOperation { invocation, mut untried, mut conflicts }), Some(result)) =
+            (self.running[thread].take(), result)
+        else {
             return;
         };
-        let (node, is_final) = (thread % self.latest.len(), self.scope == Redirected::FinalReads);
+        let (node, is_final) = (thread % self.latest.len(), self.scope == RetryScope::FinalReads);
         self.latest[node] = Some(result);
-        if result.is_served() || result != RequestResult::Refused && !is_final {
+        let is_retried = match self.scope {
+            RetryScope::Nothing | RetryScope::MainPhase => result == RequestResult::Refused,
+            RetryScope::ProgressChecks => result.is_rejected(),
+            RetryScope::FinalReads => !result.is_served(),
+        };
+        if !is_retried {
             return;
+        }
+        if is_final && result == RequestResult::Conflict && conflicts < MAX_CONFLICTS {
+            conflicts += 1;
+            untried.push(thread);
         }
         if untried.is_empty() {
             self.unserved.extend(is_final.then_some(invocation));
             return;
         }
-        if self.scope == Redirected::MainPhase && self.is_full() {
+        if self.scope == RetryScope::MainPhase && self.is_full() {
             self.waiting.pop_front();
         }
-        self.waiting.push_back(Errand { invocation: repeat(invocation), untried });
+        self.waiting.push_back(RetriedOperation { invocation: repeat(invocation), untried, conflicts });
     }
 
     /// Returns whether as many operations wait as there are threads. The main phase then gives up the oldest one, and
@@ -134,7 +150,7 @@ impl Redirects {
     /// Returns the position of the first operation that can be tried again, and its thread. An operation waits for a
     /// node that serves, if it has not been there yet.
     fn ready(&self, threads: &Threads) -> Option<(usize, usize)> {
-        self.waiting.iter().enumerate().find_map(|(position, Errand { untried, .. })| {
+        self.waiting.iter().enumerate().find_map(|(position, RetriedOperation { untried, .. })| {
             let knows_leader = untried.iter().any(|thread| self.serves(*thread));
             let thread = untried.iter().find(|it| threads.is_free(**it) && self.serves(**it) == knows_leader)?;
             Some((position, *thread))
@@ -148,9 +164,9 @@ impl Redirects {
     /// Returns the next attempt and its free thread. The caller must invoke it immediately.
     pub(super) fn next(&mut self, threads: &Threads) -> Option<(usize, Invocation)> {
         let (position, thread) = self.ready(threads)?;
-        let mut errand = self.waiting.remove(position)?;
-        errand.untried.retain(|other| *other != thread);
-        Some((thread, self.running[thread].insert(errand).invocation.clone()))
+        let mut retry = self.waiting.remove(position).expect("the operation is waiting");
+        retry.untried.retain(|other| *other != thread);
+        Some((thread, self.running[thread].insert(retry).invocation.clone()))
     }
 
     /// Like [`Self::next`], but only if the attempt is this operation of a plan. A recorded plan lists every attempt.
@@ -180,10 +196,26 @@ mod tests {
     use crate::workload::WorkloadKind;
 
     #[test]
+    fn a_conflict_repeats_only_a_final_read_and_first_on_the_same_node() {
+        let (workload, nodes) = (WorkloadKind::TxnListAppend, TestConfig::numbered_nodes(2));
+        let config = TestConfig { workload, nodes, concurrency: 2, ..TestConfig::default() };
+        for (scope, expected) in [(RetryScope::MainPhase, &[0][..]), (RetryScope::FinalReads, &[0, 0, 0, 0, 1])] {
+            let mut redirects = Redirects::new(&config, scope);
+            redirects.on_invoke(0, &Invocation::new("txn", Value::Nil));
+            let attempts = std::iter::successors(Some(0), |thread| {
+                redirects.on_completion(*thread, Some(RequestResult::Conflict), |same| same);
+                Some(redirects.next(&Threads::new(2))?.0)
+            });
+            assert_eq!(attempts.collect::<Vec<_>>(), expected);
+            assert!(redirects.serves(0));
+        }
+    }
+
+    #[test]
     fn the_main_phase_keeps_only_the_newest_refused_operations() {
         let (workload, nodes) = (WorkloadKind::LinKv, TestConfig::numbered_nodes(2));
         let config = TestConfig { workload, nodes, concurrency: 4, ..TestConfig::default() };
-        let mut redirects = Redirects::new(&config, Redirected::MainPhase);
+        let mut redirects = Redirects::new(&config, RetryScope::MainPhase);
         let read = |key| Invocation::new("read", Value::Int(key));
         for key in 0..10 {
             redirects.on_invoke(2, &read(key));

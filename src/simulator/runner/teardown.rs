@@ -30,6 +30,7 @@ impl Test<'_> {
         let deaths = crashes.iter().map(death).collect();
         self.testbed.router.network.log(false, false);
         self.testbed.recorder.closed = true;
+        self.testbed.recorder.recording.closed_at = self.testbed.elapsed();
         let stale = self.testbed.router.services.stale_reads();
         let outdated = stale.map(|(node, read)| StaleReader::of(node, read, self.testbed.recorder.zero)).collect();
         let hosts = self.config.hosts();

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_runtime::wire::ErrorCode;
 
 use super::fault_timeline::FaultTimeline;
 use crate::workload::Data;
@@ -23,8 +24,8 @@ pub struct RequestLog {
     pub final_phase: Range<usize>,
     /// The number of requests whose operations are in the history.
     pub recorded: usize,
-    /// The number of keys with an acknowledged write whose final read no node served.
-    pub unread_keys: usize,
+    /// The final reads of acknowledged writes that no node served, such as `read [3,null]`.
+    pub unserved_reads: Vec<String>,
     /// The periods in which no fault was active.
     pub fault_free: FaultTimeline,
     /// A crash or other error that occurred after the history was closed.
@@ -43,7 +44,7 @@ impl RequestLog {
         let mut seen = BTreeSet::new();
         let mut last_of_types = self.requests.iter().rev().filter(|it| it.f.is_some_and(|f| seen.insert(f)));
         self.last_results().all(|result| result.is_healthy(data))
-            && last_of_types.all(|request| request.result != RequestResult::Refused)
+            && last_of_types.all(|request| !request.result.is_rejected())
     }
 
     /// Returns the result of each node's last request for each operation type.
@@ -75,6 +76,8 @@ pub enum RequestResult {
     Success,
     /// The node executed the request and returned an expected error, as when a `cas` finds a different value.
     Declined,
+    /// The node aborted a transaction with `txn-conflict`, which a leader does too.
+    Conflict,
     /// The node returned some other definite error, as when a follower rejects a request that only the leader can
     /// serve.
     Refused,
@@ -90,6 +93,9 @@ impl RequestResult {
         match reason {
             FailureReason::Timeout(_) => Self::Timeout,
             FailureReason::Error { code: Some(code), .. } if is_regular(*code) => Self::Declined,
+            FailureReason::Error { code: Some(code), .. } if *code == ErrorCode::TXN_CONFLICT.0.cast_signed() => {
+                Self::Conflict
+            }
             _ if reason.is_definite() => Self::Refused,
             FailureReason::Error { .. } | FailureReason::Malformed { .. } => Self::Error,
         }
@@ -97,7 +103,12 @@ impl RequestResult {
 
     /// Returns whether a healthy node may keep returning this result in a workload with this kind of data.
     pub const fn is_healthy(self, data: Data) -> bool {
-        self.is_served() || matches!(self, Self::Refused) && data.may_have_leader()
+        self.is_served() || self.is_rejected() && data.may_have_leader()
+    }
+
+    /// Returns whether the node has said that it did not execute the request.
+    pub const fn is_rejected(self) -> bool {
+        matches!(self, Self::Refused | Self::Conflict)
     }
 
     /// Returns whether the node executed the request.

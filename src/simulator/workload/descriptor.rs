@@ -86,6 +86,12 @@ impl Data {
         !matches!(self, Self::Nothing | Self::Set | Self::Opaque)
     }
 
+    /// Returns whether an anomaly is a bug even if a node has crashed and stays down. Sets, counters and logs may lose
+    /// the data that only this node had.
+    pub const fn is_checkable_after_crash(self) -> bool {
+        matches!(self, Self::Ids | Self::Registers | Self::Lists | Self::Versions)
+    }
+
     /// Returns whether a correct cluster may serve clients only from its leader, while the other nodes refuse every
     /// request.
     pub const fn may_have_leader(self) -> bool {

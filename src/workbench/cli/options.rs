@@ -9,6 +9,7 @@ mod config_file;
 mod error;
 mod groups;
 pub(super) mod help;
+mod known;
 mod parse;
 mod read;
 mod reader;
@@ -24,6 +25,7 @@ pub(super) use groups::{
     CheckTimeout, CommonArguments, ConfigFile, JsonFile, OUTPUT, Printing, ReportFiles, StoreConfigFile, change,
     with_default_in_steps,
 };
+pub(super) use known::KnownArgument;
 pub(super) use parse::parse;
 pub(super) use read::{clock_note, node_errors, options as read};
 pub(super) use reader::OptionReader;

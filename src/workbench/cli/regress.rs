@@ -2,6 +2,7 @@
 
 mod results;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::{io, iter};
 
@@ -14,13 +15,14 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::config::options::{Command, Group, with_store};
+use gossip_gloomers_simulator::judge::{KnownKinds, failures_by_kind};
 use gossip_gloomers_simulator::regression::{RegressionResult, RegressionTest, RunVerdict, read_all};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::runner::activity::Activity;
 
 use super::options::{
-    CheckTimeout, CommonArguments, ConfigFile, OptionReader, Rejection, ReportFiles, TableArguments, change,
-    node_errors, with_default_in_steps,
+    CheckTimeout, CommonArguments, ConfigFile, KnownArgument, OptionReader, Rejection, ReportFiles, TableArguments,
+    change, node_errors, with_default_in_steps,
 };
 use super::output::warn;
 use super::{Output, print_tested, reject};
@@ -45,6 +47,8 @@ pub(super) struct RegressArguments {
     #[arg(value_name = "ARGUMENTS", last = true)]
     arguments: Vec<String>,
     #[command(flatten)]
+    known: KnownArgument,
+    #[command(flatten)]
     table: TableArguments<{ Command::Regress as u8 }>,
     #[command(flatten)]
     pub(super) config: ConfigFile,
@@ -63,6 +67,7 @@ pub(super) struct RegressArguments {
 struct RegressOptions {
     /// At least one test, each with its name.
     tests: Vec<(String, RegressionTest)>,
+    known: KnownKinds,
     jobs: usize,
     check_timeout: Option<Duration>,
 }
@@ -74,6 +79,7 @@ fn read(arguments: &RegressArguments) -> Result<RegressOptions, Rejection> {
     let given = reader.table(&arguments.table, base);
     let jobs = reader.count("jobs", arguments.jobs.as_ref(), u16::MAX);
     let jobs = jobs.map_or_else(default_threads, usize::from);
+    let known = arguments.known.read(&mut reader);
     let check_timeout = reader.check_timeout(&arguments.check_timeout);
     reader.check()?;
     let mut tests = Vec::new();
@@ -92,7 +98,7 @@ fn read(arguments: &RegressArguments) -> Result<RegressOptions, Rejection> {
             tests.push((saved.name, test));
         }
     }
-    Ok(RegressOptions { tests, jobs, check_timeout })
+    Ok(RegressOptions { tests, known, jobs, check_timeout })
 }
 
 /// Runs the tests, prints a line for each, and returns the exit status.
@@ -113,7 +119,7 @@ pub(super) fn regress(arguments: &RegressArguments, output: &mut Output<'_>) -> 
     print_tested(&one_line(&tested), output.writer)?;
     let mut lines = Vec::new();
     for (name, test) in &options.tests {
-        let result = run(test, &options);
+        let result = run(name, test, &options);
         let replay = result.as_ref().filter(|it| it.run_verdict != RunVerdict::Passed).map(|result| {
             let command = replay_command(&TestConfig { seed: result.seed, ..test.config.clone() }, output);
             with_store(command, arguments.common.store().as_deref())
@@ -126,17 +132,27 @@ pub(super) fn regress(arguments: &RegressArguments, output: &mut Output<'_>) -> 
 }
 
 /// Runs a test until its result is known. Returns `None` after Ctrl-C.
-fn run(test: &RegressionTest, options: &RegressOptions) -> Option<RegressionResult<()>> {
+fn run(name: &str, test: &RegressionTest, options: &RegressOptions) -> Option<RegressionResult<()>> {
     let _activity = Activity::begin("running a regression test");
     let judge = |config: TestConfig| {
         let budget = || options.check_timeout.map_or(SearchBudget::Steps, time_limit);
         let JudgedRun { outcome, judgement } =
             run_and_judge_within(&config, None, budget, &interrupts::is_raised).ok()?;
-        Some((RunVerdict::of(&config, &outcome, &judgement, &test.needs), ()))
+        let verdict = RunVerdict::despite(&options.known, &config, &outcome, &judgement, &test.needs);
+        Some((verdict, failures_by_kind(&outcome, &judgement)))
     };
     let mut runs = test.runs();
     let batch = || parallel_map(options.jobs, runs.by_ref().take(options.jobs), &interrupts::is_raised, judge);
-    test.decide(iter::repeat_with(batch).take_while(|verdicts| !verdicts.is_empty()).flatten())
+    let mut shown = BTreeSet::new();
+    test.decide(iter::repeat_with(batch).take_while(|verdicts| !verdicts.is_empty()).flatten().map(
+        |(verdict, kinds)| {
+            for (kind, _) in kinds.iter().filter(|(kind, _)| options.known.contains(kind) && shown.insert(kind.clone()))
+            {
+                warn(format_args!("{}: a run has the known failure {kind}", one_line(name)));
+            }
+            (verdict, ())
+        },
+    ))
 }
 
 /// Returns the `gloomers test` command for one run, and stores the steps that the command reads.

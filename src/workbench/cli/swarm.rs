@@ -22,16 +22,16 @@ use progress::SwarmProgress;
 
 use super::options::help::{DURATIONS, workload_names, workloads};
 use super::options::{
-    ChallengeArgument, CheckTimeout, CommonArguments, ConfigFile, OptionReader, Rejection, ReportFiles, TableArguments,
-    WithChallenge, change, clock_note, node_errors, with_default_in_steps,
+    ChallengeArgument, CheckTimeout, CommonArguments, ConfigFile, KnownArgument, OptionReader, Rejection, ReportFiles,
+    TableArguments, WithChallenge, change, clock_note, node_errors, with_default_in_steps,
 };
 use super::output::warn;
 use super::{Output, reject};
 use crate::exit_status::{BROKEN, INTERRUPTED, status_of};
 use crate::report::{junit, markdown, store};
 use crate::swarm::{
-    DEFAULT_SEEDS, KnownKinds, MIN_NODES, Replay, Seeds, Shard, ShardError, Swarm, SwarmGenerator, SwarmPhase,
-    SwarmReport, print_command_on_panic,
+    DEFAULT_SEEDS, MIN_NODES, Replay, Seeds, Shard, ShardError, Swarm, SwarmGenerator, SwarmPhase, SwarmReport,
+    print_command_on_panic,
 };
 
 const AFTER_HELP: &str = "Each seed determines the cluster size, the request rate, the network, the faults and the \
@@ -47,7 +47,8 @@ const AFTER_HELP: &str = "Each seed determines the cluster size, the request rat
     A swarm can be split across machines. Each machine runs one shard, as in --shard 3/16 --json 3.json, and \
     `gloomers swarm merge *.json` prints the combined report. In a Kubernetes indexed job, or a Slurm job array that \
     starts at 1, --shard auto/16 takes the shard number from the task index.\n\n\
-    Exit status: 0 if no test failed, 1 if a test failed, 2 if most tests or one of the corpus were undecided, a \
+    Exit status: 0 if no test failed, 1 for a failure that is not --known, 2 if \
+    most tests or one of the corpus were undecided, a \
     checker program failed, or a shard is missing or was interrupted, 254 for invalid arguments, 130 after Ctrl-C (the \
     report then covers the completed tests).";
 
@@ -108,10 +109,8 @@ struct SeedArguments {
     /// Stop starting tests after the first failure that is not --known
     #[arg(long)]
     until_failure: bool,
-    /// Count and show this kind of failure, but do not fail because of it; use the name in the report, such as
-    /// workload:lost, or its start followed by *; may be repeated
-    #[arg(long, value_name = "KIND")]
-    known: Vec<String>,
+    #[command(flatten)]
+    known: KnownArgument,
     /// Report failures without shrinking them
     #[arg(long)]
     no_shrink: bool,
@@ -171,7 +170,7 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
         budget.is_zero().then_some("be positive")
     });
     let shard = reader.value("shard", selection.shard.as_ref(), read_shard).unwrap_or(Shard::WHOLE);
-    let known = selection.known.iter().filter_map(|it| reader.value("known", Some(it), read_kinds)).flatten().collect();
+    let known = selection.known.read(&mut reader);
     reader.check()?;
 
     let given = TestConfig { virtual_time: true, ..overrides.test.clone() };
@@ -193,7 +192,7 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
         generator: selection.generator,
         keeps_plans: selection.corpus.is_some(),
         shrinks: !selection.no_shrink,
-        known: KnownKinds(known),
+        known,
         jobs: jobs.map_or_else(default_threads, usize::from),
         nodes,
         challenge,
@@ -235,12 +234,6 @@ fn read_nodes(text: &str) -> Result<RangeInclusive<usize>, String> {
     let range = min.parse().ok().zip(max.parse().ok()).map(|(min, max)| min..=max);
     let range = range.filter(|range| *range.start() > 0 && !range.is_empty() && *range.end() <= MAX_NODES);
     range.ok_or(format!("Must be a positive integer, at most {MAX_NODES}, or a range such as 3-5"))
-}
-
-fn read_kinds(text: &str) -> Result<Vec<String>, &'static str> {
-    let is_name = |name: &&str| name.starts_with(char::is_alphabetic) && !name.contains(char::is_whitespace);
-    let names = text.split(',').map(|name| Some(name.trim()).filter(is_name).map(str::to_owned));
-    names.collect::<Option<_>>().ok_or("Must be a kind from a swarm's report, such as facts:agree-leader")
 }
 
 fn read_shard(text: &str) -> Result<Shard, ShardError> {

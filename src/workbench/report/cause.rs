@@ -29,6 +29,9 @@ pub const EXPLANATION: &str = "cause.json";
 /// The maximum number of steps that an explanation lists. The file has them all.
 const MAX_STEPS: usize = 100;
 
+/// If a plan with faults has more operations than this, its explanation lists only the other steps.
+const MAX_OPERATIONS_BESIDE_FAULTS: usize = 24;
+
 /// Writes the plan and its explanation to the run's folder. Returns the explanation, which includes the command that
 /// runs the plan.
 pub fn explain(shrunk: &Shrunk, store: &mut RunFolder) -> Explanation {
@@ -132,10 +135,13 @@ pub fn explanation(shrunk: &Shrunk) -> Explanation {
         let at = shrunk.minimal.stale_times.get(&index).unwrap_or(&step.at);
         ExplanationStep::remark(describe(step)).at(i64::try_from(at.as_micros()).unwrap_or(i64::MAX))
     };
-    let mut steps: Vec<_> = config.scenario.steps().iter().take(MAX_STEPS).enumerate().map(step).collect();
+    let lists_operations = faults == 0 || config.scenario.operations() <= MAX_OPERATIONS_BESIDE_FAULTS;
+    let listed =
+        config.scenario.steps().iter().enumerate().filter(|(_, it)| lists_operations || !it.action.is_operation());
+    let mut steps: Vec<_> = listed.take(MAX_STEPS).map(step).collect();
     steps.sort_by_key(|step| step.time_us);
     let omitted = config.scenario.steps().len() - steps.len();
-    let rest = || format!("After step {MAX_STEPS}, {PLAN} has {}.", counted(omitted, "more step"));
+    let rest = || format!("{PLAN} has {}.", counted(omitted, "more step"));
     let mut remarks = Vec::from_iter((omitted > 0).then(rest));
     remarks.extend(random.iter().map(|description| format!("In addition, {description}.")));
     remarks.extend(shrunk.latency_threshold.map(|[passes, fails]| {

@@ -4,9 +4,10 @@ use std::io::Write as _;
 use std::path::Path;
 
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::quote::{one_line, shell_word};
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::regression::{Regression, SeedTally};
+use gossip_gloomers_simulator::judge::KnownKinds;
 use serde::{Deserialize, Serialize};
 
 use super::store::{RunFolder, shared_path};
@@ -51,6 +52,12 @@ impl RegressionOffer {
              program may pass it and still have the bug."
         );
         Self { summary, command: None, text: None }
+    }
+
+    /// Makes the command set the known kinds aside, so that it passes once the new bug is fixed.
+    pub fn despite(self, KnownKinds(known): &KnownKinds) -> Self {
+        let options = known.iter().map(|kind| format!("--known {} ", shell_word(kind))).collect::<Vec<_>>().concat();
+        Self { command: self.command.map(|it| it.replacen("regress ", &format!("regress {options}"), 1)), ..self }
     }
 
     /// Makes the offer for a run, and stores the test in its folder and where the command expects it.

@@ -104,7 +104,7 @@ impl<'a> RunReport<'a> {
                 assessment.results.extended.as_mut().expect("a run has extended results").cause = cause;
                 (assessment.to_edn(), cut_short(outcome))
             }
-            Judgement::Broken(failure) => {
+            Judgement::Broken { failure, .. } => {
                 let crashes = summarize_crashes(&test.evidence());
                 let assertions = AssertionsReport::of(outcome, config);
                 (

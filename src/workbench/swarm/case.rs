@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::io::Write as _;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use gossip_gloomers_checker::check::{SearchBudget, Verdict};
 use gossip_gloomers_checker::history::OpKind;
@@ -15,15 +16,22 @@ use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge, run_and_judge_
 use gossip_gloomers_diagnosis::workers::IsCanceled;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::assertions::Assertions;
-use gossip_gloomers_simulator::judge::{Failure, FailureKind, failures_by_kind};
+use gossip_gloomers_simulator::judge::{FailureKind, KnownKinds};
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
 use gossip_gloomers_simulator::runner::TestConfig;
 
-use super::failed::{FailedCase, KindFinding, KnownKinds};
+use super::failed::FailedCase;
 use super::replay::Replay;
 use super::undecided::UndecidedCase;
 use crate::time_limit::time_limit;
+
+/// A search can end in a local minimum, so a plan with more operations than this is a reason to shrink another test.
+const FEW_OPERATIONS: usize = 8;
+/// The maximum number of tests that are shrunk for one kind.
+const MAX_SEARCHES: usize = 4;
+/// No further search begins once those of a kind have cost this much work, which is about five seconds of CPU time.
+const MAX_WORK_OF_SEARCHES: u64 = 5_000_000;
 
 /// The outcome of one test.
 #[derive(Debug, Clone, PartialEq)]
@@ -33,7 +41,9 @@ pub struct CaseOutcome {
     /// The failure, if any.
     pub failure: Option<FailedCase>,
     /// The plan that replays the test, if it failed.
-    pub plan: Option<Box<RegressionTest>>,
+    pub plan: Option<Box<TestConfig>>,
+    /// The needs of a regression test for each of the failure's kinds, in their order.
+    pub needs: Vec<Vec<Need>>,
     /// The reason why the verdict is unknown, if it is.
     pub undecided_case: Option<UndecidedCase>,
     /// Whether the run depended on the real clock, so that the same seed may produce a different run.
@@ -81,12 +91,10 @@ pub fn run_case(
     let runs =
         test.runs().map_while(|config| run_once(&config, &test.needs, replay, known, check_timeout, is_canceled));
     let mut first_known = None;
-    let result = test.decide(runs.map(|(verdict, outcome)| {
-        if outcome.failure.as_ref().is_some_and(|failed| known.covers(failed)) {
+    let result = test.decide(runs.inspect(|(verdict, outcome)| {
+        if *verdict == RunVerdict::Passed && outcome.failure.is_some() {
             first_known.get_or_insert_with(|| outcome.clone());
-            return (RunVerdict::Passed, outcome);
         }
-        (verdict, outcome)
     }))?;
     Some(first_known.filter(|_| result.verdict() == Verdict::True).unwrap_or(result.data))
 }
@@ -104,29 +112,21 @@ fn run_once(
     let JudgedRun { outcome, judgement } = run_and_judge_within(config, None, budget, is_canceled).ok()?;
     let results = judgement.assessment().map(|assessment| &assessment.results);
     let measured = results.filter(|_| judgement.verdict() == Verdict::True);
-    let mut verdict = RunVerdict::of(config, &outcome, &judgement, needs);
-    let plan = |failure: &Failure| RegressionTest {
-        finding: failure.to_string(),
-        needs: Need::of(config, &outcome),
-        ..RegressionTest::single(FinishedRun { config, outcome: &outcome }.to_plan(Messages::Seeded))
-    };
-    let failed = |failure: &Failure| {
-        let kinds = failures_by_kind(&outcome, &judgement).into_iter();
-        let kinds = kinds.map(|(kind, failure)| KindFinding { kind, failure: failure.description });
-        FailedCase::of(config, replay, failure, kinds.collect())
-    };
-    let mut failure = verdict.failure().map(failed);
-    // A known failure must not let a test pass whose other checks are broken.
-    if failure.as_ref().is_some_and(|failed| known.covers(failed))
-        && let Some(broken) = RunVerdict::of_broken_check(&outcome, &judgement)
-    {
-        (verdict, failure) = (broken, None);
-    }
+    let verdict = RunVerdict::despite(known, config, &outcome, &judgement, needs);
+    let undecided_case = UndecidedCase::of(config, replay, &verdict);
+    let first =
+        RunVerdict::of(config, &outcome, &judgement, needs).failure().filter(|_| undecided_case.is_none()).cloned();
+    let run = FinishedRun { config, outcome: &outcome };
+    let plan = first.as_ref().map(|_| Box::new(run.to_plan(Messages::Seeded)));
+    let failure = first.zip(plan.as_ref()).map(|(first, plan)| FailedCase::of(run, plan, &judgement, &first, replay));
+    let findings = failure.iter().flat_map(FailedCase::findings);
+    let needs = findings.map(|it| Need::of(config, &outcome, &it.kind)).collect();
     let case = CaseOutcome {
         seed: config.seed,
         failure,
-        plan: verdict.failure().map(plan).map(Box::new),
-        undecided_case: UndecidedCase::of(config, replay, &verdict),
+        plan,
+        needs,
+        undecided_case,
         is_inexact: outcome.extended.virtual_time && !outcome.extended.is_exact,
         operations: outcome.history.invocation_count(),
         succeeded: outcome.history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok).count(),
@@ -137,44 +137,69 @@ fn run_once(
     Some((verdict, case))
 }
 
-/// Shrinks a failing test, keeping its `kind` of failure and at least `min_nodes` nodes. If canceled, returns the
-/// smallest plan found so far. Also tries to make a regression test. Returns `None` if the test does not fail again.
-pub(super) fn shrink_case(
-    config: &TestConfig,
-    replay: &Replay,
+/// Shrinks the first of the `tests` that have a `kind` of failure, and further ones while that is cheap and the plan is
+/// long. Keeps at least `min_nodes` nodes. Returns the index of the test with the smallest plan, that plan and its
+/// regression test, or `None` if no test fails again. If canceled, returns the smallest plan found so far.
+pub(super) fn shrink_kind(
+    tests: impl IntoIterator<Item = (TestConfig, Replay)>,
     kind: &FailureKind,
     min_nodes: usize,
     is_canceled: &IsCanceled<'_>,
-) -> Option<(Shrunk, Regression)> {
-    let command = replay.command(config);
-    COMMAND.replace(command.clone());
-    let JudgedRun { outcome, judgement } = run_and_judge(config, None, is_canceled).ok()?;
-    let settings = Settings {
-        // Use one thread, because the swarm already shrinks several failures in parallel.
-        limits: Limits::for_cause(MAX_RUNS, 1, outcome.work),
-        kind: Some(kind),
-        min_nodes,
-        // The report says which kinds of fault the plan has, and a lost message would hide that a partition is enough.
-        narrows_partitions: false,
-        is_canceled,
-        // `gloomers test` tries the same variants.
-        before_run: &|_| drop(COMMAND.replace(command.clone())),
-        after_run: &|_| {},
-    };
-    let test = FinishedTest::new(config, outcome);
-    let shrunk = shrink(&test, &judgement, settings).filter(|shrunk| shrunk.minimal.failure.is_some())?;
+) -> Option<(usize, (Shrunk, Regression))> {
+    let tests: Vec<_> = tests.into_iter().take(MAX_SEARCHES).collect();
+    let size = |shrunk: &Shrunk| shrunk.minimal.config.scenario.operations();
+    let (work, mut results) = (AtomicU64::new(0), Vec::new());
+    for (index, (config, replay)) in tests.iter().enumerate() {
+        let command = replay.command(config);
+        COMMAND.replace(command.clone());
+        let Ok(JudgedRun { outcome, judgement }) = run_and_judge(config, None, is_canceled) else { break };
+        work.fetch_add(outcome.work, Ordering::Relaxed);
+        let settings = Settings {
+            // Use one thread, because the swarm already shrinks several failures in parallel.
+            limits: Limits::for_cause(MAX_RUNS, 1, outcome.work),
+            kind: Some(kind),
+            min_nodes,
+            // The report names the plan's kinds of fault, and a lost message would hide that a partition is enough.
+            narrows_partitions: false,
+            is_canceled,
+            // `gloomers test` tries the same variants.
+            before_run: &|_| drop(COMMAND.replace(command.clone())),
+            after_run: &|cost| _ = work.fetch_add(cost.work, Ordering::Relaxed),
+        };
+        let test = FinishedTest::new(config, outcome);
+        let shrunk = shrink(&test, &judgement, settings).filter(|shrunk| shrunk.minimal.failure.is_some());
+        let is_done = shrunk.as_ref().is_some_and(|it| size(it) <= FEW_OPERATIONS)
+            || work.load(Ordering::Relaxed) >= MAX_WORK_OF_SEARCHES;
+        results.extend(shrunk.map(|shrunk| (index, test, shrunk)));
+        if is_done || is_canceled() {
+            break;
+        }
+    }
+    let (index, test, shrunk) = results.into_iter().min_by_key(|(.., shrunk)| size(shrunk))?;
+    COMMAND.replace(tests[index].1.command(test.config));
     let regression = regression::make(&test, &shrunk.minimal.config, Some(kind), MAX_RUNS, is_canceled);
-    Some((shrunk, regression))
+    Some((index, (shrunk, regression)))
 }
 
-/// Returns the best test that a corpus can keep of a failure. `whole` replays the failed run.
-pub(super) fn corpus_entry(whole: &RegressionTest, shrunk: Option<&(Shrunk, Regression)>) -> RegressionTest {
-    match shrunk {
-        Some((_, Regression::Reliable(test, _))) => (**test).clone(),
+/// Returns the best test that a corpus can keep of a failed run, for its kind of failure at this `position`.
+pub(super) fn corpus_entry(
+    outcome: &CaseOutcome,
+    position: usize,
+    shrunk: Option<&(Shrunk, Regression)>,
+) -> RegressionTest {
+    let (failed, whole) = outcome.failure.as_ref().zip(outcome.plan.as_deref()).expect("a failed test has its plan");
+    let mut finding = failed.findings().swap_remove(position).failure;
+    let config = match shrunk {
+        Some((_, Regression::Reliable(test, _))) => return (**test).clone(),
         // With several processors, a shrunk plan may have addresses, which no other build could pass.
         Some((Shrunk { minimal, .. }, _)) if minimal.config.processors == 1 => {
-            RegressionTest { config: minimal.config.clone(), ..whole.clone() }
+            // With several kinds, the first failure of the minimal test may be of another one.
+            if let (Some(failure), [_]) = (&minimal.failure, &failed.kinds[..]) {
+                finding = failure.to_string();
+            }
+            &minimal.config
         }
-        Some(_) | None => whole.clone(),
-    }
+        Some(_) | None => whole,
+    };
+    RegressionTest { finding, needs: outcome.needs[position].clone(), ..RegressionTest::single(config.clone()) }
 }

@@ -1,16 +1,16 @@
-//! A failed test of a swarm with its kinds of failure, and the kinds that the user has set aside.
+//! A failed test of a swarm with its kinds of failure.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
-use gossip_gloomers_simulator::judge::{Failure, FailureKind, Signature};
+use gossip_gloomers_simulator::judge::{Failure, FailureKind, Judgement, KnownKinds, Signature, failures_by_kind};
+use gossip_gloomers_simulator::plan::FinishedRun;
 use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
 
 use super::replay::Replay;
 use super::rows::{write_command, write_row};
 use super::seeds::SwarmCase;
-use super::shrunk::ShrunkCase;
+use super::shrunk::{ShrunkCase, extra_fault_clause, extra_faults, possible_challenges};
 
 /// A test that failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +25,12 @@ pub struct FailedCase {
     /// The test's kinds of failure. Absent in reports from earlier releases, so use [`Self::findings`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kinds: Vec<KindFinding>,
+    /// The number of operations. Absent in reports from earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operations: Option<usize>,
+    /// The test's faults that no challenge uses, if the program may be the solution to a challenge.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub extra_faults: Option<Vec<String>>,
     /// A smaller test that has one of those kinds, if this test was shrunk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shrunk: Option<ShrunkCase>,
@@ -45,10 +51,38 @@ pub struct KindFinding {
 }
 
 impl FailedCase {
-    pub(super) fn of(config: &TestConfig, replay: &Replay, failure: &Failure, kinds: Vec<KindFinding>) -> Self {
-        let signature = Some(failure.signature.clone());
-        let (case, plan) = (SwarmCase::of(config, replay), replay.shared_plan(config));
-        Self { case, failure: failure.to_string(), signature, kinds, shrunk: None, also_shrunk: Vec::new(), plan }
+    /// Describes a run whose first failure is `failure`. `recorded` is the test with the run's plan.
+    pub(super) fn of(
+        FinishedRun { config, outcome }: FinishedRun<'_>,
+        recorded: &TestConfig,
+        judgement: &Judgement,
+        failure: &Failure,
+        replay: &Replay,
+    ) -> Self {
+        let kinds = failures_by_kind(outcome, judgement).into_iter();
+        let may_be_solution = !possible_challenges(config).is_empty();
+        Self {
+            case: SwarmCase::of(config, replay),
+            failure: failure.to_string(),
+            signature: Some(failure.signature.clone()),
+            kinds: kinds.map(|(kind, failure)| KindFinding { kind, failure: failure.description }).collect(),
+            operations: Some(outcome.history.invocation_count()),
+            extra_faults: may_be_solution.then(|| extra_faults(recorded).into_iter().map(|it| it.fault).collect()),
+            shrunk: None,
+            also_shrunk: Vec::new(),
+            plan: replay.shared_plan(config),
+        }
+    }
+
+    /// Returns whether all kinds of this test are known.
+    pub fn is_known(&self, known: &KnownKinds) -> bool {
+        self.findings().iter().all(|it| known.contains(&it.kind))
+    }
+
+    /// Returns the first line for a failure of this test, if no search has shown which faults it needs.
+    pub(super) fn headline(&self, description: &str) -> String {
+        let clause = extra_fault_clause("may need", self.extra_faults.as_deref().unwrap_or_default());
+        clause.map(|clause| format!("({clause}) ")).unwrap_or_default() + description
     }
 
     /// Returns the kinds of failure, of which there is at least one.
@@ -83,29 +117,10 @@ impl FailedCase {
 /// Formats the rows that announce a failure while the swarm still runs.
 impl fmt::Display for FailedCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_row(f, &format!("seed {}", self.case.seed), &self.failure)?;
+        write_row(f, &format!("seed {}", self.case.seed), self.headline(&self.failure))?;
         write_command(f, &self.case.command)?;
         let kinds: Vec<_> = self.findings().iter().map(|it| it.kind.to_string()).collect();
         write_row(f, if kinds.len() == 1 { "  kind" } else { "  kinds" }, kinds.join(", "))?;
         writeln!(f)
-    }
-}
-
-/// The values of `--known`, each of which is a [pattern](FailureKind::matches).
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KnownKinds(pub BTreeSet<String>);
-
-impl KnownKinds {
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub fn contains(&self, kind: &FailureKind) -> bool {
-        self.0.iter().any(|pattern| kind.matches(pattern))
-    }
-
-    /// Returns whether all kinds of a failed test are known.
-    pub fn covers(&self, failed: &FailedCase) -> bool {
-        failed.findings().iter().all(|it| self.contains(&it.kind))
     }
 }

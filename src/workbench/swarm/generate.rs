@@ -142,6 +142,7 @@ impl Swarm {
         if config.nemesis.is_empty() {
             (config.warm_up, config.aims_faults) = (Duration::ZERO, false);
         }
+        config.chases_leaders &= config.aims_faults;
         if !config.nemesis.contains(&Fault::Skew) {
             config.max_clock_drift = TestConfig::default().max_clock_drift;
         }

@@ -1,4 +1,4 @@
-//! Groups the failed tests of a swarm by kind of failure, and formats a group for each kind of report.
+//! Groups the failed tests of a swarm by kind of failure, and formats a group for every output format.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,11 +6,11 @@ use std::fmt;
 
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_diagnosis::words::counted;
-use gossip_gloomers_simulator::judge::FailureKind;
+use gossip_gloomers_simulator::judge::{FailureKind, KnownKinds};
 
-use super::failed::{FailedCase, KindFinding, KnownKinds};
+use super::failed::{FailedCase, KindFinding};
 use super::rows::{write_command, write_paragraph, write_row};
-use super::shrunk::ShrunkCase;
+use super::shrunk::{ShrunkCase, extra_fault_clause};
 use crate::report::junit::{self, CaseResult, FailureDetails};
 use crate::report::markdown;
 use crate::report::regression::RegressionOffer;
@@ -53,6 +53,14 @@ pub(super) struct GroupMember<'a> {
     description: String,
 }
 
+impl GroupMember<'_> {
+    /// Returns a key that is lowest for the best example of the group. `gloomers test` explains a test's first kind
+    /// best, a bug within a challenge matters most to a student, and a short test shrinks fastest.
+    pub(super) fn rank(&self) -> (impl Ord + use<>, Option<usize>) {
+        ((self.position, self.failed.extra_faults.as_ref().map(Vec::len)), self.failed.operations)
+    }
+}
+
 /// Groups failures. A test is in the group of each of its kinds.
 pub(super) fn by_kind<'a>(failures: &'a [FailedCase], known: &KnownKinds) -> Vec<KindGroup<'a>> {
     let mut members = BTreeMap::<_, Vec<_>>::new();
@@ -90,14 +98,21 @@ impl KindGroup<'_> {
     /// Returns the test that stands for the group, and its shrunk test if there is one.
     fn example(&self) -> (&GroupMember<'_>, Option<&ShrunkCase>) {
         let all = self.members.iter().map(|it| (it, it.failed.shrunk_to(&self.kind)));
-        all.min_by_key(|(it, shrunk)| (shrunk.is_none(), it.position)).expect("a group has a member")
+        all.min_by_key(|(it, shrunk)| (shrunk.is_none(), it.rank())).expect("a group has a member")
     }
 
     /// Returns the text of the group's first line.
     fn headline(&self) -> String {
         let (member, shrunk) = self.example();
-        let clause = shrunk.and_then(ShrunkCase::extra_fault_clause).map(|clause| format!("({clause}) "));
-        clause.unwrap_or_default() + &member.description
+        let Some(shrunk) = shrunk else { return member.failed.headline(&member.description) };
+        let (verb, needed) =
+            (if shrunk.untried_faults.is_empty() { "needs" } else { "may need" }, shrunk.extra_fault_names());
+        let Some(clause) = extra_fault_clause(verb, &needed) else { return member.description.clone() };
+        // Another bug of the same kind may not need those faults.
+        let lacks_them = |faults: &Vec<String>| !needed.iter().any(|fault| faults.contains(fault));
+        let other = self.members.iter().find(|it| it.failed.extra_faults.as_ref().is_some_and(lacks_them));
+        let other = other.map(|it| format!("; seed {} fails without {}", it.failed.case.seed, needed.join(" or ")));
+        format!("({clause}{}) {}", other.unwrap_or_default(), member.description)
     }
 
     /// Returns the number of tests, as in `4 tests`.
@@ -175,7 +190,7 @@ impl fmt::Display for KindGroup<'_> {
         let outcome = if shrunk.failure == *description { "the same failure" } else { &shrunk.failure };
         let mut kinds = shrunk.signature.iter().flat_map(FailureKind::of_signature);
         let is_mixed = failed.kinds.len() > 1 && kinds.any(|kind| kind != self.kind);
-        let others = if is_mixed { ", to a test that has other kinds too" } else { "" };
+        let others = if is_mixed { ", to a test with several kinds, which starts with" } else { "" };
         write_row(f, "  shrunk", format_args!("after {}{others}: {outcome}", counted(shrunk.tries, "run")))?;
         write_command(f, &shrunk.case.command)?;
         write_paragraph(f, &shrunk.finding)?;

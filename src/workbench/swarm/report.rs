@@ -6,12 +6,13 @@ use std::fmt::{self, Write as _};
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::format::Version;
 use gossip_gloomers_diagnosis::words::counted;
+use gossip_gloomers_simulator::judge::KnownKinds;
 use gossip_gloomers_simulator::regression::RegressionTest;
 use serde::{Deserialize, Serialize};
 
 use super::case::CaseOutcome;
 use super::coverage::Coverage;
-use super::failed::{FailedCase, KnownKinds};
+use super::failed::FailedCase;
 use super::groups::{self, KindGroup, Standing};
 use super::rows::{write_command, write_row};
 use super::seeds::{SwarmCase, UNLIMITED};
@@ -120,7 +121,7 @@ impl SwarmReport {
         let corpus: Vec<_> = swarm.corpus_cases().collect();
         let generated = outcomes.iter().filter(|(case, _)| !corpus.contains(case));
         let failures: Vec<_> = outcomes.iter().filter_map(|(_, outcome)| outcome.failure.clone()).collect();
-        let has_failed = failures.iter().any(|failed| !swarm.known.covers(failed));
+        let has_failed = failures.iter().any(|failed| !failed.is_known(&swarm.known));
         let undecided_entry = |entry: &CaseSource| {
             let (RegressionTest { config, .. }, replay) = swarm.test(*entry);
             let not_run = || UndecidedCase::new(&config, &replay, "the swarm ended before this test".to_owned());
@@ -306,7 +307,7 @@ impl SwarmReport {
 
     /// Says how many of the failed tests have only known kinds, if any.
     fn known_clause(&self) -> Option<String> {
-        let known = self.failures.iter().filter(|failed| self.known.covers(failed)).count();
+        let known = self.failures.iter().filter(|failed| failed.is_known(&self.known)).count();
         (known > 0).then(|| format!(" ({known} known)"))
     }
 
@@ -371,7 +372,10 @@ impl fmt::Display for SwarmReport {
         groups::detailed(&groups).try_for_each(|group| writeln!(f, "{group}"))?;
         if groups.iter().any(|group| group.standing == Standing::New) {
             writeln!(f, "A swarm does not save run folders. Run one of the commands above for a full report.")?;
-            writeln!(f, "To see seed N, add --first-seed N --seeds 1. To set a kind aside, add --known KIND.\n")?;
+            writeln!(
+                f,
+                "To see seed N, add --first-seed N --seeds 1, without --shard. To set a kind aside, add --known KIND.\n"
+            )?;
         }
         if !self.stalest.is_empty() {
             writeln!(f, "valid tests with the highest stable latency")?;

@@ -4,7 +4,8 @@ use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::findings::{MAX_CAUSE_LINES, MAX_LINES};
 use gossip_gloomers_diagnosis::regression::Regression;
 use gossip_gloomers_diagnosis::shrink::Shrunk;
-use gossip_gloomers_simulator::judge::{Failure, FailureKind, Signature};
+use gossip_gloomers_diagnosis::words::list;
+use gossip_gloomers_simulator::judge::{Failure, FailureKind, KnownKinds, Signature};
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::network::MessageFault;
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -73,13 +74,13 @@ impl ShrunkCase {
         shrunk @ Shrunk { minimal, early_stop, runs, .. }: &Shrunk,
         regression: &Regression,
         replay: &Replay,
+        known: &KnownKinds,
     ) -> Option<Self> {
         let (Failure { signature, description: failure }, config) = (minimal.failure.clone()?, &minimal.config);
         let plan = config.scenario.to_toml();
         let speaks_maelstrom = config.guarantees().speaks_maelstrom;
         let extra = extra_faults(config).into_iter().filter(|_| speaks_maelstrom);
         let (extra_faults, untried): (Vec<_>, Vec<_>) = extra.partition(|_| early_stop.is_none());
-        let may_be_solution = speaks_maelstrom && config.has_programs() && !config.has_challenge_rules;
         Some(Self {
             case: SwarmCase::of(config, &replay.with_plan(&plan)),
             failure,
@@ -87,20 +88,18 @@ impl ShrunkCase {
             tries: *runs,
             extra_faults,
             untried_faults: untried.into_iter().map(|it| it.fault).collect(),
-            challenges: if may_be_solution { Challenge::ids_of(config.workload) } else { Vec::new() },
+            challenges: possible_challenges(config),
             plan: Some(plan),
-            regression: Some(RegressionOffer::of(regression, replay.root())),
+            regression: Some(RegressionOffer::of(regression, replay.root()).despite(known)),
             kind: Some(kind.clone()),
             finding: ReportLine::texts(&minimal.finding.lines(MAX_LINES)),
             cause: ReportLine::texts(&cause::explanation(shrunk).lines(MAX_CAUSE_LINES)),
         })
     }
 
-    /// Returns the clause for the failure's first line that names its faults outside the challenges, if it has any.
-    pub(super) fn extra_fault_clause(&self) -> Option<String> {
-        let names: Vec<_> = self.extra_faults.iter().map(|it| &it.fault).chain(&self.untried_faults).cloned().collect();
-        let verb = if self.untried_faults.is_empty() { "needs" } else { "may need" };
-        (!names.is_empty()).then(|| format!("{verb} {}, which no challenge uses", names.join(" and ")))
+    /// Returns the names of the plan's faults that no challenge uses.
+    pub(super) fn extra_fault_names(&self) -> Vec<String> {
+        self.extra_faults.iter().map(|it| &it.fault).chain(&self.untried_faults).cloned().collect()
     }
 
     /// Returns the notes on how to stay within a challenge, or else on how to leave out each extra fault.
@@ -108,13 +107,26 @@ impl ShrunkCase {
         let ids = Some(self.challenges.join(" or ")).filter(|ids| !ids.is_empty());
         let faults = self.extra_faults.iter().filter(|_| self.challenges.is_empty());
         faults
-            .map(|ExtraFault { fault, left_out_by }| format!("Disable the {fault} fault with {left_out_by}."))
+            .map(|ExtraFault { fault, left_out_by }| {
+                format!("If the nodes need not tolerate the {fault} fault, disable it with {left_out_by}.")
+            })
             .chain(ids.map(|ids| format!("To test only what a challenge asks, use --challenge {ids}.")))
     }
 }
 
+/// Returns the challenges that the user's program may be a solution to, unless the swarm has named one.
+pub(super) fn possible_challenges(config: &TestConfig) -> Vec<String> {
+    let may_be_solution = config.guarantees().speaks_maelstrom && config.has_programs() && !config.has_challenge_rules;
+    if may_be_solution { Challenge::ids_of(config.workload) } else { Vec::new() }
+}
+
+/// Returns the clause for a failure's first line that names its faults outside the challenges, if it has any.
+pub(super) fn extra_fault_clause(verb: &str, faults: &[String]) -> Option<String> {
+    (!faults.is_empty()).then(|| format!("{verb} {}, which no challenge uses", list(faults)))
+}
+
 /// Returns the faults of a test that no partition could replace. A partition can drop a message too.
-fn extra_faults(config: &TestConfig) -> Vec<ExtraFault> {
+pub(super) fn extra_faults(config: &TestConfig) -> Vec<ExtraFault> {
     let steps = || config.scenario.steps().iter().map(|step| &step.action);
     let injects = |fault: &Fault| steps().any(|action| action.begins(*fault));
     let extra = |fault: &str, left_out_by| ExtraFault { fault: fault.to_owned(), left_out_by };

@@ -213,8 +213,8 @@ fn every_running_node_must_reach_the_highest_value_from_before_the_wait() {
         (&[(0, five), (1, one)], &[(0, one)], None),
         (&[(0, five), (1, one), (1, "kill")], &[], None),
         (&[(0, five)], &[(2, "@fact for n1 converge a = 5")], None),
-        (&[(0, five)], &[], Some("it has no report since n1 last started")),
-        (&[(0, five), (1, five), (1, "restart")], &[], Some("it has no report since n1 last started")),
+        (&[(0, five)], &[], Some("n1 has not reported it since it last started")),
+        (&[(0, five), (1, five), (1, "restart")], &[], Some("n1 has not reported it since it last started")),
     ] {
         let checker = run(before);
         assert!(checker.set_targets());

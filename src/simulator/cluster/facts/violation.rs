@@ -115,14 +115,10 @@ impl fmt::Display for FactViolation {
             Rule::Agree => write!(f, "{first} and {second} disagree about `{key}`")?,
             Rule::Converge => {
                 let (node, state) = match &self.silent {
-                    Some(node) => (&**node, format!("has no report since {node} last started")),
-                    None => (second, format!("is {}", new.value)),
+                    Some(node) => (&**node, format!("{node} has not reported it since it last started")),
+                    None => (second, format!("it is {}", new.value)),
                 };
-                return write!(
-                    f,
-                    "`{key}` did not catch up on {node}: it {state}, but {first} had reached {}",
-                    old.value
-                );
+                return write!(f, "`{key}` did not catch up on {node}: {state}, but {first} had reached {}", old.value);
             }
             Rule::Monotonic | Rule::Durable => {
                 write!(f, "`{key}` decreased from {} to {} on {first}", old.value, new.value)?;

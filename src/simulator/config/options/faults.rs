@@ -143,6 +143,20 @@ pub(super) const OPTIONS: &[TestOption] = &[
         ..OPTION
     },
     TestOption {
+        name: "chase-leaders",
+        group: Group::Faults,
+        help: "With --aim-faults, cut off each new leader at once, and inject no other faults",
+        other_defaults: &[(Test, "off"), (Swarm, "on in some tests")],
+        read: |test, text| set(&mut test.chases_leaders, parsed(text)),
+        note: |test, _| {
+            let can_chase = test.aims_faults && test.nemesis.iter().any(|fault| fault.cuts());
+            let note = "--chase-leaders has no effect without --aim-faults and --nemesis partition or one-way";
+            (test.chases_leaders && !can_chase).then(|| note.to_owned())
+        },
+        show: |test| one(test.chases_leaders),
+        ..OPTION
+    },
+    TestOption {
         name: "max-clock-drift",
         value: Some("FRACTION"),
         group: Group::Faults,

@@ -30,6 +30,13 @@ pub(super) struct StrikeTargets {
     pub(super) central: usize,
 }
 
+/// Returns the senders that each node drops if `node` is cut off. With `is_mute`, that node still receives.
+pub(super) fn isolation(nodes: usize, node: usize, is_mute: bool) -> Vec<Vec<usize>> {
+    let mut grudges = vec![vec![node]; nodes];
+    grudges[node] = (0..nodes).filter(|other| *other != node && !is_mute).collect();
+    grudges
+}
+
 pub(super) struct Strike<'a> {
     faults: &'a [Fault],
     scale: &'a Scale,
@@ -103,8 +110,7 @@ impl<'a> Strike<'a> {
     fn isolate(&mut self, node: usize, is_mute: bool, at: Duration) {
         let is_mute = self.allows(Fault::OneWay) && (is_mute || !self.allows(Fault::Partition));
         let fault = if is_mute { Fault::OneWay } else { Fault::Partition };
-        let mut grudges = vec![vec![node]; self.scale.hosts.nodes];
-        grudges[node] = if is_mute { Vec::new() } else { self.choices().others(node) };
+        let grudges = isolation(self.scale.hosts.nodes, node, is_mute);
         if self.allows(fault) {
             let length = self.scale.interval.mul_f64(self.rng.random_range(1.0..3.0));
             self.inject(fault, FaultEffect::Partition(grudges), at, length);

@@ -105,3 +105,26 @@ fn the_number_of_message_types_is_bounded() {
     let is_known = |number: &usize| traffic.record(&sent(Time::ZERO, 1, &number.to_string())).0.is_some();
     assert_eq!((0..2 * MAX_KINDS).filter(is_known).count(), MAX_KINDS);
 }
+
+#[test]
+fn a_chase_cuts_off_each_node_that_takes_over_the_heartbeats_and_ends_a_cut_without_a_successor() {
+    let mut nemesis = AimedNemesis::new(&[Fault::Kill, Fault::Partition], SCALE, stream(1, 0));
+    assert!(!nemesis.start_chase(Time::ZERO), "no node has sent a message");
+    nemesis.observe(&sent(Time::ZERO, BUSIEST, "heartbeat"), Time::ZERO);
+    assert!(nemesis.start_chase(Time::ZERO));
+    let next = |nemesis: &mut AimedNemesis| {
+        let due = nemesis.due().expect("a chase never ends");
+        (due, nemesis.next_action(due, Vec::new).expect("an action is due"))
+    };
+    let (mut now, mut at_once) = (next(&mut nemesis).0, 0);
+    for leader in [1, 2, BUSIEST].repeat(30) {
+        let elected = now + SCALE.interval;
+        nemesis.observe(&sent(elected, 4, "vote"), elected);
+        nemesis.observe(&sent(elected, leader, "heartbeat"), elected);
+        let (at, cut) = next(&mut nemesis);
+        assert_eq!(cut.effect, FaultEffect::Partition(strike::isolation(5, leader, false)));
+        (now, at_once) = (at, at_once + usize::from(at == elected + INSTANT));
+    }
+    assert!((20..70).contains(&at_once), "{at_once}");
+    assert_eq!(next(&mut nemesis), (now + 4 * SCALE.interval, Fault::Partition.end()));
+}

@@ -12,15 +12,16 @@ use crate::scenario::Scenario;
 
 const NODES: usize = 5;
 
-/// Executes a request of lin-kv or txn-list-append.
+/// Executes a request of lin-kv or a transaction.
 fn execute_on(data: &mut BTreeMap<String, Json>, body: &Json) -> Json {
     if let Some(mut steps) = body["txn"].as_array().cloned() {
         for step in &mut steps {
-            let list = data.entry(step[1].to_string()).or_insert(json!([]));
-            if step[0] == "r" {
-                step[2] = list.clone();
-            } else {
-                list.as_array_mut().expect("a list").push(step[2].clone());
+            let stored = data.entry(step[1].to_string()).or_default();
+            match (step[0].as_str(), stored) {
+                (Some("r"), stored) => step[2] = stored.clone(),
+                (Some("w"), stored) => *stored = step[2].clone(),
+                (_, Json::Array(list)) => list.push(step[2].clone()),
+                (_, stored) => *stored = json!([step[2]]),
             }
         }
         return json!({"type": "txn_ok", "txn": steps});
@@ -38,6 +39,14 @@ fn execute_on(data: &mut BTreeMap<String, Json>, body: &Json) -> Json {
 
 /// Runs a test on nodes that share one store, which a restart empties. `serves` takes a node and the current second.
 fn run_with(config: &TestConfig, serves: impl Fn(usize, usize) -> bool + Copy + 'static) -> Outcome {
+    run_on_store(config, serves, false)
+}
+
+fn run_on_store(
+    config: &TestConfig,
+    serves: impl Fn(usize, usize) -> bool + Copy + 'static,
+    executes_refused: bool,
+) -> Outcome {
     let (clock, data) = (Rc::new(Cell::new(Time::ZERO)), Rc::new(RefCell::new(BTreeMap::new())));
     let cluster = Scripted::new(NODES, |node| {
         let (clock, data) = (Rc::clone(&clock), Rc::clone(&data));
@@ -49,6 +58,9 @@ fn run_with(config: &TestConfig, serves: impl Fn(usize, usize) -> bool + Copy + 
             } else if serves(node, second) {
                 execute_on(&mut data.borrow_mut(), &message["body"])
             } else {
+                if executes_refused && kind_of(message) != "cas" {
+                    execute_on(&mut data.borrow_mut(), &message["body"]);
+                }
                 json!({"type": "error", "code": 11})
             };
             vec![reply(message, body)]
@@ -83,6 +95,25 @@ fn the_final_read_finds_a_lost_write_whichever_node_leads() {
 }
 
 #[test]
+fn the_next_attempt_does_not_hide_a_refused_write_that_took_effect() {
+    for workload in [WorkloadKind::LinKv, WorkloadKind::TxnListAppend] {
+        let config = TestConfig { workload, finds_leader: true, reads_back: true, ..registers() };
+        let outcome = run_on_store(&config, |node, _| node == 1, true);
+        assert_eq!(assess(&outcome, &config, SearchBudget::default()).results.workload.verdict(), Verdict::False);
+    }
+}
+
+#[test]
+fn final_reads_are_repeated_for_as_long_as_some_of_them_are_served() {
+    let config = TestConfig { finds_leader: true, reads_back: true, ..registers() };
+    // After the main phase, the leader serves one request per second.
+    let last_served = &*Box::leak(Box::new(Cell::new(0)));
+    let log =
+        run_with(&config, |node, second| node == 1 && (second < 10 || last_served.replace(second) < second)).requests;
+    assert!(log.unserved_reads.is_empty(), "{:?}", log.unserved_reads);
+}
+
+#[test]
 fn final_reads_wait_for_an_election() {
     let assessment = judged(&one_write(0, ""), |node, second| node == 0 && !(2..14).contains(&second));
     assert_eq!(assessment.verdict, Verdict::True);
@@ -106,6 +137,14 @@ fn the_progress_check_finds_a_late_leader_and_fails_without_one() {
     }
     let stalled = judged(&TestConfig { rules, ..registers() }, |_, second| second < 2);
     assert!(stalled.not_passed().any(|check| check.anomalies == ["no-progress"]));
+}
+
+#[test]
+fn followers_may_refuse_the_comparison_of_replicas_if_the_leader_serves_it() {
+    let config = TestConfig { workload: WorkloadKind::TxnRwRegister, virtual_time: true, ..registers() };
+    let compared = |until| run_with(&config, move |node, second| node == 1 && second < until).extended.convergence;
+    assert_eq!(compared(usize::MAX), Some(Convergence::Equal));
+    assert!(matches!(compared(5), Some(Convergence::Different(Divergence::Unresponsive { .. }))));
 }
 
 #[test]

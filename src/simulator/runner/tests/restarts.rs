@@ -1,9 +1,11 @@
 //! Tests which nodes a restart starts, and what a starting node receives first.
 
+use gossip_gloomers_checker::check::SearchBudget;
 use gossip_gloomers_runtime::time::Duration;
 use serde_json::{Value as Json, json};
 
-use super::{Script, Scripted, config, echo, kind_of};
+use super::{Script, Scripted, config, echo, kind_of, reply};
+use crate::judge::{failures_by_kind, judge};
 use crate::nemesis::FaultSpans;
 use crate::runner::{HostResources, Outcome, TestConfig, Unwatched, execute};
 use crate::scenario::{Scenario, ScenarioAction, ScenarioStep};
@@ -65,4 +67,30 @@ fn a_reliable_setup_loses_no_message_before_the_nodes_are_ready() {
         let result = crate::runner::run(&config, &mut Scripted::new(1, script), &mut Unwatched);
         assert_eq!(result.is_ok(), has_reliable_setup);
     }
+}
+
+#[test]
+fn a_value_does_not_count_as_lost_if_a_failed_restart_has_cut_the_test_short() {
+    // Each node keeps its values to itself, and answers only its first `init`.
+    let script = |_| -> Script {
+        let (mut values, mut has_started) = (Vec::new(), false);
+        Box::new(move |message| {
+            let body = match kind_of(message) {
+                "init" if std::mem::replace(&mut has_started, true) => return Vec::new(),
+                "read" => json!({"type": "read_ok", "value": values}),
+                kind => json!({"type": format!("{kind}_ok")}),
+            };
+            values.extend(message["body"].get("element").cloned());
+            vec![reply(message, body)]
+        })
+    };
+    let mut config = TestConfig { workload: WorkloadKind::GSet, rate: 50.0, ..config(2) };
+    let steps = "step = [{ at = '2s', do = 'kill n0' }, { at = '3s', do = 'start' }]";
+    config.scenario = Scenario::parse(steps, &config.nodes).expect("a scenario").0;
+    config.rules.is_strict = true;
+    let outcome =
+        crate::runner::run_until_aborted(&config, &mut Scripted::new(2, script), &mut Unwatched).expect("an outcome");
+    let kinds = failures_by_kind(&outcome, &judge(&outcome, &config, SearchBudget::default()));
+    assert_eq!(kinds.iter().map(|(kind, _)| kind.to_string()).collect::<Vec<_>>(), ["completed:not-ready"]);
+    assert!(kinds[0].1.description.contains("n0 was killed and restarted"), "{kinds:?}");
 }

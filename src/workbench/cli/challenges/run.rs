@@ -241,7 +241,7 @@ fn run_without_files(
         .map_err(|error| NotRun::Failed(error.to_string()))?;
     match judge(&outcome, config, check_timeout.map_or_else(SearchBudget::default, time_limit)) {
         Judgement::Checked(assessment) => Ok(ChallengeResult::of(challenge, &assessment, None)),
-        Judgement::Broken(failure) => Err(NotRun::Failed(failure.description)),
+        Judgement::Broken { failure, .. } => Err(NotRun::Failed(failure.description)),
     }
 }
 

@@ -37,8 +37,17 @@ const CLOCKS: &[&str] = &["real", "virtual-time"];
 
 /// Options on the command line, each with the keys of the file that it overrides. An option also overrides its own key,
 /// and the keys that the parser would refuse together with it.
-const OVERRIDES: [(&[&str], &[&str]); 4] =
-    [(NODES, NODES), (&["bin"], &["ready", "peer"]), (&["server"], &[ARGUMENTS]), (CLOCKS, CLOCKS)];
+const OVERRIDES: [(&[&str], &[&str]); 6] = [
+    (NODES, NODES),
+    (&["bin"], &["ready", "peer"]),
+    (&["server"], &[ARGUMENTS]),
+    (CLOCKS, CLOCKS),
+    (&["challenge"], NODES),
+    (&["challenge"], &["workload", "nemesis"]),
+];
+
+/// The option whose values on the command line are added to those of the file.
+const ADDITIVE: &str = "known";
 
 /// The keys that are overridden by a command line that asks for real time.
 const VIRTUAL_TIME_KEYS: [&str; 2] = ["jitter", "processors"];
@@ -258,7 +267,10 @@ impl<'a> FileKeys<'a> {
         let overrides = |option: &Arg, key: &Arg| {
             let is_listed =
                 |(options, keys): &(&[&str], &[&str])| options.contains(&key_of(option)) && keys.contains(&key_of(key));
-            option == key || excludes(option, key) || excludes(key, option) || OVERRIDES.iter().any(is_listed)
+            option == key && key_of(key) != ADDITIVE
+                || excludes(option, key)
+                || excludes(key, option)
+                || OVERRIDES.iter().any(is_listed)
         };
         let is_overridden = |key: &Arg| {
             is_real && VIRTUAL_TIME_KEYS.contains(&key_of(key)) || given.iter().any(|option| overrides(option, key))

@@ -13,12 +13,12 @@ use std::time::Instant;
 
 use gossip_gloomers_checker::terminal;
 use gossip_gloomers_runtime::time::Duration;
-use gossip_gloomers_simulator::judge::FailureKind;
+use gossip_gloomers_simulator::judge::{FailureKind, KnownKinds};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::slow::SlowSeeds;
 use crate::cli::supervisor::progress_delay;
-use crate::swarm::{FailedCase, KnownKinds, SwarmEvent};
+use crate::swarm::{FailedCase, SwarmEvent};
 
 /// The bounds on the interval between status lines. The interval grows with the elapsed time, to keep logs short.
 const MIN_LINE_INTERVAL: Duration = Duration::from_secs(5);

@@ -37,6 +37,9 @@ const BUSY_SECONDS: u64 = 25;
 const BUSY_MAX_LATENCY_MS: u64 = 5;
 const BUSY_INTERVAL: Duration = Duration::from_millis(2_500);
 
+/// One in this many of the other tests with partitions and a possible leader cuts off every new leader.
+const CHASE_ONE_IN: u32 = 10;
+
 /// The number of faults that are drawn before `--late`. Further faults are drawn last, so they change no stored seed.
 const FAULTS_BEFORE_LATE: usize = 19;
 
@@ -85,6 +88,11 @@ impl Swarm {
             (config.rate, config.time_limit) = (MAX_RATE, self.main_phase(BUSY_SECONDS));
             config.latency.mean_ms = config.latency.mean_ms.min(BUSY_MAX_LATENCY_MS);
             config.nemesis_interval = BUSY_INTERVAL;
+        } else if let Some(cut) = config.nemesis.iter().copied().rfind(|fault| fault.cuts())
+            && rng.random_ratio(1, CHASE_ONE_IN)
+            && config.workload.descriptor().data.may_have_leader()
+        {
+            (config.chases_leaders, config.nemesis) = (true, vec![cut]);
         }
     }
 

@@ -23,14 +23,15 @@ const MAX_NODE_OPERATIONS: u32 = 2_500;
 const NEMESIS_OPERATIONS: [u32; 3] = [2, 4, 8];
 
 impl Swarm {
-    /// Removes from a `drawn` test what no challenge has. The challenge's own options are applied later, as the user's.
+    /// Removes the random network and faults from a `drawn` test. The challenge's options are applied later.
     pub(super) fn within(&self, challenge: &Challenge, drawn: TestConfig, rng: &mut ChaCha8Rng) -> TestConfig {
         let plain = TestConfig::default();
         let number = |name| challenge.value(name).map(|text| text.parse::<f64>().expect("the table has a number"));
-        let full_rate = number("rate").unwrap_or(plain.rate);
+        let given_rate = self.overrides.has("rate").then_some(self.overrides.test.rate);
+        let full_rate = given_rate.or_else(|| number("rate")).unwrap_or(plain.rate);
         let full_length = number("time-limit").expect("every challenge has a time limit");
         let seconds = f64::from(one_of(&LENGTHS_MS, rng)) / 1e3;
-        let seconds = seconds.clamp(f64::from(MIN_OPERATIONS) / full_rate, full_length);
+        let seconds = seconds.max(f64::from(MIN_OPERATIONS) / full_rate).min(full_length);
         let time_limit = if self.overrides.has("time-limit") {
             self.overrides.test.time_limit
         } else {
@@ -47,7 +48,7 @@ impl Swarm {
             loss: 0.0,
             duplication: 0.0,
             nemesis: self.faults.clone().unwrap_or_default(),
-            nemesis_interval: Duration::from_secs_f64(seconds) / one_of(&NEMESIS_OPERATIONS, rng),
+            nemesis_interval: time_limit / one_of(&NEMESIS_OPERATIONS, rng),
             rules: Rules { is_strict: drawn.client.is_some(), ..drawn.rules },
             has_challenge_rules: true,
             has_short_recovery: true,

@@ -13,7 +13,17 @@ fn case(seed: u64) -> SwarmCase {
 /// Creates a failure as the first releases stored it, without a signature or kinds.
 fn failed(seed: u64) -> FailedCase {
     let (case, failure) = (case(seed), "something is lost".into());
-    FailedCase { case, failure, signature: None, kinds: vec![], shrunk: None, also_shrunk: vec![], plan: None }
+    FailedCase {
+        case,
+        failure,
+        signature: None,
+        kinds: vec![],
+        operations: None,
+        extra_faults: None,
+        shrunk: None,
+        also_shrunk: vec![],
+        plan: None,
+    }
 }
 
 /// Creates a report with a failure for each list of kinds, from seed 1.
@@ -66,6 +76,21 @@ fn a_kind_lists_only_its_first_seeds() {
     assert_eq!(summaries(&report(1, 1, 1..=5)), ["unclassified, seeds 1, 2, 3, 4, 5"]);
     let text = report(1, 1, 1..=6).to_string();
     assert!(text.ends_with("\nfailures        6\n  6 tests       unclassified, seeds 1, 2, 3, 4, 5, …\n"), "{text}");
+}
+
+#[test]
+fn the_example_of_a_kind_is_the_shortest_test_with_the_fewest_faults_outside_the_challenges() {
+    let test = |(seed, faults, operations): (u64, &str, usize)| FailedCase {
+        extra_faults: Some(faults.split(' ').map(str::to_owned).collect()),
+        operations: Some(operations),
+        ..failed(seed)
+    };
+    let failures = [(1, "kill loss", 5), (2, "kill", 90), (3, "pause", 40)].map(test).to_vec();
+    let mut report = SwarmReport { failures, ..report(1, 1, []) };
+    assert!(report.to_string().starts_with("seed 3          (may need pause, which no challenge uses)"), "{report}");
+    let shrunk = r#"{"seed": 3, "command": "", "failure": "", "tries": 1, "untried_faults": ["pause"]}"#;
+    report.failures[2].shrunk = serde_json::from_str(shrunk).expect("a shrunk test");
+    assert!(report.to_string().contains("; seed 1 fails without pause)"), "{report}");
 }
 
 #[test]

@@ -18,7 +18,7 @@ use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde_json::{Value as Json, json};
 
 use super::{Swarm, failure, report, swarm};
-use crate::swarm::case::shrink_case;
+use crate::swarm::case::shrink_kind;
 use crate::swarm::{FailedCase, MIN_NODES, SwarmPhase, SwarmReport};
 
 /// Creates a built-in node. The node has a disk if `stored` is `Some`.
@@ -41,8 +41,8 @@ pub(super) fn assert_found(workload: WorkloadKind, mutant: NodeSource, seeds: u6
     let config = swarm.config(first.case.seed);
     let kind = printed.kind.as_ref().expect("a new report has kinds");
     assert_eq!(failure(&config).map(|failure| failure.signature), first.signature);
-    let (Shrunk { minimal, runs, .. }, _) =
-        shrink_case(&config, &swarm.replay, kind, MIN_NODES, &|| false).expect("it is shrunk");
+    let (_, (Shrunk { minimal, runs, .. }, _)) =
+        shrink_kind([(config.clone(), swarm.replay.clone())], kind, MIN_NODES, &|| false).expect("it is shrunk");
     assert_eq!((printed.plan.clone(), printed.tries), (Some(minimal.config.scenario.to_toml()), runs));
     assert!(
         minimal.config.scenario.operations() <= 10 && minimal.config.nodes.len() <= config.nodes.len(),
