@@ -7,7 +7,7 @@ mod candidates;
 mod sampling;
 
 use gossip_gloomers_checker::check::Verdict;
-use gossip_gloomers_simulator::judge::{Assessment, Failure, FailureKind, Judgement};
+use gossip_gloomers_simulator::judge::{Assessment, Failure, FailureKind, Judgement, failures_by_kind};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
 use gossip_gloomers_simulator::runner::{Outcome, TestConfig, is_flood};
 
@@ -73,7 +73,7 @@ fn try_to_make(
         // After the fix, a run that misses a step would be undecided.
         outcome.extended.missed_step.is_none()
             && verdict.failure().is_some()
-            && kinds.iter().any(|kind| kind.find(&outcome, &judgement).is_some())
+            && failures_by_kind(&outcome, &judgement).iter().any(|(kind, _)| kinds.contains(kind))
             && !finding
                 .as_ref()
                 .zip(first_explanation(config, outcome, &judgement))

@@ -94,11 +94,8 @@ fn node_stalls(log: &RequestLog, config: &TestConfig) -> Vec<Violation> {
             stalls.iter().flat_map(|stall| &stall.nodes).flatten().map(|node| &*config.nodes[*node]).collect();
         let (nodes, first) = (list(&nodes), if stalls.len() > 1 { ", starting" } else { "" });
         let requests: usize = stalls.iter().map(|stall| stall.requests).sum();
-        let sentence = format!(
-            "{nodes} permanently {what}{first} at {since:.2} s: {requests} requests {how}, including any final checks \
-             that the history omits{}",
-            healed_clause(log)
-        );
+        let sentence =
+            format!("{nodes} permanently {what}{first} at {since:.2} s: {}", count_clause(requests, how, log));
         Violation { anomaly, count: stalls.len(), sentence }
     };
     by_symptom.into_iter().map(finding).collect()
@@ -149,12 +146,8 @@ fn cluster_violation(log: &RequestLog, config: &TestConfig) -> Option<Violation>
     std::iter::once(("operation", operations)).chain(by_f).find_map(|(what, requests)| {
         let stall = cluster_stall(&requests, log, config, RECOVERY)?;
         let since = requests.iter().rfind(|it| it.result.is_served()).map_or(stall.since, |it| it.ended).as_secs_f64();
-        let sentence = format!(
-            "no {what} succeeded after {since:.2} s: {} requests failed, including any final checks that the history \
-             omits{}",
-            stall.requests,
-            healed_clause(log)
-        );
+        let sentence =
+            format!("no {what} succeeded after {since:.2} s: {}", count_clause(stall.requests, "failed", log));
         Some(violation(NO_PROGRESS, sentence))
     })
 }
@@ -207,6 +200,11 @@ fn healed_clause(log: &RequestLog) -> String {
     } else {
         String::new()
     }
+}
+
+/// Says how many requests a stall has, and `how` they ended.
+fn count_clause(requests: usize, how: &str, log: &RequestLog) -> String {
+    format!("{requests} requests {how}, including any final checks that the history omits{}", healed_clause(log))
 }
 
 /// Formats a list such as `n0`, `n0 and n1` or `n0, n1, n2, n3, n4 and 20 more nodes`.

@@ -255,7 +255,7 @@ impl Test<'_> {
         let unique_values = [(first, other), (other, first)].map(|((replica, mine), (_, theirs))| {
             (name(replica), mine.iter().filter(|value| !theirs.contains(value)).take(MAX_LISTED).cloned().collect())
         });
-        let equal = (0..probes.len()).filter(|at| differing(*at).is_none()).count();
+        let equal = at + (at + 1..probes.len()).filter(|at| differing(*at).is_none()).count();
         Some(Divergence::Values { key: probes[at].key(), unique_values, equal })
     }
 }

@@ -144,15 +144,15 @@ fn run(name: &str, test: &RegressionTest, options: &RegressOptions) -> Option<Re
     let mut runs = test.runs();
     let batch = || parallel_map(options.jobs, runs.by_ref().take(options.jobs), &interrupts::is_raised, judge);
     let mut shown = BTreeSet::new();
-    test.decide(iter::repeat_with(batch).take_while(|verdicts| !verdicts.is_empty()).flatten().map(
-        |(verdict, kinds)| {
-            for (kind, _) in kinds.iter().filter(|(kind, _)| options.known.contains(kind) && shown.insert(kind.clone()))
-            {
+    let judged = iter::repeat_with(batch).take_while(|verdicts| !verdicts.is_empty()).flatten();
+    test.decide(judged.map(|(verdict, kinds)| {
+        for (kind, _) in kinds {
+            if options.known.contains(&kind) && shown.insert(kind.clone()) {
                 warn(format_args!("{}: a run has the known failure {kind}", one_line(name)));
             }
-            (verdict, ())
-        },
-    ))
+        }
+        (verdict, ())
+    }))
 }
 
 /// Returns the `gloomers test` command for one run, and stores the steps that the command reads.

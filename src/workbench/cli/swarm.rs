@@ -47,10 +47,9 @@ const AFTER_HELP: &str = "Each seed determines the cluster size, the request rat
     A swarm can be split across machines. Each machine runs one shard, as in --shard 3/16 --json 3.json, and \
     `gloomers swarm merge *.json` prints the combined report. In a Kubernetes indexed job, or a Slurm job array that \
     starts at 1, --shard auto/16 takes the shard number from the task index.\n\n\
-    Exit status: 0 if no test failed, 1 for a failure that is not --known, 2 if \
-    most tests or one of the corpus were undecided, a \
-    checker program failed, or a shard is missing or was interrupted, 254 for invalid arguments, 130 after Ctrl-C (the \
-    report then covers the completed tests).";
+    Exit status: 0 if no test failed, 1 for a failure that is not --known, 2 if most tests or one of the corpus \
+    were undecided, a checker program failed, or a shard is missing or was interrupted, 254 for invalid arguments, \
+    130 after Ctrl-C (the report then covers the completed tests).";
 
 /// Search for failures with many seeds and random faults
 #[derive(Debug, Args)]

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::quote::{one_line, shell_word};
+use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::regression::{Regression, SeedTally};
 use gossip_gloomers_simulator::judge::KnownKinds;
@@ -29,11 +29,12 @@ pub struct RegressionOffer {
 }
 
 impl RegressionOffer {
-    pub fn of(regression: &Regression, store: &Path) -> Self {
+    /// Makes an offer whose command sets the `known` kinds aside, so that it passes once the new bug is fixed.
+    pub fn of(regression: &Regression, store: &Path, KnownKinds(known): &KnownKinds) -> Self {
         let why = match regression {
             Regression::Reliable(test, SeedTally { runs, hits }) => {
                 let toml = test.to_toml();
-                let command = test.config.regress_command(&shared_path(store, REGRESSION_TEST, &toml));
+                let command = test.config.regress_command(&shared_path(store, REGRESSION_TEST, &toml), known);
                 let summary = format!(
                     "To check a fix, run this regression test, which tries {} seeds ({hits} of {runs} trial \
                      seeds failed):",
@@ -54,15 +55,9 @@ impl RegressionOffer {
         Self { summary, command: None, text: None }
     }
 
-    /// Makes the command set the known kinds aside, so that it passes once the new bug is fixed.
-    pub fn despite(self, KnownKinds(known): &KnownKinds) -> Self {
-        let options = known.iter().map(|kind| format!("--known {} ", shell_word(kind))).collect::<Vec<_>>().concat();
-        Self { command: self.command.map(|it| it.replacen("regress ", &format!("regress {options}"), 1)), ..self }
-    }
-
     /// Makes the offer for a run, and stores the test in its folder and where the command expects it.
     pub fn store(regression: &Regression, store: &mut RunFolder) -> Self {
-        let offer = Self::of(regression, store.root());
+        let offer = Self::of(regression, store.root(), &KnownKinds::default());
         if let Some(text) = &offer.text {
             store.share(REGRESSION_TEST, text);
             store.write(REGRESSION_TEST, |file| file.write_all(text.as_bytes()));

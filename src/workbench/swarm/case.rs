@@ -110,8 +110,7 @@ fn run_once(
     COMMAND.replace(replay.command(config));
     let budget = || check_timeout.map_or(SearchBudget::Steps, time_limit);
     let JudgedRun { outcome, judgement } = run_and_judge_within(config, None, budget, is_canceled).ok()?;
-    let results = judgement.assessment().map(|assessment| &assessment.results);
-    let measured = results.filter(|_| judgement.verdict() == Verdict::True);
+    let measured = judgement.results().filter(|_| judgement.verdict() == Verdict::True);
     let verdict = RunVerdict::despite(known, config, &outcome, &judgement, needs);
     let undecided_case = UndecidedCase::of(config, replay, &verdict);
     let first =

@@ -90,7 +90,7 @@ impl ShrunkCase {
             untried_faults: untried.into_iter().map(|it| it.fault).collect(),
             challenges: possible_challenges(config),
             plan: Some(plan),
-            regression: Some(RegressionOffer::of(regression, replay.root()).despite(known)),
+            regression: Some(RegressionOffer::of(regression, replay.root(), known)),
             kind: Some(kind.clone()),
             finding: ReportLine::texts(&minimal.finding.lines(MAX_LINES)),
             cause: ReportLine::texts(&cause::explanation(shrunk).lines(MAX_CAUSE_LINES)),

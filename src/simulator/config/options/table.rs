@@ -42,9 +42,11 @@ impl TestConfig {
     }
 
     /// Returns the `gloomers regress` command that runs `file` with the programs of this test, quoted for a shell.
-    pub fn regress_command(&self, file: &Path) -> String {
+    /// The command sets the `known` kinds of failure aside.
+    pub fn regress_command<'a>(&self, file: &Path, known: impl IntoIterator<Item = &'a String>) -> String {
         let programs = self.words(|option| option.commands.contains(&Command::Regress) && option.name != "seed", None);
-        command_line("regress", &[vec![file.display().to_string()], programs].concat())
+        let known = known.into_iter().flat_map(|kind| ["--known".to_owned(), kind.clone()]).collect();
+        command_line("regress", &[known, vec![file.display().to_string()], programs].concat())
     }
 
     /// Returns the options that the test's command has, each with its values.

@@ -33,10 +33,8 @@ pub(super) struct ObservedTraffic {
     window: Duration,
     /// The index of each type of message between nodes, in the order of first use.
     kinds: HashMap<String, usize>,
-    /// When each node last sent each of those types.
-    last_sent: HashMap<(usize, usize), Time>,
-    /// How often each node has sent each of those types.
-    counts: HashMap<(usize, usize), u64>,
+    /// How often each node has sent each of those types, and when it last did.
+    by_sender: HashMap<(usize, usize), (u64, Time)>,
     /// For each node, a count of its messages that decays with time, and the time of that count.
     activity: Vec<(f64, Time)>,
 }
@@ -44,13 +42,7 @@ pub(super) struct ObservedTraffic {
 impl ObservedTraffic {
     pub(super) fn new(nodes: usize, window: Duration) -> Self {
         let window = window.max(Duration::from_micros(1));
-        Self {
-            window,
-            kinds: HashMap::new(),
-            last_sent: HashMap::new(),
-            counts: HashMap::new(),
-            activity: vec![(0.0, Time::ZERO); nodes],
-        }
+        Self { window, kinds: HashMap::new(), by_sender: HashMap::new(), activity: vec![(0.0, Time::ZERO); nodes] }
     }
 
     /// Returns the number of types that nodes have sent to each other.
@@ -69,14 +61,15 @@ impl ObservedTraffic {
             self.kinds.insert(sent.kind.clone(), self.kinds.len());
         }
         let Some(&kind) = self.kinds.get(&sent.kind) else { return (None, false) };
-        *self.counts.entry((sent.from, kind)).or_default() += 1;
-        let previous = self.last_sent.insert((sent.from, kind), sent.at);
-        (Some(kind), previous.is_none_or(|previous| sent.at.since(previous) >= self.window))
+        let (count, last) = self.by_sender.entry((sent.from, kind)).or_insert((0, sent.at));
+        let is_change = *count == 0 || sent.at.since(*last) >= self.window;
+        (*count, *last) = (*count + 1, sent.at);
+        (Some(kind), is_change)
     }
 
     /// Returns the index of the type that a node has sent most often, unless the nodes have sent each other nothing.
     pub(super) fn most_frequent_kind(&self, node: usize) -> Option<usize> {
-        (0..self.kinds()).max_by_key(|kind| self.counts.get(&(node, *kind)))
+        (0..self.kinds()).max_by_key(|kind| self.by_sender.get(&(node, *kind)).map(|(count, _)| count))
     }
 
     fn activity_of(&self, node: usize, now: Time) -> f64 {
