@@ -41,6 +41,7 @@ mod mappings;
 mod memory;
 mod messages;
 mod missing_files;
+mod mount_table;
 mod names;
 mod nodes;
 mod operations;

@@ -131,6 +131,22 @@ fn proc_shows_only_the_processes_and_sockets_of_the_node() {
 }
 
 #[test]
+fn the_mount_table_has_no_numbers_that_depend_on_other_runs() {
+    if !crate::binary::can_trace("the mount table") {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("create a temporary folder");
+    let node = folder.path().join("node");
+    crate::executables::script(&node, r#"cat /proc/self/mountinfo >&2; exec "$1" node echo"#);
+    let log = run(&node, 1, ECHO, &[env!("CARGO_BIN_EXE_gloomers").as_ref()]).log;
+    assert!(log.contains(" /proc "), "{log}");
+    for (id, mount) in (1..).zip(log.lines()) {
+        assert!(mount.starts_with(&format!("{id} ")), "{log}");
+        assert!(!mount.contains("upperdir=tmp,") || mount.contains(" 0:1048574 "), "{log}");
+    }
+}
+
+#[test]
 fn a_process_that_has_exited_costs_no_file_descriptors() {
     let Some((folder, node)) = program("machine.py") else { return };
     let mut limited = tools::command("sh");

@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use libc::pid_t;
 use rand::RngExt as _;
 
-use super::Tracer;
 use super::path_calls::Effect;
 use super::process::{Decision, ProcessId, ProcessState, Thread, ThreadId, ThreadState};
 use super::registers::Call;
+use super::{Tracer, mount_table};
 
 /// The resident memory that every process appears to have, in KiB. `getrusage` reports the same value.
 const RESIDENT_KIB: u64 = 10_240;
@@ -79,7 +79,7 @@ impl Tracer {
         let real: PathBuf = [folder.as_str()].iter().chain(rest).collect();
         let text = match (rest, self.process_by_virtual_pid(node, pid)) {
             (["net", name], _) if opens => self.network_file(node, name),
-            ([name @ ("stat" | "status" | "statm")], Some(described)) if opens => {
+            ([name @ ("stat" | "status" | "statm" | "mountinfo")], Some(described)) if opens => {
                 let Ok(text) = fs::read(&real) else { return Some(Replacement::Missing) };
                 Some(self.process_file(described, tid, name, &String::from_utf8_lossy(&text)))
             }
@@ -129,7 +129,7 @@ impl Tracer {
         })
     }
 
-    /// Corrects the real contents of the file `stat`, `status` or `statm` of a process or of one of its threads.
+    /// Corrects the real contents of the file `stat`, `status`, `statm` or `mountinfo` of a process or a thread.
     fn process_file(&self, process: ProcessId, tid: Option<pid_t>, name: &str, real: &str) -> String {
         let (described, node) = (&self.processes[process], self.processes[process].node);
         let (pid, id) = (described.virtual_pid, tid.unwrap_or(described.virtual_pid));
@@ -146,6 +146,7 @@ impl Tracer {
         };
         let pages = RESIDENT_KIB * 1024 / rustix::param::page_size() as u64;
         match name {
+            "mountinfo" => mount_table::renumbered(real),
             "statm" => format!("{} {pages} 0 0 0 0 0\n", real.split(' ').next().unwrap_or("0")),
             "stat" => {
                 let (head, fields) = real.trim_end().rsplit_once(") ").unwrap_or_default();
