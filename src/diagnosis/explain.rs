@@ -497,8 +497,10 @@ impl ExplainedAnomalies {
         }
         let mut uncounted = cases.explanations.split_off(cases.decisive);
         let [decisive, mut others, mut inconclusive] = requests::failures(evidence);
-        // A correct follower refuses requests too, so an anomaly that only the strict rules count says more.
-        if !decisive.is_empty() && decisive.iter().all(|it| requests::may_be_from_follower(evidence, it)) {
+        // A crashed node serves no requests and a correct follower refuses them, so an anomaly that only the strict
+        // rules count says more.
+        let is_expected = |it| !evidence.journal.crashes().is_empty() || requests::may_be_from_follower(evidence, it);
+        if !decisive.is_empty() && decisive.iter().all(is_expected) {
             cases.explanations.append(&mut uncounted);
         }
         inconclusive.extend(cases.explanations.extract_if(.., |it| it.topic == Topic::EMPTY_GRAPH));
@@ -536,7 +538,7 @@ impl ExplainedAnomalies {
     pub(crate) fn is_invalid_despite_crash(evidence: &Evidence<'_>, report: &dyn CheckReport) -> bool {
         !evidence.journal.crashes().is_empty()
             && evidence.setting.workload.descriptor().data.is_checkable_after_crash()
-            && report.verdict() == Verdict::False
+            && (report.verdict() == Verdict::False || report.extended_verdict() == Some(Verdict::False))
     }
 
     /// Explains a history that fails Maelstrom's checks or the extended checks, without tracing any value.

@@ -80,7 +80,8 @@ fn invalid_history(outcome: &Outcome, config: &TestConfig, budget: SearchBudget)
     let may_lose_data = config.excuses_kills() && discount::has_kills(&outcome.history);
     let is_checked = config.rules.excuses_faults && config.workload.descriptor().data.is_checkable_after_crash();
     let assessment = (is_checked && !may_lose_data).then(|| assess(outcome, config, budget))?;
-    let is_invalid = assessment.not_passed().any(|it| it.check == Check::Workload && it.result == CheckResult::Failed);
+    let is_invalid =
+        assessment.not_passed().any(|it| Check::OF_HISTORY.contains(&it.check) && it.result == CheckResult::Failed);
     is_invalid.then(|| Box::new(assessment))
 }
 

@@ -81,14 +81,14 @@ fn each_kind_of_one_seed_gets_its_own_regression_test() {
 
 #[test]
 fn a_known_crash_does_not_hide_an_anomaly_in_the_history() {
-    // n1 crashes at its first request. n0 either refuses everything, or acknowledges writes and invents a value.
+    // n1 crashes at its first request. n0 answers writes with its first argument, and reads with its second.
     let node = r#"while read -r line; do
         id=${line#*\"msg_id\":} client=${line#*\"src\":\"} node=${line#*\"dest\":\"}
         case $line in
             *'"init"'*) body='"init_ok"' ;;
             *'"dest":"n1"'*) echo oops >&2; exit 3 ;;
             *'"write"'*) body=$1 ;;
-            *'"read"'*) body='"read_ok","value":-1'; [ "$1" = '"write_ok"' ] || body=$1 ;;
+            *'"read"'*) body=$2 ;;
             *) body='"error","code":20' ;;
         esac
         echo "{\"src\":\"${node%%\"*}\",\"dest\":\"${client%%\"*}\",\"body\":{\"type\":$body,\
@@ -98,12 +98,17 @@ fn a_known_crash_does_not_hide_an_anomaly_in_the_history() {
     executables::script(&folder.path().join("node"), node);
     let swarm = SWARM.replace("echo", "lin-kv").replace("count 1", "count 2").replace("rate 20", "rate 200")
         + " --known crashed:oops --no-shrink";
-    run(&folder, &format!(r#"{swarm} -- '"error","code":11'"#), 0);
-    let printed = run(&folder, &format!(r#"{swarm} -- '"write_ok"'"#), 1);
-    assert!(["2 tests workload:", "2 tests crashed:oops"].iter().all(|it| mentions(&printed, it)), "{printed}");
-    let command = printed.lines().find(|line| line.trim().starts_with("gloomers test")).expect("a command");
-    let replayed = run(&folder, &command.replacen(" test", " test --experiments 0", 1), 255);
-    assert!(mentions(&replayed, "not linearizable"), "{replayed}");
+    run(&folder, &format!(r#"{swarm} -- '"error","code":11' '"error","code":11'"#), 0);
+    for (read, kind, finding) in [
+        (r#""read_ok","value":-1"#, "2 tests workload:", "not linearizable"),
+        (r#""error","code":20"#, "2 tests gloomers:vanished", "vanished"),
+    ] {
+        let printed = run(&folder, &format!(r#"{swarm} -- '"write_ok"' '{read}'"#), 1);
+        assert!([kind, "2 tests crashed:oops"].iter().all(|it| mentions(&printed, it)), "{printed}");
+        let command = printed.lines().find(|line| line.trim().starts_with("gloomers test")).expect("a command");
+        let replayed = run(&folder, &command.replacen(" test", " test --experiments 0", 1), 255);
+        assert!(mentions(&replayed, finding) && mentions(&replayed, "the history has an anomaly"), "{replayed}");
+    }
 }
 
 #[test]

@@ -68,7 +68,7 @@ fn is_about_check(topic: Topic, signature: &Signature) -> bool {
         }
         Topic::Anomaly(_) => &[Check::Workload, Check::Gloomers, Check::Checker],
         Topic::WrongEcho | Topic::WrongSum | Topic::DuplicateId | Topic::NotLinearizable | Topic::Vanished => {
-            &[Check::Workload, Check::Gloomers]
+            &Check::OF_HISTORY
         }
         Topic::Exception
         | Topic::FailedCheck

@@ -115,6 +115,9 @@ impl Check {
         )
     }
 
+    /// The checks in which the workload's checker looks for anomalies in the history.
+    pub const OF_HISTORY: [Self; 2] = [Self::Workload, Self::Gloomers];
+
     /// Returns whether failing this check adds a caveat to a valid verdict, even without `--strict`.
     pub const fn is_caveat(self) -> bool {
         matches!(self, Self::Completed | Self::Evidence | Self::Flood | Self::Progress)

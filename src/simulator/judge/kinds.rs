@@ -71,7 +71,7 @@ impl FailureKind {
 
     /// Returns whether the workload's checker found this kind in the history.
     pub fn is_of_history(&self) -> bool {
-        [Check::Workload, Check::Gloomers].map(Check::name).contains(&self.check())
+        Check::OF_HISTORY.map(Check::name).contains(&self.check())
     }
 
     /// Returns whether `pattern` is this name, or its start followed by `*`.
@@ -114,7 +114,7 @@ pub fn failures_by_kind(outcome: &Outcome, judgement: &Judgement) -> Vec<(Failur
             let reported = [Check::Assertions, Check::Facts].map(|check| each(check, &reported(check, outcome)));
             let crashes = outcome.crashes.chunks(1).filter_map(Failure::of_crashes);
             let checked = invalid_history.iter().flat_map(|assessment| of_checks(outcome, assessment));
-            let anomalies = checked.filter(|failure| failure.signature.is_of(Check::Workload));
+            let anomalies = checked.filter(|it| Check::OF_HISTORY.iter().any(|check| it.signature.is_of(*check)));
             reported.into_iter().flatten().chain(crashes).chain(anomalies).collect()
         }
     };

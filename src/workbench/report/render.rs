@@ -140,7 +140,11 @@ impl RunReport<'_> {
         let Some(assessment) = self.judgement.assessment() else {
             let facts = SummaryContext { notes: self.remarks_without_verdict().collect(), ..facts };
             let summary = remaining(crash_summary(&crashed_nodes(config, outcome), &facts, screen));
-            let closing = "There is no verdict: the history is not checked after a crash.";
+            let closing = if self.judgement.results().is_some() {
+                "There is no verdict, but the history has an anomaly that the crash cannot have caused."
+            } else {
+                "There is no verdict: the history is not judged after a crash."
+            };
             return print_report(out, screen, None, &self.explained, &summary, closing);
         };
         let mut explained = self.explained.clone();
