@@ -11,7 +11,9 @@ use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::network::{Delivery, Latency, Shape};
 use gossip_gloomers_simulator::runner::TestConfig;
 
-use super::edits::{Class, SMALL, TINY, changed, has_random_switches, operations, prefix, retain, without_faults};
+use super::edits::{
+    Class, SMALL, TINY, changed, has_random_switches, normalized, operations, prefix, retain, without_faults,
+};
 use super::reproduction::Reproduction;
 use super::search::{Search, Searched};
 use super::{chance, hosts, idle, requests, times};
@@ -37,8 +39,6 @@ impl ShrinkPass {
     }
 }
 
-const FAULTS: ShrinkPass = pass("faults", |it| it.minimize(Class::Fault));
-const CHOICES: ShrinkPass = pass("choices", |it| it.minimize(Class::Choice));
 const LISTED_MESSAGES: ShrinkPass = pass("listed messages", |it| it.attempt([it.best.listed.clone()]));
 const IDLE_TIME: ShrinkPass = pass("idle time", |it| it.attempt(times::with_less_idle_time(&it.best.plan)));
 
@@ -56,7 +56,7 @@ pub(super) const ROUND: &[ShrinkPass] = &[
         .when(may_lose_jitter),
     pass("switches", |it| it.attempt_with_one_seed(chance::with_listed_switches(&it.best.plan, &it.best.switches)))
         .when(|it| has_random_switches(&it.best.plan) && !it.rules.is_flood),
-    FAULTS,
+    pass("faults", |it| it.minimize(Class::Fault)),
     pass("zero", |it| it.attempt([requests::without_zero(&it.best.plan)])),
     // The needless operations may be spread among the others, so that no part of the list can be removed.
     pass("types of request", |it| it.repeat(|best| requests::without_each_type(&best.plan))).when(|it| !is_small(it)),
@@ -65,7 +65,7 @@ pub(super) const ROUND: &[ShrinkPass] = &[
     IDLE_TIME.when(|it| it.rules.is_flood),
     pass("nodes", remove_nodes),
     LISTED_MESSAGES,
-    CHOICES,
+    pass("choices", |it| it.minimize(Class::Choice)),
     pass("latency", remove_latency).when(|it| !it.rules.is_flood),
     pass("options", simplify_options),
     pass("instant logs", |it| it.attempt([changed(&it.best.plan, |test| test.has_instant_logs = true)]))
@@ -89,7 +89,16 @@ pub(super) const FINISH: &[ShrinkPass] = &[
 ];
 
 /// The report says that the plan needs all of its faults, so these passes run again after the last change.
-pub(super) const NEEDED_FAULTS: &[ShrinkPass] = &[FAULTS, CHOICES];
+pub(super) const NEEDED_FAULTS: &[ShrinkPass] = &[
+    pass("faults", |it| remove_from_printed_plan(it, Class::Fault)),
+    pass("choices", |it| remove_from_printed_plan(it, Class::Choice)),
+];
+
+/// Removes steps from the best test itself, whereas the other passes edit its recording. The two differ if an operation
+/// had to wait for its client: the recording keeps that delay even without the fault that caused it.
+fn remove_from_printed_plan(search: &mut Search<'_>, class: Class) -> Searched<bool> {
+    search.minimize_by(|best| class.count(&best.config), |best, keep| retain(&normalized(&best.config), class, keep))
+}
 
 fn is_small(search: &Search<'_>) -> bool {
     search.operations() <= SMALL
