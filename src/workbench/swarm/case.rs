@@ -28,6 +28,9 @@ use crate::time_limit::time_limit;
 
 /// A search can end in a local minimum, so a plan with more operations than this is a reason to shrink another test.
 const FEW_OPERATIONS: usize = 8;
+/// The maximum number of runs in one search. A swarm's tests have more faults and options to remove than most tests
+/// that users write. The budget of work stays the same, so only a cheap search gets longer.
+const MAX_RUNS_OF_SEARCH: usize = 2 * MAX_RUNS;
 /// The maximum number of tests that are shrunk for one kind.
 const MAX_SEARCHES: usize = 4;
 /// No further search begins once those of a kind have cost this much work, which is about five seconds of CPU time.
@@ -155,7 +158,7 @@ pub(super) fn shrink_kind(
         work.fetch_add(outcome.work, Ordering::Relaxed);
         let settings = Settings {
             // Use one thread, because the swarm already shrinks several failures in parallel.
-            limits: Limits::for_cause(MAX_RUNS, 1, outcome.work),
+            limits: Limits { runs: MAX_RUNS_OF_SEARCH, ..Limits::for_cause(MAX_RUNS, 1, outcome.work) },
             kind: Some(kind),
             min_nodes,
             // The report names the plan's kinds of fault, and a lost message would hide that a partition is enough.
