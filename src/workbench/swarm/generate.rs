@@ -269,6 +269,16 @@ mod tests {
     }
 
     #[test]
+    fn a_test_keeps_its_other_faults_if_the_user_rules_out_a_chase() {
+        let swarm = Swarm::of(WorkloadKind::LinKv);
+        for option in ["chase-leaders", "aim-faults"] {
+            let without = Swarm { overrides: crate::swarm::tests::overrides(&[(option, "false")]), ..swarm.clone() };
+            let mut chased = (0..1000).filter(|seed| swarm.config(*seed).chases_leaders);
+            assert!(chased.any(|seed| without.config(seed).nemesis.len() > 1), "{option}");
+        }
+    }
+
+    #[test]
     fn most_default_tests_are_aimed_and_some_keep_the_long_quiet_period() {
         let generated: Vec<_> = (0..1000).map(|seed| Swarm::of(WorkloadKind::LinKv).config(seed)).collect();
         let long = generated.iter().filter(|config| !config.has_short_recovery).count();

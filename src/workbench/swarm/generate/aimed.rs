@@ -91,9 +91,16 @@ impl Swarm {
         } else if let Some(cut) = config.nemesis.iter().copied().rfind(|fault| fault.cuts())
             && rng.random_ratio(1, CHASE_ONE_IN)
             && config.workload.descriptor().data.may_have_leader()
+            && self.allows_chase()
         {
             (config.chases_leaders, config.nemesis) = (true, vec![cut]);
         }
+    }
+
+    /// Returns whether the user's options leave a chase in place, without which a test must keep all its faults.
+    fn allows_chase(&self) -> bool {
+        let TestConfig { aims_faults, chases_leaders, .. } = self.overrides.test;
+        (aims_faults || !self.overrides.has("aim-faults")) && (chases_leaders || !self.overrides.has("chase-leaders"))
     }
 
     /// Returns the faults that every correct program must survive, as far as they apply to this test.
