@@ -247,10 +247,9 @@ impl Oracle {
             "outage" => {
                 let (node, at) = (node.expect("a node"), at.expect("a time"));
                 let named = format!("\"{node}\" :");
-                let is_outage = |op: &&Op| {
-                    op.us == at && ["kill", "pause", "fail-stop"].contains(&&*op.f) && op.value.contains(&named)
-                };
-                assert!(self.ops.iter().any(|op| is_outage(&op)), "{step}");
+                let is_outage =
+                    |op: &&Op| ["kill", "pause", "fail-stop"].contains(&&*op.f) && op.value.contains(&named);
+                assert!(self.ops.iter().filter(is_outage).any(|op| self.fault_start(op) == at), "{step}");
             }
             "remark" if UNCHECKABLE.contains(&step["fact"].text("type")) => return false,
             "remark" => assert_eq!(self.remark_holds(&step["fact"], context), Some(true), "{step}"),

@@ -121,10 +121,17 @@ impl Oracle {
         self.ops.iter().filter(move |op| op.f == f && op.kind == "ok")
     }
 
-    /// Returns the times at which a node was `killed` or `started`.
+    /// Returns the times at which a node was `killed` or `started`. A restart is over only at its completion.
     pub(super) fn outages(&self, node: &str, what: &str) -> impl Iterator<Item = i64> {
         let named = format!("\"{node}\" :{what}");
-        self.ops.iter().filter(move |op| op.process.is_none() && op.value.contains(&named)).map(|op| op.us)
+        let completions = self.ops.iter().filter(move |op| op.process.is_none() && op.value.contains(&named));
+        completions.map(move |op| if what == "started" { op.us } else { self.fault_start(op) })
+    }
+
+    /// Returns the time at which a fault was invoked, and thus took effect. In real time, its `completion` is later.
+    pub(super) fn fault_start(&self, completion: &Op) -> i64 {
+        let is_invocation = |op: &&Op| op.process.is_none() && op.f == completion.f && op.index < completion.index;
+        self.ops.iter().rfind(is_invocation).expect("a fault has two entries").us
     }
 
     /// Returns whether the history contains both the kill and the restart of an outage.
