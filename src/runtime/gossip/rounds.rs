@@ -227,10 +227,12 @@ impl Rounds {
         self.hasten();
         let (regular, budget) = (self.next(now), self.budget);
         let delay = transit.map_or(Duration::ZERO, |transit| self.latency.delay(transit));
-        let is_late = waited + delay + regular.since(now) > budget + PRECISION * 2;
+        let is_late = |delay| waited + delay + regular.since(now) > budget + PRECISION * 2;
         let is_imminent = regular.since(now) <= self.slot_margin.unwrap_or_default() + FIRST_BACKOFF;
         // If even the shortest period exhausts the budget, the network leaves no bound that extra rounds could keep.
-        if !is_late || is_imminent || budget <= self.min_period {
+        // An operation that is late because it has waited for a withdrawn slot still gets one.
+        let has_used_old_slot = self.extra.is_some() && is_late(Duration::ZERO);
+        if !is_late(delay) || is_imminent || budget <= self.min_period && !has_used_old_slot {
             return regular;
         }
         let extra = match self.extra {

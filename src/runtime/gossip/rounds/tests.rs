@@ -139,6 +139,18 @@ fn a_growing_backlog_causes_no_more_rounds_than_an_idle_machine_and_no_direct_mo
 }
 
 #[test]
+fn an_operation_from_a_withdrawn_slot_gets_an_extra_round_despite_a_backlog() {
+    let mut hub = Hub::steady(None);
+    let (period, now) = (hub.rounds.period(), hub.now + ms(50));
+    assert_eq!(hub.rounds.on_arrival(period, None, now), now);
+    hub.run(1, &[ROUND_TRIP * 3; 4]);
+    assert_eq!(hub.rounds.min_period, hub.rounds.budget);
+    let now = hub.now + ms(100);
+    assert_eq!(hub.rounds.on_arrival(Duration::ZERO, Some(delayed(ms(200))), now), hub.rounds.next(now));
+    assert_eq!(hub.rounds.on_arrival(period, None, now), now);
+}
+
+#[test]
 fn a_follower_that_is_always_late_at_most_doubles_the_rounds() {
     const PERIODS: u32 = 50;
     for bound in BOUNDS {
