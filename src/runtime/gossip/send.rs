@@ -138,8 +138,10 @@ impl Replica {
             self.deadlines.by(Event::Send(to), next);
             return;
         }
+        // A peer that has just returned may be missing the whole log, which is too much to repeat in every message.
+        let is_catching_up = self.links[to].state == PeerState::New && self.mode == Mode::Rounds;
         // Finish a partial transfer before repeating anything, or its last part would never be sent.
-        if now < self.repeats_until && !self.links[to].has_more {
+        if now < self.repeats_until && !self.links[to].has_more && !is_catching_up {
             self.links[to].outbound.repeat();
         }
         let content = self.content(to, now);
