@@ -85,13 +85,18 @@ impl Folder {
         assert!(mentions(&page, title), "the page lacks: {title}");
     }
 
-    /// Asserts that a swarm finds `anomaly` and shrinks the test, and that both printed commands reproduce the failure.
+    /// Asserts that a swarm finds `anomaly` and shrinks the test, and that the commands of both tests fail again.
     #[track_caller]
     fn assert_found_and_shrunk(&self, options: &str, anomaly: &str) {
-        let report = self.run(&format!("gloomers swarm --quiet --seeds 20 --until-failure --jobs 1 {options}"), 1);
-        let (original, shrunk) = report.split_once("\n  shrunk ").unwrap_or_else(|| panic!("not shrunk: {report}"));
-        let [original, shrunk] = [original, shrunk].map(|part| {
-            let command = part.lines().find(|line| line.starts_with("    gloomers test ")).expect("has a command");
+        let swarm = "gloomers swarm --quiet --seeds 20 --until-failure --jobs 1 --json swarm.json";
+        let report = self.run(&format!("{swarm} {options}"), 1);
+        let (_, shrunk) = report.split_once("\n  shrunk ").unwrap_or_else(|| panic!("not shrunk: {report}"));
+        let shrunk = shrunk.lines().find(|line| line.starts_with("    gloomers test "));
+        // Only the JSON report also has the command of the whole test.
+        let json = fs::read(self.0.path().join("swarm.json")).expect("read the report");
+        let json: serde_json::Value = serde_json::from_slice(&json).expect("the report is JSON");
+        let [original, shrunk] = [json["failures"][0]["command"].as_str(), shrunk].map(|command| {
+            let command = command.expect("has a command");
             let replay = self.run(&format!("{command} --quiet --experiments 0 --check-determinism"), 1);
             assert!(mentions(&replay, "a second run was identical, byte for byte"), "{replay}");
             self.assert_shown(&replay, anomaly);
