@@ -6,6 +6,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::{gloomers, mentions};
+use crate::explain::run::plan_file;
 
 /// A failing test: with `--durable=false`, a built-in node loses acknowledged values when it is killed.
 const FAILURE: &str = "test -w broadcast --node-count 3 --rate 30 --time-limit 10 --nemesis kill,pause \
@@ -165,19 +166,16 @@ fn every_cause_reproduces_its_failure_and_needs_all_its_faults() {
 #[test]
 fn a_fault_that_only_keeps_a_client_waiting_is_not_part_of_the_cause() {
     // The nodes reply once they have heard from n0. Until then, the second read waits for the client of the first.
-    let plan = r#"version = 2
-        plan = {}
-        step = [
-            { at = "0s", do = "kill n0" },
-            { at = "0.01s", do = 'invoke n1 {"type":"txn","txn":[["r",9,null]]}' },
-            { at = "0.06s", do = 'invoke n2 {"type":"txn","txn":[["w",9,2]]}' },
-            { at = "0.16s", do = "start" },
-            { at = "0.26s", do = 'invoke n1 {"type":"txn","txn":[["r",9,null]]}' },
-        ]"#;
+    let plan = plan_file(&[
+        ("0s", "kill n0"),
+        ("0.01s", r#"invoke n1 {"type":"txn","txn":[["r",9,null]]}"#),
+        ("0.06s", r#"invoke n2 {"type":"txn","txn":[["w",9,2]]}"#),
+        ("0.16s", "start"),
+        ("0.26s", r#"invoke n1 {"type":"txn","txn":[["r",9,null]]}"#),
+    ]);
     let folder = tempfile::tempdir().expect("a temporary folder");
-    std::fs::write(folder.path().join("plan.toml"), plan).expect("the file is writable");
-    let test = "test -w txn-rw-register --virtual-time --seed 1 --node-count 3 --scenario plan.toml";
-    let (_, output) = run(folder.path(), test);
+    let test = "test -w txn-rw-register --virtual-time --seed 1 --node-count 3";
+    let (_, output) = run(folder.path(), &format!("{test} --scenario {}", plan.path().display()));
     assert_eq!(results(folder.path())["gloomers"]["cause"]["needs"], Value::Array(Vec::new()), "{output}");
 }
 
