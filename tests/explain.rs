@@ -12,7 +12,7 @@ mod misleading;
 mod mistakes;
 mod oracle;
 mod programs;
-pub(crate) mod run;
+mod run;
 mod sets;
 mod shrinking;
 mod slow_start;

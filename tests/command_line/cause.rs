@@ -6,7 +6,6 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::{gloomers, mentions};
-use crate::explain::run::plan_file;
 
 /// A failing test: with `--durable=false`, a built-in node loses acknowledged values when it is killed.
 const FAILURE: &str = "test -w broadcast --node-count 3 --rate 30 --time-limit 10 --nemesis kill,pause \
@@ -17,6 +16,14 @@ const ONE_FAULT: &str = "cause: this plan reproduces the failure, with 1 operati
 
 fn run(folder: &Path, line: &str) -> (Option<i32>, String) {
     gloomers(folder, &line.split_whitespace().collect::<Vec<_>>())
+}
+
+/// Writes a plan to a file. Each step is its time and its action.
+pub(crate) fn plan_file(steps: &[(&str, &str)]) -> tempfile::NamedTempFile {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let steps: Vec<_> = steps.iter().map(|(at, action)| format!("{{ at = '{at}', do = '{action}' }}")).collect();
+    std::fs::write(&file, format!("version = 2\nstep = [{}]\n[plan]\n", steps.join(", "))).expect("a writable file");
+    file
 }
 
 fn results(folder: &Path) -> Value {

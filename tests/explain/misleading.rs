@@ -276,7 +276,7 @@ fn a_plan_with_many_operations_is_shown_by_its_faults() {
     for (writes, is_listed) in [(22, true), (23, false)].into_iter().filter(|_| is_possible()) {
         let read = r#"invoke n0 {"type":"read","key":1}"#;
         let end = [("2s", read), ("3s", "kill n0"), ("4s", "start"), ("5s", read)];
-        let file = super::run::plan_file(&[&vec![("1s", WRITE); writes][..], &end].concat());
+        let file = crate::command_line::cause::plan_file(&[&vec![("1s", WRITE); writes][..], &end].concat());
         // The only experiment removes the fault-free period.
         let options = format!("{LEADER_ONLY} --virtual-time --short-recovery --scenario {}", file.path().display());
         let printed = Run::with_experiments("kv_leader.py", &options, 1, 1).printed;

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
+use crate::command_line::cause::plan_file;
 use crate::explain::citations::checked_marks;
 
 pub(crate) const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs");
@@ -18,14 +19,6 @@ pub(crate) struct Run {
 /// Returns whether the test programs can run here, and prints a skip notice if they cannot.
 pub(crate) fn is_possible() -> bool {
     crate::binary::can_trace_python("explanations of programs")
-}
-
-/// Writes a plan to a file. Each step is its time and its action.
-pub(crate) fn plan_file(steps: &[(&str, &str)]) -> tempfile::NamedTempFile {
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    let steps: Vec<_> = steps.iter().map(|(at, action)| format!("{{ at = '{at}', do = '{action}' }}")).collect();
-    std::fs::write(&file, format!("version = 2\nstep = [{}]\n[plan]\n", steps.join(", "))).expect("a writable file");
-    file
 }
 
 impl Run {
