@@ -261,10 +261,10 @@ impl Oracle {
     /// Asserts that a partition separated the message's sender from its receiver at time `us`.
     fn assert_partitioned(&self, message: &Value, us: i64) {
         let (src, dest) = (message["src"].as_str().expect("a name"), message["dest"].as_str().expect("a name"));
-        let mut nemesis = self.ops.iter().filter(|op| op.process.is_none() && op.us <= us);
-        let mut partition =
-            nemesis.clone().filter(|op| op.f.starts_with("start-") && op.value.starts_with("[:isolated"));
-        let partition = partition.next_back().unwrap_or_else(|| panic!("no partition before {message}"));
+        let mut nemesis = self.ops.iter().filter(|op| op.process.is_none());
+        let is_partition = |op: &Op| op.f.starts_with("start-") && op.value.starts_with("[:isolated");
+        let partition = nemesis.clone().rfind(|op| is_partition(op) && self.fault_start(op) <= us);
+        let partition = partition.unwrap_or_else(|| panic!("no partition before {message}"));
         let blocked = partition.value.split(&format!("\"{dest}\" #{{")).nth(1).and_then(|rest| rest.split('}').next());
         assert!(
             blocked.is_some_and(|blocked| blocked.contains(&format!("\"{src}\""))),
@@ -272,6 +272,6 @@ impl Oracle {
             partition.value
         );
         let healed = nemesis.find(|op| op.value == ":network-healed" && op.index > partition.index);
-        assert!(healed.is_none_or(|op| op.us == us), "{message}: the partition had already healed");
+        assert!(healed.is_none_or(|op| op.us >= us), "{message}: the partition had already healed");
     }
 }
