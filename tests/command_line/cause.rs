@@ -145,6 +145,7 @@ fn verify_cause(line: &str) -> Option<&'static str> {
 }
 
 const NO_CAUSE: &str = "no cause reported";
+const WRONG_CAUSE: &str = "wrong cause";
 
 /// Asserts that each failing test is reproduced by its reported cause, and that a minimal cause needs all its faults.
 ///
@@ -152,11 +153,13 @@ const NO_CAUSE: &str = "no cause reported";
 pub(crate) fn verify_causes(count: usize, tests: impl Iterator<Item = String>) {
     let count = std::env::var("SEEDS").map_or(count, |seeds| seeds.parse().expect("SEEDS is a number"));
     let mut kinds = BTreeMap::from([(NO_CAUSE, 0)]);
-    for kind in tests.filter_map(|line| verify_cause(&line)).take(count) {
+    // A long run goes on after a wrong cause, so that it reports all of them.
+    let verify = |line: String| std::panic::catch_unwind(|| verify_cause(&line)).unwrap_or(Some(WRONG_CAUSE));
+    for kind in tests.filter_map(verify).take(count) {
         *kinds.entry(kind).or_default() += 1;
     }
     eprintln!("verified the causes of {count} failures: {kinds:?}");
-    assert!(2 * kinds[NO_CAUSE] <= count, "{kinds:?}");
+    assert!(!kinds.contains_key(WRONG_CAUSE) && 2 * kinds[NO_CAUSE] <= count, "{kinds:?}");
 }
 
 /// [`verify_cause`] checks the faults only of a finished search, so that check must be known to run.
