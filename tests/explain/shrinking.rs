@@ -1,5 +1,6 @@
 //! Tests that a shrunk plan is small, keeps the main bug, and can be passed by a correct program.
 
+use crate::command_line::cause::plan_file;
 use crate::explain::run::{Run, hints, is_possible};
 use crate::prose::mentions;
 
@@ -18,6 +19,24 @@ fn a_stale_read_does_not_replace_lost_updates() {
     let cause = run.explanations(&[]).pop().expect("a cause");
     assert_eq!(hints(&cause["minimal_test"][0])[0], "lost-updates", "{}", run.printed);
     assert_eq!(plan(&run).matches("invoke").count(), 2, "{}", run.printed);
+}
+
+#[test]
+fn a_fault_that_only_adds_a_second_hint_about_the_same_bug_is_removed() {
+    // Both cas operations succeed in any case. With the delay, they also overwrite the 4.
+    let cas = r#"invoke n1 {"type":"cas","key":1,"from":5,"to":3}"#;
+    let steps = plan_file(&[
+        ("0.1s", r#"invoke n0 {"type":"write","key":1,"value":5}"#),
+        ("0.13s", cas),
+        ("0.14s", cas),
+        ("0.15s", r#"invoke n0 {"type":"write","key":1,"value":4}"#),
+        ("0.15s", "delay lin-kv > n1 read_ok by 0.065s"),
+    ]);
+    let options =
+        format!("-w lin-kv --node-count 2 --concurrency 2n --latency 50 --scenario {}", steps.path().display());
+    let Some(run) = shrink("kv_race.py", &options, 200) else { return };
+    assert_eq!(hints(&run.explanations(&[])[0]), ["cas-as-read-and-write", "lost-updates"]);
+    assert!(!plan(&run).contains("delay ") && plan(&run).matches("invoke").count() == 3, "{}", run.printed);
 }
 
 #[test]

@@ -13,7 +13,7 @@ pub(crate) struct FindingKey {
     topic: Topic,
     /// The letters of the error that the finding is about, if different errors have the same topic.
     symptom: String,
-    /// The type of the first hint that [blames a write](blames_a_write).
+    /// The [bug](bug_of) of the first hint that [blames a write](blames_a_write).
     faulty_write: Option<Discriminant<Hint>>,
     consequence: Consequence,
 }
@@ -49,6 +49,11 @@ const fn blames_a_write(hint: &Hint) -> bool {
     )
 }
 
+/// Identifies the bug that a hint points to. A cas that consists of a read and a write is one way to lose updates.
+const fn bug_of(hint: &Hint) -> Discriminant<Hint> {
+    discriminant(if matches!(hint, Hint::CasAsReadAndWrite { .. }) { &Hint::LostUpdates { count: 0 } } else { hint })
+}
+
 impl FindingKey {
     /// Returns the finding of a test whose report starts with `first`, unless the test shows no misbehavior.
     pub(crate) fn of(first: &Explanation, judgement: &Judgement) -> Option<Self> {
@@ -68,7 +73,7 @@ impl FindingKey {
             ) || first.topic == Topic::EMPTY_GRAPH;
             (!is_vague || matches!(check, Check::Progress | Check::Completed)).then_some(Consequence::Doubt(check))?
         };
-        let faulty_write = first.hints.iter().find(|hint| blames_a_write(hint)).map(discriminant);
+        let faulty_write = first.hints.iter().find(|hint| blames_a_write(hint)).map(bug_of);
         Some(Self { topic: first.topic, symptom: symptom(first), faulty_write, consequence })
     }
 
@@ -102,7 +107,7 @@ impl FindingKey {
 
     /// Returns whether the hints of another test's first explanation point to another bug with the same symptom.
     pub(crate) fn has_rival(&self, Explanation { hints, .. }: &Explanation) -> bool {
-        self.faulty_write.is_some_and(|wanted| !hints.is_empty() && hints.iter().all(|it| discriminant(it) != wanted))
+        self.faulty_write.is_some_and(|wanted| !hints.is_empty() && hints.iter().all(|it| bug_of(it) != wanted))
     }
 
     /// Returns whether a run in which a node crashes can have this finding.
