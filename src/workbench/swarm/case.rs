@@ -32,7 +32,7 @@ const FEW_OPERATIONS: usize = 8;
 /// that users write. The budget of work stays the same, so only a cheap search gets longer.
 const MAX_RUNS_OF_SEARCH: usize = 2 * MAX_RUNS;
 /// The maximum number of tests that are shrunk for one kind.
-const MAX_SEARCHES: usize = 4;
+const MAX_SEARCHES: usize = 8;
 /// No further search begins once those of a kind have cost this much work, which is about five seconds of CPU time.
 const MAX_WORK_OF_SEARCHES: u64 = 5_000_000;
 
