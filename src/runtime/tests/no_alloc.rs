@@ -368,8 +368,8 @@ fn raft_replication_allocates_only_for_log_growth_and_snapshots() {
         for number in numbers {
             let before = replicas.messages;
             line.clear();
-            let body = format_args!(r#""type":"write","key":{},"value":{number},"msg_id":1"#, number % 10);
-            writeln!(line, r#"{{"src":"c1","dest":"n1","body":{{{body}}}}}"#).expect("writing to a String");
+            line.push_str(r#"{"src":"c1","dest":"n1","body":{"type":"write","#);
+            writeln!(line, r#""key":{},"value":{number},"msg_id":1}}}}"#, number % 10).expect("writing to a String");
             replicas.nodes[1].feed(line.as_bytes());
             replicas.advance(Duration::from_millis(1));
             assert!(replicas.messages > before, "the write must be replicated");
@@ -386,16 +386,8 @@ fn merging_new_operations_allocates_only_as_the_log_doubles() {
     let mut line = String::with_capacity(1 << 12);
     let mut feed = |numbers: std::ops::Range<u64>| {
         for number in numbers {
-            let first = 5 * number;
-            let ops = format_args!(
-                r#"{},{},"text {}",{{"key":[{}]}},-{}"#,
-                first + 1,
-                first + 2,
-                first + 3,
-                first + 4,
-                first + 5
-            );
-            gossip(&mut node, &mut line, number, first + 1..first + 6, ops);
+            let [a, b, c, d, e] = [1, 2, 3, 4, 5].map(|offset| 5 * number + offset);
+            gossip(&mut node, &mut line, number, a..e + 1, format_args!(r#"{a},{b},"text {c}",{{"key":[{d}]}},-{e}"#));
         }
     };
     feed(0..1000);

@@ -187,7 +187,8 @@ mod tests {
     #[test]
     fn the_summary_of_a_failed_run_lists_its_findings() {
         let config = &TestConfig { seed: 7, ..TestConfig::default() };
-        let assessment = Some(&assess_results(undecided_results(), false));
+        let undecided = assess_results(undecided_results(), false);
+        let assessment = Some(&undecided);
         let explained = &[String::new(), "lost: 4 is lost".to_owned()];
         let text = RunSummary { config, assessment, broken: None, explained }.text();
         let workload = config.workload.name();

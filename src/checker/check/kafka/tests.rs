@@ -101,7 +101,7 @@ fn the_order_within_a_transaction_is_checked() {
     let sends = |second: i64| format!("0 ok txn [[:send 9 [0 1]] [:send 9 [{second} 2]]]");
     let between = "1 ok send [[:send 9 [3 3]]]";
     let poll = |pairs: &str| format!("9 ok poll [[:poll {{9 [{pairs}]}}]]");
-    let skipped = results(&[&sends(4), between, &poll("[0 1] [3 3] [4 2]")]);
+    let skipped = results(&[sends(4).as_str(), between, &poll("[0 1] [3 3] [4 2]")]);
     assert_eq!(skipped.get("error-types").map(ToString::to_string).as_deref(), Some("(:int-send-skip)"));
     assert_eq!(Verdict::of(&skipped), Verdict::True, "int-send-skip is allowed");
     let back = "0 ok txn [[:send 9 [5 1]] [:send 9 [4 2]]]";

@@ -111,7 +111,7 @@ fn direct_mode_resumes_after_a_heal_whichever_message_is_lost() {
 
 #[test]
 fn a_node_that_does_not_respond_is_sent_at_most_a_hundred_kilobytes_a_second() {
-    const MINUTE: Duration = Duration::from_mins(1);
+    const MINUTE: Duration = Duration::from_secs(60);
     let mut node = BareNode::<RecordingNode>::with_options(Settings::default());
     node.feed(init(0, 2).as_bytes());
     let operation = "x".repeat(4_000);

@@ -160,7 +160,7 @@ impl CycleCounter {
 
 /// `bti c`, which marks a valid call target for CPUs with branch target identification.
 const BEGIN: u32 = 0xd503_245f;
-const RETURN: u32 = 0xd65f_03c0;
+const RET: u32 = u32::from_le_bytes(RETURN);
 const NOP: u32 = 0xd503_201f;
 
 /// The common tail of [`read_clock`] and [`budgeted`]. It copies the time of clock w0 from the table at x3 to the
@@ -173,10 +173,10 @@ const COPY_TIME: &[u32] = &[
     0xa940_1464, // copy: ldp x4, x5, [x3]
     0xa900_1424, // stp x4, x5, [x1]
     0x5280_0000, // mov w0, #0
-    RETURN,
+    RET,
     0x5280_0e28, // system: mov w8, #113
     0xd400_0001, // svc #0
-    RETURN,
+    RET,
 ];
 
 /// Returns the code for `clock_gettime`, with the clock ID in w0 and the output pointer in x1. Clocks 0 and 5 read the
@@ -243,9 +243,9 @@ impl Function {
                 code(&[BEGIN, 0x1400_0000 | distance & 0x03ff_ffff])
             }
             // mov w8, number; svc #0; ret
-            Self::System(number) => code(&[BEGIN, 0x5280_0008 | u32::from(number) << 5, 0xd400_0001, RETURN]),
+            Self::System(number) => code(&[BEGIN, 0x5280_0008 | u32::from(number) << 5, 0xd400_0001, RET]),
             // mov x0, -ENOSYS; ret
-            Self::Missing => code(&[BEGIN, 0x9280_04a0, RETURN]),
+            Self::Missing => code(&[BEGIN, 0x9280_04a0, RET]),
         }
     }
 }

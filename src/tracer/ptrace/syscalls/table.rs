@@ -46,7 +46,7 @@ const FCNTL_WITH_PID: Trap = Trap::If(&[&[Test::Is(1, &pids::COMMANDS)]]);
 const SIMULATED_IOCTL: Trap = Trap::If(&[
     &[Test::Is(1, &[libc::FIONREAD as u32, libc::TIOCOUTQ as u32])],
     &[Test::Is(1, &CLONE_REQUESTS)],
-    &[Test::Within(1, *INTERFACE_REQUESTS.start(), *INTERFACE_REQUESTS.end())],
+    &[const { Test::Within(1, *INTERFACE_REQUESTS.start(), *INTERFACE_REQUESTS.end()) }],
 ]);
 const CPU_CLOCK: Trap = Trap::If(&[&[Test::HasAny(0, i32::MIN)]]);
 const WITH_TIMEOUT: Trap = Trap::If(&[&[Test::IsNotNull(3)]]);
