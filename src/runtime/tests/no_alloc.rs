@@ -414,8 +414,13 @@ fn storing_records_allocates_nothing() {
 }
 
 /// Wraps an engine and samples the thread's allocation count whenever the event loop delivers lines.
+///
+/// Timers have buffers to warm up too, such as those of a gossip round. The engine's clock therefore advances by a
+/// millisecond per line, so that the same timers fire during the warm-up at any speed of the machine.
 struct Metered<N: Node> {
     engine: Engine<N>,
+    /// The time on the event loop's clock at which its latest deadline fired.
+    fired_at: Time,
     lines: usize,
     warm: Option<u64>,
     last: u64,
@@ -434,21 +439,30 @@ const WARM_UP_REQUESTS: usize = ROUND_TRIPS + FIRST_FLOOD;
 const TOTAL_REQUESTS: usize = WARM_UP_REQUESTS + FLOODS * (ROUND_TRIPS + FLOOD);
 
 impl<N: Node> StateMachine for Metered<N> {
-    fn on_lines(&mut self, buffer: &mut [u8], lines: usize, now: Time) {
+    fn on_lines(&mut self, buffer: &mut [u8], lines: usize, _: Time) {
         self.last = allocations::allocation_count();
         if self.lines > WARM_UP_REQUESTS {
             self.warm.get_or_insert(self.last);
         }
-        self.lines += memchr::memchr_iter(b'\n', &buffer[..lines]).count();
-        self.engine.on_lines(buffer, lines, now);
+        let mut start = 0;
+        while let Some(newline) = memchr::memchr(b'\n', &buffer[start..lines]) {
+            self.lines += 1;
+            let now = Time::from_millis(self.lines as u64);
+            self.engine.on_lines(&mut buffer[start..], newline + 1, now);
+            if self.engine.next_deadline().is_some_and(|at| at <= now) {
+                self.engine.on_deadline(now);
+            }
+            start += newline + 1;
+        }
     }
 
     fn on_deadline(&mut self, now: Time) {
-        self.engine.on_deadline(now);
+        self.fired_at = now;
     }
 
+    /// Gives the event loop deadlines to wait for as long as the engine has any.
     fn next_deadline(&self) -> Option<Time> {
-        self.engine.next_deadline()
+        self.engine.next_deadline().map(|_| self.fired_at + Duration::from_millis(1))
     }
 
     fn output(&mut self) -> &mut Vec<u8> {
@@ -491,7 +505,7 @@ fn cost_of_serving<N: Node<Options: Default>>(body: &'static str) -> u64 {
     let (replies, output) = pipe().expect("a pipe is available");
     let client = thread::spawn(move || send_requests(requests, replies, body));
     let config = EngineConfig { incarnation: EPOCH, seed: 7, options: N::Options::default() };
-    let mut machine = Metered { engine: Engine::<N>::new(config), lines: 0, warm: None, last: 0 };
+    let mut machine = Metered { engine: Engine::<N>::new(config), fired_at: Time::ZERO, lines: 0, warm: None, last: 0 };
     event_loop::serve(input.as_fd(), output.as_fd(), &mut machine).expect("the event loop succeeds");
     client.join().expect("every request must get a reply");
     assert_eq!(machine.lines, TOTAL_REQUESTS + 1);
