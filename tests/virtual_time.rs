@@ -46,6 +46,23 @@ fn the_same_seed_gives_the_same_bytes_and_another_seed_different_ones() {
     }
 }
 
+/// Maelstrom copies message bodies into `messages.svg` without escaping them (protocol §7).
+#[test]
+fn no_built_in_node_sends_a_character_that_xml_reserves() {
+    for workload in WORKLOADS.map(|options| options.split(' ').nth(1).expect("the name follows -w")) {
+        let options = format!(
+            "-w {workload} --node-count 3 --concurrency 2n --time-limit 10 --rate 30 --latency 50 --loss 0.05 \
+             --nemesis kill,partition --nemesis-interval 2 --experiments 0"
+        );
+        let journal = run(&options, 1).1.pop().expect("the journal is the last file");
+        let mut messages = Vec::with_capacity(1 << 24);
+        ruzstd::decoding::FrameDecoder::new().decode_all_to_vec(&journal, &mut messages).expect("decompress");
+        let messages = String::from_utf8(messages).expect("JSON is UTF-8");
+        assert!(messages.contains("init_ok"), "{workload}: the journal has no bodies");
+        assert_eq!(messages.lines().find(|message| message.contains(['&', '<', '>'])), None, "{workload}");
+    }
+}
+
 #[test]
 #[expect(clippy::cast_precision_loss, reason = "there are only hundreds of operations")]
 fn clients_continue_until_the_time_limit_under_any_nemesis() {

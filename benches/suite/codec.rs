@@ -118,7 +118,7 @@ fn messages() -> Vec<(&'static str, Value, u64)> {
     let run: Vec<_> = (1_000_000..1_000_050_u64).collect();
     let checksums = (run.iter().sum(), (0..1000_u64).sum());
     let gossip = json!({
-        "type": "gossip", "at": 1_763_838_000_123_456_u64, "meta": "%_e~2k%U&U#l%", "follows": 0, "ops": run,
+        "type": "gossip", "at": 1_763_838_000_123_456_u64, "meta": "%_e~2k%U!U#l%", "follows": 0, "ops": run,
     });
     let known: Vec<_> = (0..1000_u64).collect();
     vec![
@@ -225,7 +225,7 @@ fn write(criterion: &mut Criterion) {
     write_one(criterion, "echo_ok", &Outgoing { src, dest, body: echo });
     let read = ReadOk { r#type: "read_ok", in_reply_to: 5, messages: &known };
     write_one(criterion, "read_ok_1000", &Outgoing { src, dest, body: read });
-    let gossip = Gossip { r#type: "gossip", at: 1_763_838_000_123_456, meta: "%_e~2k%U&U#l%", ops: &run };
+    let gossip = Gossip { r#type: "gossip", at: 1_763_838_000_123_456, meta: "%_e~2k%U!U#l%", ops: &run };
     write_one(criterion, "gossip_50", &Outgoing { src, dest: "n8", body: gossip });
 }
 

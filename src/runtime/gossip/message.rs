@@ -1,7 +1,7 @@
 //! The messages between gossip replicas, and their JSON encoding.
 //!
 //! ```json
-//! {"type":"gossip", "ops":"[12,7,15]", "at":1763838000123456, "meta":"%_e~2w&&&&#l%", "follows":0}
+//! {"type":"gossip", "ops":"[12,7,15]", "at":1763838000123456, "meta":"%_e~2w!!!!#l%", "follows":0}
 //! ```
 //!
 //! * `at`: the sender's clock, in microseconds like all other times.

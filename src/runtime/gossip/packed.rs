@@ -1,23 +1,36 @@
 //! Packs a series of integers into a JSON string.
 //!
 //! A JSON parser spends more than a hundred instructions on each number, and almost none on a character of a string.
-//! The encoding resembles LEB128, but uses only characters that need no escape. While a number is 57 or more, its
-//! lowest five bits are written as one of the characters `_` to `~`. The rest is written as one of `#` to `[`.
+//! The encoding resembles LEB128. While a number is 57 or more, its lowest five bits are written as one of the
+//! characters `_` to `~`. The rest is written as a character of [`LAST`].
+//!
+//! No character needs an escape in JSON or in XML, because Maelstrom copies message bodies into an SVG file without
+//! escaping them (protocol §7).
 
-/// The characters that end a number, as the first one and their count.
-const LAST: (u8, u8) = (b'#', 57);
-/// The characters that precede the end of a number.
-const INNER: (u8, u8) = (b'_', 1 << INNER_BITS);
+/// The characters that end a number, in the order of their values.
+const LAST: &[u8; 57] = b"#$%!'()*+,-./0123456789:;^=]?@ABCDEFGHIJKLMNOPQRSTUVWXYZ[";
+/// The inverse of [`LAST`]. Any other byte has a negative value.
+const LAST_VALUES: &[i8; 256] = &{
+    let (mut values, mut value) = ([-1; 256], 0_u8);
+    while (value as usize) < LAST.len() {
+        values[LAST[value as usize] as usize] = value.cast_signed();
+        value += 1;
+    }
+    values
+};
+/// The first of the consecutive characters that precede the end of a number.
+const FIRST_INNER: u8 = b'_';
 const INNER_BITS: u32 = 5;
+const INNER_COUNT: u8 = 1 << INNER_BITS;
 
 /// Appends a number.
 #[inline]
 pub(super) fn pack(out: &mut Vec<u8>, mut number: u64) {
-    while number >= LAST.1.into() {
-        out.push(INNER.0 + number.to_le_bytes()[0] % INNER.1);
+    while number >= LAST.len() as u64 {
+        out.push(FIRST_INNER + number.to_le_bytes()[0] % INNER_COUNT);
         number >>= INNER_BITS;
     }
-    out.push(LAST.0 + number.to_le_bytes()[0]);
+    out.push(LAST[usize::from(number.to_le_bytes()[0])]);
 }
 
 /// Appends the difference between `number` and `base`, with the sign in the lowest bit (zigzag encoding).
@@ -27,10 +40,10 @@ pub(super) fn pack_relative(out: &mut Vec<u8>, number: u64, base: u64) {
     pack(out, ((difference << 1) ^ (difference >> 63)).cast_unsigned());
 }
 
-/// Returns the value of a character, if the character belongs to the given set.
+/// Returns the value of a character, if the character precedes the end of a number.
 #[inline]
-fn digit(byte: u64, (first, count): (u8, u8)) -> Option<u64> {
-    Some(byte.wrapping_sub(first.into())).filter(|digit| *digit < count.into())
+fn inner_digit(byte: u8) -> Option<u64> {
+    Some(u64::from(byte).wrapping_sub(FIRST_INNER.into())).filter(|digit| *digit < INNER_COUNT.into())
 }
 
 /// The unread part of a packed string.
@@ -44,12 +57,12 @@ impl Packed<'_> {
     #[expect(clippy::inline_always, reason = "most numbers have one character, which costs less than a call")]
     pub(super) fn number(&mut self) -> Option<u64> {
         let (mut number, mut scale) = (0_u64, 1_u64);
-        let mut byte = u64::from(*self.0.split_off_first()?);
-        while let Some(inner) = digit(byte, INNER) {
+        let mut byte = *self.0.split_off_first()?;
+        while let Some(inner) = inner_digit(byte) {
             (number, scale) = (number | inner.wrapping_mul(scale), scale << INNER_BITS);
-            byte = u64::from(*self.0.split_off_first()?);
+            byte = *self.0.split_off_first()?;
         }
-        Some(number | digit(byte, LAST)?.wrapping_mul(scale))
+        Some(number | u64::try_from(LAST_VALUES[usize::from(byte)]).ok()?.wrapping_mul(scale))
     }
 
     /// Reads a number that [`pack_relative`] wrote.
@@ -72,7 +85,7 @@ mod tests {
             let mut text = Vec::new();
             pack(&mut text, number);
             pack_relative(&mut text, number, 1_000);
-            assert!(text.iter().all(|byte| byte.is_ascii_graphic() && !needs_escape(*byte)));
+            assert!(text.iter().all(|byte| byte.is_ascii_graphic() && !needs_escape(*byte) && !b"&<>".contains(byte)));
             let mut packed = Packed(&text);
             assert_eq!([packed.number(), packed.relative(1_000), packed.number()], [Some(number), Some(number), None]);
         }
@@ -80,7 +93,7 @@ mod tests {
 
     #[test]
     fn unfinished_numbers_and_foreign_characters_are_rejected() {
-        for text in ["a", " #", "\"#", "\\#", "^#", "a\u{7f}#", "é#"] {
+        for text in ["a", " #", "\"#", "\\#", "&#", "a\u{7f}#", "é#"] {
             assert_eq!(Packed(text.as_bytes()).number(), None, "{text}");
         }
     }

@@ -5,6 +5,9 @@
 use std::borrow::Cow;
 use std::fmt::{self, Write as _};
 
+/// The characters that end a number, in the order of their values.
+const LAST: &[u8] = b"#$%!'()*+,-./0123456789:;^=]?@ABCDEFGHIJKLMNOPQRSTUVWXYZ[";
+
 /// Identifies a run of operations. The incarnation is relative to the sender's.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Label {
@@ -48,7 +51,7 @@ const fn signed(zigzag: u64) -> i64 {
 fn write_number(f: &mut fmt::Formatter<'_>, number: u64) -> fmt::Result {
     let low = number.to_le_bytes()[0];
     if number < 57 {
-        return f.write_char(char::from(b'#' + low));
+        return f.write_char(char::from(LAST[usize::from(low)]));
     }
     f.write_char(char::from(b'_' + low % 32))?;
     write_number(f, number / 32)
@@ -56,8 +59,8 @@ fn write_number(f: &mut fmt::Formatter<'_>, number: u64) -> fmt::Result {
 
 fn read_number(text: &mut std::str::Bytes<'_>) -> u64 {
     match text.next().expect("a number follows") {
-        byte @ b'#'..=b'[' => u64::from(byte - b'#'),
-        byte => u64::from(byte - b'_') + 32 * read_number(text),
+        byte @ b'_'..=b'~' => u64::from(byte - b'_') + 32 * read_number(text),
+        byte => LAST.iter().position(|last| *last == byte).expect("the character is in the alphabet") as u64,
     }
 }
 
