@@ -12,8 +12,9 @@
 //! one millisecond late. On Linux, a busy node waits for a timerfd instead of a timeout, which is cheaper.
 //!
 //! The loop never changes the flags of stdin or stdout, which other programs may share. On Linux that costs no system
-//! call per message. Elsewhere, a `poll` precedes each non-blocking read or write. If stdout is the same pipe, socket
-//! or terminal as stderr, writes block, so that a log line cannot split a message.
+//! call per message. On macOS, a `poll` precedes each non-blocking read or write. A pipe then gets as much of a batch
+//! as it has room for, but a socket, a named pipe or a terminal gets 512 bytes per write. If stdout is the same pipe,
+//! socket or terminal as stderr, writes block, so that a log line cannot split a message.
 //!
 //! Line length is bounded by [`MAX_LINE`](crate::wire::MAX_LINE), the work per wake-up by [`READS_PER_WAKE`], and
 //! buffered output by [`PENDING_LIMIT`].
@@ -137,7 +138,7 @@ impl<'fd> EventLoop<'fd> {
         Ok(Self {
             poll: Poll::new()?,
             events: Events::with_capacity(4),
-            alarm: Alarm::default(),
+            alarm: Alarm::new(),
             input: Input::open(input)?,
             output: Output::open(output)?,
             storage,

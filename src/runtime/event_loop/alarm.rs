@@ -4,6 +4,7 @@
 //! keeps running from one wait to the next, but setting it costs a system call. The alarm is therefore set only when
 //! input keeps arriving before the deadline.
 
+use super::nonblocking::has_linux_io;
 use crate::time::Time;
 use mio::Registry;
 use std::io;
@@ -16,6 +17,8 @@ const WAITS_BEFORE_ALARM: u32 = 16;
 /// A kernel timer that mio reports with the token [`ALARM`](super::ALARM).
 #[derive(Debug, Default)]
 pub(super) struct Alarm {
+    /// Whether the system has timerfds.
+    is_available: bool,
     /// The timerfd, which is created on first use.
     #[cfg(target_os = "linux")]
     fd: Option<std::os::fd::OwnedFd>,
@@ -26,6 +29,10 @@ pub(super) struct Alarm {
 }
 
 impl Alarm {
+    pub(super) fn new() -> Self {
+        Self { is_available: has_linux_io(), ..Self::default() }
+    }
+
     /// Returns the timeout of a wait for `deadline`, or `None` if the alarm will end the wait in time. The alarm is
     /// never postponed, so it may end the wait early.
     pub(super) fn timeout(
@@ -42,7 +49,7 @@ impl Alarm {
         if self.waits >= WAITS_BEFORE_ALARM && !delay.is_zero() {
             self.waits = 0;
             // The alarm is only an optimization. If the system refuses it, the timeout still works.
-            if self.set(delay, registry).is_ok() {
+            if self.is_available && self.set(delay, registry).is_ok() {
                 self.rings_at = Some(deadline);
                 return None;
             }
@@ -101,7 +108,7 @@ mod tests {
     }
 
     fn start() -> (Alarm, Poll) {
-        (Alarm::default(), Poll::new().expect("epoll is available"))
+        (Alarm::new(), Poll::new().expect("epoll is available"))
     }
 
     #[test]

@@ -11,11 +11,18 @@ use std::io::IsTerminal as _;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 
 const IS_LINUX: bool = cfg!(target_os = "linux");
-/// The number of bytes that a pipe accepts without blocking once `poll` has reported it as writable.
-const PIPE_BUF: usize = if IS_LINUX { 4096 } else { 512 };
+/// The number of bytes that a stream accepts without blocking once `poll` has reported it as writable. It is the
+/// smallest `PIPE_BUF` that POSIX allows, and that of macOS.
+const MIN_WRITABLE: usize = 512;
 /// Linux's major device number of `/dev/tty`, `/dev/console` and `/dev/ptmx`. Opening one of these again may give a
 /// different terminal.
 const TERMINAL_ALIASES: u32 = 5;
+
+/// Returns whether the event loop may use the features that only Linux has. Our tests set `GLOOMERS_PORTABLE_IO` to run
+/// the code for macOS on Linux.
+pub(super) fn has_linux_io() -> bool {
+    IS_LINUX && !(cfg!(feature = "testing") && std::env::var_os("GLOOMERS_PORTABLE_IO").is_some())
+}
 
 /// A way to read or write a descriptor that fails with [`Errno::AGAIN`] instead of waiting for the other end.
 #[derive(Debug)]
@@ -30,8 +37,9 @@ pub(super) enum NonBlocking<'fd> {
 pub(super) enum Shared<'fd> {
     /// A socket, which accepts `MSG_DONTWAIT` with each call.
     Socket(BorrowedFd<'fd>),
-    /// The portable fallback, which calls `poll` before each read or write. It can still block if another process gets
-    /// in between the two calls, or if a terminal has room for only a part of a write.
+    /// The portable fallback, which calls `poll` before each read or write, and writes no more than is known to fit. It
+    /// can still block if another process gets in between the calls, or if a terminal has room for only a part of a
+    /// write.
     PollFirst(BorrowedFd<'fd>),
 }
 
@@ -46,7 +54,7 @@ impl<'fd> NonBlocking<'fd> {
         let file_type = FileType::from_raw_mode(file.st_mode);
         Ok(if file_type == FileType::Socket {
             // On macOS, `send` may block despite `MSG_DONTWAIT`.
-            Some(Self::Shared(if IS_LINUX { Shared::Socket(fd) } else { Shared::PollFirst(fd) }))
+            Some(Self::Shared(if has_linux_io() { Shared::Socket(fd) } else { Shared::PollFirst(fd) }))
         } else if file_type == FileType::Fifo || fd.is_terminal() {
             Some(reopen(fd, &file, access).map_or(Self::Shared(Shared::PollFirst(fd)), Self::Reopened))
         } else {
@@ -88,7 +96,11 @@ impl Shared<'_> {
             Self::Socket(fd) => send(fd, bytes, SendFlags::DONTWAIT),
             Self::PollFirst(fd) => {
                 check_ready(*fd, PollFlags::OUT)?;
-                write(fd, &bytes[..bytes.len().min(PIPE_BUF)])
+                if bytes.len() <= MIN_WRITABLE {
+                    return write(fd, bytes);
+                }
+                let room = room_in_pipe(*fd).unwrap_or(0).clamp(MIN_WRITABLE, bytes.len());
+                write(fd, &bytes[..room])
             }
         }
     }
@@ -96,7 +108,7 @@ impl Shared<'_> {
 
 /// Opens a pipe or a terminal again. This needs Linux, `/proc` and permission: another user's pipe is refused.
 fn reopen(fd: BorrowedFd<'_>, file: &Stat, access: OFlags) -> Option<OwnedFd> {
-    if !IS_LINUX || major(file.st_rdev) == TERMINAL_ALIASES {
+    if !has_linux_io() || major(file.st_rdev) == TERMINAL_ALIASES {
         return None;
     }
     let flags = access | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
@@ -109,6 +121,28 @@ fn check_ready(fd: BorrowedFd<'_>, event: PollFlags) -> Result<()> {
         0 => Err(Errno::AGAIN),
         _ => Ok(()),
     }
+}
+
+/// Returns a lower bound on the number of bytes that a writable pipe accepts, or `None` if `fd` is not a pipe.
+#[cfg(target_os = "linux")]
+fn room_in_pipe(fd: BorrowedFd<'_>) -> Option<usize> {
+    let capacity = rustix::pipe::fcntl_getpipe_size(fd).ok()?;
+    let unread = usize::try_from(rustix::io::ioctl_fionread(fd).ok()?).ok()?;
+    let page = usize::try_from(fstat(fd).ok()?.st_blksize).ok()?;
+    // Linux fills a pipe in pages, and starts a new page if a write does not fit into the last one. Apart from the page
+    // that is being read, any two neighboring pages therefore hold more than one page of data.
+    let used = 2 * unread.checked_next_multiple_of(page)?;
+    Some(capacity.saturating_sub(used).max(page))
+}
+
+/// Returns the number of bytes that a pipe accepts, or `None` if the system does not report it.
+#[cfg(not(target_os = "linux"))]
+fn room_in_pipe(fd: BorrowedFd<'_>) -> Option<usize> {
+    // On macOS, the block size of an anonymous pipe is its capacity, and its size is the number of unread bytes. See
+    // `pipe_stat` in xnu's `sys_pipe.c`. A named pipe differs, and has a device number.
+    let is_anonymous = |file: &Stat| FileType::from_raw_mode(file.st_mode) == FileType::Fifo && file.st_dev == 0;
+    let pipe = fstat(fd).ok().filter(|file| cfg!(target_os = "macos") && is_anonymous(file))?;
+    usize::try_from(pipe.st_blksize).ok()?.checked_sub(pipe.st_size.try_into().ok()?)
 }
 
 #[cfg(test)]
@@ -136,6 +170,23 @@ mod tests {
             let written = until_blocked(|| Shared::PollFirst(to.as_fd()).write(&buffer));
             assert!(written > 0);
             assert_eq!(until_blocked(|| reader.read(&mut buffer)), written);
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn a_writable_pipe_accepts_as_many_bytes_as_the_fallback_expects(
+            lengths in proptest::collection::vec(1..5_000_usize, 0..20), drained in 0..9_000_usize,
+        ) {
+            let ((from, to), mut buffer) = (std::io::pipe()?, vec![0; 1 << 22]);
+            // A write that would have blocked is now short instead.
+            rustix::fs::fcntl_setfl(&to, OFlags::NONBLOCK)?;
+            let written: usize = lengths.iter().filter_map(|length| write(&to, &buffer[..*length]).ok()).sum();
+            read(&from, &mut buffer[..drained.min(written)])?;
+            while check_ready(to.as_fd(), PollFlags::OUT).is_ok() {
+                let room = room_in_pipe(to.as_fd()).expect("the system reports the room").max(MIN_WRITABLE);
+                assert_eq!(write(&to, &buffer[..room]), Ok(room));
+            }
         }
     }
 

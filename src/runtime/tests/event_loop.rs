@@ -7,4 +7,6 @@ mod descriptors;
 mod echo;
 mod flags;
 mod long_lines;
+#[cfg(target_os = "linux")]
+mod portable;
 mod timers;
