@@ -2,6 +2,7 @@
 //!
 //! epoll rounds its timeout up to whole milliseconds, which would make every delivery late. The loop therefore sleeps
 //! in `ppoll`, which has nanosecond resolution, on the epoll descriptor itself, and uses epoll only to fetch events.
+//! macOS has no `ppoll`, but kqueue has that resolution, so the loop sleeps in mio there.
 
 #![expect(clippy::disallowed_methods, reason = "this module provides the real clock to the test")]
 
@@ -108,14 +109,26 @@ impl<'a> Processes<'a> {
         })
     }
 
-    /// Handles pending events, reading a bounded amount from each pipe. Returns whether the test has anything to react
-    /// to.
-    fn handle_events(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<bool, Halt> {
-        let Self { poll, events, children, dead, chunk, started, interrupts, .. } = self;
-        match poll.poll(events, Some(Duration::ZERO)) {
-            Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error.into()),
-            Ok(()) | Err(_) => {}
+    /// Waits up to `timeout` for events, and stores them in `self.events`.
+    fn fetch_events(&mut self, mut timeout: Option<Duration>) -> io::Result<()> {
+        if cfg!(target_os = "linux") && timeout != Some(Duration::ZERO) {
+            let precise = timeout.replace(Duration::ZERO).and_then(|timeout| Timespec::try_from(timeout).ok());
+            let mut epoll = [PollFd::from_borrowed_fd(self.poll.registry().as_fd(), PollFlags::IN)];
+            match rustix::event::poll(&mut epoll, precise.as_ref()) {
+                Ok(_) | Err(rustix::io::Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
+            }
         }
+        match self.poll.poll(&mut self.events, timeout) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
+            polled => polled,
+        }
+    }
+
+    /// Handles the fetched events, reading a bounded amount from each pipe. Returns whether the test has anything to
+    /// react to.
+    fn handle_events(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Result<bool, Halt> {
+        let Self { events, children, dead, chunk, started, interrupts, .. } = self;
         let mut has_activity = false;
         for event in events.iter() {
             if event.token() == INTERRUPTED {
@@ -200,7 +213,9 @@ impl Cluster for Processes<'_> {
         if self.unwritten.take().is_some() {
             self.children.iter_mut().flatten().for_each(Child::flush);
         }
+        let mut timeout = Some(Duration::ZERO);
         loop {
+            self.fetch_events(timeout)?;
             let next_poll = self.assertions.as_mut().map(|files| files.poll(since(self.started)));
             if self.handle_events(on_line)? {
                 return Ok(());
@@ -209,16 +224,11 @@ impl Cluster for Processes<'_> {
             if left == Some(Duration::ZERO) {
                 return Ok(());
             }
-            if self.children.iter().flatten().any(|child| child.stderr.ready) {
-                continue;
-            }
-            let left = left.into_iter().chain(next_poll.map(|next| next.since(self.now()))).min();
-            let left = left.and_then(|left| Timespec::try_from(left).ok());
-            let mut epoll = [PollFd::from_borrowed_fd(self.poll.registry().as_fd(), PollFlags::IN)];
-            match rustix::event::poll(&mut epoll, left.as_ref()) {
-                Ok(_) | Err(rustix::io::Errno::INTR) => {}
-                Err(error) => return Err(io::Error::from(error).into()),
-            }
+            timeout = if self.children.iter().flatten().any(|child| child.stderr.ready) {
+                Some(Duration::ZERO)
+            } else {
+                left.into_iter().chain(next_poll.map(|next| next.since(self.now()))).min()
+            };
         }
     }
 
