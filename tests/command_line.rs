@@ -169,9 +169,11 @@ fn explain_shows_the_error_of_a_test_that_could_not_start() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let explain = || gloomers(folder.path(), &["explain"]).1;
     for is_first in [true, false] {
-        // `/bin/true` exits without replying to `init`.
-        let (status, text) =
-            gloomers(folder.path(), &["test", "-w", "echo", "--time-limit", "1", "--bin", "/bin/true"]);
+        // The shell exits without replying to `init`.
+        let (status, text) = gloomers(
+            folder.path(),
+            &["test", "-w", "echo", "--time-limit", "1", "--bin", "/bin/sh", "--", "-c", "exit"],
+        );
         assert_eq!(status, Some(255), "{text}");
         let error = text.lines().find_map(|line| line.strip_prefix("The test could not be run: ")).expect("an error");
         let explained = explain();

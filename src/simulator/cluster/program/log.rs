@@ -146,11 +146,12 @@ mod tests {
 
     #[test]
     fn a_write_error_marks_the_log_as_incomplete() {
-        let mut log = LogFile::open("/dev/full".as_ref());
+        let read_only = File::open("/dev/null").expect("open /dev/null");
+        let mut log = LogFile { state: LogState::Open(read_only, MAX_LOG_BYTES), dropped: 0 };
         log.write(b"lost\n");
         log.write(b"too\n");
         assert!(
-            matches!(log.incomplete(), Some(Incomplete::Broken(error)) if error.contains("No space")),
+            matches!(log.incomplete(), Some(Incomplete::Broken(error)) if error.contains("Bad file descriptor")),
             "{:?}",
             log.incomplete()
         );
