@@ -17,9 +17,10 @@ const PATIENT: [(&str, &str); 2] = [("GLOOMERS_PROGRESS_DELAY", "1e6"), ("GLOOME
 /// The folder in `target` where tests may keep files from one run to the next.
 pub(crate) const CACHE: &str = env!("CARGO_TARGET_TMPDIR");
 
-/// The interpreter that `python3` starts. A version manager's shim forks dozens of times before it gets there.
+/// The interpreter that `python3` starts, without the start-up hooks of the machine's packages, and without a version
+/// manager's shim, which forks dozens of times.
 pub(crate) static PYTHON: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
-    let output = Command::new("python3").args(["-c", "import sys; print(sys.executable)"]).output().ok()?;
+    let output = Command::new("python3").args(["-c", include_str!("plain_python.py"), CACHE]).output().ok()?;
     let path = PathBuf::from(String::from_utf8(output.stdout).ok()?.trim_end());
     path.is_file().then_some(path)
 });
@@ -32,6 +33,7 @@ static ENVIRONMENT: LazyLock<Vec<(&str, Option<OsString>)>> = LazyLock::new(|| {
         // Python would otherwise write to the source tree, and its first run would differ from its second.
         ("PYTHONDONTWRITEBYTECODE", Some("1".into())),
         ("PYTHONUNBUFFERED", None),
+        ("RUST_BACKTRACE", None),
     ];
     variables.extend(PATIENT.map(|(name, value)| (name, Some(value.into()))));
     // Go and Chromium refuse to work without these folders, which are in the home folder by default.
@@ -46,16 +48,11 @@ fn folders(variable: &str) -> Vec<PathBuf> {
     env::var_os(variable).iter().flat_map(env::split_paths).collect()
 }
 
-/// Returns `PATH` with the folder of [`PYTHON`] ahead of its shim. `/usr/sbin` comes last, because Debian installs some
-/// servers there, but does not put it in the `PATH` of an ordinary user.
+/// Returns `PATH` with the folder of [`PYTHON`] first. `/usr/sbin` comes last, because Debian installs some servers
+/// there, but does not put it in the `PATH` of an ordinary user.
 fn search_path() -> OsString {
-    let mut path = folders("PATH");
-    let shim = path.iter().position(|folder| folder.join("python3").is_file());
-    if let (Some(shim), Some(folder)) = (shim, PYTHON.as_deref().and_then(Path::parent))
-        && path[shim] != folder
-    {
-        path.insert(shim, folder.to_owned());
-    }
+    let mut path = Vec::from_iter(PYTHON.as_deref().and_then(Path::parent).map(Path::to_owned));
+    path.extend(folders("PATH"));
     path.push("/usr/sbin".into());
     env::join_paths(path).expect("no folder contains the separator")
 }
