@@ -64,6 +64,10 @@ if (platform) {
   cpSync(join(here, "gloomers.js"), join(contents, "gloomers.js"));
   chmodSync(join(contents, "gloomers.js"), 0o755);
 }
+for (const license of ["LICENSE-MIT", "LICENSE-APACHE"]) {
+  cpSync(join(here, "../..", license), join(contents, license));
+  manifest.files.push(license);
+}
 writeFileSync(join(contents, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
 writeFileSync(join(contents, "README.md"), readme);
 mkdirSync(folder, { recursive: true });
