@@ -9,4 +9,10 @@ if repository=$(packaging/repository) && GLOOMERS_RELEASE=$repository/releases/d
 fi
 [[ -z ${VERSION:-} ]] || exit 1
 echo "Release $version is not available; building it from source"
+# The reusable workflow puts this checkout inside the caller's. Build a copy, so that the caller's rust-toolchain.toml
+# and .cargo/config.toml do not apply.
+copy=$(mktemp -d)
+trap 'rm -rf "$copy"' EXIT
+tar -cf - --exclude ./target --exclude ./.git . | tar -xf - -C "$copy"
+cd "$copy"
 cargo install --locked --path . --bin gloomers --root ~/.local

@@ -75,7 +75,16 @@ jobs:
           NAME: ${{ inputs.artifact }}
           SHARD: ${{ matrix.shard }}
         run: echo "artifact=$NAME-${SHARD//\//-of-}" >>"$GITHUB_OUTPUT"
-      - uses: $/ # the action from the same repository and commit as this file
+      # The `job` context names the repository and the commit of this file, whereas `github` names the caller's.
+      # actionlint 1.7.12 predates these two properties, so they are read through JSON.
+      - name: Check out the action
+        uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          repository: ${{ fromJSON(toJSON(job)).workflow_repository }}
+          ref: ${{ fromJSON(toJSON(job)).workflow_sha }}
+          path: .gloomers-action
+          persist-credentials: false
+      - uses: ./.gloomers-action # zizmor: ignore[self-repository] the runner rejects `$/` without a path
         with:
           bin: ${{ inputs.bin }}
           tests: ${{ inputs.tests }}
@@ -95,7 +104,14 @@ jobs:
         with:
           pattern: ${{ inputs.artifact }}-+([0-9])-of-+([0-9])
           merge-multiple: true
-      - uses: $/
+      - name: Check out the action
+        uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          repository: ${{ fromJSON(toJSON(job)).workflow_repository }}
+          ref: ${{ fromJSON(toJSON(job)).workflow_sha }}
+          path: .gloomers-action
+          persist-credentials: false
+      - uses: ./.gloomers-action # zizmor: ignore[self-repository] the runner rejects `$/` without a path
         with:
           bin: ${{ inputs.bin }}
           tests: ${{ inputs.tests }}
