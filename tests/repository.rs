@@ -3,5 +3,7 @@
 mod book;
 mod modules;
 mod public_items;
+mod release;
 mod skip;
 mod tidy;
+mod tools;

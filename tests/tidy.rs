@@ -225,7 +225,7 @@ fn every_part_of_the_thorough_checks_is_a_nightly_job() {
 #[test]
 fn the_release_workflow_leaves_the_checkout_clean() {
     let workflow = read(&Path::new(ROOT).join(".github/workflows/release.yml"));
-    let (_, job) = workflow.split_once("\n  publish:").expect("the workflow has that job");
+    let (_, job) = workflow.split_once("\n  github:").expect("the workflow has that job");
     let words: Vec<_> = job.split_whitespace().collect();
     let folders: Vec<_> = words.windows(2).filter(|pair| ["path:", "mkdir"].contains(&pair[0])).collect();
     assert!(!folders.is_empty() && folders.iter().all(|pair| pair[1].starts_with("target/")), "{folders:?}");

@@ -1,15 +1,28 @@
 # Pushing a tag such as v1.2.3 builds the packages for every platform and publishes them to GitHub, crates.io, PyPI and
-# npm. See .github/RELEASING.md.
+# npm. Each registry has a job that skips what is already published, so a failed release can be run again.
+# See .github/RELEASING.md.
 name: Release
 on:
   push:
     tags: ["v*"]
 permissions:
   contents: read
+concurrency: release-${{ github.ref }}
 
 jobs:
+  check:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: packaging/publish check "$GITHUB_REF_NAME"
+      - run: packaging/check-crates
+      - run: cargo publish --dry-run --locked --workspace
+
   build:
     strategy:
+      fail-fast: false
       matrix:
         include:
           - { target: x86_64-unknown-linux-gnu, runner: ubuntu-24.04 }
@@ -42,54 +55,83 @@ jobs:
           TARGET: ${{ matrix.target }}
         run: |
           host=$(rustc -vV | sed -n 's/^host: //p')
+          if [[ $RUNNER_OS == macOS ]]; then command -v go || brew install go; fi
           if [[ $TARGET == "$host" ]]; then packaging/try; fi
+      # The artifacts are later unpacked into one folder in parallel, so no two of them may contain the same file.
+      - name: Keep one copy of the main npm package
+        if: matrix.target != 'x86_64-unknown-linux-gnu'
+        run: rm target/package/gloomers-[0-9]*.tgz
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         with:
           name: packages-${{ matrix.target }}
+          overwrite: true # an earlier attempt may have uploaded it
           path: |
             target/package/*.whl
             target/package/*.tgz
             target/package/*.tar.gz
             target/package/*.sha256
 
-  publish:
-    needs: build
+  github:
+    needs: [check, build]
     runs-on: ubuntu-24.04
     environment: release
     permissions:
-      contents: write # the GitHub release
-      id-token: write # trusted publishing on crates.io, PyPI and npm
+      contents: write # creates the release
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
-          path: target/packages # git ignores target, and cargo publishes only a clean checkout
+          path: target/package
           merge-multiple: true
-      - name: Prepare the release files
-        env:
-          TAG: ${{ github.ref_name }}
-        run: |
-          packaging/release "${TAG#v}" target/packages
-          mkdir target/wheels && mv target/packages/*.whl target/wheels/
-      - name: GitHub
+      - run: packaging/publish github "$GITHUB_REF_NAME"
         env:
           GH_TOKEN: ${{ github.token }}
-          TAG: ${{ github.ref_name }}
-        run: gh release create "$TAG" --verify-tag --generate-notes target/packages/{*.tar.gz,*.sha256,gloomers.rb,install.sh}
-      - name: PyPI
-        uses: pypa/gh-action-pypi-publish@dc37677b2e1c63e2034f94d8a5b11f265b73ba33 # v1.14.2
+
+  pypi:
+    needs: [check, build]
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      id-token: write # trusted publishing
+    steps:
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          path: target/package
+          merge-multiple: true
+      - run: mkdir target/wheels && mv target/package/*.whl target/wheels/
+      - uses: pypa/gh-action-pypi-publish@dc37677b2e1c63e2034f94d8a5b11f265b73ba33 # v1.14.2
         with:
           packages-dir: target/wheels
-      - name: npm
-        run: | # zizmor: ignore[adhoc-packages] npm 11 is the first with trusted publishing
-          npm install --global npm@11
-          # Publish the platform packages first, because the main package depends on them.
-          for package in ./target/packages/gloomers-*-*.tgz ./target/packages/gloomers-[0-9]*.tgz; do
-            npm publish --access public "$package"
-          done
-      - name: crates.io
+          skip-existing: true
+
+  npm:
+    needs: [check, build]
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      contents: read
+      id-token: write # trusted publishing
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          path: target/package
+          merge-multiple: true
+      - run: npm install --global npm@11 # zizmor: ignore[adhoc-packages] npm 11 is the first with trusted publishing
+      - run: packaging/publish npm "$GITHUB_REF_NAME"
+
+  crates:
+    needs: [check, build]
+    runs-on: ubuntu-24.04
+    environment: release
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: packaging/publish crates "$GITHUB_REF_NAME"
         env:
-          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }} # zizmor: ignore[secrets-outside-env,use-trusted-publishing]
-        run: cargo publish --locked
+          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
