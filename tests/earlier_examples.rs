@@ -1,4 +1,4 @@
-//! Compiles the examples of earlier releases that have since been replaced, and runs their tests.
+//! Compiles unchanged copies of examples from earlier releases, and runs their tests.
 
 #![expect(dead_code, reason = "nothing calls their `main` functions")]
 
@@ -8,3 +8,12 @@ mod broadcast;
 mod counter_on_seq_kv;
 #[path = "earlier/21ca1152/examples/my_gossip.rs"]
 mod my_gossip;
+
+#[path = "earlier/e22a2617/examples/counter_with_callbacks.rs"]
+mod counter_with_callbacks;
+#[path = "earlier/e22a2617/examples/durable_set.rs"]
+mod durable_set;
+#[path = "earlier/e22a2617/examples/kafka_on_lin_kv.rs"]
+mod kafka_on_lin_kv;
+#[path = "earlier/e22a2617/examples/reliable_broadcast.rs"]
+mod reliable_broadcast;

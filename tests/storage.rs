@@ -134,7 +134,7 @@ fn copy(directory: &Path) -> tempfile::TempDir {
 
 #[test]
 fn data_from_every_earlier_version_can_be_read_and_appended_to() {
-    for version in ["f0842c2", "37cb4ea", "dc6be48", "26c0c50", "21ca1152"] {
+    for version in ["f0842c2", "37cb4ea", "dc6be48", "26c0c50", "21ca1152", "e22a2617"] {
         let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier").join(version).join("data");
         for (name, program, query, expected) in EARLIER {
             let directory = copy(&stored.join(name));

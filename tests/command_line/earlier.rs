@@ -10,8 +10,8 @@ use crate::binary::{can_trace, can_trace_python};
 
 const EARLIER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/earlier");
 
-/// The releases that have client programs, and whose whole run folders are kept.
-const WITH_CLIENTS: [&str; 2] = ["26c0c50", "21ca1152"];
+/// The releases that have client programs, and whose run folders can be replayed.
+const WITH_CLIENTS: [&str; 3] = ["26c0c50", "21ca1152", "e22a2617"];
 
 /// Runs each command line in a shell, all in one folder, and checks the exit status in front of it.
 fn assert_exit_codes(lines: &str) {
@@ -58,6 +58,7 @@ fn run_folders_from_earlier_releases_can_be_checked_and_explained() {
         ("26c0c50/run", 0, &["[n0 | n1]", "the 1st message from n1 to n0 (news) is dropped", "in the minimal test"]),
         ("26c0c50/python", 0, &["`news` (message 11) was sent at broadcast_once.py:12 in broadcast"]),
         ("21ca1152/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
+        ("e22a2617/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
     ] {
         let run = format!("{EARLIER}/{path}");
         let (status, results) = gloomers(folder.path(), &["check", &run, "-w", "broadcast", "--json"]);
@@ -82,6 +83,9 @@ fn run_folders_from_earlier_releases_can_be_traced() {
         ("21ca1152/run", "0.3000 s  fault: the partition [n0 | n1] starts"),
         ("21ca1152/run/minimal", "n1 stderr: started"),
         ("21ca1152/clients", "c1 invoke: knock 1"),
+        ("e22a2617/run", "0.3000 s  fault: the partition [n0 | n1] starts"),
+        ("e22a2617/run/minimal", "n1 stderr: started"),
+        ("e22a2617/clients", "c1 invoke: knock 1"),
     ] {
         let (status, text) = gloomers(folder.path(), &["trace", &format!("{EARLIER}/{path}")]);
         assert!(status == Some(0) && text.contains(row), "{path}: {text}");
@@ -171,7 +175,12 @@ fn the_scenarios_of_dc6be48_inject_their_faults() {
 #[test]
 fn shard_reports_from_earlier_releases_are_merged_with_all_their_failures() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    for (release, seeds) in [("dc6be48", &[1, 3, 6][..]), ("26c0c50", &[1, 3, 6]), ("21ca1152", &[1, 2, 3, 4, 5, 6])] {
+    for (release, seeds) in [
+        ("dc6be48", &[1, 3, 6][..]),
+        ("26c0c50", &[1, 3, 6]),
+        ("21ca1152", &[1, 2, 3, 4, 5, 6]),
+        ("e22a2617", &[1, 3, 5, 6]),
+    ] {
         let [first, second] = [1, 2].map(|shard| format!("{EARLIER}/{release}/shard-{shard}.json"));
         let (status, text) = gloomers(folder.path(), &["swarm", "merge", &first, &second, "--json", "all.json"]);
         assert_eq!(status, Some(1), "{release}: {text}");
@@ -214,28 +223,51 @@ fn assert_fails_with(folder: &Path, line: &str, file: &str) {
 }
 
 #[test]
-fn the_plans_the_scenario_and_the_corpus_of_21ca1152_still_expose_their_bug() {
+fn earlier_plans_scenarios_and_corpora_still_expose_their_bug() {
     if !can_trace("earlier plans") {
         return;
     }
     let folder = tempfile::tempdir().expect("a temporary folder");
     for (file, operations) in [
-        ("run/cause.toml", ":broadcast"),
-        ("plan.toml", ":broadcast :start-partition"),
-        ("new_actions.toml", ":start-hold :start-lag :bit-flip :truncate :wipe"),
+        ("21ca1152/run/cause.toml", ":broadcast"),
+        ("21ca1152/plan.toml", ":broadcast :start-partition"),
+        ("21ca1152/new_actions.toml", ":start-hold :start-lag :bit-flip :truncate :wipe"),
+        ("e22a2617/run/cause.toml", ":broadcast"),
     ] {
         let line = "test --virtual-time --seed 1 --time-limit 4 --rate 20 --experiments 0 --scenario";
-        assert_fails_with(folder.path(), line, &format!("{EARLIER}/21ca1152/{file}"));
+        assert_fails_with(folder.path(), line, &format!("{EARLIER}/{file}"));
         let history = fs::read_to_string(folder.path().join("store/latest/history.txt")).expect("a history");
         assert!(operations.split(' ').all(|operation| history.contains(operation)), "{file}: {history}");
     }
 
     // These options inject no fault, so only the stored plan can lose a value.
-    fs::copy(format!("{EARLIER}/21ca1152/corpus"), folder.path().join("corpus")).expect("the folder is writable");
     let line = "swarm --time-limit 1 --nemesis none --loss 0 --duplication 0 --first-seed 100 --seeds 1 --no-shrink \
                 --json all.json --corpus";
-    assert_fails_with(folder.path(), line, "corpus");
-    assert_eq!(failed_seeds(&folder.path().join("all.json")), [1]);
+    for (release, seed) in [("21ca1152", 1), ("e22a2617", 2)] {
+        fs::copy(format!("{EARLIER}/{release}/corpus"), folder.path().join("corpus")).expect("the folder is writable");
+        assert_fails_with(folder.path(), line, "corpus");
+        assert_eq!(failed_seeds(&folder.path().join("all.json")), [seed], "{release}");
+    }
+}
+
+#[test]
+fn the_names_of_known_failures_from_e22a2617_still_match() {
+    if !can_trace("earlier names of known failures") {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let node = format!("{EARLIER}/e22a2617/programs/crash.sh");
+    let line = "swarm -w echo --first-seed 1 --seeds 1 --time-limit 1 --node-count 1 --nemesis none --loss 0 \
+                --no-shrink --bin";
+    for entry in include_str!("../earlier/e22a2617/known.txt").lines() {
+        let (names, stderr) = entry.split_once(' ').expect("names and a crash message");
+        for (names, expected) in [(names, 0), ("crashed:another-bug", 1)] {
+            let known = names.split(',').flat_map(|name| ["--known", name]);
+            let words: Vec<_> = line.split_whitespace().chain([&*node]).chain(known).chain(["--", stderr]).collect();
+            let (status, text) = gloomers(folder.path(), &words);
+            assert_eq!(status, Some(expected), "{names}: {text}");
+        }
+    }
 }
 
 /// Returns the seeds of the failures in a swarm's JSON report.
