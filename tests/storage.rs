@@ -270,7 +270,7 @@ fn a_full_disk_stops_the_node_without_losing_acknowledged_writes() {
     let disk = folder.path().join("disk");
     fs::create_dir(&disk).expect("create a folder");
     let Some(mut shell) = small_disk(&disk, script) else {
-        skip("a full disk", "permission to mount a file system");
+        skip("a full disk", "namespaces");
         return;
     };
     // Each value takes about 1 KiB.

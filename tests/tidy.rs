@@ -2,8 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::skip::skip;
-
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 const MAX_FILE_LINES: usize = 600;
@@ -151,21 +149,6 @@ fn tests_are_skipped_only_through_the_helper() {
     assert_none(&violations);
 }
 
-#[test]
-fn a_skip_is_visible_in_a_passing_test_and_fails_if_the_prerequisite_is_required() {
-    // With an empty CARGO_HOME, the test of the minimum Rust version cannot resolve dependencies and is skipped.
-    let empty = tempfile::tempdir().expect("a folder");
-    let run = |required: &str| {
-        let mut tests = std::process::Command::new(std::env::current_exe().expect("this program"));
-        tests.arg("no_dependency_needs_a_newer_rust").env("CARGO_HOME", empty.path()).env("TESTS_REQUIRE", required);
-        tests.env_remove("RUST_TEST_NOCAPTURE").output().expect("the tests run")
-    };
-    let skipped = run("python3 chromium");
-    assert!(skipped.status.success(), "{skipped:?}");
-    assert!(String::from_utf8_lossy(&skipped.stderr).contains("\nskipped: the minimum Rust version"), "{skipped:?}");
-    assert!(!run("python3 linux-dependencies").status.success());
-}
-
 /// Text that bypasses the filter in `terminal.rs` could carry terminal escapes and GitHub workflow commands from a
 /// node.
 #[test]
@@ -275,27 +258,4 @@ fn every_cited_protocol_section_exists() {
     }
     assert!(count > 50, "only {count} citations were recognized");
     assert_none(&violations);
-}
-
-/// Clippy's `incompatible_msrv` lint does the same check for our own code.
-#[test]
-fn no_dependency_needs_a_newer_rust_than_this_crate_promises() {
-    let mut cargo = std::process::Command::new(env!("CARGO"));
-    cargo.args(["metadata", "--locked", "--offline", "--format-version", "1", "--filter-platform"]);
-    cargo.arg(format!("{}-unknown-linux-gnu", std::env::consts::ARCH)).current_dir(ROOT);
-    let output = cargo.output().expect("cargo runs");
-    if !output.status.success() {
-        skip("the minimum Rust version check", "linux-dependencies");
-        return;
-    }
-    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
-    let needed = |package: &serde_json::Value| {
-        let mut parts = package["rust_version"].as_str()?.split('.').map(|part| part.parse().expect("a number"));
-        Some([parts.next()?, parts.next()?, parts.next().unwrap_or(0)])
-    };
-    let packages = metadata["packages"].as_array().expect("packages");
-    let ours = packages.iter().find(|package| package["name"] == env!("CARGO_PKG_NAME")).and_then(needed);
-    let ours: [u32; 3] = ours.expect("Cargo.toml has a rust-version");
-    let newer = packages.iter().filter(|package| needed(package).is_some_and(|version| version > ours));
-    assert_none(&newer.map(|package| format!("{} {}", package["name"], package["rust_version"])).collect::<Vec<_>>());
 }

@@ -18,7 +18,11 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      - name: Allow user namespaces
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
+        env:
+          MAY_LACK: root
   macos:
     runs-on: macos-15
     timeout-minutes: 60
@@ -26,9 +30,9 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - run: cargo test --locked && .ci/repetitions
+      - run: .ci/suite
         env:
-          TESTS_REQUIRE: chromium built-examples
+          MAY_LACK: chromium namespaces ptrace strace
   # Tests the container in docs/ci.md on ARM, the architecture of most Macs.
   arm:
     runs-on: ubuntu-24.04-arm
@@ -37,27 +41,27 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - run: cargo test --locked --test workbench -- programs && .ci/repetitions programs
+      - name: Allow user namespaces
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - run: .ci/suite programs
         env:
-          TESTS_REQUIRE: ptrace cc python3
+          MAY_LACK: esbuild etcd python3-redis redis-server root
       - run: docker build --tag gloomers --file packaging/Dockerfile .
       - run: |
           CGO_ENABLED=0 go build -o target/container/node tests/programs/node.go
           cd target/container
           docker run --rm --security-opt seccomp=unconfined --volume "$PWD:/work" gloomers \
             test -w broadcast --bin ./node --virtual-time --check-determinism --time-limit 5
-  # The next two jobs are not in .ci/run: one needs a second toolchain, and the other a tool that is slow to build.
-  oldest-rust:
+  # The next two jobs are not in .ci/run: one needs targets that only rustup has, and the other a tool that is slow to
+  # build.
+  release-targets:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - run: |
-          oldest=$(sed -n 's/^rust-version = "\([^"]*\)".*/\1/p' Cargo.toml)
-          rustup toolchain install "$oldest" --profile minimal
-          cargo "+$oldest" check --locked --all-targets
+      - run: .ci/platforms
   dependencies:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

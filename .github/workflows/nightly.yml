@@ -1,4 +1,4 @@
-# Checks that are too slow to run on every change: one job for each part of .ci/thorough, and one for .ci/arm.
+# Checks that are too slow to run on every change: one job for each part of .ci/thorough.
 name: Nightly
 on:
   schedule:
@@ -10,25 +10,24 @@ permissions:
 jobs:
   thorough:
     runs-on: ubuntu-24.04
+    container: ${{ matrix.image }} # zizmor: ignore[unpinned-images] it only runs tests
     timeout-minutes: 350
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, servers, workloads, source-lines, swarms, score, disks, compile-errors, benchmarks, semver, platforms, packages]
+        part: [tests, servers, workloads, source-lines, swarms, score, disks, compile-errors, benchmarks, semver, platforms,
+          arm, slow, user, container, packages]
+        include:
+          - { part: arm, image: "rust:1-bookworm" } # it needs Debian's packages
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
           fetch-depth: 0 # .ci/semver needs the commit of the last release
+      - name: Allow user namespaces
+        if: ${{ !matrix.image }}
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/thorough "$PART"
         env:
           PART: ${{ matrix.part }}
-  emulated-arm:
-    runs-on: ubuntu-24.04
-    container: rust:1-bookworm # zizmor: ignore[unpinned-images] it only runs tests, with the newest compiler
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with:
-          persist-credentials: false
-      - run: .ci/arm
+          MAY_LACK: root

@@ -35,7 +35,7 @@ fn main() -> ExitCode {
     let folder = options.iter().find_map(|option| option.strip_prefix("--nodes=")).map(|folder| root.join(folder));
     let is_test = options.iter().any(|option| option == "--test");
     if !is_test && !callgrind::is_installed() {
-        println!("skipped: instructions per message: valgrind is not installed");
+        println!("skipped: instructions per message: needs valgrind");
         return ExitCode::SUCCESS;
     }
     if !is_test {
@@ -51,7 +51,7 @@ fn main() -> ExitCode {
             None => (programs::node(case.program), case.limit),
         };
         if !is_test && !program.exists() {
-            println!("skipped: {}: {} does not exist", case.name, program.display());
+            println!("skipped: {}: needs {}", case.name, program.display());
             continue;
         }
         if is_test {

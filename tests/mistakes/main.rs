@@ -18,7 +18,7 @@ fn incorrect_nodes_get_helpful_compile_errors() {
     let version = Command::new(rustc).arg("--version").output().expect("a compiler runs");
     let version = String::from_utf8_lossy(&version.stdout).into_owned();
     if !version.starts_with(COMPILER) {
-        skip::skip("the compile error tests", COMPILER.trim_end_matches('.'));
+        skip::skip("the compile error tests", &COMPILER.trim_end_matches('.').replace(' ', "-"));
         return;
     }
     let programs = trybuild::TestCases::new();

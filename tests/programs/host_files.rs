@@ -67,7 +67,7 @@ impl System {
     fn new(user: Option<u32>, allows_namespaces: bool) -> Option<Self> {
         let programs = shared_folder()?;
         if fs::metadata(&programs).ok()?.dev() != fs::metadata("/tmp").ok()?.dev() {
-            skip("renames out of /tmp", "one file system for /tmp and /var/tmp");
+            skip("renames out of /tmp", "/tmp-on-the-same-disk");
             return None;
         }
         let mut sources = vec![("gloomers", PathBuf::from(env!("CARGO_BIN_EXE_gloomers")))];
