@@ -27,7 +27,7 @@ use crate::executables::script;
 use crate::prose::mentions;
 
 /// Runs `gloomers` in `folder` and returns its exit code and its stdout followed by its stderr.
-fn gloomers(folder: &Path, arguments: &[&str]) -> (Option<i32>, String) {
+fn gloomers(folder: &Path, arguments: &[impl AsRef<std::ffi::OsStr>]) -> (Option<i32>, String) {
     let mut command = crate::binary::command();
     let output = command.args(arguments).current_dir(folder).output().expect("gloomers starts");
     let text = [output.stdout, output.stderr].concat();

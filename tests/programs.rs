@@ -100,7 +100,7 @@ fn run_with(
         .args(["test", "--quiet", "--virtual-time", "--bin"])
         .arg(program)
         .args(["--seed", &seed.to_string()])
-        .args(options.split_whitespace())
+        .args(tools::words(options))
         .arg("--")
         .args(arguments)
         .output()
@@ -133,7 +133,7 @@ fn forbidding(call: libc::c_long) -> Option<Command> {
 ///
 /// Returns `None` and prints a skip notice if there is no such place.
 fn shared_folder() -> Option<tempfile::TempDir> {
-    tempfile::tempdir_in("/var/tmp").inspect_err(|_| skip("files outside a run", "a writable /var/tmp")).ok()
+    tempfile::tempdir_in("/var/tmp").inspect_err(|_| skip("files outside a run", "/var/tmp")).ok()
 }
 
 /// The command with which docs/getting-started.md starts a node's launcher script.
@@ -287,10 +287,8 @@ fn static_binaries_and_programs_started_by_scripts_are_supported() {
     let folder = tempfile::tempdir().expect("create a temporary folder");
     let Some(echo) = compile_c("node_echo.c", "-static") else { return };
     let Some(calls) = compile_c("calls.c", "-static") else { return };
-    let node = echo.display();
-    for lines in
-        [format!("exec {node}"), node.to_string(), format!("cat | {node} | cat"), format!("(exec {node}); true")]
-    {
+    let node = format!("'{}'", echo.display());
+    for lines in [format!("exec {node}"), node.clone(), format!("cat | {node} | cat"), format!("(exec {node}); true")] {
         let run = run(&script(folder.path(), &lines), 1, ECHO, &[]);
         assert!(run.status == 0 && run.is_deterministic(), "{lines}: {}", run.stdout);
     }

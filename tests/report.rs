@@ -36,7 +36,7 @@ impl Store {
 
     fn command(&self, options: &str) -> Command {
         let mut command = crate::binary::command();
-        command.args(["test", "--virtual-time", "--quiet", "--experiments", "0"]).args(options.split_whitespace());
+        command.args(["test", "--virtual-time", "--quiet", "--experiments", "0"]).args(crate::tools::words(options));
         command.current_dir(self.folder.path()).stdout(Stdio::piped());
         command
     }

@@ -78,6 +78,12 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
+/// Splits a command line into arguments as a shell does. Quote every path in the line, because it may have spaces.
+#[track_caller]
+pub(crate) fn words(line: &str) -> Vec<String> {
+    shlex::split(line).expect("the quotes are balanced")
+}
+
 /// Returns the `PATH` of a [`command`], preceded by `folder`.
 pub(crate) fn path_with(folder: &Path) -> OsString {
     let mut path = folder.as_os_str().to_owned();

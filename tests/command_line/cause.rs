@@ -15,7 +15,7 @@ const FAILURE: &str = "test -w broadcast --node-count 3 --rate 30 --time-limit 1
 const ONE_FAULT: &str = "cause: this plan reproduces the failure, with 1 operation and 1 fault on ";
 
 fn run(folder: &Path, line: &str) -> (Option<i32>, String) {
-    gloomers(folder, &line.split_whitespace().collect::<Vec<_>>())
+    gloomers(folder, &crate::tools::words(line))
 }
 
 /// Writes a plan to a file. Each step is its time and its action.
@@ -185,7 +185,7 @@ fn a_fault_that_only_keeps_a_client_waiting_is_not_part_of_the_cause() {
     ]);
     let folder = tempfile::tempdir().expect("a temporary folder");
     let test = "test -w txn-rw-register --virtual-time --seed 1 --node-count 3";
-    let (_, output) = run(folder.path(), &format!("{test} --scenario {}", plan.path().display()));
+    let (_, output) = run(folder.path(), &format!("{test} --scenario '{}'", plan.path().display()));
     assert_eq!(results(folder.path())["gloomers"]["cause"]["needs"], Value::Array(Vec::new()), "{output}");
 }
 

@@ -23,7 +23,7 @@ impl Fixture {
     }
 
     fn run(&self, line: &str) -> (Option<i32>, String) {
-        gloomers(self.0.path(), &line.split_whitespace().collect::<Vec<_>>())
+        gloomers(self.0.path(), &tools::words(line))
     }
 
     /// Asserts the exit status of a command, and that its output has each of the phrases.
@@ -181,6 +181,6 @@ fn a_checker_does_not_inherit_the_signal_mask_of_a_tracer() {
     let fixture = Fixture::new("");
     // A shell would reset the mask. This script only prints its own status, so it is never valid.
     executables::write(&fixture.0.path().join("checker"), "#!/usr/bin/env -S grep -h SigBlk: /proc/self/status\n");
-    let (_, text) = fixture.run(&format!("{SWARM} --seeds 1 --bin {} -- node echo", env!("CARGO_BIN_EXE_gloomers")));
+    let (_, text) = fixture.run(&format!("{SWARM} --seeds 1 --bin '{}' -- node echo", env!("CARGO_BIN_EXE_gloomers")));
     assert!(text.contains("SigBlk:\\t0000000000000000"), "{text}");
 }

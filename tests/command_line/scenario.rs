@@ -20,7 +20,7 @@ struct Outcome {
 /// Runs [`TEST`] in `folder` with additional options, and writes `typed` to its stdin.
 fn run(folder: &Path, options: &str, typed: impl AsRef<[u8]>) -> Outcome {
     let mut command = crate::binary::command();
-    command.args(TEST.split(' ')).args(options.split_whitespace()).current_dir(folder);
+    command.args(TEST.split(' ')).args(crate::tools::words(options)).current_dir(folder);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("gloomers starts");
     // The write fails if the process exits before it has read all its input.
@@ -242,7 +242,7 @@ fn the_built_in_nodes_pass_the_example_scenarios() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         // Without `--durable`, a killed node may lose values that it has not replicated yet.
         let options =
-            format!("--virtual-time --durable --node-count 5 --time-limit 10 --scenario {}", scenario.display());
+            format!("--virtual-time --durable --node-count 5 --time-limit 10 --scenario '{}'", scenario.display());
         let passed = run(folder.path(), &options, "");
         assert_eq!(passed.status, 0, "{}: {}{}", scenario.display(), passed.stdout, passed.stderr);
         count += 1;

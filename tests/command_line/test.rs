@@ -20,7 +20,7 @@ impl Outcome {
 fn run(line: &str) -> Outcome {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let line = format!("test --quiet {line}");
-    let (status, output) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
+    let (status, output) = gloomers(folder.path(), &crate::tools::words(&line));
     Outcome { status: status.expect("gloomers is not killed by a signal"), output, folder }
 }
 
@@ -167,9 +167,9 @@ fn summaries_of_several_runs_are_appended_to_one_file_as_markdown() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("summary.md");
     for options in [UNAVAILABLE, "-w echo --virtual-time --seed 4 --node-count 1 --time-limit 1 --json"] {
-        run(&format!("{options} --markdown {}", file.display()));
+        run(&format!("{options} --markdown '{}'", file.display()));
     }
-    run(&format!("-w echo --bin /nonexistent/node --markdown {}", file.display()));
+    run(&format!("-w echo --bin /nonexistent/node --markdown '{}'", file.display()));
     let text = std::fs::read_to_string(&file).expect("the report was written");
     let headings: Vec<_> = text.lines().filter(|line| line.starts_with("### ")).collect();
     assert_eq!(headings[..2], ["### ❌ unique-ids, 3 nodes, seed 3: invalid", "### ✅ echo, 1 node, seed 4: valid"]);
@@ -180,11 +180,11 @@ fn summaries_of_several_runs_are_appended_to_one_file_as_markdown() {
 fn each_check_is_a_test_case_in_the_junit_report() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("junit.xml");
-    run(&format!("{UNAVAILABLE} --junit {}", file.display()));
+    run(&format!("{UNAVAILABLE} --junit '{}'", file.display()));
     let text = std::fs::read_to_string(&file).expect("the report was written");
     assert!(text.contains("<testsuite name=\"gloomers.unique-ids\" tests=\"7\" failures=\"1\" errors=\"0\""), "{text}");
     assert!(text.contains("name=\"workload\"/>") && text.contains("name=\"availability\"><failure"), "{text}");
-    run(&format!("-w echo --bin /nonexistent/node --junit {}", file.display()));
+    run(&format!("-w echo --bin /nonexistent/node --junit '{}'", file.display()));
     let text = std::fs::read_to_string(&file).expect("a JUnit report");
     assert!(text.contains("name=\"run\"><error message=\"/nonexistent/node cannot be executed"), "{text}");
 }

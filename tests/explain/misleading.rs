@@ -211,7 +211,7 @@ fn run_plan(bug: &str, options: &str, requests: &[(&str, Value)]) -> Option<(Run
     let steps: Vec<_> = (1..).zip(requests).map(step).collect();
     let plan = tempfile::NamedTempFile::with_suffix(".toml").expect("a temporary file");
     std::fs::write(&plan, format!("version = 2\n[plan]\n{}", steps.concat())).expect("writable");
-    run(bug, &format!("{options} --node-count 2 --strict --scenario {}", plan.path().display()))
+    run(bug, &format!("{options} --node-count 2 --strict --scenario '{}'", plan.path().display()))
 }
 
 #[test]
@@ -278,7 +278,7 @@ fn a_plan_with_many_operations_is_shown_by_its_faults() {
         let end = [("2s", read), ("3s", "kill n0"), ("4s", "start"), ("5s", read)];
         let file = crate::command_line::cause::plan_file(&[&vec![("1s", WRITE); writes][..], &end].concat());
         // The only experiment removes the fault-free period.
-        let options = format!("{LEADER_ONLY} --virtual-time --short-recovery --scenario {}", file.path().display());
+        let options = format!("{LEADER_ONLY} --virtual-time --short-recovery --scenario '{}'", file.path().display());
         let printed = Run::with_experiments("kv_leader.py", &options, 1, 1).printed;
         assert!(printed.contains(" s  kill n0") && printed.contains(" s  invoke n0") == is_listed, "{printed}");
     }

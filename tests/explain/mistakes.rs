@@ -238,7 +238,7 @@ fn every_report_shows_the_cause_and_the_diagram_once() {
 fn a_restarted_node_gets_its_topology_again_or_a_hint_says_that_it_has_none() {
     let plan =
         plan_file(&[("0.1s", "kill n1"), ("0.2s", "start"), ("1s", r#"invoke n1 {"type":"broadcast","message":16}"#)]);
-    let options = format!("-w broadcast --node-count 2 --scenario {}", plan.path().display());
+    let options = format!("-w broadcast --node-count 2 --scenario '{}'", plan.path().display());
     assert_hint("neighborly", &options, &json!({"type": "no-topology", "node": "n1"}), &[]);
     if is_possible() {
         let run = Run::with("mistakes.py", &format!("{options} --reliable-setup --virtual-time -- neighborly"), 1);

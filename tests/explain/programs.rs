@@ -246,7 +246,7 @@ fn causes_of_all_workloads_and_broken_programs_hold() {
         }
         // The stride covers all workloads even with few seeds.
         let BuggyProgram { program, options, .. } = &BROKEN[seed / 10 * 5 % BROKEN.len()];
-        format!("test {options} --bin {SOURCES}/{program} --virtual-time --quiet --seed {seed}")
+        format!("test {options} --bin '{SOURCES}/{program}' --virtual-time --quiet --seed {seed}")
     };
     if is_possible() {
         verify_causes(1_000, (1..).map(test));

@@ -42,7 +42,7 @@ impl Run {
             .args(["test", "--quiet", "--experiments", &experiments.to_string(), "--seed", &seed.to_string(), "--bin"])
             .arg(Path::new(SOURCES).join(program))
             .args(jitter.into_iter().flatten())
-            .args(options.split_whitespace())
+            .args(crate::tools::words(options))
             .output()
             .expect("gloomers runs");
         let status = output.status.code().expect("gloomers exits normally");
@@ -54,7 +54,7 @@ impl Run {
     /// Runs a program under a plan without shrinking it.
     pub(crate) fn of_plan(program: &str, options: &str, steps: &[(&str, &str)]) -> Self {
         let file = plan_file(steps);
-        Self::of(program, &format!("{options} --scenario {}", file.path().display()), 1)
+        Self::of(program, &format!("{options} --scenario '{}'", file.path().display()), 1)
     }
 
     /// Returns the output of `gloomers explain` for this run.

@@ -33,7 +33,7 @@ fn a_fault_that_only_adds_a_second_hint_about_the_same_bug_is_removed() {
         ("0.15s", "delay lin-kv > n1 read_ok by 0.065s"),
     ]);
     let options =
-        format!("-w lin-kv --node-count 2 --concurrency 2n --latency 50 --scenario {}", steps.path().display());
+        format!("-w lin-kv --node-count 2 --concurrency 2n --latency 50 --scenario '{}'", steps.path().display());
     let Some(run) = shrink("kv_race.py", &options, 200) else { return };
     assert_eq!(hints(&run.explanations(&[])[0]), ["cas-as-read-and-write", "lost-updates"]);
     assert!(!plan(&run).contains("delay ") && plan(&run).matches("invoke").count() == 3, "{}", run.printed);

@@ -32,24 +32,24 @@ fn assert_same_cause(options: impl Fn(u32) -> String) {
 #[test]
 fn a_slow_start_of_the_nodes_does_not_end_the_search() {
     let test = "-w broadcast --node-count 2 --time-limit 6 --nemesis partition --nemesis-interval 1";
-    assert_same_cause(|opens| format!("{test} -- {opens} 0 {PROGRAMS}/node.sh"));
+    assert_same_cause(|opens| format!("{test} -- {opens} 0 '{PROGRAMS}/node.sh'"));
 }
 
 #[test]
 #[ignore = "run by .ci/repetitions"]
 fn a_slow_restart_after_a_kill_does_not_end_the_search() {
     let test = "-w broadcast --node-count 2 --time-limit 6 --nemesis kill --nemesis-interval 1";
-    assert_same_cause(|opens| format!("{test} -- 0 {opens} {PROGRAMS}/node.sh"));
+    assert_same_cause(|opens| format!("{test} -- 0 {opens} '{PROGRAMS}/node.sh'"));
 }
 
 #[test]
 #[ignore = "run by .ci/repetitions"]
 fn a_slow_start_of_the_client_programs_does_not_end_the_search() {
     assert_same_cause(|opens| {
-        let arguments = format!("{opens} 0 {PROGRAMS}/client.sh false").replace(' ', " --client-arg ");
+        let arguments = format!("{opens} --client-arg 0 --client-arg '{PROGRAMS}/client.sh' --client-arg false");
         format!(
             "-w custom --node-count 1 --concurrency 8 --time-limit 6 --assertions \
-             --client {SOURCES}/slow_start.sh --client-arg {arguments} -- 0 0 {PROGRAMS}/node.sh"
+             --client '{SOURCES}/slow_start.sh' --client-arg {arguments} -- 0 0 '{PROGRAMS}/node.sh'"
         )
     });
 }

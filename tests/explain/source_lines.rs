@@ -93,7 +93,7 @@ impl Program {
 }
 
 fn tools(variable: &str, default: &str) -> Vec<String> {
-    std::env::var(variable).as_deref().unwrap_or(default).split(' ').map(str::to_owned).collect()
+    tools::words(std::env::var(variable).as_deref().unwrap_or(default))
 }
 
 fn assert_finds_in_python(bugs: &[&str]) {

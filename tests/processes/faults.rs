@@ -180,7 +180,7 @@ fn a_bad_topology_reply_is_diagnosed() {
 fn a_malformed_reply_is_reported_with_its_count_in_every_output() {
     let folder = tempfile::tempdir().expect("create a temporary folder");
     let file = folder.path().join("junit.xml");
-    let options = format!("-w broadcast --node-count 1 --rate 50 --junit {}", file.display());
+    let options = format!("-w broadcast --node-count 1 --rate 50 --junit '{}'", file.display());
     let run = Run::of_broken_lasting(2, "keeps-the-message", &options);
     run.assert_verdict(false, 1);
     let count = run.count("/stats/by-f/broadcast/count");

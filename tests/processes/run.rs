@@ -40,7 +40,7 @@ pub(crate) static BROKEN_NODE: LazyLock<PathBuf> = LazyLock::new(|| {
 /// them.
 pub(crate) fn gloomers(folder: &TempDir, arguments: &str) -> Command {
     let (mut command, limit) = (crate::binary::command(), HANG_LIMIT.as_secs().to_string());
-    command.args(["test", "--init-timeout", &limit, "--client-timeout", &limit]).args(arguments.split_whitespace());
+    command.args(["test", "--init-timeout", &limit, "--client-timeout", &limit]).args(crate::tools::words(arguments));
     command.current_dir(folder.path()).stdin(Stdio::null()).stdout(Stdio::piped());
     command
 }

@@ -120,7 +120,7 @@ fn the_assertions_of_a_client_are_the_only_checker_of_a_custom_workload() {
     let Some((_folder, program)) = program("asserting.py") else { return };
     let test = |mode| {
         let options = "-w custom --node-count 1 --time-limit 1 --assertions --experiments 0";
-        let options = format!("{options} --client {} --client-arg {mode}", program.display());
+        let options = format!("{options} --client '{}' --client-arg {mode}", program.display());
         run(&program, 1, &options, &["nothing".as_ref()])
     };
     let (violating, silent) = (test("client"), test("silent-client"));

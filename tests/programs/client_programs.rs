@@ -91,7 +91,7 @@ fn a_lost_value_is_explained_reduced_to_one_kill_and_reproduced() {
 #[test]
 fn the_loopback_of_a_server_leads_to_no_other_node() {
     let Some(folder) = Folder::new() else { return };
-    let server = format!("[ $NODE = n0 ] && exec {}/set_server.py 0.0.0.0; sleep 100", folder.0.path().display());
+    let server = format!("[ $NODE = n0 ] && exec \"{}\"/set_server.py 0.0.0.0; sleep 100", folder.0.path().display());
     let run = folder.test("tcp", &server, "--node-count 2 --init-timeout 4");
     assert_reports(&run, 255, &["cannot connect to n1:7000"]);
 }
@@ -104,7 +104,7 @@ fn an_unused_unix_socket_leaves_a_test_exact_and_no_note_sends_a_server_to_real_
                   admin = socket.create_server('admin', family=socket.AF_UNIX)\n\
                   time.sleep(100)";
     std::fs::write(folder.0.path().join("helper.py"), helper).expect("write the file");
-    let server = format!("python3 -SB {}/helper.py & {0}/set_server.py $NODE", folder.0.path().display());
+    let server = format!("python3 -SB \"{}\"/helper.py & \"{0}\"/set_server.py $NODE", folder.0.path().display());
     let run = folder.test("tcp", &server, "");
     assert_reports(&run, 0, &["tried to reach 10.0.0.9:1"]);
     assert!(run.is_deterministic() && !run.reports("without --virtual-time"), "{}", run.stdout);

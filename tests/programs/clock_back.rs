@@ -8,7 +8,7 @@ use super::{program, run};
 fn scenario(folder: &Path, action: &str) -> String {
     let file = folder.join("back.toml");
     std::fs::write(&file, format!("[[step]]\nat = '2s'\ndo = '{action}'\n")).expect("the write succeeds");
-    format!("--scenario {}", file.display())
+    format!("--scenario '{}'", file.display())
 }
 
 #[test]

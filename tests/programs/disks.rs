@@ -47,7 +47,7 @@ fn echo_with(folder: &Path, steps: &[(&str, &str)]) -> String {
     let file = folder.join("scenario.toml");
     let steps: Vec<_> = steps.iter().map(|(at, action)| format!("[[step]]\nat = '{at}'\ndo = '{action}'\n")).collect();
     std::fs::write(&file, steps.concat()).expect("write the file");
-    format!("-w echo --node-count 1 --time-limit 5 --rate 1 --scenario {}", file.display())
+    format!("-w echo --node-count 1 --time-limit 5 --rate 1 --scenario '{}'", file.display())
 }
 
 #[test]

@@ -14,7 +14,7 @@ pub(super) fn scenario(folder: &Path, steps: impl IntoIterator<Item = (u32, Stri
     let steps: Vec<_> =
         steps.into_iter().map(|(at, action)| format!("[[step]]\nat = '{at}ms'\ndo = '{action}'\n")).collect();
     std::fs::write(&file, steps.concat()).expect("write the file");
-    format!("--scenario {}", file.display())
+    format!("--scenario '{}'", file.display())
 }
 
 /// Runs a function of `durability.c`, which must leave the test valid and exact.

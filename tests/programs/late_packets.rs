@@ -14,7 +14,7 @@ fn with_steps(protocol: &str, steps: &[(f64, &str)]) -> Option<Run> {
     let scenario = folder.path().join("steps.toml");
     std::fs::write(&scenario, text).expect("write the scenario");
     let options = "-w echo --node-count 2 --time-limit 8 --rate 1 --jitter none --scenario";
-    let run = run(&node, 1, &format!("{options} {}", scenario.display()), &[protocol.as_ref()]);
+    let run = run(&node, 1, &format!("{options} '{}'", scenario.display()), &[protocol.as_ref()]);
     assert_eq!(run.status, 0, "{}", run.stdout);
     Some(run)
 }

@@ -18,7 +18,7 @@ fn scenario(folder: &Folder, steps: &[&str]) -> &'static str {
 /// Runs a plan with `named_faults.py`, a client that uses the helper of the examples.
 fn run_plan(folder: &Folder, options: &str, steps: &[&str]) -> Run {
     let launcher =
-        format!("#!/bin/sh\nPYTHONPATH={SOURCES}/../../examples/workloads exec {SOURCES}/named_faults.py $1\n");
+        format!("#!/bin/sh\nPYTHONPATH='{SOURCES}'/../../examples/workloads exec '{SOURCES}'/named_faults.py $1\n");
     executables::write(&folder.0.path().join("client.sh"), launcher.as_bytes());
     let plan = scenario(folder, steps);
     folder.run(&format!(
@@ -51,7 +51,7 @@ fn a_wipe_loses_the_data_and_is_all_that_the_shrinker_keeps() {
 #[test]
 fn a_server_that_cannot_read_its_damaged_files_has_crashed() {
     let Some(folder) = Folder::new() else { return };
-    let server = format!("[ -e v ] || echo 1 > v; echo 1 | cmp -s - v || exit 7; {SOURCES}/{VOLATILE}");
+    let server = format!("[ -e v ] || echo 1 > v; echo 1 | cmp -s - v || exit 7; \"{SOURCES}\"/{VOLATILE}");
     for damage in ["0.5s bit-flip n0", "0.5s truncate n0 seed 3 in v"] {
         let steps = scenario(&folder, &["0.1s turn c0 1", "0.4s kill n0", damage, "1s start"]);
         let run = folder.test("tcp", &server, &format!("{steps} --experiments 0"));
@@ -132,8 +132,9 @@ fn a_restarted_client_does_not_repeat_its_unique_values() {
 fn only_allow_exit_and_status_zero_let_a_server_leave() {
     let Some(folder) = Folder::new() else { return };
     let test = |status, option| {
-        let server =
-            format!("[ $NODE = n0 ] && exec {SOURCES}/{VOLATILE}; {SOURCES}/{VOLATILE} & sleep 1; exit {status}");
+        let server = format!(
+            "[ $NODE = n0 ] && exec \"{SOURCES}\"/{VOLATILE}; \"{SOURCES}\"/{VOLATILE} & sleep 1; exit {status}"
+        );
         folder.test("tcp", &server, &format!("--node-count 2 --concurrency 1 --experiments 0 {option}"))
     };
     let run = test(0, "--allow-exit");
@@ -146,7 +147,7 @@ fn only_allow_exit_and_status_zero_let_a_server_leave() {
 #[test]
 fn a_restarted_server_may_leave_before_it_is_ready() {
     let Some(folder) = Folder::new() else { return };
-    let server = format!("[ -e started ] && exit 0; touch started; {SOURCES}/{VOLATILE}");
+    let server = format!("[ -e started ] && exit 0; touch started; \"{SOURCES}\"/{VOLATILE}");
     let steps = scenario(&folder, &["0.5s kill n1", "1s start"]);
     let run = folder.test("tcp", &server, &format!("--node-count 2 --concurrency 1 --allow-exit {steps}"));
     assert_reports(&run, 0, &["nodes left the test"]);

@@ -21,7 +21,7 @@ fn an_interactive_session_is_explained_and_its_scenario_replays_it() {
     let programs = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs");
     let folder = tempfile::tempdir().expect("create a temporary folder");
     // The typed steps rely on the exact order of deliveries.
-    let test = format!("{TEST} --jitter none --bin {programs}/broadcast_once.py");
+    let test = format!("{TEST} --jitter none --bin '{programs}/broadcast_once.py'");
     let typed = r#"run 1.2s\ncut n0 n3 | n1 n2 n4\nstep\nsend n0 {"type": "broadcast", "message": 1000}\nstep\n"#;
     let typed = format!("{typed}state n0\\nmessages\\nkill n4\\nrun 500ms\\nheal\\nstart\\ncontinue\\n");
     let session = shell(folder.path(), &format!("printf '{typed}' | {test} --interactive"));
@@ -47,7 +47,7 @@ fn until_shows_the_last_line_of_each_program() {
     }
     let folder = tempfile::tempdir().expect("create a temporary folder");
     let node = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs/broadcast_once.py");
-    let stopped = shell(folder.path(), &format!("{TEST} --bin {node} --until 1s"));
+    let stopped = shell(folder.path(), &format!("{TEST} --bin '{node}' --until 1s"));
     assert_eq!(stopped.status.code(), Some(2));
     let shown = text(&stopped);
     for node in 0..5 {

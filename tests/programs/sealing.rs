@@ -73,7 +73,7 @@ fn each_node_has_its_own_system_v_ipc_or_the_result_says_that_it_has_not() {
     fs::write(&restart, "[[step]]\nat = '100ms'\ndo = 'kill n0'\n[[step]]\nat = '200ms'\ndo = 'start'")
         .expect("write the file");
     for (option, expected) in [("", "created\nexists\n"), ("--power-loss", "created\ncreated\n")] {
-        let options = format!("-w echo --node-count 2 --time-limit 1 --scenario {} {option}", restart.display());
+        let options = format!("-w echo --node-count 2 --time-limit 1 --scenario '{}' {option}", restart.display());
         let run = run_machine(folder.path(), true, &options, &removes[..1]).expect("the program ran before");
         let other = fs::read_to_string(folder.path().join("store/echo/latest/node-logs/n1.log")).expect("read the log");
         assert_eq!((&*run.log, &*other), (expected, "created\n"));

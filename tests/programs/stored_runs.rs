@@ -10,7 +10,7 @@ fn assert_judged(workload: &str, options: &str, operations: &[&str], status: i32
     let Some((folder, _)) = program("scripted_client.py") else { return };
     std::fs::write(folder.path().join("script"), operations.join("\n")).expect("write the script");
     let test = format!(
-        "test -w {workload} --client {}/scripted_client.py --client-arg \"$PWD/script\" --server 'sleep 999' \
+        "test -w {workload} --client '{}/scripted_client.py' --client-arg \"$PWD/script\" --server 'sleep 999' \
          --ready true --node-count 1 --concurrency 1 --virtual-time --time-limit 3 --rate 20 --seed 1 \
          --experiments 0 {options}",
         super::SOURCES

@@ -65,7 +65,7 @@ fn an_exception_without_an_effect_is_routine_in_a_server_but_a_finding_in_a_node
     }
     for (mode, is_routine) in [("server", true), ("node", false)] {
         let options = "-w broadcast --node-count 2 --rate 10 --time-limit 1 --seed 1";
-        let store = Store::with_run(&format!("{options} --bin {PROGRAMS}/broadcast_complains.py -- {mode}"));
+        let store = Store::with_run(&format!("{options} --bin '{PROGRAMS}/broadcast_complains.py' -- {mode}"));
         let Some(mut browser) = open_report(&store) else { return };
         let (findings, routine) = (browser.text("#explanations"), browser.text("#routine"));
         assert!(findings.contains("lost"), "{findings}");

@@ -13,7 +13,7 @@ fn a_message_is_shown_with_the_stderr_that_its_receiver_wrote_on_delivery() {
         return;
     }
     let store =
-        Store::with_run(&format!("-w echo --node-count 2 --rate 3 --time-limit 5 --seed 1 --bin {CRASHING_READER}"));
+        Store::with_run(&format!("-w echo --node-count 2 --rate 3 --time-limit 5 --seed 1 --bin '{CRASHING_READER}'"));
     let Some(mut browser) = open_report(&store) else { return };
     assert!(browser.text("#remarks").contains("sent no reply in this history"), "{}", browser.text("#remarks"));
     // Select the message that arrived when the first stderr line was written, and later the node's previous message.
