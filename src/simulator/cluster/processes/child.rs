@@ -129,9 +129,8 @@ impl Child {
     /// Returns whether the process has exited since the last call. If so, also reads the rest of its stderr.
     pub(super) fn has_just_exited(&mut self, chunk: &mut [u8], now: Time) -> bool {
         let ChildState::Running = self.state else { return false };
-        let ended = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-        let Ok(Some(status)) = waitid(WaitId::Pid(self.group()), ended) else { return false };
-        self.state = ChildState::Exited(exit_status(&status));
+        let Ok(Some(status)) = peek_exit(self.group()) else { return false };
+        self.state = ChildState::Exited(status);
         self.stderr.read_stderr(READS_TO_DRAIN, chunk, &mut self.log, now);
         self.stdout.ready = true;
         true
@@ -181,6 +180,13 @@ impl Child {
     pub(super) fn output_tail(&self) -> OutputTail {
         OutputTail { stdout: self.stdout.recent.lines(), stderr: self.log.capture.tail(&self.stderr.recent) }
     }
+}
+
+/// Returns the status of a child process if it has exited. It is not reaped, so that its group can still be killed.
+pub(super) fn peek_exit(child: Pid) -> io::Result<Option<ExitStatus>> {
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    // macOS also reports a child that is only paused.
+    Ok(waitid(WaitId::Pid(child), options)?.filter(|status| !status.stopped()).as_ref().map(exit_status))
 }
 
 fn exit_status(status: &WaitIdStatus) -> ExitStatus {

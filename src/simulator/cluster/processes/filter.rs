@@ -15,7 +15,7 @@ use gossip_gloomers_runtime::time::Duration;
 use mio::unix::pipe::{Receiver, Sender};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
+use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::reaper::Reaper;
 use super::{READ_SIZE, interrupts};
@@ -126,10 +126,8 @@ impl FilterProcess {
         }
     }
 
-    /// Returns whether the process has exited. It is not reaped, so that its group can still be killed.
     fn has_exited(&self) -> io::Result<bool> {
-        let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-        Ok(waitid(WaitId::Pid(Pid::from_child(&self.process)), options)?.is_some())
+        Ok(super::child::peek_exit(Pid::from_child(&self.process))?.is_some())
     }
 
     /// Kills the process group, and returns the exit status of the process.

@@ -115,9 +115,15 @@ impl ExecMode {
     /// Fails if the file is a binary for another operating system or architecture.
     pub(in crate::cluster) fn of(program: &Path) -> io::Result<Self> {
         // A file can be executable without being readable. In that case, leave the checks to the kernel.
-        let Ok(first) = read_header(program) else { return Ok(Self::System) };
-        match first.as_slice() {
+        read_header(program).map_or(Ok(Self::System), |first| Self::of_header(&first, IS_MACOS))
+    }
+
+    fn of_header(first: &[u8], is_macos: bool) -> io::Result<Self> {
+        match first {
             [b'#', b'!', ..] => Ok(Self::System),
+            // These are Mach-O files for one architecture or for several. Only macOS knows which ones it can emulate.
+            [0xcf, 0xfa, 0xed, 0xfe, ..] | [0xca, 0xfe, 0xba, 0xbe | 0xbf, ..] if is_macos => Ok(Self::System),
+            [0x7f, b'E', b'L', b'F', ..] if is_macos => Err(foreign()),
             [0x7f, b'E', b'L', b'F', header @ ..] if header.get(14..16) == Some(&MACHINE.to_le_bytes()) => {
                 Ok(Self::System)
             }
@@ -143,6 +149,8 @@ impl ExecMode {
     }
 }
 
+const IS_MACOS: bool = cfg!(target_os = "macos");
+
 /// The ELF `e_machine` values of this architecture and of its 32-bit variant.
 const MACHINE: u16 = if cfg!(target_arch = "aarch64") { 183 } else { 62 };
 const MACHINE_32: u16 = if cfg!(target_arch = "aarch64") { 40 } else { 3 };
@@ -153,6 +161,10 @@ fn foreign() -> io::Error {
 
 /// Starts a program. Like Java, falls back to the shell if the kernel does not recognize the file's format.
 pub(super) fn spawn(program: &Path, prepare: impl Fn(&mut Command)) -> io::Result<(Child, ExecMode)> {
+    if IS_MACOS {
+        // The C library of macOS passes every unrecognized file to the shell, even without a hook.
+        return spawn_prepared(program, prepare);
+    }
     let start = |by: ExecMode| {
         let mut command = by.command(program);
         prepare(&mut command);
@@ -327,12 +339,9 @@ mod tests {
 
     #[test]
     fn foreign_binaries_are_recognized_by_their_header() {
-        let folder = Folder::new();
-        let by = |bytes: &[u8]| {
-            let path = folder.0.path().join("node");
-            std::fs::write(&path, bytes).expect("written");
-            ExecMode::of(&path).map_err(|error| error.to_string())
-        };
+        let this_program = std::env::current_exe().expect("locate the test binary");
+        assert_eq!(ExecMode::of(&this_program).ok(), Some(ExecMode::System));
+        let by = |bytes: &[u8]| ExecMode::of_header(bytes, false).map_err(|error| error.to_string());
         let elf = |class: u8, machine: u16| {
             let mut bytes = [b"\x7fELF".as_slice(), &[class, 1, 1], &[0; 9], &[2, 0]].concat();
             bytes.extend(machine.to_le_bytes());
@@ -344,6 +353,8 @@ mod tests {
         assert_eq!(by(b"exit 7\n"), Ok(ExecMode::Shell));
         assert_eq!(by(b""), Ok(ExecMode::Shell));
         let (windows, mac) = (b"MZ\x90\0\x03".to_vec(), b"\xcf\xfa\xed\xfe\x07\0\0\x01".to_vec());
+        let on_macos = [&mac, &elf(2, MACHINE), &windows].map(|bytes| ExecMode::of_header(bytes, true).ok());
+        assert_eq!(on_macos, [Some(ExecMode::System), None, None]);
         for foreign in [elf(2, 243), elf(2, 21), windows, mac] {
             assert!(by(&foreign).is_err_and(|why| why.contains("operating system or architecture")), "{foreign:?}");
         }
