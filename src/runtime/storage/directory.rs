@@ -57,7 +57,7 @@ const OWNER: &str = "owner";
 pub struct Storage {
     directory: Directory,
     /// Locks out other processes for as long as the log is open.
-    _lock: File,
+    _lock: Lock,
     segment: Segment,
     /// Sequence number of the next batch.
     next: u64,
@@ -76,6 +76,17 @@ struct Segment {
     capacity: u64,
 }
 
+/// A file that is unlocked when it is dropped. Closing it is not enough, because a process that another thread is
+/// starting shares the open file until it calls `exec`.
+#[derive(Debug)]
+struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        flock(&self.0, FlockOperation::Unlock).ok();
+    }
+}
+
 impl Storage {
     /// Opens a data directory, creating it if necessary, and returns the log and the data recovered from it.
     ///
@@ -86,8 +97,8 @@ impl Storage {
         let directory = Directory::open(path)?;
         let lock_path = path.join("lock");
         let lock = OpenOptions::new().create(true).truncate(false).write(true).open(&lock_path);
-        let lock = lock.map_err(io_error("open", &lock_path))?;
-        match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
+        let lock = Lock(lock.map_err(io_error("open", &lock_path))?);
+        match flock(&lock.0, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => {}
             Err(Errno::WOULDBLOCK) => return Err(StorageError::Locked(path.to_owned())),
             Err(error) => return Err(io_error("lock", &lock_path)(error.into())),

@@ -313,3 +313,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_dropped_log_opens_again_while_a_child_process_still_shares_its_lock_file() {
+    let folder = tempfile::tempdir().expect("create a folder");
+    let (storage, _) = Storage::open(folder.path()).expect("open the log");
+    let Storage { _lock: lock, .. } = &storage;
+    let _inherited = lock.0.try_clone().expect("duplicate the descriptor");
+    drop(storage);
+    Storage::open(folder.path()).expect("the log is unlocked");
+}
