@@ -16,3 +16,4 @@ mod protocol;
 mod served;
 mod skip;
 mod storage;
+mod tools;

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use crate::skip::skip;
+use crate::tools;
 
 const UNIQUE_IDS: &str = env!("CARGO_BIN_EXE_unique-ids");
 
@@ -28,7 +29,7 @@ struct Process {
 
 impl Process {
     fn start(program: &str, directory: &Path) -> Self {
-        let mut command = Command::new(program);
+        let mut command = tools::command(program);
         command.arg("--data-dir").arg(directory).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         Self::of(command.spawn().expect("the node starts"))
     }
@@ -255,7 +256,7 @@ fn a_missing_segment_is_detected_after_a_version_1_segment() {
 /// the system does not allow that.
 fn small_disk(directory: &Path, script: &str) -> Option<Command> {
     let mount = format!("mount -t tmpfs -o size=1m none '{}'", directory.display());
-    let mut unshare = Command::new("unshare");
+    let mut unshare = tools::command("unshare");
     unshare.args(["--map-root-user", "--mount", "sh", "-c"]);
     let probe = Command::new(unshare.get_program()).args(unshare.get_args()).arg(&mount).stderr(Stdio::null()).status();
     unshare.arg(format!("{mount} && {script}"));
@@ -381,7 +382,7 @@ fn a_node_that_stores_nothing_rejects_data_dir() {
 fn unique_ids(folder: &Path, options: &str) -> String {
     let options = format!("test -w unique-ids --durable --node-count 2 --rate 50 --nemesis kill {options}");
     let mut command = Command::new(env!("CARGO_BIN_EXE_gloomers"));
-    let output = command.args(options.split_whitespace()).current_dir(folder).output().expect("the command runs");
+    let output = command.args(tools::words(&options)).current_dir(folder).output().expect("the command runs");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
@@ -389,10 +390,10 @@ fn unique_ids(folder: &Path, options: &str) -> String {
 #[test]
 fn nodes_keep_their_disks_when_they_are_killed_in_virtual_time() {
     let folder = tempfile::tempdir().expect("create a folder");
-    for bin in [String::new(), format!("--bin {UNIQUE_IDS}")] {
+    for bin in [String::new(), format!("--bin '{UNIQUE_IDS}'")] {
         let options = format!("--virtual-time --seed 1 --time-limit 30 --nemesis-interval 1 {bin}");
         let stdout = unique_ids(folder.path(), &options);
-        if stdout.contains("does not allow tracing processes") {
+        if stdout.contains("does not allow tracing processes") || stdout.contains("needs Linux") {
             skip("a durable program in virtual time", "ptrace");
             continue;
         }

@@ -14,6 +14,10 @@ use crate::skip::skip;
 /// The environment that turns off the progress of long phases, and lets an interrupted command finish its report.
 const PATIENT: [(&str, &str); 2] = [("GLOOMERS_PROGRESS_DELAY", "1e6"), ("GLOOMERS_GRACE_PERIOD", "1e6")];
 
+/// The variables that a user may have set, and that change what the programs print.
+const REMOVED: [&str; 6] =
+    ["COLUMNS", "JOB_COMPLETION_INDEX", "PYTHONUNBUFFERED", "RUST_BACKTRACE", "RUST_LOG", "SLURM_ARRAY_TASK_ID"];
+
 /// The folder in `target` where tests may keep files from one run to the next.
 pub(crate) const CACHE: &str = env!("CARGO_TARGET_TMPDIR");
 
@@ -32,9 +36,8 @@ static ENVIRONMENT: LazyLock<Vec<(&str, Option<OsString>)>> = LazyLock::new(|| {
         ("LD_LIBRARY_PATH", library_path()),
         // Python would otherwise write to the source tree, and its first run would differ from its second.
         ("PYTHONDONTWRITEBYTECODE", Some("1".into())),
-        ("PYTHONUNBUFFERED", None),
-        ("RUST_BACKTRACE", None),
     ];
+    variables.extend(REMOVED.map(|name| (name, None)));
     variables.extend(PATIENT.map(|(name, value)| (name, Some(value.into()))));
     // Go and Chromium refuse to work without these folders, which are in the home folder by default.
     if env::var_os("HOME").is_none_or(|home| tempfile::tempfile_in(home).is_err()) {

@@ -22,6 +22,8 @@ fn action(folder: &Path, programs: &Path, inputs: &[(&str, &str)]) -> (Option<i3
 fn record_calls(inputs: &[(&str, &str)]) -> (Option<i32>, String, String) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     script(&folder.path().join("gloomers"), "printf '[%s]' \"$@\" >>calls; echo >>calls");
+    // The action refuses to run a swarm on other systems.
+    script(&folder.path().join("uname"), "echo Linux");
     let (status, text) = action(folder.path(), folder.path(), inputs);
     (status, text, fs::read_to_string(folder.path().join("calls")).unwrap_or_default())
 }
@@ -123,9 +125,6 @@ fn a_line_with_a_server_gets_no_bin_and_a_line_without_a_program_is_an_error() {
         let tests = "queue --server 's 1'\nqueue --server=s\necho";
         let (status, text, calls) =
             record_calls(&[("BIN", bin), ("TESTS", tests), ("SEEDS", seeds), ("ARGUMENTS", "--all")]);
-        if seeds != "0" && !cfg!(target_os = "linux") {
-            continue;
-        }
         let with_bin: Vec<_> = calls.lines().map(|call| call.contains("[--bin]") || call.contains("[--all]")).collect();
         if bin.is_empty() {
             assert!(status == Some(254) && text.contains("::error::nothing to test"), "{text}");

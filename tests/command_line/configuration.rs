@@ -84,7 +84,7 @@ fn every_command_finds_the_runs_in_the_chosen_folder() {
     assert!(run(folder.path(), "explain --store my/runs", 0).contains("my/runs/echo/"));
     let text = run(folder.path(), "debug --store my/runs --at 1m", 254);
     assert!(mentions(&text, "my/runs/latest: it cannot be replayed"), "{text}");
-    fs::write(folder.path().join("programs"), "1 = /bin/true\n").expect("the folder is writable");
+    fs::write(folder.path().join("programs"), "1 = true\n").expect("the folder is writable");
     let text = run(folder.path(), "challenges --only 1 --manifest programs --store graded --json", 255);
     assert!(text.contains("gloomers test --store graded -w echo"), "{text}");
     assert!(folder.path().join("graded/echo").is_dir() && !folder.path().join("store").exists());

@@ -19,6 +19,7 @@ fn assert_exit_codes(lines: &str) {
     for (name, text) in [("nodes.txt", "a\nb\n"), ("kill.toml", "[[step]]\nat = '1s'\ndo = 'kill n1'\n")] {
         fs::write(folder.path().join(name), text).expect("the folder is writable");
     }
+    super::script(&folder.path().join("false"), "exit 1");
     for line in lines.lines().filter(|line| !line.starts_with('#')) {
         let (status, words) = line.split_once(' ').expect("a status and a command");
         let output = crate::tools::command("/bin/sh")
@@ -27,6 +28,7 @@ fn assert_exit_codes(lines: &str) {
             .env("EARLIER", EARLIER)
             .env("PROGRAMS", format!("{EARLIER}/26c0c50/programs"))
             .env("SWARM", "swarm --seeds 1 --time-limit 2 --node-count 2 --quiet")
+            .env("REAL", "test --seed 5 --init-timeout 120 --client-timeout 120")
             .env("SHORT", "test --virtual-time --time-limit 5 --seed 5")
             .current_dir(folder.path())
             .output()

@@ -238,7 +238,7 @@ fn an_invalid_scenario_is_rejected_before_anything_starts() {
 fn the_built_in_nodes_pass_the_example_scenarios() {
     let scenarios = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/scenarios")).expect("a folder");
     let mut count = 0;
-    for scenario in scenarios.map(|entry| entry.expect("a file").path()) {
+    for scenario in scenarios.map(|entry| entry.expect("a file").path()).filter(|path| !path.ends_with(".DS_Store")) {
         let folder = tempfile::tempdir().expect("a temporary folder");
         // Without `--durable`, a killed node may lose values that it has not replicated yet.
         let options =

@@ -127,7 +127,8 @@ fn an_event_of_an_sdk_is_a_fact_with_a_source_line() {
 #[test]
 fn facts_are_checked_in_real_time_too() {
     let Some(folder) = Folder::new() else { return };
-    let test = "test -w echo --node-count 2 --time-limit 200ms --quiet --experiments 0 --bin ./node";
+    let test = "test -w echo --node-count 2 --time-limit 200ms --seed 1 --init-timeout 120 --client-timeout 120 \
+                --quiet --experiments 0 --bin ./node";
     folder.expect(&format!("{test} --assertions -- events"), 1, &["disagree about `leader 1`"]);
     folder.expect(&format!("{test} -- malformed"), 2, &["2 malformed facts"]);
 }

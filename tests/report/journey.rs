@@ -13,7 +13,7 @@ use crate::report::page::{assert_no_errors, center_of, open_report, settle};
 use crate::tools;
 
 /// The failing test from `docs/debugging.md`. Jitter is off so that its timestamps do not depend on the timing model.
-const FAILURE: &str = "-w broadcast --bin PROGRAM --seed 1 --jitter none \
+const FAILURE: &str = "-w broadcast --bin 'PROGRAM' --seed 1 --jitter none \
                        --node-count 5 --rate 10 --time-limit 10 --latency 100 \
                        --nemesis partition --nemesis-interval 3";
 

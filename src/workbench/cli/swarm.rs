@@ -444,6 +444,9 @@ mod tests {
 
     #[test]
     fn the_options_of_a_test_apply_to_every_seed_as_they_do_to_a_test() {
+        if !crate::cli::tests::has_tracer() {
+            return;
+        }
         let line = "-w txn-list-append --concurrency 3n --rate 7 --init-timeout 30 --client-timeout 0.5 --latency 3 \
                     --latency-dist uniform --delivery free --topology line --nemesis-interval 6 --warm-up 30.5 \
                     --availability 0.5 --consistency-models serializable --key-count 2 --max-txn-length 3 \

@@ -1,6 +1,13 @@
 //! Runs `gloomers` in-process for unit tests, and checks the commands in the documentation.
 
+use gossip_gloomers_simulator::cluster::can_trace;
+
 use super::*;
+
+/// Returns whether this system can run programs in virtual time. If not, reports that their options are not tested.
+pub(crate) fn has_tracer() -> bool {
+    can_trace().inspect_err(|_| crate::skip::skip("the options of programs in virtual time", "ptrace")).is_ok()
+}
 
 /// Runs `gloomers` with the arguments in `line`, storing runs in `store`. Returns the exit status and the output.
 pub(crate) fn gloomers(line: &str, store: &Path) -> (u8, String) {
@@ -50,7 +57,10 @@ fn every_command_in_the_documentation_is_accepted() {
                 }
                 Subcommands::Reporting(_) | Subcommands::Node(_) | Subcommands::RunServer(_) => Ok(()),
             });
-            if let Err(why) = parsed {
+            let without_tracer = can_trace().map_err(Rejection::error);
+            if let Err(why) = &parsed
+                && parsed != without_tracer
+            {
                 panic!("{}: gloomers {}: {why}", doc.display(), words.join(" "));
             }
             count += 1;

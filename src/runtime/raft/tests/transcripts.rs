@@ -138,8 +138,8 @@ fn step(cluster: &mut Option<Cluster>, command: &str) -> String {
 #[test]
 fn messages_match_the_transcripts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("raft/tests/transcripts");
-    for entry in folder.read_dir().expect("a folder") {
-        let path = entry.expect("readable").path();
+    let paths = folder.read_dir().expect("a folder").map(|entry| entry.expect("readable").path());
+    for path in paths.filter(|path| !path.ends_with(".DS_Store")) {
         let expected = std::fs::read_to_string(&path).expect("readable");
         let (mut cluster, mut actual) = (None, String::new());
         for line in expected.lines().filter(|line| line.starts_with('#') || line.starts_with('>')) {

@@ -107,6 +107,8 @@ fn input_and_output_can_be_dev_null() {
 pub(super) fn terminal() -> Option<(File, File)> {
     let ours = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY);
     let ours = ours.inspect_err(|_| skip("the event loop on a terminal", "pseudoterminals")).ok()?;
+    // A child process of another test would keep the terminal from hanging up.
+    rustix::io::fcntl_setfd(&ours, rustix::io::FdFlags::CLOEXEC).expect("set the flag");
     grantpt(&ours).expect("grant access to the terminal");
     unlockpt(&ours).expect("unlock the terminal");
     let name = ptsname(&ours, Vec::new()).expect("get the terminal's name");

@@ -208,7 +208,11 @@ fn the_example_of_every_option_changes_a_test_and_survives_printing() {
             |setting| with_examples(setting, &[option]).filter(|it| Some(it) != with_examples(setting, &[]).as_ref());
         let configs: Vec<_> = SETTINGS.into_iter().filter_map(changed).collect();
         // Without a tracer, the settings that run a program in virtual time are not valid.
-        assert!(!configs.is_empty() || can_trace().is_err(), "the example of --{} changes no test", option.name);
+        assert!(
+            !configs.is_empty() || !crate::cli::tests::has_tracer(),
+            "the example of --{} changes no test",
+            option.name
+        );
         for config in configs {
             assert_eq!(read_back(&config), config, "--{}", option.name);
         }

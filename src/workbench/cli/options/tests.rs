@@ -3,7 +3,6 @@
 use clap::CommandFactory as _;
 use gossip_gloomers_checker::check::Availability;
 use gossip_gloomers_runtime::time::Duration;
-use gossip_gloomers_simulator::cluster::can_trace;
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::network::{Delivery, Latency, Shape};
@@ -360,7 +359,7 @@ fn options_without_effect_are_accepted_with_a_note() {
 
 #[test]
 fn the_executable_is_checked_before_anything_starts() {
-    if can_trace().is_ok() {
+    if crate::cli::tests::has_tracer() {
         assert!(valid_config("-w echo --virtual-time --bin /x").virtual_time);
     }
     assert_eq!(errors("-w echo surplus").len(), 1);
@@ -370,11 +369,11 @@ fn the_executable_is_checked_before_anything_starts() {
 #[test]
 fn help_is_not_an_error() {
     let Err(Rejection::Help(text)) = parse("--help") else { panic!("no help") };
-    let text = text.to_string();
+    // The help is wrapped to the width of the terminal.
+    let text = text.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(text.contains("--latency-dist"), "{text}");
     for kind in WorkloadKind::MAELSTROM {
-        let line = text.lines().find(|line| line.trim_start().starts_with(kind.name()));
-        assert!(line.is_some_and(|line| line.ends_with(kind.descriptor().about)), "{}: {text}", kind.name());
+        assert!(text.contains(&format!("{} {}", kind.name(), kind.descriptor().about)), "{}: {text}", kind.name());
     }
 }
 

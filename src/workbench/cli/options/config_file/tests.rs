@@ -182,7 +182,7 @@ fn every_example_has_a_valid_file_whose_printed_command_needs_no_file() {
     let files: Vec<_> = files.into_iter().flatten().map(|file| file.expect("a file").path()).collect();
     let (tests, programs): (Vec<_>, Vec<_>) = files.iter().partition(|it| it.to_string_lossy().ends_with(".test.toml"));
     let contents: String = tests.iter().map(|file| fs::read_to_string(file).expect("a text file")).collect();
-    for program in programs.into_iter().filter(|path| path.is_file()) {
+    for program in programs.into_iter().filter(|path| path.is_file() && !path.ends_with(".DS_Store")) {
         let name = program.file_name().expect("a name").to_string_lossy();
         let is_library =
             ["adapter.", "client.", "described.", "etcd_client."].iter().any(|library| name.starts_with(library));
