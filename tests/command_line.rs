@@ -186,6 +186,7 @@ fn explain_shows_the_error_of_a_test_that_could_not_start() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn every_command_refuses_an_endless_file() {
     for (line, limit) in [
         ("check /dev/zero -w echo", "512 MiB"),

@@ -352,6 +352,7 @@ fn a_syscall_loop_advances_time_and_is_killed_if_it_never_ends() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_spinning_thread_does_not_starve_a_thread_that_it_woke() {
     for (mode, max_ms) in [("yields to a reader", 1), ("spins for a reader", 30)] {
         let Some(run) = run_trouble_with(EXACT_ECHO, mode, &[]) else { return };
@@ -457,6 +458,7 @@ fn kill_pause_slow_and_skew_faults_are_deterministic() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn concurrent_simulations_of_a_program_do_not_affect_each_other() {
     let Some((_folder, node)) = program("node_asyncio.py") else { return };
     let python = tools::PYTHON.as_ref().expect("Python is installed");

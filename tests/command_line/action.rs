@@ -97,6 +97,7 @@ fn an_unclosed_quote_and_a_merge_without_reports_are_errors() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_first_failure_is_replayed_even_if_the_program_path_has_special_characters() {
     if !tools::has(SUBJECT, "bash") || !crate::binary::can_trace(SUBJECT) {
         return;

@@ -169,6 +169,7 @@ fn the_oracle_recognizes_a_minimal_cause() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn every_cause_reproduces_its_failure_and_needs_all_its_faults() {
     verify_causes(8, (1..).map(builtin_test));
 }

@@ -36,6 +36,7 @@ fn assert_is_explained_once(printed: &str) {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn only_the_minimal_test_is_replayed_and_its_report_replaces_the_first_one() {
     if !can_trace_python("the phases after a verdict") {
         return;

@@ -44,6 +44,7 @@ fn command_lines_from_earlier_releases_keep_their_exit_codes() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn command_lines_that_trace_programs_keep_their_exit_codes() {
     if can_trace_python("earlier command lines with programs") {
         assert_exit_codes(include_str!("../earlier/traced_command_lines.txt"));

@@ -51,6 +51,7 @@ fn write_crashing_node(path: &Path) {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_failed_test_prints_the_finding_then_the_command_then_the_figures() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let figures = ["main phase ", "operations ", "server messages ", "results ", "Analysis invalid!"];
@@ -73,6 +74,7 @@ fn a_failed_test_prints_the_finding_then_the_command_then_the_figures() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn test_and_explain_print_a_long_command_on_one_line() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let outputs = [run(folder.path(), INVALID, 1), run(folder.path(), "explain", 0)];
@@ -142,6 +144,7 @@ fn a_swarm_wraps_its_findings_but_not_its_commands() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn challenges_wraps_its_prose() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     run(folder.path(), "challenges --only 1,3a,3b,4,5a,6a", 0);

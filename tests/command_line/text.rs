@@ -146,6 +146,7 @@ fn assert_values_are_inert(workloads: &[&str]) {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_node_cannot_forge_output_with_keys_and_values() {
     assert_values_are_inert(&["kafka"]);
 }
@@ -164,6 +165,7 @@ fn assert_violations_are_inert(places: &[&str]) {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_node_cannot_forge_output_by_breaking_the_protocol() {
     assert_violations_are_inert(&["stdout"]);
 }

@@ -167,6 +167,7 @@ fn an_entry_polled_at_another_offset_counts_as_polled() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn an_exception_is_printed_after_the_anomaly_in_the_minimal_test() {
     if is_possible() {
         let run = Run::with_experiments("lookalikes.py", &format!("{SET} --virtual-time -- misspelt"), 1, 20);

@@ -272,6 +272,7 @@ fn the_refusal_of_a_follower_precedes_neither_a_lost_write_nor_a_stall() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_plan_with_many_operations_is_shown_by_its_faults() {
     for (writes, is_listed) in [(22, true), (23, false)].into_iter().filter(|_| is_possible()) {
         let read = r#"invoke n0 {"type":"read","key":1}"#;

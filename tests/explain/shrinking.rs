@@ -13,6 +13,7 @@ fn plan(run: &Run) -> String {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_stale_read_does_not_replace_lost_updates() {
     let options = "-w g-counter --node-count 2 --rate 50 --time-limit 1 --latency 5";
     let Some(run) = shrink("counter_race.py", options, 200) else { return };
@@ -22,6 +23,7 @@ fn a_stale_read_does_not_replace_lost_updates() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_fault_that_only_adds_a_second_hint_about_the_same_bug_is_removed() {
     // Both cas operations succeed in any case. With the delay, they also overwrite the 4.
     let cas = r#"invoke n1 {"type":"cas","key":1,"from":5,"to":3}"#;
@@ -40,6 +42,7 @@ fn a_fault_that_only_adds_a_second_hint_about_the_same_bug_is_removed() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn declined_operations_shrink_to_the_fewest_that_fail_a_plan() {
     let options = "-w g-counter --node-count 1 --rate 100 --time-limit 1";
     let Some(run) = shrink("hard_to_shrink.py", options, 200) else { return };
@@ -47,6 +50,7 @@ fn declined_operations_shrink_to_the_fewest_that_fail_a_plan() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_search_that_stops_early_leaves_no_step_without_an_effect() {
     let options = "-w echo --node-count 2 --rate 60 --time-limit 1 --nemesis partition --nemesis-interval 0.1 -- tires";
     let Some(run) = shrink("hard_to_shrink.py", options, 1) else { return };

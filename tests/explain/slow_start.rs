@@ -30,6 +30,7 @@ fn assert_same_cause(options: impl Fn(u32) -> String) {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_slow_start_of_the_nodes_does_not_end_the_search() {
     let test = "-w broadcast --node-count 2 --time-limit 6 --nemesis partition --nemesis-interval 1";
     assert_same_cause(|opens| format!("{test} -- {opens} 0 '{PROGRAMS}/node.sh'"));

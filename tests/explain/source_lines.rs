@@ -123,6 +123,7 @@ fn a_node_that_never_starts_leads_to_its_line() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_race_leads_to_thread_switches_and_to_the_line_at_which_a_thread_was_suspended() {
     let Some(program) = Program::build("race.c", "cc", r#"cc -g -pthread -o node "$1""#) else { return };
     let printed = program.gloomers(
@@ -247,6 +248,7 @@ fn hangs_wrong_replies_floods_and_crashes_in_go_lead_to_their_line() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn hangs_and_wrong_replies_in_c_cpp_and_rust_lead_to_their_line() {
     let cpp = Program::build("node.c", "c++", r#"c++ -x c++ -g -O2 -pthread -o node "$1""#);
     let rust = Program::build("node.rs", "rustc", r#"rustc -g --edition 2021 -o node "$1""#);
@@ -258,6 +260,7 @@ fn hangs_and_wrong_replies_in_c_cpp_and_rust_lead_to_their_line() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_message_from_a_writer_thread_leads_to_the_line_that_queued_it() {
     let rust = Program::build("writer.rs", "rustc", r#"rustc -g --edition 2021 -o node "$1""#);
     let pythons = tools("PYTHONS", "python3").into_iter().map(|python| Program::python("writers.py", &python));

@@ -111,6 +111,7 @@ fn a_lost_counter_update_is_explained_with_three_messages() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_repeated_id_is_explained_with_both_requests_and_the_restart() {
     if !is_possible() {
         return;

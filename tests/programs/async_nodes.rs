@@ -28,6 +28,7 @@ fn place_of(bug: &str) -> String {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_minimal_test_of_a_missing_or_immediate_reply_leads_to_its_line() {
     let Some(program) = example("node_with_bugs").filter(|_| can_trace()) else { return };
     for bug in ["hangs", "forgets", "refuses"] {

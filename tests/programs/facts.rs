@@ -98,6 +98,7 @@ fn a_value_that_a_restart_loses_breaks_only_the_durable_rule_and_shrinks_to_the_
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_shrunk_plan_keeps_the_operations_that_its_violation_needs() {
     let Some(folder) = Folder::new() else { return };
     // The operations that follow an empty plan would violate the fact too, but no trace could show them.
@@ -106,6 +107,7 @@ fn a_shrunk_plan_keeps_the_operations_that_its_violation_needs() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_swarm_fails_on_a_violation_and_does_not_pass_with_a_malformed_fact() {
     let Some(folder) = Folder::new() else { return };
     let swarm = "swarm -w echo --seeds 1 --node-count 2 --time-limit 1 --nemesis pause --quiet --bin ./node";

@@ -20,6 +20,7 @@ fn messages_that_circulate_are_named_above_the_closing_line_and_fail_a_strict_te
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn requests_that_a_service_keeps_refusing_are_a_flood() {
     for mode in ["refused", "rereads"] {
         let Some(run) = run(mode, "-w g-set --node-count 1 --rate 30 --time-limit 1 --latency 15") else { return };
@@ -30,6 +31,7 @@ fn requests_that_a_service_keeps_refusing_are_a_flood() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn timers_and_tokens_are_no_flood() {
     // Here each message arrives at the very instant at which its receiver's timer sends the same message.
     let coinciding = "--latency 60 --jitter none --delivery free";

@@ -69,6 +69,7 @@ fn loops_that_poll_the_clock_terminate() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn cpp_random_device_is_seeded() {
     let Some((_folder, echo)) = program("node_echo.c") else { return };
     for options in ["", "-static"] {

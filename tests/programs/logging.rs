@@ -42,6 +42,7 @@ fn a_request_or_a_timer_can_overtake_a_log_line() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_minimal_test_has_instant_logs_unless_its_race_needs_the_log_line() {
     let Some((folder, node)) = program("logged_ids.c") else { return };
     for (arguments, expected) in [(["sync", "quiet"], true), (["race", "log"], false)] {

@@ -107,6 +107,7 @@ fn run(block: &str, programs: &Path) -> Option<String> {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn commands_print_what_the_readme_shows() {
     assert_commands_print_what_is_shown(&PAGES[..1]);
 }

@@ -60,6 +60,7 @@ fn assert_python_loop(bug: &str, options: &str, finding: &str) -> Option<TempDir
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_test_of_a_lost_value_survives_a_renamed_message_and_runs_in_the_test_kit() {
     let options = "-w broadcast --node-count 2 --rate 10 --time-limit 6 --nemesis partition --nemesis-interval 1";
     let Some(folder) = assert_python_loop("lost", &format!("{options} --seeds 20"), "value was") else { return };
@@ -94,17 +95,20 @@ fn the_test_of_a_flood_fails_until_the_fix() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_test_of_a_crash_fails_until_the_fix() {
     assert_python_loop("crash", "-w echo --node-count 1 --time-limit 3", "AssertionError");
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_test_of_a_race_between_requests_fails_until_the_fix() {
     let options = "-w unique-ids --node-count 1 --concurrency 4 --rate 1000 --time-limit 200ms --seeds 20";
     assert_python_loop("race", options, "more than once");
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_test_of_a_race_between_threads_fails_in_other_builds_until_the_fix() {
     let build = |variant: &str| compile_c("bug_and_fix.c", &format!("-D{}", variant.to_uppercase()));
     if !super::can_trace() || build("buggy").is_none() {
@@ -117,6 +121,7 @@ fn the_test_of_a_race_between_threads_fails_in_other_builds_until_the_fix() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_test_of_a_fact_fails_until_the_fix_and_does_not_pass_without_that_fact() {
     let Some(folder) = assert_python_loop("fact", "-w echo --node-count 1 --time-limit 3", "served") else { return };
     let (status, text) = run(folder.path(), &format!("gloomers regress kept {}", python("fact silent")));
@@ -124,6 +129,7 @@ fn the_test_of_a_fact_fails_until_the_fix_and_does_not_pass_without_that_fact() 
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_plan_that_loses_a_value_fails_whichever_node_is_read_last() {
     if !can_trace_python(SUBJECT) {
         return;

@@ -147,6 +147,7 @@ fn the_mount_table_has_no_numbers_that_depend_on_other_runs() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_process_that_has_exited_costs_no_file_descriptors() {
     let Some((folder, node)) = program("machine.py") else { return };
     let mut limited = tools::command("sh");

@@ -43,6 +43,7 @@ fn read(folder: &TempDir, file: &str) -> String {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_kind_that_is_not_the_first_finding_is_shrunk_and_shown_in_every_format() {
     for (bug, kind, finding) in [
         (r#"printf "@fact agree rare = %s\n" 1 2 >&2"#, "facts:agree-rare", "`rare`"),
@@ -80,6 +81,7 @@ fn each_kind_of_one_seed_gets_its_own_regression_test() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_known_crash_does_not_hide_an_anomaly_in_the_history() {
     // n1 crashes at its first request. n0 answers writes with its first argument, and reads with its second.
     let node = r#"while read -r line; do
@@ -122,6 +124,7 @@ fn known_kinds_neither_stop_nor_fail_a_swarm_and_a_misspelled_one_is_noted() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_regression_test_of_a_new_kind_passes_after_its_fix_while_a_known_kind_remains() {
     let Some(folder) = folder() else { return };
     let bug = |values| fs::write(folder.path().join("bug"), format!("printf '@fact agree rare = %s\\n' {values} >&2"));

@@ -39,6 +39,7 @@ fn assert_replays(folder: &Path, command: &Value, signature: &Value) {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_run_that_passes_only_maelstroms_checks_gets_a_warning_and_fails_with_strict() {
     let Some(folder) = folder() else { return };
     for (mode, check, anomaly) in [
@@ -84,6 +85,7 @@ fn a_healthy_deterministic_run_looks_good_and_keeps_its_remarks() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_node_that_hangs_or_floods_misses_the_challenge_and_the_replay_fails() {
     let Some(folder) = folder() else { return };
     for (mode, test_status) in [("hangs", 1), ("floods", 255)] {

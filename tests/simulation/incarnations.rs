@@ -115,6 +115,7 @@ fn runs(fault: Fault) -> impl Iterator<Item = (u64, Outcome, RecordingCluster)> 
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn a_kill_loses_exactly_the_values_that_no_live_node_holds() {
     let mut lost = 0;
     for (_, outcome, recording) in runs(Fault::Kill) {
