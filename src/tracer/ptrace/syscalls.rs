@@ -43,29 +43,25 @@ mod tests {
 
     use super::*;
 
-    /// Parses definitions of the form `#define __NR_read 0` or `pub const __NR_read: u32 = 0;`.
+    /// Parses definitions of the form `pub const __NR_read: u32 = 0;`.
     fn defined(text: &str) -> BTreeMap<i64, String> {
         let call = |line: &str| {
-            let (_, definition) = line.split_once("__NR_")?;
-            let (name, number) = definition.split_once([':', ' '])?;
-            let number = number.trim_start_matches(" u32 = ").trim_end_matches(';').trim().parse().ok()?;
-            Some((number, name.to_owned()))
+            let (name, number) = line.strip_prefix("pub const __NR_")?.split_once(": u32 = ")?;
+            Some((number.trim_end_matches(';').parse().ok()?, name.to_owned()))
         };
         text.lines().filter_map(call).collect()
     }
 
-    /// Returns the candidate headers for an architecture: the system's own, and the Rust bindings in `linux-raw-sys`.
-    fn headers(arch: &str) -> Vec<PathBuf> {
-        let mut headers = vec![PathBuf::from(format!("/usr/include/{arch}-linux-gnu/asm/unistd_64.h"))];
+    /// Returns the bindings of the kernel's headers in the locked version of `linux-raw-sys`. The machine's own headers
+    /// may be older or newer.
+    fn bindings(arch: &str) -> Option<String> {
+        let locked = include_str!("../../../Cargo.lock").split_once("name = \"linux-raw-sys\"\n");
+        let version = locked.and_then(|(_, rest)| rest.split('"').nth(1)).expect("rustix depends on the crate");
         let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
-        let home = home.or_else(|| Some(Path::new(&std::env::var_os("HOME")?).join(".cargo")));
-        let folders = |folder: PathBuf| folder.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
-        for source in home.into_iter().flat_map(|home| folders(home.join("registry/src"))).flat_map(folders) {
-            if source.file_name().is_some_and(|name| name.to_string_lossy().starts_with("linux-raw-sys-")) {
-                headers.push(source.join("src").join(arch).join("general.rs"));
-            }
-        }
-        headers
+        let home = home.or_else(|| Some(Path::new(&std::env::var_os("HOME")?).join(".cargo")))?;
+        let file = format!("linux-raw-sys-{version}/src/{arch}/general.rs");
+        let mut registries = home.join("registry/src").read_dir().ok()?.flatten();
+        registries.find_map(|registry| std::fs::read_to_string(registry.path().join(&file)).ok())
     }
 
     fn rows() -> impl Iterator<Item = &'static Syscall> {
@@ -73,17 +69,15 @@ mod tests {
     }
 
     #[test]
-    fn every_system_call_in_the_newest_headers_has_a_row_with_its_number() {
+    fn every_system_call_in_the_kernels_headers_has_a_row_with_its_number() {
         for arch in ["x86_64", "aarch64"] {
-            let found = headers(arch).into_iter().filter_map(|path| std::fs::read_to_string(path).ok());
-            let newest = found.map(|text| defined(&text)).max_by_key(|calls| calls.keys().next_back().copied());
-            let Some(newest) = newest.filter(|newest| !newest.is_empty()) else {
-                crate::skip::skip("the table of system calls", "kernel-headers");
-                continue;
+            let Some(calls) = bindings(arch).as_deref().map(defined) else {
+                return crate::skip::skip("the table of system calls", "linux-raw-sys");
             };
+            assert!(calls.len() > 300, "only {} calls of {arch} were recognized", calls.len());
             let number = |row: &Syscall| if arch == "x86_64" { row.signature.x86_64 } else { row.signature.aarch64 };
             let ours: BTreeMap<_, _> = rows().map(|row| (i64::from(number(row)), row.signature.name)).collect();
-            let wrong: Vec<_> = newest.iter().filter(|(number, name)| ours.get(number) != Some(&&***name)).collect();
+            let wrong: Vec<_> = calls.iter().filter(|(number, name)| ours.get(number) != Some(&&***name)).collect();
             assert!(wrong.is_empty(), "src/tracer/ptrace/syscalls/table.rs lacks these calls of {arch}: {wrong:?}");
         }
     }
