@@ -91,7 +91,6 @@ fn a_pass_says_if_a_program_with_several_threads_was_not_preempted() {
 }
 
 #[test]
-#[ignore = "run by .ci/repetitions"]
 fn garbage_collections_in_go_leave_a_test_with_several_processors_exact() {
     let Some((_folder, node)) = program("garbage.go") else { return };
     let stripped = build("go", r#"go build -ldflags -s -o node "$@""#, &["garbage.go"]);
