@@ -39,7 +39,8 @@ fn a_filter_that_selects_no_test_fails_a_script() {
     if !tools::has("the scripts in .ci", "bash") {
         return;
     }
-    for (filter, should_pass) in [("tidy::every_part", true), ("no_such_test", false)] {
+    // With `--bench`, the harness selects all tests, but ignores them.
+    for (filter, should_pass) in [("tidy::every_part", true), ("no_such_test", false), ("--bench", false)] {
         let (passed, output) = run(&format!("run_tests {filter}"), "");
         assert_eq!(passed, should_pass, "{output}");
     }

@@ -157,7 +157,7 @@ fn compare_with_floor(floor: &Contender, rounds: usize) {
     println!("\n| on one core | compared with | ours µs | floor µs | ratio | target |\n|---|---|--:|--:|--:|--:|");
     for (label, workload, load, floor, target) in rows {
         let Some(mut turns) = same_core::turns(load, &[&Contender::ours(workload), floor], rounds) else {
-            return println!("skipped: the comparison with the floor: this system cannot pin a process to a core");
+            return println!("skipped: the comparison with the floor: needs cpu-affinity");
         };
         // Adjacent turns see the same load, so the median of their ratios is steadier than the ratio of the medians.
         let mut ratios: Vec<_> =
