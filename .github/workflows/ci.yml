@@ -32,7 +32,7 @@ jobs:
           persist-credentials: false
       - run: .ci/suite
         env:
-          MAY_LACK: chromium namespaces ptrace strace
+          MAY_LACK: namespaces ptrace strace
   # Tests the container in docs/ci.md on ARM, the architecture of most Macs.
   arm:
     runs-on: ubuntu-24.04-arm

@@ -33,7 +33,11 @@ fn a_data_race_in_go_is_reported_too() {
     if !can_trace() {
         return;
     }
-    let go = executables::build("go", r#"go build -race -o node "$1""#, &[Path::new(SOURCES).join("races.go")]);
+    let go = executables::build(
+        "go",
+        r#"CGO_ENABLED=1 CC=cc go build -race -o node "$1""#,
+        &[Path::new(SOURCES).join("races.go")],
+    );
     let go = go.inspect_err(|_| skip("Go's race detector in virtual time", "go-race")).ok();
     if let Some(program) = go {
         assert_race_is_reported(&program, "races.go:26");

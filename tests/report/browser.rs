@@ -12,7 +12,8 @@ use serde_json::{Value as Json, json};
 use crate::patience::HANG_LIMIT;
 
 /// Executable names under which Chromium may be installed.
-const NAMES: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
+const NAMES: [&str; 4] =
+    ["chromium", "chromium-browser", "google-chrome", "/Applications/Google Chrome.app/Contents/MacOS/Google Chrome"];
 
 /// Shell script that runs the browser with the protocol's pipes on descriptors 3 and 4, and then removes its profile.
 const LAUNCH_SCRIPT: &str = r#"

@@ -312,12 +312,14 @@ mod tests {
     #[test]
     fn a_bad_shebang_line_is_rejected_with_advice() {
         let folder = Folder::new();
+        let plain_file = tempfile::NamedTempFile::new().expect("create a file in the nodes' working directory");
+        let name = plain_file.path().file_name().expect("the file has a name").display();
         for (line, wanted) in [
             ("#!/usr/bin/pythn3", "names /usr/bin/pythn3, which does not exist; install it or change the line"),
             ("#!/usr/bin/env no-such-thing", "names no-such-thing, which is not on the PATH; install it"),
             ("#!/bin/sh\r", "names /bin/sh, which does not exist; the file has Windows (CRLF) line endings"),
             ("#!/usr/bin/env sh\r", "names sh, which is not on the PATH; the file has Windows (CRLF) line endings"),
-            ("#!/etc/passwd", "names /etc/passwd, which is not executable"),
+            (&format!("#!{name}"), "which is not executable"),
             ("#!", "does not name an interpreter"),
             ("\u{feff}#!/bin/sh", "has a byte order mark"),
         ] {
