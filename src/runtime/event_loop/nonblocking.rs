@@ -38,8 +38,8 @@ pub(super) enum Shared<'fd> {
     /// A socket, which accepts `MSG_DONTWAIT` with each call.
     Socket(BorrowedFd<'fd>),
     /// The portable fallback, which calls `poll` before each read or write, and writes no more than is known to fit. It
-    /// can still block if another process gets in between the calls, or if a terminal has room for only a part of a
-    /// write.
+    /// can still block if another process gets in between the calls, if a terminal has room for only a part of a write,
+    /// or if macOS has no memory left to grow a pipe.
     PollFirst(BorrowedFd<'fd>),
 }
 
