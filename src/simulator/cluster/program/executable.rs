@@ -7,6 +7,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
 
+use gossip_gloomers_checker::quote::shell_word;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
@@ -39,7 +40,10 @@ pub enum ExecutableError {
     #[error("it is a device, pipe or socket; give the path of an executable file")]
     SpecialFile,
     /// The file lacks execute permission.
-    #[error("it is not executable; run chmod +x {}, or copy it if its file system is noexec", .0.display())]
+    #[error(
+        "it is not executable; run chmod +x {}, or copy it if its file system is noexec",
+        shell_word(&.0.to_string_lossy())
+    )]
     NotExecutable(PathBuf),
     /// A byte order mark hides the `#!` line.
     #[error("it has a byte order mark (U+FEFF) before its #! line; save it as UTF-8 without a byte order mark")]
@@ -62,11 +66,17 @@ pub enum ExecutableError {
     Io(io::Error),
 }
 
+/// Returns whether a missing path has a space, other than in the names of folders that exist.
+fn resembles_a_command(path: &Path) -> bool {
+    let mut missing = path.ancestors().take_while(|part| !part.exists()).filter_map(Path::file_name);
+    missing.any(|name| name.as_bytes().contains(&b' '))
+}
+
 /// Checks that a file appears to be executable, and returns its absolute path with symbolic links resolved.
 pub fn executable(path: &Path) -> Result<PathBuf, ExecutableError> {
     let file = path.canonicalize().map_err(|error| match Errno::from_io_error(&error) {
         Some(Errno::NOENT) if path.is_symlink() => ExecutableError::DanglingLink,
-        Some(Errno::NOENT) if path.to_string_lossy().contains(' ') => ExecutableError::CommandLine,
+        Some(Errno::NOENT) if resembles_a_command(path) => ExecutableError::CommandLine,
         Some(Errno::NOENT) => ExecutableError::NotFound,
         Some(Errno::ACCESS) => ExecutableError::PermissionDenied,
         _ => ExecutableError::Io(error),
@@ -257,7 +267,7 @@ mod tests {
 
     impl Folder {
         fn new() -> Self {
-            Self(tempfile::tempdir().expect("a folder"))
+            Self(tempfile::TempDir::with_prefix("a folder").expect("a folder"))
         }
 
         fn file(&self, text: &str, mode: u32) -> PathBuf {
@@ -301,9 +311,10 @@ mod tests {
         assert!(error_of(folder.0.path()).contains("it is a folder; give the path of the executable inside it"));
         assert!(error_of(&folder.0.path().join("none")).starts_with("no such file; relative paths"));
         assert!(error_of("python3 node.py".as_ref()).contains("wrap it in a script"));
+        assert!(error_of("python3 src/node.py".as_ref()).contains("wrap it in a script"));
         assert!(error_of("/dev/null".as_ref()).contains("device"));
         let path = folder.file("#!/bin/sh\n", 0o644);
-        assert!(error_of(&path).contains(&format!("run chmod +x {}", path.display())));
+        assert!(error_of(&path).contains(&format!("run chmod +x '{}'", path.display())));
         let link = folder.0.path().join("link");
         symlink("nowhere", &link).expect("a link");
         assert!(error_of(&link).contains("link to a file that does not exist"));
