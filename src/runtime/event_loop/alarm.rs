@@ -108,7 +108,7 @@ mod tests {
     }
 
     fn start() -> (Alarm, Poll) {
-        (Alarm::new(), Poll::new().expect("epoll is available"))
+        (Alarm { is_available: true, ..Alarm::default() }, Poll::new().expect("epoll is available"))
     }
 
     #[test]

@@ -196,10 +196,9 @@ mod tests {
         for (from, to) in streams() {
             for (fd, access) in [(from, OFlags::RDONLY), (to, OFlags::WRONLY)] {
                 let chosen = NonBlocking::open(fd.as_fd(), access);
-                assert!(
-                    matches!(chosen, Ok(Some(NonBlocking::Reopened(_) | NonBlocking::Shared(Shared::Socket(_))))),
-                    "{chosen:?}"
-                );
+                let is_direct =
+                    matches!(chosen, Ok(Some(NonBlocking::Reopened(_) | NonBlocking::Shared(Shared::Socket(_)))));
+                assert_eq!(is_direct, has_linux_io(), "{chosen:?}");
             }
         }
     }

@@ -386,8 +386,14 @@ fn merging_new_operations_allocates_only_as_the_log_doubles() {
     let mut line = String::with_capacity(1 << 12);
     let mut feed = |numbers: std::ops::Range<u64>| {
         for number in numbers {
-            let [a, b, c, d, e] = [1, 2, 3, 4, 5].map(|offset| 5 * number + offset);
-            gossip(&mut node, &mut line, number, a..e + 1, format_args!(r#"{a},{b},"text {c}",{{"key":[{d}]}},-{e}"#));
+            let [first, b, c, d, last] = [1, 2, 3, 4, 5].map(|offset| 5 * number + offset);
+            gossip(
+                &mut node,
+                &mut line,
+                number,
+                first..last + 1,
+                format_args!(r#"{first},{b},"text {c}",{{"key":[{d}]}},-{last}"#),
+            );
         }
     };
     feed(0..1000);

@@ -82,8 +82,8 @@ fn nodes_are_ordered_by_file_then_list_then_individual_options() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("nodes");
     std::fs::write(&file, "a\nb\n").expect("the write succeeds");
-    let file = file.display();
-    assert_eq!(valid_config(&format!("-w echo -n z --nodes x,y --nodes-file {file}")).nodes, ["a", "b", "x", "y", "z"]);
+    let words = "-w echo -n z --nodes x,y --nodes-file".split(' ').map(OsString::from).chain([file.into()]);
+    assert_eq!(TestOptions::parse(words).expect("valid input").config.nodes, ["a", "b", "x", "y", "z"]);
     assert_eq!(valid_config("-w echo --nodes x,y --node-count 2 --node z").nodes, ["n0", "n1", "z"]);
     let spaced = ["-w", "echo", "--nodes", "x, y"].map(OsString::from);
     assert_eq!(TestOptions::parse(spaced).expect("valid input").config.nodes, ["x", "y"]);
