@@ -37,6 +37,7 @@ mod systems;
 mod verdicts;
 mod workloads;
 
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -266,13 +267,22 @@ const EXACT_ECHO: &str = "-w echo --node-count 1 --time-limit 2 --jitter none";
 /// depend on scheduling or on its choice of ports.
 const RERUNS: usize = 5;
 
+/// Returns a command that runs `program` without the tracer, as the reference for virtual time. The program gets its
+/// own process group, because stopping the tests, as Ctrl-Z or a CPU limiter does, would interrupt its system calls.
+fn on_the_real_kernel(program: &Path) -> Command {
+    let mut command = tools::command(program);
+    command.process_group(0);
+    command
+}
+
 /// Asserts that the C program `name` can print the `simulated` facts on the real kernel too. A program whose facts
 /// depend on timeouts multiplies them by `SLACK`.
 fn assert_linux_agrees(name: &str, simulated: &str) {
     let on_linux = |slack| {
         let options = if slack == 1 { String::new() } else { format!("-DSLACK={slack}") };
         let program = compile_c(name, &options).expect("the program was compiled before");
-        let run = || String::from_utf8_lossy(&tools::command(&program).output().expect("run it").stderr).into_owned();
+        let run =
+            || String::from_utf8_lossy(&on_the_real_kernel(&program).output().expect("run it").stderr).into_owned();
         (0..RERUNS).map(|_| run()).find(|real| real == simulated).unwrap_or_else(run)
     };
     assert!(simulated.ends_with("all facts told\n"), "{simulated}");

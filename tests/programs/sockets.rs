@@ -2,9 +2,8 @@
 
 use std::ops::Range;
 use std::path::Path;
-use std::process::Command;
 
-use super::{EXACT_ECHO, RERUNS, assert_linux_agrees, program, run, run_trouble};
+use super::{EXACT_ECHO, RERUNS, assert_linux_agrees, on_the_real_kernel, program, run, run_trouble};
 
 #[test]
 fn socket_calls_return_the_same_results_as_in_real_time() {
@@ -31,7 +30,8 @@ fn sequences(log: &str) -> Vec<String> {
 
 /// Runs sequences of socket calls on the real kernel.
 fn on_linux(program: &Path, first: usize, count: usize) -> Vec<String> {
-    let output = Command::new(program).args([first.to_string(), count.to_string()]).output().expect("run the program");
+    let output =
+        on_the_real_kernel(program).args([first.to_string(), count.to_string()]).output().expect("run the program");
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{log}");
     sequences(&log)
