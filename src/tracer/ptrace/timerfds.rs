@@ -7,6 +7,7 @@
 use std::io;
 use std::os::fd::OwnedFd;
 
+use rustix::event::{PollFd, PollFlags, poll};
 use rustix::time::{Itimerspec, TimerfdTimerFlags, Timespec, timerfd_gettime, timerfd_settime};
 
 use super::Tracer;
@@ -14,9 +15,11 @@ use super::process::{Decision, ProcessId, Thread, ThreadId, find_descriptor};
 use super::registers::Call;
 use crate::kernel::timers::{Notification, Timer, TimerId};
 
-/// A time in the past on every clock. A timerfd set to it becomes readable immediately.
+/// A time in the past on every clock. A timerfd set to it becomes readable at the next timer interrupt.
 const PAST: Timespec = Timespec { tv_sec: 0, tv_nsec: 1 };
 const NEVER: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
+/// The longest wait for a timer interrupt, which usually takes microseconds. The limit only rules out a hang.
+const MAX_INTERRUPT_DELAY: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 /// The interval that encodes ID 0, in seconds. It is so long that it never elapses, but short enough that the kernel
 /// accepts the intervals of all other IDs.
 const FIRST_INTERVAL: i64 = 1 << 32;
@@ -95,5 +98,26 @@ fn set_real(descriptor: &OwnedFd, id: TimerId, at: Timespec) {
     let interval = Timespec { tv_sec: FIRST_INTERVAL + i64::from(identity), tv_nsec: 0 };
     let times = Itimerspec { it_interval: interval, it_value: at };
     // If the file descriptor is no longer a timerfd, there is nothing to do.
-    timerfd_settime(descriptor, TimerfdTimerFlags::ABSTIME, &times).ok();
+    if timerfd_settime(descriptor, TimerfdTimerFlags::ABSTIME, &times).is_ok() && at == PAST {
+        // The interrupt can be late, above all in a virtual machine. The simulated clock must not advance before it.
+        let mut timer = [PollFd::new(descriptor, PollFlags::IN)];
+        rustix::io::retry_on_intr(|| poll(&mut timer, Some(&MAX_INTERRUPT_DELAY))).ok();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::time::{TimerfdClockId, TimerfdFlags, timerfd_create};
+
+    use super::*;
+
+    #[test]
+    fn an_expired_timerfd_is_readable_at_once() {
+        let descriptor = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC);
+        let descriptor = descriptor.expect("create a timerfd");
+        for _ in 0..1_000 {
+            set_real(&descriptor, TimerId::Descriptor(0), PAST);
+            assert_eq!(rustix::io::read(&descriptor, &mut [0; 8]), Ok(8));
+        }
+    }
 }
