@@ -5,7 +5,8 @@
 //! runtime.
 //!
 //! Only user-space instructions are counted. Counts vary by a few instructions between runs because hash keys and clock
-//! values vary. The benchmark fails if a case exceeds its limit, and is skipped if valgrind is missing.
+//! values vary. On a busy machine, more timers fire during a run, which can add several percent to the counters.
+//! The benchmark fails if a case exceeds its limit, and is skipped if valgrind is missing.
 //!
 //! `--nodes=FOLDER` measures the programs in that folder, such as those of another commit, and builds nothing. The
 //! limits describe the `dist` profile, so they are not applied to these programs. `--test` runs each case
