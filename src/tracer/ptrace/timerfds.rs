@@ -100,8 +100,8 @@ fn set_real(descriptor: &OwnedFd, id: TimerId, at: Timespec) {
     // If the file descriptor is no longer a timerfd, there is nothing to do.
     if timerfd_settime(descriptor, TimerfdTimerFlags::ABSTIME, &times).is_ok() && at == PAST {
         // The interrupt can be late, above all in a virtual machine. The simulated clock must not advance before it.
-        let mut timer = [PollFd::new(descriptor, PollFlags::IN)];
-        rustix::io::retry_on_intr(|| poll(&mut timer, Some(&MAX_INTERRUPT_DELAY))).ok();
+        let mut entries = [PollFd::new(descriptor, PollFlags::IN)];
+        rustix::io::retry_on_intr(|| poll(&mut entries, Some(&MAX_INTERRUPT_DELAY))).ok();
     }
 }
 
