@@ -4,6 +4,8 @@
 //! it with one system call. It does no I/O and reads no clock: it takes bytes and the current time, and produces bytes
 //! and the next deadline.
 
+use std::task::Waker;
+
 use memchr::memchr;
 
 use crate::logging as log;
@@ -15,7 +17,7 @@ use crate::wire::{
     Decode, DecodeError, ErrorCode, ErrorText, Json, MAX_LINE, Message, PADDING, Quote, Reader, Unreadable,
 };
 
-/// Maximum time for which messages to peers and services are held back after `init`.
+/// Maximum time for which messages to peers and services are held back after `init`. Replies are not held back.
 ///
 /// If a node sends a message to a participant that is not yet registered, Maelstrom permanently stops reading the
 /// sender's output (protocol §1.2). The first client request releases the messages early, because clients start only
@@ -74,6 +76,28 @@ pub trait StateMachine {
     /// sent. The process exits after writing the remaining output.
     fn on_unstored(&mut self, start: usize) {
         self.output().truncate(start);
+    }
+
+    /// Receives a waker that ends the host's wait for input. The host then asks for the next deadline again.
+    #[doc(hidden)]
+    fn set_waker(&mut self, _: Waker) {}
+
+    /// Returns whether a request still expects its reply.
+    #[doc(hidden)]
+    fn owes_replies(&self) -> bool {
+        false
+    }
+
+    /// Called once the input has ended and the host handles no further deadlines. The host then writes the output.
+    #[doc(hidden)]
+    fn on_exit(&mut self) {}
+
+    /// Called after a panic in the wake-up whose output begins at offset `start`. The host discards the unsaved data,
+    /// writes the output and the facts that this method leaves in place, and resumes the panic.
+    #[doc(hidden)]
+    fn on_panic(&mut self, start: usize) {
+        self.output().truncate(start);
+        self.facts().into_iter().for_each(Vec::clear);
     }
 
     /// Returns a human-readable dump of the state, for debugging.
@@ -231,6 +255,7 @@ impl<N: Node> Engine<N> {
         while let Some(end) = memchr(b'\n', &buffer[start..len]) {
             let line = end - usize::from(end > 0 && buffer[start + end - 1] == b'\r');
             if line > 0 {
+                self.out.checkpoint();
                 self.on_line(&mut buffer[start..], line);
             }
             start += end + 1;
@@ -263,6 +288,7 @@ impl<N: Node> StateMachine for Engine<N> {
         let Some(node) = node else { return };
         // Bound the loop, so that a handler that keeps setting zero-delay timers cannot starve the input.
         for _ in 0..out.on_deadline(now) {
+            out.checkpoint_before_timer();
             match out.next_due() {
                 Some(Due::Timer(timer)) => node.on_timer(timer, out),
                 Some(Due::Call(id)) => {
@@ -318,6 +344,25 @@ impl<N: Node> StateMachine for Engine<N> {
         }
     }
 
+    fn set_waker(&mut self, waker: Waker) {
+        self.out.set_host_waker(waker);
+    }
+
+    fn owes_replies(&self) -> bool {
+        self.out.owes_replies()
+    }
+
+    fn on_exit(&mut self) {
+        self.out.close();
+        if !self.early.is_empty() && !self.has_asked_for_init {
+            log::warn!("stdin has ended without an init message, so no message was handled");
+        }
+    }
+
+    fn on_panic(&mut self, start: usize) {
+        self.out.roll_back(start);
+    }
+
     fn debug(&self) -> String {
         self.node.as_ref().map_or_else(|| "waiting for init".to_owned(), |node| format!("{node:#?}"))
     }
@@ -353,7 +398,11 @@ fn on_message<N: Node>(
         settle(running, out);
     }
     match N::Request::decode(message.kind, message.body) {
-        Ok(request) => running.on_request(from, request, out),
+        Ok(request) => {
+            out.output().unanswered.before_handler(&from);
+            running.on_request(from, request, out);
+            out.output().unanswered.after_handler(&from);
+        }
         Err(DecodeError::UnknownType) if message.kind == "init" => out.reply_even_if_late(from, "init_ok").end(),
         Err(why) => reject(out, from, message, why),
     }

@@ -32,7 +32,7 @@ pub(crate) use usage::Usage;
 
 use crate::engine::StateMachine;
 use crate::outbox::REPLY_WITHIN;
-use crate::storage::Storage;
+use crate::storage::{Batch, Storage};
 use crate::time::Time;
 use alarm::Alarm;
 use input::Input;
@@ -40,7 +40,10 @@ use mio::{Events, Poll, Token};
 use output::Output;
 use std::io;
 use std::os::fd::BorrowedFd;
+use std::panic::{self, AssertUnwindSafe};
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::task::Wake;
 use std::time::{Duration, Instant};
 
 /// Maximum size of the output buffer, in bytes, before the state machine is paused.
@@ -55,14 +58,19 @@ pub const PENDING_LIMIT: usize = 1 << 20;
 /// and output are delayed.
 pub const READS_PER_WAKE: usize = 8;
 
+/// Maximum time for which the loop keeps running after the end of stdin, so that requests in progress get their replies.
+/// It is long enough for a handler that sleeps for a second, and short enough for someone who waits at a terminal.
+pub const EXIT_GRACE: Duration = Duration::from_secs(2);
+
 /// How long the loop keeps polling after the last deadline or blocked write. Switching to blocking reads and back costs
 /// two system calls, so the delay keeps a node with occasional timers from switching on every request.
 const BLOCK_AFTER: Duration = Duration::from_millis(100);
 
-/// The mio tokens for stdin, stdout and the alarm.
+/// The mio tokens for stdin, stdout, the alarm and the waker.
 const INPUT: Token = Token(0);
 const OUTPUT: Token = Token(1);
 const ALARM: Token = Token(2);
+const WAKER: Token = Token(3);
 
 /// Runs `machine` on stdin and stdout, and returns the exit code for the process.
 ///
@@ -106,6 +114,10 @@ pub fn run<M: StateMachine>(machine: &mut M) -> io::Result<()> {
 
 /// Runs `machine` on `input` and `output` until the input is closed and all output has been written.
 ///
+/// When the input ends, an [`Engine`](crate::engine::Engine) gets up to [`EXIT_GRACE`] to reply to the requests in
+/// progress, and logs those that remain. If a handler panics and the program unwinds, the messages of the earlier
+/// handlers are written first, unless they may depend on a record that is not synced yet.
+///
 /// The two descriptors must be different, but they may refer to the same open file, such as a terminal. Their flags are
 /// never changed. The state machine's clock starts at zero.
 ///
@@ -115,6 +127,16 @@ pub fn run<M: StateMachine>(machine: &mut M) -> io::Result<()> {
 /// has closed it.
 pub fn serve<M: StateMachine>(input: BorrowedFd<'_>, output: BorrowedFd<'_>, machine: &mut M) -> io::Result<()> {
     EventLoop::open(input, output, None)?.serve(machine)
+}
+
+/// Ends a poll from another thread.
+struct PollWaker(mio::Waker);
+
+impl Wake for PollWaker {
+    fn wake(self: Arc<Self>) {
+        // If this fails, the poll still ends at its deadline.
+        self.0.wake().ok();
+    }
 }
 
 #[derive(Debug)]
@@ -149,13 +171,22 @@ impl<'fd> EventLoop<'fd> {
     }
 
     fn serve<M: StateMachine>(mut self, machine: &mut M) -> io::Result<()> {
+        // The loop keeps a reference, because dropping the waker would discard an event that is not yet reported.
+        let waker = Arc::new(PollWaker(mio::Waker::new(self.poll.registry(), WAKER)?));
+        machine.set_waker(Arc::clone(&waker).into());
+        let mut exit_at = None;
         loop {
             self.wake_up(machine)?;
-            if self.input.has_ended() {
-                break;
+            if !self.input.has_ended() {
+                self.wait(machine)?;
+                continue;
             }
-            self.wait(machine)?;
+            let exit_at = *exit_at.get_or_insert_with(|| self.now() + EXIT_GRACE);
+            let is_worth_waiting = machine.owes_replies() && self.handled_at < exit_at;
+            let Some(deadline) = machine.next_deadline().filter(|_| is_worth_waiting) else { break };
+            self.poll((!is_full(machine)).then(|| deadline.min(exit_at).since(self.now())))?;
         }
+        machine.on_exit();
         self.flush_remaining(machine, None)
     }
 
@@ -184,8 +215,31 @@ impl<'fd> EventLoop<'fd> {
     fn wake_up<M: StateMachine>(&mut self, machine: &mut M) -> io::Result<()> {
         let start = machine.output().len();
         if !is_full(machine) {
-            self.handle(machine)?;
+            match panic::catch_unwind(AssertUnwindSafe(|| self.handle(machine))) {
+                Ok(handled) => handled?,
+                Err(payload) => {
+                    self.write_after_panic(machine, start).ok();
+                    panic::resume_unwind(payload);
+                }
+            }
         }
+        self.commit_and_write(machine, start)
+    }
+
+    /// Writes the output that survives a panic in the wake-up whose output begins at offset `start`.
+    #[cold]
+    fn write_after_panic<M: StateMachine>(&mut self, machine: &mut M, start: usize) -> io::Result<()> {
+        machine.on_panic(start);
+        // The handler may have stored only some of its records.
+        machine.unsaved().into_iter().for_each(Batch::discard_data);
+        self.commit_and_write(machine, start)?;
+        self.flush_remaining(machine, Some(REPLY_WITHIN))
+    }
+
+    /// Finishes the wake-up whose output begins at offset `start`.
+    #[expect(clippy::inline_always, reason = "the call from the cold path would keep it out of the loop")]
+    #[inline(always)]
+    fn commit_and_write<M: StateMachine>(&mut self, machine: &mut M, start: usize) -> io::Result<()> {
         // Output left over from an earlier wake-up does not depend on this commit, but delaying it is harmless.
         if let Some(storage) = &mut self.storage
             && let Some(unsaved) = machine.unsaved()
@@ -253,6 +307,7 @@ impl<'fd> EventLoop<'fd> {
                 INPUT => self.input.on_event(event),
                 OUTPUT => self.output.on_writable(),
                 ALARM => self.alarm.on_ring(),
+                WAKER => {}
                 token => unreachable!("{token:?} was never registered"),
             }
         }

@@ -44,8 +44,8 @@ pub trait Node: Sized + fmt::Debug {
     /// Creates the node when `init` arrives.
     fn start(context: &NodeContext<'_, Self::Options>, out: &mut Outbox<Self>) -> Self;
 
-    /// Called once, as soon as all peers and services are known to be registered. Messages sent to them before that are
-    /// held back (see [`SETTLE`](crate::engine::SETTLE)).
+    /// Called once, as soon as all peers and services are known to be registered. Until then, messages to them other
+    /// than replies are held back (see [`SETTLE`](crate::engine::SETTLE)).
     fn on_settled(&mut self, out: &mut Outbox<Self>) {
         let _ = out;
     }

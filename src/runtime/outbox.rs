@@ -12,11 +12,14 @@
 //! - No messages are held back once the cluster has settled.
 
 mod bodies;
+mod exit;
 mod facts;
+mod interrupt;
 mod names;
 mod output;
 mod peer_ids;
 mod retries;
+mod unanswered;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,6 +32,8 @@ use crate::storage::Batch;
 use crate::time::{Duration, Time};
 use crate::wheel::Wheel;
 use crate::wire::{ErrorCode, Line, REQUEST, TooLarge};
+use exit::Checkpoint;
+use interrupt::Interrupt;
 use retries::Retries;
 
 pub(crate) use names::{Names, escaped};
@@ -144,6 +149,10 @@ pub struct Outbox<N: Node> {
     facts: Vec<u8>,
     /// An empty buffer for serializing a body.
     body: Vec<u8>,
+    checkpoint: Checkpoint,
+    interrupt: Arc<Interrupt>,
+    /// The timer that an interrupt makes due.
+    interrupt_timer: Option<N::Timer>,
 }
 
 impl<N: Node> Outbox<N> {
@@ -161,6 +170,9 @@ impl<N: Node> Outbox<N> {
             snapshots: SnapshotOwner::Node,
             facts: Vec::new(),
             body: Vec::new(),
+            checkpoint: Checkpoint::default(),
+            interrupt: Arc::default(),
+            interrupt_timer: None,
         }
     }
 
@@ -262,6 +274,7 @@ impl<N: Node> Outbox<N> {
         self.assert_invariants();
         peer_ids::select(&self.output.names);
         self.wake(now);
+        self.handle_interrupt();
         self.wheel.len()
     }
 
@@ -279,7 +292,8 @@ impl<N: Node> Outbox<N> {
 
     /// Returns the next wake-up time, which is at most [`MAX_WAIT`] from now, or `None` if the wheel is empty.
     pub(crate) fn next_deadline(&self) -> Option<Time> {
-        self.wheel.deadline().map(|deadline| deadline.min(self.output.now + MAX_WAIT))
+        let max_wait = if self.interrupt.is_raised() { Duration::ZERO } else { MAX_WAIT };
+        self.wheel.deadline().map(|deadline| deadline.min(self.output.now + max_wait))
     }
 
     /// Returns the part of the outbox that does not depend on the node type.

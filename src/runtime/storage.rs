@@ -84,6 +84,11 @@ impl Batch {
 
     fn clear(&mut self) {
         self.owner = None;
+        self.discard_data();
+    }
+
+    /// Discards the records and the snapshot, but not the claim.
+    pub(crate) fn discard_data(&mut self) {
         self.snapshot = None;
         self.records.0.clear();
     }

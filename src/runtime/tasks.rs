@@ -51,8 +51,7 @@
 //!
 //! Any future works that needs only a waker, such as the combinators, channels and locks of the `futures` crate.
 //! A future that needs tokio's timers, sockets or `spawn` panics, because there is no tokio runtime. Another thread may
-//! wake a task, but it cannot interrupt the event loop: the task runs with the node's next message or timer, after at
-//! most [`MAX_WAIT`](crate::outbox::MAX_WAIT). A simulation does not wait for such a thread.
+//! wake a task, which interrupts the event loop's poll. A simulation does not wait for such a thread.
 
 mod commands;
 mod error;
@@ -76,7 +75,8 @@ pub use handle::Context;
 pub use pending::Pending;
 pub use quorum::{Replies, quorum};
 
-/// Runs a node on stdin and stdout, until stdin is closed. Tasks that are still waiting then are dropped.
+/// Runs a node on stdin and stdout, until stdin is closed. Requests in progress then have
+/// [`EXIT_GRACE`](crate::event_loop::EXIT_GRACE) to get their replies, and the remaining tasks are dropped.
 #[must_use]
 pub fn main<A: AsyncNode>() -> ExitCode {
     crate::event_loop::main::<Async<A>>()

@@ -90,6 +90,15 @@ impl Names {
         self.escaped.as_ref().unwrap_or(&self.ids).get(peer.index())
     }
 
+    /// Returns the JSON-escaped ID of a node or a client, without quotes.
+    #[inline]
+    pub(super) fn addressee<'a>(&'a self, addressee: &'a Addressee) -> &'a [u8] {
+        match addressee {
+            Addressee::Peer(peer) => self.escaped(*peer),
+            Addressee::Client { len, id } => &id[..usize::from(*len)],
+        }
+    }
+
     #[inline]
     pub(crate) fn peer(&self, id: &str) -> Option<Peer> {
         if id.starts_with('c') && !self.client_like {

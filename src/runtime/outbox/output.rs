@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::names::Names;
+use super::unanswered::Unanswered;
 use super::{Counters, REPLY_WITHIN};
 use crate::logging as log;
 use crate::node::{Addressee, Peer, ReplyTo, Service, Target};
@@ -17,10 +18,12 @@ pub(crate) struct Output {
     /// Lines to be written at the end of the wake-up.
     pub(super) lines: Vec<u8>,
     /// Messages to peers and services, held back until Maelstrom is known to have registered all recipients.
+    /// Replies are not held back, because the sender of a request evidently exists.
     pub(super) held: Vec<u8>,
     pub(super) settled: bool,
     pub(super) names: Arc<Names>,
     pub(super) counters: Counters,
+    pub(crate) unanswered: Unanswered,
 }
 
 impl Output {
@@ -32,6 +35,7 @@ impl Output {
             settled: false,
             names: Arc::default(),
             counters: Counters::default(),
+            unanswered: Unanswered::default(),
         }
     }
 
@@ -69,12 +73,8 @@ impl Output {
     #[expect(clippy::inline_always, reason = "see `reply`")]
     #[track_caller]
     pub(super) fn reply_even_if_late(&mut self, to: ReplyTo, kind: &str) -> Line<'_> {
-        let (out, dest) = match &to.sender {
-            Addressee::Peer(peer) if self.settled => (&mut self.lines, self.names.escaped(*peer)),
-            Addressee::Peer(peer) => (&mut self.held, self.names.escaped(*peer)),
-            Addressee::Client { len, id } => (&mut self.lines, &id[..usize::from(*len)]),
-        };
-        let line = Line::begin(out, &self.names.source, dest, kind);
+        self.unanswered.remove(&to);
+        let line = Line::begin(&mut self.lines, &self.names.source, self.names.addressee(&to.sender), kind);
         line.integer(b",\"in_reply_to\":", to.msg_id.unwrap_or_default()).discard_if(to.msg_id.is_none())
     }
 

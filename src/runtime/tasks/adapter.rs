@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use super::commands::{Attempts, Command, Commands, Ticket};
 use super::error::{Result, TOO_MANY_TASKS};
-use super::executor::MAX_TASKS;
+use super::executor::{Executor, MAX_TASKS};
 use super::handle::{Context, Shared};
 use crate::logging as log;
 use crate::node::{Node, NodeContext, ReplyTo, Response};
@@ -65,7 +65,10 @@ enum Event {
     Sleep(Ticket),
     /// Ends a [`PAUSE`].
     Resume,
-    /// Fires regularly while there are tasks, to run those that another thread has woken and to find stuck ones.
+    /// Fires when another thread has woken a task.
+    Interrupt,
+    /// Fires regularly while there are tasks, to find stuck ones. It also keeps the event loop out of a blocking read,
+    /// which another thread could not interrupt.
     Heartbeat,
 }
 
@@ -89,7 +92,8 @@ impl<A: AsyncNode> Node for Async<A> {
     const KIND: &'static str = A::KIND;
 
     fn start(init: &NodeContext<'_, ()>, out: &mut Outbox<Self>) -> Self {
-        let shared = Rc::new(Shared::new(init, out.now()));
+        let executor = Executor::new(out.waker(Timer(Event::Interrupt)));
+        let shared = Rc::new(Shared::new(init, out.now(), executor));
         let mut node = Self { shared, is_resume_armed: false, is_heartbeat_armed: false };
         let context = Context::open(&node.shared, None);
         if let Err(error) = A::start(&context, init) {
@@ -134,6 +138,7 @@ impl<A: AsyncNode> Node for Async<A> {
                 self.is_resume_armed = false;
                 self.shared.executor.resume();
             }
+            Event::Interrupt => {}
             Event::Heartbeat => {
                 self.is_heartbeat_armed = false;
                 self.shared.requests.report_overdue(out.now());
@@ -146,20 +151,21 @@ impl<A: AsyncNode> Node for Async<A> {
 impl<A: AsyncNode> Async<A> {
     /// Runs the tasks that are ready, and carries out their commands.
     fn run(&mut self, out: &mut Outbox<Self>) {
-        let Shared { now, executor, slots, commands, .. } = &*self.shared;
+        let Shared { now, executor, slots, .. } = &*self.shared;
         if now.replace(out.now()) != out.now() {
             executor.next_round();
         }
-        executor.run();
-        while let Some(call) = slots.next_dropped_call() {
-            out.cancel(call);
+        loop {
+            self.carry_out_all(out);
+            if !executor.has_ready_tasks() {
+                break;
+            }
+            // With storage, the next task may store a record that the earlier messages depend on.
+            if !out.is_durable() {
+                out.checkpoint();
+            }
+            executor.run_next();
         }
-        let Commands { list, bytes } = &mut *commands.borrow_mut();
-        for command in &*list {
-            self.carry_out(command, bytes, out);
-        }
-        list.clear();
-        bytes.clear();
         if out.deadline_count() >= MIN_SWEEP + 4 * slots.len() {
             out.sweep(|Timer(event)| !matches!(event, Event::Sleep(ticket) if !slots.is_open(ticket)));
         }
@@ -172,12 +178,26 @@ impl<A: AsyncNode> Async<A> {
     }
 
     #[inline]
+    fn carry_out_all(&self, out: &mut Outbox<Self>) {
+        while let Some(call) = self.shared.slots.next_dropped_call() {
+            out.cancel(call);
+        }
+        let Commands { list, bytes } = &mut *self.shared.commands.borrow_mut();
+        for command in &*list {
+            self.carry_out(command, bytes, out);
+        }
+        list.clear();
+        bytes.clear();
+    }
+
+    #[inline]
     fn carry_out(&self, command: &Command, bytes: &[u8], out: &mut Outbox<Self>) {
         match *command {
             Command::Reply(to, ref body, site) => {
                 let (kind, fields) = body.parts(bytes);
                 out.reply(to, kind).end_with(fields, site);
             }
+            Command::Abandon(request) => out.output().unanswered.remove(&request),
             Command::Send(to, ref body, site) => {
                 let (kind, fields) = body.parts(bytes);
                 out.send(to, kind).end_with(fields, site);

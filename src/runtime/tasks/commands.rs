@@ -28,6 +28,8 @@ pub(super) enum Attempts {
 #[repr(u8)]
 pub(super) enum Command {
     Reply(ReplyTo, Body, Site),
+    /// Gives up a request, so that the process does not wait for its reply at the end of the input.
+    Abandon(ReplyTo),
     Send(Peer, Body, Site),
     /// The body is `None` if it could not be serialized.
     Call(Target, Attempts, Ticket, Option<Body>, Site),

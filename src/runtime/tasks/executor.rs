@@ -20,12 +20,21 @@ pub const MAX_TASKS: usize = 1 << 16;
 /// task that started it, so an endless chain of tasks is paused too.
 const MAX_POLLS: u32 = 64;
 
+/// Returns a number that differs between any two running threads. It is cheaper to get than a `ThreadId`.
+fn current_thread() -> usize {
+    thread_local!(static MARKER: u8 = const { 0 });
+    MARKER.with(|marker| std::ptr::from_ref(marker).addr())
+}
+
 /// The indices of the tasks that are ready to run. A waker must be `Send`, so the queue needs a lock.
-#[derive(Default)]
 struct ReadyQueue {
     indices: Mutex<VecDeque<usize>>,
     /// Whether `indices` has an element. Reading this flag is cheaper than locking.
     has_any: AtomicBool,
+    /// The executor's thread.
+    thread: usize,
+    /// Called when another thread has woken a task, because the executor may not be running.
+    interrupt: Waker,
 }
 
 impl ReadyQueue {
@@ -62,6 +71,9 @@ impl Wake for Signal {
     fn wake_by_ref(self: &Arc<Self>) {
         if !self.is_woken.swap(true, Ordering::AcqRel) {
             self.ready.push(self.index);
+            if current_thread() != self.ready.thread {
+                self.ready.interrupt.wake_by_ref();
+            }
         }
     }
 }
@@ -102,7 +114,6 @@ impl<F: Future<Output = ()> + 'static> AnyPlace for Place<F> {
 }
 
 /// The tasks of one node. A running task can start another, so these cells are not borrowed during a poll.
-#[derive(Default)]
 pub(super) struct Executor {
     tasks: RefCell<Pool<Task<dyn AnyPlace>>>,
     ready: Arc<ReadyQueue>,
@@ -113,6 +124,13 @@ pub(super) struct Executor {
 }
 
 impl Executor {
+    /// Creates an executor for this thread. `interrupt` is called when another thread has woken a task.
+    pub(super) fn new(interrupt: Waker) -> Self {
+        let (indices, has_any) = Default::default();
+        let ready = Arc::new(ReadyQueue { indices, has_any, thread: current_thread(), interrupt });
+        Self { tasks: RefCell::default(), ready, paused: RefCell::default(), polls: Cell::default() }
+    }
+
     /// Returns the number of unfinished tasks.
     pub(super) fn len(&self) -> usize {
         self.tasks.borrow().in_use()
@@ -159,15 +177,13 @@ impl Executor {
         }
     }
 
-    /// Polls tasks until none is ready.
     #[inline]
-    pub(super) fn run(&self) {
-        while self.ready.has_any.load(Ordering::Relaxed) {
-            self.run_next();
-        }
+    pub(super) fn has_ready_tasks(&self) -> bool {
+        self.ready.has_any.load(Ordering::Relaxed)
     }
 
-    fn run_next(&self) {
+    /// Polls the first task that is ready.
+    pub(super) fn run_next(&self) {
         let index = self.ready.pop();
         let task = Rc::clone(self.tasks.borrow().get(index));
         let (before, round) = (task.polls.get(), self.polls.get().round);

@@ -36,7 +36,7 @@ pub(super) struct Shared<A> {
 }
 
 impl<A: Default> Shared<A> {
-    pub(super) fn new(init: &NodeContext<'_, ()>, now: Time) -> Self {
+    pub(super) fn new(init: &NodeContext<'_, ()>, now: Time, executor: Executor) -> Self {
         Self {
             state: RefCell::default(),
             me: init.me,
@@ -44,7 +44,7 @@ impl<A: Default> Shared<A> {
             nodes: (0..init.nodes.len()).map(Peer::at).collect(),
             requests: Requests::default(),
             now: Cell::new(now),
-            executor: Executor::default(),
+            executor,
             slots: Rc::default(),
             commands: RefCell::default(),
         }
@@ -303,6 +303,7 @@ impl<A: 'static> Context<A> {
         request.tasks.update(|count| count - 1);
         if request.tasks.get() == 0 && request.is_open() {
             request.report("ended without a reply");
+            node.commands.borrow_mut().list.extend(request.from.get().map(Command::Abandon));
         }
         node.requests.recycle(request);
     }

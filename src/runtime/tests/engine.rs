@@ -156,7 +156,7 @@ fn unsettled() -> Host<TestNode> {
 fn neither_init_nor_a_peer_message_settles_a_node() {
     let mut host = unsettled();
     assert_eq!(kinds(&host.deliver(&from_peer(r#""type":"send","peer":2,"text":"more""#))), []);
-    assert_eq!(kinds(&host.deliver(&from_peer(r#""type":"ping","msg_id":4"#))), []);
+    assert_eq!(kinds(&host.deliver(&from_peer(r#""type":"ping","msg_id":4"#))), [("n1", "ping_ok")]);
     assert_eq!(kinds(&host.deliver(&init("c1", "n0", &["n0", "n1", "n2"]))), [("c1", "init_ok")]);
     assert_eq!(kinds(&host.deliver(&from_peer(r#""type":"call","service":true,"ms":900,"msg_id":5"#))), []);
     assert_eq!(kinds(&host.advance(SETTLE.saturating_sub(Duration::from_nanos(1)))), []);
@@ -181,9 +181,9 @@ fn the_first_client_request_settles_a_node_before_it_is_handled() {
     let mut host = unsettled();
     host.deliver(&from_peer(r#""type":"ping","msg_id":4"#));
     let sent = host.deliver(&from_client(1, r#""type":"call","service":true,"ms":900"#));
-    let held = [("n1", "hello"), ("n2", "hello"), ("n1", "ping_ok")];
+    let held = [("n1", "hello"), ("n2", "hello")];
     let now = [("n1", "settled"), ("n2", "settled"), ("lin-kv", "question")];
-    assert_eq!(kinds(&sent), [held, now].concat());
+    assert_eq!(kinds(&sent), [held.as_slice(), &now].concat());
     assert_eq!(kinds(&host.deliver(&from_client(2, r#""type":"ping""#))), [("c9", "ping_ok")]);
 }
 
@@ -265,14 +265,14 @@ fn messages_before_init_are_handled_after_it_in_order() {
     assert_eq!(host.deliver("nonsense\n"), []);
     assert_eq!(host.deliver(&from_client(2, r#""type":"ping""#)), []);
     let sent = host.deliver(&init("c0", "n0", &["n0", "n1"]));
-    assert_eq!(kinds(&sent), [("c0", "init_ok"), ("c9", "ping_ok"), ("c9", "ping_ok")]);
+    assert_eq!(kinds(&sent), [("c0", "init_ok"), ("c9", "ping_ok"), ("n1", "ping_ok"), ("c9", "ping_ok")]);
     let pings: Vec<_> = sent.iter().filter_map(|message| message.integer("pings")).collect();
-    assert_eq!(pings, [1, 3], "the peer's ping must be handled second");
+    assert_eq!(pings, [1, 2, 3]);
     assert_eq!(host.engine.counters().unreadable, 1);
     assert_eq!(settled(&host), 0, "a request before init does not show that the peers are initialized");
     let sent = host.deliver(&from_client(3, r#""type":"ping""#));
-    assert_eq!(kinds(&sent), [("n1", "hello"), ("n1", "ping_ok"), ("n1", "settled"), ("c9", "ping_ok")]);
-    assert_eq!((sent[1].integer("pings"), sent[3].integer("pings")), (Some(2), Some(4)));
+    assert_eq!(kinds(&sent), [("n1", "hello"), ("n1", "settled"), ("c9", "ping_ok")]);
+    assert_eq!(sent[2].integer("pings"), Some(4));
 }
 
 #[test]

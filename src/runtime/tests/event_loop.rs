@@ -5,6 +5,7 @@ mod backpressure;
 mod children;
 mod descriptors;
 mod echo;
+mod exit;
 mod flags;
 mod long_lines;
 #[cfg(target_os = "linux")]

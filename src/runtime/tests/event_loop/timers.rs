@@ -2,10 +2,16 @@
 
 use crate::event_loop::echo::{Echo, await_count, numbered_lines, serve};
 use crate::patience::{HANG_LIMIT, poll_until};
+use gossip_gloomers::engine::StateMachine;
+use gossip_gloomers::event_loop;
+use gossip_gloomers::time::Time;
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
+use std::os::fd::AsFd as _;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Waker;
+use std::thread;
 use std::time::{Duration, Instant};
 
 fn null() -> File {
@@ -93,4 +99,53 @@ fn an_overdue_deadline_does_not_starve_input() {
     to.write_all(&numbered_lines(10_000)).expect("write to the event loop");
     drop(to);
     assert!(!served.finish().ticks.is_empty());
+}
+
+/// A state machine whose deadline is a year away, until a thread that it has started calls its waker.
+#[derive(Default)]
+struct Interrupted {
+    output: Vec<u8>,
+    is_due: Arc<AtomicBool>,
+    waker: Option<Waker>,
+}
+
+impl StateMachine for Interrupted {
+    fn set_waker(&mut self, waker: Waker) {
+        self.waker = Some(waker);
+    }
+
+    fn on_lines(&mut self, _: &mut [u8], _: usize, _: Time) {
+        let (is_due, waker) = (Arc::clone(&self.is_due), self.waker.take().expect("the host has set a waker"));
+        thread::spawn(move || {
+            // The loop is usually waiting by then.
+            thread::sleep(Duration::from_millis(20));
+            is_due.store(true, Ordering::SeqCst);
+            waker.wake();
+        });
+    }
+
+    fn on_deadline(&mut self, _: Time) {
+        self.is_due.store(false, Ordering::SeqCst);
+        self.output.push(b'\n');
+    }
+
+    fn next_deadline(&self) -> Option<Time> {
+        Some(Time::ZERO + Duration::from_secs(if self.is_due.load(Ordering::SeqCst) { 0 } else { 365 * 86_400 }))
+    }
+
+    fn output(&mut self) -> &mut Vec<u8> {
+        &mut self.output
+    }
+}
+
+#[test]
+fn another_thread_can_interrupt_the_poll() {
+    let (input, mut to) = io::pipe().expect("a pipe is available");
+    let output = tempfile::tempfile().expect("the file is accessible");
+    to.write_all(b"start the thread\n").expect("write to the event loop");
+    thread::scope(|scope| {
+        scope.spawn(|| event_loop::serve(input.as_fd(), output.as_fd(), &mut Interrupted::default()));
+        let _closes_the_input = to;
+        poll_until("the deadline", || output.metadata().ok().filter(|file| file.len() > 0));
+    });
 }

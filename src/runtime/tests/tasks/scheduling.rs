@@ -2,7 +2,9 @@
 
 use std::future::poll_fn;
 use std::rc::Rc;
-use std::task::Poll;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Poll, Wake};
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -10,11 +12,11 @@ use futures::channel::{mpsc, oneshot};
 use futures::future::{Either, join_all, select};
 use futures::lock::Mutex;
 use futures::stream::FuturesUnordered;
-use gossip_gloomers::outbox::MAX_WAIT;
+use gossip_gloomers::engine::StateMachine as _;
 use gossip_gloomers::tasks::{Context, Result};
 use serde_json::json;
 
-use super::{Message, SECOND, Scripted, done, n1, run, value};
+use super::{Message, SECOND, Scripted, TestNode, done, n1, run, value};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 
@@ -80,13 +82,31 @@ fn a_future_that_moves_to_another_task_wakes_that_task() {
     assert_eq!(value(&host.advance(SECOND)), 1);
 }
 
+/// A host's waker that counts its calls.
+#[derive(Default)]
+struct Interrupts(AtomicUsize);
+
+impl Wake for Interrupts {
+    fn wake(self: Arc<Self>) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
 #[test]
-fn a_task_that_another_thread_wakes_runs_without_further_input() {
-    let (sender, receiver) = oneshot::channel();
-    let (mut host, _) = run(async |node| node.reply(done(receiver.await?)));
-    host.advance(2 * SECOND);
-    std::thread::scope(|scope| drop(scope.spawn(|| sender.send(5))));
-    assert_eq!(value(&host.advance(MAX_WAIT)), 5);
+fn a_task_that_another_thread_wakes_interrupts_the_host_and_runs_at_once() {
+    let (mut host, interrupts) = (TestNode::started(), Arc::new(Interrupts::default()));
+    host.engine.set_waker(Arc::clone(&interrupts).into());
+    for round in 1..=2 {
+        let (sender, receiver) = oneshot::channel();
+        host.run(async |node| {
+            node.sleep(SECOND).await;
+            node.reply(done(receiver.await?))
+        });
+        host.advance(2 * SECOND + SECOND / 10);
+        std::thread::scope(|scope| drop(scope.spawn(|| sender.send(5))));
+        assert_eq!(interrupts.0.load(Ordering::Relaxed), round, "only another thread interrupts the host");
+        assert_eq!(value(&host.advance(Duration::ZERO)), 5);
+    }
 }
 
 #[test]
