@@ -169,10 +169,13 @@ impl<A: AsyncNode> Async<A> {
         if out.deadline_count() >= MIN_SWEEP + 4 * slots.len() {
             out.sweep(|Timer(event)| !matches!(event, Event::Sleep(ticket) if !slots.is_open(ticket)));
         }
+        if executor.len() == 0 {
+            return;
+        }
         if executor.has_paused_tasks() && !std::mem::replace(&mut self.is_resume_armed, true) {
             out.arm(PAUSE, Timer(Event::Resume));
         }
-        if executor.len() > 0 && !std::mem::replace(&mut self.is_heartbeat_armed, true) {
+        if !std::mem::replace(&mut self.is_heartbeat_armed, true) {
             out.arm(MAX_WAIT, Timer(Event::Heartbeat));
         }
     }

@@ -1,7 +1,7 @@
 //! Polls tasks in the order in which they were started or woken. It knows nothing about messages or timers.
 
 use std::any::Any;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -102,20 +102,29 @@ trait AnyPlace: Any {
 }
 
 impl<F: Future<Output = ()> + 'static> AnyPlace for Place<F> {
-    #[inline]
     fn poll(&self, waker: &Waker) -> bool {
-        let (mut place, mut context) = (self.borrow_mut(), Context::from_waker(waker));
-        let has_finished = place.as_mut().as_pin_mut().is_some_and(|future| future.poll(&mut context).is_ready());
-        if has_finished {
-            place.set(None);
-        }
-        has_finished
+        poll(self.borrow_mut(), waker)
     }
+}
+
+/// See [`AnyPlace::poll`].
+#[inline]
+fn poll<F: Future<Output = ()>>(mut place: RefMut<'_, Pin<Box<Option<F>>>>, waker: &Waker) -> bool {
+    let mut context = Context::from_waker(waker);
+    let has_finished = place.as_mut().as_pin_mut().is_some_and(|future| future.poll(&mut context).is_ready());
+    if has_finished {
+        place.set(None);
+    }
+    has_finished
 }
 
 /// The tasks of one node. A running task can start another, so these cells are not borrowed during a poll.
 pub(super) struct Executor {
     tasks: RefCell<Pool<Task<dyn AnyPlace>>>,
+    unfinished: Cell<usize>,
+    /// The task that [`start`](Self::start) uses next. Most handlers finish in their first poll, and keeping their task
+    /// here saves the way through the pool.
+    spare: Cell<Option<Rc<Task<dyn AnyPlace>>>>,
     ready: Arc<ReadyQueue>,
     /// The tasks that have reached [`MAX_POLLS`].
     paused: RefCell<Vec<usize>>,
@@ -128,12 +137,13 @@ impl Executor {
     pub(super) fn new(interrupt: Waker) -> Self {
         let (indices, has_any) = Default::default();
         let ready = Arc::new(ReadyQueue { indices, has_any, thread: current_thread(), interrupt });
-        Self { tasks: RefCell::default(), ready, paused: RefCell::default(), polls: Cell::default() }
+        let (tasks, unfinished, spare, paused, polls) = Default::default();
+        Self { tasks, unfinished, spare, ready, paused, polls }
     }
 
     /// Returns the number of unfinished tasks.
-    pub(super) fn len(&self) -> usize {
-        self.tasks.borrow().in_use()
+    pub(super) const fn len(&self) -> usize {
+        self.unfinished.get()
     }
 
     /// Gives every task a new allowance of polls. Call this when input has arrived or time has passed.
@@ -143,38 +153,49 @@ impl Executor {
     }
 
     /// Starts a task, which runs after those that are ready.
-    pub(super) fn spawn(&self, future: impl Future<Output = ()> + 'static) {
-        let task = self.store(|| future);
+    pub(super) fn spawn<F: Future<Output = ()> + 'static>(&self, future: F) {
+        let task = self.acquire::<F>();
+        self.place(&task).set(Some(future));
         task.polls.set(self.polls.get());
         task.waker.wake_by_ref();
     }
 
-    /// Starts a task and polls it at once. Taking a function lets the compiler build the future in its place.
+    /// Starts a task and polls it at once. Taking a function lets the compiler build the future in its place. Every
+    /// call must pass the same type of future.
     #[inline]
     pub(super) fn start<F: Future<Output = ()> + 'static>(&self, future: impl FnOnce() -> F) {
-        self.poll(&self.store(future), Polls { count: 1, ..self.polls.get() });
+        let task = self.spare.take().unwrap_or_else(|| self.acquire::<F>());
+        let mut place = self.place(&task);
+        place.set(Some(future()));
+        self.count_poll(&task, Polls { count: 1, ..self.polls.get() });
+        if poll(place, &task.waker) {
+            self.unfinished.update(|count| count - 1);
+            self.spare.set(Some(task));
+        }
     }
 
-    #[inline]
-    fn store<F: Future<Output = ()> + 'static>(&self, future: impl FnOnce() -> F) -> Rc<Task<dyn AnyPlace>> {
-        assert!(self.len() < MAX_TASKS, "the caller must check the number of tasks");
-        let task = self.tasks.borrow_mut().acquire::<F>(|index| {
+    /// Returns an unused task for a future of type `F`.
+    fn acquire<F: Future<Output = ()> + 'static>(&self) -> Rc<Task<dyn AnyPlace>> {
+        self.tasks.borrow_mut().acquire::<F>(|index| {
             let signal = Arc::new(Signal { index, is_woken: AtomicBool::new(false), ready: Arc::clone(&self.ready) });
             let future: Place<F> = RefCell::new(Box::pin(None));
             Rc::new(Task { waker: Arc::clone(&signal).into(), signal, polls: Cell::default(), future })
-        });
-        let place: &Place<F> = (&task.future as &dyn Any).downcast_ref().expect("the pool is sorted by type");
-        place.borrow_mut().set(Some(future()));
-        task
+        })
+    }
+
+    /// Counts an unused task as unfinished, and returns the place for its future.
+    #[inline]
+    fn place<'a, F: 'static>(&self, task: &'a Task<dyn AnyPlace>) -> RefMut<'a, Pin<Box<Option<F>>>> {
+        assert!(self.len() < MAX_TASKS, "the caller must check the number of tasks");
+        self.unfinished.update(|count| count + 1);
+        let place: &Place<F> = (&task.future as &dyn Any).downcast_ref().expect("the task is for this type of future");
+        place.borrow_mut()
     }
 
     #[inline]
-    fn poll(&self, task: &Task<dyn AnyPlace>, polls: Polls) {
+    fn count_poll(&self, task: &Task<dyn AnyPlace>, polls: Polls) {
         task.polls.set(polls);
         self.polls.set(polls);
-        if task.future.poll(&task.waker) {
-            self.tasks.borrow_mut().release(task.signal.index);
-        }
     }
 
     #[inline]
@@ -192,7 +213,11 @@ impl Executor {
             self.paused.borrow_mut().push(index);
         } else {
             assert!(task.signal.is_woken.swap(false, Ordering::AcqRel), "a task is in the queue at most once");
-            self.poll(&task, Polls { round, count: count + 1 });
+            self.count_poll(&task, Polls { round, count: count + 1 });
+            if task.future.poll(&task.waker) {
+                self.unfinished.update(|count| count - 1);
+                self.tasks.borrow_mut().release(index);
+            }
         }
     }
 
@@ -207,7 +232,7 @@ impl Executor {
 
     /// Drops all tasks, including those that a destructor starts.
     pub(super) fn clear(&self) {
-        while self.len() > 0 {
+        while self.unfinished.take() > 0 {
             drop(self.tasks.take());
         }
     }
