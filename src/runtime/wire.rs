@@ -14,6 +14,7 @@ mod quote;
 mod reader;
 mod requests;
 mod scalars;
+mod serialize;
 pub(crate) mod sites;
 #[cfg(test)]
 mod tests;

@@ -89,19 +89,30 @@ pub(crate) fn write_str(out: &mut Vec<u8>, text: &str) {
 }
 
 /// Appends `text` with JSON escaping, but without quotes.
-#[inline]
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "a constant key or type is then checked at compile time")]
 pub(super) fn write_text(out: &mut Vec<u8>, text: &str) {
     let bytes = text.as_bytes();
-    match first_escaped(bytes) {
-        None => out.extend_from_slice(bytes),
-        Some(at) => write_escaped(out, bytes, at),
+    if is_all_plain(bytes) { out.extend_from_slice(bytes) } else { write_escaped(out, bytes) }
+}
+
+/// Returns whether no byte needs an escape. The last word overlaps the one before it, so no single bytes are left over.
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "see `write_text`")]
+fn is_all_plain(bytes: &[u8]) -> bool {
+    if let Some(last) = bytes.last_chunk() {
+        is_plain(*last) && bytes.as_chunks().0.iter().all(|word| is_plain(*word))
+    } else if let (Some(&[a, b, c, d]), Some(&last)) = (bytes.first_chunk(), bytes.last_chunk::<4>()) {
+        is_plain([a, b, c, d, last[0], last[1], last[2], last[3]])
+    } else {
+        !bytes.iter().any(|byte| needs_escape(*byte))
     }
 }
 
-/// Appends `rest` with JSON escaping. `at` is the index of the first byte that needs an escape.
+/// Appends `rest` with JSON escaping.
 #[cold]
-fn write_escaped(out: &mut Vec<u8>, mut rest: &[u8], mut at: usize) {
-    loop {
+fn write_escaped(out: &mut Vec<u8>, mut rest: &[u8]) {
+    while let Some(at) = first_escaped(rest) {
         let escape = ESCAPES[usize::from(rest[at])];
         out.extend_from_slice(&rest[..at]);
         out.extend_from_slice(&[b'\\', escape]);
@@ -109,8 +120,6 @@ fn write_escaped(out: &mut Vec<u8>, mut rest: &[u8], mut at: usize) {
             write!(out, "{:04x}", rest[at]).expect("writing to a Vec cannot fail");
         }
         rest = &rest[at + 1..];
-        let Some(next) = first_escaped(rest) else { break };
-        at = next;
     }
     out.extend_from_slice(rest);
 }

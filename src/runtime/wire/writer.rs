@@ -13,6 +13,7 @@ use super::json::Json;
 use super::one_line::OneLine;
 use super::quote::{ErrorText, Quote};
 use super::scalars::{first_escaped, write_signed, write_text};
+use super::serialize::serialize;
 use super::sites::{self, Site};
 use super::value::is_value;
 use crate::logging as log;
@@ -54,7 +55,7 @@ impl Unwritable {
 
 impl<T: Serialize + ?Sized> Encode for T {
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), Unwritable> {
-        self.serialize(&mut serde_json::Serializer::with_formatter(out, OneLine)).map_err(serde::ser::Error::custom)
+        serialize(self, OneLine, out).map_err(serde::ser::Error::custom)
     }
 }
 
@@ -111,6 +112,7 @@ impl<'o> Line<'o> {
 
     /// Adds a field. Keys must be unique, and `type`, `msg_id` and `in_reply_to` are reserved.
     #[expect(clippy::needless_pass_by_value, reason = "lets callers write `field(\"count\", 1)` without a `&`")]
+    #[inline]
     pub fn field(self, key: &str, value: impl Encode) -> Self {
         let mut line = self;
         line.key(key);
@@ -143,7 +145,8 @@ impl<'o> Line<'o> {
         self
     }
 
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "see `begin`")]
     fn key(&mut self, key: &str) {
         self.out.extend_from_slice(b",\"");
         write_text(self.out, key);
@@ -283,6 +286,10 @@ mod tests {
     #[test]
     fn exactly_the_required_bytes_are_escaped_at_every_position() {
         for byte in 0..0x80 {
+            for (len, at) in (1..18).flat_map(|len| (0..len).map(move |at| (len, at))) {
+                let short = format!("{}{}{}", "x".repeat(at), char::from(byte), "x".repeat(len - at - 1));
+                assert_eq!(text(&short), serde_json::to_string(&short).expect("a string is serializable"));
+            }
             for at in 0..24 {
                 let mut plain = "é~ !#[]/aé~ !#[]/aé~ !#[]".to_owned();
                 while !plain.is_char_boundary(at) {
