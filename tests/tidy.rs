@@ -90,7 +90,12 @@ fn state_machines_use_no_io_clocks_or_threads() {
         }
         for (number, line) in text.lines().enumerate() {
             // Writing to memory is not I/O.
-            let line = line.replace("use std::io::Write as _;", "").replace("use std::io::{Result, Write};", "");
+            if ["Write as _", "{Result, Write}", "{Error, Result, Write}"]
+                .iter()
+                .any(|names| line.trim() == format!("use std::io::{names};"))
+            {
+                continue;
+            }
             for word in ["std::io", "std::fs", "std::net", "std::thread", "mio::", "Instant", "SystemTime", "rustix"] {
                 if line.contains(word) {
                     violations.push(format!("{path}:{}: {word}", number + 1));

@@ -31,6 +31,7 @@ use crate::node::{Node, Peer, ReplyTo, Response, Target};
 use crate::storage::Batch;
 use crate::time::{Duration, Time};
 use crate::wheel::Wheel;
+use crate::wire::sites::Site;
 use crate::wire::{ErrorCode, Line, REQUEST, TooLarge};
 use exit::Checkpoint;
 use interrupt::Interrupt;
@@ -153,6 +154,8 @@ pub struct Outbox<N: Node> {
     interrupt: Arc<Interrupt>,
     /// The timer that an interrupt makes due.
     interrupt_timer: Option<N::Timer>,
+    /// See [`Sending::warned`](crate::wire::Sending::warned).
+    warned: Vec<Site>,
 }
 
 impl<N: Node> Outbox<N> {
@@ -173,6 +176,7 @@ impl<N: Node> Outbox<N> {
             checkpoint: Checkpoint::default(),
             interrupt: Arc::default(),
             interrupt_timer: None,
+            warned: Vec::new(),
         }
     }
 

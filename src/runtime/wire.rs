@@ -4,12 +4,15 @@
 //! complete lines to a buffer. Neither allocates once its buffers have grown large enough.
 
 mod bound;
+mod clues;
 mod decode;
 mod deserialize;
 mod from_body;
 mod json;
+mod limits;
 mod malformed;
 mod one_line;
+mod probe;
 mod quote;
 mod reader;
 mod requests;
@@ -36,7 +39,7 @@ pub use reader::{MAX_DEPTH, Message, Reader, Unreadable};
 pub use requests::Never;
 pub(crate) use scalars::{needs_escape, write_int, write_signed, write_str};
 pub(crate) use text::{Array, elements};
-pub(crate) use to_body::Body;
+pub(crate) use to_body::{Body, Sending};
 pub(crate) use value::is_value;
 pub(crate) use writer::Unwritable;
 pub use writer::{Encode, Line, Raw};

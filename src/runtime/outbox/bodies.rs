@@ -1,5 +1,6 @@
 //! Sends serde values as the bodies of messages.
 
+use std::cell::Cell;
 use std::panic::Location;
 
 use serde::Serialize;
@@ -7,16 +8,19 @@ use serde::Serialize;
 use super::{Due, Outbox, Unsent};
 use crate::node::{Node, Peer, ReplyTo, Target};
 use crate::time::Duration;
-use crate::wire::{Body, ErrorCode, Line};
+use crate::wire::{Body, ErrorCode, Line, Sending};
 
 impl<N: Node> Outbox<N> {
     /// Like [`reply`](Self::reply), with a serde value as the body.
     ///
     /// The message's type is the name of the value's enum variant, or else its field `type`. If the value cannot be
     /// serialized, the reason is logged, and the reply is an [indefinite error](ErrorCode::CRASH).
+    ///
+    /// The runtime sets `msg_id` and `in_reply_to`. It leaves out fields with those names, and logs a warning the first
+    /// time that a value is lost that way.
     #[track_caller]
     pub fn reply_with(&mut self, to: ReplyTo, body: impl Serialize) {
-        if !self.write_body(&body, |out, kind| out.reply(to, kind)) {
+        if !self.write_body(&body, to.peer().is_some(), to.msg_id, |out, kind| out.reply(to, kind)) {
             self.reply_error(to, ErrorCode::CRASH, "the reply could not be serialized");
         }
     }
@@ -24,13 +28,14 @@ impl<N: Node> Outbox<N> {
     /// Like [`send`](Self::send), with a serde value as the body. See [`reply_with`](Self::reply_with).
     #[track_caller]
     pub fn send_with(&mut self, to: Peer, body: impl Serialize) {
-        self.write_body(&body, |out, kind| out.send(to, kind));
+        self.write_body(&body, true, None, |out, kind| out.send(to, kind));
     }
 
     /// Like [`call`](Self::call), with a serde value as the body. See [`reply_with`](Self::reply_with).
     #[track_caller]
     pub fn call_with(&mut self, to: impl Into<Target>, timeout: Duration, call: N::Call, body: impl Serialize) {
-        if !self.write_body(&body, |out, kind| out.call(to, timeout, call, kind)) {
+        let to = to.into();
+        if !self.write_body(&body, matches!(to, Target::Peer(_)), None, |out, kind| out.call(to, timeout, call, kind)) {
             self.fail_unwritable(call);
         }
     }
@@ -47,10 +52,13 @@ impl<N: Node> Outbox<N> {
     fn write_body(
         &mut self,
         body: &impl Serialize,
+        is_for_peer: bool,
+        in_reply_to: Option<i64>,
         begin: impl for<'a> FnOnce(&'a mut Self, &str) -> Line<'a>,
     ) -> bool {
         let (mut buffer, site) = (std::mem::take(&mut self.body), Location::caller());
-        let written = Body::write(body, &mut buffer).inspect_err(|why| why.log(site));
+        let sending = Sending { is_for_peer, in_reply_to, site, warned: Cell::from_mut(&mut self.warned) };
+        let written = Body::write(body, sending, &mut buffer).inspect_err(|why| why.log(site));
         if let Ok(body) = &written {
             let (kind, fields) = body.parts(&buffer);
             begin(self, kind).end_with(fields, site);

@@ -20,7 +20,7 @@ use crate::logging as log;
 use crate::node::{NodeContext, Peer, ReplyTo, Response, Target};
 use crate::time::{Duration, Time};
 use crate::wire::sites::Site;
-use crate::wire::{Body, DecodeError, DecodeOwned, ErrorCode, ErrorText, Json, Quote, Unwritable};
+use crate::wire::{Body, DecodeError, DecodeOwned, ErrorCode, ErrorText, Json, Quote, Sending, Unwritable};
 
 /// Everything that the tasks of a node share.
 pub(super) struct Shared<A> {
@@ -33,6 +33,8 @@ pub(super) struct Shared<A> {
     pub(super) executor: Executor,
     pub(super) slots: Rc<Slots>,
     pub(super) commands: RefCell<Commands>,
+    /// See [`Sending::warned`].
+    warned: Cell<Vec<Site>>,
 }
 
 impl<A: Default> Shared<A> {
@@ -47,6 +49,7 @@ impl<A: Default> Shared<A> {
             executor,
             slots: Rc::default(),
             commands: RefCell::default(),
+            warned: Cell::default(),
         }
     }
 }
@@ -54,7 +57,8 @@ impl<A: Default> Shared<A> {
 /// A task's handle to its node, whose state has the type `A`, and to the request that the task is handling.
 ///
 /// The body of a message is a serde value. Its `type` is the name of the value's enum variant, or else the value's
-/// field `type`. The runtime sets `msg_id` and `in_reply_to`, and ignores fields with those names.
+/// field `type`. The runtime sets `msg_id` and `in_reply_to`, and leaves out fields with those names. It logs a warning
+/// the first time that a value is lost that way.
 pub struct Context<A> {
     node: Rc<Shared<A>>,
     request: Rc<Request>,
@@ -124,7 +128,8 @@ impl<A: 'static> Context<A> {
     #[track_caller]
     #[inline]
     pub fn reply(&self, body: impl Serialize) -> Result {
-        self.answer(Location::caller(), |bytes| Body::write(&body, bytes))
+        let sending = self.sending(self.sender().is_some(), self.request.from.get().and_then(|to| to.msg_id));
+        self.answer(Location::caller(), |bytes| Body::write(&body, sending, bytes))
     }
 
     /// Replies with an error. A [definite](ErrorCode::is_definite) code promises that the request had no effect. Unlike
@@ -143,7 +148,7 @@ impl<A: 'static> Context<A> {
         self.assert_exists(to);
         self.request.add_effect(Location::caller());
         let (commands, site) = (&mut *self.node.commands.borrow_mut(), Location::caller());
-        match Body::write(&body, &mut commands.bytes) {
+        match Body::write(&body, self.sending(true, None), &mut commands.bytes) {
             Ok(body) => commands.list.push(Command::Send(to, body, site)),
             Err(why) => why.log(site),
         }
@@ -164,8 +169,9 @@ impl<A: 'static> Context<A> {
         if let Target::Peer(peer) = to {
             self.assert_exists(peer);
         }
+        let sending = self.sending(matches!(to, Target::Peer(_)), None);
         self.start_call(to, Attempts::One { timeout }, Access::MayWrite, decode_reply, |bytes| {
-            Body::write(&body, bytes)
+            Body::write(&body, sending, bytes)
         })
     }
 
@@ -342,6 +348,12 @@ impl<A: 'static> Context<A> {
         let body = write(&mut commands.bytes).inspect_err(|why| why.log(site)).ok();
         commands.list.push(Command::Call(to, attempts, ticket, body, site));
         pending
+    }
+
+    #[track_caller]
+    #[inline]
+    fn sending(&self, is_for_peer: bool, in_reply_to: Option<i64>) -> Sending<'_> {
+        Sending { is_for_peer, in_reply_to, site: Location::caller(), warned: &self.node.warned }
     }
 
     /// Panics at the user's line, because the outbox would panic later without naming it.

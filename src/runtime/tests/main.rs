@@ -21,6 +21,7 @@ mod own_records;
 mod patience;
 mod protocol;
 mod replicas;
+mod round_trips;
 mod serde_bodies;
 #[path = "../../../tests/skip.rs"]
 mod skip;

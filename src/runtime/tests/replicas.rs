@@ -23,7 +23,7 @@ mod network;
 mod oracle;
 mod recording_node;
 mod redundancy;
-mod rng;
+pub(crate) mod rng;
 mod routes;
 mod slow_reader;
 mod snapshots;

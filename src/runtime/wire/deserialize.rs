@@ -1,10 +1,45 @@
 //! A serde deserializer for the parser's tape, so that any `Deserialize` type can be read from a [`Json`] value.
+//!
+//! The deserializer of simd-json cannot replace this one. It must own the whole tape, so each field would be copied
+//! first, and it can select a variant by `type` only through `#[serde(tag = "type")]`, which takes 1,000 instructions
+//! for an echo instead of 350. Given a tape of its own, it is within 20 % of this one on numbers, arrays and maps.
 
 use serde::de::{self, IntoDeserializer, Visitor, value::BorrowedStrDeserializer};
 use simd_json::{Node, StaticNode};
 
 use super::json::{Entries, Items, Json};
 use super::malformed::Malformed;
+use super::value::skip_number;
+
+/// Defines methods that expect one kind of node. Unlike `deserialize_any`, they are small enough to be inlined.
+macro_rules! typed {
+    ($($method:ident)*: $node:pat => $visit:ident($value:ident)) => {$(
+        #[inline]
+        fn $method<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Malformed> {
+            if let $node = self.head() { visitor.$visit($value) } else { visit_unexpected(self, visitor) }
+        }
+    )*};
+}
+
+/// Visits a node of a less usual kind, such as a negative integer, or lets the visitor refuse it.
+#[cold]
+#[inline(never)]
+fn visit_unexpected<'a, V: Visitor<'a>>(value: Json<'a>, visitor: V) -> Result<V::Value, Malformed> {
+    de::Deserializer::deserialize_any(value, visitor)
+}
+
+#[inline]
+fn visit_array<'a, V: Visitor<'a>>(items: Items<'a>, len: usize, visitor: V) -> Result<V::Value, Malformed> {
+    let mut elements = Elements { items, len };
+    let value = visitor.visit_seq(&mut elements)?;
+    // The visitor of a tuple stops after the elements that it needs.
+    if elements.len == 0 { Ok(value) } else { Err(too_long(len, len - elements.len)) }
+}
+
+#[cold]
+fn too_long(len: usize, expected: usize) -> Malformed {
+    de::Error::invalid_length(len, &format!("{expected} elements").as_str())
+}
 
 impl<'a> de::Deserializer<'a> for Json<'a> {
     type Error = Malformed;
@@ -17,11 +52,30 @@ impl<'a> de::Deserializer<'a> for Json<'a> {
             Node::Static(StaticNode::F64(number)) => visitor.visit_f64(number),
             Node::Static(StaticNode::Bool(boolean)) => visitor.visit_bool(boolean),
             Node::Static(StaticNode::Null) => visitor.visit_unit(),
-            Node::Array { count, .. } => visitor.visit_seq(Elements(Items(self.children(count)))),
+            Node::Array { len, count } => visit_array(Items(self.children(count)), len, visitor),
             Node::Object { count, .. } => visitor.visit_map(Fields::of(Entries(self.children(count)), &[])),
         }
     }
 
+    typed!(deserialize_str deserialize_string deserialize_char: Node::String(text) => visit_borrowed_str(text));
+    typed! {
+        deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64
+        deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64:
+        Node::Static(StaticNode::U64(number)) => visit_u64(number)
+    }
+
+    #[inline]
+    fn deserialize_seq<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Malformed> {
+        let Node::Array { len, count } = self.head() else { return visit_unexpected(self, visitor) };
+        visit_array(Items(self.children(count)), len, visitor)
+    }
+
+    #[inline]
+    fn deserialize_tuple<V: Visitor<'a>>(self, _: usize, visitor: V) -> Result<V::Value, Malformed> {
+        self.deserialize_seq(visitor)
+    }
+
+    #[inline]
     fn deserialize_option<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Malformed> {
         if self.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
     }
@@ -61,24 +115,40 @@ impl<'a> de::Deserializer<'a> for Json<'a> {
         }
     }
 
+    /// A name must be a string. A derived visitor would take a number for the index of a variant.
+    fn deserialize_identifier<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Malformed> {
+        visitor.visit_borrowed_str(self.as_str().ok_or_else(|| de::Error::custom("expected a name"))?)
+    }
+
     fn deserialize_ignored_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Malformed> {
         visitor.visit_unit()
     }
 
     serde::forward_to_deserialize_any! {
         <W: Visitor<'a>>
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct
-        seq tuple tuple_struct map identifier
+        bool i128 u128 f32 f64 bytes byte_buf unit unit_struct tuple_struct map
     }
 }
 
-struct Elements<'a>(Items<'a>);
+struct Elements<'a> {
+    items: Items<'a>,
+    /// The number of unread items.
+    len: usize,
+}
 
 impl<'a> de::SeqAccess<'a> for Elements<'a> {
     type Error = Malformed;
 
+    #[inline]
     fn next_element_seed<T: de::DeserializeSeed<'a>>(&mut self, seed: T) -> Result<Option<T::Value>, Malformed> {
-        self.0.next().map(|item| seed.deserialize(item)).transpose()
+        let Some(item) = self.items.next() else { return Ok(None) };
+        self.len -= 1;
+        seed.deserialize(item).map(Some)
+    }
+
+    #[inline]
+    fn size_hint(&self) -> Option<usize> {
+        Some(self.len)
     }
 }
 
@@ -117,20 +187,27 @@ impl<'a> de::MapAccess<'a> for Fields<'a> {
     }
 
     fn next_value_seed<V: de::DeserializeSeed<'a>>(&mut self, seed: V) -> Result<V::Value, Malformed> {
-        let value = self.value.take().ok_or_else(|| de::Error::custom("a value was read before its key"))?;
+        let value = self.value.take().ok_or_else(Malformed::no_key)?;
         seed.deserialize(value)
     }
 }
 
 /// Deserializes an object key as a string, or parses it as a number or boolean if the target type requires that.
-struct Key<'a>(&'a str);
+pub(super) struct Key<'a>(pub &'a str);
+
+impl Key<'_> {
+    /// Returns whether the key is a JSON number or a boolean. Rust would also parse `07`, `+7` and `inf`.
+    fn is_scalar(&self) -> bool {
+        skip_number(self.0.as_bytes()).is_some_and(<[u8]>::is_empty) || matches!(self.0, "true" | "false")
+    }
+}
 
 macro_rules! parsed {
     ($($method:ident => $visit:ident),* $(,)?) => {$(
         fn $method<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Malformed> {
             match self.0.parse() {
-                Ok(value) => visitor.$visit(value),
-                Err(_) => visitor.visit_borrowed_str(self.0),
+                Ok(value) if self.is_scalar() => visitor.$visit(value),
+                Ok(_) | Err(_) => visitor.visit_borrowed_str(self.0),
             }
         }
     )*};
@@ -166,18 +243,19 @@ impl<'a> de::Deserializer<'a> for Key<'a> {
         deserialize_i16 => visit_i16,
         deserialize_i32 => visit_i32,
         deserialize_i64 => visit_i64,
+        deserialize_i128 => visit_i128,
         deserialize_u8 => visit_u8,
         deserialize_u16 => visit_u16,
         deserialize_u32 => visit_u32,
         deserialize_u64 => visit_u64,
+        deserialize_u128 => visit_u128,
         deserialize_f32 => visit_f32,
         deserialize_f64 => visit_f64,
     }
 
     serde::forward_to_deserialize_any! {
         <W: Visitor<'a>>
-        i128 u128 char str string bytes byte_buf unit unit_struct seq tuple tuple_struct map struct identifier
-        ignored_any
+        char str string bytes byte_buf unit unit_struct seq tuple tuple_struct map struct identifier ignored_any
     }
 }
 

@@ -1,11 +1,13 @@
 //! Deserializes the body of a message as a serde type.
 
-use serde::de::value::{BorrowedStrDeserializer, StrDeserializer};
+use serde::de::value::StrDeserializer;
 use serde::de::{self, Deserialize, DeserializeOwned, Visitor};
 
 use super::decode::{Decode, DecodeError};
+use super::deserialize::Key;
 use super::json::{Entries, Json};
-use super::malformed::{Malformed, Unknown};
+use super::malformed::{Malformed, UnknownVariant};
+use super::probe::{self, Attempt};
 use super::quote::Quote;
 use crate::logging as log;
 
@@ -13,6 +15,9 @@ use crate::logging as log;
 ///
 /// The message's `type` selects the variant of an enum, with or without `#[serde(tag = "type")]`. Decoding is faster
 /// without that attribute, which makes serde copy the body first. Strings can borrow from the input line.
+///
+/// The body's `msg_id` and `in_reply_to` reach only the fields that have those names. The exception is a `T` that is
+/// itself a map, such as `serde_json::Value`, which gets the whole body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Serde<T>(pub T);
 
@@ -20,22 +25,18 @@ impl<'a, T: Deserialize<'a>> Decode<'a> for Serde<T> {
     #[inline]
     fn decode(kind: &str, body: Json<'a>) -> Result<Self, DecodeError> {
         let entries = body.entries().ok_or_else(|| DecodeError::Malformed("a body must be an object".to_owned()))?;
-        let attempt = |shown| T::deserialize(Fields { kind, entries: entries.clone(), shown, value: None });
-        let why = match attempt(&HEADERS) {
-            Ok(value) => return Ok(Self(value)),
-            Err(why) => why,
-        };
-        // A tagged enum does not tell its fields in advance, so `deny_unknown_fields` shows only in the error.
-        let has_refused_id = matches!(why.unknown(), Some(Unknown::Field(key)) if HEADERS.contains(&&**key));
-        if has_refused_id { attempt(&["type"]) } else { Err(why) }.map(Self).map_err(|why| classify(kind, &why))
+        let decoded = probe::decode(kind, |attempt| {
+            T::deserialize(Fields { kind, entries: entries.clone(), attempt: Some(attempt), shown: &[], value: None })
+        });
+        decoded.map(Self).map_err(|why| classify(kind, &why))
     }
 }
 
 /// Tells an unknown type from invalid fields.
 #[cold]
 fn classify(kind: &str, why: &Malformed) -> DecodeError {
-    match why.unknown() {
-        Some(Unknown::Variant(name, known)) if name == kind => {
+    match why.variant() {
+        Some(UnknownVariant { name, known }) if name == kind => {
             let letters = kind.replace('_', "");
             if let Some(variant) = known.iter().find(|variant| variant.eq_ignore_ascii_case(&letters)) {
                 let kind = Quote::of(kind);
@@ -67,14 +68,13 @@ impl<T: DeserializeOwned + 'static> DecodeOwned for T {
     }
 }
 
-/// The keys of a body that belong to the protocol.
-const HEADERS: [&str; 3] = ["type", "msg_id", "in_reply_to"];
-
 /// Presents a body as an enum, a struct or a map.
 struct Fields<'k, 'a> {
     kind: &'k str,
     entries: Entries<'a>,
-    /// One of the [`HEADERS`] is skipped unless it is in this list.
+    /// Presents the body to a type that does not name its fields. It is `None` for the content of a variant.
+    attempt: Option<&'k Attempt<'k>>,
+    /// `type`, `msg_id` and `in_reply_to` are skipped unless they are in this list.
     shown: &'static [&'static str],
     value: Option<Json<'a>>,
 }
@@ -83,7 +83,14 @@ impl<'a> de::Deserializer<'a> for Fields<'_, 'a> {
     type Error = Malformed;
 
     fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Malformed> {
-        visitor.visit_map(self)
+        match self.attempt {
+            Some(attempt) => attempt.show(self.kind, self.entries, visitor),
+            None => visitor.visit_map(self),
+        }
+    }
+
+    fn deserialize_option<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Malformed> {
+        visitor.visit_some(self)
     }
 
     fn deserialize_unit<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Malformed> {
@@ -118,8 +125,8 @@ impl<'a> de::Deserializer<'a> for Fields<'_, 'a> {
 
     serde::forward_to_deserialize_any! {
         <W: Visitor<'a>>
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option seq tuple
-        tuple_struct map identifier ignored_any
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf seq tuple tuple_struct
+        map identifier ignored_any
     }
 }
 
@@ -131,12 +138,12 @@ impl<'a> de::MapAccess<'a> for Fields<'_, 'a> {
         let is_shown = |key| !matches!(key, "type" | "msg_id" | "in_reply_to") || self.shown.contains(&key);
         let Some((key, value)) = self.entries.find(|(key, _)| is_shown(key)) else { return Ok(None) };
         self.value = Some(value);
-        seed.deserialize(BorrowedStrDeserializer::new(key)).map(Some)
+        seed.deserialize(Key(key)).map(Some)
     }
 
     #[inline]
     fn next_value_seed<V: de::DeserializeSeed<'a>>(&mut self, seed: V) -> Result<V::Value, Malformed> {
-        seed.deserialize(self.value.take().ok_or_else(|| de::Error::custom("a value was read before its key"))?)
+        seed.deserialize(self.value.take().ok_or_else(Malformed::no_key)?)
     }
 }
 
@@ -157,7 +164,7 @@ impl<'a> de::VariantAccess<'a> for Fields<'_, 'a> {
     }
 
     fn newtype_variant_seed<T: de::DeserializeSeed<'a>>(self, seed: T) -> Result<T::Value, Malformed> {
-        seed.deserialize(Self { shown: &[], ..self })
+        seed.deserialize(Self { attempt: None, ..self })
     }
 
     fn tuple_variant<V: Visitor<'a>>(self, _: usize, _: V) -> Result<V::Value, Malformed> {

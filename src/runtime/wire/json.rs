@@ -48,14 +48,21 @@ fn skip_children<'a>(head: &Node<'a>, rest: &'a [Node<'a>]) -> Option<&'a [Node<
 }
 
 impl<'a> Json<'a> {
+    /// Returns the value at the start of a tape that is known to be complete.
+    pub(super) const fn of(nodes: &'a [Node<'a>]) -> Self {
+        Self(nodes)
+    }
+
     pub(super) fn from_nodes(nodes: &'a [Node<'a>]) -> Option<Self> {
         split(nodes).map(|(value, _)| value)
     }
 
+    #[inline]
     pub(super) fn head(self) -> Node<'a> {
         self.0.first().copied().unwrap_or(Node::Static(StaticNode::Null))
     }
 
+    #[inline]
     pub(super) fn children(self, count: usize) -> &'a [Node<'a>] {
         &self.0[1..][..count]
     }
@@ -212,6 +219,7 @@ pub struct Items<'a>(pub(super) &'a [Node<'a>]);
 impl<'a> Iterator for Items<'a> {
     type Item = Json<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Json<'a>> {
         let (item, rest) = split(self.0)?;
         self.0 = rest;

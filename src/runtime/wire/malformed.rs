@@ -4,23 +4,34 @@ use std::fmt;
 
 use serde::de::{self, Expected, Unexpected};
 
+use super::clues::{self, IDS, MISSPELLING};
 use super::quote::{ErrorText, Quote};
 
 /// The error for a JSON value that does not match the expected type.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Malformed(Box<str>, Option<Box<Unknown>>);
+pub struct Malformed(Box<str>, Option<Box<UnknownVariant>>);
 
-/// A name that the expected type does not have.
+/// A variant that the expected type does not have.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Unknown {
-    /// A variant, and the names of the known ones.
-    Variant(String, &'static [&'static str]),
-    Field(String),
+pub(super) struct UnknownVariant {
+    pub name: String,
+    pub known: &'static [&'static str],
 }
 
 impl Malformed {
-    /// Returns the unknown name that caused the error, if one did.
-    pub(super) fn unknown(&self) -> Option<&Unknown> {
+    fn new(text: String) -> Self {
+        clues::record(|clues| clues.has_failed = true);
+        Self(text.into(), None)
+    }
+
+    /// Returns the error for a visitor that reads a map out of order.
+    #[cold]
+    pub(super) fn no_key() -> Self {
+        Self::new("a value was read before its key".to_owned())
+    }
+
+    /// Returns the unknown variant that caused the error, if one did.
+    pub(super) fn variant(&self) -> Option<&UnknownVariant> {
         self.1.as_deref()
     }
 }
@@ -35,25 +46,35 @@ impl std::error::Error for Malformed {}
 
 impl de::Error for Malformed {
     fn custom<T: fmt::Display>(text: T) -> Self {
-        Self(ErrorText(&text.to_string()).to_string().into(), None)
+        Self::new(ErrorText(&text.to_string()).to_string())
     }
 
     fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        Self(format!("invalid type: {}, expected {expected}", Found(found)).into(), None)
+        clues::record(|clues| clues.needs_content |= found == Unexpected::UnitVariant);
+        Self::new(format!("invalid type: {}, expected {expected}", Found(found)))
     }
 
     fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        Self(format!("invalid value: {}, expected {expected}", Found(found)).into(), None)
+        Self::new(format!("invalid value: {}, expected {expected}", Found(found)))
     }
 
-    fn unknown_variant(variant: &str, expected: &'static [&'static str]) -> Self {
-        let text = format!("unknown variant {}, expected one of {expected:?}", Quote::of(variant));
-        Self(text.into(), Some(Box::new(Unknown::Variant(variant.to_owned(), expected))))
+    fn unknown_variant(name: &str, known: &'static [&'static str]) -> Self {
+        clues::record(|clues| {
+            // An untagged enum of tagged enums raises this error for each enum that does not know the body's type.
+            clues.has_failed |= name == "type" || IDS.contains(&name);
+            clues.has_variant |= name.strip_suffix(MISSPELLING).is_some_and(|name| known.contains(&name));
+        });
+        let text = format!("unknown variant {}, expected one of {known:?}", Quote::of(name));
+        Self(text.into(), Some(Box::new(UnknownVariant { name: name.to_owned(), known })))
     }
 
     fn unknown_field(field: &str, expected: &'static [&'static str]) -> Self {
-        let text = format!("unknown field {}, expected one of {expected:?}", Quote::of(field));
-        Self(text.into(), Some(Box::new(Unknown::Field(field.to_owned()))))
+        Self::new(format!("unknown field {}, expected one of {expected:?}", Quote::of(field)))
+    }
+
+    fn duplicate_field(field: &'static str) -> Self {
+        clues::record(|clues| clues.duplicate_id = IDS.iter().position(|id| *id == field).or(clues.duplicate_id));
+        Self::new(format!("duplicate field `{field}`"))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::mem;
 
-use simd_json::{Buffers, Node, Tape};
+use simd_json::{Buffers, ErrorType, Node, Tape};
 
 use super::PADDING;
 use super::json::Json;
@@ -91,7 +91,7 @@ impl Reader {
                 Ok(message) => handle(Ok(message)),
                 Err(why) => handle(Err(Unreadable::NotAMessage(why))),
             },
-            Err(why) => handle(Err(Unreadable::Syntax(why.to_string()))),
+            Err(why) => handle(Err(syntax_error(&why))),
         };
         if len <= MAX_LINE_FOR_REUSE {
             self.tape = tape.reset();
@@ -100,6 +100,18 @@ impl Reader {
         }
         result
     }
+}
+
+/// Describes an error of the parser, and names the limit that a valid JSON text may have exceeded.
+#[cold]
+fn syntax_error(why: &simd_json::Error) -> Unreadable {
+    Unreadable::Syntax(if *why.error() == ErrorType::InvalidNumber {
+        format!("{why}; an integer must fit in 64 bits")
+    } else if matches!(why.error(), ErrorType::DepthLimitExceeded) {
+        format!("{why}; a line may be nested {MAX_DEPTH} deep")
+    } else {
+        why.to_string()
+    })
 }
 
 impl<'a> Message<'a> {

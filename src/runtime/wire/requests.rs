@@ -4,8 +4,8 @@
 ///
 /// A field can have any `Deserialize` type, and can borrow from the input line (`&'a str`). Use
 /// [`Json<'a>`](crate::wire::Json) to accept any value, and `Option` for an optional field. Unknown keys are ignored.
-/// If a key is not a Rust identifier, write `"key" as name`. A tuple variant decodes the whole body as one
-/// [`Field`](crate::wire::Field). If no field borrows, leave the lifetime out.
+/// If a key is not a Rust identifier, write `"key" as name`. A tuple variant decodes the whole body, including its
+/// `type` and its IDs, as one [`Field`](crate::wire::Field). If no field borrows, leave the lifetime out.
 ///
 /// An enum with a lifetime gets a hidden variant without values, so that the lifetime may be unused. `match &request`
 /// would need a `_` arm for that variant. To omit the variant, write `#![exhaustive]` before the enum.
@@ -142,13 +142,22 @@ macro_rules! __requests {
     (@key $key:literal $field:ident) => { $key };
     (@key $field:ident) => { stringify!($field) };
 
+    // Expands to the bytes of that key. As in serde, the key of the field `r#ref` is `ref`.
+    (@bytes $key:literal $field:ident) => { $key.as_bytes() };
+    (@bytes $field:ident) => {
+        const {
+            let ([b'r', b'#', name @ ..] | name) = stringify!($field).as_bytes();
+            name
+        }
+    };
+
     // Expands to an expression that decodes a variant.
     (@read $body:ident $kind:literal $variant:ident { $($($key:literal)? $field:ident),* }) => {{
         $( let mut $field = None; )*
         if let Some(entries) = $body.entries() {
             for (key, value) in entries {
-                match key {
-                    $( $crate::__requests!(@key $($key)? $field) => $field = Some(value), )*
+                match key.as_bytes() {
+                    $( key if key == $crate::__requests!(@bytes $($key)? $field) => $field = Some(value), )*
                     _ => {}
                 }
             }

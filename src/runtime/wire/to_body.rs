@@ -1,15 +1,50 @@
 //! Serializes a serde value as the body of a message.
 //!
 //! The body's `type` is the name of an enum's variant, or else the field `type`, which `#[serde(tag = "type")]` adds.
-//! The fields `msg_id` and `in_reply_to` are left out, because the runtime sets them.
+//!
+//! The fields `msg_id` and `in_reply_to` are left out, because the runtime sets them. They are no reason to refuse a
+//! body, since a body that a node has received and passes on may still hold them. But they may also be the user's own
+//! data, so a value that does not arrive is reported.
 
+use std::cell::Cell;
 use std::ops::Range;
 
 use serde::Serialize;
-use serde::ser::{self, Error as _, Impossible};
+use serde::ser::{self, Error as _, Impossible, Serializer as _};
 
+use super::limits::Limits;
 use super::scalars::write_text;
+use super::serialize::serialize;
+use super::sites::Site;
 use super::writer::{Encode, Unwritable};
+use crate::logging as log;
+
+/// The circumstances in which a body is sent.
+pub(crate) struct Sending<'a> {
+    /// Whether the receiver is a node of the cluster, whose parser has [`Limits`].
+    pub is_for_peer: bool,
+    /// The `in_reply_to` that the runtime writes, if the body is a reply.
+    pub in_reply_to: Option<i64>,
+    pub site: Site,
+    /// The places for which the node has already logged that an ID was left out.
+    pub warned: &'a Cell<Vec<Site>>,
+}
+
+impl Sending<'_> {
+    /// Logs that the body's own value for `key` is lost, unless that has been logged for this place.
+    #[cold]
+    fn warn_of_loss(&self, key: &str) {
+        let (site, mut warned) = (self.site, self.warned.take());
+        if !warned.contains(&site) {
+            warned.push(site);
+            log::warn!(
+                "the message at {site} is sent without its own `{key}`, because the runtime sets that field; \
+                 if the field holds your data, rename it"
+            );
+        }
+        self.warned.set(warned);
+    }
+}
 
 /// The position of a serialized body in a buffer.
 #[derive(Debug)]
@@ -29,8 +64,8 @@ enum Kind {
 impl Body {
     /// Appends a value to the buffer. After an error, the buffer may hold a part of the value.
     #[inline]
-    pub(crate) fn write(value: &impl Serialize, out: &mut Vec<u8>) -> Result<Self, Unwritable> {
-        let mut writer = Writer { start: out.len(), key: 0, kind: None, out };
+    pub(crate) fn write(value: &impl Serialize, sending: Sending<'_>, out: &mut Vec<u8>) -> Result<Self, Unwritable> {
+        let mut writer = Writer { start: out.len(), key: 0, kind: None, sending, out };
         value.serialize(&mut writer)?;
         Ok(Self { kind: writer.kind.ok_or_else(no_type)?, fields: writer.start..writer.out.len() })
     }
@@ -68,11 +103,14 @@ fn no_type() -> Unwritable {
 
 #[cold]
 fn two_types() -> Unwritable {
-    Unwritable::custom("a body has two types; give an outer enum `untagged`, and inner ones `tag = \"type\"`")
+    Unwritable::custom(
+        "a body has two types; rename a field `type`, or give an outer enum `untagged` and inner ones `tag = \"type\"`",
+    )
 }
 
 struct Writer<'a> {
     out: &'a mut Vec<u8>,
+    sending: Sending<'a>,
     kind: Option<Kind>,
     /// The offset of the first field.
     start: usize,
@@ -88,6 +126,23 @@ impl Writer<'_> {
             None => Ok(self),
             Some(_) => Err(two_types()),
         }
+    }
+
+    /// Appends the value of a field.
+    #[inline]
+    fn value(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), Unwritable> {
+        serialize(value, Limits::new(self.sending.is_for_peer), self.out).map_err(Unwritable::custom)
+    }
+
+    /// Leaves out a field that the runtime sets, and warns unless its value is null or the one that the runtime writes.
+    fn omit(&mut self, key: &str, value: &(impl Serialize + ?Sized)) {
+        let (in_reply_to, end) = (self.sending.in_reply_to, self.out.len());
+        let text = value.encode(self.out).map(|()| &self.out[end..]);
+        let is_own = |text| in_reply_to.is_some_and(|id| text == itoa::Buffer::new().format(id).as_bytes());
+        if !text.is_ok_and(|text| text == b"null" || key == "in_reply_to" && is_own(text)) {
+            self.sending.warn_of_loss(key);
+        }
+        self.out.truncate(end);
     }
 
     /// Takes the type from the field `type`, and moves it in front of the other fields.
@@ -208,12 +263,15 @@ impl ser::SerializeStruct for &mut Writer<'_> {
     fn serialize_field<T: Serialize + ?Sized>(&mut self, key: &'static str, value: &T) -> Result<(), Unwritable> {
         match key {
             "type" => self.tag(value),
-            "msg_id" | "in_reply_to" => Ok(()),
+            "msg_id" | "in_reply_to" => {
+                self.omit(key, value);
+                Ok(())
+            }
             _ => {
                 self.out.extend_from_slice(b",\"");
                 write_text(self.out, key);
                 self.out.extend_from_slice(b"\":");
-                value.encode(self.out)
+                self.value(value)
             }
         }
     }
@@ -243,26 +301,22 @@ impl ser::SerializeMap for &mut Writer<'_> {
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Unwritable> {
         self.key = self.out.len();
-        self.out.push(b',');
-        key.encode(self.out)
+        // `serde_json` turns a number into a key only as part of a map, so cut `"key":` out of `{"key":null}`.
+        serde_json::Serializer::new(&mut *self.out).collect_map([(key, ())]).map_err(Unwritable::custom)?;
+        self.out[self.key] = b',';
+        self.out.truncate(self.out.len() - "null}".len());
+        Ok(())
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Unwritable> {
-        match &self.out[self.key..] {
-            br#","type""# => {
-                self.out.truncate(self.key);
-                self.tag(value)
-            }
-            br#","msg_id""# | br#","in_reply_to""# => {
-                self.out.truncate(self.key);
-                Ok(())
-            }
-            [b',', b'"', ..] => {
-                self.out.push(b':');
-                value.encode(self.out)
-            }
-            _ => Err(Unwritable::custom("the keys of a body must be strings")),
-        }
+        let reserved = match &self.out[self.key..] {
+            br#","type":"# => "type",
+            br#","msg_id":"# => "msg_id",
+            br#","in_reply_to":"# => "in_reply_to",
+            _ => return self.value(value),
+        };
+        self.out.truncate(self.key);
+        ser::SerializeStruct::serialize_field(self, reserved, value)
     }
 
     fn end(self) -> Result<(), Unwritable> {

@@ -64,7 +64,8 @@ fn skip_string(mut text: &[u8]) -> Option<&[u8]> {
     }
 }
 
-fn skip_number(text: &[u8]) -> Option<&[u8]> {
+/// Skips the JSON number at the start of `text` and returns the rest, or `None` if there is no number.
+pub(super) fn skip_number(text: &[u8]) -> Option<&[u8]> {
     let count_digits = |text: &'_ [u8]| text.iter().position(|byte| !byte.is_ascii_digit()).unwrap_or(text.len());
     let text = text.strip_prefix(b"-").unwrap_or(text);
     let whole = if text.first() == Some(&b'0') { 1 } else { count_digits(text) };

@@ -1,0 +1,188 @@
+//! Tests the names that belong to the protocol: `type`, `msg_id` and `in_reply_to`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use gossip_gloomers::node::Peer;
+use serde::de::{self, MapAccess};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::types::Counts;
+use super::{PATHS, Path, REQUEST_ID, SECOND, Sender, body, logged, receive};
+
+fn counts() -> Counts {
+    Counts::from([("n1".to_owned(), 1)])
+}
+
+#[derive(Debug, PartialEq, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+enum Tagged {
+    Required {
+        msg_id: u64,
+    },
+    Optional {
+        msg_id: Option<u64>,
+        in_reply_to: Option<u64>,
+    },
+    Narrow {
+        msg_id: Option<u8>,
+    },
+    Both {
+        #[serde(default, rename = "msg_id")]
+        id: u64,
+        #[serde(flatten)]
+        rest: Counts,
+    },
+    Merge(Counts),
+}
+
+#[test]
+fn a_tagged_variant_gets_exactly_the_ids_that_it_declares() {
+    #[derive(Deserialize)]
+    struct Flattened {
+        #[serde(flatten)]
+        inner: Tagged,
+    }
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Union {
+        Tagged(Tagged),
+    }
+
+    let tagged = |kind| json!({"type": kind, "in_reply_to": 8, "msg_id": 300, "n1": 1}).to_string();
+    let expected = [
+        ("required", Some(Tagged::Required { msg_id: 300 })),
+        ("optional", Some(Tagged::Optional { msg_id: Some(300), in_reply_to: Some(8) })),
+        ("narrow", None),
+        ("both", Some(Tagged::Both { id: 300, rest: counts() })),
+        ("merge", Some(Tagged::Merge(counts()))),
+    ];
+
+    for (kind, expected) in expected {
+        assert_eq!(body::<Tagged>(&tagged(kind)).ok(), expected);
+        assert_eq!(body(&tagged(kind)).ok().map(|Flattened { inner }| inner), expected);
+        assert_eq!(body(&tagged(kind)).ok().map(|Union::Tagged(inner)| inner), expected);
+    }
+    assert_eq!(body(r#"{"type":"optional"}"#), Ok(Tagged::Optional { msg_id: None, in_reply_to: None }));
+    assert!(body::<Tagged>(&tagged("narrow")).is_err_and(|why| why.contains("300")));
+}
+
+#[test]
+fn an_enum_with_a_catch_all_variant_still_gets_its_other_variants() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(rename_all = "snake_case")]
+    enum Request {
+        Read,
+        Add {
+            msg_id: Option<u64>,
+        },
+        #[serde(untagged)]
+        Other(Value),
+    }
+
+    assert_eq!(body(r#"{"type":"read"}"#), Ok(Request::Read));
+    assert_eq!(body(r#"{"type":"read","msg_id":9,"key":1}"#), Ok(Request::Read));
+    assert_eq!(body(r#"{"type":"add","msg_id":9}"#), Ok(Request::Add { msg_id: Some(9) }));
+    assert_eq!(body(r#"{"type":"cas","msg_id":9,"to":1}"#), Ok(Request::Other(json!({"type": "cas", "to": 1}))));
+}
+
+#[test]
+fn a_value_or_a_map_that_is_the_whole_request_gets_the_whole_body() {
+    let whole = json!({"type": "read", "msg_id": 9, "in_reply_to": 8, "key": "k"});
+    assert_eq!(body(&whole.to_string()), Ok(whole.clone()));
+    assert_eq!(body::<Map<String, Value>>(&whole.to_string()).map(Value::Object), Ok(whole.clone()));
+    // The IDs do not fit into a map of strings.
+    let strings = body::<BTreeMap<String, String>>(&whole.to_string());
+    assert_eq!(strings.map(|map| json!(map)), Ok(json!({"type": "read", "key": "k"})));
+}
+
+#[test]
+fn a_visitor_that_is_not_derived_gets_the_id_that_it_requires() {
+    #[derive(Deserialize)]
+    #[serde(field_identifier, rename_all = "snake_case")]
+    enum Key {
+        Type,
+        MsgId,
+    }
+    struct Id(Value);
+    impl<'a> de::Visitor<'a> for Id {
+        type Value = Self;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a body")
+        }
+
+        fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<Self, A::Error> {
+            let mut id = None;
+            while let Some((key, value)) = map.next_entry()? {
+                id = if let Key::MsgId = key { Some(value) } else { id };
+            }
+            id.map(Self).ok_or_else(|| de::Error::missing_field("msg_id"))
+        }
+    }
+    impl<'a> Deserialize<'a> for Id {
+        fn deserialize<D: de::Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
+            deserializer.deserialize_map(Self(Value::Null))
+        }
+    }
+
+    assert_eq!(body(r#"{"type":"read","msg_id":9}"#).map(|Id(id)| id), Ok(json!(9)));
+}
+
+#[derive(Clone, Serialize)]
+enum Outgoing {
+    Gossip { msg_id: Option<u64> },
+    Ack { in_reply_to: Option<u64> },
+    Merge(Counts),
+}
+
+#[test]
+fn an_id_that_the_runtime_replaces_is_reported_once_for_each_place() {
+    let bodies = [
+        ("msg_id", Outgoing::Gossip { msg_id: Some(5) }),
+        ("msg_id", Outgoing::Gossip { msg_id: Some(REQUEST_ID) }),
+        ("in_reply_to", Outgoing::Ack { in_reply_to: Some(5) }),
+        ("msg_id", Outgoing::Merge(Counts::from([("msg_id".to_owned(), 5)]))),
+    ];
+    for (name, body) in bodies {
+        let mut sender = Sender::new();
+        let warnings = [PATHS, PATHS].concat().into_iter().map(|path| {
+            let (sent, log) = logged(|| sender.post(path, body.clone()));
+            let arrived: Value = receive(&sent).expect("the message is sent");
+            assert_eq!(arrived.get("msg_id").is_some(), path == Path::Call, "{sent}");
+            assert_eq!(arrived.get("in_reply_to").cloned(), (path == Path::Reply).then(|| json!(REQUEST_ID)));
+            log.lines().filter(|line| line.contains(&format!("`{name}`")) && line.contains("round_trips.rs")).count()
+        });
+        assert_eq!(warnings.collect::<Vec<_>>(), [1, 1, 1, 0, 0, 0]);
+    }
+}
+
+#[test]
+fn a_null_id_or_the_right_in_reply_to_is_not_reported() {
+    for body in [Outgoing::Gossip { msg_id: None }, Outgoing::Ack { in_reply_to: Some(REQUEST_ID) }] {
+        let (sent, log) = logged(|| Sender::new().post(Path::Reply, body));
+        assert_eq!(log, "");
+        assert!(sent.ends_with(&format!("\",\"in_reply_to\":{REQUEST_ID}}}}}\n")), "{sent}");
+    }
+}
+
+#[test]
+fn a_proxy_can_pass_on_a_request_and_its_reply_with_their_ids() {
+    let mut proxy = Sender::new();
+    let call = proxy.run("c1", async |node| {
+        let request = json!({"type": "read", "msg_id": REQUEST_ID, "key": 1});
+        node.reply(node.call::<Value>(Peer::at(1), SECOND, request).await?)
+    });
+    let id = receive::<Value>(&call).expect("the request is passed on")["msg_id"].clone();
+    let reply = json!({"type": "read_ok", "in_reply_to": id, "value": 2}).to_string();
+    let reply = receive(&proxy.deliver(&crate::host::line("n1", "n0", &reply)));
+    assert_eq!(reply, Ok(json!({"type": "read_ok", "in_reply_to": REQUEST_ID, "value": 2})));
+}
+
+#[test]
+fn a_variant_cannot_have_a_field_or_a_key_named_type() {
+    let body = Outgoing::Merge(Counts::from([("type".to_owned(), 5)]));
+    let (sent, log) = logged(|| Sender::new().post(Path::Send, body));
+    assert!(sent.is_empty() && log.contains("`type`"), "{log}");
+}
