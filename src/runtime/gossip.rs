@@ -304,9 +304,9 @@ impl<V: View> Replicated<V> {
     #[must_use]
     pub fn is_bootstrapped(&self, now: Time) -> bool {
         let Replica { links, settled, .. } = &self.replica;
-        self.is_restored()
-            || links.len() < 2
+        links.len() < 2
             || settled.is_some_and(|settled| now >= settled + BOOTSTRAP_TIMEOUT)
+            || self.is_restored()
             || links.iter().any(|link| link.inbound.is_complete())
     }
 

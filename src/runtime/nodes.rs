@@ -4,9 +4,11 @@ pub mod broadcast;
 pub mod echo;
 pub mod g_counter;
 pub mod g_set;
+mod index;
 pub mod kafka;
 pub mod lin_kv;
 pub mod list_append;
+mod map;
 pub mod pn_counter;
 #[doc(hidden)]
 pub mod program;

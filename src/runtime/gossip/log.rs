@@ -277,6 +277,11 @@ impl Log {
             .map(move |(end, next)| &self.texts[std::mem::replace(&mut start, next)..end])
     }
 
+    /// Returns the number of operations that changed the view.
+    pub(crate) const fn effective_len(&self) -> usize {
+        self.ends.len() - self.without_effect.len()
+    }
+
     /// Returns the total size in bytes of the operations in `ranges`.
     pub(super) fn bytes(&self, ranges: impl Iterator<Item = Range<Position>>) -> usize {
         ranges.map(|range| self.list(range).len()).sum()
@@ -308,16 +313,18 @@ impl Log {
     pub(super) fn apply(&mut self, start: Position, mut apply: impl FnMut(Origin, u32, &[u8]) -> bool) {
         debug_assert!(self.without_effect.last() < Some(&start), "operations are applied once, in log order");
         let Some(first) = self.runs.iter().rposition(|run| run.start <= start) else { return };
-        let (mut run, mut later, mut text_start) = (&self.runs[first], &self.runs[first + 1..], self.text_start(start));
-        for (&text_end, position) in self.ends[start as usize..].iter().zip(start..) {
-            if let Some(next) = later.split_first().filter(|(next, _)| next.start == position) {
-                (run, later) = next;
+        let (texts, mut text_start, mut position) = (self.texts.as_slice(), self.text_start(start), start);
+        let mut runs = &self.runs[first..];
+        while let [run, later @ ..] = runs {
+            let origin = self.origins[run.slot as usize];
+            let end = later.first().map_or(self.ends.len(), |next| next.start as usize);
+            for &text_end in &self.ends[position as usize..end] {
+                if !apply(origin, run.first + (position - run.start), &texts[text_start + 1..text_end]) {
+                    self.without_effect.push(position);
+                }
+                (text_start, position) = (text_end, position + 1);
             }
-            let (origin, number) = (self.origins[run.slot as usize], run.first + (position - run.start));
-            if !apply(origin, number, &self.texts[text_start + 1..text_end]) {
-                self.without_effect.push(position);
-            }
-            text_start = text_end;
+            runs = later;
         }
     }
 
@@ -505,6 +512,7 @@ mod tests {
         assert_eq!(texts(&log), ",1,22,333,\"4\"");
         log.apply(0, |_, number, _| number % 2 == 0);
         assert_eq!(texts(&log), ",22,\"4\"");
+        assert_eq!(log.effective_len(), 2);
         log.apply(3, |_, _, _| false);
         assert_eq!(texts(&log), ",22");
     }

@@ -15,11 +15,11 @@
 //! ([`Replicated::has_caught_up`]). With durable storage, nothing is lost and a restarted node replies immediately.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap};
+use std::collections::BinaryHeap;
 
-use foldhash::fast::RandomState;
 use smallvec::SmallVec;
 
+use super::map::Map;
 use super::request_queue::RequestQueue;
 use crate::gossip::log::Origin;
 use crate::gossip::{Message, Operation, Replicated, Settings, Tick, View};
@@ -76,10 +76,8 @@ struct Unstable {
 }
 
 /// The log of one key.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Topic {
-    /// The key as JSON text.
-    key: Box<[u8]>,
     /// The Lamport clock for the next message.
     clock: u64,
     unstable: BinaryHeap<Reverse<Unstable>>,
@@ -116,35 +114,13 @@ impl Topic {
 #[derive(Debug)]
 struct Topics {
     nodes: u64,
-    all: Vec<Topic>,
-    by_key: HashMap<Box<[u8]>, usize, RandomState>,
+    /// The logs, by the JSON text of their keys.
+    all: Map<Topic>,
     /// Indices of the logs that have messages that are not visible yet.
     with_unstable: Vec<usize>,
 }
 
 impl Topics {
-    fn find(&self, key: &[u8]) -> Option<&Topic> {
-        self.by_key.get(key).map(|index| &self.all[*index])
-    }
-
-    /// Returns the index of the log for a key given as JSON text, creating the log if necessary.
-    fn index_or_insert(&mut self, key: &[u8]) -> usize {
-        if let Some(index) = self.by_key.get(key) {
-            return *index;
-        }
-        let topic = Topic {
-            key: key.into(),
-            clock: 0,
-            unstable: BinaryHeap::new(),
-            visible: Vec::new(),
-            text: Vec::new(),
-            committed: None,
-        };
-        self.all.push(topic);
-        self.by_key.insert(key.into(), self.all.len() - 1);
-        self.all.len() - 1
-    }
-
     /// Computes a message's offset from its clock and the index of the node that accepted it.
     const fn offset(&self, clock: u64, node: u32) -> u64 {
         clock.saturating_mul(self.nodes).saturating_add(node as u64)
@@ -164,7 +140,7 @@ impl Topics {
 
     /// Raises a key's committed offset, and returns whether it changed.
     fn commit(&mut self, key: &[u8], offset: u64) -> bool {
-        let index = self.index_or_insert(key);
+        let index = self.all.find_or_insert(key);
         let committed = &mut self.all[index].committed;
         let is_new = committed.is_none_or(|before| before < offset);
         if is_new {
@@ -180,7 +156,7 @@ impl View for Topics {
     fn apply(&mut self, origin: Origin, number: u32, op: Op<'_>) -> bool {
         match op {
             Op::Send(Raw(key), clock, Raw(message)) => {
-                let index = self.index_or_insert(key);
+                let index = self.all.find_or_insert(key);
                 self.append(index, clock, origin, number, message);
             }
             Op::Commit(Raw(key), offset) => return self.commit(key, offset),
@@ -260,13 +236,13 @@ impl Kafka {
     /// Appends a message to the log of a key. Both are JSON text.
     fn append(&mut self, from: ReplyTo, (Raw(key), Raw(message)): (Raw<'_>, Raw<'_>), out: &mut Outbox<Self>) {
         let (topics, me) = (self.log.view(), self.log.me());
-        let index = topics.by_key.get(key).copied();
+        let index = topics.all.find(key);
         let clock = index.map_or(0, |index| topics.all[index].clock);
         let offset = topics.offset(clock, me.node);
         self.operation.clear();
         write_send(&mut self.operation, key, clock, message);
         let appended = self.log.append_encoded(&self.operation, out, |topics, number, _| {
-            let index = index.unwrap_or_else(|| topics.index_or_insert(key));
+            let index = index.unwrap_or_else(|| topics.all.find_or_insert(key));
             topics.append(index, clock, me, number, message);
             true
         });
@@ -309,7 +285,7 @@ impl Kafka {
                 write_str(key, name);
                 let from = offset.as_u64().unwrap_or_default();
                 let max_bytes = MAX_POLL_BYTES.saturating_sub(text.len() - start + key.len());
-                let messages = topics.find(key).and_then(|topic| topic.messages_from(from, max_bytes));
+                let messages = topics.all.get(key).and_then(|topic| topic.messages_from(from, max_bytes));
                 let Some(messages) = messages else { continue };
                 if text.len() > start {
                     if messages.len() > max_bytes {
@@ -367,12 +343,12 @@ impl Kafka {
             for name in names {
                 key.clear();
                 write_str(key, name);
-                let Some(topic) = topics.find(key) else { continue };
+                let Some(topic) = topics.all.get(key) else { continue };
                 let Some(committed) = topic.committed else { continue };
                 if text.last() != Some(&b'{') {
                     text.push(b',');
                 }
-                text.extend_from_slice(&topic.key);
+                text.extend_from_slice(key);
                 text.push(b':');
                 write_int(text, committed);
             }
@@ -420,12 +396,7 @@ impl Node for Kafka {
     }
 
     fn start(context: &NodeContext<'_, Settings>, out: &mut Outbox<Self>) -> Self {
-        let topics = Topics {
-            nodes: context.nodes.len() as u64,
-            all: Vec::new(),
-            by_key: HashMap::default(),
-            with_unstable: Vec::new(),
-        };
+        let topics = Topics { nodes: context.nodes.len() as u64, all: Map::default(), with_unstable: Vec::new() };
         let log = Replicated::new(context, context.options, topics);
         let mut node = Self {
             may_assign: log.is_restored(),

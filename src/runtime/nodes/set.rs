@@ -48,7 +48,7 @@ impl<P> Set<P> {
     /// Returns the number of values.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.log.view().len()
+        self.log.log().effective_len()
     }
 
     /// Returns whether the set is empty.

@@ -15,12 +15,12 @@
 //! A restarted node does not know which timestamps its earlier incarnation used, so it delays its replies until it has
 //! received a peer's operations.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 
-use foldhash::fast::RandomState;
 use smallvec::SmallVec;
 
+use super::map::Map;
 use super::request_queue::RequestQueue;
 use crate::gossip::log::Origin;
 use crate::gossip::{Message, Operation, Replicated, Settings, Tick, View};
@@ -51,7 +51,7 @@ struct Registers {
     time: u64,
     /// The length of the longest value ever stored, in bytes.
     longest: usize,
-    table: HashMap<Box<[u8]>, (Timestamp, Vec<u8>), RandomState>,
+    table: Map<(Timestamp, Vec<u8>)>,
 }
 
 impl Registers {
@@ -107,14 +107,13 @@ impl Registers {
     /// Writes a value unless the register has a later timestamp. Within one transaction, the last write to a key wins.
     fn write(&mut self, stamp: Timestamp, key: &[u8], value: &[u8]) {
         self.longest = self.longest.max(value.len());
-        if let Some((before, text)) = self.table.get_mut(key) {
-            if *before <= stamp {
-                *before = stamp;
-                text.clear();
-                text.extend_from_slice(value);
-            }
-        } else {
-            self.table.insert(key.into(), (stamp, value.to_vec()));
+        // A new register has the earliest timestamp.
+        let number = self.table.find_or_insert(key);
+        let (before, text) = &mut self.table[number];
+        if *before <= stamp {
+            *before = stamp;
+            text.clear();
+            text.extend_from_slice(value);
         }
     }
 }
@@ -202,8 +201,7 @@ impl<'a> Transaction<'a> {
         }
         text.push(b']');
         let text = text.as_slice();
-        let ops =
-            spans.into_iter().map(|(writes, key, value)| MicroOp { writes, key: &text[key], value: &text[value] });
+        let ops = spans.drain(..).map(|(writes, key, value)| MicroOp { writes, key: &text[key], value: &text[value] });
         Some(Self { ops: ops.collect(), text })
     }
 

@@ -1,105 +1,74 @@
 //! The state of the broadcast and g-set nodes: a set of arbitrary JSON values.
 //!
-//! Reads are served directly from the replicated log, so this set is only used to detect duplicates. It is a hash table
-//! of 64-bit words with open addressing and linear probing. A value of up to eight bytes is stored in the word itself,
-//! so most integers are found without an indirection. Values are compared by their JSON text.
+//! Reads are served directly from the replicated log, so this set is only used to detect duplicates. Values are
+//! compared by their JSON text. Maelstrom's values are consecutive integers from 0, which take one bit each. All other
+//! values are in hash tables.
 
+use std::num::NonZeroU32;
+
+use super::index::Index;
+use super::map::Map;
 use crate::gossip::View;
 use crate::gossip::log::Origin;
 use crate::wire::Raw;
 
-/// The multiplier for Fibonacci hashing: 2⁶⁴ divided by the golden ratio.
-const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
+/// The integers below this bound are stored as bits. A single insert may have to clear all of their 256 KiB.
+const BITMAP_END: usize = 1 << 21;
 
-/// The initial number of cells.
-const MIN_CELLS: usize = 64;
+/// The number of integers in a word of the bitmap.
+const WORD_BITS: usize = u64::BITS as usize;
 
-/// The number of cells at which the growth factor rises from 2 to 4.
-const LARGE_TABLE_CELLS: usize = 1 << 14;
+/// The multiplier for Fibonacci hashing: 2³² divided by the golden ratio. It is odd, so distinct numbers have distinct
+/// products.
+const FACTOR: u32 = 0x9e37_79b9;
 
 /// A set of JSON values.
 #[derive(Debug, Default)]
 pub(super) struct Values {
-    /// The hash table. Its length is a power of two, and it is at most half full. A cell holds 0 if it is free, the
-    /// text of a short value, or a reference to a [`LongValue`].
-    cells: Vec<u64>,
-    /// The number of values that can be inserted before the table must grow.
-    spare_capacity: usize,
-    /// The values that are longer than eight bytes.
-    long: Vec<LongValue>,
-    /// The concatenated text of the values in `long`.
-    texts: Vec<u8>,
-}
-
-/// The location and hash of a value that is longer than eight bytes.
-#[derive(Debug, Clone, Copy)]
-struct LongValue {
-    start: usize,
-    len: u32,
-    hash: u32,
-}
-
-impl LongValue {
-    /// Returns the cell that refers to `long[index]`. The cell's low byte is 0, and no JSON text starts with that byte.
-    const fn word(index: usize) -> u64 {
-        (index as u64 + 1) << 8
-    }
-
-    /// Returns the long value that a cell refers to, or `None` if the cell is free or holds a short value.
-    fn of(entries: &[Self], cell: u64) -> Option<&Self> {
-        if cell.to_le_bytes()[0] == 0 { entries.get(usize::try_from(cell >> 8).ok()?.checked_sub(1)?) } else { None }
-    }
+    /// One bit for each integer from 0 up to the highest one that is in the set and below [`BITMAP_END`].
+    bitmap: Vec<u64>,
+    /// The other values of up to eight bytes, which need no memory beside their cells.
+    short: Index,
+    long: Map<()>,
 }
 
 impl Values {
     /// Inserts a value given as JSON text, and returns whether it was new.
-    ///
-    /// # Panics
-    /// Panics if the text is longer than 4 GiB.
     #[inline]
     pub(super) fn insert(&mut self, value: &[u8]) -> bool {
-        if self.spare_capacity == 0 {
-            self.grow();
+        match small_integer(value) {
+            Some(integer) if integer / WORD_BITS < self.bitmap.len() => self.set_bit(integer),
+            Some(integer) if integer < BITMAP_END => self.grow_bitmap(integer),
+            _ => self.insert_text(value),
         }
-        let Some(word) = inline_word(value) else { return self.insert_long(value) };
-        let Some(free) = find_free_cell(&mut self.cells, mix(word), |cell| cell == word) else { return false };
-        *free = word;
-        self.spare_capacity -= 1;
-        true
     }
 
-    fn insert_long(&mut self, value: &[u8]) -> bool {
-        let hash = hash(value);
-        let Self { texts, cells, long, .. } = self;
-        let is_same = |entry: &LongValue| entry.hash == hash && texts[entry.start..][..entry.len as usize] == *value;
-        let is_known = |cell| LongValue::of(long, cell).is_some_and(is_same);
-        let Some(free) = find_free_cell(cells, hash, is_known) else { return false };
-        *free = LongValue::word(long.len());
-        self.spare_capacity -= 1;
-        let len = u32::try_from(value.len()).expect("a line is shorter than four gigabytes");
-        self.long.push(LongValue { start: self.texts.len(), len, hash });
-        self.texts.extend_from_slice(value);
-        true
+    #[inline]
+    fn set_bit(&mut self, integer: usize) -> bool {
+        let (word, bit) = (&mut self.bitmap[integer / WORD_BITS], 1 << (integer % WORD_BITS));
+        std::mem::replace(word, *word | bit) & bit == 0
     }
 
-    /// Grows the table. A small table doubles to save memory, and a large one quadruples because rehashing is slow.
+    /// Extends the bitmap to a new integer, and sets its bit.
     #[cold]
-    fn grow(&mut self) {
-        let factor = if self.cells.len() < LARGE_TABLE_CELLS { 2 } else { 4 };
-        let cells = vec![0; (self.cells.len() * factor).max(MIN_CELLS)];
-        self.spare_capacity = cells.len() / 2 - self.len();
-        for cell in std::mem::replace(&mut self.cells, cells) {
-            if cell != 0 {
-                let hash = LongValue::of(&self.long, cell).map_or_else(|| mix(cell), |entry| entry.hash);
-                *find_free_cell(&mut self.cells, hash, |_| false)
-                    .expect("a search without a match ends at a free cell") = cell;
-            }
-        }
+    fn grow_bitmap(&mut self, integer: usize) -> bool {
+        self.bitmap.resize(integer / WORD_BITS + 1, 0);
+        self.set_bit(integer)
     }
 
-    /// Returns the number of values.
-    pub(super) fn len(&self) -> usize {
-        self.cells.len() / 2 - self.spare_capacity
+    #[inline(never)]
+    #[expect(clippy::cast_possible_truncation, reason = "the word is split into its halves")]
+    fn insert_text(&mut self, value: &[u8]) -> bool {
+        let word = inline_word(value).unwrap_or_default();
+        // JSON text contains no zero byte, so the first half is 0 only for a long value.
+        let Some(first) = NonZeroU32::new(word as u32) else {
+            let next = self.long.len();
+            return self.long.find_or_insert(value) == next;
+        };
+        // The cell holds the first half. Each step of the hash can be undone, so the hash identifies the second half.
+        let mixed = first.get().wrapping_mul(FACTOR).rotate_left(16) ^ (word >> u32::BITS) as u32;
+        let hash = (mixed ^ mixed >> 16).wrapping_mul(FACTOR);
+        self.short.find_or_insert(hash, |found| found == first, first).is_none()
     }
 }
 
@@ -112,17 +81,25 @@ impl View for Values {
     }
 }
 
-/// Returns the free cell in which to insert a value, or `None` if the value is already present.
+/// Parses a JSON value that consists of one to eight digits.
 #[inline]
-fn find_free_cell(cells: &mut [u64], hash: u32, is_match: impl Fn(u64) -> bool) -> Option<&mut u64> {
-    let last = cells.len() - 1;
-    let mut at = hash as usize & last;
-    loop {
-        match cells[at] {
-            0 => return Some(&mut cells[at]),
-            cell if is_match(cell) => return None,
-            _ => at = (at + 1) & last,
+fn small_integer(text: &[u8]) -> Option<usize> {
+    // Each digit becomes a byte from 0 to 9. Any other JSON value has a byte that becomes at least 16.
+    let digits = |bytes: &[u8; 4]| u64::from(u32::from_le_bytes(*bytes) ^ u32::from_le_bytes([b'0'; 4]));
+    match text.len() {
+        4..=8 => {
+            // The two halves may overlap. The shift pads the number with leading zeros.
+            let (first, last) = (digits(text.first_chunk()?), digits(text.last_chunk()?));
+            let word = first << (64 - 8 * text.len()) | last << 32;
+            // Each multiplication combines neighbors: digits into pairs, pairs into fours, and fours into the number.
+            let pairs = word.wrapping_mul(10 << 8 | 1) >> 8 & 0x00ff_00ff_00ff_00ff;
+            let fours = pairs.wrapping_mul(100 << 16 | 1) >> 16 & 0x0000_ffff_0000_ffff;
+            ((first | last) & 0xf0f0_f0f0 == 0).then_some((fours.wrapping_mul(10_000 << 32 | 1) >> 32) as usize)
         }
+        1..=3 => text
+            .iter()
+            .try_fold(0, |number, byte| byte.is_ascii_digit().then(|| number * 10 + usize::from(byte - b'0'))),
+        _ => None,
     }
 }
 
@@ -141,42 +118,30 @@ fn inline_word(text: &[u8]) -> Option<u64> {
     }
 }
 
-/// Hashes a text deterministically, in a few instructions if it is short. Not resistant to deliberate collisions.
-fn hash(text: &[u8]) -> u32 {
-    let (words, tail) = text.as_chunks();
-    let hash = words.iter().fold(0, |hash, word| mix(u64::from(hash) ^ u64::from_le_bytes(*word)));
-    mix(u64::from(hash) ^ inline_word(tail).unwrap_or_default().rotate_left(32))
-}
-
-/// Multiplies the word by a constant and combines the two halves of the product, so that every bit of the word affects
-/// the result.
-#[expect(clippy::cast_possible_truncation, reason = "a 32-bit hash is enough")]
-const fn mix(word: u64) -> u32 {
-    let product = word as u128 * FACTOR as u128;
-    product as u32 ^ (product >> 64) as u32
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use chacha20::ChaCha8Rng;
+    use proptest::{prop_assert_eq, proptest};
+    use rand::{Rng as _, SeedableRng as _};
+
     use super::*;
 
     #[test]
     fn duplicates_of_any_json_type_are_detected() {
         let mut values = Values::default();
-        assert_eq!(values.len(), 0);
         let texts = ["1", "\"1\"", "[1,2]", "1", "{\"a\":[1,2]}", "\"1\"", "12"];
         let new: Vec<_> = texts.into_iter().filter(|text| values.insert(text.as_bytes())).collect();
         assert_eq!(new, ["1", "\"1\"", "[1,2]", "{\"a\":[1,2]}", "12"]);
-        assert_eq!(values.len(), 5);
     }
 
     #[test]
     fn every_value_is_found_after_the_table_grows() {
         let mut values = Values::default();
-        let texts = || (0..20_000).map(|number| number.to_string());
+        let texts = || (0..20_000).map(|number| (number * 9_999).to_string());
         assert!(texts().all(|text| values.insert(text.as_bytes())));
         assert!(!texts().any(|text| values.insert(text.as_bytes())));
-        assert_eq!(values.len(), 20_000);
     }
 
     #[test]
@@ -195,25 +160,54 @@ mod tests {
     }
 
     #[test]
-    fn probe_sequences_are_short() {
-        let steps = |text: &dyn Fn(u32) -> String| {
-            let mut values = Values::default();
-            for number in 0..1 << 15 {
-                values.insert(text(number).as_bytes());
-            }
-            assert_eq!(values.cells.len(), 1 << 16);
-            let last = values.cells.len() - 1;
-            let displacement = |(at, cell): (usize, &u64)| {
-                let home = LongValue::of(&values.long, *cell).map_or_else(|| mix(*cell), |entry| entry.hash);
-                if *cell == 0 { 0 } else { at.wrapping_sub(home as usize) & last }
+    fn the_set_behaves_as_a_set_of_texts() {
+        let (mut random, mut values, mut model) = (ChaCha8Rng::seed_from_u64(1), Values::default(), BTreeSet::new());
+        for _ in 0..40_000 {
+            let number = random.next_u32() >> (random.next_u32() % u32::BITS);
+            let text = match random.next_u32() % 4 {
+                0 => number.to_string(),
+                1 => format!("-{number}"),
+                2 => format!("{number}.5"),
+                _ => format!("\"{number}\""),
             };
-            values.cells.iter().enumerate().map(displacement).sum::<usize>()
-        };
-        // With a random hash, a half-full table averages half an extra probe per value (Knuth 1973).
-        assert!(steps(&|number| number.to_string()) < 1 << 15, "small integers");
-        assert!(steps(&|number| (number * 1_000).to_string()) < 1 << 15, "round integers");
-        assert!(steps(&|number| (10_000_000 + number).to_string()) < 1 << 15, "integers of one word");
-        assert!(steps(&|number| (u64::from(number) << 40).to_string()) < 1 << 15, "long integers");
-        assert!(steps(&|number| format!("\"text {number}\"")) < 1 << 15, "strings");
+            assert_eq!(values.insert(text.as_bytes()), model.insert(text.clone()), "{text}");
+        }
+        assert!(!model.iter().any(|text| values.insert(text.as_bytes())));
+    }
+
+    proptest! {
+        #[test]
+        fn integers_of_up_to_eight_digits_are_parsed(text in "0|[1-9][0-9]{0,8}", other in "-7|7[.eE][0-9]{1,6}") {
+            prop_assert_eq!(small_integer(text.as_bytes()), text.parse().ok().filter(|_| text.len() <= 8));
+            prop_assert_eq!(small_integer(other.as_bytes()), None);
+        }
+    }
+
+    #[test]
+    fn integers_are_bits_only_up_to_the_bound() {
+        let mut values = Values::default();
+        let texts = [BITMAP_END, BITMAP_END - 1, BITMAP_END + 1].map(|integer| integer.to_string());
+        assert!(texts.iter().all(|text| values.insert(text.as_bytes())));
+        assert!(!texts.iter().any(|text| values.insert(text.as_bytes())));
+        assert_eq!(values.bitmap.len() * WORD_BITS, BITMAP_END);
+    }
+
+    #[test]
+    fn probe_sequences_are_short() {
+        let texts: [fn(u32) -> String; 6] = [
+            |number| (10_000_000 + number).to_string(),
+            |number| (number * 1_000).to_string(),
+            |number| (number << 11).to_string(),
+            |number| format!("-{number}"),
+            |number| format!("{number}.5"),
+            |number| format!("\"{number}\""),
+        ];
+        for text in texts {
+            let mut values = Values::default();
+            (0..1 << 15).for_each(|number| _ = values.insert(text(number).as_bytes()));
+            // With a random hash, a half-full table averages half an extra probe per value (Knuth 1973).
+            let displacement = values.short.displacement();
+            assert!(displacement < 1.0, "{displacement} with values like {}", text(7));
+        }
     }
 }

@@ -12,6 +12,8 @@ thread_local! {
     /// Bytes allocated and not yet freed by this thread. The count wraps around if this thread frees memory that other
     /// threads allocated.
     static HELD: Cell<usize> = const { Cell::new(0) };
+    /// Bytes in the new blocks that this thread has allocated. Resizing a block does not count.
+    static NEW: Cell<usize> = const { Cell::new(0) };
 }
 
 struct Counting;
@@ -21,6 +23,9 @@ impl Counting {
         // A thread that is exiting may already have destroyed its counters.
         COUNT.try_with(|count| count.set(count.get() + allocations)).ok();
         HELD.try_with(|held| held.set(held.get().wrapping_add(allocated).wrapping_sub(freed))).ok();
+        if freed == 0 {
+            NEW.try_with(|new| new.set(new.get().wrapping_add(allocated))).ok();
+        }
     }
 }
 
@@ -66,6 +71,13 @@ pub(crate) fn allocations(run: impl FnOnce()) -> u64 {
     allocation_count() - before
 }
 
+/// Runs a closure and returns the size of the new blocks that it allocated, in bytes.
+pub(crate) fn new_bytes(run: impl FnOnce()) -> usize {
+    let before = NEW.get();
+    run();
+    NEW.get().wrapping_sub(before)
+}
+
 /// Drops a value and returns the number of heap bytes that were freed.
 pub(crate) fn heap_size<T>(value: T) -> usize {
     let before = HELD.get();
@@ -79,4 +91,5 @@ fn allocations_and_bytes_are_counted() {
     assert_eq!(allocations(|| ()), 0);
     assert_eq!(heap_size(std::hint::black_box(vec![7_u8; 1000])), 1000);
     assert_eq!(heap_size(7), 0);
+    assert_eq!(new_bytes(|| std::hint::black_box(vec![7_u8; 1000]).push(7)), 1000);
 }

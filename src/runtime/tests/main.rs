@@ -19,6 +19,7 @@ mod no_alloc;
 mod own_records;
 #[path = "../../../tests/patience.rs"]
 mod patience;
+mod pauses;
 mod protocol;
 mod replicas;
 mod round_trips;

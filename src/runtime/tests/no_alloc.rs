@@ -254,15 +254,15 @@ fn cost_of_new_values<N: Node<Options: Default>>(body: fn(&mut String, usize) ->
 }
 
 #[test]
-fn new_values_allocate_only_as_the_log_doubles() {
-    // The log, its payloads, the cached reply and the hash table each double four times.
+fn new_values_allocate_only_as_the_tables_grow() {
+    // The log, its payloads, the cached reply and the bitmap each double four times.
     let broadcast = |line: &mut String, number| write!(line, r#""type":"broadcast","message":{number}"#);
     let cost = cost_of_new_values::<Broadcast>(broadcast);
     assert!(cost <= 20, "{cost}");
     let add = |line: &mut String, number| write!(line, r#""type":"add","element":"element {number}""#);
-    // Long values are stored in a separate list, which also grows.
+    // Long values are stored in a hash table, which allocates two segments for every 1,500 values.
     let cost = cost_of_new_values::<GSet>(add);
-    assert!(cost <= 24, "{cost}");
+    assert!(cost <= 40, "{cost}");
     let txn =
         |line: &mut String, number| write!(line, r#""type":"txn","txn":[["w",{},{number}],["r",3,null]]"#, number % 10);
     let cost = cost_of_new_values::<Txn>(txn);
@@ -381,7 +381,7 @@ fn raft_replication_allocates_only_for_log_growth_and_snapshots() {
 }
 
 #[test]
-fn merging_new_operations_allocates_only_as_the_log_doubles() {
+fn merging_new_operations_allocates_only_as_the_tables_grow() {
     let mut node = Warm::<Broadcast>::new();
     let mut line = String::with_capacity(1 << 12);
     let mut feed = |numbers: std::ops::Range<u64>| {
@@ -398,9 +398,9 @@ fn merging_new_operations_allocates_only_as_the_log_doubles() {
     };
     feed(0..1000);
     let cost = allocations(|| feed(1000..11_000));
-    // The payloads, their spans, the cached reply and the hash table grow elevenfold, so each doubles four times. So do
-    // the messages to the peers, which never acknowledge anything.
-    assert!(cost <= 32, "{cost}");
+    // The payloads, their spans, the cached reply and the bitmap grow elevenfold, so each doubles four times. So do the
+    // messages to the peers, which never acknowledge anything. The hash tables split about twenty times.
+    assert!(cost <= 80, "{cost}");
     assert_eq!(node.node.node().len(), 55_000);
 }
 

@@ -1,0 +1,56 @@
+//! Tests that no write pays for all the data that came before it. The tests count work instead of time: a table that
+//! moves all its entries at once needs a new block of memory that is as large as those entries.
+
+use gossip_gloomers::engine::SETTLE;
+use gossip_gloomers::node::Node;
+use gossip_gloomers::nodes::{Broadcast, GSet, Kafka, PnCounter, Txn};
+
+use crate::allocations::new_bytes;
+use crate::bare_node::{BareNode, init};
+
+/// The number of writes. Their entries would fill several times [`MAX_NEW_BYTES`] in any table.
+const WRITES: u32 = 20_000;
+
+/// The most memory that one write may allocate: two segments of a hash table, and a few small blocks.
+const MAX_NEW_BYTES: usize = 68 << 10;
+
+/// Asserts that no request allocates more than [`MAX_NEW_BYTES`]. `fields` returns a request's fields from its number.
+#[track_caller]
+fn assert_writes_are_small<N: Node<Options: Default>>(fields: fn(u32) -> String) {
+    let mut node = BareNode::<N>::with_options(N::Options::default());
+    node.feed(init(0, 1).as_bytes());
+    node.advance(SETTLE, |_| ());
+    // A kafka node registers with lin-kv before it accepts messages.
+    let output = String::from_utf8_lossy(node.output()).into_owned();
+    if let Some((_, rest)) = output.split_once(r#""type":"cas","msg_id":"#) {
+        let id = rest.split(',').next().unwrap_or_default();
+        node.feed(
+            format!(r#"{{"src":"lin-kv","dest":"n0","body":{{"type":"cas_ok","in_reply_to":{id}}}}}"#).as_bytes(),
+        );
+    }
+    for number in 0..WRITES {
+        let line = format!(r#"{{"src":"c1","dest":"n0","body":{{{},"msg_id":{number}}}}}"#, fields(number));
+        node.output().clear();
+        let bytes = new_bytes(|| node.feed(line.as_bytes()));
+        assert!(bytes <= MAX_NEW_BYTES, "{bytes} bytes for {line}");
+        assert!(String::from_utf8_lossy(node.output()).contains(r#"_ok""#), "no reply to {line}");
+    }
+}
+
+#[test]
+fn no_new_value_rebuilds_a_set() {
+    assert_writes_are_small::<Broadcast>(|number| format!(r#""type":"broadcast","message":{}"#, number * 1_000));
+    assert_writes_are_small::<Broadcast>(|number| format!(r#""type":"broadcast","message":-{number}.5"#));
+    assert_writes_are_small::<GSet>(|number| format!(r#""type":"add","element":"element {number}""#));
+}
+
+#[test]
+fn no_new_key_rebuilds_a_table() {
+    assert_writes_are_small::<Txn>(|number| format!(r#""type":"txn","txn":[["w",{number},1]]"#));
+    assert_writes_are_small::<Kafka>(|number| format!(r#""type":"send","key":"{number}","msg":1"#));
+}
+
+#[test]
+fn no_operation_rebuilds_the_log() {
+    assert_writes_are_small::<PnCounter>(|_| r#""type":"add","delta":1000000"#.to_owned());
+}
