@@ -75,7 +75,11 @@ impl Mix {
     }
 
     pub(crate) fn broadcast(&self, cycle: u64) -> String {
-        let (value, id) = (cycle * VALUES_PER_CYCLE, 2 * cycle + 2);
+        self.broadcast_of(cycle, |value| value.to_string())
+    }
+
+    fn broadcast_of(&self, cycle: u64, text: fn(u64) -> String) -> String {
+        let (value, id) = (text(cycle * VALUES_PER_CYCLE), 2 * cycle + 2);
         self.message(cycle, "c2", &format!(r#""type":"broadcast","message":{value},"msg_id":{id}"#))
     }
 
@@ -85,13 +89,22 @@ impl Mix {
 
     /// Returns the gossip messages of a cycle.
     pub(crate) fn gossip(&self, cycle: u64) -> Vec<String> {
+        self.gossip_of(cycle, |value| value.to_string())
+    }
+
+    /// Returns the gossip and then the broadcast of a cycle, with each value replaced by its JSON `text`.
+    pub(crate) fn writes(&self, cycle: u64, text: fn(u64) -> String) -> String {
+        self.gossip_of(cycle, text).concat() + &self.broadcast_of(cycle, text)
+    }
+
+    fn gossip_of(&self, cycle: u64, text: fn(u64) -> String) -> Vec<String> {
         match self.role {
-            Role::Hub => (1..=ORIGINS).map(|origin| self.gossip_from(origin, cycle, origin..=origin)).collect(),
-            Role::Follower => vec![self.gossip_from(0, cycle, 1..=ORIGINS)],
+            Role::Hub => (1..=ORIGINS).map(|origin| self.gossip_from(origin, cycle, origin..=origin, text)).collect(),
+            Role::Follower => vec![self.gossip_from(0, cycle, 1..=ORIGINS, text)],
         }
     }
 
-    fn gossip_from(&self, sender: u64, cycle: u64, origins: RangeInclusive<u64>) -> String {
+    fn gossip_from(&self, sender: u64, cycle: u64, origins: RangeInclusive<u64>, text: fn(u64) -> String) -> String {
         let (incarnation, age) = (self.started + sender * START_INTERVAL, (cycle + 1) * PERIOD);
         let (at, start, is_hub) = (incarnation + age, cycle * VALUES_PER_CYCLE, sender == 0);
         let relative = |other: u64| other.cast_signed() - incarnation.cast_signed();
@@ -110,9 +123,11 @@ impl Mix {
             waited: (!is_hub).then_some(PERIOD / 2),
             labels: origins.clone().map(label).collect(),
         };
-        let ops = origins.flat_map(values).map(|value| (start + value).to_string()).collect::<Vec<_>>().join(",");
+        let ops = origins.flat_map(values).map(|value| text(start + value)).collect::<Vec<_>>().join(",");
+        // A list of integers travels inside a string.
+        let quote = if ops.contains('"') { "" } else { "\"" };
         let follows = if is_hub { "" } else { r#","follows":0"# };
-        let body = format!(r#""type":"gossip","ops":"[{ops}]","at":{at},"meta":"{meta}"{follows}"#);
+        let body = format!(r#""type":"gossip","ops":{quote}[{ops}]{quote},"at":{at},"meta":"{meta}"{follows}"#);
         self.message(cycle, &format!("n{sender}"), &body)
     }
 }

@@ -26,8 +26,20 @@ pub(crate) fn build(manifest: &str, folder: &str, profile: &str, arguments: &[&s
     folder.join(profile)
 }
 
-/// Builds one of our nodes, or `examples/NAME`, with the profile used for releases. Returns the path to its binary.
+/// Returns the folder that the option `--nodes=FOLDER` names, whose programs are measured instead of ours.
+pub(crate) fn given_folder() -> Option<PathBuf> {
+    let folder = std::env::args().find_map(|option| Some(PathBuf::from(option.strip_prefix("--nodes=")?)))?;
+    // Cargo runs a benchmark in the folder of its package, but users name paths from the root of the repository.
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().find(|folder| folder.join("Cargo.lock").exists());
+    Some(root.expect("the repository has a lock file").join(folder))
+}
+
+/// Returns the path to one of our nodes, or to `examples/NAME`. Builds the node with the profile used for releases,
+/// unless a [folder is given](given_folder).
 pub(crate) fn node(name: &str) -> PathBuf {
+    if let Some(folder) = given_folder() {
+        return folder.join(name);
+    }
     let (kind, target) = name.strip_prefix("examples/").map_or(("--bin", name), |example| ("--example", example));
     let arguments = ["--package", "gossip-gloomers", "--no-default-features", "--features", "nodes", kind, target];
     build("../Cargo.toml", "nodes", "dist", &arguments).join(name)

@@ -31,9 +31,6 @@ use cases::Case;
 #[expect(clippy::print_stdout, reason = "the table is the output of this program")]
 fn main() -> ExitCode {
     let (options, words): (Vec<_>, Vec<_>) = std::env::args().skip(1).partition(|word| word.starts_with('-'));
-    // Cargo runs a benchmark in the folder of its package, but users name paths from the root of the repository.
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("");
-    let folder = options.iter().find_map(|option| option.strip_prefix("--nodes=")).map(|folder| root.join(folder));
     let is_test = options.iter().any(|option| option == "--test");
     if !is_test && !callgrind::is_installed() {
         println!("skipped: instructions per message: needs valgrind");
@@ -47,10 +44,8 @@ fn main() -> ExitCode {
         if !words.is_empty() && !words.iter().any(|word| case.name.contains(word.as_str())) {
             continue;
         }
-        let (program, limit) = match &folder {
-            Some(folder) => (folder.join(case.program), None),
-            None => (programs::node(case.program), case.limit),
-        };
+        let (program, limit) =
+            (programs::node(case.program), case.limit.filter(|_| programs::given_folder().is_none()));
         if !is_test && !program.exists() {
             println!("skipped: {}: needs {}", case.name, program.display());
             continue;

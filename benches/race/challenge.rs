@@ -36,7 +36,7 @@ pub(crate) fn turn(contender: &Contender, role: Role) -> Duration {
 
 /// Starts a node and learns its incarnation, which the peers need for their acknowledgments.
 #[expect(clippy::disallowed_methods, reason = "incarnations are wall-clock times")]
-fn start(contender: &Contender, role: Role) -> (Mix, Running) {
+pub(crate) fn start(contender: &Contender, role: Role) -> (Mix, Running) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is set");
     let started = u64::try_from(now.as_micros()).expect("the time fits in 64 bits");
     // A floor ignores acknowledgments, but its messages must be as long as ours.
@@ -59,6 +59,6 @@ fn request(node: &mut Running, message: &str) {
     while !is_for_client(node.receive()) {}
 }
 
-fn body(line: &[u8]) -> Value {
+pub(crate) fn body(line: &[u8]) -> Value {
     serde_json::from_slice::<Value>(line).expect("a message")["body"].take()
 }

@@ -1,24 +1,20 @@
-//! Compares all contenders and prints three tables: `cargo bench --bench race [-- [floor | counter] ROUNDS]`.
+//! Compares our nodes with other programs: `cargo bench --bench race [-- SUBJECT... ROUNDS --nodes=FOLDER]`.
 //!
-//! The contenders take turns, so that other load on the machine affects them equally. In each round, a contender
-//! handles messages at full speed for 100 ms, handles 2,000 round trips, and is restarted. Every reply is checked.
-//! valgrind counts instructions and allocations, and strace counts system calls; the table shows dashes if these tools
-//! are missing. Finally, our node handles ten million messages in one process to measure its peak memory.
-//!
-//! The second table compares our nodes with the floor, the cheapest possible node, on one core. For a node with
-//! timers, the floor also waits for a timer. The word `floor` selects only that table.
-//!
-//! The third table compares counters on seq-kv, and the word `counter` selects it.
+//! Each of the [`SUBJECTS`] prints one table, and all of them run if none is named. The contenders take turns, so that
+//! other load on the machine affects them equally. Every reply is checked. `--nodes=FOLDER` measures the programs in
+//! that folder instead of building ours.
 
 mod challenge;
 #[path = "../suite/contender.rs"]
 mod contender;
 mod counted;
 mod counter;
+mod fixed_rate;
 #[path = "../../src/runtime/tests/gossip_meta.rs"]
 mod gossip_meta;
 #[path = "../mix.rs"]
 mod mix;
+mod pauses;
 #[path = "../programs.rs"]
 mod programs;
 mod same_core;
@@ -26,7 +22,6 @@ mod same_core;
 mod seq_kv;
 
 use std::fs;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use contender::{BATCH, Contender, MESSAGE_IDS, NAMES, Running, batch, check_one, echo};
@@ -37,6 +32,18 @@ const ROUNDS: usize = 30;
 const THROUGHPUT_DURATION: Duration = Duration::from_millis(100);
 const ROUND_TRIPS: usize = 2_000;
 const LONG_RUN_MESSAGES: u64 = 10_000_000;
+
+/// The name of a table, and the function that prints it after the given number of rounds.
+type Subject = (&'static str, fn(usize));
+
+const SUBJECTS: [Subject; 6] = [
+    ("contenders", compare_contenders),
+    ("floor", compare_with_floor),
+    ("counter", compare_counters),
+    ("latency", fixed_rate::compare_latency),
+    ("timers", fixed_rate::compare_timers),
+    ("pauses", pauses::compare),
+];
 
 /// A contender and its measurements.
 struct Racer {
@@ -86,19 +93,26 @@ impl Racer {
     }
 }
 
-#[expect(clippy::print_stdout, reason = "the table is the output of this program")]
-fn main() -> ExitCode {
+fn main() {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
-    let default = if arguments.iter().any(|argument| argument == "--test") { 1 } else { ROUNDS };
+    let has = |word: &str| arguments.iter().any(|argument| argument == word);
+    let default = if has("--test") { 1 } else { ROUNDS };
     let rounds = arguments.iter().find_map(|argument| argument.parse().ok()).unwrap_or(default);
-    if arguments.iter().any(|argument| argument == "floor") {
-        compare_with_floor(&Contender::named("floor"), rounds);
-        return ExitCode::SUCCESS;
+    let runs_all = !SUBJECTS.iter().any(|(name, _)| has(name));
+    for (name, compare) in SUBJECTS {
+        if runs_all || has(name) {
+            compare(rounds);
+        }
     }
-    if arguments.iter().any(|argument| argument == "counter") {
-        compare_counters(rounds);
-        return ExitCode::SUCCESS;
-    }
+}
+
+/// Prints the cost of an echo for each contender.
+///
+/// In each round, a contender handles messages at full speed for 100 ms, handles 2,000 round trips, and is restarted.
+/// valgrind counts instructions and allocations, and strace counts system calls; the table shows dashes if these tools
+/// are missing. Finally, our node handles ten million messages in one process to measure its peak memory.
+#[expect(clippy::print_stdout, reason = "the table is the output of this program")]
+fn compare_contenders(rounds: usize) {
     let batch = batch();
     let mut racers: Vec<_> = NAMES.map(Contender::named).into_iter().map(Racer::new).collect();
     for _ in 0..rounds {
@@ -137,15 +151,13 @@ fn main() -> ExitCode {
         "\nours: {size} KB binary, {} KiB of memory after {LONG_RUN_MESSAGES} messages",
         peak_memory(ours, &batch)
     );
-    compare_with_floor(&racers[1].contender, rounds);
-    compare_counters(rounds);
-    ExitCode::SUCCESS
 }
 
-/// Prints the median times of our nodes and of the floor on one core, and their ratios.
+/// Prints the median times of our nodes and of the floor on one core, and their ratios. For a node with timers, the
+/// floor also waits for a timer.
 #[expect(clippy::print_stdout, reason = "the table is the output of this program")]
-fn compare_with_floor(floor: &Contender, rounds: usize) {
-    let with_timer = &Contender::floor_with_timer();
+fn compare_with_floor(rounds: usize) {
+    let (floor, with_timer) = (&Contender::named("floor"), &Contender::floor_with_timer());
     let rows = [
         ("echo", "echo", Load::Echo, floor, 1.10),
         ("unique-ids", "unique-ids", Load::Generate, floor, 1.10),
@@ -214,7 +226,5 @@ fn peak_memory(contender: &Contender, batch: &str) -> String {
         node.exchange(batch.as_bytes(), 1, &mut replies);
     }
     contender.check(&replies);
-    let status = fs::read_to_string(format!("/proc/{}/status", node.id())).unwrap_or_default();
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    peak.and_then(|rest| rest.split_whitespace().next()).unwrap_or("-").to_owned()
+    or_dash(node.peak_memory().map(f64::from), 0)
 }

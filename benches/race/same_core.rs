@@ -86,9 +86,7 @@ fn time_reads(node: &mut Running) -> Duration {
 /// Returns each contender's median time per request in every turn, or `None` if this system cannot pin processes to a
 /// core.
 pub(crate) fn turns(load: Load, contenders: &[&Contender], rounds: usize) -> Option<Vec<Vec<Duration>>> {
-    // Only this thread is pinned. The processes that it starts inherit its core.
-    let measure = || {
-        pin()?;
+    pinned(|| {
         let mut nodes: Vec<_> =
             contenders.iter().map(|contender| [(); PROCESSES].map(|()| load.start(contender))).collect();
         wait_for_start_up();
@@ -98,9 +96,14 @@ pub(crate) fn turns(load: Load, contenders: &[&Contender], rounds: usize) -> Opt
                 turns[index].push(load.turn(contenders[index], &mut nodes[index][turn % PROCESSES]));
             }
         }
-        Some(turns)
-    };
-    thread::scope(|scope| scope.spawn(measure).join().expect("every reply is correct"))
+        turns
+    })
+}
+
+/// Runs `measure` on a thread that is pinned to one core, which the processes that it starts inherit. Returns `None` if
+/// this system cannot pin threads.
+pub(crate) fn pinned<T: Send>(measure: impl FnOnce() -> T + Send) -> Option<T> {
+    thread::scope(|scope| scope.spawn(|| pin().map(|()| measure())).join().expect("every reply is correct"))
 }
 
 /// Pins the calling thread to the core that it is running on.

@@ -5,7 +5,9 @@
 #![allow(dead_code, reason = "the suite and the race each use only some of these items")]
 
 use std::fmt::Display;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::fs;
+use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::thread;
@@ -73,12 +75,22 @@ impl Contender {
 
     /// Builds one of our examples.
     pub(crate) fn example(name: &'static str, example: &str) -> Self {
-        Self { name, ..Self::ours(&format!("examples/{example}")) }
+        Self::ours(&format!("examples/{example}")).called(name)
+    }
+
+    /// Changes the name that the tables show.
+    pub(crate) fn called(self, name: &'static str) -> Self {
+        Self { name, ..self }
     }
 
     /// Builds the floor that waits for a timer as well as for input.
     pub(crate) fn floor_with_timer() -> Self {
         Self { name: "floor with a timer", arguments: &["--timer"], ..Self::named("floor") }
+    }
+
+    /// Builds the floor that holds each reply back for 50 ms.
+    pub(crate) fn floor_with_delay() -> Self {
+        Self { arguments: &["--delay"], ..Self::named("floor") }
     }
 
     pub(crate) fn is_ours(&self) -> bool {
@@ -159,6 +171,36 @@ impl Running {
 
     pub(crate) fn id(&self) -> u32 {
         self.process.id()
+    }
+
+    /// Returns the most memory that the process has used so far in KiB, or `None` if this system does not report it.
+    pub(crate) fn peak_memory(&self) -> Option<u32> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.id())).ok()?;
+        status.split_once("VmHWM:")?.1.split_whitespace().next()?.parse().ok()
+    }
+
+    /// Returns the driver's ends of the node's stdin and stdout.
+    pub(crate) fn pipes(&self) -> [BorrowedFd<'_>; 2] {
+        [self.input.as_ref().expect("stdin is still open").as_fd(), self.output.get_ref().as_fd()]
+    }
+
+    /// Sends a short message unless the non-blocking pipe is full, and returns whether it did.
+    pub(crate) fn try_send(&mut self, message: &[u8]) -> bool {
+        // A pipe accepts a short message either completely or not at all.
+        let written = self.input.as_mut().expect("stdin is still open").write_all(message);
+        written.inspect_err(|error| assert_eq!(error.kind(), ErrorKind::WouldBlock, "the node reads")).is_ok()
+    }
+
+    /// Appends the output that is in the non-blocking pipe to `replies`, and returns that output.
+    pub(crate) fn try_receive<'r>(&mut self, replies: &'r mut Vec<u8>) -> &'r [u8] {
+        let start = replies.len();
+        match self.output.fill_buf() {
+            Ok([]) => panic!("the node has exited"),
+            Ok(read) => replies.extend_from_slice(read),
+            Err(error) => assert_eq!(error.kind(), ErrorKind::WouldBlock, "the node replies"),
+        }
+        self.output.consume(replies.len() - start);
+        &replies[start..]
     }
 
     /// Sends a message and returns the reply.

@@ -5,7 +5,7 @@
 //! other field, and then `msg_id`. No string contains an escape, and every broadcast value is a small integer.
 //!
 //! The node also takes the values from a `gossip` message, whose first list must be `ops`. It sends no gossip. With
-//! `--timer`, the node waits for a timer as well as for input.
+//! `--timer`, the node waits for a timer as well as for input. With `--delay`, it holds each reply back for 50 ms.
 
 use std::io;
 
@@ -134,12 +134,55 @@ fn wait_with_timer() -> io::Result<impl FnMut() -> io::Result<()>> {
     })
 }
 
+/// Replies to each request after a fixed delay. A timerfd is the most punctual timer, because the kernel adds no slack
+/// to it. Relies on each request arriving in one piece.
+#[cfg(target_os = "linux")]
+fn serve_with_delay() -> io::Result<()> {
+    use std::collections::VecDeque;
+
+    use rustix::event::{PollFd, PollFlags, poll};
+    use rustix::time::{self, ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
+
+    const DELAY: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
+    const NEVER: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
+
+    let (input, timer) =
+        (rustix::stdio::stdin(), time::timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::empty())?);
+    let now = || time::clock_gettime(ClockId::Monotonic);
+    let (mut node, mut buffer, mut waiting, mut armed) = (Node::default(), vec![0; BUFFER], VecDeque::new(), NEVER);
+    loop {
+        let mut sources = [PollFd::new(&input, PollFlags::IN), PollFd::new(&timer, PollFlags::IN)];
+        poll(&mut sources, None)?;
+        if !sources[0].revents().is_empty() {
+            let length = rustix::io::read(input, &mut buffer)?;
+            let Some(lines) = buffer[..length].strip_suffix(b"\n") else { return Ok(()) };
+            lines.split(|byte| *byte == b'\n').for_each(|line| node.reply(line));
+            waiting.push_back((now() + DELAY, std::mem::take(&mut node.out)));
+        }
+        while let Some((_, replies)) = waiting.front().filter(|(due, _)| *due <= now()) {
+            node.out.extend_from_slice(replies);
+            waiting.pop_front();
+        }
+        node.flush()?;
+        let next = waiting.front().map_or(NEVER, |(due, _)| *due);
+        if std::mem::replace(&mut armed, next) != next {
+            time::timerfd_settime(
+                &timer,
+                TimerfdTimerFlags::ABSTIME,
+                &Itimerspec { it_interval: NEVER, it_value: next },
+            )?;
+        }
+    }
+}
+
 fn main() -> io::Result<()> {
     match std::env::args().nth(1).as_deref() {
         None => serve(|| Ok(())),
         #[cfg(target_os = "linux")]
         Some("--timer") => serve(wait_with_timer()?),
-        Some(_) => Err(io::Error::other("the only option is --timer, which needs Linux")),
+        #[cfg(target_os = "linux")]
+        Some("--delay") => serve_with_delay(),
+        Some(_) => Err(io::Error::other("the only options are --timer and --delay, which need Linux")),
     }
 }
 

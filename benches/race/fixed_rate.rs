@@ -1,0 +1,162 @@
+//! Sends requests on a fixed schedule, without waiting for replies, to measure latency and the lateness of timers.
+//!
+//! A driver that waits for each reply sends nothing while the node pauses, so a pause delays only one of its requests.
+//! Here it delays every request that is due in the meantime. The driver never sleeps, so it needs a core of its own.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use memchr::memchr_iter;
+use serde_json::Value;
+
+use crate::contender::{Contender, MESSAGE_IDS, NAMES, Running, echo, from_client, wait_for_start_up};
+use crate::{micros, quantile};
+
+/// The time for which a node receives requests before the next node takes its turn.
+const TURN: Duration = Duration::from_millis(200);
+
+/// The time after which a missing reply counts as lost.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The time between requests when latency is measured. The slowest contender can sustain twice this rate.
+const INTERVAL: Duration = Duration::from_micros(200);
+
+/// The time after which the nodes with timers reply.
+const DELAY: Duration = Duration::from_millis(50);
+
+/// The times between requests that set a timer. Neither divides [`DELAY`], so no request arrives as a timer is due.
+const TIMER_LOADS: [(&str, Duration); 2] =
+    [("idle", Duration::from_micros(7_300)), ("under load", Duration::from_micros(73))];
+
+/// The quantiles in the tables.
+const QUANTILES: [f64; 5] = [0.5, 0.9, 0.99, 0.999, 1.0];
+
+/// A node, and the times of its requests so far.
+struct Row {
+    contender: Contender,
+    node: Running,
+    /// Returns the request with the given ID.
+    request: fn(u64) -> String,
+    reply_type: &'static str,
+    times: Vec<Times>,
+}
+
+/// The times of one request, from the start of its turn.
+struct Times {
+    due: Duration,
+    sent: Duration,
+    answered: Duration,
+}
+
+impl Row {
+    fn new(contender: Contender, request: fn(u64) -> String, reply_type: &'static str) -> Self {
+        let node = contender.start();
+        for pipe in node.pipes() {
+            rustix::io::ioctl_fionbio(pipe, true).expect("a pipe can be non-blocking");
+        }
+        Self { contender, node, request, reply_type, times: Vec::new() }
+    }
+
+    fn echo(contender: Contender) -> Self {
+        Self::new(contender, echo, "echo_ok")
+    }
+
+    /// Sends requests for the length of a [`TURN`], and checks that each gets one reply.
+    #[expect(clippy::disallowed_methods, reason = "benches measure time")]
+    fn turn(&mut self, interval: Duration) {
+        let (name, first) = (self.contender.name, MESSAGE_IDS.start + self.times.len() as u64);
+        let schedule: Vec<_> = (0..u32::MAX).map(|number| interval * number).take_while(|due| *due < TURN).collect();
+        let requests: Vec<_> = (first..).take(schedule.len()).map(self.request).collect();
+        let (mut sent, mut answered) = (Vec::with_capacity(requests.len()), Vec::with_capacity(requests.len()));
+        // Filling the buffer takes its page faults before the clock starts.
+        let mut replies = requests.concat().repeat(2).into_bytes();
+        replies.clear();
+        let start = Instant::now();
+        while answered.len() < requests.len() {
+            let (now, next) = (start.elapsed(), sent.len());
+            assert!(now < PATIENCE, "{name} must reply to every request");
+            if schedule.get(next).is_some_and(|due| *due <= now) && self.node.try_send(requests[next].as_bytes()) {
+                sent.push(now);
+            }
+            let lines = memchr_iter(b'\n', self.node.try_receive(&mut replies)).count();
+            answered.resize(answered.len() + lines, start.elapsed());
+            // The node may be waiting for this core.
+            thread::yield_now();
+        }
+        // Multithreaded nodes may reply in any order.
+        let lines = replies.split_inclusive(|byte| *byte == b'\n');
+        let mut answered: Vec<_> = lines.map(|line| self.check(line)).zip(answered).collect();
+        answered.sort_unstable();
+        let ids = answered.iter().map(|(id, _)| *id);
+        assert!(ids.eq((first..).take(requests.len())), "{name} must reply to every request exactly once");
+        let times = schedule.into_iter().zip(sent).zip(answered);
+        self.times.extend(times.map(|((due, sent), (_, answered))| Times { due, sent, answered }));
+    }
+
+    /// Asserts that a line is a successful reply, and returns the ID of its request.
+    fn check(&self, line: &[u8]) -> u64 {
+        self.contender.check_type(line, self.reply_type);
+        let body = &serde_json::from_slice::<Value>(line).expect("a message")["body"];
+        // The copier returns the request itself.
+        body["in_reply_to"].as_u64().or(body["msg_id"].as_u64()).expect("a reply")
+    }
+
+    /// Returns the cells of the table for the [`QUANTILES`] of `measure`, in microseconds.
+    fn quantiles(&self, measure: impl Fn(&Times) -> Duration) -> String {
+        let mut samples: Vec<_> = self.times.iter().map(measure).collect();
+        QUANTILES.map(|at| format!("{:.0}", micros(quantile(&mut samples, at)))).join(" | ")
+    }
+}
+
+/// Gives each row one turn per round, so that other load on the machine affects all rows equally.
+fn take_turns(rows: &mut [Row], interval: Duration, rounds: usize) {
+    wait_for_start_up();
+    for _ in 0..rounds {
+        for row in &mut *rows {
+            row.turn(interval);
+        }
+    }
+}
+
+/// Prints each contender's latency, counted from the time at which each request was due.
+#[expect(clippy::print_stdout, reason = "the table is the output of this program")]
+pub(crate) fn compare_latency(rounds: usize) {
+    let mut rows = Vec::from(NAMES.map(Contender::named).map(Row::echo));
+    rows.insert(1, Row::echo(Contender::example("ours, async", "async_echo")));
+    let broadcast = |number| from_client(number, format_args!(r#""type":"broadcast","message":{number}"#));
+    rows.insert(2, Row::new(Contender::ours("broadcast").called("ours, broadcast"), broadcast, "broadcast_ok"));
+    take_turns(&mut rows, INTERVAL, rounds);
+    println!("\n| a request every {INTERVAL:?} | p50 µs | p90 µs | p99 µs | p99.9 µs | longest µs |");
+    println!("|---|--:|--:|--:|--:|--:|");
+    for row in rows {
+        println!("| {} | {} |", row.contender.name, row.quantiles(|times| times.answered.saturating_sub(times.due)));
+    }
+}
+
+/// Prints by how much the replies of nodes that wait for [`DELAY`] are late.
+#[expect(clippy::print_stdout, reason = "the table is the output of this program")]
+pub(crate) fn compare_timers(rounds: usize) {
+    let start = || {
+        let mut contenders = vec![Contender::example("ours", "timer"), Contender::named("tokio-timer").called("tokio")];
+        if cfg!(target_os = "linux") {
+            contenders.insert(1, Contender::floor_with_delay());
+        }
+        contenders.into_iter().map(Row::echo).collect::<Vec<_>>()
+    };
+    let loads = TIMER_LOADS.map(|(load, interval)| {
+        let mut rows = start();
+        take_turns(&mut rows, interval, rounds);
+        (load, rows)
+    });
+    println!("\n| lateness of timers | node | p50 µs | p90 µs | p99 µs | p99.9 µs | longest µs |");
+    println!("|---|---|--:|--:|--:|--:|--:|");
+    for (load, rows) in loads {
+        for row in rows {
+            // A node reads its clock once per wake-up, so a few of its timers may start before their requests arrive.
+            let lateness = |times: &Times| times.answered.saturating_sub(times.sent + DELAY);
+            let early = row.times.iter().filter(|times| lateness(times).is_zero()).count();
+            assert!(early < row.times.len() / 10, "{} must wait before it replies", row.contender.name);
+            println!("| {load} | {} | {} |", row.contender.name, row.quantiles(lateness));
+        }
+    }
+}
