@@ -199,7 +199,9 @@ impl Replica {
             digest.insert(self.log.slot(origin), numbers);
         }
         let link = &mut self.links[from];
-        link.outbound.acked.merge(&self.log.positions_of(&digest, 0..self.log.end()));
+        // Searching the acknowledged prefix too would make each digest cost as much as the whole log.
+        let unknown = link.outbound.acked.watermark()..self.log.end();
+        link.outbound.acked.merge(&self.log.positions_of(&digest, unknown));
         link.outbound.assume_lost();
         let lacks = link.outbound.lacks(self.log.end());
         link.is_owed_message |= lacks;

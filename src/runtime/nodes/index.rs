@@ -12,7 +12,7 @@ use std::num::NonZeroU32;
 /// The number of cells in a new table. Its only segment doubles until it has [`SEGMENT_CELLS`].
 const MIN_CELLS: usize = 64;
 
-/// The number of cells in a segment, which bounds the work of an insert. A split fills 32 KiB of new memory.
+/// The number of cells in a segment, which bounds the work of an insert. A segment takes 32 KiB.
 const SEGMENT_CELLS: usize = 1 << 12;
 
 /// The most bits of a hash that select a segment. The remaining bits are just enough to select a cell. Only colliding
@@ -109,7 +109,7 @@ impl Index {
             self.directory = self.directory.iter().flat_map(|number| [*number; 2]).collect();
         }
         let (start, count) = (scale(prefix | next_bit, self.directory.len()), self.directory.len() >> (depth + 1));
-        self.directory[start..start + count].fill(u32::try_from(next).expect("there are at most 2^20 segments"));
+        self.directory[start..start + count].fill(u32::try_from(next).expect("`MAX_DEPTH` bounds the segments"));
         // One half may have received every entry.
         if let Some(full) = [number, next].into_iter().find(|half| self.segments[*half].spare_capacity == 0) {
             self.grow(full, hash);

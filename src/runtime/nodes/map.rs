@@ -1,4 +1,7 @@
 //! A map from JSON text to values, which grows without long pauses.
+//!
+//! The hash table grows one segment at a time. The keys and the values are in vectors, like the replicated log. A large
+//! vector doubles quickly, because the allocator remaps its pages instead of copying them.
 
 use std::hash::{BuildHasher as _, Hasher as _};
 use std::num::NonZeroU32;

@@ -1,8 +1,8 @@
 //! The state of the broadcast and g-set nodes: a set of arbitrary JSON values.
 //!
 //! Reads are served directly from the replicated log, so this set is only used to detect duplicates. Values are
-//! compared by their JSON text. Maelstrom's values are consecutive integers from 0, which take one bit each. All other
-//! values are in hash tables.
+//! compared by their JSON text. Maelstrom's values are consecutive integers from 0, so small integers take one bit
+//! each. All other values are in hash tables.
 
 use std::num::NonZeroU32;
 
@@ -84,7 +84,7 @@ impl View for Values {
 /// Parses a JSON value that consists of one to eight digits.
 #[inline]
 fn small_integer(text: &[u8]) -> Option<usize> {
-    // Each digit becomes a byte from 0 to 9. Any other JSON value has a byte that becomes at least 16.
+    // Each digit becomes a byte from 0 to 9. Any other JSON value has a byte that becomes 16 or more.
     let digits = |bytes: &[u8; 4]| u64::from(u32::from_le_bytes(*bytes) ^ u32::from_le_bytes([b'0'; 4]));
     match text.len() {
         4..=8 => {
