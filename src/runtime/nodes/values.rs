@@ -25,7 +25,7 @@ const FACTOR: u32 = 0x9e37_79b9;
 /// A set of JSON values.
 #[derive(Debug, Default)]
 pub(super) struct Values {
-    /// One bit for each integer from 0 up to the highest one that is in the set and below [`BITMAP_END`].
+    /// One bit for each integer from 0 on. It covers all integers in the set that are below [`BITMAP_END`].
     bitmap: Vec<u64>,
     /// The other values of up to eight bytes, which need no memory beside their cells.
     short: Index,
@@ -52,7 +52,7 @@ impl Values {
     /// Extends the bitmap to a new integer, and sets its bit.
     #[cold]
     fn grow_bitmap(&mut self, integer: usize) -> bool {
-        self.bitmap.resize(integer / WORD_BITS + 1, 0);
+        self.bitmap.resize((integer / WORD_BITS + 1).next_power_of_two(), 0);
         self.set_bit(integer)
     }
 
