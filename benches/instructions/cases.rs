@@ -178,9 +178,9 @@ pub(crate) fn all() -> Vec<Case> {
         .with_limit(4_200),
         receiving,
         merging,
-        gossip_in_3d("gossip from the hub in 3d", Role::Follower, 200).with_limit(14_000),
+        gossip_in_3d("gossip from the hub in 3d", Role::Follower, 200).with_limit(13_500),
         // The input is short, so that it ends before the hub's first timer fires.
-        gossip_in_3d("gossip from a follower in 3d", Role::Hub, 20).with_limit(6_200),
+        gossip_in_3d("gossip from a follower in 3d", Role::Hub, 20).with_limit(6_100),
         start,
     ]
 }
