@@ -8,30 +8,40 @@ use std::cell::Cell;
 /// The keys of a body that hold IDs.
 pub(super) const IDS: [&str; 2] = ["msg_id", "in_reply_to"];
 
+/// A key that is not valid UTF-8.
+pub(super) const NOT_TEXT: &[u8] = b"\xff";
+
 /// A character that no variant's name ends with.
 pub(super) const MISSPELLING: char = '\0';
 
 /// What the errors since the last call of [`take`] reveal.
-#[derive(Debug, Default, Clone, Copy)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct Clues {
     /// Whether an error was raised that a key of the protocol may have caused.
     pub has_failed: bool,
-    /// The index in [`IDS`] of a key that a struct has refused to read twice.
-    pub duplicate_id: Option<usize>,
+    /// The name of a field that a struct has refused to read twice.
+    pub duplicate: Option<&'static str>,
+    /// Whether a map has refused the key [`NOT_TEXT`].
+    pub has_map: bool,
     /// Whether an enum has refused a name that is one of its variants, followed by [`MISSPELLING`].
     pub has_variant: bool,
     /// Whether an enum has refused a variant's name because its content was missing.
     pub needs_content: bool,
 }
 
+impl Clues {
+    const NONE: Self =
+        Self { has_failed: false, duplicate: None, has_map: false, has_variant: false, needs_content: false };
+}
+
 thread_local! {
     static CLUES: Cell<Clues> =
-        const { Cell::new(Clues { has_failed: false, duplicate_id: None, has_variant: false, needs_content: false }) };
+        const { Cell::new(Clues::NONE) };
 }
 
 /// Returns the record, and clears it.
 pub(super) fn take() -> Clues {
-    CLUES.take()
+    CLUES.replace(Clues::NONE)
 }
 
 /// Changes the record.

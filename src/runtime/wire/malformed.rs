@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::de::{self, Expected, Unexpected};
 
-use super::clues::{self, IDS, MISSPELLING};
+use super::clues::{self, IDS, MISSPELLING, NOT_TEXT};
 use super::quote::{ErrorText, Quote};
 
 /// The error for a JSON value that does not match the expected type.
@@ -50,11 +50,15 @@ impl de::Error for Malformed {
     }
 
     fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        clues::record(|clues| clues.needs_content |= found == Unexpected::UnitVariant);
+        clues::record(|clues| {
+            clues.needs_content |= found == Unexpected::UnitVariant;
+            clues.has_map |= found == Unexpected::Bytes(NOT_TEXT);
+        });
         Self::new(format!("invalid type: {}, expected {expected}", Found(found)))
     }
 
     fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        clues::record(|clues| clues.has_map |= found == Unexpected::Bytes(NOT_TEXT));
         Self::new(format!("invalid value: {}, expected {expected}", Found(found)))
     }
 
@@ -73,7 +77,7 @@ impl de::Error for Malformed {
     }
 
     fn duplicate_field(field: &'static str) -> Self {
-        clues::record(|clues| clues.duplicate_id = IDS.iter().position(|id| *id == field).or(clues.duplicate_id));
+        clues::record(|clues| clues.duplicate = Some(field));
         Self::new(format!("duplicate field `{field}`"))
     }
 }

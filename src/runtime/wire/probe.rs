@@ -8,21 +8,18 @@
 //! * The body gets the key [`NOT_TEXT`]. A struct ignores that key, and a map raises an error.
 //!
 //! Most types raise nothing, which proves that they have ignored the IDs, and so one attempt is enough. Any other type
-//! is decoded again with only the IDs that it declares. The variants of an untagged enum share one copy of the body, so
-//! an ID that one of them declares also reaches the later ones.
+//! is decoded again with only the IDs that it declares. The variants of an untagged enum share one copy of the body, and
+//! so do the `flatten` fields of a struct. An ID that one of them has asked for therefore reaches the others too.
 
 use std::cell::Cell;
 
-use serde::de::value::{BorrowedBytesDeserializer, BorrowedStrDeserializer, StrDeserializer};
+use serde::de::value::{BorrowedBytesDeserializer, BorrowedStrDeserializer, BytesDeserializer};
 use serde::de::{self, DeserializeSeed, Visitor};
 use simd_json::{Node, StaticNode};
 
-use super::clues::{self, IDS, MISSPELLING};
+use super::clues::{self, IDS, MISSPELLING, NOT_TEXT};
 use super::json::{Entries, Json};
 use super::malformed::Malformed;
-
-/// A key that is not valid UTF-8.
-const NOT_TEXT: &[u8] = b"\xff";
 
 /// The value of a probe, which fits every type of integer.
 const ONE: Json<'static> = Json::of(&[Node::Static(StaticNode::U64(1))]);
@@ -32,6 +29,8 @@ const ONE: Json<'static> = Json::of(&[Node::Static(StaticNode::U64(1))]);
 enum Show {
     Never,
     Once,
+    Twice,
+    /// Twice, in a body that also has the key [`NOT_TEXT`].
     Probe,
 }
 
@@ -104,10 +103,19 @@ fn follow_clues<T>(
     loop {
         let clues = clues::take();
         if !clues.has_failed {
+            if ids.contains(&Show::Twice) {
+                break;
+            }
             return result;
         }
-        if let Some(declared) = clues.duplicate_id.filter(|id| ids[*id] == Show::Probe) {
-            ids[declared] = Show::Once;
+        // A field with another name has an ID as its alias.
+        let is_declared = |id| clues.duplicate.is_some_and(|field| field == IDS[id] || !IDS.contains(&field));
+        let declared = (0..IDS.len()).find(|id| matches!(ids[*id], Show::Probe | Show::Twice) && is_declared(*id));
+        if clues.has_map && ids.contains(&Show::Probe) {
+            // The map's error has changed which other parts of the type saw the IDs.
+            ids = ids.map(|show| if show == Show::Probe { Show::Twice } else { show });
+        } else if let Some(id) = declared {
+            ids[id] = Show::Once;
         } else if form == Form::Flat {
             // An enum without a tag copies the body if some of its variants are `untagged`, or if it is such a variant.
             drop(attempt(Form::Name(&format!("{kind}{MISSPELLING}")), ids));
@@ -125,8 +133,10 @@ fn follow_clues<T>(
         result = attempt(form, ids);
     }
     let declared = ids.map(|show| if show == Show::Once { Show::Once } else { Show::Never });
-    // A visitor that is not derived may require an ID without refusing a duplicate.
-    attempt(form, declared).or_else(|why| attempt(form, [Show::Once; 2]).map_err(|_| why))
+    // A visitor that is not derived may require an ID without refusing a duplicate. A variant whose fields do not fit
+    // leaves the body to the untagged variants.
+    let fallback = if form == Form::Flat { [Show::Once; 2] } else { declared };
+    attempt(form, declared).or_else(|why| attempt(Form::Flat, fallback).map_err(|_| why))
 }
 
 /// The entries of a body, with the probes of an attempt.
@@ -167,8 +177,9 @@ impl<'a> de::MapAccess<'a> for Shown<'_, 'a> {
             }
             let key = seed.deserialize(Key { name, is_map })?;
             self.value = value;
-            if how == Show::Probe && !is_map.get() {
-                (self.repeated, self.is_last_key_due) = (Some((name, value)), true);
+            if how != Show::Once && !is_map.get() {
+                self.repeated = Some((name, value));
+                self.is_last_key_due |= how == Show::Probe;
                 // A field that is too narrow for the ID would fail before it saw the duplicate.
                 if value.as_i64().is_some() {
                     self.value = ONE;
@@ -242,7 +253,8 @@ impl<'a> de::MapAccess<'a> for Variant<'_, 'a> {
     type Error = Malformed;
 
     fn next_key_seed<K: DeserializeSeed<'a>>(&mut self, seed: K) -> Result<Option<K::Value>, Malformed> {
-        self.content.as_ref().map(|_| seed.deserialize(StrDeserializer::new(self.name))).transpose()
+        // An enum accepts the name as bytes, but a `serde_json::Value` does not, and so never gets this form.
+        self.content.as_ref().map(|_| seed.deserialize(BytesDeserializer::new(self.name.as_bytes()))).transpose()
     }
 
     fn next_value_seed<V: DeserializeSeed<'a>>(&mut self, seed: V) -> Result<V::Value, Malformed> {

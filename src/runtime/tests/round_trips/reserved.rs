@@ -34,6 +34,10 @@ enum Tagged {
         #[serde(flatten)]
         rest: Counts,
     },
+    Alias {
+        #[serde(alias = "msg_id")]
+        id: Option<u64>,
+    },
     Merge(Counts),
 }
 
@@ -56,6 +60,7 @@ fn a_tagged_variant_gets_exactly_the_ids_that_it_declares() {
         ("optional", Some(Tagged::Optional { msg_id: Some(300), in_reply_to: Some(8) })),
         ("narrow", None),
         ("both", Some(Tagged::Both { id: 300, rest: counts() })),
+        ("alias", Some(Tagged::Alias { id: Some(300) })),
         ("merge", Some(Tagged::Merge(counts()))),
     ];
 
@@ -69,6 +74,31 @@ fn a_tagged_variant_gets_exactly_the_ids_that_it_declares() {
 }
 
 #[test]
+fn a_map_neither_hides_an_id_from_a_later_field_nor_gets_that_of_a_later_variant() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    struct Header {
+        msg_id: Option<u64>,
+    }
+    #[derive(Deserialize)]
+    struct Flattened {
+        #[serde(flatten)]
+        _payload: Tagged,
+        #[serde(flatten)]
+        header: Header,
+    }
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(untagged)]
+    enum Union {
+        Tagged(Tagged),
+        Other(Header),
+    }
+
+    let merge = r#"{"type":"merge","msg_id":9,"n1":1}"#;
+    assert_eq!(body(merge).map(|Flattened { header, .. }| header.msg_id), Ok(Some(9)));
+    assert_eq!(body(merge), Ok(Union::Tagged(Tagged::Merge(counts()))));
+}
+
+#[test]
 fn an_enum_with_a_catch_all_variant_still_gets_its_other_variants() {
     #[derive(Debug, PartialEq, Deserialize)]
     #[serde(rename_all = "snake_case")]
@@ -76,6 +106,9 @@ fn an_enum_with_a_catch_all_variant_still_gets_its_other_variants() {
         Read,
         Add {
             msg_id: Option<u64>,
+        },
+        Write {
+            to: u64,
         },
         #[serde(untagged)]
         Other(Value),
@@ -85,6 +118,9 @@ fn an_enum_with_a_catch_all_variant_still_gets_its_other_variants() {
     assert_eq!(body(r#"{"type":"read","msg_id":9,"key":1}"#), Ok(Request::Read));
     assert_eq!(body(r#"{"type":"add","msg_id":9}"#), Ok(Request::Add { msg_id: Some(9) }));
     assert_eq!(body(r#"{"type":"cas","msg_id":9,"to":1}"#), Ok(Request::Other(json!({"type": "cas", "to": 1}))));
+    assert_eq!(body(r#"{"type":"write","msg_id":9,"to":1}"#), Ok(Request::Write { to: 1 }));
+    let misfit = json!({"type": "write", "to": "x"});
+    assert_eq!(body(&misfit.to_string()), Ok(Request::Other(misfit)));
 }
 
 #[test]
