@@ -397,9 +397,9 @@ fn on_message<N: Node>(
     if implies_all_registered && !out.is_settled() && from.peer().is_none() && message.kind != "init" {
         settle(running, out);
     }
+    out.output().unanswered.before_handler(&from);
     match N::Request::decode(message.kind, message.body) {
         Ok(request) => {
-            out.output().unanswered.before_handler(&from);
             running.on_request(from, request, out);
             out.output().unanswered.after_handler(&from);
         }
@@ -472,7 +472,9 @@ fn reject<N: Node>(out: &mut Outbox<N>, from: ReplyTo, message: &Message<'_>, wh
     };
     log::warn!("rejected a message from {}: {}", Quote::of(message.src), ErrorText(&text));
     // Never reply to an error with an error, or two nodes could exchange errors forever.
-    if message.kind != "error" {
+    if message.kind == "error" {
+        out.output().unanswered.remove(&from);
+    } else {
         out.reply_error(from, code, &text);
     }
 }

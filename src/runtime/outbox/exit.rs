@@ -39,14 +39,14 @@ impl<N: Node> Outbox<N> {
     }
 
     /// Returns whether a request still expects its reply.
-    pub(crate) const fn owes_replies(&self) -> bool {
-        !self.output.unanswered.is_empty()
+    pub(crate) fn owes_replies(&self) -> bool {
+        self.output.unanswered.can_be_answered(self.output.now)
     }
 
     /// Releases the messages that were held back, and warns of the requests without a reply.
     pub(crate) fn close(&mut self) {
         self.output.lines.append(&mut self.output.held);
-        if self.owes_replies() {
+        if !self.output.unanswered.is_empty() {
             let requests = self.output.unanswered.describe(&self.output.names);
             log::warn!("stdin has ended, so the node exits without a reply to {requests}");
         }

@@ -10,6 +10,12 @@ use crate::node::{Addressee, Peer, ReplyTo, Service, Target};
 use crate::time::Time;
 use crate::wire::{ErrorCode, ErrorText, Line, Quote};
 
+/// Returns whether a request is from a client that may have timed out, and so must not get a reply.
+#[inline]
+pub(super) fn is_too_late(request: &ReplyTo, now: Time) -> bool {
+    matches!(request.sender, Addressee::Client { .. }) && now > request.received + REPLY_WITHIN
+}
+
 /// The part of an outbox that does not depend on the node type.
 #[derive(Debug)]
 pub(crate) struct Output {
@@ -54,7 +60,7 @@ impl Output {
     #[expect(clippy::inline_always, reason = "a constant `kind` saves 100 instructions per reply")]
     #[track_caller]
     pub(crate) fn reply(&mut self, to: ReplyTo, kind: &str) -> Line<'_> {
-        let late = matches!(to.sender, Addressee::Client { .. }) && self.now > to.received + REPLY_WITHIN;
+        let late = is_too_late(&to, self.now);
         if late {
             self.withhold(kind);
         }

@@ -3,7 +3,9 @@
 use std::collections::VecDeque;
 
 use super::names::Names;
+use super::output::is_too_late;
 use crate::node::ReplyTo;
+use crate::time::Time;
 use crate::wire::Quote;
 
 /// Maximum number of requests that are listed. Further requests are only counted, which bounds the search for a reply's
@@ -25,11 +27,16 @@ pub(crate) struct Unanswered {
 }
 
 impl Unanswered {
-    pub(crate) const fn is_empty(&self) -> bool {
+    pub(super) const fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Records that the handler of a request is about to run.
+    /// Returns whether a reply could still be sent to one of the requests.
+    pub(super) fn can_be_answered(&self, now: Time) -> bool {
+        self.count > self.listed.len() || self.listed.iter().any(|request| !is_too_late(request, now))
+    }
+
+    /// Records that a request is about to be handled or rejected.
     #[inline]
     pub(crate) const fn before_handler(&mut self, request: &ReplyTo) {
         self.current = request.msg_id;
@@ -88,7 +95,7 @@ impl Unanswered {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::time::Time;
+    use crate::outbox::REPLY_WITHIN;
 
     fn request(client: &str, msg_id: usize) -> ReplyTo {
         let sender = Names::default().sender(client).expect("the ID is short");
@@ -110,6 +117,13 @@ mod tests {
         unanswered.remove(&request("c2", 7));
         unanswered.remove(&request("c2", 7));
         assert_eq!(unanswered.describe(&Names::default()), r#"1 request (msg_id 7 from "c1")"#);
+    }
+
+    #[test]
+    fn a_client_that_has_timed_out_cannot_be_answered() {
+        let unanswered = deferred([request("c1", 7)]);
+        assert!(unanswered.can_be_answered(Time::ZERO + REPLY_WITHIN));
+        assert!(!unanswered.can_be_answered(Time::from_nanos(1) + REPLY_WITHIN));
     }
 
     #[test]

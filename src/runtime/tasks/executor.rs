@@ -123,7 +123,7 @@ pub(super) struct Executor {
     tasks: RefCell<Pool<Task<dyn AnyPlace>>>,
     unfinished: Cell<usize>,
     /// The task that [`start`](Self::start) uses next. Most handlers finish in their first poll, and keeping their task
-    /// here saves the way through the pool.
+    /// here avoids a search of the pool.
     spare: Cell<Option<Rc<Task<dyn AnyPlace>>>>,
     ready: Arc<ReadyQueue>,
     /// The tasks that have reached [`MAX_POLLS`].

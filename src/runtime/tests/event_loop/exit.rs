@@ -188,6 +188,15 @@ fn requests_in_progress_get_their_replies_after_the_input_has_ended() {
 }
 
 #[test]
+fn a_rejected_request_does_not_hide_one_of_many_requests_in_progress() {
+    let requests = [&["nap"; 100][..], &["hibernate", "unknown"]].concat();
+    for outcome in both(&input(&requests), false) {
+        assert_eq!(outcome.replies.len(), requests.len());
+        assert!(outcome.log.ends_with("without a reply to 1 request\n"), "{}", outcome.log);
+    }
+}
+
+#[test]
 fn a_request_that_outlasts_the_grace_period_is_named_in_the_log() {
     let log = "stdin has ended, so the node exits without a reply to 1 request (msg_id 2 from \"n1\")\n";
     for outcome in both(&input(&["hibernate", "nap", "tick"]), false) {
