@@ -68,5 +68,6 @@ fn a_request_before_init_gets_one_warning_with_an_init_line_that_works() {
     assert_eq!((text, init.lines().count()), ("warning: the \"echo\" request is waiting for an init message", 1));
     let served = run(&[], &(request("c1") + init)).expect("the example is built");
     assert!(String::from_utf8_lossy(&served.stdout).contains("echo_ok"));
-    assert_eq!(run(&[], &request("n1")).expect("the example is built").stderr, b"", "peers may start earlier");
+    let from_peer = run(&[], &(request("n1") + init)).expect("the example is built");
+    assert_eq!(from_peer.stderr, b"", "peers may start earlier");
 }

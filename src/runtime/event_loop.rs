@@ -58,8 +58,8 @@ pub const PENDING_LIMIT: usize = 1 << 20;
 /// and output are delayed.
 pub const READS_PER_WAKE: usize = 8;
 
-/// Maximum time for which the loop keeps running after the end of stdin, so that requests in progress get their replies.
-/// It is long enough for a handler that sleeps for a second, and short enough for someone who waits at a terminal.
+/// Maximum time for which the loop keeps running after the end of stdin, so that requests in progress get their
+/// replies. It is long enough for a handler that sleeps for a second, and short enough for someone at a terminal.
 pub const EXIT_GRACE: Duration = Duration::from_secs(2);
 
 /// How long the loop keeps polling after the last deadline or blocked write. Switching to blocking reads and back costs

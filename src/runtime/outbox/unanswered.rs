@@ -78,16 +78,16 @@ impl Unanswered {
 
     /// Describes the requests, as in `2 requests (msg_id 7 from "c1", msg_id 3 from "n2")`.
     pub(super) fn describe(&self, names: &Names) -> String {
-        let name = |request: &ReplyTo| {
+        let identify = |request: &ReplyTo| {
             let sender = Quote::of(names.addressee(&request.sender));
             format!("msg_id {} from {sender}", request.msg_id.expect("the request expects a reply"))
         };
-        let named: Vec<_> = self.listed.iter().take(MAX_NAMED).map(name).collect();
+        let first: Vec<_> = self.listed.iter().take(MAX_NAMED).map(identify).collect();
         let requests = if self.count == 1 { "1 request".to_owned() } else { format!("{} requests", self.count) };
-        match named.len() {
+        match first.len() {
             0 => requests,
-            all if all == self.count => format!("{requests} ({})", named.join(", ")),
-            _ => format!("{requests} (including {})", named.join(", ")),
+            all if all == self.count => format!("{requests} ({})", first.join(", ")),
+            _ => format!("{requests} (including {})", first.join(", ")),
         }
     }
 }
