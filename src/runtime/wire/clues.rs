@@ -16,6 +16,7 @@ pub(super) const MISSPELLING: char = '\0';
 
 /// What the errors since the last call of [`take`] reveal.
 #[derive(Debug, Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "the clues are independent of each other")]
 pub(super) struct Clues {
     /// Whether an error was raised that a key of the protocol may have caused.
     pub has_failed: bool,
