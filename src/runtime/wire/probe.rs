@@ -8,8 +8,8 @@
 //! * The body gets the key [`NOT_TEXT`]. A struct ignores that key, and a map raises an error.
 //!
 //! Most types raise nothing, which proves that they have ignored the IDs, and so one attempt is enough. Any other type
-//! is decoded again with only the IDs that it declares. The variants of an untagged enum share one copy of the body, and
-//! so do the `flatten` fields of a struct. An ID that one of them has asked for therefore reaches the others too.
+//! is decoded again with only the IDs that it declares. The variants of an untagged enum share one copy of the body,
+//! and so do the `flatten` fields of a struct. An ID that one of them has asked for therefore reaches the others too.
 
 use std::cell::Cell;
 
