@@ -2,19 +2,13 @@
 
 use std::sync::Arc;
 
+use super::Counters;
 use super::names::Names;
-use super::unanswered::Unanswered;
-use super::{Counters, REPLY_WITHIN};
+use super::unanswered::{Unanswered, is_too_late};
 use crate::logging as log;
-use crate::node::{Addressee, Peer, ReplyTo, Service, Target};
+use crate::node::{Peer, ReplyTo, Service, Target};
 use crate::time::Time;
 use crate::wire::{ErrorCode, ErrorText, Line, Quote};
-
-/// Returns whether a request is from a client that may have timed out, and so must not get a reply.
-#[inline]
-pub(super) fn is_too_late(request: &ReplyTo, now: Time) -> bool {
-    matches!(request.sender, Addressee::Client { .. }) && now > request.received + REPLY_WITHIN
-}
 
 /// The part of an outbox that does not depend on the node type.
 #[derive(Debug)]

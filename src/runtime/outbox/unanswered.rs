@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
+use super::REPLY_WITHIN;
 use super::names::Names;
-use super::output::is_too_late;
-use crate::node::ReplyTo;
+use crate::node::{Addressee, ReplyTo};
 use crate::time::Time;
 use crate::wire::Quote;
 
@@ -14,6 +14,12 @@ const MAX_LISTED: usize = 64;
 
 /// Maximum number of requests that a description names.
 const MAX_NAMED: usize = 3;
+
+/// Returns whether a request is from a client that may have timed out, and so must not get a reply.
+#[inline]
+pub(super) fn is_too_late(request: &ReplyTo, now: Time) -> bool {
+    matches!(request.sender, Addressee::Client { .. }) && now > request.received + REPLY_WITHIN
+}
 
 /// The requests that have a `msg_id` and no reply yet.
 #[derive(Debug, Default)]
@@ -95,7 +101,6 @@ impl Unanswered {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::outbox::REPLY_WITHIN;
 
     fn request(client: &str, msg_id: usize) -> ReplyTo {
         let sender = Names::default().sender(client).expect("the ID is short");

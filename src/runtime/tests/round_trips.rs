@@ -1,10 +1,10 @@
 //! Tests that a serde value arrives as it was sent. `serde_json` decides which texts fit a type, and what they mean.
 
+mod data_model;
 mod differential;
 mod limits;
 mod mutation;
 mod reserved;
-mod types;
 
 use std::cell::RefCell;
 use std::fmt::Debug;

@@ -4,11 +4,11 @@ use std::fmt::Debug;
 
 use serde_json::{Value, json};
 
-use super::mutation::mutate;
-use super::types::{
+use super::data_model::{
     Adjacent, Declared, Derived, External, Fields, FlatEnum, FlatMap, Internal, Keyed, Open, PartlyUntagged,
     Positional, Scalars, Sequences, Signed, Strict, Tagged, Union, Unsigned, Untagged, Wrappers,
 };
+use super::mutation::mutate;
 use super::{Carrier, Data, PATHS, Path, Sender, body, field, receive};
 use crate::replicas::rng::Rng;
 

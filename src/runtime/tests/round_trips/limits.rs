@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::types::{Color, External, Internal, Positional};
+use super::data_model::{Color, External, Internal, Positional};
 use super::{Carrier, PATHS, Path, SECOND, Sender, body, field, logged, receive};
 use crate::host::{Host, line};
 

@@ -8,7 +8,7 @@ use serde::de::{self, MapAccess};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::types::Counts;
+use super::data_model::Counts;
 use super::{PATHS, Path, REQUEST_ID, SECOND, Sender, body, logged, receive};
 
 fn counts() -> Counts {
