@@ -139,15 +139,15 @@ pub(crate) fn all() -> Vec<Case> {
         messages: MESSAGES as u64,
         feed: Feed::Files,
         replies: 1,
-        limit: Some(6_300),
+        limit: Some(6_100),
     };
     // The node's only peer is silent, so no message becomes visible. Otherwise the count would depend on timers.
     let send = Case::steady("kafka send", KAFKA, &[init(2)], MESSAGES, |number| {
         from_client(number, format_args!(r#""type":"send","key":"{}","msg":{number}"#, number % 10))
     });
     vec![
-        echo("echo", ECHO).with_limit(3_300),
-        echo("echo, async", "examples/async_echo").with_limit(3_900),
+        echo("echo", ECHO).with_limit(3_100),
+        echo("echo, async", "examples/async_echo").with_limit(3_800),
         counter("counter add, with callbacks", "examples/counter_with_callbacks").with_limit(12_000),
         counter("counter add, async", "examples/counter_on_seq_kv").with_limit(14_000),
         Case::steady("generate", UNIQUE_IDS, &[init(3)], MESSAGES, |number| {
@@ -156,7 +156,7 @@ pub(crate) fn all() -> Vec<Case> {
         Case::steady("broadcast of a known value", BROADCAST, &filled(1_000), MESSAGES, |number| {
             broadcast(number, number % 1_000)
         })
-        .with_limit(3_300),
+        .with_limit(3_200),
         Case::steady("broadcast of a new value", BROADCAST, &[init(1)], MESSAGES, |number| broadcast(number, number)),
         Case::steady("topology of 3 nodes", BROADCAST, &[init(1)], MESSAGES, |number| from_client(number, topology)),
         Case::steady("read of 1,000 integers", BROADCAST, &filled(1_000), 500, |number| {
