@@ -82,7 +82,7 @@ pub trait StateMachine {
     #[doc(hidden)]
     fn set_waker(&mut self, _: Waker) {}
 
-    /// Returns whether a request still expects its reply.
+    /// Returns whether a request without a reply could still get one.
     #[doc(hidden)]
     fn owes_replies(&self) -> bool {
         false

@@ -40,6 +40,7 @@ use retries::Retries;
 pub(crate) use names::{Names, escaped};
 pub(crate) use output::Output;
 pub use retries::{Policy, Repetition};
+pub(crate) use unanswered::is_too_late;
 
 /// Maximum age of a client request that still gets a reply. Clients time out 5 s after sending a request and may then
 /// leave the network. The limit does not apply to `init`, whose client waits for 10 s.

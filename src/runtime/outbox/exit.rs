@@ -24,8 +24,9 @@ impl<N: Node> Outbox<N> {
     /// Called before a timer is handled. A node may leave the records of a wake-up to a timer without a delay, so with
     /// storage, no output of this wake-up survives a panic.
     pub(crate) fn checkpoint_before_timer(&mut self) {
-        self.checkpoint = Checkpoint::default();
-        if !self.is_durable() {
+        if self.is_durable() {
+            self.checkpoint = Checkpoint::default();
+        } else {
             self.checkpoint();
         }
     }
@@ -38,7 +39,7 @@ impl<N: Node> Outbox<N> {
         self.facts.truncate(facts);
     }
 
-    /// Returns whether a request still expects its reply.
+    /// Returns whether a request without a reply could still get one.
     pub(crate) fn owes_replies(&self) -> bool {
         self.output.unanswered.can_be_answered(self.output.now)
     }

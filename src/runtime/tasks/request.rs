@@ -5,7 +5,7 @@ use std::rc::{Rc, Weak};
 
 use crate::logging as log;
 use crate::node::ReplyTo;
-use crate::outbox::REPLY_WITHIN;
+use crate::outbox::is_too_late;
 use crate::time::Time;
 use crate::wire::sites::Site;
 
@@ -90,9 +90,8 @@ impl Requests {
 
     /// Warns of each handler that is still running although it is too late to reply to its client.
     pub(super) fn report_overdue(&self, now: Time) {
-        let is_late = |from: ReplyTo| from.peer().is_none() && now > from.received() + REPLY_WITHIN;
         for request in self.all.borrow().iter().filter_map(Weak::upgrade) {
-            if request.is_open() && request.from.get().is_some_and(is_late) {
+            if request.is_open() && request.from.get().is_some_and(|from| is_too_late(&from, now)) {
                 request.report("has not replied in time");
             }
         }

@@ -14,7 +14,7 @@ pub(super) const NOT_TEXT: &[u8] = b"\xff";
 /// A character that no variant's name ends with.
 pub(super) const MISSPELLING: char = '\0';
 
-/// What the errors since the last call of [`take`] reveal.
+/// Facts about a type, learned from the errors that it has raised since the last call of [`take`].
 #[derive(Debug, Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "the clues are independent of each other")]
 pub(super) struct Clues {
@@ -36,8 +36,7 @@ impl Clues {
 }
 
 thread_local! {
-    static CLUES: Cell<Clues> =
-        const { Cell::new(Clues::NONE) };
+    static CLUES: Cell<Clues> = const { Cell::new(Clues::NONE) };
 }
 
 /// Returns the record, and clears it.
