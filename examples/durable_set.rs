@@ -2,12 +2,13 @@
 //! the other nodes twice a second.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use gossip_gloomers::node::NodeContext;
-use gossip_gloomers::tasks::{self, AsyncNode, Context, Result};
+use gossip_gloomers::prelude::*;
 
-#[derive(serde::Deserialize, serde::Serialize)]
+/// A snapshot replaces the log each time that the node has stored this many records.
+const SNAPSHOT_EVERY: usize = 10;
+
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Request {
     Add { element: i64 },
@@ -15,15 +16,21 @@ enum Request {
     Merge { elements: BTreeSet<i64> },
 }
 
-#[derive(serde::Serialize)]
+#[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Reply<'a> {
     AddOk,
     ReadOk { value: &'a BTreeSet<i64> },
 }
 
+/// A record adds elements, and a snapshot is a record with all of them.
+type Record = BTreeSet<i64>;
+
 #[derive(Default)]
-struct Set(BTreeSet<i64>);
+struct Set {
+    elements: BTreeSet<i64>,
+    records: usize,
+}
 
 impl AsyncNode for Set {
     type Request = Request;
@@ -31,23 +38,26 @@ impl AsyncNode for Set {
     const STORES: bool = true;
 
     fn start(node: &Context<Self>, init: &NodeContext<'_, ()>) -> Result {
-        for record in init.stored.records() {
-            let element = i64::from_le_bytes(record.try_into()?);
-            node.state(|set| set.0.insert(element));
+        for record in init.stored.replay_json::<Record>()? {
+            node.state(|set| set.elements.extend(record));
         }
         node.spawn(gossip)
     }
 
     async fn handle(node: &Context<Self>, request: Request) -> Result {
         match request {
-            Request::Add { element } => {
-                node.state(|set| set.0.insert(element));
-                node.persist(&element.to_le_bytes());
+            Request::Add { element } => node.state(|set| {
+                set.elements.insert(element);
+                set.records += 1;
+                match set.records % SNAPSHOT_EVERY {
+                    0 => node.persist_snapshot_json(&set.elements),
+                    _ => node.persist_json(Record::from([element])),
+                }
                 node.reply(Reply::AddOk)
-            }
-            Request::Read => node.state(|set| node.reply(Reply::ReadOk { value: &set.0 })),
+            }),
+            Request::Read => node.read_state(|set| node.reply(Reply::ReadOk { value: &set.elements })),
             Request::Merge { elements } => {
-                node.state(|set| set.0.extend(elements));
+                node.state(|set| set.elements.extend(elements));
                 Ok(())
             }
         }
@@ -57,19 +67,18 @@ impl AsyncNode for Set {
 async fn gossip(node: &Context<Set>) -> Result {
     loop {
         node.sleep(Duration::from_millis(500)).await;
-        let merge = Request::Merge { elements: node.state(|set| set.0.clone()) };
+        let merge = Request::Merge { elements: node.read_state(|set| set.elements.clone()) };
         node.others().for_each(|peer| node.send(peer, &merge));
     }
 }
 
-fn main() -> std::process::ExitCode {
+fn main() -> ExitCode {
     tasks::main::<Set>()
 }
 
 #[cfg(all(test, feature = "workbench"))]
 mod tests {
     use gossip_gloomers::simulation::{Fault, Simulation, Workload};
-    use gossip_gloomers::tasks::Async;
 
     use super::*;
 

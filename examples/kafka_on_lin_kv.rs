@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use gossip_gloomers::kv::LIN_KV;
-use gossip_gloomers::tasks::{self, AsyncNode, Context, Result, quorum};
+use gossip_gloomers::prelude::*;
 
-#[derive(serde::Deserialize)]
+#[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Request {
     Send { key: String, msg: i64 },
@@ -14,7 +13,7 @@ enum Request {
     ListCommittedOffsets { keys: Vec<String> },
 }
 
-#[derive(serde::Serialize)]
+#[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
 #[expect(clippy::enum_variant_names, reason = "the protocol names the replies")]
 enum Reply {
@@ -61,6 +60,6 @@ impl AsyncNode for Kafka {
     }
 }
 
-fn main() -> std::process::ExitCode {
+fn main() -> ExitCode {
     tasks::main::<Kafka>()
 }

@@ -1,4 +1,4 @@
-//! Tests `serve` by running `examples/first_node/echo.rs` as a process.
+//! Tests `serve` by running `tests/processes/served_echo.rs` as a process.
 
 use std::io::Write as _;
 use std::process::{Command, Output, Stdio};
@@ -10,7 +10,7 @@ fn run(arguments: &[&str], lines: &str) -> Option<Output> {
     // Cargo puts test binaries in `deps`, and examples in the sibling folder `examples`.
     let tests = std::env::current_exe().expect("locate the test binary");
     let program =
-        tests.parent().and_then(|deps| deps.parent()).expect("the test is in deps").join("examples/first_node");
+        tests.parent().and_then(|deps| deps.parent()).expect("the test is in deps").join("examples/served_echo");
     if !program.exists() {
         skip("a handler function in its own process", "built-examples");
         return None;
@@ -42,7 +42,7 @@ fn a_handler_serves_requests_until_stdin_is_closed() {
 fn a_handler_has_help_but_does_not_claim_the_version_of_the_runtime() {
     let (Some(help), Some(version)) = (run(&["--help"], ""), run(&["--version"], "")) else { return };
     let text = String::from_utf8_lossy(&help.stdout);
-    assert!(help.status.success() && text.contains("Usage: first_node ") && text.contains("RUST_LOG"), "{text}");
+    assert!(help.status.success() && text.contains("Usage: served_echo ") && text.contains("RUST_LOG"), "{text}");
     assert!(!text.contains("--version") && !text.contains("--data-dir"), "{text}");
     assert_eq!((version.status.code(), &*version.stdout), (Some(1), &b""[..]));
 }

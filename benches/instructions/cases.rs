@@ -147,7 +147,7 @@ pub(crate) fn all() -> Vec<Case> {
     });
     vec![
         echo("echo", ECHO).with_limit(3_100),
-        echo("echo, async", "examples/async_echo").with_limit(3_800),
+        echo("echo, async", "examples/first_node").with_limit(3_800),
         counter("counter add, with callbacks", "examples/counter_with_callbacks").with_limit(12_000),
         counter("counter add, async", "examples/counter_on_seq_kv").with_limit(14_000),
         Case::steady("generate", UNIQUE_IDS, &[init(3)], MESSAGES, |number| {

@@ -122,7 +122,7 @@ fn take_turns(rows: &mut [Row], interval: Duration, rounds: usize) {
 #[expect(clippy::print_stdout, reason = "the table is the output of this program")]
 pub(crate) fn compare_latency(rounds: usize) {
     let mut rows = Vec::from(NAMES.map(Contender::named).map(Row::echo));
-    rows.insert(1, Row::echo(Contender::example("ours, async", "async_echo")));
+    rows.insert(1, Row::echo(Contender::example("ours, async", "first_node")));
     let broadcast = |number| from_client(number, format_args!(r#""type":"broadcast","message":{number}"#));
     rows.insert(2, Row::new(Contender::ours("broadcast").called("ours, broadcast"), broadcast, "broadcast_ok"));
     take_turns(&mut rows, INTERVAL, rounds);

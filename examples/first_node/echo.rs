@@ -1,13 +1,32 @@
-//! A minimal node for the echo workload: it replies to each request with the value that it received.
+//! Challenge 1: a node that replies to each request with the text that it received.
 
-use std::process::ExitCode;
+use gossip_gloomers::prelude::*;
 
-use gossip_gloomers::{Json, requests, serve};
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Request {
+    Echo { echo: String },
+}
 
-requests! { enum Request<'a> { "echo" => Echo { echo: Json<'a> } } }
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Reply {
+    EchoOk { echo: String },
+}
+
+#[derive(Default)]
+struct Echo;
+
+impl AsyncNode for Echo {
+    type Request = Request;
+
+    async fn handle(node: &Context<Self>, request: Request) -> Result {
+        match request {
+            Request::Echo { echo } => node.reply(Reply::EchoOk { echo }),
+        }
+    }
+}
 
 fn main() -> ExitCode {
-    serve::<Request>(|request, node| match request {
-        Request::Echo { echo } => node.reply("echo_ok").field("echo", echo).end(),
-    })
+    tasks::main::<Echo>()
 }

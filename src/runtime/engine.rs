@@ -124,26 +124,7 @@ pub struct EngineConfig<O> {
 
 /// Runs a node and manages its pending calls, timers and output.
 ///
-/// A test can drive an engine directly, one line at a time, with a clock of its own:
-///
-/// ```
-/// # use gossip_gloomers_runtime as gossip_gloomers;
-/// use gossip_gloomers::engine::{Engine, EngineConfig, StateMachine as _};
-/// use gossip_gloomers::nodes::Echo;
-/// use gossip_gloomers::time::Time;
-/// use gossip_gloomers::wire::PADDING;
-///
-/// let mut node = Engine::<Echo>::new(EngineConfig { incarnation: 1, seed: 7, options: () });
-/// let mut deliver = |line: &str, now| {
-///     let mut buffer = [line.as_bytes(), b"\n", &[0; PADDING]].concat();
-///     node.on_lines(&mut buffer, line.len() + 1, now);
-///     String::from_utf8(std::mem::take(node.output())).expect("messages are text")
-/// };
-/// let init = r#"{"src":"c0","dest":"n0","body":{"type":"init","node_id":"n0","node_ids":["n0"],"msg_id":1}}"#;
-/// assert!(deliver(init, Time::ZERO).contains("init_ok"));
-/// let echo = r#"{"src":"c1","dest":"n0","body":{"type":"echo","echo":"hi","msg_id":2}}"#;
-/// assert!(deliver(echo, Time::from_millis(5)).contains(r#""echo":"hi""#));
-/// ```
+/// To test one node, use [`TestNode`](crate::testing::TestNode), which drives an engine.
 #[derive(Debug)]
 pub struct Engine<N: Node> {
     node: Option<N>,
@@ -200,6 +181,11 @@ impl<N: Node> Engine<N> {
     #[must_use]
     pub const fn counters(&self) -> Counters {
         self.out.counters()
+    }
+
+    /// Stops holding messages back, without waiting for [`SETTLE`].
+    pub(crate) fn settle(&mut self) {
+        self.node.iter_mut().for_each(|node| settle(node, &mut self.out));
     }
 
     fn on_line(&mut self, buffer: &mut [u8], len: usize) {
@@ -403,7 +389,7 @@ fn on_message<N: Node>(
             running.on_request(from, request, out);
             out.output().unanswered.after_handler(&from);
         }
-        Err(DecodeError::UnknownType) if message.kind == "init" => out.reply_even_if_late(from, "init_ok").end(),
+        Err(DecodeError::UnknownType) if message.kind == "init" => out.answer_repeated_init(from),
         Err(why) => reject(out, from, message, why),
     }
     Handled::Yes
@@ -520,9 +506,7 @@ fn on_init<N: Node>(
     }
     let stored = std::mem::take(stored);
     let context = NodeContext { me, nodes: &ids, incarnation: *incarnation, seed: *seed, options, stored: &stored };
-    let node = N::start(&context, out);
-    out.reply_even_if_late(from, "init_ok").end();
-    Some(node)
+    Some(out.answer_init(from, |out| N::start(&context, out)))
 }
 
 /// The former name of [`EngineConfig`].

@@ -38,6 +38,8 @@ pub mod application;
 pub mod tasks;
 
 pub mod nodes;
+pub mod prelude;
+pub mod testing;
 
 pub use serve::{Handle, serve, serve_with};
 #[doc(hidden)]

@@ -1,8 +1,13 @@
 //! The [`Node`] trait: a state machine that handles requests.
 //!
 //! A node leaves all I/O to its host. It receives the time and a random seed as inputs, and sends every message through
-//! the [`Outbox`]. Handlers never block, read a clock or use a file descriptor.
+//! the [`Outbox`]. Handlers never block, read a clock or use a file descriptor. The host is the
+//! [`event_loop`](crate::event_loop) or a simulation, so the code that you test is the code that you run.
+//!
+//! [Async nodes](crate::tasks) are built on this trait. `examples/timer.rs` is a `Node` with a timer, and
+//! [`kv`](crate::kv) shows one that makes calls. [`serve`](crate::serve) makes a `Node` from one closure.
 
+mod client_id;
 pub(crate) mod options;
 
 use std::fmt;
@@ -12,6 +17,8 @@ use crate::outbox::Outbox;
 use crate::storage::Stored;
 use crate::time::Time;
 use crate::wire::{Decode, ErrorCode, Json, Quote};
+
+pub use client_id::{ClientId, MAX_CLIENT_ID};
 
 /// A Maelstrom node.
 pub trait Node: Sized + fmt::Debug {
@@ -232,10 +239,6 @@ impl From<Service> for Target {
     }
 }
 
-/// Maximum length of a JSON-escaped client ID in a [`ReplyTo`], in bytes. Maelstrom's IDs are `c0`, `c1` and so on. A
-/// request from a client with a longer ID is dropped and logged to stderr.
-pub const MAX_CLIENT_ID: usize = 30;
-
 /// The address for a reply: the request's sender and `msg_id`. It can be copied and stored in order to reply later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ReplyTo {
@@ -247,11 +250,7 @@ pub struct ReplyTo {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Addressee {
     Peer(Peer),
-    /// A sender outside the cluster, identified by its JSON-escaped ID without quotes.
-    Client {
-        len: u8,
-        id: [u8; MAX_CLIENT_ID],
-    },
+    Client(ClientId),
 }
 
 impl ReplyTo {
@@ -260,7 +259,15 @@ impl ReplyTo {
     pub const fn peer(&self) -> Option<Peer> {
         match self.sender {
             Addressee::Peer(peer) => Some(peer),
-            Addressee::Client { .. } => None,
+            Addressee::Client(_) => None,
+        }
+    }
+
+    /// Returns the client that sent the request, or `None` if a peer sent it.
+    pub(crate) const fn client(&self) -> Option<ClientId> {
+        match self.sender {
+            Addressee::Peer(_) => None,
+            Addressee::Client(client) => Some(client),
         }
     }
 

@@ -14,6 +14,7 @@
 mod bodies;
 mod exit;
 mod facts;
+mod init_ok;
 mod interrupt;
 mod names;
 mod output;
@@ -34,6 +35,7 @@ use crate::wheel::Wheel;
 use crate::wire::sites::Site;
 use crate::wire::{ErrorCode, Line, REQUEST, TooLarge};
 use exit::Checkpoint;
+use init_ok::OpenInit;
 use interrupt::Interrupt;
 use retries::Retries;
 
@@ -152,6 +154,7 @@ pub struct Outbox<N: Node> {
     /// An empty buffer for serializing a body.
     body: Vec<u8>,
     checkpoint: Checkpoint,
+    open_init: Option<OpenInit>,
     interrupt: Arc<Interrupt>,
     /// The timer that an interrupt makes due.
     interrupt_timer: Option<N::Timer>,
@@ -175,6 +178,7 @@ impl<N: Node> Outbox<N> {
             facts: Vec::new(),
             body: Vec::new(),
             checkpoint: Checkpoint::default(),
+            open_init: None,
             interrupt: Arc::default(),
             interrupt_timer: None,
             warned: Vec::new(),
@@ -374,11 +378,6 @@ impl<N: Node> Outbox<N> {
     #[track_caller]
     pub fn reply(&mut self, to: ReplyTo, kind: &str) -> Line<'_> {
         self.output.reply(to, kind)
-    }
-
-    /// Replies to a request even if it is older than [`REPLY_WITHIN`].
-    pub(crate) fn reply_even_if_late(&mut self, to: ReplyTo, kind: &str) -> Line<'_> {
-        self.output.reply_even_if_late(to, kind)
     }
 
     /// Replies to a request with an error. `text` is truncated to [`MAX_ERROR_TEXT`](crate::wire::MAX_ERROR_TEXT)

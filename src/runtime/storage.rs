@@ -26,6 +26,10 @@ mod memory;
 use std::fmt;
 use std::path::PathBuf;
 
+use serde::de::DeserializeOwned;
+
+use crate::wire::{Quote, record};
+
 pub use directory::{SEGMENT, Storage};
 pub use format::MAX_BATCH;
 #[cfg(feature = "simulation")]
@@ -109,9 +113,23 @@ impl Stored {
         self.snapshot.is_none() && self.records.is_empty()
     }
 
-    /// Returns the records written since the snapshot, in order.
+    /// Returns the records written since the [snapshot](Self::snapshot), in order. The snapshot is not among them.
     pub fn records(&self) -> impl Iterator<Item = &[u8]> {
         format::records(&self.records)
+    }
+
+    /// Returns everything that is stored, as values of one serde type: first the snapshot, if there is one, and then
+    /// the later records.
+    ///
+    /// # Errors
+    /// Fails if the snapshot or a record is not a valid `T`. The message says which one, and why.
+    pub fn replay_json<T: DeserializeOwned>(&self) -> Result<Vec<T>, String> {
+        let snapshot = self.snapshot.iter().map(|snapshot| ("snapshot", snapshot.as_slice()));
+        let decode = |(name, text)| {
+            let wanted = std::any::type_name::<T>();
+            record::read(text).map_err(|why| format!("the stored {name} {} is not a {wanted}: {why}", Quote::of(text)))
+        };
+        snapshot.chain(self.records().map(|text| ("record", text))).map(decode).collect()
     }
 }
 

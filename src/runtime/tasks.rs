@@ -2,16 +2,15 @@
 //!
 //! ```no_run
 //! # use gossip_gloomers_runtime as gossip_gloomers;
-//! use gossip_gloomers::kv::LIN_KV;
-//! use gossip_gloomers::tasks::{self, AsyncNode, Context, Result};
+//! use gossip_gloomers::prelude::*;
 //!
-//! #[derive(serde::Deserialize)]
+//! #[derive(Deserialize)]
 //! #[serde(rename_all = "snake_case")]
 //! enum Request {
 //!     Generate,
 //! }
 //!
-//! #[derive(serde::Serialize)]
+//! #[derive(Serialize)]
 //! #[serde(rename_all = "snake_case")]
 //! enum Reply {
 //!     GenerateOk { id: u64 },
@@ -33,7 +32,7 @@
 //!     }
 //! }
 //!
-//! fn main() -> std::process::ExitCode {
+//! fn main() -> ExitCode {
 //!     tasks::main::<Ids>()
 //! }
 //! ```
@@ -49,10 +48,12 @@
 //!
 //! # Other libraries
 //!
-//! Any future works that needs only a waker, such as the combinators, channels and locks of the `futures` crate.
-//! A future that needs tokio's timers, sockets or `spawn` panics, because there is no tokio runtime. Another thread may
-//! wake a task, which interrupts the event loop's poll. A simulation does not wait for such a thread.
+//! Any future works that needs only a waker, such as the combinators of the `futures` crate and the locks and channels
+//! of `tokio::sync`. A future that needs tokio's timers, sockets or `spawn` panics, because there is no tokio runtime.
+//! Another thread may wake a task, which interrupts the event loop's poll. A simulation does not wait for such a
+//! thread.
 
+mod arrivals;
 mod commands;
 mod error;
 mod executor;
@@ -64,6 +65,9 @@ mod quorum;
 
 mod handle;
 
+mod calls;
+mod startup;
+
 mod adapter;
 
 use std::process::ExitCode;
@@ -73,10 +77,12 @@ pub use error::{Error, Result};
 pub use executor::MAX_TASKS;
 pub use handle::Context;
 pub use pending::Pending;
-pub use quorum::{Replies, quorum};
+pub use quorum::{Replies, quorum, quorum_where};
 
 /// Runs a node on stdin and stdout, until stdin is closed. Requests in progress then have
 /// [`EXIT_GRACE`](crate::event_loop::EXIT_GRACE) to get their replies, and the remaining tasks are dropped.
+///
+/// For a node with options, call `event_loop::main::<Async<MyNode, MyOptions>>()` instead.
 #[must_use]
 pub fn main<A: AsyncNode>() -> ExitCode {
     crate::event_loop::main::<Async<A>>()

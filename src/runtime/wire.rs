@@ -15,6 +15,7 @@ mod one_line;
 mod probe;
 mod quote;
 mod reader;
+pub(crate) mod record;
 mod requests;
 mod scalars;
 mod serialize;
@@ -84,3 +85,12 @@ impl ErrorCode {
         matches!(self.0, 1 | 10 | 11 | 12 | 14 | 20 | 21 | 22 | 30)
     }
 }
+
+impl std::fmt::Display for ErrorCode {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "error {}", self.0)
+    }
+}
+
+/// A task can end with a code, as in `.ok_or(ErrorCode::KEY_DOES_NOT_EXIST)?`.
+impl std::error::Error for ErrorCode {}

@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn the_queue_is_bounded_and_popping_frees_capacity() {
-        let client = Addressee::Client { len: 0, id: Default::default() };
+        let client = Addressee::Client(crate::node::ClientId::new("c1").expect("the ID is short"));
         let from = ReplyTo { sender: client, msg_id: None, received: Time::ZERO };
         let mut queue = RequestQueue::default();
         let kept = (0..=MAX_WAITING).filter(|_| queue.push(from, b"1")).count();

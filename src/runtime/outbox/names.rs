@@ -1,7 +1,7 @@
 //! The node IDs of the cluster.
 
-use crate::node::{Addressee, MAX_CLIENT_ID, Peer};
-use crate::wire::{needs_escape, write_str};
+use crate::node::{Addressee, ClientId, Peer};
+use crate::wire::write_str;
 
 /// The cluster's node IDs, prepared for fast lookup and serialization.
 #[derive(Debug, Default)]
@@ -95,7 +95,7 @@ impl Names {
     pub(super) fn addressee<'a>(&'a self, addressee: &'a Addressee) -> &'a [u8] {
         match addressee {
             Addressee::Peer(peer) => self.escaped(*peer),
-            Addressee::Client { len, id } => &id[..usize::from(*len)],
+            Addressee::Client(client) => client.escaped(),
         }
     }
 
@@ -118,27 +118,14 @@ impl Names {
         Some(Peer::at(self.sorted[found] as usize))
     }
 
-    /// Resolves a sender's ID to a peer or a client. Returns `None` if a client ID is longer than [`MAX_CLIENT_ID`].
+    /// Resolves a sender's ID to a peer or a client. Returns `None` if a client's ID is too long.
     #[inline]
     pub(crate) fn sender(&self, id: &str) -> Option<Addressee> {
         if let Some(peer) = self.peer(id) {
             return Some(Addressee::Peer(peer));
         }
-        if id.bytes().any(needs_escape) { escaped_client(id) } else { client(id.as_bytes()) }
+        ClientId::new(id).map(Addressee::Client)
     }
-}
-
-/// Returns the address of the client with this JSON-escaped ID, or `None` if the ID is longer than [`MAX_CLIENT_ID`].
-#[inline]
-fn client(escaped: &[u8]) -> Option<Addressee> {
-    let mut id = [0; MAX_CLIENT_ID];
-    id.get_mut(..escaped.len())?.copy_from_slice(escaped);
-    Some(Addressee::Client { len: u8::try_from(escaped.len()).expect("the ID is at most MAX_CLIENT_ID bytes"), id })
-}
-
-#[cold]
-fn escaped_client(id: &str) -> Option<Addressee> {
-    client(&escaped(id))
 }
 
 /// Orders IDs by length first. The usual list `n0`, `n1`, ... is already in that order, so it is sorted in linear time.

@@ -46,6 +46,15 @@ pub enum Repetition {
 }
 
 impl Policy {
+    /// Retries until a reply comes, after pauses that grow from about 1 s to about 4 s. It is for requests that can be
+    /// executed twice, such as adding a value to a set.
+    pub const FOREVER: Self = Self {
+        timeout: Duration::MAX,
+        pause: Duration::from_secs(1),
+        longest_pause: Duration::from_secs(4),
+        repetition: Repetition::Detected,
+    };
+
     /// Returns the delay after the given number of attempts. `random` must be uniformly distributed.
     fn pause_after(&self, attempts: u32, random: u64) -> Duration {
         let doubled = self.pause.saturating_mul(1 << (attempts - 1).min(20));

@@ -18,7 +18,7 @@ const MAX_NAMED: usize = 3;
 /// Returns whether a request is from a client that may have timed out, and so must not get a reply.
 #[inline]
 pub(crate) fn is_too_late(request: &ReplyTo, now: Time) -> bool {
-    matches!(request.sender, Addressee::Client { .. }) && now > request.received + REPLY_WITHIN
+    matches!(request.sender, Addressee::Client(_)) && now > request.received + REPLY_WITHIN
 }
 
 /// The requests that have a `msg_id` and no reply yet.

@@ -1,14 +1,16 @@
 //! [`AsyncNode`], and the [`Node`] that runs its tasks and passes their commands to the outbox.
 
 use std::fmt;
+use std::marker::PhantomData;
 use std::rc::Rc;
 
 use super::commands::{Attempts, Command, Commands, Ticket};
 use super::error::{Result, TOO_MANY_TASKS};
 use super::executor::{Executor, MAX_TASKS};
 use super::handle::{Context, Shared};
+use super::startup::Startup;
 use crate::logging as log;
-use crate::node::{Node, NodeContext, ReplyTo, Response};
+use crate::node::{Node, NodeContext, Options, ReplyTo, Response};
 use crate::outbox::{MAX_WAIT, Outbox};
 use crate::time::Duration;
 use crate::wire::{Decode, DecodeError, DecodeOwned, ErrorCode, Json};
@@ -21,29 +23,48 @@ const PAUSE: Duration = Duration::from_millis(1);
 const MIN_SWEEP: usize = 2048;
 
 /// A node whose handler can wait. The type that implements this trait is the node's state.
-pub trait AsyncNode: Default + 'static {
+///
+/// `O` is the type of the node's command-line [`Options`], which [`start`](Self::start) receives. Run a node that has
+/// options with `event_loop::main::<Async<MyNode, MyOptions>>()`.
+pub trait AsyncNode<O = ()>: Default + 'static {
     /// The requests from clients and peers, usually a serde enum with a variant for each `type`. Any other request gets
     /// an error reply.
     type Request: DecodeOwned;
 
-    /// Whether the node supports `--data-dir`. Such a node saves its state with [`Context::persist`], and recovers it
-    /// in [`start`](Self::start).
+    /// Whether the node supports `--data-dir`. Such a node saves its state with [`Context::persist_json`], and recovers
+    /// it in [`start`](Self::start).
     const STORES: bool = false;
 
     /// The kind of node, such as `broadcast`. A node refuses to use a data directory written by a different kind.
     const KIND: &'static str = "";
 
     /// Called when `init` arrives, before any request. Set up the state and spawn periodic tasks here. `init` has the
-    /// stored data and a random seed.
+    /// options, the stored data and a random seed. To wait for a call, use [`init`](Self::init).
     ///
     /// Messages to peers and services are [held back](crate::engine::SETTLE) until the first client request, or for
     /// half a second. That time counts toward the timeout of a call.
     ///
     /// # Errors
     /// An error makes the node panic, because it must not serve requests with an incomplete state.
-    fn start(node: &Context<Self>, init: &NodeContext<'_, ()>) -> Result {
+    fn start(node: &Context<Self>, init: &NodeContext<'_, O>) -> Result {
         let _ = (node, init);
         Ok(())
+    }
+
+    /// Runs after [`start`](Self::start), and can wait for calls. Implement this as an `async fn`. The node sends
+    /// `init_ok` and serves requests only when this method has finished. Maelstrom allows 10 s for that, and the node
+    /// logs a warning after 8 s.
+    ///
+    /// The method begins when messages are no longer [held back](crate::engine::SETTLE), usually after half a second.
+    /// Once it has sent a message to a peer, the requests of peers are served while it runs, so that two nodes can call
+    /// each other. Their handlers must then expect an incomplete state.
+    ///
+    /// # Errors
+    /// An error makes the node panic, as in `start`. Retry the calls that can fail.
+    #[must_use]
+    fn init(node: &Context<Self>) -> impl Future<Output = Result> {
+        node.node.has_default_init.set(true);
+        std::future::ready(Ok(()))
     }
 
     /// Handles a request. Implement this as an `async fn`. An [`Error`](super::Error) becomes an error reply.
@@ -51,10 +72,12 @@ pub trait AsyncNode: Default + 'static {
 }
 
 /// The [`Node`] that runs an [`AsyncNode`], as in `Simulation::of::<Async<MyNode>>()`.
-pub struct Async<A> {
+pub struct Async<A, O = ()> {
     shared: Rc<Shared<A>>,
+    startup: Option<Box<Startup>>,
     is_resume_armed: bool,
     is_heartbeat_armed: bool,
+    options: PhantomData<fn() -> O>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -82,33 +105,82 @@ impl<T: DecodeOwned> Decode<'_> for Owned<T> {
     }
 }
 
-impl<A: AsyncNode> Node for Async<A> {
+impl<A: AsyncNode<O>, O: Options + 'static> Node for Async<A, O> {
     type Request<'a> = Owned<A::Request>;
     type Timer = Timer;
     type Call = Ticket;
-    type Options = ();
+    type Options = O;
 
     const STORES: bool = A::STORES;
     const KIND: &'static str = A::KIND;
 
-    fn start(init: &NodeContext<'_, ()>, out: &mut Outbox<Self>) -> Self {
+    fn start(init: &NodeContext<'_, O>, out: &mut Outbox<Self>) -> Self {
         let executor = Executor::new(out.waker(Timer(Event::Interrupt)));
         let shared = Rc::new(Shared::new(init, out.now(), executor));
-        let mut node = Self { shared, is_resume_armed: false, is_heartbeat_armed: false };
+        let startup = Some(Box::new(Startup::begin(&shared, A::init)));
+        let mut node =
+            Self { shared, startup, is_resume_armed: false, is_heartbeat_armed: false, options: PhantomData };
         let context = Context::open(&node.shared, None);
         if let Err(error) = A::start(&context, init) {
             panic!("the node could not start: {error:?}");
         }
         context.close();
-        node.run(out);
+        out.defer_init_ok();
+        node.proceed(out);
         node
     }
 
+    fn on_settled(&mut self, out: &mut Outbox<Self>) {
+        if let Some(ticket) = self.startup.as_mut().and_then(|startup| startup.settled.take()) {
+            self.shared.slots.complete(ticket, Response::Expired, &self.shared.commands);
+            self.proceed(out);
+        }
+    }
+
     fn on_request(&mut self, from: ReplyTo, Owned(request): Owned<A::Request>, out: &mut Outbox<Self>) {
+        match &mut self.startup {
+            None => self.serve(from, request, out),
+            Some(startup) if startup.len() >= MAX_TASKS => Self::reject(from, out),
+            Some(startup) => {
+                startup.push(from, Box::new(request));
+                self.continue_startup(out);
+            }
+        }
+    }
+
+    fn on_response(&mut self, ticket: Ticket, response: Response<'_>, out: &mut Outbox<Self>) {
+        // A call can fail without any input, so only a reply starts a round.
+        if matches!(response, Response::Reply { .. }) {
+            self.shared.executor.next_round();
+        }
+        self.shared.slots.complete(ticket, response, &self.shared.commands);
+        self.proceed(out);
+    }
+
+    fn on_timer(&mut self, Timer(event): Timer, out: &mut Outbox<Self>) {
+        match event {
+            Event::Sleep(ticket) => self.shared.slots.complete(ticket, Response::Expired, &self.shared.commands),
+            Event::Resume => {
+                self.is_resume_armed = false;
+                self.shared.executor.resume();
+            }
+            Event::Interrupt => {}
+            Event::Heartbeat => {
+                self.is_heartbeat_armed = false;
+                self.shared.requests.report_overdue(out.now());
+                self.startup.iter_mut().for_each(|startup| startup.report_overdue(out.now()));
+            }
+        }
+        self.proceed(out);
+    }
+}
+
+impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
+    /// Starts the task of a request.
+    #[inline]
+    fn serve(&mut self, from: ReplyTo, request: A::Request, out: &mut Outbox<Self>) {
         if self.shared.executor.len() >= MAX_TASKS {
-            out.counters_mut().rejected += 1;
-            log::warn!("rejected a request: {TOO_MANY_TASKS}");
-            return out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, TOO_MANY_TASKS);
+            return Self::reject(from, out);
         }
         self.shared.now.set(out.now());
         let context = Context::open(&self.shared, Some(from));
@@ -122,33 +194,35 @@ impl<A: AsyncNode> Node for Async<A> {
         self.run(out);
     }
 
-    fn on_response(&mut self, ticket: Ticket, response: Response<'_>, out: &mut Outbox<Self>) {
-        // A call can fail without any input, so only a reply starts a round.
-        if matches!(response, Response::Reply { .. }) {
-            self.shared.executor.next_round();
-        }
-        self.shared.slots.complete(ticket, response);
-        self.run(out);
+    #[cold]
+    fn reject(from: ReplyTo, out: &mut Outbox<Self>) {
+        out.counters_mut().rejected += 1;
+        log::warn!("rejected a request: {TOO_MANY_TASKS}");
+        out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, TOO_MANY_TASKS);
     }
 
-    fn on_timer(&mut self, Timer(event): Timer, out: &mut Outbox<Self>) {
-        match event {
-            Event::Sleep(ticket) => self.shared.slots.complete(ticket, Response::Expired),
-            Event::Resume => {
-                self.is_resume_armed = false;
-                self.shared.executor.resume();
-            }
-            Event::Interrupt => {}
-            Event::Heartbeat => {
-                self.is_heartbeat_armed = false;
-                self.shared.requests.report_overdue(out.now());
-            }
-        }
+    /// Runs the tasks that are ready, and then whatever was waiting for them to finish `init`.
+    #[inline]
+    fn proceed(&mut self, out: &mut Outbox<Self>) {
         self.run(out);
+        if self.startup.is_some() {
+            self.continue_startup(out);
+        }
     }
-}
 
-impl<A: AsyncNode> Async<A> {
+    /// Sends `init_ok` if `init` has finished, and serves the requests that need not wait any longer.
+    #[cold]
+    fn continue_startup(&mut self, out: &mut Outbox<Self>) {
+        while let Some(startup) = &mut self.startup {
+            if startup.is_done() {
+                out.send_init_ok();
+            }
+            let Some((from, request)) = startup.pop() else { break };
+            self.serve(from, *request.downcast().expect("`on_request` has stored a request"), out);
+        }
+        self.startup.take_if(|startup| startup.is_done());
+    }
+
     /// Runs the tasks that are ready, and carries out their commands.
     fn run(&mut self, out: &mut Outbox<Self>) {
         let Shared { now, executor, slots, .. } = &*self.shared;
@@ -227,14 +301,21 @@ impl<A: AsyncNode> Async<A> {
     }
 }
 
-impl<A> Drop for Async<A> {
+impl<A, O> Async<A, O> {
+    /// Returns the node's state. No task is running, because the caller has a reference to the node.
+    pub(crate) fn state(&self) -> std::cell::Ref<'_, A> {
+        self.shared.state.borrow()
+    }
+}
+
+impl<A, O> Drop for Async<A, O> {
     fn drop(&mut self) {
         // Each task refers to the executor that owns it.
         self.shared.executor.clear();
     }
 }
 
-impl<A> fmt::Debug for Async<A> {
+impl<A, O> fmt::Debug for Async<A, O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (tasks, pending) = (self.shared.executor.len(), self.shared.slots.len());
         f.debug_struct("Async").field("tasks", &tasks).field("pending", &pending).finish_non_exhaustive()

@@ -1,10 +1,12 @@
 //! The error with which a task ends, and the code of the error reply that it becomes.
 
 use std::any::Any;
+use std::borrow::Cow;
 use std::fmt;
 use std::panic::Location;
 
 use crate::kv::CallError;
+use crate::logging as log;
 use crate::wire::sites::Site;
 use crate::wire::{ErrorCode, ErrorText};
 
@@ -13,20 +15,22 @@ pub(super) const TOO_MANY_TASKS: &str = "the node has too many unfinished tasks"
 /// The result of a task.
 pub type Result<T = (), E = Error> = std::result::Result<T, E>;
 
-/// The reason why a task gave up. `?` makes one from any error or string, and records its own source line.
+/// The reason why a task gave up. `?` makes one from any error, string or [`ErrorCode`], and records its own source
+/// line.
 ///
 /// If the request has no reply yet, the error becomes its reply:
 ///
 /// | Cause | Code |
 /// |---|---|
 /// | [`CallError::Indefinite`] | [`TIMEOUT`](ErrorCode::TIMEOUT) |
-/// | [`CallError::Definite`], if the handler cannot have had an effect | the same code |
+/// | [`CallError::Definite`], [`Error::new`], an `ErrorCode` | that code, unless it is definite after an effect |
+/// | [`Error::refusal`] | that code |
 /// | anything else | [`CRASH`](ErrorCode::CRASH) |
 ///
-/// A handler may have had an effect once it has used the node's state, sent a message, stored a record or started a
-/// task. Calls count too, except for reads of a key and calls that have failed with a definite error. Effects that
-/// bypass the [`Context`](super::Context), such as those on a `static`, are not seen. To choose the code yourself, use
-/// [`reply_error`](super::Context::reply_error).
+/// A handler may have had an effect once it has called [`state`](super::Context::state), sent a message, stored a
+/// record or started a task. Calls count too, except for reads of a key and calls that have failed with a definite
+/// error. [`read_state`](super::Context::read_state) does not count. Effects that bypass the
+/// [`Context`](super::Context), such as those on a `static`, are not seen.
 pub struct Error {
     cause: Cause,
     pub(super) site: Site,
@@ -35,18 +39,56 @@ pub struct Error {
 enum Cause {
     Call(CallError),
     TooManyTasks,
+    /// See [`Error::new`].
+    Chosen(ErrorCode, Cow<'static, str>),
+    /// See [`Error::refusal`].
+    Refusal(ErrorCode, Cow<'static, str>),
     Other(Box<dyn std::error::Error>),
 }
 
 impl Error {
+    /// Creates an error with a code and a text for the reply.
+    ///
+    /// A [definite](ErrorCode::is_definite) code tells the client that nothing has happened. If the handler may have
+    /// had an effect, the reply has the code [`CRASH`](ErrorCode::CRASH) instead, and the node logs a warning.
+    #[must_use]
+    #[track_caller]
+    pub fn new(code: ErrorCode, text: impl Into<Cow<'static, str>>) -> Self {
+        Self { cause: Cause::Chosen(code, text.into()), site: Location::caller() }
+    }
+
+    /// Like [`new`](Self::new), but you promise that the request has changed nothing that a client can see, so the code
+    /// is sent whatever the handler has done. An example is a compare-and-set on the node's state that finds another
+    /// value.
+    #[must_use]
+    #[track_caller]
+    pub fn refusal(code: ErrorCode, text: impl Into<Cow<'static, str>>) -> Self {
+        Self { cause: Cause::Refusal(code, text.into()), site: Location::caller() }
+    }
+
     #[track_caller]
     pub(super) const fn too_many_tasks() -> Self {
         Self { cause: Cause::TooManyTasks, site: Location::caller() }
     }
 
-    /// Returns the code of the reply to a request that ends with this error.
-    pub(super) const fn code(&self, may_have_had_effect: bool) -> ErrorCode {
+    /// Like `from`, for an error that the user's code at `site` has caused.
+    #[cold]
+    pub(super) fn at(site: Site, error: impl Into<Self>) -> Self {
+        Self { site, ..error.into() }
+    }
+
+    /// Returns the code of the reply to a request that ends with this error, and warns if it is not the chosen one.
+    pub(super) fn code(&self, may_have_had_effect: bool) -> ErrorCode {
         match self.cause {
+            Cause::Chosen(code, _) if may_have_had_effect && code.is_definite() => {
+                log::warn!(
+                    "the error {self:?} is sent with code 13 instead of {}, because its handler may have had an \
+                     effect; use `read_state` to read the state, or `Error::refusal` if nothing has changed",
+                    code.0
+                );
+                ErrorCode::CRASH
+            }
+            Cause::Chosen(code, _) | Cause::Refusal(code, _) => code,
             Cause::Call(CallError::Definite(code)) if !may_have_had_effect => code,
             Cause::Call(CallError::Indefinite) => ErrorCode::TIMEOUT,
             Cause::TooManyTasks if !may_have_had_effect => ErrorCode::TEMPORARILY_UNAVAILABLE,
@@ -54,17 +96,22 @@ impl Error {
         }
     }
 
-    /// Returns whether a call failed, which is routine during a fault.
+    /// Returns whether the error needs no warning: the user has chosen it, or a call has failed.
     pub(super) const fn is_routine(&self) -> bool {
-        matches!(self.cause, Cause::Call(CallError::Definite(_) | CallError::Indefinite))
+        !matches!(self.cause, Cause::Call(CallError::Unexpected) | Cause::TooManyTasks | Cause::Other(_))
     }
 }
 
 impl<E: Into<Box<dyn std::error::Error>> + 'static> From<E> for Error {
     #[track_caller]
     fn from(error: E) -> Self {
-        let call = (&error as &dyn Any).downcast_ref().copied();
-        Self { cause: call.map_or_else(|| Cause::Other(error.into()), Cause::Call), site: Location::caller() }
+        let any = &error as &dyn Any;
+        let cause = match (any.downcast_ref(), any.downcast_ref()) {
+            (Some(&error), _) => Cause::Call(error),
+            (_, Some(&code)) => Cause::Chosen(code, Cow::Borrowed("")),
+            (None, None) => Cause::Other(error.into()),
+        };
+        Self { cause, site: Location::caller() }
     }
 }
 
@@ -73,6 +120,8 @@ impl fmt::Display for Error {
         match &self.cause {
             Cause::Call(error) => error.fmt(f),
             Cause::TooManyTasks => f.write_str(TOO_MANY_TASKS),
+            Cause::Chosen(code, text) | Cause::Refusal(code, text) if text.is_empty() => code.fmt(f),
+            Cause::Chosen(_, text) | Cause::Refusal(_, text) => ErrorText(text).fmt(f),
             Cause::Other(error) => ErrorText(&error.to_string()).fmt(f),
         }
     }

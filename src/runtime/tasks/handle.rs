@@ -1,30 +1,31 @@
 //! [`Context`], a task's handle to its node and its request.
 
-use std::any::type_name;
 use std::cell::{Cell, RefCell};
 use std::fmt;
+use std::future::poll_fn;
 use std::io::Write as _;
+use std::ops::Range;
 use std::panic::Location;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
+use std::task::Poll;
 
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
-use super::commands::{Attempts, Command, Commands};
+use super::commands::{Command, Commands};
 use super::error::{Error, Result};
 use super::executor::{Executor, MAX_TASKS};
-use super::pending::{Decoder, Pending, Slots};
+use super::pending::{Pending, Slots};
 use super::request::{Request, Requests};
-use crate::kv::{self, CallError, KvClient, Policy, Repetition, Swap};
 use crate::logging as log;
-use crate::node::{NodeContext, Peer, ReplyTo, Response, Target};
+use crate::node::{ClientId, NodeContext, Peer, ReplyTo};
 use crate::time::{Duration, Time};
 use crate::wire::sites::Site;
-use crate::wire::{Body, DecodeError, DecodeOwned, ErrorCode, ErrorText, Json, Quote, Sending, Unwritable};
+use crate::wire::{Body, ErrorCode, ErrorText, Sending, Unwritable, record};
 
 /// Everything that the tasks of a node share.
 pub(super) struct Shared<A> {
-    state: RefCell<A>,
+    pub(super) state: RefCell<A>,
     me: Peer,
     ids: Box<[Box<str>]>,
     nodes: Box<[Peer]>,
@@ -33,12 +34,14 @@ pub(super) struct Shared<A> {
     pub(super) executor: Executor,
     pub(super) slots: Rc<Slots>,
     pub(super) commands: RefCell<Commands>,
+    /// Whether [`AsyncNode::init`](super::AsyncNode::init) is known to be the default, which has nothing to wait for.
+    pub(super) has_default_init: Cell<bool>,
     /// See [`Sending::warned`].
     warned: Cell<Vec<Site>>,
 }
 
 impl<A: Default> Shared<A> {
-    pub(super) fn new(init: &NodeContext<'_, ()>, now: Time, executor: Executor) -> Self {
+    pub(super) fn new<O>(init: &NodeContext<'_, O>, now: Time, executor: Executor) -> Self {
         Self {
             state: RefCell::default(),
             me: init.me,
@@ -49,6 +52,7 @@ impl<A: Default> Shared<A> {
             executor,
             slots: Rc::default(),
             commands: RefCell::default(),
+            has_default_init: Cell::new(false),
             warned: Cell::default(),
         }
     }
@@ -60,15 +64,8 @@ impl<A: Default> Shared<A> {
 /// field `type`. The runtime sets `msg_id` and `in_reply_to`, and leaves out fields with those names. It logs a warning
 /// the first time that a value is lost that way.
 pub struct Context<A> {
-    node: Rc<Shared<A>>,
-    request: Rc<Request>,
-}
-
-/// Whether a call can change anything.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Access {
-    ReadOnly,
-    MayWrite,
+    pub(super) node: Rc<Shared<A>>,
+    pub(super) request: Rc<Request>,
 }
 
 impl<A: 'static> Context<A> {
@@ -101,6 +98,12 @@ impl<A: 'static> Context<A> {
         self.request.from.get()?.peer()
     }
 
+    /// Returns the client that sent the request, or `None` if a node sent it or the task has no request.
+    #[must_use]
+    pub fn client(&self) -> Option<ClientId> {
+        self.request.from.get()?.client()
+    }
+
     /// Returns the node's time, which stands still while a task runs.
     #[must_use]
     pub fn now(&self) -> Time {
@@ -110,15 +113,32 @@ impl<A: 'static> Context<A> {
     /// Passes the node's state to a closure, and returns the closure's result. The closure cannot wait and cannot
     /// return a reference to the state, so no borrow lasts across an `await`.
     ///
+    /// The closure counts as an [effect](Error). Use [`read_state`](Self::read_state) if it changes nothing.
+    ///
     /// # Panics
-    /// Panics if the closure calls `state` again. Pass the state on to the functions that need it.
+    /// Panics within the closure of `state` or `read_state`. Pass the state on to the functions that need it.
     #[track_caller]
     pub fn state<R>(&self, access: impl FnOnce(&mut A) -> R) -> R {
         self.request.add_effect(Location::caller());
         let Ok(mut state) = self.node.state.try_borrow_mut() else {
-            panic!("`state` was called within the closure of `state`; use that closure's argument instead");
+            let outer = if self.node.state.try_borrow().is_ok() { "read_state" } else { "state" };
+            panic!("`state` was called within the closure of `{outer}`; use that closure's argument instead");
         };
         access(&mut state)
+    }
+
+    /// Like [`state`](Self::state), but only reads the state, and so is no [effect](Error). Do not change the state
+    /// through a `Cell` or a lock that you get here, because `?` could then report that nothing has happened.
+    ///
+    /// # Panics
+    /// Panics within the closure of `state`.
+    #[track_caller]
+    pub fn read_state<R>(&self, access: impl FnOnce(&A) -> R) -> R {
+        self.request.last_step.set(Some(Location::caller()));
+        let Ok(state) = self.node.state.try_borrow() else {
+            panic!("`read_state` was called within the closure of `state`; use that closure's argument instead");
+        };
+        access(&state)
     }
 
     /// Replies to the request. The task may go on afterwards. Nothing is sent if the sender expects no reply.
@@ -139,7 +159,7 @@ impl<A: 'static> Context<A> {
     /// Fails if the request already has a reply, or if the task has no request.
     #[track_caller]
     pub fn reply_error(&self, code: ErrorCode, text: &str) -> Result {
-        self.answer(Location::caller(), |bytes| error_body(code, &ErrorText(text), bytes))
+        self.answer(Location::caller(), |bytes| Body::error(code, &ErrorText(text), bytes))
     }
 
     /// Sends a message that expects no reply. It may be lost.
@@ -154,72 +174,6 @@ impl<A: 'static> Context<A> {
         }
     }
 
-    /// Sends a request to a [`Peer`] or a [`Service`](crate::node::Service) once, and returns the future of its reply.
-    ///
-    /// `T` is a struct for the reply's fields, an enum whose variant the reply's `type` selects, or `()` to ignore the
-    /// body. Without a reply, the call fails with [`CallError::Indefinite`] after `timeout`.
-    #[track_caller]
-    pub fn call<T: DecodeOwned>(
-        &self,
-        to: impl Into<Target>,
-        timeout: Duration,
-        body: impl Serialize,
-    ) -> Pending<Result<T, CallError>> {
-        let to = to.into();
-        if let Target::Peer(peer) = to {
-            self.assert_exists(peer);
-        }
-        let sending = self.sending(matches!(to, Target::Peer(_)), None);
-        self.start_call(to, Attempts::One { timeout }, Access::MayWrite, decode_reply, |bytes| {
-            Body::write(&body, sending, bytes)
-        })
-    }
-
-    /// Reads a key from a store such as [`LIN_KV`](kv::LIN_KV). The result is `None` if the key does not exist.
-    ///
-    /// The store's [policy](kv::DEFAULT_POLICY) sets the timeout and the retransmissions, as it does for
-    /// [`write`](Self::write) and [`cas`](Self::cas).
-    #[track_caller]
-    pub fn read<T: DeserializeOwned + 'static>(
-        &self,
-        store: KvClient,
-        key: impl Serialize,
-    ) -> Pending<Result<Option<T>, CallError>> {
-        let attempts = Attempts::Several(Policy { repetition: Repetition::Harmless, ..store.policy });
-        let body = |bytes: &mut _| body_with_key("read", &key, bytes);
-        self.start_call(store.service.into(), attempts, Access::ReadOnly, decode_value, body)
-    }
-
-    /// Writes a value to a key.
-    #[track_caller]
-    pub fn write(&self, store: KvClient, key: impl Serialize, value: impl Serialize) -> Pending<Result<(), CallError>> {
-        let body = |bytes: &mut _| body_with_key("write", &key, bytes)?.field(r#","value":"#, &value, bytes);
-        let decode: Decoder<_> = |response, _| kv::written(response);
-        self.start_call(store.service.into(), Attempts::Several(store.policy), Access::MayWrite, decode, body)
-    }
-
-    /// Sets a key to `to` if its value is `from` or the key does not exist. The result says whether the key was set.
-    /// lww-kv creates no keys this way, so the call fails there if the key is missing.
-    #[track_caller]
-    pub fn cas(
-        &self,
-        store: KvClient,
-        key: impl Serialize,
-        from: impl Serialize,
-        to: impl Serialize,
-    ) -> Pending<Result<bool, CallError>> {
-        let body = |bytes: &mut _| {
-            let body = body_with_key("cas", &key, bytes)?.field(r#","from":"#, &from, bytes)?;
-            body.field(r#","create_if_not_exists":true,"to":"#, &to, bytes)
-        };
-        let decode: Decoder<_> = |response, _| match kv::swapped(response)? {
-            Swap::Done => Ok(true),
-            Swap::Differs => Ok(false),
-            Swap::Absent => Err(CallError::Definite(ErrorCode::KEY_DOES_NOT_EXIST)),
-        };
-        self.start_call(store.service.into(), Attempts::Several(store.policy), Access::MayWrite, decode, body)
-    }
-
     /// Returns a future that is ready after `delay`.
     #[track_caller]
     pub fn sleep(&self, delay: Duration) -> Pending<()> {
@@ -227,6 +181,33 @@ impl<A: 'static> Context<A> {
         let (pending, ticket) = self.node.slots.open(|_, _| (), Location::caller(), None);
         self.node.commands.borrow_mut().list.push(Command::Sleep(delay, ticket));
         pending
+    }
+
+    /// Returns a future that is ready at `deadline`, or without delay if that time has passed.
+    #[track_caller]
+    pub fn sleep_until(&self, deadline: Time) -> Pending<()> {
+        self.sleep(deadline.since(self.now()))
+    }
+
+    /// Waits for any future, and drops it once `limit` has passed since this call.
+    ///
+    /// # Errors
+    /// Fails with the code [`TIMEOUT`](ErrorCode::TIMEOUT) if the future is not ready by then.
+    #[track_caller]
+    pub fn timeout<F: IntoFuture>(
+        &self,
+        limit: Duration,
+        future: F,
+    ) -> impl Future<Output = Result<F::Output>> + use<A, F> {
+        let (mut sleep, error) = (self.sleep(limit), Error::new(ErrorCode::TIMEOUT, "a wait timed out"));
+        async move {
+            let mut future = pin!(future.into_future());
+            let output = poll_fn(|context| match future.as_mut().poll(context) {
+                Poll::Ready(output) => Poll::Ready(Some(output)),
+                Poll::Pending => Pin::new(&mut sleep).poll(context).map(|()| None),
+            });
+            output.await.ok_or(error)
+        }
     }
 
     /// Starts a task, as in `node.spawn(async move |node| { … })`. The new task runs once this one waits or ends.
@@ -275,6 +256,38 @@ impl<A: 'static> Context<A> {
         commands.list.push(Command::PersistSnapshot(state));
     }
 
+    /// Like [`persist`](Self::persist), for a serde value. [`Stored::replay_json`](crate::storage::Stored::replay_json)
+    /// returns the value after a restart.
+    ///
+    /// # Panics
+    /// Panics if the value cannot be written as JSON, has an integer beyond 64 bits, or is nested more than 126 deep.
+    /// The node could not recover its state without the record.
+    #[track_caller]
+    pub fn persist_json(&self, record: impl Serialize) {
+        self.persist_as(Command::Persist, &record);
+    }
+
+    /// Like [`persist_snapshot`](Self::persist_snapshot), for a serde value. The snapshot must have the same type as
+    /// the records, because [`Stored::replay_json`](crate::storage::Stored::replay_json) returns it as the first one.
+    ///
+    /// # Panics
+    /// Panics for the same values as [`persist_json`](Self::persist_json).
+    #[track_caller]
+    pub fn persist_snapshot_json(&self, snapshot: impl Serialize) {
+        self.persist_as(Command::PersistSnapshot, &snapshot);
+    }
+
+    #[track_caller]
+    fn persist_as(&self, command: fn(Range<usize>) -> Command, value: &impl Serialize) {
+        self.request.add_effect(Location::caller());
+        let Commands { list, bytes } = &mut *self.node.commands.borrow_mut();
+        let start = bytes.len();
+        if let Err(why) = record::write(value, bytes) {
+            panic!("the value cannot be stored as JSON: {why}");
+        }
+        list.push(command(start..bytes.len()));
+    }
+
     /// Reports a fact for `gloomers` to check. See [`Outbox::fact`](crate::outbox::Outbox::fact).
     #[track_caller]
     pub fn fact(&self, fact: impl fmt::Display) {
@@ -295,7 +308,7 @@ impl<A: 'static> Context<A> {
         let is_waiting = self.request.is_open();
         if is_waiting {
             let code = error.code(self.request.effects.get() > 0);
-            self.answer(error.site, |bytes| error_body(code, error, bytes)).expect("the sender is waiting");
+            self.answer(error.site, |bytes| Body::error(code, error, bytes)).expect("the sender is waiting");
         }
         if !is_waiting || !error.is_routine() {
             log::warn!("a handler ended with the error {error:?}");
@@ -314,51 +327,20 @@ impl<A: 'static> Context<A> {
         node.requests.recycle(request);
     }
 
-    #[track_caller]
     #[inline]
     fn answer(&self, site: Site, write: impl FnOnce(&mut Vec<u8>) -> Result<Body, Unwritable>) -> Result {
-        let to = self.request.from.get().ok_or("this task has no request to reply to")?;
-        if self.request.is_answered.get() {
-            return Err(Error::from("the request already has a reply"));
-        }
-        let commands = &mut *self.node.commands.borrow_mut();
-        let body = write(&mut commands.bytes)?;
-        commands.list.push(Command::Reply(to, body, site));
-        self.request.is_answered.set(true);
-        Ok(())
+        self.request.answer(&self.node.commands, site, write)
     }
 
     #[track_caller]
     #[inline]
-    fn start_call<T: 'static>(
-        &self,
-        to: Target,
-        attempts: Attempts,
-        access: Access,
-        decode: Decoder<T>,
-        write: impl FnOnce(&mut Vec<u8>) -> Result<Body, Unwritable>,
-    ) -> Pending<T> {
-        let (commands, site) = (&mut *self.node.commands.borrow_mut(), Location::caller());
-        self.request.last_step.set(Some(site));
-        let effect_of = (access == Access::MayWrite).then(|| {
-            self.request.add_effect(site);
-            Rc::clone(&self.request)
-        });
-        let (pending, ticket) = self.node.slots.open(decode, site, effect_of);
-        let body = write(&mut commands.bytes).inspect_err(|why| why.log(site)).ok();
-        commands.list.push(Command::Call(to, attempts, ticket, body, site));
-        pending
-    }
-
-    #[track_caller]
-    #[inline]
-    fn sending(&self, is_for_peer: bool, in_reply_to: Option<i64>) -> Sending<'_> {
+    pub(super) fn sending(&self, is_for_peer: bool, in_reply_to: Option<i64>) -> Sending<'_> {
         Sending { is_for_peer, in_reply_to, site: Location::caller(), warned: &self.node.warned }
     }
 
     /// Panics at the user's line, because the outbox would panic later without naming it.
     #[track_caller]
-    fn assert_exists(&self, peer: Peer) {
+    pub(super) fn assert_exists(&self, peer: Peer) {
         assert!(peer.index() < self.node.nodes.len(), "the cluster has no node with the index {}", peer.index());
     }
 }
@@ -367,34 +349,4 @@ impl<A> fmt::Debug for Context<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Context").field("me", &self.node.me).field("from", &self.request.from).finish_non_exhaustive()
     }
-}
-
-fn error_body(code: ErrorCode, text: &dyn fmt::Display, bytes: &mut Vec<u8>) -> Result<Body, Unwritable> {
-    let body = Body::named("error", bytes).field(r#","code":"#, &code.0, bytes)?;
-    body.field(r#","text":"#, &format_args!("{text}"), bytes)
-}
-
-#[inline]
-fn body_with_key(kind: &'static str, key: &impl Serialize, bytes: &mut Vec<u8>) -> Result<Body, Unwritable> {
-    Body::named(kind, bytes).field(r#","key":"#, key, bytes)
-}
-
-fn decode_reply<T: DecodeOwned>(response: Response<'_>, site: Site) -> Result<T, CallError> {
-    let (kind, body) = kv::success(response)?;
-    T::decode_owned(kind, body).map_err(|why| match why {
-        DecodeError::UnknownType => unexpected::<T>(site, &format!("no variant has the type {}", Quote::of(kind))),
-        DecodeError::Malformed(why) => unexpected::<T>(site, &why),
-    })
-}
-
-fn decode_value<T: DeserializeOwned>(response: Response<'_>, site: Site) -> Result<Option<T>, CallError> {
-    let value = kv::found::<Json<'_>>(response)?;
-    value.map(|value| value.to().map_err(|why| unexpected::<T>(site, &why.to_string()))).transpose()
-}
-
-/// Logs why a reply could not be decoded, because [`CallError`] has no room for the reason.
-#[cold]
-fn unexpected<T>(site: Site, why: &str) -> CallError {
-    log::warn!("the call at {site} got a reply that is not a valid {}: {}", type_name::<T>(), ErrorText(why));
-    CallError::Unexpected
 }

@@ -7,14 +7,23 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use super::commands::Ticket;
+use super::arrivals::{Arrivals, SpareArrivals};
+use super::commands::{Commands, Ticket};
 use super::pool::Pool;
 use super::request::Request;
 use crate::node::Response;
 use crate::wire::sites::Site;
 
-/// Converts the response to the call that was made at a site, while the input line is still borrowed.
-pub(super) type Decoder<T> = fn(Response<'_>, Site) -> T;
+/// Converts the response to a call, while the input line is still borrowed.
+pub(super) type Decoder<T> = fn(Response<'_>, &Caller<'_>) -> T;
+
+/// The origin of a call, as its [`Decoder`] sees it.
+pub(super) struct Caller<'a> {
+    pub(super) site: Site,
+    /// The request for which the call was made, unless the call only reads.
+    pub(super) request: Option<&'a Request>,
+    pub(super) commands: &'a RefCell<Commands>,
+}
 
 struct Slot<T> {
     ticket: Ticket,
@@ -25,6 +34,8 @@ struct Slot<T> {
     /// The request that counts this call as a possible effect.
     effect_of: Option<Rc<Request>>,
     waker: Option<Waker>,
+    /// The list in which the call announces its result to a quorum, and the call's index in that quorum.
+    quorum: Option<(Rc<Arrivals>, usize)>,
     result: Option<T>,
 }
 
@@ -32,7 +43,7 @@ struct Slot<T> {
 trait AnySlot: Any {
     fn is_open(&self, ticket: Ticket) -> bool;
     fn on_sent(&self, ticket: Ticket, call: i64) -> bool;
-    fn complete(&self, ticket: Ticket, response: &Response<'_>) -> Option<Waker>;
+    fn complete(&self, ticket: Ticket, response: &Response<'_>, commands: &RefCell<Commands>) -> Option<Waker>;
 }
 
 impl<T: 'static> AnySlot for RefCell<Slot<T>> {
@@ -48,17 +59,22 @@ impl<T: 'static> AnySlot for RefCell<Slot<T>> {
         is_open
     }
 
-    fn complete(&self, ticket: Ticket, response: &Response<'_>) -> Option<Waker> {
-        let mut slot = self.is_open(ticket).then(|| self.borrow_mut())?;
+    fn complete(&self, ticket: Ticket, response: &Response<'_>, commands: &RefCell<Commands>) -> Option<Waker> {
+        let slot = &mut *self.is_open(ticket).then(|| self.borrow_mut())?;
         assert!(slot.result.is_none(), "a call completes only once");
         slot.call = None;
-        slot.result = Some((slot.decode)(*response, slot.site));
-        if let Some(request) = slot.effect_of.take()
+        let request = slot.effect_of.as_deref();
+        if let Some(request) = request
             && matches!(response, Response::Error { code, .. } if code.is_definite())
         {
             request.effects.update(|count| count - 1);
         }
-        slot.waker.take()
+        slot.result = Some((slot.decode)(*response, &Caller { site: slot.site, request, commands }));
+        slot.effect_of = None;
+        match &slot.quorum {
+            None => slot.waker.take(),
+            Some((arrivals, index)) => arrivals.push(*index),
+        }
     }
 }
 
@@ -68,6 +84,7 @@ pub(super) struct Slots {
     pool: RefCell<Pool<dyn AnySlot>>,
     /// The IDs of dropped calls that the outbox still has to forget.
     dropped_calls: RefCell<Vec<i64>>,
+    spare_arrivals: Rc<SpareArrivals>,
 }
 
 impl Slots {
@@ -81,7 +98,8 @@ impl Slots {
     ) -> (Pending<T>, Ticket) {
         let slot: Rc<dyn Any> = self.pool.borrow_mut().acquire::<T>(|slot| {
             let ticket = Ticket { slot, generation: 0 };
-            Rc::new(RefCell::new(Slot { ticket, decode, site, call: None, effect_of: None, waker: None, result: None }))
+            let (call, effect_of, waker, quorum, result) = Default::default();
+            Rc::new(RefCell::new(Slot { ticket, decode, site, call, effect_of, waker, quorum, result }))
         });
         let slot = slot.downcast::<RefCell<Slot<T>>>().expect("the pool is sorted by type");
         let ticket = {
@@ -109,8 +127,8 @@ impl Slots {
 
     /// Stores a result and wakes the task that waits for it, unless the future has been dropped.
     #[inline]
-    pub(super) fn complete(&self, ticket: Ticket, response: Response<'_>) {
-        let waker = self.pool.borrow().get(ticket.slot).complete(ticket, &response);
+    pub(super) fn complete(&self, ticket: Ticket, response: Response<'_>, commands: &RefCell<Commands>) {
+        let waker = self.pool.borrow().get(ticket.slot).complete(ticket, &response, commands);
         if let Some(waker) = waker {
             waker.wake();
         }
@@ -132,17 +150,24 @@ pub struct Pending<T> {
 }
 
 impl<T> Pending<T> {
-    /// Like `poll`, but leaves the result in place unless `read` takes it.
-    #[inline]
-    pub(super) fn poll_with<R>(&self, waker: &Waker, read: impl FnOnce(&mut Option<T>) -> Option<R>) -> Poll<R> {
+    /// Returns the node's unused lists for quorums.
+    pub(super) fn spare_arrivals(&self) -> &Rc<SpareArrivals> {
+        &self.slots.spare_arrivals
+    }
+
+    /// Has `index` appended to `arrivals` once the result is there, which may be now.
+    pub(super) fn announce_in(&self, arrivals: &Rc<Arrivals>, index: usize) {
         let mut slot = self.slot.borrow_mut();
-        if let Some(result) = read(&mut slot.result) {
-            return Poll::Ready(result);
+        if slot.result.is_some() {
+            arrivals.push(index);
+        } else {
+            slot.quorum = Some((Rc::clone(arrivals), index));
         }
-        if !slot.waker.as_ref().is_some_and(|known| known.will_wake(waker)) {
-            slot.waker = Some(waker.clone());
-        }
-        Poll::Pending
+    }
+
+    /// Passes the result to a closure, and leaves it in place. The result must have arrived.
+    pub(super) fn inspect<R>(&self, read: impl FnOnce(&T) -> R) -> R {
+        read(self.slot.borrow().result.as_ref().expect("the result has arrived"))
     }
 
     /// Returns the result if it has arrived.
@@ -156,7 +181,14 @@ impl<T> Future for Pending<T> {
 
     #[inline]
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
-        self.poll_with(context.waker(), Option::take)
+        let mut slot = self.slot.borrow_mut();
+        if let Some(result) = slot.result.take() {
+            return Poll::Ready(result);
+        }
+        if !slot.waker.as_ref().is_some_and(|known| known.will_wake(context.waker())) {
+            slot.waker = Some(context.waker().clone());
+        }
+        Poll::Pending
     }
 }
 
@@ -164,7 +196,7 @@ impl<T> Drop for Pending<T> {
     fn drop(&mut self) {
         let slot = &mut *self.slot.borrow_mut();
         slot.ticket.generation += 1;
-        (slot.effect_of, slot.waker, slot.result) = (None, None, None);
+        (slot.effect_of, slot.waker, slot.quorum, slot.result) = (None, None, None, None);
         if let Some(call) = slot.call.take() {
             self.slots.dropped_calls.borrow_mut().push(call);
         }

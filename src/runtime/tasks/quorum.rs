@@ -1,10 +1,12 @@
 //! Waits for several calls without allocating, which `join_all` and `FuturesUnordered` cannot do.
 
+use std::fmt;
 use std::future::poll_fn;
-use std::task::{Poll, Waker, ready};
+use std::task::{Poll, Waker};
 
 use smallvec::SmallVec;
 
+use super::arrivals::Lease;
 use super::pending::Pending;
 use crate::kv::CallError;
 use crate::wire::ErrorCode;
@@ -12,13 +14,11 @@ use crate::wire::ErrorCode;
 /// The number of calls that need no allocation. The largest challenge has 25 nodes.
 const INLINE_CALLS: usize = 32;
 
-type Call<T> = Pending<Result<T, CallError>>;
-
 /// Waits until `count` calls have succeeded, and returns `count` replies in the order of their calls. The other calls
 /// are dropped.
 ///
 /// A `count` of 1 waits for the first success, and the number of calls waits for all. Up to 32 calls need no
-/// allocation.
+/// allocation. To count only some replies, or to learn who sent them, use [`quorum_where`].
 ///
 /// # Errors
 /// Fails as soon as too few calls are left. The error is definite only if no call can have taken effect.
@@ -26,50 +26,124 @@ pub fn quorum<T, I: IntoIterator<Item = Pending<Result<T, CallError>>>>(
     count: usize,
     calls: I,
 ) -> impl Future<Output = Result<Replies<T>, CallError>> {
-    let mut calls: SmallVec<[Call<T>; INLINE_CALLS]> = calls.into_iter().collect();
-    poll_fn(move |context| {
-        ready!(tally(count, &calls, context.waker()))?;
-        calls.retain(|call| outcome(call, context.waker()) == Poll::Ready(Ok(())));
-        calls.truncate(count);
-        Poll::Ready(Ok(Replies(std::mem::take(&mut calls).into_iter())))
-    })
+    let mut quorum = Quorum::new(count, calls.into_iter().map(|call| ((), call)));
+    poll_fn(move |context| quorum.poll(context.waker(), &mut |(), _| true).map_ok(Replies))
+}
+
+/// Like [`quorum`], but counts only the replies for which `accept` returns `true`.
+///
+/// Each call comes with a label, usually its peer, which is returned with its reply. `accept` sees each reply once, in
+/// the order of arrival, and may use the node's state.
+///
+/// # Errors
+/// Fails as soon as too few calls are left. A reply that was not accepted makes the error
+/// [indefinite](CallError::Indefinite), because its request was executed.
+pub fn quorum_where<L, T>(
+    count: usize,
+    calls: impl IntoIterator<Item = (L, Pending<Result<T, CallError>>)>,
+    mut accept: impl FnMut(&L, &T) -> bool,
+) -> impl Future<Output = Result<impl Iterator<Item = (L, T)>, CallError>> {
+    let mut quorum = Quorum::new(count, calls);
+    poll_fn(move |context| quorum.poll(context.waker(), &mut accept))
 }
 
 /// An iterator over the replies of a [`quorum`].
-#[derive(Debug)]
-pub struct Replies<T>(smallvec::IntoIter<[Call<T>; INLINE_CALLS]>);
+pub struct Replies<T>(Accepted<(), T>);
 
 impl<T> Iterator for Replies<T> {
     type Item = T;
 
     fn next(&mut self) -> Option<T> {
-        Some(self.0.next()?.into_result().and_then(Result::ok).expect("the call has succeeded"))
+        Some(self.0.next()?.1)
     }
 }
 
-fn outcome<T>(call: &Call<T>, waker: &Waker) -> Poll<Result<(), CallError>> {
-    call.poll_with(waker, |result| Some(result.as_ref()?.as_ref().map(drop).map_err(|error| *error)))
+impl<T> fmt::Debug for Replies<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Replies").field("len", &self.0.0.len()).finish()
+    }
 }
 
-fn tally<T>(count: usize, calls: &[Call<T>], waker: &Waker) -> Poll<Result<(), CallError>> {
-    let (mut succeeded, mut pending, mut refused) = (0, 0, 0);
-    let (mut refusal, mut failure) = (ErrorCode::TEMPORARILY_UNAVAILABLE, CallError::Indefinite);
-    for call in calls {
-        match outcome(call, waker) {
-            Poll::Pending => pending += 1,
-            Poll::Ready(Ok(())) => succeeded += 1,
-            Poll::Ready(Err(CallError::Definite(code))) => (refused, refusal) = (refused + 1, code),
-            Poll::Ready(Err(CallError::Unexpected)) => failure = CallError::Unexpected,
-            Poll::Ready(Err(CallError::Indefinite)) => {}
+struct Member<L, T> {
+    label: L,
+    call: Pending<Result<T, CallError>>,
+    is_accepted: bool,
+}
+
+/// An iterator over the accepted replies and their labels.
+struct Accepted<L, T>(smallvec::IntoIter<[Member<L, T>; INLINE_CALLS]>);
+
+impl<L, T> Iterator for Accepted<L, T> {
+    type Item = (L, T);
+
+    fn next(&mut self) -> Option<(L, T)> {
+        let Member { label, call, .. } = self.0.next()?;
+        Some((label, call.into_result().and_then(Result::ok).expect("the call has succeeded")))
+    }
+}
+
+struct Quorum<L, T> {
+    members: SmallVec<[Member<L, T>; INLINE_CALLS]>,
+    /// `None` if there are no calls. This field comes after `members`, so that it is dropped after them.
+    arrivals: Option<Lease>,
+    needed: usize,
+    pending: usize,
+    accepted: usize,
+    /// The number of calls that have failed with a definite error.
+    refused: usize,
+    /// The highest index of such a call, and its code.
+    refusal: (usize, ErrorCode),
+    /// The error to return unless all calls were refused.
+    failure: CallError,
+}
+
+impl<L, T> Quorum<L, T> {
+    fn new(needed: usize, calls: impl IntoIterator<Item = (L, Pending<Result<T, CallError>>)>) -> Self {
+        let members: SmallVec<[_; INLINE_CALLS]> =
+            calls.into_iter().map(|(label, call)| Member { label, call, is_accepted: false }).collect();
+        let arrivals = members.first().map(|member| Lease::new(member.call.spare_arrivals()));
+        if let Some(arrivals) = &arrivals {
+            members.iter().enumerate().for_each(|(index, member)| member.call.announce_in(arrivals, index));
+        }
+        let (refusal, failure) = ((0, ErrorCode::TEMPORARILY_UNAVAILABLE), CallError::Indefinite);
+        Self { pending: members.len(), members, arrivals, needed, accepted: 0, refused: 0, refusal, failure }
+    }
+
+    fn poll(
+        &mut self,
+        waker: &Waker,
+        accept: &mut impl FnMut(&L, &T) -> bool,
+    ) -> Poll<Result<Accepted<L, T>, CallError>> {
+        while let Some(index) = self.arrivals.as_ref().and_then(|arrivals| arrivals.pop(waker)) {
+            self.count(index, accept);
+        }
+        if self.accepted >= self.needed {
+            self.members.retain(|member| member.is_accepted);
+            self.members.truncate(self.needed);
+            Poll::Ready(Ok(Accepted(std::mem::take(&mut self.members).into_iter())))
+        } else if self.accepted + self.pending >= self.needed {
+            Poll::Pending
+        } else if self.refused == self.members.len() {
+            Poll::Ready(Err(CallError::Definite(self.refusal.1)))
+        } else {
+            Poll::Ready(Err(self.failure))
         }
     }
-    if succeeded >= count {
-        Poll::Ready(Ok(()))
-    } else if succeeded + pending >= count {
-        Poll::Pending
-    } else if refused == calls.len() {
-        Poll::Ready(Err(CallError::Definite(refusal)))
-    } else {
-        Poll::Ready(Err(failure))
+
+    /// Counts the outcome of a call that has completed.
+    fn count(&mut self, index: usize, accept: &mut impl FnMut(&L, &T) -> bool) {
+        let Member { label, call, is_accepted } = &mut self.members[index];
+        self.pending -= 1;
+        match call.inspect(|result| result.as_ref().map(|reply| accept(label, reply)).map_err(|error| *error)) {
+            Ok(true) => (*is_accepted, self.accepted) = (true, self.accepted + 1),
+            Ok(false) | Err(CallError::Indefinite) => {}
+            Err(CallError::Unexpected) => self.failure = CallError::Unexpected,
+            Err(CallError::Definite(code)) => {
+                self.refused += 1;
+                if index >= self.refusal.0 {
+                    self.refusal = (index, code);
+                }
+            }
+        }
     }
 }

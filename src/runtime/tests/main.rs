@@ -27,3 +27,4 @@ mod serde_bodies;
 #[path = "../../../tests/skip.rs"]
 mod skip;
 mod tasks;
+mod test_node;

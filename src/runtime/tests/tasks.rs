@@ -2,14 +2,18 @@
 
 mod calls;
 mod errors;
+mod forwarding;
+mod records;
 mod resources;
 mod schedules;
 mod scheduling;
+mod startup;
 
 use std::cell::RefCell;
 use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
+use gossip_gloomers::logging::listener;
 use gossip_gloomers::node::Peer;
 use gossip_gloomers::tasks::{Async, AsyncNode, Context, Result};
 use serde::{Deserialize, Serialize};
@@ -88,6 +92,15 @@ fn run(script: impl AsyncFnOnce(&Context<Scripted>) -> Result + 'static) -> (Tes
     let mut host = TestNode::started();
     let sent = host.run(script);
     (host, sent)
+}
+
+/// Returns the messages that the runtime logs while `action` runs.
+fn logged(action: impl FnOnce()) -> Vec<String> {
+    thread_local!(static LOG: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) });
+    let previous = listener::replace(Some(|_, text| LOG.with_borrow_mut(|log| log.push(text.to_string()))));
+    action();
+    assert!(listener::replace(previous).is_some());
+    LOG.take()
 }
 
 fn success(value: impl Serialize) -> Value {

@@ -44,13 +44,13 @@ impl Limits {
         if fits || self.is_in_key || !self.is_for_peer {
             return Ok(());
         }
-        Err(Error::other("an integer for a peer must fit in 64 bits; send a larger one as a string"))
+        Err(Error::other("an integer for a peer or a record must fit in 64 bits; use a string for a larger one"))
     }
 }
 
 #[cold]
 fn too_deep() -> Error {
-    Error::other(format!("a field for a peer may be nested {MAX_FIELD_DEPTH} deep"))
+    Error::other(format!("a field for a peer or a record may be nested {MAX_FIELD_DEPTH} deep"))
 }
 
 impl Formatter for Limits {

@@ -7,13 +7,16 @@
 //! data, so a value that does not arrive is reported.
 
 use std::cell::Cell;
+use std::fmt::Display;
 use std::ops::Range;
 
 use serde::Serialize;
 use serde::ser::{self, Error as _, Impossible, Serializer as _};
 
+use super::ErrorCode;
+use super::json::Json;
 use super::limits::Limits;
-use super::scalars::write_text;
+use super::scalars::{write_str, write_text};
 use super::serialize::serialize;
 use super::sites::Site;
 use super::writer::{Encode, Unwritable};
@@ -74,6 +77,28 @@ impl Body {
     #[inline]
     pub(crate) const fn named(kind: &'static str, buffer: &[u8]) -> Self {
         Self { kind: Kind::Named(kind), fields: buffer.len()..buffer.len() }
+    }
+
+    /// Appends the body of an error reply.
+    pub(crate) fn error(code: ErrorCode, text: &dyn Display, out: &mut Vec<u8>) -> Result<Self, Unwritable> {
+        let body = Self::named("error", out).field(r#","code":"#, &code.0, out)?;
+        body.field(r#","text":"#, &format_args!("{text}"), out)
+    }
+
+    /// Appends a body that was received, without the IDs of its message.
+    pub(crate) fn copy(kind: &str, body: Json<'_>, out: &mut Vec<u8>) -> Self {
+        let start = out.len();
+        out.extend_from_slice(kind.as_bytes());
+        let fields = out.len();
+        for (key, value) in body.entries().into_iter().flatten() {
+            if !matches!(key, "type" | "msg_id" | "in_reply_to") {
+                out.push(b',');
+                write_str(out, key);
+                out.push(b':');
+                value.write(out);
+            }
+        }
+        Self { kind: Kind::Written(start..fields), fields: fields..out.len() }
     }
 
     /// Appends a field. `key` must include the surrounding punctuation, as in `,"value":`.

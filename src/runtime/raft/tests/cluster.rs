@@ -78,7 +78,8 @@ impl Envelope {
 /// Returns a client address whose message ID is the index of the operation.
 pub(super) fn client(number: usize) -> ReplyTo {
     let msg_id = i64::try_from(number).ok();
-    ReplyTo { sender: Addressee::Client { len: 0, id: [0; 30] }, msg_id, received: Time::ZERO }
+    let client = crate::node::ClientId::new("").expect("the ID is short");
+    ReplyTo { sender: Addressee::Client(client), msg_id, received: Time::ZERO }
 }
 
 /// Hooks that inject a bug into a replica.

@@ -1,9 +1,9 @@
 //! Calls, quorums, storage and facts.
 
 use gossip_gloomers::engine::{Engine, EngineConfig, StateMachine as _};
-use gossip_gloomers::kv::{CallError, LIN_KV};
+use gossip_gloomers::kv::{CallError, IfMissing, LIN_KV, Policy};
 use gossip_gloomers::storage::{MemoryLog, Stored};
-use gossip_gloomers::tasks::quorum;
+use gossip_gloomers::tasks::{quorum, quorum_where};
 use serde_json::json;
 
 use super::{Message, SECOND, TestNode, done, failure, n1, reply, run, success, value};
@@ -37,6 +37,33 @@ fn a_missing_key_and_a_lost_race_are_results_rather_than_errors() {
     assert_eq!(json!(fields), json!([["k", 1], 2, [3], true]));
     assert_eq!(host.respond(&sent[1], failure(22)), []);
     assert_eq!(value(&host.respond(&sent[0], failure(20))), json!([null, false]));
+}
+
+#[test]
+fn a_cas_can_fail_on_a_missing_key() {
+    for (response, expected) in [(failure(20), "Absent"), (failure(22), "Differs"), (json!({"type": "cas_ok"}), "Done")]
+    {
+        let (mut host, sent) = run(async |node| {
+            node.reply(done(format!("{:?}", node.cas_with(LIN_KV, "k", 1, 2, IfMissing::Fail).await?)))
+        });
+        assert_eq!((sent[0].integer("to"), sent[0].body.get("create_if_not_exists")), (Some(2), None));
+        assert_eq!(value(&host.respond(&sent[0], response)), expected);
+    }
+}
+
+#[test]
+fn a_call_with_retry_backs_off_and_accepts_a_late_reply_to_its_first_attempt() {
+    let (mut host, sent) = run(async |node| {
+        node.reply(done(0))?;
+        let Number { value } = node.call_with_retry(n1(), Policy::FOREVER, Message::Ping).await?;
+        node.state(|state| state.0.push(value));
+        Ok(())
+    });
+    let attempts = host.advance(600 * SECOND);
+    assert!((100..=302).contains(&attempts.len()), "{} attempts, with pauses of 2 to 6 s", attempts.len());
+    assert!(attempts.iter().all(|attempt| *attempt == sent[1]));
+    host.respond(&sent[1], success(4));
+    assert_eq!((host.advance(60 * SECOND), value(&host.ping())), (vec![], json!([4])));
 }
 
 #[test]
@@ -74,6 +101,41 @@ fn a_quorum_ends_as_soon_as_its_outcome_is_known() {
         assert_eq!(value(&last), expected, "{count} of {responses:?}");
         assert!(host.is_idle());
     }
+}
+
+#[test]
+fn a_quorum_counts_only_accepted_replies_and_names_their_senders() {
+    for (responses, seen, expected) in [
+        ([(2, success(8)), (1, success(7)), (0, success(6))], [8, 7, 6], r#"Ok(["n0=6", "n2=8"])"#),
+        ([(0, success(6)), (2, success(9)), (1, success(7))], [6, 9, 7], "Err(Indefinite)"),
+    ] {
+        let (mut host, calls) = run(async |node| {
+            let calls = node.nodes().iter().map(|&peer| (peer, node.call(peer, SECOND, Message::Ping)));
+            let replies = quorum_where(2, calls, |_, Number { value }| {
+                node.state(|state| state.0.push(*value));
+                value % 2 == 0
+            });
+            let named = replies.await.map(|replies| replies.map(|(peer, reply)| format!("{peer}={}", reply.value)));
+            node.reply(done(format!("{:?}", named.map(Vec::from_iter))))
+        });
+        let sent: Vec<_> = responses.iter().flat_map(|(call, body)| host.respond(&calls[*call], body)).collect();
+        assert_eq!((value(&sent), value(&host.ping())), (json!(expected), json!(seen)));
+    }
+}
+
+#[test]
+fn a_quorum_counts_earlier_replies_and_none_of_a_dropped_quorum() {
+    let (mut host, calls) = run(async |node| {
+        let [early, dropped, late] = [0; 3].map(|_| node.call::<Number>(n1(), SECOND, Message::Ping));
+        let abandoned = quorum(1, [dropped]);
+        node.sleep(SECOND / 10).await;
+        drop(abandoned);
+        node.reply(done(quorum(2, [late, early]).await?.map(|reply| reply.value).collect::<Vec<_>>()))
+    });
+    host.respond(&calls[0], success(0));
+    host.respond(&calls[1], success(1));
+    assert_eq!(host.advance(SECOND / 10), []);
+    assert_eq!(value(&host.respond(&calls[2], success(2))), json!([2, 0]));
 }
 
 #[test]

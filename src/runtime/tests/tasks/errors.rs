@@ -6,7 +6,7 @@ use gossip_gloomers::tasks::{Async, AsyncNode, Context, Error, Result};
 use gossip_gloomers::wire::ErrorCode;
 use serde_json::json;
 
-use super::{Message, SECOND, Scripted, done, failure, n1, reply, run, success, value};
+use super::{Message, SECOND, Scripted, done, failure, logged, n1, reply, run, success, value};
 use crate::host::Host;
 
 const CONFLICT: CallError = CallError::Definite(ErrorCode::TXN_CONFLICT);
@@ -31,7 +31,10 @@ fn a_definite_error_is_not_passed_on_after_a_possible_effect() {
         reply(&sent).code()
     };
     assert_eq!(code_after(|node| drop((node.read::<u32>(LIN_KV, 1), node.sleep(SECOND)))), Some(30));
+    assert_eq!(code_after(|node| node.read_state(|_| ())), Some(30));
     assert_eq!(code_after(|node| node.state(|state| state.0.push(1))), Some(13));
+    assert_eq!(code_after(|node| node.persist_json(1)), Some(13));
+    assert_eq!(code_after(|node| drop(node.forward(n1(), SECOND, Message::Ping))), Some(13));
     assert_eq!(code_after(|node| node.send(n1(), Message::Ping)), Some(13));
     assert_eq!(code_after(|node| node.persist(b"1")), Some(13));
     assert_eq!(code_after(|node| node.persist_snapshot(b"1")), Some(13));
@@ -56,6 +59,28 @@ fn an_earlier_call_is_an_effect_unless_it_failed_definitely() {
 fn an_explicit_error_keeps_its_code() {
     let (_, sent) = run(async |node| node.state(|_| node.reply_error(ErrorCode::KEY_DOES_NOT_EXIST, "no \"key\"")));
     assert_eq!((reply(&sent).code(), &reply(&sent).body["text"]), (Some(20), &json!("no \"key\"")));
+}
+
+#[test]
+fn a_chosen_code_is_sent_unless_it_would_deny_a_possible_effect() {
+    let missing = ErrorCode::KEY_DOES_NOT_EXIST;
+    for (has_effect, error, code, text, warnings) in [
+        (false, Error::new(missing, "no key"), 20, "no key", 0),
+        (true, Error::new(missing, "no key"), 13, "no key", 1),
+        (true, Error::new(ErrorCode(1001), format!("no key {}", 7)), 1001, "no key 7", 0),
+        (false, missing.into(), 20, "error 20", 0),
+        (true, missing.into(), 13, "error 20", 1),
+        (true, Error::refusal(missing, "no key"), 20, "no key", 0),
+    ] {
+        let log = logged(|| {
+            let (_, sent) = run(async move |node| {
+                has_effect.then(|| node.state(|_| ()));
+                Err(error)
+            });
+            assert_eq!((reply(&sent).code(), &reply(&sent).body["text"]), (Some(code), &json!(text)));
+        });
+        assert!(log.len() == warnings && log.iter().all(|line| line.contains("`Error::refusal`")), "{log:?}");
+    }
 }
 
 #[test]
@@ -87,6 +112,12 @@ fn the_error_of_a_spawned_task_is_the_reply_only_if_no_other_task_can_reply() {
 #[should_panic(expected = "`state` was called within the closure of `state`")]
 fn nested_access_to_the_state_is_explained() {
     run(async |node| node.state(|_| node.state(|_| Ok(()))));
+}
+
+#[test]
+#[should_panic(expected = "`state` was called within the closure of `read_state`")]
+fn changing_the_state_while_it_is_read_is_explained() {
+    run(async |node| node.read_state(|_| node.read_state(|_| node.state(|_| Ok(())))));
 }
 
 #[test]

@@ -3,8 +3,7 @@
 use std::io::Write as _;
 use std::rc::Rc;
 
-use gossip_gloomers::kv::SEQ_KV;
-use gossip_gloomers::tasks::{Async, AsyncNode, Context, Result, quorum};
+use gossip_gloomers::prelude::*;
 
 use super::{Message, SECOND, n1, run};
 use crate::allocations::{allocations, heap_size};
@@ -53,6 +52,50 @@ fn a_warm_node_allocates_nothing_for_requests_calls_sleeps_tasks_and_errors() {
     };
     (0..500).for_each(&mut request);
     assert_eq!(allocations(|| (0..500).for_each(request)), 0);
+}
+
+/// A node that uses the methods that [`Busy`] leaves out, with five calls for each request.
+#[derive(Default)]
+struct Proxy(bool);
+
+impl AsyncNode for Proxy {
+    type Request = Message;
+
+    async fn handle(node: &Context<Self>, _: Message) -> Result {
+        node.persist_json((node.client(), node.read_state(|proxy| proxy.0)));
+        let calls = node.others().map(|peer| (peer, node.call_with_retry::<()>(peer, Policy::FOREVER, Message::Ping)));
+        assert_eq!(quorum_where(2, calls, |peer, ()| *peer != n1()).await?.count(), 2);
+        node.timeout(SECOND, node.cas_with(SEQ_KV, 1, 2, 3, IfMissing::Fail)).await??;
+        let forwarded = node.forward(n1(), SECOND, Message::Ping);
+        if node.state(|Proxy(fails)| std::mem::replace(fails, !*fails)) {
+            return Err(Error::refusal(ErrorCode::ABORT, "aborted"));
+        }
+        node.sleep_until(node.now()).await;
+        forwarded.await
+    }
+}
+
+#[test]
+fn a_warm_node_allocates_nothing_to_forward_retry_vote_time_out_store_or_refuse() {
+    let mut node = BareNode::<Async<Proxy>>::with_options(());
+    node.feed(bare_node::init(0, 4).as_bytes());
+    let (mut lines, mut ids) = (Vec::new(), EPOCH..);
+    let mut request = |number: usize| {
+        node.feed(br#"{"src":"c1","dest":"n0","body":{"type":"run","msg_id":1}}"#);
+        let last = [r#""type":"read_ok","value":[1]"#, r#""type":"error","code":0,"text":"late""#][number / 2 % 2];
+        for (call, id) in (0..5).zip(&mut ids) {
+            let body = if call < 4 { r#""type":"cas_ok""# } else { last };
+            writeln!(lines, r#"{{"src":"n1","dest":"n0","body":{{{body},"in_reply_to":{id}}}}}"#).expect("a Vec");
+        }
+        node.feed(&lines);
+        node.advance(SECOND / 100, |_| {});
+        let reply = [r#""value":[1]}"#, "aborted", "late", "aborted"][number % 4];
+        assert!(memchr::memmem::find(node.output(), reply.as_bytes()).is_some());
+        node.output().clear();
+        lines.clear();
+    };
+    (0..2000).for_each(&mut request);
+    assert_eq!(allocations(|| (0..2000).for_each(request)), 0);
 }
 
 #[test]

@@ -55,6 +55,42 @@ fn the_channels_and_locks_of_futures_wake_tasks() {
 }
 
 #[test]
+fn the_lock_of_the_guide_is_fair_to_a_task_that_waits() {
+    let (mut host, _) = run(async |node| {
+        let lock = Rc::new(tokio::sync::Mutex::new(()));
+        for (number, lock) in (1..=3).zip(std::iter::repeat(lock)) {
+            node.spawn(async move |node| {
+                for _ in 0..2 {
+                    let _guard = lock.lock().await;
+                    node.state(|state| state.0.push(number));
+                    node.sleep(MILLISECOND).await;
+                }
+                Ok(())
+            })?;
+        }
+        node.reply(done(0))
+    });
+    host.advance(SECOND);
+    assert_eq!(value(&host.ping()), json!([1, 2, 3, 1, 2, 3]));
+}
+
+#[test]
+fn a_timeout_returns_the_output_or_drops_the_future() {
+    let (mut host, _) = run(async |node| {
+        let start = node.now();
+        node.timeout(2 * SECOND, node.sleep_until(start + SECOND)).await?;
+        node.sleep_until(start).await;
+        assert_eq!((node.now(), node.timeout(Duration::ZERO, async { 7 }).await?), (start + SECOND, 7));
+        let (sender, receiver) = oneshot::channel::<()>();
+        let result = node.timeout(SECOND, receiver).await;
+        assert!(sender.is_canceled());
+        Ok(result??)
+    });
+    assert_eq!(host.advance(1999 * MILLISECOND), []);
+    assert!(host.advance(MILLISECOND)[0].code() == Some(0) && host.is_idle());
+}
+
+#[test]
 fn the_combinators_of_futures_work() {
     let (mut host, _) = run(async |node| {
         let after = async |delay| {

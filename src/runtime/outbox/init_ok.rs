@@ -1,0 +1,48 @@
+//! The reply to `init`, which a node can postpone until it is ready.
+
+use super::Outbox;
+use crate::node::{Node, ReplyTo};
+use crate::wire::ErrorCode;
+
+/// The `init` request that has no reply yet.
+#[derive(Debug)]
+pub(super) struct OpenInit {
+    from: ReplyTo,
+    is_deferred: bool,
+}
+
+impl<N: Node> Outbox<N> {
+    /// Creates the node with `start`, and replies to `init` unless the node has [deferred](Self::defer_init_ok) that.
+    pub(crate) fn answer_init(&mut self, from: ReplyTo, start: impl FnOnce(&mut Self) -> N) -> N {
+        self.open_init = Some(OpenInit { from, is_deferred: false });
+        self.output.unanswered.before_handler(&from);
+        let node = start(self);
+        if self.open_init.as_ref().is_some_and(|init| !init.is_deferred) {
+            self.send_init_ok();
+        }
+        self.output.unanswered.after_handler(&from);
+        node
+    }
+
+    /// Replies to an `init` that comes after the first one.
+    #[cold]
+    pub(crate) fn answer_repeated_init(&mut self, from: ReplyTo) {
+        if self.open_init.is_some() {
+            self.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, "the node is still handling its first init");
+        } else {
+            self.output.reply_even_if_late(from, "init_ok").end();
+        }
+    }
+
+    /// Leaves it to the node to call [`send_init_ok`](Self::send_init_ok). Call this in [`Node::start`].
+    pub(crate) fn defer_init_ok(&mut self) {
+        self.open_init.iter_mut().for_each(|init| init.is_deferred = true);
+    }
+
+    /// Sends `init_ok`, unless it has been sent.
+    pub(crate) fn send_init_ok(&mut self) {
+        if let Some(OpenInit { from, .. }) = self.open_init.take() {
+            self.output.reply_even_if_late(from, "init_ok").end();
+        }
+    }
+}

@@ -1,0 +1,21 @@
+//! Everything that a usual [async node](crate::tasks) needs, for `use gossip_gloomers::prelude::*`.
+//!
+//! The derive macros `Serialize` and `Deserialize` need `serde` among your own dependencies.
+
+#[doc(no_inline)]
+pub use std::process::ExitCode;
+#[doc(no_inline)]
+pub use std::time::Duration;
+
+#[doc(no_inline)]
+pub use serde::{Deserialize, Serialize};
+
+#[doc(no_inline)]
+pub use crate::{
+    event_loop,
+    kv::{CallError, IfMissing, LIN_KV, LWW_KV, Policy, Repetition, SEQ_KV, Swap},
+    node::{ClientId, NodeContext, Options, Peer, Service},
+    tasks::{self, Async, AsyncNode, Context, Error, Result, quorum, quorum_where},
+    time::Time,
+    wire::ErrorCode,
+};

@@ -1,0 +1,225 @@
+//! The methods of [`Context`] that call a peer or a service, and the decoders of their responses.
+
+use std::any::type_name;
+use std::panic::Location;
+use std::rc::Rc;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::commands::{Attempts, Command};
+use super::error::{Error, Result};
+use super::handle::Context;
+use super::pending::{Caller, Decoder, Pending};
+use crate::kv::{self, CallError, IfMissing, KvClient, Policy, Repetition, Swap};
+use crate::logging as log;
+use crate::node::{Response, Target};
+use crate::time::Duration;
+use crate::wire::sites::Site;
+use crate::wire::{Body, DecodeError, DecodeOwned, ErrorCode, ErrorText, Json, Quote, Unwritable};
+
+/// Whether a call can change anything.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    ReadOnly,
+    MayWrite,
+}
+
+impl<A: 'static> Context<A> {
+    /// Sends a request to a [`Peer`](crate::node::Peer) or a [`Service`](crate::node::Service) once, and returns the
+    /// future of its reply.
+    ///
+    /// `T` is a struct for the reply's fields, an enum whose variant the reply's `type` selects, or `()` to ignore the
+    /// body. Without a reply, the call fails with [`CallError::Indefinite`] after `timeout`.
+    #[track_caller]
+    pub fn call<T: DecodeOwned>(
+        &self,
+        to: impl Into<Target>,
+        timeout: Duration,
+        body: impl Serialize,
+    ) -> Pending<Result<T, CallError>> {
+        self.call_with_body(to.into(), Attempts::One { timeout }, decode_reply, &body)
+    }
+
+    /// Like [`call`](Self::call), but sends the request again with growing pauses until a reply comes, as `policy`
+    /// allows. The reply to any attempt completes the call. [`Policy::FOREVER`] never gives up.
+    ///
+    /// The error is [definite](CallError::Definite) only if no attempt can have taken effect.
+    #[track_caller]
+    pub fn call_with_retry<T: DecodeOwned>(
+        &self,
+        to: impl Into<Target>,
+        policy: Policy,
+        body: impl Serialize,
+    ) -> Pending<Result<T, CallError>> {
+        self.call_with_body(to.into(), Attempts::Several(policy), decode_reply, &body)
+    }
+
+    /// Sends a request once, and passes its reply on as the reply to this task's request. An error reply keeps its code
+    /// and text, except that a definite code becomes [`CRASH`](ErrorCode::CRASH) if this handler may have had another
+    /// [effect](Error).
+    ///
+    /// If the network duplicates the request, the receiver handles it twice. The receiver must then not refuse one
+    /// copy with a definite error and execute the other.
+    ///
+    /// # Errors
+    /// The result is a timeout if no reply comes in time. The request then has no reply yet. Like
+    /// [`reply`](Self::reply), forwarding also fails if the request already has a reply, or if the task has no request.
+    #[track_caller]
+    pub fn forward(&self, to: impl Into<Target>, timeout: Duration, body: impl Serialize) -> Pending<Result> {
+        self.call_with_body(to.into(), Attempts::One { timeout }, pass_on, &body)
+    }
+
+    /// Reads a key from a store such as [`LIN_KV`](kv::LIN_KV). The result is `None` if the key does not exist.
+    ///
+    /// The store's [policy](kv::DEFAULT_POLICY) sets the timeout and the retransmissions, as it does for
+    /// [`write`](Self::write) and [`cas`](Self::cas).
+    #[track_caller]
+    pub fn read<T: DeserializeOwned + 'static>(
+        &self,
+        store: KvClient,
+        key: impl Serialize,
+    ) -> Pending<Result<Option<T>, CallError>> {
+        let attempts = Attempts::Several(Policy { repetition: Repetition::Harmless, ..store.policy });
+        let body = |bytes: &mut _| body_with_key("read", &key, bytes);
+        self.start_call(store.service.into(), attempts, Access::ReadOnly, decode_value, body)
+    }
+
+    /// Writes a value to a key.
+    #[track_caller]
+    pub fn write(&self, store: KvClient, key: impl Serialize, value: impl Serialize) -> Pending<Result<(), CallError>> {
+        let body = |bytes: &mut _| body_with_key("write", &key, bytes)?.field(r#","value":"#, &value, bytes);
+        let decode: Decoder<_> = |response, _| kv::written(response);
+        self.start_call(store.service.into(), Attempts::Several(store.policy), Access::MayWrite, decode, body)
+    }
+
+    /// Sets a key to `to` if its value is `from` or the key does not exist. The result says whether the key was set.
+    /// lww-kv creates no keys this way, so the call fails there if the key is missing. To create no key, use
+    /// [`cas_with`](Self::cas_with).
+    #[track_caller]
+    pub fn cas(
+        &self,
+        store: KvClient,
+        key: impl Serialize,
+        from: impl Serialize,
+        to: impl Serialize,
+    ) -> Pending<Result<bool, CallError>> {
+        let decode: Decoder<_> = |response, _| match kv::swapped(response)? {
+            Swap::Done => Ok(true),
+            Swap::Differs => Ok(false),
+            Swap::Absent => Err(CallError::Definite(ErrorCode::KEY_DOES_NOT_EXIST)),
+        };
+        let body = |bytes: &mut _| cas_body(&key, &from, &to, IfMissing::Create, bytes);
+        self.start_call(store.service.into(), Attempts::Several(store.policy), Access::MayWrite, decode, body)
+    }
+
+    /// Like [`cas`](Self::cas), but `missing` says what happens if the key does not exist, and the result tells a
+    /// missing key from a different value.
+    #[track_caller]
+    pub fn cas_with(
+        &self,
+        store: KvClient,
+        key: impl Serialize,
+        from: impl Serialize,
+        to: impl Serialize,
+        missing: IfMissing,
+    ) -> Pending<Result<Swap, CallError>> {
+        let decode: Decoder<_> = |response, _| kv::swapped(response);
+        let body = |bytes: &mut _| cas_body(&key, &from, &to, missing, bytes);
+        self.start_call(store.service.into(), Attempts::Several(store.policy), Access::MayWrite, decode, body)
+    }
+
+    #[track_caller]
+    #[inline]
+    fn call_with_body<T: 'static>(
+        &self,
+        to: Target,
+        attempts: Attempts,
+        decode: Decoder<T>,
+        body: &impl Serialize,
+    ) -> Pending<T> {
+        if let Target::Peer(peer) = to {
+            self.assert_exists(peer);
+        }
+        let sending = self.sending(matches!(to, Target::Peer(_)), None);
+        self.start_call(to, attempts, Access::MayWrite, decode, |bytes| Body::write(body, sending, bytes))
+    }
+
+    #[track_caller]
+    #[inline]
+    fn start_call<T: 'static>(
+        &self,
+        to: Target,
+        attempts: Attempts,
+        access: Access,
+        decode: Decoder<T>,
+        write: impl FnOnce(&mut Vec<u8>) -> Result<Body, Unwritable>,
+    ) -> Pending<T> {
+        let (commands, site) = (&mut *self.node.commands.borrow_mut(), Location::caller());
+        self.request.last_step.set(Some(site));
+        let effect_of = (access == Access::MayWrite).then(|| {
+            self.request.add_effect(site);
+            Rc::clone(&self.request)
+        });
+        let (pending, ticket) = self.node.slots.open(decode, site, effect_of);
+        let body = write(&mut commands.bytes).inspect_err(|why| why.log(site)).ok();
+        commands.list.push(Command::Call(to, attempts, ticket, body, site));
+        pending
+    }
+}
+
+#[inline]
+fn body_with_key(kind: &'static str, key: &impl Serialize, bytes: &mut Vec<u8>) -> Result<Body, Unwritable> {
+    Body::named(kind, bytes).field(r#","key":"#, key, bytes)
+}
+
+#[inline]
+fn cas_body(
+    key: &impl Serialize,
+    from: &impl Serialize,
+    to: &impl Serialize,
+    missing: IfMissing,
+    bytes: &mut Vec<u8>,
+) -> Result<Body, Unwritable> {
+    let body = body_with_key("cas", key, bytes)?.field(r#","from":"#, from, bytes)?;
+    match missing {
+        IfMissing::Create => body.field(r#","create_if_not_exists":true,"to":"#, to, bytes),
+        IfMissing::Fail => body.field(r#","to":"#, to, bytes),
+    }
+}
+
+/// Copies the response to a forwarded request into the reply.
+fn pass_on(response: Response<'_>, &Caller { site, request, commands }: &Caller<'_>) -> Result {
+    let request = request.expect("a forwarded request counts as an effect");
+    match response {
+        Response::Reply { kind, body } => request.answer(commands, site, |bytes| Ok(Body::copy(kind, body, bytes))),
+        Response::Error { code, text } => {
+            let code = if code.is_definite() && request.effects.get() > 0 { ErrorCode::CRASH } else { code };
+            request.answer(commands, site, |bytes| Body::error(code, &ErrorText(text), bytes))
+        }
+        Response::Expired => Err(Error::at(site, CallError::Indefinite)),
+    }
+}
+
+fn decode_reply<T: DecodeOwned>(response: Response<'_>, &Caller { site, .. }: &Caller<'_>) -> Result<T, CallError> {
+    let (kind, body) = kv::success(response)?;
+    T::decode_owned(kind, body).map_err(|why| match why {
+        DecodeError::UnknownType => unexpected::<T>(site, &format!("no variant has the type {}", Quote::of(kind))),
+        DecodeError::Malformed(why) => unexpected::<T>(site, &why),
+    })
+}
+
+fn decode_value<T: DeserializeOwned>(
+    response: Response<'_>,
+    &Caller { site, .. }: &Caller<'_>,
+) -> Result<Option<T>, CallError> {
+    let value = kv::found::<Json<'_>>(response)?;
+    value.map(|value| value.to().map_err(|why| unexpected::<T>(site, &why.to_string()))).transpose()
+}
+
+/// Logs why a reply could not be decoded, because [`CallError`] has no room for the reason.
+#[cold]
+fn unexpected<T>(site: Site, why: &str) -> CallError {
+    log::warn!("the call at {site} got a reply that is not a valid {}: {}", type_name::<T>(), ErrorText(why));
+    CallError::Unexpected
+}

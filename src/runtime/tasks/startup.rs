@@ -1,0 +1,134 @@
+//! The time between `init` and `init_ok`, during which [`AsyncNode::init`](super::AsyncNode::init) runs.
+
+use std::any::Any;
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::panic::Location;
+use std::pin::pin;
+use std::rc::Rc;
+
+use super::commands::{Command, Ticket};
+use super::error::Result;
+use super::handle::{Context, Shared};
+use crate::logging as log;
+use crate::node::{ReplyTo, Target};
+use crate::time::{Duration, Time};
+use crate::wire::sites::Site;
+
+/// Maelstrom ends the test if `init_ok` takes longer than this (protocol §1.6).
+const INIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A node that is still starting after this time says what it is waiting for, while there is time to write that.
+const WARN_AFTER: Duration = Duration::from_secs(8);
+
+/// The progress of the task that runs `init`.
+#[derive(Default)]
+struct Progress {
+    is_done: Cell<bool>,
+    /// Whether the task has sent a message to a peer. The peer may be starting too, and waiting for this node.
+    needs_peers: Cell<bool>,
+    /// The place at which the task last used its context.
+    last_step: Cell<Option<Site>>,
+}
+
+/// A request that waits for `init`. Its type is that of the node's requests.
+type Waiting = (ReplyTo, Box<dyn Any>);
+
+/// A node's state until `init` has finished and every request that came before then has a task.
+pub(super) struct Startup {
+    progress: Rc<Progress>,
+    /// The ticket that lets `init` begin, until the cluster has settled.
+    pub(super) settled: Option<Ticket>,
+    /// The time of the warning, until it has been logged.
+    warn_at: Option<Time>,
+    from_peers: VecDeque<Waiting>,
+    from_clients: VecDeque<Waiting>,
+}
+
+impl Startup {
+    /// Spawns the task that runs `init`. Unless that is the default method, the task first waits for the cluster to
+    /// settle, so that no timeout of its calls passes while their messages are held back.
+    pub(super) fn begin<A: 'static>(
+        node: &Rc<Shared<A>>,
+        init: impl AsyncFnOnce(&Context<A>) -> Result + 'static,
+    ) -> Self {
+        let context = Context::open(node, None);
+        let (settled, ticket) = node.slots.open(|_, _| (), Location::caller(), None);
+        let progress = Rc::<Progress>::default();
+        let shared = Rc::clone(&progress);
+        node.executor.spawn(async move {
+            {
+                let init = init(&context);
+                if !context.node.has_default_init.get() {
+                    settled.await;
+                }
+                if let Err(error) = shared.follow(&context, init).await {
+                    panic!("the node could not start: {error:?}");
+                }
+            }
+            shared.is_done.set(true);
+            context.close();
+        });
+        let (from_peers, from_clients) = Default::default();
+        Self { progress, settled: Some(ticket), warn_at: Some(node.now.get() + WARN_AFTER), from_peers, from_clients }
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.progress.is_done.get()
+    }
+
+    /// Returns the number of waiting requests.
+    pub(super) fn len(&self) -> usize {
+        self.from_peers.len() + self.from_clients.len()
+    }
+
+    pub(super) fn push(&mut self, from: ReplyTo, request: Box<dyn Any>) {
+        let queue = if from.peer().is_some() { &mut self.from_peers } else { &mut self.from_clients };
+        queue.push_back((from, request));
+    }
+
+    /// Removes the next request that may be served now.
+    pub(super) fn pop(&mut self) -> Option<Waiting> {
+        if self.is_done() {
+            self.from_peers.pop_front().or_else(|| self.from_clients.pop_front())
+        } else if self.progress.needs_peers.get() {
+            self.from_peers.pop_front()
+        } else {
+            None
+        }
+    }
+
+    /// Warns once if `init` is about to miss Maelstrom's limit.
+    pub(super) fn report_overdue(&mut self, now: Time) {
+        if self.warn_at.take_if(|at| now >= *at).is_some() {
+            let place = self.progress.last_step.get().map(|site| format!("; its last step was at {site}"));
+            let held = (!self.from_peers.is_empty())
+                .then_some("; requests from peers are waiting, because `init` has sent nothing to a peer");
+            log::warn!(
+                "`init` has not finished after {WARN_AFTER:?}, and Maelstrom waits {INIT_TIMEOUT:?} for init_ok{}{}",
+                place.unwrap_or_default(),
+                held.unwrap_or_default()
+            );
+        }
+    }
+}
+
+impl Progress {
+    /// Runs `init`, and records what it does itself. The tasks that it spawns do not count.
+    async fn follow<A>(&self, context: &Context<A>, init: impl Future<Output = Result>) -> Result {
+        let mut init = pin!(init);
+        let is_for_peer = |command: &Command| matches!(command, Command::Send(..) | Command::Call(Target::Peer(_), ..));
+        poll_fn(|task| {
+            context.request.last_step.set(self.last_step.get());
+            let result = init.as_mut().poll(task);
+            self.last_step.set(context.request.last_step.get());
+            // The commands of other tasks were carried out before this poll.
+            if context.node.commands.borrow().list.iter().any(is_for_peer) {
+                self.needs_peers.set(true);
+            }
+            result
+        })
+        .await
+    }
+}

@@ -1,0 +1,151 @@
+//! Unit tests of one node, without a cluster and without the `simulation` feature.
+
+use std::cell::Cell;
+use std::fmt;
+use std::ops::Deref;
+use std::panic::Location;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::engine::{Engine, EngineConfig, StateMachine as _};
+use crate::node::{Node, Options};
+use crate::tasks::{Async, AsyncNode};
+use crate::time::{Duration, Time};
+use crate::wire::{Body, PADDING, Sending};
+
+/// One node whose messages and clock a test controls. The test plays the clients, the peers and the services.
+///
+/// ```
+/// # use gossip_gloomers_runtime as gossip_gloomers;
+/// use gossip_gloomers::nodes::Echo;
+/// use gossip_gloomers::testing::TestNode;
+/// use serde_json::json;
+///
+/// let mut node = TestNode::<Echo>::new("n0", &["n0", "n1"]);
+/// let sent = node.request("c1", json!({"type": "echo", "echo": "hi"})).sent();
+/// assert_eq!(sent[0]["dest"], "c1");
+/// assert_eq!(sent[0]["body"]["echo"], "hi");
+/// ```
+///
+/// For an async node, write `TestNode::<Async<MyNode>>`. The node has no storage, and its seed is always the same.
+pub struct TestNode<N: Node> {
+    engine: Engine<N>,
+    id: String,
+    now: Time,
+    next_msg_id: i64,
+}
+
+impl<N: Node> TestNode<N> {
+    /// Starts the node `id` in a cluster of the nodes `ids`, with its default options.
+    ///
+    /// # Panics
+    /// Panics if the node has a required option, or if `id` is not one of `ids`.
+    #[must_use]
+    #[track_caller]
+    pub fn new(id: &str, ids: &[&str]) -> Self {
+        match Options::parse(&mut std::iter::empty()) {
+            Ok(options) => Self::with_options(id, ids, options),
+            Err(why) => panic!("the node needs options, so use `with_options`: {why}"),
+        }
+    }
+
+    /// Like [`new`](Self::new), with the given options.
+    ///
+    /// # Panics
+    /// Panics if `id` is not one of `ids`.
+    #[must_use]
+    #[track_caller]
+    pub fn with_options(id: &str, ids: &[&str], options: N::Options) -> Self {
+        let engine = Engine::new(EngineConfig { incarnation: 1, seed: 1, options });
+        let mut node = Self { engine, id: id.to_owned(), now: Time::ZERO, next_msg_id: 1 };
+        // Without a `msg_id`, the request gets no `init_ok`, which every test would have to skip.
+        node.deliver("c0", "", &json!({"type": "init", "node_id": id, "node_ids": ids}));
+        assert!(node.engine.node().is_some(), "the node did not start: {id:?} must be one of {ids:?}");
+        node.engine.settle();
+        node.advance(Duration::ZERO);
+        node
+    }
+
+    /// Delivers a request from a client or a peer. The requests get the `msg_id` 1, 2, 3 and so on.
+    ///
+    /// # Panics
+    /// Panics if `body` is not [a valid body](crate::tasks::Context).
+    #[track_caller]
+    pub fn request(&mut self, from: &str, body: impl Serialize) -> &mut Self {
+        let msg_id = self.next_msg_id;
+        self.next_msg_id += 1;
+        self.deliver(from, &format!(r#","msg_id":{msg_id}"#), &body);
+        self.advance(Duration::ZERO)
+    }
+
+    /// Delivers the reply to a call, which is one of the messages that [`sent`](Self::sent) has returned.
+    ///
+    /// # Panics
+    /// Panics if `call` has no `msg_id`, or if `body` is not a valid body.
+    #[track_caller]
+    pub fn reply(&mut self, call: &Value, body: impl Serialize) -> &mut Self {
+        let (Some(from), Some(msg_id)) = (call["dest"].as_str(), call["body"]["msg_id"].as_i64()) else {
+            panic!("this message is not a call, so it cannot have a reply: {call}");
+        };
+        self.deliver(from, &format!(r#","in_reply_to":{msg_id}"#), &body);
+        self.advance(Duration::ZERO)
+    }
+
+    /// Advances the node's clock, and runs the timers that expire on the way.
+    pub fn advance(&mut self, duration: Duration) -> &mut Self {
+        let end = self.now + duration;
+        while let Some(due) = self.engine.next_deadline().filter(|due| *due <= end) {
+            self.now = self.now.max(due);
+            self.engine.on_deadline(self.now);
+        }
+        self.now = end;
+        self
+    }
+
+    /// Returns the messages that the node has sent since the last call of this method. Each has the fields `src`,
+    /// `dest` and `body`.
+    #[expect(clippy::missing_panics_doc, reason = "the outbox writes only JSON")]
+    pub fn sent(&mut self) -> Vec<Value> {
+        let output = std::mem::take(self.engine.output());
+        let messages = serde_json::Deserializer::from_slice(&output).into_iter();
+        messages.map(|message| message.expect("a message is JSON")).collect()
+    }
+
+    /// Returns the node.
+    #[must_use]
+    #[expect(clippy::missing_panics_doc, reason = "the constructor has checked that the node has started")]
+    pub const fn node(&self) -> &N {
+        self.engine.node().expect("the node has started")
+    }
+
+    /// Delivers a message. `id_field` is empty, or a field with a leading comma.
+    #[track_caller]
+    fn deliver(&mut self, from: &str, id_field: &str, body: &impl Serialize) {
+        let (mut bytes, warned) = (Vec::new(), Cell::default());
+        let sending = Sending { is_for_peer: true, in_reply_to: None, site: Location::caller(), warned: &warned };
+        let (kind, fields) = match Body::write(body, sending, &mut bytes) {
+            Ok(body) => body.parts(&bytes),
+            Err(why) => panic!("the body cannot be sent: {why}"),
+        };
+        let (src, dest, kind) = (json!(from), json!(self.id), json!(kind));
+        let head = format!(r#"{{"src":{src},"dest":{dest},"body":{{"type":{kind}{id_field}"#);
+        let mut buffer = [head.as_bytes(), fields, b"}}\n", &[0; PADDING]].concat();
+        let len = buffer.len() - PADDING;
+        self.engine.on_lines(&mut buffer, len, self.now);
+    }
+}
+
+impl<A: AsyncNode<O>, O: Options + 'static> TestNode<Async<A, O>> {
+    /// Returns the state of an async node.
+    #[must_use]
+    pub fn state(&self) -> impl Deref<Target = A> {
+        self.node().state()
+    }
+}
+
+impl<N: Node> fmt::Debug for TestNode<N> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TestNode").field("now", &self.now).field("node", self.node()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,22 @@
+//! Writes and reads a serde value as a stored record. It uses the parser of messages, which reads floats exactly.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde::ser::Error as _;
+
+use super::json::Json;
+use super::limits::Limits;
+use super::serialize::serialize;
+use super::writer::Unwritable;
+
+/// Appends a value. It fails for a value that [`read`] could not parse.
+pub(crate) fn write(value: &impl Serialize, out: &mut Vec<u8>) -> Result<(), Unwritable> {
+    serialize(value, Limits::new(true), out).map_err(Unwritable::custom)
+}
+
+/// Reads a value, or returns the reason why that is not possible.
+pub(crate) fn read<T: DeserializeOwned>(record: &[u8]) -> Result<T, String> {
+    let mut text = record.to_vec();
+    let tape = simd_json::to_tape(&mut text).map_err(|_| "it is not JSON".to_owned())?;
+    Json::of(&tape.0).to().map_err(|why| why.to_string())
+}
