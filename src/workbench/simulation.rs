@@ -71,9 +71,9 @@ pub type Failure = TestError;
 
 /// A builder for simulated tests; [`Simulation::run`] runs one.
 ///
-/// The defaults are the same as for `gloomers test`: five nodes with one client each, five operations per second for a
-/// minute, no latency and no faults. The seed is 0. Programs run with the scheduling jitter of a lightly loaded
-/// machine, and nodes that are Rust types or handlers run without jitter.
+/// The defaults are the same as for `gloomers test`: five nodes with [their clients](Self::concurrency), five operations
+/// per second for a minute, no latency and no faults. The seed is 0. Programs run with the scheduling jitter of a
+/// lightly loaded machine, and nodes that are Rust types or handlers run without jitter.
 #[derive(Clone)]
 pub struct Simulation {
     config: TestConfig,
@@ -240,7 +240,7 @@ impl Simulation {
         self.with_call(format_args!("time_limit({limit:?})"))
     }
 
-    /// Sets the number of clients. The default is one per node.
+    /// Sets the number of clients. The default is one per node, or two in the lin-kv workload, which needs them.
     #[must_use]
     pub fn concurrency(mut self, clients: usize) -> Self {
         self.threads = Some(clients);
@@ -503,7 +503,7 @@ impl Simulation {
     /// Builds and validates the configuration.
     fn config(&self, workload: Workload) -> Result<TestConfig, TestError> {
         let mut config = TestConfig { workload: workload.kind(), ..self.config.clone() };
-        config.concurrency = self.threads.unwrap_or(config.nodes.len());
+        config.concurrency = self.threads.unwrap_or_else(|| config.default_threads());
         config.latency.mean_ms = u64::try_from(self.latency.as_millis()).unwrap_or(u64::MAX);
         if let Some(text) = self.scenario.as_ref().filter(|text| !text.is_empty()) {
             let parsed = Scenario::parse(text, &config.nodes);

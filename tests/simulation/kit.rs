@@ -106,6 +106,14 @@ fn jitter_is_deterministic_for_a_given_seed() {
 }
 
 #[test]
+fn the_defaults_suit_every_workload() {
+    for (workload, nodes) in Workload::ALL.into_iter().flat_map(|workload| [(workload, 1), (workload, 5)]) {
+        let simulation = Simulation::of::<Broadcast>().nodes(nodes).time_limit(Duration::from_secs(1));
+        simulation.run(workload).unwrap_or_else(|error| panic!("{workload:?} on {nodes} nodes: {error}"));
+    }
+}
+
+#[test]
 fn invalid_configurations_are_rejected_with_a_reason() {
     let base = Simulation::of::<OffByOne>();
     for (simulation, expected) in [

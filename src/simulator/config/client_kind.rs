@@ -53,6 +53,15 @@ impl TestConfig {
         self.client_kind().guarantees
     }
 
+    /// Returns one client thread for each node, or two if the workload needs more, as lin-kv does.
+    pub fn default_threads(&self) -> usize {
+        // The workload's options may not have been checked yet, and its number of threads does not depend on them.
+        let Self { workload, subject, client, nodes, .. } = self.clone();
+        let count = nodes.len();
+        let plain = Self { workload, subject, nodes, client, ..Self::default() };
+        if plain.check_size(count).is_ok() { count } else { 2 * count }
+    }
+
     /// Returns the number of clients to use if the user does not choose one. `threads` is the workload's own default.
     pub fn default_concurrency(&self, threads: usize) -> usize {
         threads.max(self.client_kind().min_default_threads)

@@ -117,14 +117,9 @@ impl Overrides {
             config.rules.is_strict = true;
         }
         if !self.has("concurrency") {
-            // The workload's options have not been checked yet, and its number of threads does not depend on them.
-            let TestConfig { workload, subject, client, nodes, .. } = config.clone();
-            let plain = TestConfig { workload, subject, nodes, client, ..TestConfig::default() };
-            // The default is doubled if the workload needs more threads, but only if -w was given, so that a bare
-            // `gloomers test` remains an error, as in Maelstrom.
-            let count = config.nodes.len();
-            let fits = !is_named || plain.check_size(count).is_ok();
-            config.concurrency = config.default_concurrency(if fits { count } else { 2 * count });
+            // Without -w, the default is not doubled, so that a bare `gloomers test` remains an error, as in Maelstrom.
+            let threads = if is_named { config.default_threads() } else { config.nodes.len() };
+            config.concurrency = config.default_concurrency(threads);
         }
         if !self.has("jitter") {
             config.jitter = config.default_jitter();
