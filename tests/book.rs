@@ -64,20 +64,21 @@ fn every_link_resolves() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
+/// `tests/programs/guide.txt` lists the examples that swarms run.
 #[test]
-fn rust_nodes_in_the_docs_match_the_tested_examples() {
+fn every_recipe_of_the_guide_is_part_of_the_example_linked_before_it_which_a_swarm_runs() {
     let read = |path: &str| fs::read_to_string(Path::new(ROOT).join(path)).expect("a file");
-    let page = read("docs/runtime.md");
+    let (page, swarms) = (read("docs/runtime.md"), read("tests/programs/guide.txt"));
     let unindented = |code: &str| code.lines().map(str::trim_start).collect::<Vec<_>>().join("\n");
-    let names = ["async_echo", "reliable_broadcast", "counter_on_seq_kv", "kafka_on_lin_kv", "durable_set"];
-    let examples = names.map(|name| read(&format!("examples/{name}.rs"))).concat();
-    // The page omits the `workbench` feature, which a user's crate does not have.
-    let examples = unindented(&examples).replace("#[cfg(all(test, feature = \"workbench\"))]", "#[cfg(test)]");
-    let blocks = page.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next());
-    let complete: Vec<_> = blocks.filter(|code| !code.contains('…')).collect();
-    assert!(complete.len() >= names.len());
-    for code in complete {
-        assert!(examples.contains(&unindented(code)), "no example has this code from docs/runtime.md:\n{code}");
+    let recipes: Vec<_> = page.match_indices("```rust\n").collect();
+    assert!(recipes.len() > 10);
+    for (start, fence) in recipes {
+        let (code, _) = page[start + fence.len()..].split_once("```").expect("a closing fence");
+        let link = links(&page[..start]).filter_map(|link| link.strip_prefix("../examples/")).last().expect("a link");
+        let example = unindented(&read(&format!("examples/{link}")));
+        assert!(example.contains(&unindented(code)), "examples/{link} lacks this code from docs/runtime.md:\n{code}");
+        let name = link.split(['/', '.']).next();
+        assert!(swarms.lines().any(|line| line.split(' ').next() == name), "no swarm runs examples/{link}");
     }
 }
 

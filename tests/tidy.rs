@@ -186,14 +186,17 @@ fn there_are_no_todos() {
 }
 
 #[test]
-fn the_readme_and_the_front_page_show_the_first_node() {
+fn the_readme_the_guide_and_the_front_page_show_the_same_first_node() {
     let file = read(&Path::new(ROOT).join("examples/first_node/echo.rs"));
     let (_, code) = file.split_once("\n\n").expect("a header");
     let front_page = read(&Path::new(ROOT).join("src/lib.rs"));
     let front_page = front_page.lines().map(|line| line.trim_start_matches("//!").trim_start_matches(' '));
     let flat = |text: &str| text.lines().map(str::trim_start).collect::<Vec<_>>().join("\n");
     assert!(front_page.collect::<Vec<_>>().join("\n").contains(&flat(code)), "src/lib.rs must show:\n{code}");
-    assert!(read(&Path::new(ROOT).join("README.md")).contains(code), "README.md must show:\n{code}");
+    for page in ["README.md", "docs/runtime.md"] {
+        let text = read(&Path::new(ROOT).join(page));
+        assert!(text.split("```rust\n").nth(1).is_some_and(|rest| rest.starts_with(code)), "{page} must show:\n{code}");
+    }
 }
 
 #[test]
