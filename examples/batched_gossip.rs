@@ -57,13 +57,15 @@ impl AsyncNode<Tick> for Gossip {
 }
 
 async fn send_batches(node: &Context<Gossip>, tick: Duration) -> Result {
-    let hub = node.nodes()[0];
+    let neighbors: Vec<_> = node.others().filter(|&peer| [peer, node.me()].contains(&node.nodes()[0])).collect();
     loop {
         node.sleep(tick).await;
-        let batch = node.state(|state| std::mem::take(&mut state.unsent));
-        for peer in node.others().filter(|&peer| !batch.is_empty() && (peer == hub || node.me() == hub)) {
-            let call = node.call_with_retry::<()>(peer, Policy::FOREVER, Request::Gossip { batch: batch.clone() });
-            node.spawn(async |_| Ok(call.await?))?;
+        let batch = node.read_state(|state| state.unsent.clone());
+        let call = |&peer| node.call_with_retry::<()>(peer, Policy::FOREVER, Request::Gossip { batch: batch.clone() });
+        let mut tasks = neighbors.iter().map(call).map(|call| node.spawn(async |_| Ok(call.await?)));
+        // If the node has too many tasks, the batch stays for the next tick.
+        if !batch.is_empty() && tasks.all(|spawned| spawned.is_ok()) {
+            node.state(|state| state.unsent.clear());
         }
     }
 }

@@ -200,14 +200,14 @@ impl Interface {
 
     /// Adds the items named by a re-export such as `a::b::{C, D as E}`.
     fn export(&mut self, path: &str, file: &Path, exported: &str) {
-        if exported.starts_with("std::") {
-            let name = exported.rsplit("::").next().unwrap_or_default();
-            self.lines.insert(format!("{path}::{name}: use {exported}"));
-            return;
-        }
         let (from, names) = exported.rsplit_once("::").expect("a path");
         for name in names.trim_matches(['{', '}', ' ', ',']).split(',').map(str::trim) {
             let (name, renamed) = name.split_once(" as ").unwrap_or((name, name));
+            // The members of these items are not ours, or are listed under their own paths.
+            if from.starts_with("std::") || path.ends_with("prelude") {
+                self.lines.insert(format!("{path}::{renamed}: use {from}::{name}"));
+                continue;
+            }
             let origin = module(from, file);
             if read(&origin).contains(&format!("pub mod {name};")) {
                 self.module(&format!("{path}::{renamed}"), &origin.with_file_name(format!("{name}.rs")));

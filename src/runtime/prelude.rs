@@ -11,11 +11,14 @@ pub use std::time::Duration;
 pub use serde::{Deserialize, Serialize};
 
 #[doc(no_inline)]
-pub use crate::{
-    event_loop,
-    kv::{CallError, IfMissing, LIN_KV, LWW_KV, Policy, Repetition, SEQ_KV, Swap},
-    node::{ClientId, NodeContext, Options, Peer, Service},
-    tasks::{self, Async, AsyncNode, Context, Error, Result, quorum, quorum_where},
-    time::Time,
-    wire::ErrorCode,
-};
+pub use crate::event_loop;
+#[doc(no_inline)]
+pub use crate::kv::{CallError, IfMissing, LIN_KV, LWW_KV, Policy, Repetition, SEQ_KV, Swap};
+#[doc(no_inline)]
+pub use crate::node::{ClientId, NodeContext, Options, Peer, Service};
+#[doc(no_inline)]
+pub use crate::tasks::{self, Async, AsyncNode, Context, Error, Result, quorum, quorum_where};
+#[doc(no_inline)]
+pub use crate::time::Time;
+#[doc(no_inline)]
+pub use crate::wire::ErrorCode;

@@ -65,7 +65,6 @@ mod quorum;
 
 mod handle;
 
-mod calls;
 mod startup;
 
 mod adapter;

@@ -122,6 +122,8 @@ impl<N: Node> TestNode<N> {
     /// Delivers a message. `id_field` is empty, or a field with a leading comma.
     #[track_caller]
     fn deliver(&mut self, from: &str, id_field: &str, body: &impl Serialize) {
+        // This selects the node's IDs for the `Peer`s in the body, in case another node has run since.
+        self.engine.on_deadline(self.now);
         let (mut bytes, warned) = (Vec::new(), Cell::default());
         let sending = Sending { is_for_peer: true, in_reply_to: None, site: Location::caller(), warned: &warned };
         let (kind, fields) = match Body::write(body, sending, &mut bytes) {

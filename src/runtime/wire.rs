@@ -86,9 +86,23 @@ impl ErrorCode {
     }
 }
 
+/// Displays the code's name, such as `key-does-not-exist`, or its number if it has no name.
 impl std::fmt::Display for ErrorCode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "error {}", self.0)
+        f.write_str(match *self {
+            Self::TIMEOUT => "timeout",
+            Self::NODE_NOT_FOUND => "node-not-found",
+            Self::NOT_SUPPORTED => "not-supported",
+            Self::TEMPORARILY_UNAVAILABLE => "temporarily-unavailable",
+            Self::MALFORMED_REQUEST => "malformed-request",
+            Self::CRASH => "crash",
+            Self::ABORT => "abort",
+            Self::KEY_DOES_NOT_EXIST => "key-does-not-exist",
+            Self::KEY_ALREADY_EXISTS => "key-already-exists",
+            Self::PRECONDITION_FAILED => "precondition-failed",
+            Self::TXN_CONFLICT => "txn-conflict",
+            Self(code) => return write!(f, "error {code}"),
+        })
     }
 }
 

@@ -71,9 +71,9 @@ pub type Failure = TestError;
 
 /// A builder for simulated tests; [`Simulation::run`] runs one.
 ///
-/// The defaults are the same as for `gloomers test`: five nodes with [their clients](Self::concurrency), five operations
-/// per second for a minute, no latency and no faults. The seed is 0. Programs run with the scheduling jitter of a
-/// lightly loaded machine, and nodes that are Rust types or handlers run without jitter.
+/// The defaults are the same as for `gloomers test`: five nodes with [their clients](Self::concurrency), five
+/// operations per second for a minute, no latency and no faults. The seed is 0. Programs run with the scheduling jitter
+/// of a lightly loaded machine, and nodes that are Rust types or handlers run without jitter.
 #[derive(Clone)]
 pub struct Simulation {
     config: TestConfig,

@@ -37,6 +37,7 @@ fn an_example_with_a_lock_of_tokio_is_deterministic() {
 }
 
 #[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_option_of_an_async_node_is_in_its_help_and_is_checked() {
     let Some(program) = example("batched_gossip") else { return };
     let run = |arguments: &[&str]| Command::new(&program).args(arguments).output().expect("run the example");

@@ -46,7 +46,7 @@ pub enum Repetition {
 }
 
 impl Policy {
-    /// Retries until a reply comes, after pauses that grow from about 1 s to about 4 s. It is for requests that can be
+    /// Retries without a timeout, after pauses that grow from about 1 s to about 4 s. It is for requests that can be
     /// executed twice, such as adding a value to a set.
     pub const FOREVER: Self = Self {
         timeout: Duration::MAX,

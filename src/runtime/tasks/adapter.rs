@@ -259,7 +259,7 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
         while let Some(call) = self.shared.slots.next_dropped_call() {
             out.cancel(call);
         }
-        let Commands { list, bytes } = &mut *self.shared.commands.borrow_mut();
+        let Commands { list, bytes, .. } = &mut *self.shared.commands.borrow_mut();
         for command in &*list {
             self.carry_out(command, bytes, out);
         }

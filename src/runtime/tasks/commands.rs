@@ -44,6 +44,8 @@ pub(super) struct Commands {
     pub(super) list: Vec<Command>,
     /// The bodies, records and facts that the commands refer to.
     pub(super) bytes: Vec<u8>,
+    /// Unused buffers for the responses to forwarded requests.
+    pub(super) spare: Vec<Vec<u8>>,
 }
 
 impl Commands {

@@ -1,5 +1,7 @@
 //! [`Context`], a task's handle to its node and its request.
 
+mod calls;
+
 use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::future::poll_fn;
@@ -280,7 +282,7 @@ impl<A: 'static> Context<A> {
     #[track_caller]
     fn persist_as(&self, command: fn(Range<usize>) -> Command, value: &impl Serialize) {
         self.request.add_effect(Location::caller());
-        let Commands { list, bytes } = &mut *self.node.commands.borrow_mut();
+        let Commands { list, bytes, .. } = &mut *self.node.commands.borrow_mut();
         let start = bytes.len();
         if let Err(why) = record::write(value, bytes) {
             panic!("the value cannot be stored as JSON: {why}");
@@ -334,13 +336,13 @@ impl<A: 'static> Context<A> {
 
     #[track_caller]
     #[inline]
-    pub(super) fn sending(&self, is_for_peer: bool, in_reply_to: Option<i64>) -> Sending<'_> {
+    fn sending(&self, is_for_peer: bool, in_reply_to: Option<i64>) -> Sending<'_> {
         Sending { is_for_peer, in_reply_to, site: Location::caller(), warned: &self.node.warned }
     }
 
     /// Panics at the user's line, because the outbox would panic later without naming it.
     #[track_caller]
-    pub(super) fn assert_exists(&self, peer: Peer) {
+    fn assert_exists(&self, peer: Peer) {
         assert!(peer.index() < self.node.nodes.len(), "the cluster has no node with the index {}", peer.index());
     }
 }

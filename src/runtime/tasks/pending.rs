@@ -20,8 +20,6 @@ pub(super) type Decoder<T> = fn(Response<'_>, &Caller<'_>) -> T;
 /// The origin of a call, as its [`Decoder`] sees it.
 pub(super) struct Caller<'a> {
     pub(super) site: Site,
-    /// The request for which the call was made, unless the call only reads.
-    pub(super) request: Option<&'a Request>,
     pub(super) commands: &'a RefCell<Commands>,
 }
 
@@ -63,14 +61,12 @@ impl<T: 'static> AnySlot for RefCell<Slot<T>> {
         let slot = &mut *self.is_open(ticket).then(|| self.borrow_mut())?;
         assert!(slot.result.is_none(), "a call completes only once");
         slot.call = None;
-        let request = slot.effect_of.as_deref();
-        if let Some(request) = request
+        if let Some(request) = slot.effect_of.take()
             && matches!(response, Response::Error { code, .. } if code.is_definite())
         {
             request.effects.update(|count| count - 1);
         }
-        slot.result = Some((slot.decode)(*response, &Caller { site: slot.site, request, commands }));
-        slot.effect_of = None;
+        slot.result = Some((slot.decode)(*response, &Caller { site: slot.site, commands }));
         match &slot.quorum {
             None => slot.waker.take(),
             Some((arrivals, index)) => arrivals.push(*index),

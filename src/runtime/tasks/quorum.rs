@@ -32,8 +32,8 @@ pub fn quorum<T, I: IntoIterator<Item = Pending<Result<T, CallError>>>>(
 
 /// Like [`quorum`], but counts only the replies for which `accept` returns `true`.
 ///
-/// Each call comes with a label, usually its peer, which is returned with its reply. `accept` sees each reply once, in
-/// the order of arrival, and may use the node's state.
+/// Each call comes with a label, usually its peer, which is returned with its reply. `accept` sees each reply once, and
+/// may use the node's state.
 ///
 /// # Errors
 /// Fails as soon as too few calls are left. A reply that was not accepted makes the error

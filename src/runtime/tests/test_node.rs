@@ -1,6 +1,6 @@
 //! `TestNode`, with which users test one node.
 
-use gossip_gloomers::nodes::Broadcast;
+use gossip_gloomers::nodes::{Broadcast, Echo};
 use gossip_gloomers::prelude::*;
 use gossip_gloomers::testing::TestNode;
 use serde_json::{Value, json};
@@ -57,6 +57,18 @@ fn a_node_with_callbacks_can_be_tested_too() {
     let sent =
         node.request("c1", json!({"type": "broadcast", "message": 7})).request("c1", json!({"type": "read"})).sent();
     assert_eq!(sent[1]["body"]["messages"], json!([7]));
+}
+
+#[test]
+fn a_peer_in_a_body_has_the_id_of_the_receivers_cluster() {
+    #[derive(Serialize)]
+    #[serde(tag = "type", rename = "echo")]
+    struct Request {
+        echo: Peer,
+    }
+
+    let [mut first, _] = [["n0", "n1"], ["a", "b"]].map(|ids| TestNode::<Echo>::new(ids[0], &ids));
+    assert_eq!(first.request("c1", Request { echo: Peer::at(1) }).sent()[0]["body"]["echo"], "n1");
 }
 
 #[test]

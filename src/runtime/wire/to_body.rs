@@ -101,6 +101,13 @@ impl Body {
         Self { kind: Kind::Written(start..fields), fields: fields..out.len() }
     }
 
+    /// Appends a [copy](Self::copy), which is the only content of `buffer`, to another buffer.
+    pub(crate) fn append_to(self, buffer: &[u8], out: &mut Vec<u8>) -> Self {
+        let (start, fields) = (out.len(), out.len() + self.fields.start);
+        out.extend_from_slice(buffer);
+        Self { kind: Kind::Written(start..fields), fields: fields..out.len() }
+    }
+
     /// Appends a field. `key` must include the surrounding punctuation, as in `,"value":`.
     #[inline]
     pub(crate) fn field(mut self, key: &str, value: &impl Serialize, out: &mut Vec<u8>) -> Result<Self, Unwritable> {

@@ -68,8 +68,8 @@ fn a_chosen_code_is_sent_unless_it_would_deny_a_possible_effect() {
         (false, Error::new(missing, "no key"), 20, "no key", 0),
         (true, Error::new(missing, "no key"), 13, "no key", 1),
         (true, Error::new(ErrorCode(1001), format!("no key {}", 7)), 1001, "no key 7", 0),
-        (false, missing.into(), 20, "error 20", 0),
-        (true, missing.into(), 13, "error 20", 1),
+        (false, missing.into(), 20, "key-does-not-exist", 0),
+        (true, missing.into(), 13, "key-does-not-exist", 1),
         (true, Error::refusal(missing, "no key"), 20, "no key", 0),
     ] {
         let log = logged(|| {

@@ -33,6 +33,18 @@ fn a_definite_error_is_not_passed_on_after_another_effect() {
 }
 
 #[test]
+fn an_effect_between_the_response_and_the_await_counts_too() {
+    let (mut host, sent) = run(async |node| {
+        let forwarded = node.forward(n1(), SECOND, Message::Ping);
+        node.sleep(SECOND / 2).await;
+        node.state(|state| state.0.push(1));
+        forwarded.await
+    });
+    assert_eq!(host.respond(&sent[0], json!({"type": "error", "code": 11})), []);
+    assert_eq!(reply(&host.advance(SECOND)).code(), Some(13));
+}
+
+#[test]
 fn after_a_timeout_the_request_can_go_elsewhere_but_cannot_be_refused() {
     let (mut host, first) = run(async |node| {
         node.forward(n1(), SECOND, Message::Ping).await.ok();

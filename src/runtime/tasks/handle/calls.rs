@@ -7,13 +7,13 @@ use std::rc::Rc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::commands::{Attempts, Command};
-use super::error::{Error, Result};
-use super::handle::Context;
-use super::pending::{Caller, Decoder, Pending};
+use super::Context;
 use crate::kv::{self, CallError, IfMissing, KvClient, Policy, Repetition, Swap};
 use crate::logging as log;
 use crate::node::{Response, Target};
+use crate::tasks::commands::{Attempts, Command};
+use crate::tasks::error::{Error, Result};
+use crate::tasks::pending::{Caller, Decoder, Pending};
 use crate::time::Duration;
 use crate::wire::sites::Site;
 use crate::wire::{Body, DecodeError, DecodeOwned, ErrorCode, ErrorText, Json, Quote, Unwritable};
@@ -42,9 +42,10 @@ impl<A: 'static> Context<A> {
     }
 
     /// Like [`call`](Self::call), but sends the request again with growing pauses until a reply comes, as `policy`
-    /// allows. The reply to any attempt completes the call. [`Policy::FOREVER`] never gives up.
+    /// allows. The reply to any attempt completes the call. [`Policy::FOREVER`] has no timeout.
     ///
-    /// The error is [definite](CallError::Definite) only if no attempt can have taken effect.
+    /// The error "temporarily unavailable" is retried too, but any other error reply ends the call. The error is
+    /// [definite](CallError::Definite) only if no attempt can have taken effect.
     #[track_caller]
     pub fn call_with_retry<T: DecodeOwned>(
         &self,
@@ -55,9 +56,9 @@ impl<A: 'static> Context<A> {
         self.call_with_body(to.into(), Attempts::Several(policy), decode_reply, &body)
     }
 
-    /// Sends a request once, and passes its reply on as the reply to this task's request. An error reply keeps its code
-    /// and text, except that a definite code becomes [`CRASH`](ErrorCode::CRASH) if this handler may have had another
-    /// [effect](Error).
+    /// Sends a request once. Awaiting the result passes its reply on as the reply to this task's request. An error
+    /// reply keeps its code and text, except that a definite code becomes [`CRASH`](ErrorCode::CRASH) if this handler
+    /// may have had another [effect](Error).
     ///
     /// If the network duplicates the request, the receiver handles it twice. The receiver must then not refuse one
     /// copy with a definite error and execute the other.
@@ -66,8 +67,26 @@ impl<A: 'static> Context<A> {
     /// The result is a timeout if no reply comes in time. The request then has no reply yet. Like
     /// [`reply`](Self::reply), forwarding also fails if the request already has a reply, or if the task has no request.
     #[track_caller]
-    pub fn forward(&self, to: impl Into<Target>, timeout: Duration, body: impl Serialize) -> Pending<Result> {
-        self.call_with_body(to.into(), Attempts::One { timeout }, pass_on, &body)
+    pub fn forward<T: Into<Target>, B: Serialize>(
+        &self,
+        to: T,
+        timeout: Duration,
+        body: B,
+    ) -> impl Future<Output = Result> + use<'_, A, T, B> {
+        let (call, site) = (self.call_with_body(to.into(), Attempts::One { timeout }, copy, &body), Location::caller());
+        async move {
+            let (buffer, response) = call.await.ok_or_else(|| Error::at(site, CallError::Indefinite))?;
+            let answered = self.request.answer(&self.node.commands, site, |bytes| match response {
+                Ok(body) => Ok(body.append_to(&buffer, bytes)),
+                Err(code) => {
+                    let has_effect = self.request.effects.get() > 0;
+                    let code = if code.is_definite() && has_effect { ErrorCode::CRASH } else { code };
+                    Body::error(code, &ErrorText(str::from_utf8(&buffer).expect("the text was a string")), bytes)
+                }
+            });
+            self.node.commands.borrow_mut().spare.push(buffer);
+            answered
+        }
     }
 
     /// Reads a key from a store such as [`LIN_KV`](kv::LIN_KV). The result is `None` if the key does not exist.
@@ -188,17 +207,19 @@ fn cas_body(
     }
 }
 
-/// Copies the response to a forwarded request into the reply.
-fn pass_on(response: Response<'_>, &Caller { site, request, commands }: &Caller<'_>) -> Result {
-    let request = request.expect("a forwarded request counts as an effect");
-    match response {
-        Response::Reply { kind, body } => request.answer(commands, site, |bytes| Ok(Body::copy(kind, body, bytes))),
+/// Copies a response into a spare buffer: the body of a reply, or the text of an error. Returns `None` for a timeout.
+fn copy(response: Response<'_>, caller: &Caller<'_>) -> Option<(Vec<u8>, Result<Body, ErrorCode>)> {
+    let mut buffer = caller.commands.borrow_mut().spare.pop().unwrap_or_default();
+    buffer.clear();
+    let copied = match response {
+        Response::Reply { kind, body } => Ok(Body::copy(kind, body, &mut buffer)),
         Response::Error { code, text } => {
-            let code = if code.is_definite() && request.effects.get() > 0 { ErrorCode::CRASH } else { code };
-            request.answer(commands, site, |bytes| Body::error(code, &ErrorText(text), bytes))
+            buffer.extend_from_slice(text.as_bytes());
+            Err(code)
         }
-        Response::Expired => Err(Error::at(site, CallError::Indefinite)),
-    }
+        Response::Expired => return None,
+    };
+    Some((buffer, copied))
 }
 
 fn decode_reply<T: DecodeOwned>(response: Response<'_>, &Caller { site, .. }: &Caller<'_>) -> Result<T, CallError> {
