@@ -7,14 +7,13 @@ mod candidates;
 mod sampling;
 
 use gossip_gloomers_checker::check::Verdict;
-use gossip_gloomers_simulator::judge::{Assessment, Failure, FailureKind, Judgement, failures_by_kind};
+use gossip_gloomers_simulator::judge::{Assessment, Failure, FailureKind, KnownKinds};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
-use gossip_gloomers_simulator::runner::{Outcome, TestConfig, is_flood};
+use gossip_gloomers_simulator::runner::{TestConfig, is_flood};
 
-use crate::diagnose::{FinishedTest, explain};
-use crate::explain::Explanation;
+use crate::diagnose::FinishedTest;
 use crate::limits::{Cost, MAX_RUNS};
-use crate::shrink::FindingKey;
+use crate::shrink::ShrinkGoal;
 use crate::trials::{JudgedRun, run_and_judge};
 use crate::workers::IsCanceled;
 pub use sampling::SeedTally;
@@ -36,7 +35,7 @@ pub enum Regression {
 
 /// Makes a regression test for the failure of `original`, which has been shrunk to `minimal`. If the
 /// shrinker was allowed more than [`MAX_RUNS`] `runs`, the limits of the trials grow too.
-/// A trial counts only if it has this `kind` of failure, or by default a kind of the minimal test's first failure.
+/// A trial counts only if it has this `kind` of failure, or by default the kind that the shrinker preserves.
 pub fn make(
     original: &FinishedTest<'_>,
     minimal: &TestConfig,
@@ -57,27 +56,25 @@ fn try_to_make(
     run: impl Fn(&TestConfig) -> Option<JudgedRun>,
 ) -> Option<Regression> {
     let JudgedRun { outcome, judgement } = run(minimal)?;
-    let verdict = RunVerdict::of(minimal, &outcome, &judgement, &[]);
+    let (test, known) = (FinishedTest::new(minimal, outcome), &KnownKinds::default());
+    let outcome = &test.outcome;
+    let verdict = RunVerdict::of(minimal, outcome, &judgement, &[], known);
+    let goal = ShrinkGoal::of(&test, &judgement, kind).map(|(goal, _)| goal);
+    let of_goal = goal.iter().find_map(|goal| Some((goal.kind.clone(), goal.kind.find(outcome, &judgement)?)));
     let mut checks = judgement.assessment().into_iter().flat_map(Assessment::strict_findings);
-    let strict_failure = || checks.find(|it| it.verdict() == Verdict::False).map(Failure::of_check);
-    let of_kind = kind.and_then(|kind| kind.find(&outcome, &judgement));
-    let Some(failure) = of_kind.or_else(|| verdict.failure().cloned()).or_else(strict_failure) else {
+    let strict = checks.find(|it| it.verdict() == Verdict::False).map(Failure::of_check);
+    let Some((kind, failure)) = of_goal.or_else(|| strict.map(|failure| (failure.kinds[0].clone(), failure))) else {
         return Some(Regression::Unreliable(SeedTally::default()));
     };
     let expects_flood = outcome.aborted_by.as_ref().is_some_and(is_flood);
-    let kinds = kind.map_or_else(|| FailureKind::of_failure(&failure, &outcome), |kind| vec![kind.clone()]);
-    let (work, needs) = (outcome.work, Need::of(minimal, &outcome, &kinds[0]));
-    let finding = first_explanation(minimal, outcome, &judgement).and_then(|first| FindingKey::of(&first, &judgement));
+    let (work, needs) = (outcome.work, Need::of(minimal, outcome, &kind));
     let is_hit = |config: &TestConfig, JudgedRun { outcome, judgement }| {
-        let verdict = RunVerdict::of(config, &outcome, &judgement, &[]);
         // After the fix, a run that misses a step would be undecided.
-        outcome.extended.missed_step.is_none()
-            && verdict.failure().is_some()
-            && failures_by_kind(&outcome, &judgement).iter().any(|(kind, _)| kinds.contains(kind))
-            && !finding
-                .as_ref()
-                .zip(first_explanation(config, outcome, &judgement))
-                .is_some_and(|(key, it)| key.has_rival(&it))
+        if outcome.extended.missed_step.is_some() || kind.find(&outcome, &judgement).is_none() {
+            return false;
+        }
+        let test = FinishedTest::new(config, outcome);
+        !goal.iter().any(|goal| goal.explain(&test, &judgement).is_some_and(|it| goal.has_rival(&it)))
     };
 
     let plans = candidates::of_plan(minimal).into_iter().map(|config| (config, work));
@@ -102,9 +99,4 @@ fn try_to_make(
     let repetitions = tally.repetitions().expect("the winner has failed often enough");
     let test = RegressionTest { config: configs.swap_remove(index), finding: failure.to_string(), repetitions, needs };
     Some(Regression::Reliable(Box::new(test), tally))
-}
-
-fn first_explanation(config: &TestConfig, outcome: Outcome, judgement: &Judgement) -> Option<Explanation> {
-    let test = FinishedTest::new(config, outcome);
-    explain(&test, &test.evidence(), judgement).first().cloned()
 }

@@ -7,7 +7,6 @@
 mod chance;
 mod ddmin;
 mod edits;
-mod finding;
 mod goal;
 mod hosts;
 mod idle;
@@ -31,8 +30,7 @@ use crate::explain::{Explanation, Topic};
 use crate::limits::{Cost, EarlyStop, Limits};
 use crate::trials::{JudgedRun, Trial, Trials, Unfinished, run_and_judge, run_until_crash};
 use crate::workers::IsCanceled;
-pub(crate) use finding::FindingKey;
-use goal::ShrinkGoal;
+pub(crate) use goal::ShrinkGoal;
 pub use reproduction::Reproduction;
 use search::{Search, SearchRules};
 
@@ -84,24 +82,19 @@ pub fn can_shrink(FinishedTest { config, outcome, .. }: &FinishedTest<'_>) -> bo
 /// Shrinks a test that did not pass. Returns `None` if the test shows no misbehavior that a plan reproduces.
 pub fn shrink(test: &FinishedTest<'_>, judgement: &Judgement, settings: Settings<'_>) -> Option<Shrunk> {
     let run = FinishedRun { config: test.config, outcome: &test.outcome };
-    let goal = ShrinkGoal::of(test, judgement, settings.kind);
-    let first = &goal.explain(test, judgement).filter(|_| can_shrink(test))?;
-    let mut finding = FindingKey::of(first, judgement)?;
-    if let ShrinkGoal::Among(kind) = goal {
-        finding = finding.among_others(kind.find(&test.outcome, judgement)?.signature, judgement);
-    }
+    let (goal, first) = &ShrinkGoal::of(test, judgement, settings.kind).filter(|_| can_shrink(test))?;
     let original = Reproduction::of(run, first, judgement.failure(), false);
-    let is_declined = first.topic == Topic::Refused || finding.is_statistical() && !original.has_unexpected_errors;
+    let is_declined = first.topic == Topic::Refused || goal.is_statistical() && !original.has_unexpected_errors;
     let rules = SearchRules {
         min_nodes: settings.min_nodes,
         narrows_partitions: settings.narrows_partitions,
-        is_statistical: finding.is_statistical(),
+        is_statistical: goal.is_statistical(),
         has_reference: is_declined && test.config.guarantees().obeys_generator,
-        is_flood: finding.is_flood(),
+        is_flood: goal.is_flood(),
         expects_flood: test.setting.is_flooded,
         allows_late_violation: is_late_violation(first, test),
     };
-    let try_variant = |variant: &TestConfig, max_work| try_variant(variant, max_work, goal, &finding, rules, settings);
+    let try_variant = |variant: &TestConfig, max_work| try_variant(variant, max_work, goal, rules, settings);
     let mut search = Search::new(Trials::new(&try_variant, settings.limits), rules, original);
     if !test.outcome.extended.is_reproducible && search.restart_on_one_processor(test.config) != Ok(true) {
         return None;
@@ -122,13 +115,12 @@ pub fn shrink(test: &FinishedTest<'_>, judgement: &Judgement, settings: Settings
 fn try_variant(
     config: &TestConfig,
     max_work: u64,
-    goal: ShrinkGoal<'_>,
-    finding: &FindingKey,
+    goal: &ShrinkGoal,
     rules: SearchRules,
     settings: Settings<'_>,
 ) -> Result<(Trial<Reproduction>, Cost), Unfinished> {
     (settings.before_run)(config);
-    let run = if finding.allows_crash() { run_and_judge } else { run_until_crash };
+    let run = if goal.has_crash { run_and_judge } else { run_until_crash };
     let JudgedRun { outcome, judgement } = run(
         &TestConfig { expects_flood: rules.expects_flood, ..config.clone() },
         Some(max_work),
@@ -136,17 +128,18 @@ fn try_variant(
     )?;
     let cost = Cost { work: outcome.work, startup_work: outcome.startup_work };
     (settings.after_run)(cost);
-    if !finding.fits(&judgement) || !outcome.extended.is_reproducible {
+    if !goal.fits(&outcome, &judgement) || !outcome.extended.is_reproducible {
         let is_valid = judgement.assessment().is_some_and(Assessment::is_valid);
         return Ok((if is_valid { Trial::Valid } else { Trial::Other }, cost));
     }
-    if rules.has_reference
-        && finding.fits(&run_and_judge(&with_built_in_nodes(config), None, settings.is_canceled)?.judgement)
-    {
-        return Ok((Trial::Other, cost));
+    if rules.has_reference {
+        let reference = run_and_judge(&with_built_in_nodes(config), None, settings.is_canceled)?;
+        if goal.fits(&reference.outcome, &reference.judgement) {
+            return Ok((Trial::Other, cost));
+        }
     }
     let test = FinishedTest::new(config, outcome);
-    let first = goal.explain(&test, &judgement).filter(|first| finding.is_shown_by(first));
+    let first = goal.explain(&test, &judgement).filter(|first| goal.is_shown_by(first));
     let first = first.filter(|first| rules.allows_late_violation || !is_late_violation(first, &test));
     let run = FinishedRun { config, outcome: &test.outcome };
     let keep = |first| Reproduction::of(run, first, judgement.failure(), config.scenario.plan().is_some());

@@ -20,7 +20,7 @@ use gossip_gloomers_runtime::time::Duration;
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
 use crate::network::{Conditions, Delivery, Latency, Shape};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, ScenarioAction, ScenarioStep};
 use crate::services::Services;
 use crate::workload::client::{INIT_TIMEOUT, Request};
 use crate::workload::topology::Topology;
@@ -71,6 +71,8 @@ pub struct TestConfig {
     pub latency: Latency,
     /// The delivery model of the network.
     pub delivery: Delivery,
+    /// Whether every link keeps its messages in order, whatever their latencies and the faults: `--delivery ordered`.
+    pub keeps_order: bool,
     /// The probability that a message between servers is dropped.
     pub loss: f64,
     /// The probability that a message between servers is duplicated.
@@ -101,6 +103,8 @@ pub struct TestConfig {
     pub scenario: Scenario,
     /// The fraction of operations that must succeed; `None` if availability is not checked.
     pub availability: Option<Availability>,
+    /// Whether a majority must serve requests while the other nodes are cut off: `--availability majority`.
+    pub needs_majority: bool,
     /// The names of the consistency models that transactions must satisfy.
     pub consistency_models: Vec<String>,
     /// The number of keys in use at any one time, in the transaction and log workloads.
@@ -134,8 +138,20 @@ pub struct TestConfig {
     pub rules: Rules,
     /// Whether the verdict follows the rules for a solution to a challenge, unless the test is strict.
     pub has_challenge_rules: bool,
+    /// The limits of the test's challenge, if it has any and the test has the challenge's own load and network.
+    pub limits: Option<ChallengeLimits>,
     /// The seed of all random choices.
     pub seed: u64,
+}
+
+/// The values that the metrics of a run must stay below.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct ChallengeLimits {
+    /// The value of `--challenge`.
+    pub challenge: &'static str,
+    pub msgs_per_op: f64,
+    pub median_ms: f64,
+    pub max_ms: f64,
 }
 
 /// Options that make the verdict stricter or more lenient than Maelstrom's. All are off by default.
@@ -167,6 +183,7 @@ impl Default for TestConfig {
             client_timeout: None,
             latency: Latency { shape: Shape::Constant, mean_ms: 0 },
             delivery: Delivery::Held,
+            keeps_order: false,
             loss: 0.0,
             duplication: 0.0,
             late: 0.0,
@@ -183,6 +200,7 @@ impl Default for TestConfig {
             has_short_recovery: false,
             scenario: Scenario::default(),
             availability: None,
+            needs_majority: false,
             consistency_models: vec![txn::DEFAULT_MODEL.to_owned()],
             key_count: 10,
             max_txn_length: 4,
@@ -198,6 +216,7 @@ impl Default for TestConfig {
             allows_exit: false,
             rules: Rules::default(),
             has_challenge_rules: false,
+            limits: None,
             seed: 0,
         }
     }
@@ -239,6 +258,11 @@ impl TestConfig {
     /// Returns whether a follower may refuse an operation, and the test can then send it to another node.
     pub fn can_find_leader(&self) -> bool {
         self.guarantees().obeys_generator && self.workload.descriptor().data.may_have_leader()
+    }
+
+    /// Returns whether the workload is one in which a majority is expected to serve, and the cluster has a minority.
+    pub fn can_try_majority(&self) -> bool {
+        self.can_find_leader() && !self.workload.descriptor().data.has_final_state() && self.nodes.len() >= 3
     }
 
     #[expect(clippy::cast_possible_truncation, reason = "the drift is at most one half")]
@@ -334,6 +358,14 @@ impl TestConfig {
             }
         }
         conflicts.extend(self.scenario_conflicts());
+        if self.needs_majority && !self.can_try_majority() {
+            let needs = "-w lin-kv or txn-list-append, the built-in clients, and at least three nodes";
+            conflicts.push(format!("--availability majority needs {needs}"));
+        }
+        let repeats = |step: &ScenarioStep| matches!(step.action, ScenarioAction::Message { message_fault, .. } if message_fault.name() == "repeat");
+        if self.keeps_order && (self.duplication > 0.0 || self.scenario.steps().iter().any(repeats)) {
+            conflicts.push("--delivery ordered repeats no message; omit --duplication and `repeat` steps".to_owned());
+        }
         if let Some(fault) = self.planned_faults().find(|fault| fault.is_of_disks())
             && self.subject == NodeSource::Builtin
         {

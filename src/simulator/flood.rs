@@ -5,17 +5,20 @@
 //!
 //! * `limit` cuts a test short whose traffic grows too quickly to be simulated.
 //! * `traffic` measures all other traffic in windows of time.
+//! * `replies` tells acknowledgments from replies that answer other replies.
 //! * `experiment` decides whether steady traffic is a flood. It runs after the test, and also earlier if the traffic is
 //!   expensive, so that the runner can stop feeding it.
 
 mod experiment;
 mod limit;
+mod replies;
 mod traffic;
 
 use experiment::Experiment;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use limit::WorkLimit;
-use traffic::{Meter, is_answer};
+use replies::ReplyChains;
+use traffic::Meter;
 
 use crate::config::TestConfig;
 use crate::network::{Message, Network};
@@ -29,6 +32,9 @@ const EXPENSIVE_WORK: u64 = 25_000;
 /// Traffic that has proved harmless is examined again once its work has grown by this factor.
 const WORK_GROWTH: u64 = 4;
 
+/// A message with a random latency rarely takes longer than this many times the mean.
+const MAX_LATENCIES: u32 = 10;
+
 /// Watches one test for a flood.
 #[derive(Debug)]
 pub(crate) struct FloodWatch {
@@ -36,6 +42,7 @@ pub(crate) struct FloodWatch {
     latency: Duration,
     limit: WorkLimit,
     meter: Meter,
+    replies: ReplyChains,
     /// The work per window that starts an early experiment. `None` after the test.
     expensive_work: Option<u64>,
     experiment: Option<Experiment>,
@@ -55,6 +62,7 @@ impl FloodWatch {
             latency,
             limit,
             meter: Meter::new(nodes),
+            replies: ReplyChains::default(),
             expensive_work: Some(EXPENSIVE_WORK),
             experiment: None,
             found: None,
@@ -80,7 +88,11 @@ impl FloodWatch {
 
     /// Counts a node's message to a node or a service. `is_disturbed` is whether a fault keeps it from being answered.
     pub(crate) fn on_send(&mut self, link: [usize; 2], message: &Message, is_disturbed: bool, now: Time) {
-        if is_answer(&message.header) {
+        let is_answer = self.replies.is_answer(message);
+        if link[1] < self.nodes {
+            self.replies.on_send(message, now);
+        }
+        if is_answer {
             return self.meter.on_answer();
         }
         if let Some(experiment) = &mut self.experiment {
@@ -128,7 +140,7 @@ impl FloodWatch {
             self.meter.forget();
         } else if let Some(experiment) = &self.experiment {
             if experiment.is_over(now) {
-                self.found = experiment.flood(network, self.latency);
+                self.found = experiment.flood(network, &self.replies, self.latency);
                 self.end_experiment(now, work);
             }
         } else if !self.is_heavy() {
@@ -172,6 +184,17 @@ impl FloodWatch {
 
     pub(crate) const fn found(&self) -> Option<&SlowFlood> {
         self.found.as_ref()
+    }
+
+    /// Returns a flood if two nodes are still answering each other's errors. That is never on purpose, however slowly.
+    pub(crate) fn endless_errors(&self, now: Time) -> Option<SlowFlood> {
+        let (last, first) = self.replies.last_of_errors.as_ref()?;
+        (now.since(*last) <= (WINDOW * WINDOWS).max(MAX_LATENCIES * self.latency)).then(|| SlowFlood::of_errors(first))
+    }
+
+    /// Describes the first reply that started a long chain of replies, if there was one.
+    pub(crate) fn answered_reply(&self) -> Option<String> {
+        self.replies.first_long.as_ref().map(ToString::to_string)
     }
 
     /// Returns whether the recent traffic is worth measuring. Plain heartbeats are not.

@@ -1,4 +1,4 @@
-//! Turns the outcome of a test into a verdict and, if the test failed, a failure signature.
+//! Turns the outcome of a test into a verdict and, if the test failed, its kinds of failure.
 //!
 //! `gloomers test`, the experiments, the swarm and the challenges call [`judge`]. The test kit calls [`assess`], which
 //! checks the history even after a crash, and `gloomers check` calls [`judge_stored`]. No other code decides what
@@ -7,6 +7,8 @@
 mod added;
 mod assertions;
 mod assessment;
+mod catalog;
+mod challenge;
 #[cfg(feature = "command")]
 mod checker;
 mod checks;
@@ -18,13 +20,17 @@ pub mod exit_status;
 mod facts;
 mod failure;
 mod final_reads;
+mod kind;
 mod kinds;
+mod majority;
 pub mod metrics;
 mod muting;
+mod need;
 mod outcomes;
 mod progress;
 mod results;
 mod stored;
+mod sums;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
@@ -38,13 +44,17 @@ use excuses::Excuses;
 pub use added::{AddedFindings, AddedReport, anomaly_name};
 pub use assertions::AssertionsReport;
 pub use assessment::{Assessment, EarlyEnd, Standard};
-pub use checks::{Check, CheckOutcome, CheckResult, Excuse};
-pub use conclusion::Conclusion;
+pub use catalog::Check;
+pub use checks::{CheckOutcome, CheckResult, Excuse};
+pub use conclusion::{Conclusion, RunVerdict};
 pub use discount::Layout;
+pub use evidence::had_fault_while_serving;
 pub use excuses::check_after_kills;
 pub use facts::FactsReport;
 pub use failure::{Failure, Signature};
-pub use kinds::{FailureKind, KnownKinds, failures_by_kind};
+pub use kind::{FailureKind, KindSource, KnownKinds};
+pub use kinds::failures_by_kind;
+pub use need::Need;
 pub use results::Results;
 pub use stored::{Note, RunFinding, StoredJudgement, StoredRules, judge_stored};
 
@@ -120,13 +130,23 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         (is_strict, _) => Standard::of(is_strict),
     };
     let mut checks = outcomes::of_results(&results);
+    if let Some(counter) = results.workload_as() {
+        let workload = checks.iter_mut().find(|it| it.check == Check::Workload).expect("every test has this check");
+        workload.refined = sums::kinds(counter, &outcome.extended.stale_readers, layout);
+    }
     let progress = progress::check(&outcome.requests, config);
     let excuses = Excuses::of(outcome, config, &results, &progress);
     let evidence = evidence::check(outcome, config, &results, progress.result == CheckResult::Failed);
-    let of_run = [evidence::completion(outcome), evidence, progress];
+    let may_lack_majority = progress.result == CheckResult::Passed && excuses.lost_quorum().is_none();
+    let mut of_run = [evidence::completion(outcome), evidence, progress];
     // Check the final reads only if these checks passed: a failure of any of them would already explain missing reads.
     let has_final_reads = of_run.iter().all(|check| check.result == CheckResult::Passed);
+    if let Some(unserved) = evidence::main_phase(outcome, config).filter(|_| of_run[1].result == CheckResult::Passed) {
+        of_run[1] = unserved;
+    }
     checks.extend(of_run);
+    checks.extend(majority::check(outcome, config));
+    checks.extend(challenge::checks(outcome, config, &results));
     checks.extend(evidence::joined_messages(outcome, config));
     if has_final_reads {
         checks.extend(final_reads::check(&checked.history, config, &results));
@@ -142,6 +162,9 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     let mut assessment = Assessment::new(results, checks, standard, outcome.aborted_by.as_ref().map(EarlyEnd::of));
     if let (Verdict::True, Some(extended)) = (assessment.verdict, &mut assessment.results.extended) {
         extended.remarks.extend(evidence::missing_preemption(outcome, config));
+    }
+    if let Some(extended) = assessment.results.extended.as_mut().filter(|_| may_lack_majority) {
+        extended.remarks.extend(majority::remark(outcome, config));
     }
     assessment
 }

@@ -73,7 +73,7 @@ impl FinishedRun<'_> {
     fn plan_up_to(self, length: usize, messages: Messages) -> TestConfig {
         let config = self.config;
         let messages = if self.can_list_messages() { messages } else { Messages::Seeded };
-        let mut test = TestConfig { nemesis: Vec::new(), warm_up: Duration::ZERO, ..config.clone() };
+        let mut test = TestConfig { nemesis: Vec::new(), warm_up: Duration::ZERO, limits: None, ..config.clone() };
         (test.aims_faults, test.chases_leaders) = (false, false);
         test.max_clock_drift = TestConfig::default().max_clock_drift;
         test.finds_leader &= self.outcome.requests.requests.iter().any(|it| it.result == RequestResult::Refused);

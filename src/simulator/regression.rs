@@ -6,14 +6,14 @@
 pub mod corpus;
 mod file;
 mod folder;
-mod need;
 mod saved;
 mod verdict;
 
 pub use folder::{NamedTest, read_all};
-pub use need::Need;
 pub use saved::{MAX_REPETITIONS, RegressionTest, SavedTest};
-pub use verdict::{RegressionResult, RunVerdict};
+pub use verdict::RegressionResult;
+
+pub use crate::judge::{Need, RunVerdict};
 
 #[cfg(test)]
 mod tests;

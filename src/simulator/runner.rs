@@ -21,6 +21,7 @@ mod convergence;
 mod facts;
 mod fault_free_period;
 mod final_operations;
+mod majority;
 mod operation_queue;
 mod outcome;
 mod redirects;
@@ -57,6 +58,7 @@ pub use crate::testbed::recording::{PerformedStep, Recording};
 pub use crate::testbed::remark::{OverlapRemedy, Remark};
 pub use crate::testbed::request_log::{RequestLog, RequestRecord, RequestResult};
 pub use convergence::{Convergence, Divergence};
+pub use majority::{MajorityResult, MajorityTrial};
 pub use outcome::{ExtendedResults, Outcome};
 pub use staleness::StaleReader;
 pub use subject::HostResources;
@@ -130,12 +132,16 @@ fn run_with_generator(
         nemesis: Nemesis::new(&config.nemesis, config.max_drift_ppm()),
         aimed: aimed_faults::nemesis(config),
         healed_at: None,
+        majority: None,
         nemesis_rng: stream(config.seed, 2),
         injector: Injector::new(config.nodes.len()),
         scenario: ScenarioPlayer::new(config),
         is_shortened: false,
         throughput: Throughput::of(config),
     };
+    if config.keeps_order {
+        test.testbed.router.network.keep_order();
+    }
     test.prepare_scenario();
     test.testbed.start()?;
     test.testbed.set_up()?;
@@ -168,6 +174,7 @@ struct Test<'a> {
     aimed: Option<AimedNemesis>,
     /// When the faults were first healed after the main phase.
     healed_at: Option<Duration>,
+    majority: Option<MajorityTrial>,
     /// Injects the faults of the nemesis and the scenario.
     injector: Injector,
     /// Records what those faults did.
@@ -203,6 +210,7 @@ impl Test<'_> {
         if outcome.crashes.is_empty() && outcome.aborted_by.is_none() {
             self.run_post_checks(&mut outcome, config.rules.checks_progress && has_final_state);
         }
+        outcome.extended.majority = self.majority.take();
         self.testbed.router.watch.on_phase(Phase::Ending);
         Ok(Outcome { requests: std::mem::take(&mut self.testbed.log), work: self.testbed.router.work(), ..outcome })
     }
@@ -316,6 +324,7 @@ impl Test<'_> {
         self.testbed.log.main_phase = self.testbed.log.requests.len();
         let end = (self.testbed.elapsed(), self.testbed.recorder.history.ops().len());
         self.testbed.recorder.recording.main_phase_end = Some(end);
+        self.try_majority_first()?;
         if !self.generator.has_final_phase() {
             return Ok(());
         }

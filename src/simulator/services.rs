@@ -23,6 +23,8 @@ pub struct StaleRead {
     pub state: Time,
     /// When the read happened.
     pub read: Time,
+    /// The newest value minus the one that was read, if both are integers. A missing key counts as 0.
+    pub shortfall: Option<i64>,
 }
 
 /// All services of one test.

@@ -264,7 +264,7 @@ impl Simulation {
     /// Sets whether a link delivers messages in order, as in Maelstrom, or delivers each message after its own latency.
     #[must_use]
     pub fn delivery(mut self, delivery: Delivery) -> Self {
-        self.config.delivery = delivery;
+        (self.config.delivery, self.config.keeps_order) = (delivery, false);
         self.with_call(format_args!("delivery(Delivery::{delivery:?})"))
     }
 
@@ -341,7 +341,7 @@ impl Simulation {
     /// Sets the availability that the nodes must achieve.
     #[must_use]
     pub fn availability(mut self, availability: Availability) -> Self {
-        self.config.availability = Some(availability);
+        (self.config.availability, self.config.needs_majority) = (Some(availability), false);
         self.with_call(format_args!("availability(Availability::{availability:?})"))
     }
 

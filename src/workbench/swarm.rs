@@ -7,6 +7,7 @@
 
 mod case;
 mod coverage;
+mod exposure;
 mod failed;
 mod generate;
 mod groups;
@@ -198,7 +199,10 @@ impl Swarm {
     /// Returns the notes about options that have no effect on any test.
     pub fn notes(&self) -> Vec<String> {
         let nemesis = self.faults.clone().unwrap_or_else(|| Fault::STANDARD.to_vec());
-        self.overrides.notes(&TestConfig { nemesis, ..self.overrides.test.clone() })
+        let mut notes = self.overrides.notes(&TestConfig { nemesis, ..self.overrides.test.clone() });
+        let has_own_load = self.overrides.has("rate") && self.overrides.has("time-limit");
+        notes.extend(self.challenge.filter(|_| !has_own_load).and_then(|it| it.note_on_limits(&self.overrides.test)));
+        notes
     }
 
     /// Returns the number of tests in the shard, or `None` if its range of seeds is unlimited.

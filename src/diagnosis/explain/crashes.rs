@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_simulator::cluster::crash_output::{cause, cause_signature};
+use gossip_gloomers_simulator::cluster::crash_output::{CrashIdentity, cause};
 use gossip_gloomers_simulator::network::{CrashRecord, Journal, MessageRecord};
 
 use crate::evidence::Evidence;
@@ -35,7 +35,8 @@ struct CrashGroup<'a> {
 impl<'a> CrashGroup<'a> {
     /// Groups the crashes by cause, ordered by the first crash in each group.
     fn of(journal: &'a Journal) -> Vec<Self> {
-        let kind = |crash: &CrashRecord| (crash.status.clone(), cause_signature(&crash.stderr_excerpt));
+        let kind =
+            |crash: &CrashRecord| (crash.status.clone(), CrashIdentity::of(&crash.stderr_excerpt, &crash.status));
         let mut sorted: Vec<_> = journal.crashes().iter().collect();
         sorted.sort_by_key(|crash| crash.at);
         let mut all: Vec<Self> = Vec::new();
@@ -92,7 +93,7 @@ impl<'a> CrashGroup<'a> {
         let log = StepFact::LogFile { node: node.to_string() }.step();
         let steps = self::wrote(node, wrote).chain(self.last(evidence)).chain([log]);
         let steps = steps.map(|step| step.on(node)).collect();
-        let symptom = format!("{status} {}", cause_signature(wrote));
+        let symptom = CrashIdentity::of(wrote, status).to_string();
         Explanation { symptom, ..Explanation::new(Topic::Crashed, title, steps) }
     }
 }

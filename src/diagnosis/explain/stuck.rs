@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 
 use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_runtime::time::{Duration, Time};
-use gossip_gloomers_simulator::cluster::crash_output::{DataRace, cause, cause_signature, data_races, race};
+use gossip_gloomers_simulator::cluster::crash_output::{CrashIdentity, DataRace, cause, data_races, race};
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::workload::Data;
 
@@ -92,8 +92,7 @@ impl<'a> LoggedException<'a> {
         per_node.sort_by_key(|failure| (failure.impact, failure.since));
         let mut all: Vec<Self> = Vec::new();
         for failure in per_node {
-            let mut alike =
-                all.iter_mut().filter(|known| cause_signature(known.wrote) == cause_signature(failure.wrote));
+            let mut alike = all.iter_mut().filter(|known| known.identity() == failure.identity());
             match alike.find(|known| known.impact == failure.impact || known.nodes.contains(&failure.nodes[0])) {
                 Some(known) if known.nodes.contains(&failure.nodes[0]) => {}
                 Some(known) => known.nodes.extend(failure.nodes),
@@ -101,6 +100,10 @@ impl<'a> LoggedException<'a> {
             }
         }
         all
+    }
+
+    fn identity(&self) -> CrashIdentity {
+        CrashIdentity::of(self.wrote, "")
     }
 
     /// Returns a summary such as `n0 logged an error at 1.19 s: KeyError: 75 (/src/node.py:25)`.
@@ -127,7 +130,7 @@ impl<'a> LoggedException<'a> {
             (count > 0).then(|| StepFact::UnansweredRequests { node: node.to_owned(), count, is_silent }.step().at(at));
         let steps = wrote(node, self.wrote).chain(left).map(|step| step.on(node)).collect();
         let topic = if self.impact == ClientImpact::Unknown { Topic::Exception } else { Topic::Silent };
-        Explanation { symptom: cause_signature(self.wrote), ..Explanation::new(topic, self.describe(evidence), steps) }
+        Explanation { symptom: self.identity().to_string(), ..Explanation::new(topic, self.describe(evidence), steps) }
     }
 }
 

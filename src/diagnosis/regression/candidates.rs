@@ -3,21 +3,55 @@
 use std::collections::BTreeSet;
 
 use gossip_gloomers_runtime::time::Duration;
-use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::nemesis::{Family, Fault};
 use gossip_gloomers_simulator::network::MessageFault;
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{Scenario, ScenarioAction, ScenarioStep};
 
-/// How long a partition outlasts the steps that it replaces. This covers the usual intervals of gossip, and it leaves a
-/// node that retries enough time to reply before its client gives up.
-const PARTITION_MARGIN: Duration = Duration::from_secs(2);
+/// How long a fault outlasts the last operation that meets it, and a partition the messages that it replaces. A program
+/// that starts to send on a timer then still meets the fault. The margin covers two hops at the usual intervals of
+/// gossip, and it leaves a node that retries enough time to reply before its client gives up.
+const FAULT_MARGIN: Duration = Duration::from_secs(2);
 
 /// The number of operations in the shortened form of a long test.
 const SHORT_TEST_OPERATIONS: f64 = 200.0;
 
 /// Returns the forms of a minimal plan, starting with the one that knows least about the program.
 pub(super) fn of_plan(minimal: &TestConfig) -> Vec<TestConfig> {
-    with_partition(minimal).iter().chain([minimal]).map(portable).collect()
+    let forms = with_partition(minimal).into_iter().chain([minimal.clone()]);
+    // The margin changes the timing, so the failure may need the plan without it.
+    let mut plans: Vec<_> = forms.flat_map(|plan| [with_margin(&plan), plan]).map(|plan| portable(&plan)).collect();
+    plans.dedup();
+    plans
+}
+
+/// Returns the plan in which each fault lasts for [`FAULT_MARGIN`] after the last operation that starts during it.
+fn with_margin(plan: &TestConfig) -> TestConfig {
+    let (mut steps, mut shift) = (Vec::new(), Duration::ZERO);
+    // For each family of faults that is active, the time of its last operation.
+    let mut active: Vec<(Family, Option<Duration>)> = Vec::new();
+    for step in plan.scenario.steps() {
+        let family = step.action.fault().map(Fault::family);
+        let own = active.iter().position(|(active, _)| Some(*active) == family);
+        if let Some((_, Some(last))) = own.map(|index| active.remove(index)) {
+            shift = shift.max((last + FAULT_MARGIN).saturating_sub(step.at));
+        }
+        let at = step.at + shift;
+        if step.action.is_operation() {
+            for (_, last) in &mut active {
+                *last = Some(at);
+            }
+        }
+        let begun = step.action.fault().filter(|fault| step.action.begins(*fault)).map(Fault::family);
+        active.extend(
+            begun.filter(|it| it.is_of_links() || matches!(it, Family::Kill | Family::Pause)).map(|it| (it, None)),
+        );
+        steps.push(ScenarioStep { at, until: step.until.map(|until| until + shift), ..step.clone() });
+    }
+    let end = active.iter().filter_map(|(_, last)| Some((*last)? + FAULT_MARGIN)).max();
+    let end = end.filter(|end| steps.iter().all(|step| !step.action.is_timed() || step.at < *end));
+    steps.extend(end.map(|end| ScenarioStep::of(end, ScenarioAction::Wait, &plan.nodes)));
+    with_steps(plan, steps.into_iter())
 }
 
 /// Returns the forms of the test that failed, each with an estimate of its work. With another seed, such a test has
@@ -32,7 +66,7 @@ pub(super) fn of_whole_test(original: &TestConfig, work: u64) -> Vec<(TestConfig
     if is_long && original.nemesis.is_empty() && original.scenario.is_empty() {
         let time_limit = Duration::from_secs_f64((SHORT_TEST_OPERATIONS * 1e3 / original.rate).ceil() / 1e3);
         let parts = u64::try_from(original.time_limit.as_nanos() / time_limit.as_nanos()).unwrap_or(u64::MAX);
-        tests.insert(0, (TestConfig { time_limit, ..original.clone() }, work / parts.max(1)));
+        tests.insert(0, (TestConfig { time_limit, ..portable(original) }, work / parts.max(1)));
     }
     tests
 }
@@ -84,7 +118,7 @@ fn with_partition(plan: &TestConfig) -> Option<TestConfig> {
     }
     let links = Vec::from_iter(lost.iter().filter_map(link).collect::<BTreeSet<_>>()).join(", ");
     let step = |at, text: &str| Some(ScenarioStep::of(at, ScenarioAction::parse(text, nodes).ok()?, nodes));
-    let faults = [step(lost.first()?.at, &format!("cut {links}"))?, step(lost.last()?.at + PARTITION_MARGIN, "heal")?];
+    let faults = [step(lost.first()?.at, &format!("cut {links}"))?, step(lost.last()?.at + FAULT_MARGIN, "heal")?];
     Some(with_steps(plan, faults.into_iter().chain(others)))
 }
 
@@ -93,7 +127,7 @@ fn with_steps(test: &TestConfig, steps: impl Iterator<Item = ScenarioStep>) -> T
         Some(settings) => Scenario::plan_of(steps, settings.clone()),
         None => Scenario::of(steps),
     };
-    TestConfig { scenario, ..test.clone() }
+    TestConfig { scenario, limits: None, ..test.clone() }
 }
 
 #[cfg(test)]
@@ -120,6 +154,23 @@ mod tests {
         );
         assert_eq!(candidates(&["lose n1 > lin-kv cas"]).len(), 1);
         assert_eq!(candidates(&["cut n0 | n2", "lose n1 > n0 news"]).len(), 1);
+    }
+
+    #[test]
+    fn a_fault_outlasts_its_last_operation() {
+        let nodes = TestConfig::numbered_nodes(3);
+        let times = |steps: &[&str]| {
+            let step = |(text, ms): (&&str, u64)| {
+                let text = text.replace("write", r#"invoke n0 {"type":"broadcast","message":1}"#);
+                ScenarioStep::of(Duration::from_millis(ms), ScenarioAction::parse(&text, &nodes).expect(&text), &nodes)
+            };
+            let scenario = Scenario::of(steps.iter().zip((100..).step_by(100)).map(step));
+            let plan = with_margin(&TestConfig { scenario, nodes: nodes.clone(), ..TestConfig::default() });
+            plan.scenario.steps().iter().map(|step| step.at.as_millis()).collect::<Vec<_>>()
+        };
+        assert_eq!(times(&["cut n0 | n1", "write"]), [100, 200, 2200]);
+        assert_eq!(times(&["kill n1", "write", "start n1", "write"]), [100, 200, 2200, 2300]);
+        assert_eq!(times(&["write", "kill n0", "start n0"]), [100, 200, 300]);
     }
 
     #[test]

@@ -1,62 +1,162 @@
-//! Picks the finding that a search preserves, in a run that may have several kinds of failure.
+//! The failure that a search preserves: its kind, and the explanation that a report gives for it.
 
-use gossip_gloomers_checker::quote::one_line;
-use gossip_gloomers_simulator::judge::{Check, FailureKind, Judgement, Signature, failures_by_kind};
+use std::mem::{Discriminant, discriminant};
+
+use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_simulator::judge::{Check, Failure, FailureKind, Judgement, KindSource, failures_by_kind};
+use gossip_gloomers_simulator::runner::Outcome;
 
 use crate::diagnose::{FinishedTest, explain};
-use crate::explain::{Explanation, Topic, failed_check};
+use crate::explain::{Explanation, Hint, Topic, failed_check};
 
-/// The finding that a search preserves.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum ShrinkGoal<'a> {
-    /// The finding that a report shows first. If there is a kind, the test must have it too.
-    First(Option<&'a FailureKind>),
-    /// The finding of one kind among several, wherever a report shows it.
-    Among(&'a FailureKind),
+/// The failure that a search preserves. The judge's kind decides whether another run has it. One kind can come from
+/// several bugs, so the explanation must stay the same too.
+#[derive(Debug, Clone)]
+pub(crate) struct ShrinkGoal {
+    pub(crate) kind: FailureKind,
+    /// Whether the kind is only that of an undecided check, because the run has no failure.
+    is_doubt: bool,
+    /// Whether the explanation must be the one that a report shows first. If not, other failures may come and go.
+    is_first: bool,
+    /// Whether a node crashed in the original run. Otherwise none may crash in a variant.
+    pub(super) has_crash: bool,
+    topic: Topic,
+    /// The error code or the exception, if the explanation is about one.
+    error: Option<String>,
+    /// The [bug](bug_of) of the first hint that [blames a write](blames_a_write).
+    faulty_write: Option<Discriminant<Hint>>,
 }
 
-impl<'a> ShrinkGoal<'a> {
-    pub(super) fn of(test: &FinishedTest<'_>, judgement: &Judgement, kind: Option<&'a FailureKind>) -> Self {
-        // After a failed restart or a stall of the whole cluster, the first explanation may be about something else.
-        let is_first = |kind: &FailureKind| {
-            kind.check() != Check::Completed.name()
-                && *kind != FailureKind::of_cluster_stall()
-                && failures_by_kind(&test.outcome, judgement).len() <= 1
+impl ShrinkGoal {
+    /// Returns the goal for the `wanted` kind, or else for the finding that the run's report shows first, together with
+    /// its explanation. Returns `None` if the run shows no misbehavior that a smaller test could have.
+    pub(crate) fn of(
+        test: &FinishedTest<'_>,
+        judgement: &Judgement,
+        wanted: Option<&FailureKind>,
+    ) -> Option<(Self, Explanation)> {
+        let failures = failures_by_kind(&test.outcome, judgement);
+        let first = explain(test, &test.evidence(), judgement).first().cloned();
+        let shown = || {
+            let related = failures.iter().filter(|(kind, _)| first.as_ref().is_some_and(|it| is_about(it.topic, kind)));
+            let named = related.clone().find(|(kind, _)| first.as_ref().is_some_and(|it| names(it, kind, test)));
+            named.or_else(|| related.clone().next()).or(failures.first()).map(|(kind, _)| kind.clone())
         };
-        kind.filter(|kind| !is_first(kind)).map_or(Self::First(kind), Self::Among)
+        let failed = wanted.cloned().or_else(shown);
+        let is_doubt = failed.is_none();
+        let kind = failed.or_else(|| doubt(first.as_ref()?, judgement))?;
+        // The requirements of a challenge are about a whole run.
+        if matches!(kind.source(), KindSource::Check(check) if check.is_of_challenge()) {
+            return None;
+        }
+        // After a failed restart or a stall of the whole cluster, the first explanation may be about something else.
+        let is_alone = !kind.is_of(&[Check::Completed]) && !kind.is_cluster_stall() && failures.len() <= 1;
+        let is_first = is_alone || wanted.is_none() && !kind.is_of(&[Check::Majority]);
+        let has_crash = judgement.assessment().is_none();
+        let goal = Self { kind, is_doubt, is_first, has_crash, topic: Topic::Cost, error: None, faulty_write: None };
+        let shown = if is_first { first } else { goal.explain(test, judgement) }?;
+        let faulty_write = shown.hints.iter().find(|hint| blames_a_write(hint)).map(bug_of);
+        Some((Self { topic: shown.topic, error: error(&shown).cloned(), faulty_write, ..goal }, shown))
     }
 
-    /// Returns the explanation of the finding in a run, or `None` if the run lacks the kind.
-    pub(super) fn explain(self, test: &FinishedTest<'_>, judgement: &Judgement) -> Option<Explanation> {
-        let failure = match self {
-            Self::First(None) => None,
-            Self::First(Some(kind)) | Self::Among(kind) => Some(kind.find(&test.outcome, judgement)?),
-        };
+    /// Returns whether a run has the kind. This is cheaper than explaining the run.
+    pub(super) fn fits(&self, outcome: &Outcome, judgement: &Judgement) -> bool {
+        let mut checks = judgement.assessment().into_iter().flat_map(|it| it.checks.iter().chain(&it.warnings));
+        if self.is_doubt {
+            return checks.any(|it| self.kind.is_of(&[it.check]) && it.verdict() != Verdict::True);
+        }
+        (self.has_crash || judgement.assessment().is_some()) && self.kind.find(outcome, judgement).is_some()
+    }
+
+    /// Returns the explanation of the goal's kind in a run that [fits](Self::fits).
+    pub(crate) fn explain(&self, test: &FinishedTest<'_>, judgement: &Judgement) -> Option<Explanation> {
         let evidence = test.evidence();
         let findings = explain(test, &evidence, judgement);
-        let (Self::Among(kind), Some(failure)) = (self, failure) else { return findings.first().cloned() };
-        let is_stall = *kind == FailureKind::of_cluster_stall();
-        let mut related = findings
-            .explanations
-            .iter()
-            .filter(|it| is_about_check(it.topic, &failure.signature) && !(is_stall && it.topic.is_unsuccessful()));
-        let named = related.clone().find(|it| failure.signature.anomalies().any(|anomaly| names(it, anomaly)));
-        Some(named.or_else(|| related.next()).cloned().unwrap_or_else(|| failed_check(&evidence, failure.to_string())))
+        if self.is_first {
+            return findings.first().cloned();
+        }
+        let Failure { description, .. } = self.kind.find(&test.outcome, judgement)?;
+        let is_incidental = |it: &Explanation| self.kind.is_cluster_stall() && it.topic.is_unsuccessful();
+        let mut related =
+            findings.explanations.iter().filter(|it| is_about(it.topic, &self.kind) && !is_incidental(it));
+        let named = related.clone().find(|it| names(it, &self.kind, test));
+        Some(named.or_else(|| related.next()).cloned().unwrap_or_else(|| failed_check(&evidence, description)))
+    }
+
+    /// Returns whether the explanation of another run is about the same bug.
+    pub(super) fn is_shown_by(&self, explanation: &Explanation) -> bool {
+        explanation.topic == self.topic && error(explanation) == self.error.as_ref() && !self.has_rival(explanation)
+    }
+
+    /// Returns whether the hints of another run's explanation point to another bug of the same kind.
+    pub(crate) fn has_rival(&self, Explanation { hints, .. }: &Explanation) -> bool {
+        self.faulty_write.is_some_and(|wanted| !hints.is_empty() && hints.iter().all(|it| bug_of(it) != wanted))
+    }
+
+    pub(super) fn is_flood(&self) -> bool {
+        self.topic == Topic::Flood
+    }
+
+    /// Returns whether the failure is that too few operations succeeded. A correct node has that failure too if a test
+    /// consists only of its worst moments.
+    pub(super) fn is_statistical(&self) -> bool {
+        let lacks_successes = self.kind.is_of(&[Check::Evidence]) && self.topic.is_unsuccessful();
+        !self.is_doubt && (self.kind.is_of(&[Check::Stats]) || lacks_successes)
     }
 }
 
-/// Returns whether an explanation is about the anomaly with this name.
-fn names(Explanation { topic, symptom, .. }: &Explanation, anomaly: &str) -> bool {
-    topic.name() == anomaly
-        || *topic == Topic::Fact && symptom == anomaly
-        || *topic == Topic::Crashed && symptom.ends_with(&format!(" {anomaly}"))
-        || *topic == Topic::Assertion && symptom.ends_with(&format!(" \"{}\"", one_line(anomaly)))
+/// Returns the undecided check of a run whose report starts with `first`, if that is a finding about the nodes. A test
+/// can also be undecided because it is too short, too large, or too disturbed by its faults.
+fn doubt(first: &Explanation, judgement: &Judgement) -> Option<FailureKind> {
+    let check = judgement.assessment()?.not_passed().find(|it| it.check != Check::Plan)?.check;
+    let is_vague = matches!(first.topic, Topic::FailedCheck | Topic::Cost | Topic::Exception)
+        || first.topic.is_unsuccessful()
+        || first.topic == Topic::EMPTY_GRAPH;
+    (!is_vague || matches!(check, Check::Progress | Check::Completed)).then(|| FailureKind::of(check, ""))
 }
 
-/// Returns whether a topic can explain why the check of a signature failed.
-fn is_about_check(topic: Topic, signature: &Signature) -> bool {
-    let checks: &[Check] = match topic {
-        Topic::Crashed => return signature.is_crash(),
+fn error(Explanation { topic, symptom, .. }: &Explanation) -> Option<&String> {
+    matches!(topic, Topic::NoSuccess | Topic::Refused | Topic::Silent).then_some(symptom)
+}
+
+/// Returns whether a hint shows how data was destroyed. A stale read can cause the same anomaly with fewer operations,
+/// and would take the place of that bug. Other hints may change, because one bug has different ones in different tests.
+const fn blames_a_write(hint: &Hint) -> bool {
+    matches!(
+        hint,
+        Hint::LostUpdates { .. }
+            | Hint::InitRaces { .. }
+            | Hint::AddedTwice { .. }
+            | Hint::ValueNeverStored { .. }
+            | Hint::IdAfterFailedCas { .. }
+            | Hint::WrittenBeforeAbort { .. }
+    )
+}
+
+/// Identifies the bug that a hint points to. A cas that consists of a read and a write is one way to lose updates.
+const fn bug_of(hint: &Hint) -> Discriminant<Hint> {
+    discriminant(if matches!(hint, Hint::CasAsReadAndWrite { .. }) { &Hint::LostUpdates { count: 0 } } else { hint })
+}
+
+/// Returns whether an explanation is about exactly this kind, and not only about its check.
+fn names(Explanation { topic, symptom, steps, .. }: &Explanation, kind: &FailureKind, test: &FinishedTest<'_>) -> bool {
+    let is_named = |anomaly: &str| FailureKind::new(kind.source(), anomaly) == *kind;
+    if *topic == Topic::Crashed {
+        let node = steps.first().and_then(|step| step.node.as_ref());
+        let crash = test.outcome.crashes.chunks(1).find(|crash| Some(&crash[0].node) == node);
+        return crash.and_then(Failure::of_crashes).is_some_and(|failure| failure.kinds.contains(kind));
+    }
+    let mut assertions =
+        test.outcome.extended.assertions.iter().flat_map(|all| &all.violations).map(|it| &it.assertion);
+    is_named(topic.name())
+        || *topic == Topic::Fact && is_named(symptom)
+        || *topic == Topic::Assertion && assertions.any(|it| is_named(&it.message) && it.to_string() == *symptom)
+}
+
+/// Returns whether a topic can explain why the check of a kind failed.
+fn is_about(topic: Topic, kind: &FailureKind) -> bool {
+    kind.is_of(match topic {
+        Topic::Crashed => return kind.source() == KindSource::Crash,
         Topic::Client => &[Check::Completed],
         Topic::Flood => &[Check::Completed, Check::Flood],
         Topic::Muted => &[Check::Muted],
@@ -79,6 +179,5 @@ fn is_about_check(topic: Topic, signature: &Signature) -> bool {
         | Topic::Cost
         | Topic::Unreached
         | Topic::Cause { .. } => &[],
-    };
-    checks.iter().any(|check| signature.is_of(*check))
+    })
 }

@@ -28,7 +28,7 @@ pub(super) type Searched<T = ()> = Result<T, SearchAborted>;
 pub(super) struct SearchRules {
     pub(super) min_nodes: usize,
     pub(super) narrows_partitions: bool,
-    /// See [`FindingKey::is_statistical`](super::finding::FindingKey::is_statistical).
+    /// See [`ShrinkGoal::is_statistical`](super::ShrinkGoal::is_statistical).
     pub(super) is_statistical: bool,
     /// Whether a variant counts only if the built-in node does not fail it too. This applies if the nodes declined all
     /// operations of a type, as a correct node does with a cas whose write was removed.

@@ -1,6 +1,7 @@
 //! Extracts crash causes and data race reports from a program's stderr.
 
 mod frames;
+mod identity;
 mod traces;
 
 use std::fmt::{self, Display, Formatter};
@@ -13,7 +14,8 @@ use traces::access;
 
 use crate::network::Stderr;
 
-pub(super) use traces::TraceParser;
+pub use identity::CrashIdentity;
+pub(super) use traces::{Trace, TraceParser};
 
 /// The maximum length of a displayed line, in characters.
 const MAX_CHARS: usize = 200;
@@ -65,13 +67,6 @@ pub fn own_location(lines: &[String]) -> Option<(String, u32)> {
     split(&last.0).or(Some(last))
 }
 
-/// Returns the cause without digits, so that crashes compare equal if they differ only in ports, addresses or thread
-/// IDs.
-#[must_use]
-pub fn cause_signature(lines: &[String]) -> String {
-    cause(lines).unwrap_or_default().replace(|letter: char| letter.is_ascii_digit(), "")
-}
-
 /// Returns for each line of stderr whether it only lists a call stack: a heading, a frame, a function or quoted code.
 #[must_use]
 pub fn call_stack_lines(text: &str) -> Vec<bool> {
@@ -112,6 +107,12 @@ pub fn race(lines: &[String]) -> Option<Race> {
     // The order of the two accesses varies from run to run.
     race.sort();
     Some(Race(race))
+}
+
+impl Race {
+    fn first_location(&self) -> Option<&str> {
+        self.0.iter().find_map(|access| access.location.as_deref())
+    }
 }
 
 impl Display for Race {

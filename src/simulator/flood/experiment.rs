@@ -8,7 +8,8 @@ use std::fmt;
 
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::traffic::{MIN_PAUSE, RefusedCall, TOKENS_PER_LINK, WINDOW, Window, is_answer};
+use super::replies::{AnsweredReply, ReplyChains};
+use super::traffic::{MIN_PAUSE, RefusedCall, TOKENS_PER_LINK, WINDOW, Window};
 use crate::network::{Network, client_id};
 
 /// The time that the nodes get for the messages that they already have. It exceeds the stalls of a busy machine.
@@ -25,9 +26,15 @@ pub struct SlowFlood {
     rate: u32,
     /// One of the refused requests, or `None` if messages circulate between the nodes.
     refusal: Option<RefusedCall>,
+    /// The start of an endless exchange of errors. Its rate is not measured.
+    answered: Option<AnsweredReply>,
 }
 
 impl SlowFlood {
+    pub(super) fn of_errors(first: &AnsweredReply) -> Self {
+        Self { rate: 0, refusal: None, answered: Some(first.clone()) }
+    }
+
     /// Returns the name of the anomaly.
     pub const fn name(&self) -> &'static str {
         if self.refusal.is_some() { "refused-requests" } else { "circulating-messages" }
@@ -37,6 +44,9 @@ impl SlowFlood {
 impl fmt::Display for SlowFlood {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rate = self.rate;
+        if let Some(first) = &self.answered {
+            return write!(f, "the nodes flood the network: {first} with errors, while no client was active");
+        }
         f.write_str("the nodes flood the network: while no client was active, ")?;
         match &self.refusal {
             None => write!(f, "messages kept circulating between them, {rate} per second"),
@@ -79,7 +89,7 @@ impl Experiment {
             nodes,
             began: now,
             end: now + SETTLING + silence,
-            suspected: SlowFlood { rate: rate.try_into().unwrap_or(u32::MAX), refusal },
+            suspected: SlowFlood { rate: rate.try_into().unwrap_or(u32::MAX), refusal, answered: None },
             caller,
             // A node that makes its calls one after the other also has many contents, but only one in flight.
             has_many_contents: last.is_cycling() && !last.is_answered(),
@@ -99,8 +109,9 @@ impl Experiment {
     }
 
     /// Returns the flood, if the experiment has shown one.
-    pub(super) fn flood(&self, network: &Network, latency: Duration) -> Option<SlowFlood> {
-        let is_flood = self.sent <= self.max_sent && (self.caller.is_some() || self.has_caught_loops(network, latency));
+    pub(super) fn flood(&self, network: &Network, replies: &ReplyChains, latency: Duration) -> Option<SlowFlood> {
+        let is_flood =
+            self.sent <= self.max_sent && (self.caller.is_some() || self.has_caught_loops(network, replies, latency));
         is_flood.then(|| self.suspected.clone())
     }
 
@@ -108,9 +119,9 @@ impl Experiment {
     ///
     /// By Little's law, their number is their rate times the duration of a hop. Nodes that sleep between a reply and
     /// their next call also fall silent, but their hops take longer than the latency.
-    fn has_caught_loops(&self, network: &Network, latency: Duration) -> bool {
+    fn has_caught_loops(&self, network: &Network, replies: &ReplyChains, latency: Duration) -> bool {
         let in_flight = (0..self.nodes).flat_map(|node| network.in_flight(node)).map(|(_, message)| message);
-        let held: Vec<_> = in_flight.filter(|it| client_id(&it.src).is_none() && !is_answer(&it.header)).collect();
+        let held: Vec<_> = in_flight.filter(|it| client_id(&it.src).is_none() && !replies.is_answer(it)).collect();
         let links = held.iter().map(|it| (&it.src, &it.dest)).collect::<BTreeSet<_>>().len();
         let messages = held.len().saturating_sub(self.sent as usize);
         let max_tokens = TOKENS_PER_LINK * if self.has_many_contents { 1 } else { links };

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use crate::network::{Header, Message};
+use crate::network::Message;
 use crate::workload::client::TIMEOUT;
 
 /// Traffic is steady if it is heavy in [`WINDOWS`] successive windows of this length.
@@ -38,11 +38,6 @@ pub(super) fn with_room<K, V>(table: &mut FastMap<K, V>) -> &mut FastMap<K, V> {
         table.clear();
     }
     table
-}
-
-/// Returns whether a message is a reply, or an acknowledgment that has no `in_reply_to`.
-pub(super) fn is_answer(header: &Header) -> bool {
-    header.is_reply() && !header.replies_to_zero() || header.kind_or_empty().ends_with("_ok")
 }
 
 /// A node's request, and the error with which a service answered it.

@@ -1,9 +1,12 @@
-//! The checks of a run, and the outcome of each: a result, a reason, and the files that contain details.
+//! The outcome of a check: a result, a reason, and the files that contain details.
 
 use std::fmt;
 
 use gossip_gloomers_checker::check::{Verdict, Violation};
 use gossip_gloomers_checker::edn::Value;
+
+pub(super) use super::catalog::Check;
+use super::kind::FailureKind;
 
 /// The anomaly name used when the replicas could not be compared, for example because a node did not reply.
 pub(super) const NOT_COMPARED: &str = "not-compared";
@@ -13,147 +16,6 @@ pub(super) const NO_SUCCESS: &str = "no-operation-succeeded";
 
 /// The anomaly name for acknowledged writes whose final read no node served.
 pub(super) const UNREAD_WRITES: &str = "unread-writes";
-
-/// The checks of a run. Maelstrom's checks come first, in the order of its results map, followed by the
-/// [added checks](Self::ADDED), the other checks that options turn on, and three checks for stored histories. The rest
-/// are [strict](Self::is_strict).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Check {
-    /// Plots, which are always valid.
-    Perf,
-    /// The timeline, which is always valid.
-    Timeline,
-    /// [`Results::exceptions`](super::Results::exceptions)
-    Exceptions,
-    /// [`Results::stats`](super::Results::stats)
-    Stats,
-    /// [`Results::availability`](super::Results::availability)
-    Availability,
-    /// [`Results::net`](super::Results::net)
-    Net,
-    /// [`Results::workload`](super::Results::workload)
-    Workload,
-    /// The program that `--checker` names.
-    Checker,
-    /// [`Results::assertions`](super::Results::assertions)
-    Assertions,
-    /// [`Results::facts`](super::Results::facts)
-    Facts,
-    /// Whether the threads of a node kept their messages on separate lines, in a test with several processors.
-    Threads,
-    /// Whether every fault of a plan took effect.
-    Plan,
-    /// Whether a stored history is free of `CheckReport::requested_violations`.
-    Reads,
-    /// Whether a stored history, or that of client programs, gave the checker anything to check.
-    Coverage,
-    /// The findings of a stored run's strict checks that need more than its history.
-    Run,
-    /// The workload checks that Maelstrom does not have; see `CheckReport::extended_verdict`.
-    Gloomers,
-    /// Whether the replicas had converged at the end.
-    Converged,
-    /// Whether no node was muted for printing an invalid line.
-    Muted,
-    /// Whether no node printed anything after a message on the same line.
-    Unread,
-    /// Whether no node reported a data race.
-    Races,
-    /// Whether the test ran to completion.
-    Completed,
-    /// Whether the run gave the checker anything to check.
-    Evidence,
-    /// Whether the nodes' traffic died down once the clients were idle.
-    Flood,
-    /// Whether the nodes kept serving clients once all faults had healed.
-    Progress,
-    /// Whether all final reads succeeded and returned the same values.
-    FinalReads,
-}
-
-impl Check {
-    /// The checks that options add to a test; see [`Results::added`](super::Results::added).
-    pub const ADDED: [Self; 1] = [Self::Checker];
-
-    /// Returns the name used in results and reports.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Perf => "perf",
-            Self::Timeline => "timeline",
-            Self::Exceptions => "exceptions",
-            Self::Stats => "stats",
-            Self::Availability => "availability",
-            Self::Net => "net",
-            Self::Workload => "workload",
-            Self::Checker => "checker",
-            Self::Assertions => "assertions",
-            Self::Facts => "facts",
-            Self::Threads => "threads",
-            Self::Plan => "plan",
-            Self::Reads => "reads",
-            Self::Coverage => "coverage",
-            Self::Run => "run",
-            Self::Gloomers => "gloomers",
-            Self::Converged => "converged",
-            Self::Muted => "muted",
-            Self::Unread => "unread",
-            Self::Races => "races",
-            Self::Completed => "completed",
-            Self::Evidence => "evidence",
-            Self::Flood => "flood",
-            Self::Progress => "progress",
-            Self::FinalReads => "final-reads",
-        }
-    }
-
-    /// Returns whether the check affects the verdict only with `--strict`.
-    pub const fn is_strict(self) -> bool {
-        use Check::{Completed, Converged, Evidence, FinalReads, Flood, Gloomers, Muted, Progress, Races, Unread};
-        matches!(
-            self,
-            Gloomers | Converged | Muted | Unread | Races | Completed | Evidence | Flood | Progress | FinalReads
-        )
-    }
-
-    /// The checks in which the workload's checker looks for anomalies in the history.
-    pub const OF_HISTORY: [Self; 2] = [Self::Workload, Self::Gloomers];
-
-    /// Returns whether failing this check adds a caveat to a valid verdict, even without `--strict`.
-    pub const fn is_caveat(self) -> bool {
-        matches!(self, Self::Completed | Self::Evidence | Self::Flood | Self::Progress)
-    }
-
-    /// Returns the word that replaces "valid" if this check is the [caveat](Self::is_caveat) of a run.
-    pub const fn caveat_word(self) -> &'static str {
-        if matches!(self, Self::Flood) {
-            "flooded"
-        } else if matches!(self, Self::Progress) {
-            "stalled"
-        } else {
-            "inconclusive"
-        }
-    }
-
-    /// Orders failed checks so that a cause comes before its effects: a muted node loses values, and lost values make
-    /// replicas differ.
-    pub(super) const fn rank(self) -> u8 {
-        match self {
-            Self::Assertions | Self::Facts | Self::Completed => 0,
-            Self::Muted => 1,
-            Self::Races | Self::Threads => 2,
-            Self::Workload | Self::Checker => 3,
-            Self::Flood | Self::Progress | Self::Run => 4,
-            Self::Reads | Self::Gloomers => 5,
-            Self::Converged => 6,
-            Self::Evidence | Self::Coverage => 7,
-            Self::FinalReads => 8,
-            Self::Stats => 9,
-            Self::Availability => 10,
-            Self::Unread | Self::Plan => 11,
-            Self::Perf | Self::Timeline | Self::Exceptions | Self::Net => 12,
-        }
-    }
-}
 
 /// The result of one check.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -191,6 +53,8 @@ pub enum Excuse {
     Disturbed(String),
     /// Too few operations succeeded to check the property.
     TooFewSuccesses,
+    /// The workbench delivered messages so late that it may have caused the excess latency.
+    Lateness,
     /// The user stopped the test before its faults had healed, so a value that appears lost may only be delayed.
     Stopped,
 }
@@ -199,7 +63,7 @@ impl Excuse {
     /// Returns what an excused check contributes to the verdict. A check that did not happen is unknown.
     pub const fn verdict(&self) -> Verdict {
         match self {
-            Self::Chance | Self::SmallPlan | Self::Recovered(_) | Self::LostState(_) => Verdict::True,
+            Self::Chance | Self::SmallPlan | Self::Recovered(_) | Self::LostState(_) | Self::Lateness => Verdict::True,
             Self::Disturbed(_) | Self::TooFewSuccesses | Self::Stopped => Verdict::Unknown,
         }
     }
@@ -214,6 +78,10 @@ impl fmt::Display for Excuse {
             Self::LostState(fault) => write!(f, "excused by {fault}, because the nodes have no disks"),
             Self::Disturbed(fault) => write!(f, "excused by {fault}"),
             Self::TooFewSuccesses => f.write_str("too few operations succeeded for a verdict"),
+            Self::Lateness => f.write_str(
+                "not counted, because gloomers itself delivered messages late enough to explain that; use an idle \
+                 machine or --virtual-time",
+            ),
             Self::Stopped => f.write_str("not counted, because the test was stopped"),
         }
     }
@@ -227,6 +95,8 @@ pub struct CheckOutcome {
     pub result: CheckResult,
     /// The names of the anomalies that the check found.
     pub anomalies: Vec<&'static str>,
+    /// The kinds of failure, if the judge knows more than the names of the anomalies. Use [`Self::kinds`].
+    pub refined: Vec<FailureKind>,
     /// The reason why the check did not pass; empty if it passed.
     pub why: String,
     /// The files in the run's folder that contain details.
@@ -240,6 +110,7 @@ impl CheckOutcome {
             check,
             result: Verdict::from(violations.is_empty()).into(),
             anomalies: violations.iter().map(|violation| violation.anomaly).collect(),
+            refined: Vec::new(),
             why: violations.iter().map(|violation| &*violation.sentence).collect::<Vec<_>>().join("; "),
             look_at: look_at.iter().map(|name| (*name).to_owned()).collect(),
         }
@@ -248,6 +119,11 @@ impl CheckOutcome {
     /// Returns the outcome of a check that could not be made.
     pub(super) fn undecided(check: Check, anomaly: &'static str, why: String) -> Self {
         Self { result: CheckResult::Undecided, ..Self::of(check, &[violation(anomaly, why)], &[]) }
+    }
+
+    /// Returns the kinds of failure that the check has found, and at least one.
+    pub fn kinds(&self) -> Vec<FailureKind> {
+        if self.refined.is_empty() { FailureKind::of_check(self.check, &self.anomalies) } else { self.refined.clone() }
     }
 
     /// Returns what the check contributes to the verdict.

@@ -1,11 +1,92 @@
-//! Derives everything that a report says about a verdict, in one function, so that the formats cannot disagree.
+//! Derives what counts as a pass, and everything that a report says about a verdict, so that the commands and the
+//! formats cannot disagree.
 
 use gossip_gloomers_checker::check::{CheckError, Verdict};
 use gossip_gloomers_checker::edn::Value;
 
 use super::assessment::{Assessment, EarlyEnd, Standard};
 use super::checks::{Check, CheckOutcome, CheckResult};
+use super::evidence::first_success;
 use super::exit_status::{status_of, status_of_early_end};
+use super::kinds::failures_by_kind;
+use super::{AssertionsReport, FactsReport, Failure, Judgement, KnownKinds, Need};
+use crate::nemesis::{Fault, FaultSpans, SpanKind};
+use crate::runner::{Outcome, TestConfig};
+
+/// The checks whose failure may keep a run from showing any other failure.
+const HIDING: [Check; 4] = [Check::Completed, Check::Muted, Check::Progress, Check::Evidence];
+
+/// The verdict on one run of a swarm or a regression test. Unlike in a plain test, a [caveat](Assessment::caveat) fails
+/// the run, and a pass needs evidence.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RunVerdict {
+    Passed,
+    Failed(Failure),
+    Undecided {
+        reason: String,
+        /// Whether the user's checker gave no usable answer, or an assertion or a fact could not be read. That may
+        /// hide the very failure that shows a bug, so other runs cannot make up for it.
+        is_broken: bool,
+    },
+}
+
+impl RunVerdict {
+    /// Judges a run of a test with these `needs`, and sets the `known` kinds of failure aside.
+    pub fn of(
+        config: &TestConfig,
+        outcome: &Outcome,
+        judgement: &Judgement,
+        needs: &[Need],
+        known: &KnownKinds,
+    ) -> Self {
+        let failures = failures_by_kind(outcome, judgement).into_iter();
+        let (set_aside, mut new): (Vec<_>, Vec<_>) =
+            failures.partition(|(kind, failure)| known.contains(kind, failure.former_name.as_ref()));
+        if !new.is_empty() {
+            let own = judgement.failure().filter(|_| set_aside.is_empty());
+            return Self::Failed(own.unwrap_or_else(|| new.swap_remove(0).1));
+        }
+        let hidden_by = |kind| format!("the known failure {kind} kept the run from being checked; fix that one first");
+        let Some(assessment) = judgement.assessment() else {
+            return Self::Undecided { reason: hidden_by(&set_aside[0].0), is_broken: false };
+        };
+        let is_users =
+            |it: &&CheckOutcome| matches!(it.check, Check::Checker | Check::Assertions | Check::Facts | Check::Plan);
+        let undecided = assessment.not_passed().filter(|it| it.verdict() == Verdict::Unknown);
+        let is_broken = assessment.has_broken_check();
+        let hiding = set_aside.iter().find(|(kind, _)| kind.is_of(&HIDING) || outcome.aborted_by.is_some());
+        hiding
+            .map(|(kind, _)| hidden_by(kind))
+            .or_else(|| undecided.min_by_key(|it| !is_users(it)).map(CheckOutcome::reason))
+            .or_else(|| outcome.extended.facts.as_ref()?.describe_malformed())
+            .or_else(|| is_broken.then(|| "an assertion could not be read".to_owned()))
+            .or_else(|| untested_plan(config, outcome).map(str::to_owned))
+            .or_else(|| needs.iter().find_map(|need| need.missing(config, outcome)))
+            .map_or(Self::Passed, |reason| Self::Undecided { reason, is_broken })
+    }
+
+    pub const fn failure(&self) -> Option<&Failure> {
+        if let Self::Failed(failure) = self { Some(failure) } else { None }
+    }
+}
+
+/// Describes why the run of a plan has tested nothing, if that is so.
+fn untested_plan(config: &TestConfig, outcome: &Outcome) -> Option<&'static str> {
+    config.scenario.plan()?;
+    // A plan's own operations may all be declined, but the fault-free period then follows.
+    if !outcome.requests.has_success() {
+        return Some("no operation succeeded, not even after the plan");
+    }
+    // A partition may drop nothing, because a correct node may send nothing. But then it must have met a working node.
+    let spans = FaultSpans::of(&outcome.history);
+    let cuts = spans.all().iter().filter(|span| matches!(span.kind, SpanKind::Injected(fault) if fault.cuts()));
+    let healed = cuts.map(|span| span.over().map(|over| over.at)).collect::<Option<Vec<_>>>()?.into_iter().max()?;
+    let has_dropped = outcome.extended.effective_faults.iter().any(|it| Fault::named(it.name).is_some_and(Fault::cuts));
+    (!has_dropped && first_success(outcome).is_some_and(|first| first > healed)).then_some(
+        "the plan's partition was over before the nodes served an operation, and it dropped nothing; if they start \
+         more slowly now, save a new test with a swarm",
+    )
+}
 
 /// The verdict on a checked history, in the form that each output needs.
 #[derive(Debug)]
@@ -29,7 +110,8 @@ impl Assessment {
         let caveat = self.caveat().map(|caveat| caveat.check);
         let maelstrom = self.results.maelstrom_verdict();
         let under_maelstrom = maelstrom.map(|verdict| format!("{} under Maelstrom's rules", verdict.word()));
-        let is_due_to_standard = self.verdict != Verdict::True && self.not_passed().all(|it| it.check.is_strict());
+        let is_ours = |it: &CheckOutcome| it.check.is_strict() || it.check.is_of_challenge();
+        let is_due_to_standard = self.verdict != Verdict::True && self.not_passed().all(is_ours);
         let qualifier = match (caveat, under_maelstrom) {
             _ if self.early_end.is_some() => " (the test was cut short)".to_owned(),
             // If Maelstrom cannot run the test, its rules do not apply and the strict checks are always on.
@@ -40,8 +122,9 @@ impl Assessment {
             (Some(_), _) => " (--strict would fail the test)".to_owned(),
             (None, rules) if is_due_to_standard => {
                 let standard = match self.standard {
+                    _ if self.not_passed().any(|it| it.check.is_of_challenge()) => "by the rules of the challenge",
                     Standard::Plan => "as a plan",
-                    Standard::Challenge => "with --challenge-rules",
+                    Standard::Challenge => "by the rules of the challenge",
                     Standard::Maelstrom | Standard::Strict => "with --strict",
                 };
                 format!(" {standard}{}", rules.map(|rules| format!(" ({rules})")).unwrap_or_default())
@@ -78,6 +161,13 @@ impl Assessment {
         }
     }
 
+    /// Returns whether the user's checker gave no usable answer, or an assertion or a fact could not be read.
+    fn has_broken_check(&self) -> bool {
+        self.results.has_broken_checker()
+            || self.results.assertions.as_ref().is_some_and(AssertionsReport::is_incomplete)
+            || self.results.facts.as_ref().is_some_and(FactsReport::is_incomplete)
+    }
+
     /// Returns whether the report shows that a node did something wrong, whatever the verdict is.
     fn has_anomaly(&self) -> bool {
         self.results.check_error().is_some_and(CheckError::is_contradiction)
@@ -86,7 +176,8 @@ impl Assessment {
 
     /// Returns the full results map, as written to `results.edn` and `results.json`.
     pub fn to_edn(&self) -> Value {
-        let strict = self.not_passed().filter(|outcome| outcome.check.is_strict()).chain(&self.warnings);
+        let is_ours = |check: Check| check.is_strict() || check.is_of_challenge() || check == Check::Majority;
+        let strict = self.not_passed().filter(|outcome| is_ours(outcome.check)).chain(&self.warnings);
         let mut judged = vec![
             ("maelstrom-valid?", self.results.maelstrom_verdict().unwrap_or(Verdict::Unknown).to_value()),
             ("strict-findings", Value::Vector(strict.map(CheckOutcome::to_edn).collect())),

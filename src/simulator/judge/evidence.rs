@@ -2,13 +2,15 @@
 
 use gossip_gloomers_checker::check::{CheckReport, txn};
 use gossip_gloomers_checker::history::OpKind;
+use gossip_gloomers_runtime::time::Duration;
 
 use super::checks::{NO_SUCCESS, UNREAD_WRITES, violation};
 use super::failure::describe;
-use super::{Check, CheckOutcome, Results, progress};
+use super::{Check, CheckOutcome, FailureKind, Results, progress};
 use crate::cluster::Threads;
+use crate::nemesis::FaultSpans;
 use crate::network::jitter::Jitter;
-use crate::runner::{Outcome, OverlapRemedy, Remark, RequestResult, TestConfig};
+use crate::runner::{Outcome, OverlapRemedy, Remark, RequestResult, TestConfig, is_flood};
 use crate::scenario::{ScenarioAction, ScenarioStep};
 
 /// Returns an undecided check if a step that a plan requires had no effect.
@@ -30,7 +32,38 @@ pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
         let (anomaly, description) = describe(error);
         violation(anomaly, format!("the test was cut short: {description}"))
     });
-    CheckOutcome::of(Check::Completed, cut_short.as_slice(), &["report.html", "node-logs"])
+    // A flood that cuts a long test short may let a small one run to its end.
+    let refined = outcome.aborted_by.iter().filter(|it| is_flood(it)).map(|_| FailureKind::of(Check::Flood, ""));
+    let check = CheckOutcome::of(Check::Completed, cut_short.as_slice(), &["report.html", "node-logs"]);
+    CheckOutcome { refined: refined.collect(), ..check }
+}
+
+/// Returns an undecided check if the test has a swarm's rules, and the nodes served nothing until its faults were over.
+pub(super) fn main_phase(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutcome> {
+    let has_operations = outcome.requests.main_phase > 0 && config.scenario.plan().is_none();
+    (config.rules.excuses_faults && has_operations && first_success(outcome).is_none()).then(|| {
+        let why = "no operation succeeded in the main phase, so no fault met a working cluster; if the nodes need \
+                   time to start, raise --time-limit or set --warm-up";
+        CheckOutcome::undecided(Check::Evidence, "no-success-in-main-phase", why.to_owned())
+    })
+}
+
+/// Returns when the first operation of the main phase succeeded.
+pub(super) fn first_success(Outcome { requests: log, .. }: &Outcome) -> Option<Duration> {
+    log.requests[..log.main_phase].iter().find(|it| it.result == RequestResult::Success).map(|it| it.ended)
+}
+
+/// Returns whether a fault was active in the main phase after an operation had succeeded. In a test with a nemesis,
+/// only the faults of the nemesis count.
+pub fn had_fault_while_serving(outcome: &Outcome, config: &TestConfig) -> bool {
+    let (Some(first), Some((end, _))) = (first_success(outcome), outcome.recording.main_phase_end) else {
+        return false;
+    };
+    if config.nemesis.is_empty() {
+        let has_duplicates = config.duplication > 0.0 || config.late > 0.0;
+        return has_duplicates || !outcome.requests.fault_free.covers(first..end, Duration::ZERO);
+    }
+    FaultSpans::of(&outcome.history).all().iter().any(|span| span.overlaps(first, end))
 }
 
 /// Fails if the checker had nothing to check. The check is undecided if acknowledged writes could not be read back.

@@ -129,7 +129,9 @@ impl<'a> Excuses<'a> {
             (Check::Facts, _) if extended.facts.as_ref().is_some_and(Facts::fail_only_to_converge) => {
                 self.lost_quorum().map(Excuse::LostState)
             }
-            (Check::Progress, _) | (Check::Evidence, [UNREAD_WRITES]) => self.lost_quorum().map(Excuse::LostState),
+            (Check::Progress | Check::Majority, _) | (Check::Evidence, [UNREAD_WRITES]) => {
+                self.lost_quorum().map(Excuse::LostState)
+            }
             _ => None,
         }
     }
@@ -202,7 +204,7 @@ impl<'a> Excuses<'a> {
     }
 
     /// Describes the kills if so many nodes lost their state that a strongly consistent cluster is right to stop.
-    fn lost_quorum(&self) -> Option<String> {
+    pub(super) fn lost_quorum(&self) -> Option<String> {
         let is_lost =
             self.loss == LossOnKill::Everything && loses_quorum(&self.outcome.history, Layout::of(self.config));
         is_lost.then(|| self.kills()).flatten()

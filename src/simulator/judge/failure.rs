@@ -1,5 +1,4 @@
-//! Describes a test's failure, and derives the signature by which the shrinker and the experiments recognize the same
-//! failure in another run.
+//! Describes a test's failure.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,33 +8,34 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::quote::truncate_chars;
 use serde::{Deserialize, Serialize};
 
+use super::kind::{FailureKind, KindSource};
 use super::{Check, CheckOutcome};
 use crate::cluster::OutputTail;
-use crate::cluster::crash_output::{cause, cause_signature};
+use crate::cluster::crash_output::{CrashIdentity, cause};
 use crate::runner::{Crash, TestError};
 
 /// The maximum number of characters of a finding or of a node's output that a description quotes.
 const MAX_QUOTE: usize = 160;
 
-/// The check in the signature of a crash.
-const CRASHED: &str = "crashed";
-
-/// The failure of a test.
+/// The failure of one check, or the crashes of a test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// The kind of failure.
+    /// The kinds of failure, of which there is at least one.
+    pub kinds: Vec<FailureKind>,
+    /// The name that release `e22a2617` gave the first kind, if it was another. Only `--known` reads it.
+    pub former_name: Option<FailureKind>,
     pub signature: Signature,
     /// A one-line description.
     pub description: String,
 }
 
-/// Identifies a kind of failure, independently of the nodes, values and times involved.
+/// The form in which results and reports store a failure. To compare failures, use their [kinds](FailureKind).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signature {
-    /// The name of the failed check, or `crashed`, or `start` if the test could not start.
-    pub(super) check: String,
-    /// The names of the anomalies. For a crash, the nodes' last error messages with numbers removed.
-    pub(super) anomalies: BTreeSet<String>,
+    /// The [name](KindSource::name) of the part of the judge that found the failure.
+    check: String,
+    /// The names of the anomalies, or the identities of the crashes.
+    anomalies: BTreeSet<String>,
 }
 
 impl Signature {
@@ -43,23 +43,10 @@ impl Signature {
         Self { check: check.to_owned(), anomalies: anomalies.into_iter().map(Into::into).collect() }
     }
 
-    /// Returns whether two tests fail in the same way: the same check failed, with at least one anomaly in common. A
-    /// smaller test often shows only some of a larger test's anomalies.
-    pub fn matches(&self, other: &Self) -> bool {
-        self == other || self.check == other.check && !self.anomalies.is_disjoint(&other.anomalies)
-    }
-
-    /// Returns whether `check` is the check that failed.
-    pub fn is_of(&self, check: Check) -> bool {
-        self.check == check.name()
-    }
-
-    pub fn is_crash(&self) -> bool {
-        self.check == CRASHED
-    }
-
-    pub fn anomalies(&self) -> impl Iterator<Item = &str> {
-        self.anomalies.iter().map(String::as_str)
+    /// Returns the kinds of a failure in the report of an earlier release, which stored only its signature.
+    pub fn stored_kinds(&self) -> Vec<FailureKind> {
+        let anomalies: Vec<_> = self.anomalies.iter().map(String::as_str).collect();
+        FailureKind::of_anomalies(KindSource::named(&self.check), &anomalies)
     }
 
     /// Returns the `:signature` entry of the results map.
@@ -73,8 +60,12 @@ impl Failure {
     /// Returns the failure that a failed check describes.
     pub fn of_check(outcome: &CheckOutcome) -> Self {
         let prefix = if outcome.check.is_strict() { "" } else { "invalid: " };
+        let (check, anomalies) = (outcome.check, &outcome.anomalies);
+        let is_renamed = check == Check::Workload && !outcome.refined.is_empty();
         Self {
-            signature: Signature::new(outcome.check.name(), outcome.anomalies.iter().copied()),
+            kinds: outcome.kinds(),
+            former_name: is_renamed.then(|| FailureKind::of_check(check, anomalies).swap_remove(0)),
+            signature: Signature::new(check.name(), anomalies.iter().copied()),
             description: format!("{prefix}{}", truncate_chars(&outcome.why, MAX_QUOTE)),
         }
     }
@@ -82,24 +73,33 @@ impl Failure {
     /// Returns the failure of a test with these crashes, or `None` if there were none.
     pub fn of_crashes(crashes: &[Crash]) -> Option<Self> {
         let Crash { node, status, after, output_tail } = crashes.first()?;
-        let kinds = crashes.iter().map(|crash| cause_signature(&crash.output_tail.stderr));
+        let identities = crashes.iter().map(|crash| CrashIdentity::of(&crash.output_tail.stderr, &crash.status));
         let seconds = after.as_secs_f64();
         let description = format!("{node} crashed after {seconds:.1} s ({status}){}", stderr(output_tail));
-        Some(Self { signature: Signature::new(CRASHED, kinds), description })
+        let former_name = cause(&output_tail.stderr).unwrap_or_default().replace(|it: char| it.is_ascii_digit(), "");
+        let former_name = Some(FailureKind::new(KindSource::Crash, &former_name));
+        Some(Self { former_name, ..Self::of_identities(&identities.collect::<Vec<_>>(), description) })
+    }
+
+    /// Returns the failure of at least one crash.
+    pub fn of_identities(crashes: &[CrashIdentity], description: String) -> Self {
+        let signature = Signature::new(KindSource::Crash.name(), crashes.iter().map(ToString::to_string));
+        Self { kinds: crashes.iter().map(FailureKind::of_crash).collect(), former_name: None, signature, description }
     }
 
     /// Returns the failure of a test that has this crash and this report on its assertions or its facts. A violation
-    /// is the more specific symptom, so it determines the signature.
+    /// is the more specific symptom, so it determines the kind.
     pub(super) fn with_violations(self, check: Check, report: Option<impl CheckReport>) -> Self {
         let Some(report) = report.filter(|report| report.verdict() == Verdict::False) else { return self };
-        let Self { signature, description } = Self::of_check(&CheckOutcome::of(check, &report.violations(), &[]));
-        Self { signature, description: format!("{description}; {self}") }
+        let violated = Self::of_check(&CheckOutcome::of(check, &report.violations(), &[]));
+        Self { description: format!("{violated}; {self}"), ..violated }
     }
 
     /// Returns the failure of a test that ended with `error`.
     pub fn of_error(error: &TestError) -> Self {
         let (anomaly, description) = describe(error);
-        Self { signature: Signature::new("start", [anomaly]), description }
+        let signature = Signature::new(KindSource::Start.name(), [anomaly]);
+        Self { kinds: vec![FailureKind::new(KindSource::Start, anomaly)], former_name: None, signature, description }
     }
 }
 
@@ -136,19 +136,10 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_ignores_values() {
+    fn a_kind_ignores_values() {
         let lost = |sentence| failure(Check::Workload, &["lost"], sentence);
-        assert_eq!(lost("values lost (2): 1, 2").signature, lost("values lost (1): 7").signature);
+        assert_eq!(lost("values lost (2): 1, 2").kinds, lost("values lost (1): 7").kinds);
         assert_eq!(lost("values lost (2): 1, 2").to_string(), "invalid: values lost (2): 1, 2");
-    }
-
-    #[test]
-    fn signatures_match_if_the_same_check_found_a_common_anomaly() {
-        let signature = |check, anomalies: &[&'static str]| failure(check, anomalies, "").signature;
-        let unseen = signature(Check::Workload, &["unseen"]);
-        assert!(unseen.matches(&signature(Check::Workload, &["lost-write", "unseen"])));
-        assert!(!unseen.matches(&signature(Check::Workload, &["lost-write"])));
-        assert!(!unseen.matches(&signature(Check::Gloomers, &["unseen"])));
     }
 
     #[test]

@@ -29,7 +29,8 @@ pub(super) struct Muting<'a> {
 impl<'a> Muting<'a> {
     /// Returns `None` unless a node was muted for a late reply that a fault or the network may have delayed.
     pub(super) fn of(outcome: &'a Outcome, config: &'a TestConfig) -> Option<Self> {
-        let may_reply_late = config.has_programs() || config.durable;
+        // A challenge's only fault is a partition, which delays no reply to a client unless the node waits for a peer.
+        let may_reply_late = (config.has_programs() || config.durable) && !config.has_challenge_rules;
         let was_delayed = outcome.requests.fault_free.had_faults() || config.latency.mean_ms > 0;
         let late = outcome.extended.muted.iter().filter(|muted| muted.late_reply && may_reply_late && was_delayed);
         let muted: Vec<_> =
@@ -64,6 +65,7 @@ impl<'a> Muting<'a> {
             | Check::Coverage
             | Check::Evidence
             | Check::FinalReads
+            | Check::Majority
             | Check::Flood => true,
             Check::Perf
             | Check::Timeline
@@ -71,6 +73,8 @@ impl<'a> Muting<'a> {
             | Check::Net
             | Check::Assertions
             | Check::Facts
+            | Check::Limits
+            | Check::Replication
             | Check::Plan
             | Check::Reads
             | Check::Unread

@@ -179,6 +179,7 @@ impl CheckReport for Plots {
 impl ExtendedResults {
     fn to_edn(&self, judged: Vec<(&'static str, Value)>) -> Value {
         let delivery = match self.delivery {
+            _ if self.keeps_order => "ordered",
             Delivery::Held => "held",
             Delivery::Free => "free",
         };

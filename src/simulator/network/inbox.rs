@@ -55,6 +55,8 @@ pub(super) struct Inbox {
     delivery: Delivery,
     /// The queued messages, ordered by deadline and then by the order of sending.
     queue: BTreeMap<(Time, u64), Message>,
+    /// With `Free` delivery, the deadline of each server's last message, without and with jitter.
+    latest: BTreeMap<usize, (Time, Time)>,
     /// The number of messages pushed so far, which breaks ties between equal deadlines.
     pushed: u64,
     /// With `Held` delivery, the message that the thread is holding and its delivery time; `None` only if the queue is
@@ -72,7 +74,18 @@ impl Inbox {
     pub(super) fn new(delivery: Delivery) -> Self {
         let (queue, blocked, dropped) = (BTreeMap::new(), Vec::new(), Vec::new());
         let (admission, early) = (Admission::Everyone, VecDeque::new());
-        Self { admission, early, delivery, queue, pushed: 0, held: None, blocked, dropped, partitioned: 0 }
+        Self {
+            admission,
+            early,
+            delivery,
+            queue,
+            latest: BTreeMap::new(),
+            pushed: 0,
+            held: None,
+            blocked,
+            dropped,
+            partitioned: 0,
+        }
     }
 
     /// Replaces the set of blocked senders.
@@ -83,6 +96,7 @@ impl Inbox {
     /// Drops every message.
     pub(super) fn clear(&mut self) {
         self.retain_early(|_| false);
+        self.latest.clear();
         let queued = std::mem::take(&mut self.queue).into_values();
         self.dropped.extend(queued.chain(self.held.take().map(|(_, held)| held)).filter_map(|message| message.slot));
     }
@@ -98,10 +112,19 @@ impl Inbox {
         self.dropped.drain(..)
     }
 
-    pub(super) fn push(&mut self, mut message: Message, now: Time, delays: &mut Delays) {
+    /// Queues a message. Jitter never lets it overtake its sender's last one. With `keeps_order`, nothing does.
+    pub(super) fn push(&mut self, mut message: Message, now: Time, keeps_order: bool, delays: &mut Delays) {
         assert!(message.sent <= message.deadline, "message {} has a negative latency", message.id);
         if self.delivery == Delivery::Free {
-            message.deadline = delays.delivery(message.deadline, ThreadState::Sleeping);
+            let planned = message.deadline;
+            message.deadline = delays.delivery(planned, ThreadState::Sleeping);
+            if let Some(from) = message.from {
+                let (last_planned, last_due) = self.latest.entry(from).or_default();
+                if keeps_order || planned >= *last_planned {
+                    message.deadline = message.deadline.max(*last_due);
+                }
+                (*last_planned, *last_due) = (planned, message.deadline);
+            }
         }
         self.queue.insert((message.deadline, self.pushed), message);
         self.pushed += 1;

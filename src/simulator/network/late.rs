@@ -41,6 +41,8 @@ struct KeptMessage {
 /// The messages that a network keeps.
 #[derive(Debug)]
 pub(super) struct LateMessages {
+    /// Whether a message must wait for the earlier ones on its link.
+    keeps_order: bool,
     /// The probability that a message is postponed.
     share: f64,
     rng: ChaCha8Rng,
@@ -57,7 +59,7 @@ pub(super) struct LateMessages {
 impl LateMessages {
     pub(super) fn new(seed: u64) -> Self {
         let rng = stream(seed, LATE_STREAM);
-        Self { share: 0.0, rng, postponed: BTreeMap::new(), keys: 0, held: Vec::new(), drawn: 0 }
+        Self { keeps_order: false, share: 0.0, rng, postponed: BTreeMap::new(), keys: 0, held: Vec::new(), drawn: 0 }
     }
 
     /// Adds random lateness to the random `faults` of a message.
@@ -90,6 +92,11 @@ impl LateMessages {
         }
     }
 
+    /// Returns when the last postponed message of a link is due to enter the network.
+    fn last_on(&self, link: [usize; 2]) -> Option<Time> {
+        self.postponed.iter().rev().find(|(_, kept)| link_of(&kept.message) == Some(link)).map(|((at, _), _)| *at)
+    }
+
     fn postpone(&mut self, kept: KeptMessage, until: Time) {
         self.postponed.insert((until, self.keys), kept);
         self.keys += 1;
@@ -105,6 +112,11 @@ impl Network {
     /// Sets the fraction of server messages that are postponed by a random time.
     pub const fn postpone_at_random(&mut self, share: f64) {
         self.late.share = share;
+    }
+
+    /// Keeps the messages of each link in order from now on. This needs [`Delivery::Free`](super::Delivery::Free).
+    pub const fn keep_order(&mut self) {
+        self.late.keeps_order = true;
     }
 
     /// Holds the links to each node from the senders listed at its index, and releases all other links. Returns the
@@ -142,11 +154,14 @@ impl Network {
     pub(super) fn admit(&mut self, message: Message, wait: Duration, now: Time) {
         let link = link_of(&message);
         let wait = wait.saturating_add(link.map_or(Duration::ZERO, |[from, to]| self.links.take_lag(from, to)));
-        if wait.is_zero() && link.is_none_or(|[from, to]| !self.links.is_held(from, to)) {
+        let earlier = self.late.keeps_order.then(|| self.late.last_on(link?)).flatten();
+        let waits = !wait.is_zero() || earlier.is_some();
+        if !waits && link.is_none_or(|[from, to]| !self.links.is_held(from, to)) {
             return self.push(message, now);
         }
         let kept = KeptMessage { latency: message.deadline.since(now), message };
-        if wait.is_zero() { self.hold_or_release(kept, now) } else { self.late.postpone(kept, now + wait) }
+        let until = earlier.unwrap_or_default().max(now + wait);
+        if waits { self.late.postpone(kept, until) } else { self.hold_or_release(kept, now) }
     }
 
     /// Ends the wait of the postponed messages that are due by `now`.
@@ -172,7 +187,7 @@ impl Network {
 
     fn push(&mut self, message: Message, now: Time) {
         let receiver = message.receiver.expect("a message is addressed to a client or to a receiver");
-        self.receivers[receiver].inbox.push(message, now, &mut self.delays);
+        self.receivers[receiver].inbox.push(message, now, self.late.keeps_order, &mut self.delays);
         self.on_inbox_changed(receiver, now, Fate::Partitioned);
     }
 }

@@ -1,7 +1,8 @@
 //! The format of a corpus file, which holds many regression tests.
 //!
 //! Each line has a workload, a seed and a [`SavedTest`] as JSON, and `#` starts a comment. A comment on the first line
-//! gives the format version. Version 2 added the JSON, and version 3 added its repetitions, finding and needs.
+//! gives the format version. Version 2 added the JSON, version 3 its repetitions, finding and needs, and version 4 the
+//! needs `write` and `fault`.
 
 use std::io;
 use std::path::Path;
@@ -16,7 +17,7 @@ use crate::workload::WorkloadKind;
 
 /// The first line of a new corpus, up to the version number.
 pub(super) const HEADER: &str = "# gloomers corpus, version ";
-const VERSION: u64 = 3;
+const VERSION: u64 = 4;
 
 /// One line of a corpus.
 #[derive(Debug)]

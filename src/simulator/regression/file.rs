@@ -6,9 +6,9 @@ use gossip_gloomers_checker::quote::quote;
 use serde::Deserialize;
 use toml::Value;
 
-use super::need::Need;
 use super::saved::{RegressionTest, SavedTest, single_run};
 use crate::config::options;
+use crate::judge::Need;
 use crate::scenario::{SAVED_VERSION, quoted, read_saved_header};
 
 #[derive(Deserialize)]

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use gossip_gloomers_checker::quote::quote;
 use serde::{Deserialize, Serialize};
 
-use super::need::Need;
 use crate::config::options::{self, Group, InvalidValue, Overrides, TestOption};
+use crate::judge::Need;
 use crate::runner::{ConfigProblem, TestConfig};
 use crate::scenario::Scenario;
 

@@ -5,8 +5,9 @@ use std::fs;
 use gossip_gloomers_checker::check::Verdict;
 
 use super::*;
+use crate::cluster::crash_output::CrashIdentity;
 use crate::config::options;
-use crate::judge::{Failure, Signature};
+use crate::judge::Failure;
 use crate::runner::{NodeSource, TestConfig};
 use crate::scenario::Scenario;
 use crate::workload::WorkloadKind;
@@ -105,7 +106,7 @@ fn a_folder_gives_each_visible_toml_file_once() {
 fn a_test_passes_only_if_no_run_fails_and_enough_runs_pass() {
     let verdict = |letter| match letter {
         'p' => RunVerdict::Passed,
-        'f' => RunVerdict::Failed(Failure { signature: Signature::new("", [""]), description: String::new() }),
+        'f' => RunVerdict::Failed(Failure::of_identities(&[CrashIdentity::default()], String::new())),
         _ => RunVerdict::Undecided { reason: String::new(), is_broken: letter == 'b' },
     };
     for (repetitions, runs, expected) in [

@@ -11,7 +11,7 @@
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::redirects::{Redirects, RetryScope};
-use super::{Convergence, Divergence, Outcome, Phase, RECOVERY, Remark, Test, TestError};
+use super::{Convergence, Crash, Divergence, Outcome, Phase, RECOVERY, Remark, Test, TestError};
 use crate::cluster::facts::FactChecker;
 use crate::flood::{FloodWatch, SlowFlood, WINDOW, WINDOWS};
 use crate::testbed::error::{client_failure, is_requested};
@@ -71,7 +71,7 @@ impl Test<'_> {
         Duration::from_millis(1_000 + LATENCIES_PER_ROUND * self.config.latency.mean_ms).min(MAX_ROUND)
     }
 
-    fn operation_interval(&self) -> Duration {
+    pub(super) fn operation_interval(&self) -> Duration {
         let threads = u32::try_from(self.config.concurrency).expect("the number of threads is bounded");
         self.round() / threads.max(MIN_OPERATIONS_PER_ROUND)
     }
@@ -107,6 +107,17 @@ impl Test<'_> {
 
     /// Invokes operations until `end` or until the test `is_done`, then waits for them to complete.
     fn run_operations_until(&mut self, end: Time, is_done: fn(&Self) -> bool) -> Result<(), TestError> {
+        self.run_operations_on(|_| true, end, is_done)
+    }
+
+    /// Like [`Self::run_operations_until`], with only the clients of some nodes.
+    pub(super) fn run_operations_on(
+        &mut self,
+        is_asked: impl Fn(usize) -> bool,
+        end: Time,
+        is_done: impl Fn(&Self) -> bool,
+    ) -> Result<(), TestError> {
+        let nodes = self.config.nodes.len();
         self.redirects = Redirects::new(self.config, RetryScope::ProgressChecks);
         let mut checked = None;
         loop {
@@ -118,7 +129,9 @@ impl Test<'_> {
             let due = self.generator.due().map_or(end, |due| due.min(end));
             if now < due {
                 self.turn(Some(due))?;
-            } else if let Some((thread, invocation)) = self.generator.next(&self.threads, now) {
+            } else if let Some((thread, invocation)) =
+                self.generator.next(&self.threads.only(|it| is_asked(it % nodes)), now)
+            {
                 self.invoke(thread, invocation);
             } else {
                 self.turn(Some(end))?;
@@ -150,12 +163,17 @@ impl Test<'_> {
         if can_continue && result.is_ok() && self.testbed.crashes().is_empty() {
             result = self.await_converging_facts(outcome);
         }
-        let crash = self.testbed.crashes().first().map(|crash| format!("{} crashed ({})", crash.node, crash.status));
+        let describe = |crash: &Crash| format!("{} crashed ({})", crash.node, crash.status);
+        let crash = self.testbed.crashes().first().map(describe);
         if self.config.virtual_time && can_continue && result.is_ok() && crash.is_none() {
             let has_final_reads = self.has_final_state() && self.generator.has_final_phase();
             let has_recovered = (has_final_reads || outcome.extended.convergence.is_some()) && !needs_operations;
             result = self.find_slow_flood(has_recovered).map(|flood| outcome.extended.slow_flood = flood);
         }
+        if can_continue && result.is_ok() && crash.is_none() && !is_flooding {
+            result = self.try_majority_last();
+        }
+        let crash = self.testbed.crashes().first().filter(|_| self.majority.is_some()).map(describe).or(crash);
         outcome.extended.was_cut_by_flood = self.is_shortened || is_flooding;
         match result {
             Err(error) if is_requested(&error) || client_failure(&error).is_some() => {
@@ -202,6 +220,13 @@ impl Test<'_> {
     /// clients' last writes were followed by a recovery period.
     fn find_slow_flood(&mut self, has_recovered: bool) -> Result<Option<SlowFlood>, TestError> {
         let (now, work) = (self.testbed.router.cluster.now(), self.testbed.router.work());
+        if let Some(flood) = self.flood_watch().endless_errors(now) {
+            return if has_recovered {
+                Ok(Some(flood))
+            } else {
+                self.recover().and_then(|()| self.find_slow_flood(true))
+            };
+        }
         if !self.flood_watch().has_sign(now) {
             return Ok(None);
         }

@@ -5,8 +5,8 @@ use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::{
-    Convergence, Crash, EffectiveFault, Guarantees, Lateness, OperationErrors, Recording, Remark, RequestLog,
-    StaleReader, TestError, Throughput,
+    Convergence, Crash, EffectiveFault, Guarantees, Lateness, MajorityTrial, OperationErrors, Recording, Remark,
+    RequestLog, StaleReader, TestError, Throughput,
 };
 use crate::cluster::Threads;
 use crate::cluster::assertions::Assertions;
@@ -60,6 +60,8 @@ pub struct ExtendedResults {
     pub is_reproducible: bool,
     /// The delivery model of the network.
     pub delivery: Delivery,
+    /// Whether every link kept its messages in order.
+    pub keeps_order: bool,
     /// The guarantees of the clients.
     pub clients: Guarantees,
     /// How many of the requested operations were invoked in the main phase.
@@ -82,6 +84,8 @@ pub struct ExtendedResults {
     pub stale_readers: Vec<StaleReader>,
     /// Whether all replicas were equal at the end; `None` if they were not compared.
     pub convergence: Option<Convergence>,
+    /// The result of cutting a minority off; `None` if the test did not try that.
+    pub majority: Option<MajorityTrial>,
     /// The flood that continued after the test, if there was one.
     pub slow_flood: Option<SlowFlood>,
     /// The kinds of fault that took effect. Those that did not are among the remarks.

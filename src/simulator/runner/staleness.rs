@@ -15,18 +15,20 @@ pub struct StaleReader {
     pub state: Duration,
     /// When the node read that state.
     pub read: Duration,
+    /// See [`StaleRead::shortfall`].
+    pub shortfall: Option<i64>,
 }
 
 impl StaleReader {
     /// Converts the times of a stale read so that they are measured from `zero`.
-    pub(super) fn of(node: &str, StaleRead { state, read }: StaleRead, zero: Time) -> Self {
-        Self { node: node.to_owned(), state: state.since(zero), read: read.since(zero) }
+    pub(super) fn of(node: &str, StaleRead { state, read, shortfall }: StaleRead, zero: Time) -> Self {
+        Self { node: node.to_owned(), state: state.since(zero), read: read.since(zero), shortfall }
     }
 }
 
 impl Display for StaleReader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, state, read } = self;
+        let Self { node, state, read, .. } = self;
         let (state, read) = (state.as_secs_f64(), read.as_secs_f64());
         write!(
             f,
@@ -42,7 +44,7 @@ mod tests {
 
     #[test]
     fn a_stale_read_is_reported_in_history_time() {
-        let read = StaleRead { state: Time::from_millis(13_300), read: Time::from_millis(32_200) };
+        let read = StaleRead { state: Time::from_millis(13_300), read: Time::from_millis(32_200), shortfall: None };
         let text = StaleReader::of("n1", read, Time::from_millis(1_000)).to_string();
         assert!(
             text.starts_with("n1 got a stale read from seq-kv at 31.2 s: it saw the state as of 12.3 s,"),

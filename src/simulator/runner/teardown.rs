@@ -62,6 +62,7 @@ impl Test<'_> {
         remarks.extend(Remark::of_ineffective(ineffective_faults));
         let held_for = self.testbed.router.flood.as_ref().map(FloodWatch::held_for);
         remarks.extend(held_for.filter(|time| !time.is_zero()).map(Remark::DeliveriesHeld));
+        remarks.extend(self.testbed.router.flood.as_ref().and_then(FloodWatch::answered_reply).map(Remark::Reported));
         remarks.extend(self.is_shortened.then_some(Remark::Shortened));
         let extended = ExtendedResults {
             seed: self.config.seed,
@@ -71,6 +72,7 @@ impl Test<'_> {
             was_cut_by_flood: false,
             is_reproducible: is_exact && cut_short.as_ref().is_none_or(is_reproducible) && self.scenario.is_unchanged(),
             delivery: self.config.delivery,
+            keeps_order: self.config.keeps_order,
             clients: self.config.guarantees(),
             throughput: self.throughput.clone(),
             lateness: self.testbed.router.lateness.clone(),
@@ -80,6 +82,7 @@ impl Test<'_> {
             errors: std::mem::take(&mut self.testbed.recorder.errors),
             stale_readers: outdated,
             convergence: None,
+            majority: None,
             slow_flood: None,
             effective_faults,
             abort_reason: cut_short.as_ref().map(ToString::to_string),

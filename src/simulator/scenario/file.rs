@@ -21,8 +21,9 @@ use crate::nemesis::{Fault, FaultTransition, NemesisAction};
 /// The version of the scenario file format. Version 2 added plans, and only a plan states its version, so that earlier
 /// releases can read the other files.
 const VERSION: u64 = 2;
-/// The version that the file of a [regression test](crate::regression) states. It adds two tables before the steps.
-pub(crate) const SAVED_VERSION: u64 = 3;
+/// The version that the file of a [regression test](crate::regression) states. Version 3 added two tables before the
+/// steps, and version 4 the needs `write` and `fault`.
+pub(crate) const SAVED_VERSION: u64 = 4;
 
 /// The maximum number of bytes that are parsed at once. The TOML parser needs many times as much memory, so a longer
 /// file is split between its steps.
@@ -161,7 +162,7 @@ fn parse_part(part: &str, first_line: usize, is_saved: bool) -> Result<Spanned<D
     let Some(version) = table.get_ref().get("version") else { return Ok(table) };
     match u64::deserialize(version.clone().into_deserializer()).map_err(invalid)? {
         version if is_saved => _ = Version::<SAVED_VERSION>::check(version)?,
-        SAVED_VERSION if table.get_ref().contains_key("options") => return Err(ScenarioError::RegressionTest),
+        3..=SAVED_VERSION if table.get_ref().contains_key("options") => return Err(ScenarioError::RegressionTest),
         version => _ = Version::<VERSION>::check(version)?,
     }
     Ok(table)

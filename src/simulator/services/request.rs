@@ -14,6 +14,10 @@ impl JsonText {
         json::value(&self.0).ok()
     }
 
+    pub(super) fn as_int(&self) -> Option<i64> {
+        self.0.trim().parse().ok()
+    }
+
     /// Compares by value: `1` differs from `1.0`, and the order of an object's keys does not matter.
     pub(super) fn same(&self, other: &Self) -> bool {
         self.0 == other.0 || matches!((self.value(), other.value()), (Some(a), Some(b)) if a.same(&b))

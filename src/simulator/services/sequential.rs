@@ -69,9 +69,13 @@ impl Sequential {
         reply
     }
 
-    /// Returns one stale read per caller. If several keys were stale, returns the read of the oldest version.
+    /// Returns one stale read per caller. If several keys were stale, returns the read of the oldest version, with the
+    /// sum of their shortfalls.
     pub(super) fn stale_reads(&self) -> impl Iterator<Item = (&str, StaleRead)> {
-        let oldest = |keys: &BTreeMap<String, StaleRead>| keys.values().copied().min_by_key(|read| read.state);
+        let oldest = |keys: &BTreeMap<String, StaleRead>| {
+            let shortfall = keys.values().try_fold(0_i64, |sum, read| sum.checked_add(read.shortfall?));
+            keys.values().min_by_key(|read| read.state).map(|oldest| StaleRead { shortfall, ..*oldest })
+        };
         self.stale.iter().filter_map(move |(caller, keys)| Some((&**caller, oldest(keys)?)))
     }
 
@@ -79,7 +83,9 @@ impl Sequential {
         let newest = self.keys.get(key).and_then(|values| values.last()).map_or(0, |(since, _)| *since);
         let ring = self.last - self.created.len() as u64;
         let created = usize::try_from(state.wrapping_sub(ring + 1)).ok().and_then(|place| self.created.get(place));
-        let read = StaleRead { state: created.copied().unwrap_or(Time::ZERO), read: now };
+        let number = |state| self.at(key, state).map_or(Some(0), JsonText::as_int);
+        let shortfall = number(self.last).zip(number(state)).and_then(|(newest, read)| newest.checked_sub(read));
+        let read = StaleRead { state: created.copied().unwrap_or(Time::ZERO), read: now, shortfall };
         let stale_keys = self.stale.entry(caller.into()).or_default();
         if newest > state {
             stale_keys.insert(key.to_owned(), read);

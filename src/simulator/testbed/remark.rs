@@ -31,6 +31,8 @@ pub enum Remark {
     NotPreempted,
     /// A program with several threads passed, and `--processors` found no point at which to preempt it.
     NoPreemptionPoint,
+    /// A majority served no writes without the other nodes, which the test does not require. Holds the description.
+    MajorityStalled(String),
     /// A part of the requested property was not checked.
     NotChecked(Caveat),
     /// Nodes exited after injected disk errors. Holds the first exits, each with its status, and the number of others.
@@ -126,6 +128,11 @@ impl fmt::Display for Remark {
             Self::NoPreemptionPoint => f.write_str(
                 "no thread was preempted between system calls, so data races may be hidden; --processors needs an \
                  executable with symbols, and does not reach libraries or JIT-compiled code",
+            ),
+            Self::MajorityStalled(description) => write!(
+                f,
+                "{description}; a fixed primary need not survive that, but consensus must, and --availability \
+                 majority requires it"
             ),
             Self::NotChecked(caveat) => caveat.fmt(f),
             Self::FailStops(first, more) => {

@@ -184,6 +184,9 @@ impl<'a> CheckPlan<'a> {
             reader.errors.push(format!("\"{STDIN}\" is given more than once, but stdin can be read only once"));
         }
         let is_named = given.has("workload");
+        if given.test.needs_majority {
+            return Err(Rejection::error("--availability majority needs running nodes; use gloomers test"));
+        }
         let TestConfig { workload, checker, availability, consistency_models, rules, .. } = given.test;
         let workload = is_named.then_some(workload).or(checker.is_some().then_some(WorkloadKind::Custom));
         reader.errors.extend(checker_problem(checker.as_deref(), workload));

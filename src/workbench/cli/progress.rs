@@ -13,7 +13,7 @@ use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::terminal;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::OutputTail;
-use gossip_gloomers_simulator::cluster::crash_output::{cause, cause_signature};
+use gossip_gloomers_simulator::cluster::crash_output::{CrashIdentity, cause};
 use gossip_gloomers_simulator::cluster::processes::{SignalGuard, interrupts};
 use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
 use gossip_gloomers_simulator::nemesis::FaultSpans;
@@ -269,7 +269,7 @@ impl Watch for TestProgress<'_> {
     }
 
     fn on_death(&mut self, node: &str, status: &str, output_tail: &OutputTail) {
-        let kind = cause_signature(&output_tail.stderr);
+        let kind = CrashIdentity::of(&output_tail.stderr, status).to_string();
         if !self.reports_immediately() || self.phase == Phase::Starting || self.crash_kinds.contains(&kind) {
             // The final report lists every crash.
             return;

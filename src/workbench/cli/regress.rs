@@ -15,7 +15,7 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::config::options::{Command, Group, with_store};
-use gossip_gloomers_simulator::judge::{KnownKinds, failures_by_kind};
+use gossip_gloomers_simulator::judge::{FailureKind, KnownKinds, failures_by_kind};
 use gossip_gloomers_simulator::regression::{RegressionResult, RegressionTest, RunVerdict, read_all};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::runner::activity::Activity;
@@ -119,40 +119,39 @@ pub(super) fn regress(arguments: &RegressArguments, output: &mut Output<'_>) -> 
     print_tested(&one_line(&tested), output.writer)?;
     let mut lines = Vec::new();
     for (name, test) in &options.tests {
-        let result = run(name, test, &options);
+        let (result, known) = run(test, &options);
         let replay = result.as_ref().filter(|it| it.run_verdict != RunVerdict::Passed).map(|result| {
             let command = replay_command(&TestConfig { seed: result.seed, ..test.config.clone() }, output);
             with_store(command, arguments.common.store().as_deref())
         });
-        let line = TestLine::new(name, test, result.as_ref(), replay);
+        let line = TestLine::new(name, test, result.as_ref(), replay, known);
         line.print(output)?;
         lines.push(line);
     }
     results::finish(&lines, &arguments.files, output)
 }
 
-/// Runs a test until its result is known. Returns `None` after Ctrl-C.
-fn run(name: &str, test: &RegressionTest, options: &RegressOptions) -> Option<RegressionResult<()>> {
+/// Runs a test until its result is known. The result is `None` after Ctrl-C. Also returns the `--known` kinds that
+/// occurred.
+fn run(test: &RegressionTest, options: &RegressOptions) -> (Option<RegressionResult<()>>, BTreeSet<FailureKind>) {
     let _activity = Activity::begin("running a regression test");
     let judge = |config: TestConfig| {
         let budget = || options.check_timeout.map_or(SearchBudget::Steps, time_limit);
         let JudgedRun { outcome, judgement } =
             run_and_judge_within(&config, None, budget, &interrupts::is_raised).ok()?;
-        let verdict = RunVerdict::despite(&options.known, &config, &outcome, &judgement, &test.needs);
+        let verdict = RunVerdict::of(&config, &outcome, &judgement, &test.needs, &options.known);
         Some((verdict, failures_by_kind(&outcome, &judgement)))
     };
     let mut runs = test.runs();
     let batch = || parallel_map(options.jobs, runs.by_ref().take(options.jobs), &interrupts::is_raised, judge);
     let mut shown = BTreeSet::new();
     let judged = iter::repeat_with(batch).take_while(|verdicts| !verdicts.is_empty()).flatten();
-    test.decide(judged.map(|(verdict, kinds)| {
-        for (kind, _) in kinds {
-            if options.known.contains(&kind) && shown.insert(kind.clone()) {
-                warn(format_args!("{}: a run has the known failure {kind}", one_line(name)));
-            }
-        }
+    let result = test.decide(judged.map(|(verdict, failures)| {
+        let known = failures.into_iter().filter(|(kind, it)| options.known.contains(kind, it.former_name.as_ref()));
+        shown.extend(known.map(|(kind, _)| kind));
         (verdict, ())
-    }))
+    }));
+    (result, shown)
 }
 
 /// Returns the `gloomers test` command for one run, and stores the steps that the command reads.

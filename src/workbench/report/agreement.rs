@@ -24,7 +24,14 @@ fn all_results() -> [(CheckResult, Verdict); 5] {
 }
 
 fn outcome(check: Check, result: CheckResult) -> CheckOutcome {
-    CheckOutcome { check, result, anomalies: vec!["anomaly"], why: "why".to_owned(), look_at: Vec::new() }
+    CheckOutcome {
+        check,
+        result,
+        anomalies: vec!["anomaly"],
+        why: "why".to_owned(),
+        refined: Vec::new(),
+        look_at: Vec::new(),
+    }
 }
 
 #[test]

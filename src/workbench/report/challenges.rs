@@ -2,18 +2,17 @@
 //! published results.
 
 mod class;
-mod shortcoming;
 mod table;
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::check::stats::OutcomeCounts;
+use gossip_gloomers_simulator::config::ChallengeLimits;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
-use gossip_gloomers_simulator::judge::{Assessment, Check};
+use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, CheckResult};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
 pub use class::ClassTable;
-pub use shortcoming::Shortcoming;
 pub use table::{Grade, Table, TableFormat};
 
 /// One challenge.
@@ -56,6 +55,31 @@ pub struct ChallengeResult {
     pub shortcoming: Option<Shortcoming>,
     /// The number of successful operations and the total, excluding operations that are not expected to succeed.
     pub success_count: (usize, usize),
+}
+
+/// The reason why a test that is valid under Maelstrom's rules does not meet a challenge.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Shortcoming {
+    /// A check of the judge did not pass.
+    Check(CheckOutcome),
+    /// The built-in nodes served far fewer operations than requested.
+    TooFewOperations,
+    /// The program failed a second test, in which its threads were preempted. Holds the reason.
+    Preempted(String),
+}
+
+impl Shortcoming {
+    /// Returns a few words for the table.
+    pub fn text(&self) -> &str {
+        match self {
+            Self::Check(CheckOutcome { check: Check::Replication, why, .. }) => why,
+            Self::Check(CheckOutcome { check: Check::Gloomers, .. }) => "a node lacks values",
+            Self::Check(CheckOutcome { check: Check::Limits, .. }) => "the machine was too busy",
+            Self::Check(outcome) => outcome.check.caveat_word(),
+            Self::TooFewOperations => "too few operations",
+            Self::Preempted(_) => "fails when preempted",
+        }
+    }
 }
 
 /// All challenges, in order.
@@ -205,12 +229,34 @@ impl Challenge {
             && options.scenario.plan().is_none()
     }
 
+    /// Returns the limits that the judge applies to a test of this challenge. They hold only under the challenge's own
+    /// load and network. The limits that we have set for the built-in nodes are not among them.
+    pub fn limits_for(&self, test: &TestConfig) -> Option<ChallengeLimits> {
+        let (plain, length) = (TestConfig::default(), self.value("time-limit")?.parse().ok()?);
+        let has_own_load = test.time_limit.as_secs() >= length && test.concurrency == test.nodes.len();
+        let has_own_network = (test.latency.shape, test.delivery) == (plain.latency.shape, plain.delivery)
+            && !test.has_faults()
+            && test.processors == 1;
+        let Metrics { msgs_per_op, median_ms, max_ms } = self.limits;
+        let limits =
+            ChallengeLimits { challenge: self.name, msgs_per_op: msgs_per_op?, median_ms: median_ms?, max_ms: max_ms? };
+        (test.has_challenge_rules && Self::measures(test) && has_own_load && has_own_network).then_some(limits)
+    }
+
+    /// Returns a note if the challenge has limits that do not apply to a test.
+    pub fn note_on_limits(&self, test: &TestConfig) -> Option<String> {
+        (self.limits.max_ms.is_some() && test.limits.is_none()).then(|| {
+            let name = self.name;
+            format!("the limits of {name} are checked only under its own load and network, as in `gloomers test --challenge {name}`")
+        })
+    }
+
     /// Returns the broadcast challenges that limit both messages per operation and latency.
     pub fn efficiency() -> impl Iterator<Item = &'static Self> {
         ALL.iter().filter(|challenge| challenge.limits.max_ms.is_some())
     }
 
-    /// Returns the challenge as it applies to users' programs: only the published limits and Maelstrom's verdict count.
+    /// Returns the challenge as it applies to users' programs: only the published limits and `--challenge-rules` count.
     pub fn published(&self) -> Self {
         let limits = if self.limits.max_ms.is_some() {
             self.limits
@@ -238,12 +284,19 @@ impl ChallengeResult {
         table::comparison(challenge, self)
     }
 
-    /// Derives the result from a run's assessment and from the `shortcoming` found in its history, if any.
-    pub fn of(challenge: &Challenge, assessment: &Assessment, shortcoming: Option<Shortcoming>) -> Self {
+    /// Derives the result from a run's assessment.
+    pub fn of(challenge: &Challenge, assessment: &Assessment) -> Self {
         let results = &assessment.results;
+        let is_ours = |it: &&CheckOutcome| it.check.is_strict() || it.check.is_of_challenge();
+        let maelstroms = assessment.checks.iter().filter(|it| !is_ours(it)).map(CheckOutcome::verdict);
         // If the run was cut short, the checkers' findings may be an artifact of the early end.
         let cut_short = assessment.warnings.iter().find(|warning| warning.check == Check::Completed);
-        let caveat = cut_short.or(assessment.caveat()).cloned().map(Shortcoming::Caveat);
+        // The table shows the limits beside the metrics.
+        let mut ours = assessment.not_passed().filter(is_ours).filter(|it| it.check != Check::Limits);
+        let late = assessment
+            .set_aside()
+            .find(|it| matches!((it.check, &it.result), (Check::Limits, CheckResult::Excused(_))));
+        let caveat = cut_short.or(assessment.caveat()).or(ours.next()).or(late).cloned().map(Shortcoming::Check);
         let count =
             |of: fn(OutcomeCounts) -> usize| results.stats.expected_to_succeed().map(|(_, tally)| of(tally)).sum();
         // The challenges do not limit throughput, so only the built-in nodes have to keep up with the rate.
@@ -252,10 +305,10 @@ impl ChallengeResult {
             verdict: if challenge.strict && caveat.is_none() {
                 assessment.strict_verdict()
             } else {
-                assessment.verdict
+                maelstroms.fold(Verdict::True, Verdict::merge)
             },
             metrics: Metrics::of(results),
-            shortcoming: caveat.or(is_short.then_some(Shortcoming::TooFewOperations)).or(shortcoming),
+            shortcoming: caveat.or(is_short.then_some(Shortcoming::TooFewOperations)),
             success_count: (count(|tally| tally.ok), count(OutcomeCounts::all)),
         }
     }

@@ -220,11 +220,12 @@ mod tests {
 
     fn outcome(check: Check, verdict: Verdict, why: &str) -> CheckOutcome {
         CheckOutcome {
-            anomalies: Vec::new(),
-            check,
             result: verdict.into(),
             why: why.into(),
             look_at: vec!["report.html".into()],
+            check,
+            anomalies: Vec::new(),
+            refined: Vec::new(),
         }
     }
 

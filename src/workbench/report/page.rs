@@ -402,7 +402,7 @@ fn setting(run: &Run<'_>) -> Vec<(&'static str, String)> {
         }
     }
     if config.delivery == Delivery::Free {
-        setting.push(("delivery", "free".to_owned()));
+        setting.push(("delivery", if config.keeps_order { "ordered" } else { "free" }.to_owned()));
     }
     if !config.arguments.is_empty() {
         setting.push(("node arguments", config.arguments.join(" ")));

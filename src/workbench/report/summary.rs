@@ -314,7 +314,8 @@ impl SummaryText {
             None => self.screen.paint(Color::Red, &format!("? < {limit}{unit}")),
         });
         let mut parts: Vec<_> = parts.collect();
-        let is_valid = assessment.is_valid();
+        // A run that misses the limits of one challenge may meet those of the other.
+        let is_valid = assessment.caveat().is_none() && assessment.not_passed().all(|it| it.check == Check::Limits);
         let met = is_valid && metrics.meet(&challenge.limits);
         if !is_valid && metrics.meet(&challenge.limits) {
             parts.push(format!("but the verdict is {}", assessment.conclusion().word));

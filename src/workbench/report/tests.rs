@@ -127,7 +127,8 @@ fn a_failed_check_has_a_reason() {
     assert!(expected.contains("92.5"), "{expected}");
     assert_eq!(why(unavailable, Check::Availability), expected);
     let violations = vec![violation("lost", "one"), violation("failed", "two")];
-    let outdated = StaleReader { node: "n1".into(), state: Duration::ZERO, read: Duration::from_secs(31) };
+    let outdated =
+        StaleReader { node: "n1".into(), state: Duration::ZERO, read: Duration::from_secs(31), shortfall: None };
     let mut invalid = results(FixedReport { verdict: Verdict::False, violations, ..FixedReport::default() });
     invalid.extended.as_mut().expect("a run").stale_readers.push(outdated.clone());
     let why = why(invalid, Check::Workload);

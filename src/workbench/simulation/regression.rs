@@ -4,9 +4,10 @@ use std::fmt;
 use std::path::Path;
 
 use gossip_gloomers_checker::check::SearchBudget;
+use gossip_gloomers_simulator::cluster::crash_output::CrashIdentity;
 use gossip_gloomers_simulator::cluster::runtime_log::{Captured, capture, requested_level};
 use gossip_gloomers_simulator::cluster::warnings::Warnings;
-use gossip_gloomers_simulator::judge::{Failure, Signature, judge};
+use gossip_gloomers_simulator::judge::{Failure, KnownKinds, judge};
 use gossip_gloomers_simulator::regression::{Need, RunVerdict, read_all};
 use gossip_gloomers_simulator::runner::{HostResources, TestConfig, TestError, Unwatched, execute};
 
@@ -79,13 +80,19 @@ fn run(config: &TestConfig, needs: &[Need]) -> (RunVerdict, Warnings) {
     let verdict = match result {
         Ok(Ok(outcome)) => {
             warnings.add_stderr(&outcome.journal);
-            RunVerdict::of(config, &outcome, &judge(&outcome, config, SearchBudget::Steps), needs)
+            RunVerdict::of(
+                config,
+                &outcome,
+                &judge(&outcome, config, SearchBudget::Steps),
+                needs,
+                &KnownKinds::default(),
+            )
         }
         Ok(Err(error)) => RunVerdict::Failed(Failure::of_error(&error)),
         Err(_) => {
             let place = panicked.map_or_else(|| "the simulation".to_owned(), |node| node.to_string());
-            let signature = Signature::new("crashed", ["panic"]);
-            RunVerdict::Failed(Failure { signature, description: format!("panicked: {place}") })
+            let panic = CrashIdentity { error: "panic".to_owned(), place: None };
+            RunVerdict::Failed(Failure::of_identities(&[panic], format!("panicked: {place}")))
         }
     };
     (verdict, warnings)

@@ -175,7 +175,14 @@ mod tests {
 
     fn failed(check: Check) -> CheckOutcome {
         let why = check.name().to_owned();
-        CheckOutcome { check, result: Verdict::False.into(), anomalies: vec!["cycle"], why, look_at: Vec::new() }
+        CheckOutcome {
+            check,
+            result: Verdict::False.into(),
+            anomalies: vec!["cycle"],
+            why,
+            refined: Vec::new(),
+            look_at: Vec::new(),
+        }
     }
 
     #[test]

@@ -21,6 +21,7 @@ use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
 use gossip_gloomers_simulator::runner::TestConfig;
 
+use super::exposure::Exposure;
 use super::failed::FailedCase;
 use super::replay::Replay;
 use super::undecided::UndecidedCase;
@@ -49,6 +50,8 @@ pub struct CaseOutcome {
     pub needs: Vec<Vec<Need>>,
     /// The reason why the verdict is unknown, if it is.
     pub undecided_case: Option<UndecidedCase>,
+    /// The faults that the run has met.
+    pub exposure: Exposure,
     /// Whether the run depended on the real clock, so that the same seed may produce a different run.
     pub is_inexact: bool,
     /// The number of operations that clients invoked.
@@ -114,13 +117,13 @@ fn run_once(
     let budget = || check_timeout.map_or(SearchBudget::Steps, time_limit);
     let JudgedRun { outcome, judgement } = run_and_judge_within(config, None, budget, is_canceled).ok()?;
     let measured = judgement.results().filter(|_| judgement.verdict() == Verdict::True);
-    let verdict = RunVerdict::despite(known, config, &outcome, &judgement, needs);
+    let verdict = RunVerdict::of(config, &outcome, &judgement, needs, known);
     let undecided_case = UndecidedCase::of(config, replay, &verdict);
-    let first =
-        RunVerdict::of(config, &outcome, &judgement, needs).failure().filter(|_| undecided_case.is_none()).cloned();
+    let first = RunVerdict::of(config, &outcome, &judgement, needs, &KnownKinds::default()).failure().cloned();
     let run = FinishedRun { config, outcome: &outcome };
     let plan = first.as_ref().map(|_| Box::new(run.to_plan(Messages::Seeded)));
     let failure = first.zip(plan.as_ref()).map(|(first, plan)| FailedCase::of(run, plan, &judgement, &first, replay));
+    let failure = failure.map(|failed| FailedCase { is_unchecked: undecided_case.is_some(), ..failed });
     let findings = failure.iter().flat_map(FailedCase::findings);
     let needs = findings.map(|it| Need::of(config, &outcome, &it.kind)).collect();
     let case = CaseOutcome {
@@ -129,6 +132,7 @@ fn run_once(
         plan,
         needs,
         undecided_case,
+        exposure: Exposure::of(config, &outcome, &judgement),
         is_inexact: outcome.extended.virtual_time && !outcome.extended.is_exact,
         operations: outcome.history.invocation_count(),
         succeeded: outcome.history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok).count(),

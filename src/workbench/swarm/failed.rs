@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use gossip_gloomers_simulator::judge::{Failure, FailureKind, Judgement, KnownKinds, Signature, failures_by_kind};
+use gossip_gloomers_simulator::judge::{
+    Failure, FailureKind, Judgement, KindSource, KnownKinds, Signature, failures_by_kind,
+};
 use gossip_gloomers_simulator::plan::FinishedRun;
 use gossip_gloomers_simulator::runner::TestConfig;
 use serde::{Deserialize, Serialize};
@@ -25,6 +27,9 @@ pub struct FailedCase {
     /// The test's kinds of failure. Absent in reports from earlier releases, so use [`Self::findings`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kinds: Vec<KindFinding>,
+    /// Whether the test has only known failures, which kept it from being checked. It also counts as undecided then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unchecked: bool,
     /// The number of operations. Absent in reports from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operations: Option<usize>,
@@ -46,8 +51,17 @@ pub struct FailedCase {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KindFinding {
     pub kind: FailureKind,
+    /// See [`Failure::former_name`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_name: Option<FailureKind>,
     /// A description of the test's first failure of this kind.
     pub failure: String,
+}
+
+impl KindFinding {
+    pub fn is_known(&self, known: &KnownKinds) -> bool {
+        known.contains(&self.kind, self.former_name.as_ref())
+    }
 }
 
 impl FailedCase {
@@ -65,7 +79,10 @@ impl FailedCase {
             case: SwarmCase::of(config, replay),
             failure: failure.to_string(),
             signature: Some(failure.signature.clone()),
-            kinds: kinds.map(|(kind, failure)| KindFinding { kind, failure: failure.description }).collect(),
+            kinds: kinds
+                .map(|(kind, it)| KindFinding { kind, former_name: it.former_name, failure: it.description })
+                .collect(),
+            is_unchecked: false,
             operations: Some(outcome.history.invocation_count()),
             extra_faults: may_be_solution.then(|| extra_faults(recorded).into_iter().map(|it| it.fault).collect()),
             shrunk: None,
@@ -76,7 +93,7 @@ impl FailedCase {
 
     /// Returns whether all kinds of this test are known.
     pub fn is_known(&self, known: &KnownKinds) -> bool {
-        self.findings().iter().all(|it| known.contains(&it.kind))
+        self.findings().iter().all(|it| it.is_known(known))
     }
 
     /// Returns the first line for a failure of this test, if no search has shown which faults it needs.
@@ -90,9 +107,9 @@ impl FailedCase {
         if !self.kinds.is_empty() {
             return self.kinds.clone();
         }
-        let unclassified = || vec![FailureKind::new("unclassified", "")];
-        let kinds = self.signature.as_ref().map_or_else(unclassified, FailureKind::of_signature);
-        kinds.into_iter().map(|kind| KindFinding { kind, failure: self.failure.clone() }).collect()
+        let unclassified = || vec![FailureKind::new(KindSource::Unclassified, "")];
+        let kinds = self.signature.as_ref().map_or_else(unclassified, Signature::stored_kinds);
+        kinds.into_iter().map(|kind| KindFinding { kind, former_name: None, failure: self.failure.clone() }).collect()
     }
 
     pub(super) fn add_shrunk(&mut self, shrunk: ShrunkCase) {
@@ -109,7 +126,7 @@ impl FailedCase {
 
     /// Returns the smaller test that has `kind`. A report from an earlier release has at most the test's signature.
     pub(super) fn shrunk_to(&self, kind: &FailureKind) -> Option<&ShrunkCase> {
-        let fits = |it: &ShrunkCase| it.signature.iter().all(|it| FailureKind::of_signature(it).contains(kind));
+        let fits = |it: &ShrunkCase| it.signature.iter().all(|it| it.stored_kinds().contains(kind));
         self.all_shrunk().find(|it| it.kind.as_ref().map_or_else(|| fits(it), |own| own == kind))
     }
 }

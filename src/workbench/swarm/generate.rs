@@ -19,6 +19,7 @@ use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use super::Swarm;
+use crate::report::challenges::Challenge;
 
 /// The random stream used to generate the configuration. The test itself uses other streams of the same seed.
 const STREAM: u64 = 16;
@@ -106,7 +107,9 @@ impl Swarm {
             self.aim(&mut config);
         }
         self.apply_overrides(&mut config);
-        config
+        // Busy machines are drawn at random, and the limits are not meant for them.
+        let has_limits = |_: &&Challenge| config.jitter == config.default_jitter();
+        TestConfig { limits: self.challenge.filter(has_limits).and_then(|it| it.limits_for(&config)), ..config }
     }
 
     fn rules(&self) -> SwarmRules {
@@ -116,6 +119,7 @@ impl Swarm {
 
     /// Maps a random cluster size into the range that `--node-count` allows.
     fn cluster_size(&self, random: usize) -> usize {
+        let random = if self.overrides.test.needs_majority { random.max(3) } else { random };
         self.nodes.as_ref().map_or(random, |range| range.start() + random % range.clone().count())
     }
 
@@ -143,6 +147,10 @@ impl Swarm {
             (config.warm_up, config.aims_faults) = (Duration::ZERO, false);
         }
         config.chases_leaders &= config.aims_faults;
+        if config.keeps_order {
+            let given = &self.overrides.test;
+            (config.duplication, config.late) = (given.duplication, given.late);
+        }
         if !config.nemesis.contains(&Fault::Skew) {
             config.max_clock_drift = TestConfig::default().max_clock_drift;
         }

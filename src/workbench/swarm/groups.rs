@@ -15,8 +15,7 @@ use crate::report::junit::{self, CaseResult, FailureDetails};
 use crate::report::markdown;
 use crate::report::regression::RegressionOffer;
 
-/// The maximum number of kinds that are shrunk, added to a corpus and printed in full. A crash whose message has a
-/// random part is of another kind in every test.
+/// The maximum number of kinds that are shrunk, added to a corpus and printed in full.
 pub(super) const MAX_DETAILED: usize = 10;
 /// The maximum number of seeds that are listed for a kind, so that they fit on its line.
 pub(super) const MAX_SEEDS: usize = 5;
@@ -51,6 +50,7 @@ pub(super) struct GroupMember<'a> {
     pub(super) position: usize,
     failed: &'a FailedCase,
     description: String,
+    former_name: Option<FailureKind>,
 }
 
 impl GroupMember<'_> {
@@ -65,15 +65,22 @@ impl GroupMember<'_> {
 pub(super) fn by_kind<'a>(failures: &'a [FailedCase], known: &KnownKinds) -> Vec<KindGroup<'a>> {
     let mut members = BTreeMap::<_, Vec<_>>::new();
     for (index, failed) in failures.iter().enumerate() {
-        for (position, KindFinding { kind, failure }) in failed.findings().into_iter().enumerate() {
-            members.entry(kind).or_default().push(GroupMember { index, position, failed, description: failure });
+        for (position, KindFinding { kind, former_name, failure }) in failed.findings().into_iter().enumerate() {
+            members.entry(kind).or_default().push(GroupMember {
+                index,
+                position,
+                failed,
+                description: failure,
+                former_name,
+            });
         }
     }
     let mut members: Vec<_> = members.into_iter().collect();
     members.sort_by_key(|(_, all)| (Reverse(all.len()), all[0].index, all[0].position));
     let (mut groups, mut covered, mut turns) = (Vec::new(), BTreeSet::new(), BTreeMap::<_, usize>::new());
     for (kind, members) in members {
-        let mut standing = if known.contains(&kind) { Standing::Known } else { Standing::New };
+        let is_known = members.iter().all(|it| known.contains(&kind, it.former_name.as_ref()));
+        let mut standing = if is_known { Standing::Known } else { Standing::New };
         if standing == Standing::New && kind.is_of_history() {
             if members.iter().all(|it| covered.contains(&it.index)) {
                 standing = Standing::Accompanying;
@@ -81,7 +88,7 @@ pub(super) fn by_kind<'a>(failures: &'a [FailedCase], known: &KnownKinds) -> Vec
             covered.extend(members.iter().map(|it| it.index));
         }
         // The checks take turns, so that the many kinds of one check cannot crowd out another check.
-        let turn = turns.entry((standing, kind.check().to_owned())).or_default();
+        let turn = turns.entry((standing, kind.source())).or_default();
         *turn += 1;
         groups.push((*turn, KindGroup { kind, standing, members }));
     }
@@ -113,6 +120,12 @@ impl KindGroup<'_> {
         let other = self.members.iter().find(|it| it.failed.extra_faults.as_ref().is_some_and(lacks_them));
         let other = other.map(|it| format!("; seed {} fails without {}", it.failed.case.seed, needed.join(" or ")));
         format!("({clause}{}) {}", other.unwrap_or_default(), member.description)
+    }
+
+    /// Returns whether a value of `--known` matches any of the group's tests.
+    pub(super) fn matches(&self, pattern: &str) -> bool {
+        let mut former_names = self.members.iter().filter_map(|it| it.former_name.as_ref());
+        self.kind.matches(pattern) || former_names.any(|name| name.matches(pattern))
     }
 
     /// Returns the number of tests, as in `4 tests`.
@@ -188,8 +201,7 @@ impl fmt::Display for KindGroup<'_> {
         write_row(f, "  kind", format_args!("{}, in {}", self.title(), self.size()))?;
         let Some(shrunk) = shrunk else { return write_command(f, &failed.case.command) };
         let outcome = if shrunk.failure == *description { "the same failure" } else { &shrunk.failure };
-        let mut kinds = shrunk.signature.iter().flat_map(FailureKind::of_signature);
-        let is_mixed = failed.kinds.len() > 1 && kinds.any(|kind| kind != self.kind);
+        let is_mixed = failed.kinds.len() > 1 && shrunk.first_kinds().iter().any(|kind| *kind != self.kind);
         let others = if is_mixed { ", to a test with several kinds, which starts with" } else { "" };
         write_row(f, "  shrunk", format_args!("after {}{others}: {outcome}", counted(shrunk.tries, "run")))?;
         write_command(f, &shrunk.case.command)?;

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::case::CaseOutcome;
 use super::coverage::Coverage;
+use super::exposure::Exposure;
 use super::failed::FailedCase;
 use super::groups::{self, KindGroup, Standing};
 use super::rows::{write_command, write_row};
@@ -44,9 +45,9 @@ pub struct Measured<T> {
 /// The results of a swarm, of one shard, or of several merged shards. `--json` stores this type.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SwarmReport {
-    /// The version of the format.
+    /// The version of the format. Version 2 added `exposure`, and changed the names of some kinds of failure.
     #[serde(default)]
-    pub version: Version<1>,
+    pub version: Version<2>,
     /// The workload's name.
     pub workload: String,
     /// The workload and the options that determine which test a seed generates.
@@ -81,6 +82,9 @@ pub struct SwarmReport {
     /// The tests of the corpus that are undecided or did not run. They no longer guard against their bugs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undecided_corpus: Vec<UndecidedCase>,
+    /// The faults that the generated tests have met.
+    #[serde(default, skip_serializing_if = "Exposure::is_empty")]
+    pub exposure: Exposure,
     /// The number of tests that depended on the real clock and may not replay exactly.
     pub inexact: usize,
     /// The failures, including the known ones, sorted by seed.
@@ -128,6 +132,10 @@ impl SwarmReport {
             let outcome = outcomes.iter().find(|(case, _)| case == entry);
             outcome.map_or_else(|| (!has_failed).then(not_run), |(_, outcome)| outcome.undecided_case.clone())
         };
+        let mut exposure = Exposure::default();
+        generated.clone().for_each(|(_, outcome)| exposure.merge(outcome.exposure.clone()));
+        let named = swarm.faults.iter().flatten().filter(|_| generated.clone().next().is_some());
+        exposure.named.extend(named.map(|fault| fault.name().to_owned()));
         let mut report = Self {
             version: Version,
             workload: swarm.workload.name().to_owned(),
@@ -145,6 +153,7 @@ impl SwarmReport {
             undecided: outcomes.iter().filter(|(_, outcome)| outcome.undecided_case.is_some()).count(),
             undecided_case: UndecidedCase::first(generated.filter_map(|(_, it)| it.undecided_case.clone())),
             undecided_corpus: corpus.iter().filter_map(undecided_entry).collect(),
+            exposure,
             inexact: outcomes.iter().filter(|(_, outcome)| outcome.is_inexact).count(),
             failures,
             known: swarm.known.clone(),
@@ -216,6 +225,7 @@ impl SwarmReport {
         let undecided = self.undecided_case.take().into_iter().chain(other.undecided_case);
         self.undecided_case = UndecidedCase::first(undecided);
         self.undecided_corpus.extend(other.undecided_corpus);
+        self.exposure.merge(other.exposure);
         self.inexact += other.inexact;
         self.failures.extend(other.failures);
         self.known.0.extend(other.known.0);
@@ -262,7 +272,7 @@ impl SwarmReport {
             text.push_str("\n| kind | tests | seeds |\n|---|--:|---|\n");
         }
         text.extend(groups.iter().take(MAX_KINDS).map(KindGroup::to_markdown_row));
-        let notes = unlisted(&groups).into_iter().chain(self.unused_known(&groups));
+        let notes = self.untested().into_iter().chain(unlisted(&groups)).chain(self.notes(&groups));
         text.extend(notes.map(|note| format!("\n{}\n", markdown::escape(&note))));
         text.extend(groups::detailed(&groups).map(KindGroup::to_markdown));
         text.extend(self.undecided_case.iter().chain(self.printed_corpus()).map(UndecidedCase::to_markdown));
@@ -290,14 +300,16 @@ impl SwarmReport {
             corpus.map(|it| case(format!("corpus seed {}", it.case.seed), CaseResult::Undecided(it.details())));
         let incomplete = self.incomplete().map(|what| details(format!("incomplete: {what}")));
         let incomplete = incomplete.map(|why| case("all seeds".to_owned(), CaseResult::Undecided(why)));
-        let valid = self.tests.saturating_sub(self.failures.len() + self.undecided);
+        let untested = self.untested().map(|why| case("faults".to_owned(), CaseResult::Undecided(details(why))));
+        let checked_failures = self.failures.iter().filter(|failed| !failed.is_unchecked).count();
+        let valid = self.tests.saturating_sub(checked_failures + self.undecided);
         let valid = case(format!("valid seeds ({valid})"), CaseResult::Passed);
         Suite {
             name: format!("gloomers.swarm.{}", self.workload),
             seed: Some(self.first_seed),
             seconds: None,
-            cases: failed.chain(corpus).chain(undecided).chain(incomplete).chain([valid]).collect(),
-            output: self.assertions.iter().flat_map(Coverage::lines).chain(self.unused_known(&groups)).collect(),
+            cases: failed.chain(corpus).chain(undecided).chain(incomplete).chain(untested).chain([valid]).collect(),
+            output: self.assertions.iter().flat_map(Coverage::lines).chain(self.notes(&groups)).collect(),
         }
     }
 
@@ -311,11 +323,17 @@ impl SwarmReport {
         (known > 0).then(|| format!(" ({known} known)"))
     }
 
-    /// Returns a note for each value of `--known` that matches no failure.
-    fn unused_known(&self, groups: &[KindGroup<'_>]) -> impl Iterator<Item = String> {
-        let unused = self.known.0.iter().filter(|pattern| !groups.iter().any(|group| group.kind.matches(pattern)));
-        unused
-            .map(|it| format!("--known {it} matches no failure. Check its spelling, or remove it if the bug is fixed."))
+    /// Describes why a swarm without a new failure has shown nothing about its faults, if that is so.
+    fn untested(&self) -> Option<String> {
+        self.exposure.missing().filter(|_| self.failures.iter().all(|failed| failed.is_known(&self.known)))
+    }
+
+    /// Returns the notes on the faults, and a note for each value of `--known` that matches no failure.
+    fn notes(&self, groups: &[KindGroup<'_>]) -> impl Iterator<Item = String> {
+        let unused = self.known.0.iter().filter(|pattern| !groups.iter().any(|group| group.matches(pattern)));
+        let note =
+            |it| format!("--known {it} matches no failure. Check its spelling, or remove it if the bug is fixed.");
+        self.exposure.notes().chain(unused.map(note))
     }
 
     fn printed_corpus(&self) -> impl Iterator<Item = &UndecidedCase> {
@@ -416,14 +434,12 @@ impl fmt::Display for SwarmReport {
         if let Some(what) = self.incomplete() {
             write_row(f, "incomplete", what)?;
         }
+        self.untested().iter().try_for_each(|why| write_row(f, "no verdict", why))?;
         write_row(f, "failures", format_args!("{}{}", self.failures.len(), self.known_clause().unwrap_or_default()))?;
         for group in groups.iter().take(MAX_KINDS) {
             write_row(f, &format!("  {}", group.size()), group.summary())?;
         }
-        unlisted(&groups)
-            .into_iter()
-            .chain(self.unused_known(&groups))
-            .try_for_each(|note| write_row(f, "  note", note))
+        unlisted(&groups).into_iter().chain(self.notes(&groups)).try_for_each(|note| write_row(f, "  note", note))
     }
 }
 

@@ -31,6 +31,9 @@ pub struct ShrunkCase {
     /// The signature of the failure that the command reproduces. Absent in reports from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<Signature>,
+    /// The kinds of that failure. Absent in reports from earlier releases, so use [`Self::first_kinds`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kinds: Vec<FailureKind>,
     /// The number of runs used for shrinking.
     pub tries: usize,
     /// The faults that the shrunk test needs and that the challenges never inject.
@@ -76,7 +79,8 @@ impl ShrunkCase {
         replay: &Replay,
         known: &KnownKinds,
     ) -> Option<Self> {
-        let (Failure { signature, description: failure }, config) = (minimal.failure.clone()?, &minimal.config);
+        let (Failure { kinds, signature, description: failure, .. }, config) =
+            (minimal.failure.clone()?, &minimal.config);
         let plan = config.scenario.to_toml();
         let speaks_maelstrom = config.guarantees().speaks_maelstrom;
         let extra = extra_faults(config).into_iter().filter(|_| speaks_maelstrom);
@@ -85,6 +89,7 @@ impl ShrunkCase {
             case: SwarmCase::of(config, &replay.with_plan(&plan)),
             failure,
             signature: Some(signature),
+            kinds,
             tries: *runs,
             extra_faults,
             untried_faults: untried.into_iter().map(|it| it.fault).collect(),
@@ -95,6 +100,12 @@ impl ShrunkCase {
             finding: ReportLine::texts(&minimal.finding.lines(MAX_LINES)),
             cause: ReportLine::texts(&cause::explanation(shrunk).lines(MAX_CAUSE_LINES)),
         })
+    }
+
+    /// Returns the kinds of the failure that the shrunk test's report starts with.
+    pub(super) fn first_kinds(&self) -> Vec<FailureKind> {
+        let stored = self.signature.iter().filter(|_| self.kinds.is_empty()).flat_map(Signature::stored_kinds);
+        self.kinds.iter().cloned().chain(stored).collect()
     }
 
     /// Returns the names of the plan's faults that no challenge uses.

@@ -36,7 +36,9 @@ fn failure(config: &TestConfig) -> Option<Failure> {
     let replay = Replay { scenario: (!config.scenario.steps().is_empty()).then(|| "plan.toml".into()), store: None };
     let outcome = run_case(&RegressionTest::single(config.clone()), &replay, &KnownKinds::default(), None, &|| false);
     let failed = outcome.expect("the test is never canceled").failure?;
-    Some(Failure { signature: failed.signature.expect("a new failure has a signature"), description: failed.failure })
+    let kinds = failed.kinds.into_iter().map(|it| it.kind).collect();
+    let signature = failed.signature.expect("a new failure has a signature");
+    Some(Failure { kinds, former_name: None, signature, description: failed.failure })
 }
 
 /// Generates the test for a seed with the given cluster size and no latency, loss or duplication.

@@ -67,6 +67,7 @@ impl<A: 'static> Context<A> {
     /// The result is a timeout if no reply comes in time. The request then has no reply yet. Like
     /// [`reply`](Self::reply), forwarding also fails if the request already has a reply, or if the task has no request.
     #[track_caller]
+    #[expect(clippy::missing_panics_doc, reason = "the buffer was filled from a string")]
     pub fn forward<T: Into<Target>, B: Serialize>(
         &self,
         to: T,

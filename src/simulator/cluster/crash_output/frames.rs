@@ -65,6 +65,11 @@ impl StackFrame {
         }
     }
 
+    /// Returns whether a location is in the user's own code, judging by its path.
+    pub(super) fn is_own(location: &str) -> bool {
+        Self::at(location, "").is_user_code
+    }
+
     /// Parses a line as a stack frame.
     pub(super) fn of(line: &str) -> Option<Self> {
         let text = line.trim_start();

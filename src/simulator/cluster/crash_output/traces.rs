@@ -131,13 +131,24 @@ pub(in crate::cluster) struct Trace {
     pub(in crate::cluster) at: Time,
     /// The lines that contain a cause or a source location, verbatim.
     pub(in crate::cluster) lines: Vec<String>,
+    /// The line that Go prints above the last kept frame, which names its function.
+    function: Option<String>,
     layout: TraceLayout,
     state: ParseState,
 }
 
 impl Trace {
     fn new(at: Time, layout: TraceLayout) -> Self {
-        Self { at, lines: Vec::new(), layout, state: ParseState::SeekingLocation }
+        Self { at, lines: Vec::new(), function: None, layout, state: ParseState::SeekingLocation }
+    }
+
+    /// Returns the kept lines, and with them the function of a Go frame.
+    pub(in crate::cluster) fn lines_with_function(&self) -> Vec<String> {
+        let mut lines = self.lines.clone();
+        if let (Some(function), Some(frame)) = (&self.function, lines.iter().rposition(|it| it.contains(".go:"))) {
+            lines.insert(frame, function.clone());
+        }
+        lines
     }
 
     /// Returns whether this trace would explain an exit of the process: it is the latest output, or it is always fatal.
@@ -198,7 +209,12 @@ impl Trace {
         if let Some(mut frame) = StackFrame::of(line) {
             // Go prints the function name on the preceding line.
             frame.is_user_code |= above.trim_start().starts_with("main.");
-            return self.take_frame(line, &frame);
+            let was_seeking = self.state == ParseState::SeekingLocation;
+            self.take_frame(line, &frame);
+            if was_seeking && line.contains(".go:") && self.lines.last().is_some_and(|kept| kept == line.trim_end()) {
+                self.function = Some(above.to_owned());
+            }
+            return;
         }
         let text = line.trim();
         let has_frame = self.lines.last().is_some_and(|last| StackFrame::of(last).is_some());

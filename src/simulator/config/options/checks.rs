@@ -19,19 +19,24 @@ pub(super) const OPTIONS: &[TestOption] = &[
         value: Some("A"),
         commands: &[Test, Swarm, Check],
         group: Group::Verdict,
-        help: "Required availability: total, or a fraction from 0 to 1",
-        brief: Some("Required availability: total, or 0 to 1"),
+        help: "Required availability: total, a fraction from 0 to 1, or majority, which cuts a minority of the nodes off \
+               and requires the others to serve",
+        brief: Some("Require total, majority, or 0 to 1"),
         other_defaults: &[(Check, "none, or without -w as in the run")],
-        choices: || vec!["total"],
+        choices: || vec!["total", "majority"],
         example: "1/3",
-        read: |test, text| set(&mut test.availability, availability(text).map(Some)),
+        read: |test, text| {
+            test.needs_majority = text == "majority";
+            set(&mut test.availability, (!test.needs_majority).then(|| availability(text)).transpose())
+        },
         is_in_range: |test| !matches!(test.availability, Some(Availability::AtLeast(share)) if !is_probability(share)),
-        must: || "be total, or a number from 0 to 1".to_owned(),
+        must: || "be total, majority, or a number from 0 to 1".to_owned(),
         show: |test| {
-            each(test.availability.map(|availability| match availability {
+            let share = test.availability.map(|availability| match availability {
                 Availability::Total => "total".to_owned(),
                 Availability::AtLeast(share) => share.to_string(),
-            }))
+            });
+            each(share.or_else(|| test.needs_majority.then(|| "majority".to_owned())))
         },
         ..OPTION
     },

@@ -82,8 +82,8 @@ pub(super) const OPTIONS: &[TestOption] = &[
         name: "challenge-rules",
         commands: &[Test],
         group: Group::Verdict,
-        help: "The part of --strict that a swarm with --challenge uses: also fail a run that is inconclusive, stalled \
-               or flooded, or whose final read lacks a value",
+        help: "The rules that --challenge turns on: also fail a run that is inconclusive, stalled or flooded, whose \
+               final read lacks a value, or whose transactions are not stored and replicated",
         read: |test, text| set(&mut test.has_challenge_rules, parsed(text)),
         show: |test| one(test.has_challenge_rules),
         ..OPTION

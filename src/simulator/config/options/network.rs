@@ -9,7 +9,9 @@ use crate::workload::topology::Topology;
 const SHAPES: [(&str, Shape); 3] =
     [("constant", Shape::Constant), ("uniform", Shape::Uniform), ("exponential", Shape::Exponential)];
 
-const DELIVERIES: [(&str, Delivery); 2] = [("held", Delivery::Held), ("free", Delivery::Free)];
+/// Each mode with its delivery model, and whether links keep their order.
+const DELIVERIES: [(&str, (Delivery, bool)); 3] =
+    [("held", (Delivery::Held, false)), ("free", (Delivery::Free, false)), ("ordered", (Delivery::Free, true))];
 
 pub(super) const OPTIONS: &[TestOption] = &[
     TestOption {
@@ -45,14 +47,15 @@ pub(super) const OPTIONS: &[TestOption] = &[
         name: "delivery",
         value: Some("D"),
         group: Group::Cluster,
-        help: "Delivery mode: held (as in Maelstrom) or free (each message arrives as soon as it is due)",
+        help: "Delivery mode: held (as in Maelstrom), free (each message arrives as soon as it is due) or ordered (like \
+               free, but no link reorders or repeats messages, as with TCP)",
         default: Some("held"),
-        other_defaults: &[(Swarm, "random")],
+        other_defaults: &[(Swarm, "held or free")],
         choices: || names(&DELIVERIES),
         example: "free",
-        read: |test, text| set(&mut test.delivery, choice(&DELIVERIES, text)),
-        must: || "be held or free".to_owned(),
-        show: |test| name_in(&DELIVERIES, &test.delivery),
+        read: |test, text| choice(&DELIVERIES, text).map(|mode| (test.delivery, test.keeps_order) = mode),
+        must: || "be held, free, or ordered".to_owned(),
+        show: |test| name_in(&DELIVERIES, &(test.delivery, test.keeps_order)),
         ..OPTION
     },
     TestOption {

@@ -66,7 +66,8 @@ impl TestConfig {
             !self.scenario.is_empty(),
             "a path is required if and only if there is a scenario"
         );
-        self.words(|_| true, scenario)
+        let challenge = self.limits.iter().flat_map(|limits| ["--challenge", limits.challenge]).map(str::to_owned);
+        challenge.chain(self.words(|_| true, scenario)).collect()
     }
 
     fn words(&self, is_wanted: fn(&TestOption) -> bool, scenario: Option<&Path>) -> Vec<String> {

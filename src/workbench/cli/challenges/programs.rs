@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::text_file;
+use gossip_gloomers_simulator::workload::topology::Topology;
 use rustix::fs::{Access, access};
 
 use super::names::{self, NameError, UnknownChallenge, names};
@@ -43,6 +44,8 @@ pub(super) enum ManifestError {
     UnknownChallenge(UnknownChallenge),
     #[error("expected a command after \"=\"")]
     MissingCommand,
+    #[error("there is no topology {0:?}; use one of {names}", names = Topology::ALL.map(|(name, _)| name).join(", "))]
+    UnknownTopology(String),
     #[error("unterminated quote")]
     UnterminatedQuote,
     #[error("duplicate entry for {0}")]
@@ -55,6 +58,8 @@ pub(super) struct Program {
     /// The path of the executable, or its bare name if it was not found in `PATH`.
     pub(super) bin: PathBuf,
     pub(super) arguments: Vec<String>,
+    /// The value of `--topology` for the program's tests, if the manifest chooses one.
+    pub(super) topology: Option<String>,
 }
 
 /// A set of programs, keyed by the challenge or workload name that each one matches.
@@ -86,7 +91,7 @@ impl Programs {
         for (parsed, bin) in files {
             let why = match parsed.map(|parsed| (programs.named.get(&parsed.name), parsed.name)) {
                 Ok((None, name)) => {
-                    programs.named.insert(name, Program { bin, arguments: Vec::new() });
+                    programs.named.insert(name, Program { bin, arguments: Vec::new(), topology: None });
                     continue;
                 }
                 Ok((Some(other), name)) => format!(" ({name} uses {})", file_name(&other.bin)),
@@ -116,8 +121,8 @@ impl Programs {
         Ok(self)
     }
 
-    /// Reads a manifest with one `NAME = COMMAND LINE` per line. A word that names a file relative to the manifest's
-    /// folder is replaced by the absolute path of that file.
+    /// Reads a manifest with one `NAME = [--topology T] COMMAND LINE` per line. A word that names a file relative to
+    /// the manifest's folder is replaced by the absolute path of that file.
     pub(super) fn from_manifest(file: &Path) -> Result<Self, ProgramsError> {
         let text =
             text_file::read(file).map_err(|source| ProgramsError::Unreadable { path: file.to_owned(), source })?;
@@ -133,10 +138,14 @@ impl Programs {
             let name = name.trim().trim_matches('"');
             let unknown = |_| invalid(ManifestError::UnknownChallenge(UnknownChallenge(name.to_owned())));
             let known = names::read(name).map_err(unknown)?.name;
-            let mut words =
-                words(command.trim()).map_err(invalid)?.into_iter().map(|word| resolve_relative(word, folder));
+            let mut words = words(command.trim()).map_err(invalid)?.into_iter().peekable();
+            let topology = words.next_if(|word| word == "--topology").map(|_| words.next().unwrap_or_default());
+            if let Some(name) = topology.as_ref().filter(|name| Topology::ALL.iter().all(|(known, _)| known != name)) {
+                return Err(invalid(ManifestError::UnknownTopology(name.clone())));
+            }
+            let mut words = words.map(|word| resolve_relative(word, folder));
             let bin = words.next().ok_or_else(|| invalid(ManifestError::MissingCommand))?;
-            let program = Program { bin: find_in_path(bin.into()), arguments: words.collect() };
+            let program = Program { bin: find_in_path(bin.into()), arguments: words.collect(), topology };
             if programs.insert(known, program).is_some() {
                 return Err(invalid(ManifestError::Duplicate(name.to_owned())));
             }

@@ -154,7 +154,7 @@ impl ChallengeRunner {
                     }
                     return Ok(first);
                 }
-                Some(Shortcoming::Caveat(caveat)) => caveat.why.clone(),
+                Some(Shortcoming::Check(outcome)) => outcome.why.clone(),
                 Some(other) => other.text().to_owned(),
             },
             Ok(ChallengeResult { verdict, .. }) => format!("the verdict is {}", verdict.word()),
@@ -197,14 +197,14 @@ impl ChallengeRunner {
         };
         options.report.check_timeout = self.check_timeout.unwrap_or(options.report.check_timeout);
         options.report.store.clone_from(&self.store);
+        options.config.has_challenge_rules = programs.is_some();
+        options.config.limits = challenge.limits_for(&options.config);
         let mut config = options.config.clone();
         attempt.result = match &self.interrupts {
             None => run_without_files(&challenge, &config, self.check_timeout),
             Some(interrupts) => run_as_test(&mut attempt, options, interrupts, output)?,
         };
-        // If a challenge failed because of a problem that only --strict rejects, the replay command needs --strict.
-        let has_caveat = |result: &ChallengeResult| matches!(result.shortcoming, Some(Shortcoming::Caveat(_)));
-        config.rules.is_strict = challenge.strict || attempt.result.as_ref().is_ok_and(has_caveat);
+        config.rules.is_strict = challenge.strict;
         Ok(ChallengeRun { replay: with_store(config.command(None), self.store.as_deref()), ..attempt })
     }
 
@@ -218,6 +218,7 @@ impl ChallengeRunner {
         if let Some(program) = program {
             words.extend(["--bin".to_owned(), program.bin.to_string_lossy().into_owned()]);
             words.extend((!self.real).then(|| "--virtual-time".to_owned()));
+            words.extend(program.topology.iter().flat_map(|name| ["--topology".to_owned(), name.clone()]));
             arguments.extend_from_slice(&program.arguments);
         }
         words.extend_from_slice(&self.options);
@@ -230,8 +231,7 @@ impl ChallengeRunner {
     }
 }
 
-/// Runs a challenge against the built-in nodes in virtual time. It skips the check for shortcomings because these nodes
-/// are known to retain and replicate writes.
+/// Runs a challenge against the built-in nodes in virtual time.
 fn run_without_files(
     challenge: &Challenge,
     config: &TestConfig,
@@ -240,7 +240,7 @@ fn run_without_files(
     let outcome = execute(config, &HostResources::default(), &mut Unwatched)
         .map_err(|error| NotRun::Failed(error.to_string()))?;
     match judge(&outcome, config, check_timeout.map_or_else(SearchBudget::default, time_limit)) {
-        Judgement::Checked(assessment) => Ok(ChallengeResult::of(challenge, &assessment, None)),
+        Judgement::Checked(assessment) => Ok(ChallengeResult::of(challenge, &assessment)),
         Judgement::Broken { failure, .. } => Err(NotRun::Failed(failure.description)),
     }
 }
@@ -271,7 +271,6 @@ fn run_as_test(
         Err(TestError::Halt(Halt::Interrupted)) => return Ok(Err(NotRun::Interrupted)),
         Err(failure) => return Ok(Err(NotRun::Failed(failure.to_string()))),
     };
-    let shortcoming = Shortcoming::of(&outcome.history, outcome.extended.convergence.as_ref());
     attempt.threads = outcome.threads;
     let missing_before = store.write_errors().len();
     let test = phases::record(&options.config, outcome, &mut store);
@@ -296,6 +295,6 @@ fn run_as_test(
             let crashes = report.broken.expect("a test without a verdict has a description of its crashes");
             Err(NotRun::Failed(format!("{crashes}; see {}", store.folder().display())))
         }
-        (_, Some(assessment)) => Ok(ChallengeResult::of(&attempt.challenge, assessment, shortcoming)),
+        (_, Some(assessment)) => Ok(ChallengeResult::of(&attempt.challenge, assessment)),
     })
 }

@@ -21,11 +21,13 @@ use crate::report::options::ReportOptions;
 pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, Rejection> {
     let TestArguments { challenge, table, time, logs, .. } = arguments;
     let mut reader = OptionReader::of(&arguments.config);
-    let WithChallenge { table, node_arguments, .. } =
+    let WithChallenge { challenge, table, node_arguments } =
         challenge.complete(table, &arguments.arguments, &[], &mut reader)?;
     let given = reader.table(&table, TestConfig { arguments: node_arguments, ..TestConfig::default() });
     let is_named = table.has("workload");
-    let config = given.with_defaults(is_named);
+    let mut config = given.with_defaults(is_named);
+    config.has_challenge_rules |= challenge.is_some() && !given.has("challenge-rules");
+    config.limits = challenge.and_then(|challenge| challenge.limits_for(&config));
     let report = reader.report(&arguments.check_timeout, &arguments.printing, &arguments.files);
     let report = ReportOptions { store: arguments.common.store(), is_seed_random: !given.has("seed"), ..report };
     let test_count = reader.count("test-count", arguments.test_count.as_ref(), u64::MAX);
@@ -70,8 +72,15 @@ pub(in crate::cli) fn options(arguments: &TestArguments) -> Result<TestOptions, 
     let is_durable_by_default = config.durable && !given.has("durable");
     let why = if config.has_disk_faults() { "has disk faults" } else { "kills built-in nodes" };
     let disks = is_durable_by_default.then(|| format!("--durable is on by default because this test {why}"));
+    let limits = challenge.and_then(|challenge| challenge.note_on_limits(&config));
     Ok(TestOptions {
-        notes: ignored.chain(unnamed).chain(disks).chain(given.notes(&config)).chain(clock_note(&config)).collect(),
+        notes: ignored
+            .chain(unnamed)
+            .chain(disks)
+            .chain(limits)
+            .chain(given.notes(&config))
+            .chain(clock_note(&config))
+            .collect(),
         seed: given.has("seed").then_some(config.seed),
         config,
         is_durable_by_default,

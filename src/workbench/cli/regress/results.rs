@@ -1,9 +1,11 @@
 //! Prints the results of `gloomers regress`, and writes them as JSON, Markdown and `JUnit` XML.
 
+use std::collections::BTreeSet;
 use std::{fs, io};
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::quote::{abridge, one_line};
+use gossip_gloomers_simulator::judge::FailureKind;
 use gossip_gloomers_simulator::regression::{RegressionResult, RegressionTest};
 use serde::Serialize;
 
@@ -24,6 +26,9 @@ pub(super) struct TestLine<'a> {
     verdict: Verdict,
     result: &'static str,
     details: String,
+    /// The kinds of failure that occurred and were set aside.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    known: BTreeSet<FailureKind>,
     /// The command that replays and explains the run that did not pass.
     #[serde(skip_serializing_if = "Option::is_none")]
     command: Option<String>,
@@ -36,12 +41,16 @@ impl<'a> TestLine<'a> {
         test: &'a RegressionTest,
         result: Option<&RegressionResult<()>>,
         command: Option<String>,
+        known: BTreeSet<FailureKind>,
     ) -> Self {
-        let (verdict, result, details) = match result {
+        let (verdict, result, mut details) = match result {
             Some(result) => (result.verdict(), result.word(), result.to_string()),
             None => (Verdict::Unknown, "undecided", "interrupted".to_owned()),
         };
-        Self { name, finding: &test.finding, verdict, result, details, command }
+        if verdict == Verdict::True {
+            details.extend(known.iter().map(|kind| format!("; a run has the known failure {kind}")));
+        }
+        Self { name, finding: &test.finding, verdict, result, details, known, command }
     }
 
     /// Names the saved finding if the test failed in other words, because the program may have another bug.
@@ -93,7 +102,9 @@ pub(super) fn finish(lines: &[TestLine<'_>], files: &ReportFiles, output: &mut O
     writeln!(output.writer, "\n{totals}")?;
 
     let cases = lines.iter().map(TestLine::to_case).collect();
-    let suite = Suite { name: "gloomers.regress".to_owned(), seed: None, seconds: None, cases, output: Vec::new() };
+    let with_known = lines.iter().flat_map(|line| line.known.iter().map(|kind| (line.name, kind)));
+    let known = with_known.map(|(name, kind)| format!("{name}: a run has the known failure {kind}")).collect();
+    let suite = Suite { name: "gloomers.regress".to_owned(), seed: None, seconds: None, cases, output: known };
     let (status, json) = (status_of(suite.verdict()), serde_json::to_vec_pretty(lines)?);
     let summary: String = lines.iter().map(TestLine::to_markdown).collect();
     let errors = [

@@ -88,13 +88,13 @@ impl SwarmProgress {
 
     /// Records that a test has finished, with its failure if it failed.
     fn on_outcome(&self, failed: Option<&FailedCase>) {
-        let kinds = failed.into_iter().flat_map(FailedCase::findings).map(|it| it.kind);
+        let findings = failed.into_iter().flat_map(FailedCase::findings);
         let mut counts = self.counts();
         counts.slow.finish(self.elapsed());
         counts.done += 1;
         counts.failed += u64::from(failed.is_some());
         let kinds_before = counts.new_kinds.len();
-        counts.new_kinds.extend(kinds.filter(|kind| !self.known.contains(kind)));
+        counts.new_kinds.extend(findings.filter(|it| !it.is_known(&self.known)).map(|it| it.kind));
         let first_of_kind = failed.filter(|_| counts.new_kinds.len() > kinds_before);
         drop(counts);
         match (&self.display, first_of_kind) {

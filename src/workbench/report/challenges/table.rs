@@ -2,7 +2,7 @@
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::quote::one_line;
-use gossip_gloomers_simulator::judge::CheckOutcome;
+use gossip_gloomers_simulator::judge::Check;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
 
 use super::{Challenge, ChallengeResult, Published, Shortcoming};
@@ -132,7 +132,8 @@ pub(super) fn verdict(challenge: &Challenge, attempt: &ChallengeResult) -> &'sta
 /// Formats the verdict, the measurements and the limits on one line.
 pub(super) fn comparison(challenge: &Challenge, attempt: &ChallengeResult) -> String {
     let why = match &attempt.shortcoming {
-        Some(Shortcoming::Caveat(CheckOutcome { why, .. }) | Shortcoming::Preempted(why)) => format!("; {why}"),
+        Some(Shortcoming::Check(outcome)) if outcome.check != Check::Replication => format!("; {}", outcome.reason()),
+        Some(Shortcoming::Preempted(why)) => format!("; {why}"),
         Some(_) | None => String::new(),
     };
     format!("{}: {} (limit: {}){why}", verdict(challenge, attempt), measured(attempt), limit(challenge))

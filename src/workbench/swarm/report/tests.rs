@@ -18,6 +18,7 @@ fn failed(seed: u64) -> FailedCase {
         failure,
         signature: None,
         kinds: vec![],
+        is_unchecked: false,
         operations: None,
         extra_faults: None,
         shrunk: None,
@@ -29,8 +30,8 @@ fn failed(seed: u64) -> FailedCase {
 /// Creates a report with a failure for each list of kinds, from seed 1.
 fn with_kinds(tests: &[&str], known: &[&str]) -> SwarmReport {
     let finding = |name: &str| {
-        let (check, anomaly) = name.split_once(':').expect("a check and an anomaly");
-        KindFinding { kind: FailureKind::new(check, anomaly), failure: anomaly.into() }
+        let (_, anomaly) = name.split_once(':').expect("a check and an anomaly");
+        KindFinding { kind: FailureKind::from(name.to_owned()), former_name: None, failure: anomaly.into() }
     };
     let test =
         |(seed, kinds): (u64, &&str)| FailedCase { kinds: kinds.split(' ').map(finding).collect(), ..failed(seed) };
@@ -61,6 +62,7 @@ fn report(number: u64, total: u64, failing: impl IntoIterator<Item = u64>) -> Sw
         undecided: 1,
         undecided_case: None,
         undecided_corpus: Vec::new(),
+        exposure: Exposure::default(),
         inexact: 0,
         failures: failing.into_iter().map(failed).collect(),
         known: KnownKinds::default(),

@@ -1,10 +1,16 @@
-//! The things that a regression test needs from its programs. Without them, it would pass without checking anything.
+//! The things that a regression test needs from its programs and its runs. Without them, it would pass without
+//! checking anything.
 
 use gossip_gloomers_checker::quote::quote;
+use gossip_gloomers_runtime::time::Duration;
 use serde::{Deserialize, Serialize};
 
-use crate::judge::{Check, FailureKind};
-use crate::runner::{NodeSource, Outcome, TestConfig};
+use super::evidence::had_fault_while_serving;
+use super::{Check, FailureKind};
+use crate::runner::{NodeSource, Outcome, RequestRecord, RequestResult, TestConfig};
+
+/// The operations that change no data.
+const READS: [&str; 3] = ["read", "poll", "list_committed_offsets"];
 
 /// Something that the failure was found with, and that a saved file cannot hold.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -18,35 +24,60 @@ pub enum Need {
     Assertion(String),
     /// A report of a fact with this name.
     Fact(String),
+    /// A write in the main phase that the nodes served, or that a fault kept them from answering.
+    Write,
+    /// A fault while the nodes were serving. A plan has its own rules, so this applies only to a whole test.
+    Fault,
 }
 
 impl Need {
     /// Returns the needs of a test for one `kind` of failure in this run.
-    pub fn of(config: &TestConfig, Outcome { extended, .. }: &Outcome, kind: &FailureKind) -> Vec<Self> {
+    pub fn of(config: &TestConfig, outcome @ Outcome { extended, .. }: &Outcome, kind: &FailureKind) -> Vec<Self> {
         let programs = [Self::Program, Self::Client, Self::Checker].into_iter();
         let mut needs: Vec<_> = programs.filter(|need| need.missing_option(config).is_none()).collect();
-        let is_of_kind = |check: Check, anomaly: &str| FailureKind::new(check.name(), anomaly) == *kind;
+        let is_of_kind = |check: Check, anomaly: &str| FailureKind::of(check, anomaly) == *kind;
         let mut assertions = extended.assertions.iter().flat_map(|all| &all.violations).map(|it| &it.assertion);
         let assertion = assertions.find(|it| is_of_kind(Check::Assertions, &it.message) && it.kind.must_be_reached());
         needs.extend(assertion.map(|it| Self::Assertion(it.message.clone())));
         let mut facts = extended.facts.iter().flat_map(|all| &all.violations);
         needs.extend(facts.find(|it| is_of_kind(Check::Facts, &it.kind())).map(|it| Self::Fact(it.name().to_owned())));
+        needs.extend(writes(outcome).any(|write| write.result.is_served()).then_some(Self::Write));
+        needs.extend(config.has_faults().then_some(Self::Fault));
         needs
     }
 
     /// Returns the option that the test lacks, if this is the need for a program.
-    pub(super) fn missing_option(&self, config: &TestConfig) -> Option<&'static str> {
+    pub(crate) fn missing_option(&self, config: &TestConfig) -> Option<&'static str> {
         match self {
             Self::Program => (config.subject == NodeSource::Builtin).then_some("--bin or --server"),
             Self::Client => config.client.is_none().then_some("--client"),
             Self::Checker => config.checker.is_none().then_some("--checker"),
-            Self::Assertion(_) | Self::Fact(_) => None,
+            Self::Assertion(_) | Self::Fact(_) | Self::Write | Self::Fault => None,
         }
     }
 
-    /// Describes what the programs did not report in a run, if this is the need for a report.
-    pub(super) fn missing_report(&self, Outcome { extended, .. }: &Outcome) -> Option<String> {
+    /// Describes what a run lacks, unless this is the need for a program.
+    pub(super) fn missing(&self, config: &TestConfig, outcome: &Outcome) -> Option<String> {
+        let Outcome { extended, requests: log, .. } = outcome;
         match self {
+            Self::Write => {
+                // A fixed program may let a write time out during a fault, or abort it because of a conflict.
+                let is_attempted = |it: &RequestRecord| {
+                    let met_fault = !log.fault_free.covers(it.sent..it.ended, Duration::ZERO);
+                    it.result.is_served()
+                        || it.result == RequestResult::Conflict
+                        || it.result != RequestResult::Refused && met_fault
+                };
+                let why = "the nodes served none of the test's writes, so it could not reach its bug; if another node \
+                           is the leader now, or if the nodes start more slowly, save a new test with a swarm";
+                (writes(outcome).next().is_some() && !writes(outcome).any(is_attempted)).then(|| why.to_owned())
+            }
+            Self::Fault => {
+                let why = "no fault was injected while the nodes were serving; if they start more slowly now, raise \
+                           the test's time-limit";
+                let is_whole_test = config.scenario.plan().is_none() && config.has_faults();
+                (is_whole_test && !had_fault_while_serving(outcome, config)).then(|| why.to_owned())
+            }
             Self::Assertion(message) => {
                 let is_reached = extended.assertions.as_ref().is_some_and(|all| {
                     all.is_truncated || all.known.iter().any(|(it, usage)| it.message == *message && usage.is_reached)
@@ -61,12 +92,19 @@ impl Need {
     }
 }
 
+/// Returns the requests of the main phase that may change data.
+fn writes(Outcome { requests: log, .. }: &Outcome) -> impl Iterator<Item = &RequestRecord> {
+    log.requests[..log.main_phase].iter().filter(|request| request.f.is_some_and(|f| !READS.contains(&f)))
+}
+
 impl From<Need> for String {
     fn from(need: Need) -> Self {
         match need {
             Need::Program => "program".into(),
             Need::Client => "client".into(),
             Need::Checker => "checker".into(),
+            Need::Write => "write".into(),
+            Need::Fault => "fault".into(),
             Need::Assertion(message) => format!("assertion {message}"),
             Need::Fact(name) => format!("fact {name}"),
         }
@@ -81,9 +119,11 @@ impl TryFrom<String> for Need {
             ("program", "") => Ok(Self::Program),
             ("client", "") => Ok(Self::Client),
             ("checker", "") => Ok(Self::Checker),
+            ("write", "") => Ok(Self::Write),
+            ("fault", "") => Ok(Self::Fault),
             ("assertion", message) => Ok(Self::Assertion(message.to_owned())),
             ("fact", name) => Ok(Self::Fact(name.to_owned())),
-            _ => Err("a test can need program, client, checker, `assertion MESSAGE` or `fact NAME`"),
+            _ => Err("a test can need program, client, checker, write, fault, `assertion MESSAGE` or `fact NAME`"),
         }
     }
 }

@@ -1,0 +1,227 @@
+//! Identifies a crash by the type of its error and its place in the user's code. The error's message is never compared,
+//! because it may contain any data.
+
+use std::fmt;
+
+use super::frames::StackFrame;
+use super::{excerpt, race};
+
+/// The starts of the messages with which Go's runtime panics. They are the only types that its errors have.
+const GO_PANICS: [&str; 6] = [
+    "assignment to entry in nil map",
+    "interface conversion",
+    "send on closed channel",
+    "close of closed channel",
+    "close of nil channel",
+    "sync: negative WaitGroup counter",
+];
+
+/// The type and the place of a crash. Neither depends on the program's folder or on its data.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CrashIdentity {
+    /// The type of the error, such as `KeyError`. Without a stack trace, it is the signal or the exit code.
+    pub error: String,
+    /// The name of the file and of the function, as in `node.py:on_add`. If the trace names no function, the line
+    /// number takes its place.
+    pub place: Option<String>,
+}
+
+impl CrashIdentity {
+    /// Identifies the error at the end of a program's `stderr`. `status` describes how the program exited, and may be
+    /// empty.
+    pub fn of(stderr: &[String], status: &str) -> Self {
+        let trace = excerpt(stderr);
+        let frame = trace.iter().rev().find_map(|line| Some((line, StackFrame::of(line)?.location?)));
+        let messages: Vec<_> = trace.iter().filter(|line| StackFrame::of(line).is_none()).map(|it| it.trim()).collect();
+        if let Some(race) = race(&trace) {
+            return Self { error: "data-race".to_owned(), place: race.first_location().map(|it| place(it, None)) };
+        }
+        // The first line of a Rust panic has its place. The backtrace is optional, so it must not change the identity.
+        let own_panic = messages.first().and_then(|first| rust_location(first)).filter(|it| StackFrame::is_own(it));
+        if let Some(location) = own_panic {
+            return Self { error: "panic".to_owned(), place: Some(place(location, None)) };
+        }
+        let Some((line, location)) = frame else {
+            let (error, place) = without_frames(&messages).unwrap_or_else(|| (of_status(status), None));
+            return Self { error, place };
+        };
+        let is_python = line.trim_start().starts_with("File \"");
+        let python_error = messages.last().filter(|_| is_python).and_then(|last| last.split(':').next());
+        let error = python_error.map(last_name).or_else(|| error_type(&messages)).unwrap_or("error");
+        let neighbor = |offset| {
+            let index = stderr.iter().rposition(|other| other.trim_end() == line)?;
+            stderr.get(index.checked_add_signed(offset)?).map(|neighbor| neighbor.trim())
+        };
+        let function = if location.contains(".go:") { neighbor(-1).map(go_function) } else { function(line) };
+        let mut place = place(&location, function);
+        // A failed assertion has the same type as every other one, so its source text tells it from its neighbors.
+        if let Some(source) = neighbor(1).filter(|it| error == "AssertionError" && it.starts_with("assert")) {
+            place = format!("{place}:{:04x}", crc32fast::hash(source.as_bytes()) & 0xffff);
+        }
+        Self { error: word(error), place: Some(place) }
+    }
+}
+
+/// Formats the identity as one word, such as `KeyError@node.py:on_add`.
+impl fmt::Display for CrashIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.error)?;
+        self.place.iter().try_for_each(|place| write!(f, "@{place}"))
+    }
+}
+
+/// Returns the type and the place of an error that is printed without frames. Any other line may be a log line.
+fn without_frames(messages: &[&str]) -> Option<(String, Option<String>)> {
+    let first = messages.first()?;
+    // glibc prints `node: node.c:3: main: Assertion `c > 1' failed.`
+    if let Some((before, _)) = first.split_once(": Assertion `") {
+        let location = before.split(": ").nth(1)?;
+        return Some(("assertion".to_owned(), Some(place(location, None))));
+    }
+    let starts = ["panic: ", "fatal ", "thread '", "terminate called ", "=="];
+    let error = error_type(messages).filter(|_| starts.iter().any(|start| first.starts_with(start)))?;
+    Some((word(error), None))
+}
+
+/// Returns the type of an error, given the lines of its trace that are no frames.
+fn error_type<'a>(messages: &[&'a str]) -> Option<&'a str> {
+    let first = *messages.first()?;
+    let up_to_data = |text: &'a str| text.split([':', '[', '(']).next();
+    if let Some(error) = ["panic: runtime error: ", "fatal error: "].iter().find_map(|it| first.strip_prefix(it)) {
+        return up_to_data(error);
+    }
+    if let Some(message) = first.strip_prefix("panic: ") {
+        return GO_PANICS.into_iter().find(|known| message.starts_with(known)).or(Some("panic"));
+    }
+    if first.starts_with("thread '") {
+        return Some(if first.contains(" has overflowed its stack") { "stack overflow" } else { "panic" });
+    }
+    if let Some((_, rest)) = first.split_once("an instance of '") {
+        return rest.split('\'').next();
+    }
+    if let Some((_, rest)) = first.split_once("Sanitizer: ") {
+        return rest.split(' ').next();
+    }
+    // The last message is the root cause. Java's first one starts with "Exception in thread".
+    let is_type = |name: &&str| name.ends_with("Error") || name.ends_with("Exception") && *name != "Exception";
+    messages.iter().rev().find_map(|line| line.split(|it: char| !it.is_alphanumeric() && it != '_').find(is_type))
+}
+
+/// Returns the signal's name, or the exit code as in `exit-1`.
+fn of_status(status: &str) -> String {
+    let mut words = status.split(|letter: char| !letter.is_alphanumeric());
+    let code = || status.rsplit(' ').next().filter(|code| code.parse::<u8>().is_ok()).map(|it| format!("exit-{it}"));
+    words.find(|word| word.starts_with("SIG")).map(str::to_owned).or_else(code).unwrap_or_else(|| word(status))
+}
+
+/// Returns the location in `thread 'main' panicked at src/main.rs:3:5:`.
+fn rust_location(line: &str) -> Option<&str> {
+    line.strip_prefix("thread '")?.split_once(" panicked at ")?.1.strip_suffix(':')
+}
+
+/// Returns the function in a line such as `main.(*Node).add(0xc000012345, {0x47d0e7, 0x1})`.
+fn go_function(line: &str) -> &str {
+    let name = line.rsplit_once('(').map_or(line, |(name, _)| name);
+    name.rsplit('/').next().unwrap_or(name)
+}
+
+/// Returns the function in a frame of Python, Ruby, Java, JavaScript, .NET, Elixir or a sanitizer.
+fn function(frame: &str) -> Option<&str> {
+    let frame = frame.trim();
+    if frame.starts_with("File \"") || frame.starts_with("from ") {
+        return frame.rsplit_once(", in ").or_else(|| frame.rsplit_once(":in ")).map(|(_, name)| name);
+    }
+    if let Some(call) = frame.strip_prefix("at ") {
+        return call.split_once('(').map(|(name, _)| name).filter(|name| !name.contains("<anonymous>"));
+    }
+    if frame.starts_with('#') {
+        return frame.split_once(" in ")?.1.split([' ', '(']).next();
+    }
+    frame.rsplit_once(": ").map(|(_, name)| name)
+}
+
+/// Returns the file's name without its folder, and the function or else the line.
+fn place(location: &str, function: Option<&str>) -> String {
+    let mut parts = location.rsplit('/').next().unwrap_or(location).split(':');
+    let (file, line) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    format!("{}:{}", word(file), function.map(word).filter(|name| !name.is_empty()).as_deref().unwrap_or(line))
+}
+
+fn last_name(path: &str) -> &str {
+    path.rsplit('.').next().unwrap_or(path)
+}
+
+/// Converts a text to one word that needs no quotes in a shell.
+fn word(text: &str) -> String {
+    let text = text.replace(['(', ')', '*'], "");
+    let parts = text.split(|letter: char| !letter.is_alphanumeric() && !"_.".contains(letter));
+    parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join("-")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn identity(stderr: &str, status: &str) -> String {
+        CrashIdentity::of(&stderr.lines().map(str::to_owned).collect::<Vec<_>>(), status).to_string()
+    }
+
+    /// In each trace, DIR stands for a folder, LINE for a line number and DATA for a random text.
+    const TRACES: [(&str, &str); 11] = [
+        (
+            "Traceback (most recent call last):\n  File \"DIR/a.py\", line LINE, in on_add\n    x[y]\nKeyError: 'DATA'",
+            "KeyError@a.py:on_add",
+        ),
+        (
+            "Traceback (most recent call last):\n  File \"DIR/a.py\", line LINE, in <module>\nq.Full: DATA",
+            "Full@a.py:module",
+        ),
+        (
+            "panic: runtime error: index out of range [LINE] with length 0\n\ngoroutine 7 [running]:\n\
+             main.(*Node).add(0xLINE, {0x1, 0x2})\n\tDIR/main.go:LINE +0x1d\nmain.main()\n\tDIR/main.go:90",
+            "index-out-of-range@main.go:main.Node.add",
+        ),
+        (
+            "panic: DATA\n\ngoroutine 1 [running]:\nmain.main.func2()\n\tDIR/main.go:LINE",
+            "panic@main.go:main.main.func2",
+        ),
+        (
+            "Exception in thread \"main\" java.lang.IllegalStateException: DATA\n\tat me.Node.add(Node.java:LINE)",
+            "IllegalStateException@Node.java:me.Node.add",
+        ),
+        ("TypeError: DATA\n    at handle (DIR/node.js:LINE:44)\n\nNode.js v20.20.2", "TypeError@node.js:handle"),
+        ("DIR/a.rb:LINE:in `fetch': DATA (KeyError)\n\tfrom DIR/a.rb:LINE:in `handle'", "KeyError@a.rb:handle"),
+        ("** (KeyError) key DATA not found\n    node.exs:LINE: Gossip.handle/1", "KeyError@node.exs:Gossip.handle-1"),
+        ("thread 'main' (LINE) panicked at DIR/main.rs:3:5:\nDATA", "panic@main.rs:3"),
+        ("terminate called after throwing an instance of 'std::out_of_range'\n  what():  DATA", "std-out_of_range"),
+        ("got an Error: DATA", "SIGSEGV"),
+    ];
+
+    #[test]
+    fn the_identity_depends_on_no_folder_line_or_data() {
+        for (trace, expected) in TRACES {
+            for [folder, line, data] in [["/home/me", "12", "3fa9-bc"], ["/ci/work 2", "140", "no such thing"]] {
+                let trace = trace.replace("DIR", folder).replace("LINE", line).replace("DATA", data);
+                assert_eq!(identity(&trace, "signal: 11 (SIGSEGV)"), expected, "{trace}");
+            }
+        }
+    }
+
+    #[test]
+    fn two_assertions_or_unwraps_in_one_function_differ() {
+        let python = |source| {
+            format!("Traceback (most recent call last):\n  File \"a.py\", line 1, in f\n    {source}\nAssertionError")
+        };
+        assert_ne!(identity(&python("assert a"), ""), identity(&python("assert b"), ""));
+        let rust = |line| format!("thread 'main' panicked at src/main.rs:{line}:5:\ncalled `Option::unwrap()`");
+        assert_ne!(identity(&rust(3), ""), identity(&rust(4), ""));
+        let backtrace = "\nstack backtrace:\n   0: node::main\n             at ./src/main.rs:3:5";
+        assert_eq!(identity(&(rust(3) + backtrace), ""), identity(&rust(3), ""));
+    }
+
+    #[test]
+    fn a_program_without_a_trace_is_known_by_its_exit_code() {
+        assert_eq!(identity("2026/01/01 cannot reach n1", "exit status: 3"), "exit-3");
+        assert_eq!(identity("node: node.c:3: main: Assertion `c > 1' failed.", ""), "assertion@node.c:3");
+    }
+}

@@ -1,0 +1,180 @@
+//! [`FailureKind`], the one identity of a failure. The swarm, the shrinker, `--known` and the regression tests all
+//! compare failures by it.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use gossip_gloomers_checker::check::set_full::SetAnomaly;
+use serde::{Deserialize, Serialize};
+
+use super::catalog::Check;
+use crate::cluster::crash_output::CrashIdentity;
+
+/// The maximum number of characters of an anomaly in the name of a kind. A hash stands for the rest.
+const MAX_ANOMALY_CHARS: usize = 60;
+
+/// The anomaly of a set in which no value became stable. It says nothing new if values were lost.
+pub(super) const NONE_STABLE: &str = "none-stable";
+
+/// The part of the judge that found a failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum KindSource {
+    Check(Check),
+    Crash,
+    /// The test could not start.
+    Start,
+    /// The failure comes from the report of an earlier release that did not classify it.
+    Unclassified,
+}
+
+impl KindSource {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Check(check) => check.name(),
+            Self::Crash => "crashed",
+            Self::Start => "start",
+            Self::Unclassified => "unclassified",
+        }
+    }
+
+    pub(super) fn named(name: &str) -> Self {
+        let other = [Self::Crash, Self::Start].into_iter().find(|source| source.name() == name);
+        Check::named(name).map(Self::Check).or(other).unwrap_or(Self::Unclassified)
+    }
+}
+
+/// A kind of failure, independent of the seed, the nodes, the values and the program's folder. It is stored and
+/// displayed as its name, such as `facts:agree-leader`, which users keep in their configuration files.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub struct FailureKind {
+    source: KindSource,
+    /// The anomaly as one word, or the [identity](CrashIdentity) of a crash. It may be empty.
+    anomaly: String,
+}
+
+impl FailureKind {
+    pub fn new(source: KindSource, anomaly: &str) -> Self {
+        // A missing value counts as lost only if its node happens to be read last, which the seed decides.
+        if source == KindSource::Check(Check::Gloomers) && anomaly == SetAnomaly::Missing.name() {
+            return Self::of(Check::Workload, "lost");
+        }
+        // Two assertions may differ only in their comparison.
+        let words = anomaly.split(|letter: char| !letter.is_alphanumeric() && !"_<=>!".contains(letter));
+        let mut name = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-");
+        if let Some((end, _)) = name.char_indices().nth(MAX_ANOMALY_CHARS) {
+            let hash = name.bytes().fold(0_u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
+            name = format!("{}-{hash:08x}", &name[..end]);
+        }
+        let is_plain = name == source.name() || source == KindSource::Check(Check::Flood);
+        Self { source, anomaly: if is_plain { String::new() } else { name } }
+    }
+
+    pub fn of(check: Check, anomaly: &str) -> Self {
+        Self::new(KindSource::Check(check), anomaly)
+    }
+
+    pub fn of_crash(identity: &CrashIdentity) -> Self {
+        Self { source: KindSource::Crash, anomaly: identity.to_string() }
+    }
+
+    /// Returns a kind for each anomaly that a check has found, and at least one.
+    pub(super) fn of_check(check: Check, anomalies: &[&str]) -> Vec<Self> {
+        Self::of_anomalies(KindSource::Check(check), anomalies)
+    }
+
+    pub(super) fn of_anomalies(source: KindSource, anomalies: &[&str]) -> Vec<Self> {
+        let names: BTreeSet<_> = anomalies.iter().copied().chain(anomalies.is_empty().then_some("")).collect();
+        let is_lost = names.contains("lost");
+        names.into_iter().filter(|name| !is_lost || *name != NONE_STABLE).map(|it| Self::new(source, it)).collect()
+    }
+
+    pub const fn source(&self) -> KindSource {
+        self.source
+    }
+
+    /// Returns whether one of these checks found the failure.
+    pub fn is_of(&self, checks: &[Check]) -> bool {
+        matches!(self.source, KindSource::Check(check) if checks.contains(&check))
+    }
+
+    /// Returns whether the workload's checker found this kind in the history.
+    pub fn is_of_history(&self) -> bool {
+        self.is_of(&Check::OF_HISTORY)
+    }
+
+    /// Returns whether `pattern` is this name, or its start followed by `*`.
+    pub fn matches(&self, pattern: &str) -> bool {
+        let name = self.to_string();
+        pattern.strip_suffix('*').map_or(name == pattern, |start| name.starts_with(start))
+    }
+}
+
+impl fmt::Display for FailureKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let colon = if self.anomaly.is_empty() { "" } else { ":" };
+        write!(f, "{}{colon}{}", self.source.name(), self.anomaly)
+    }
+}
+
+impl From<String> for FailureKind {
+    fn from(name: String) -> Self {
+        let (source, anomaly) = name.split_once(':').unwrap_or((&name, ""));
+        Self { source: KindSource::named(source), anomaly: anomaly.to_owned() }
+    }
+}
+
+impl From<FailureKind> for String {
+    fn from(kind: FailureKind) -> Self {
+        kind.to_string()
+    }
+}
+
+/// The values of `--known`, each of which is a [pattern](FailureKind::matches).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KnownKinds(pub BTreeSet<String>);
+
+impl KnownKinds {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns whether a pattern matches a failure, by its `kind` or by its [former name](super::Failure::former_name).
+    pub fn contains(&self, kind: &FailureKind, former_name: Option<&FailureKind>) -> bool {
+        self.0.iter().any(|pattern| kind.matches(pattern) || former_name.is_some_and(|name| name.matches(pattern)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn name(source: &str, anomaly: &str) -> String {
+        FailureKind::new(KindSource::named(source), anomaly).to_string()
+    }
+
+    #[test]
+    fn a_name_is_one_word_without_commas() {
+        assert_eq!(name("facts", "agree leader"), "facts:agree-leader");
+        assert_eq!(name("crashed", "KeyError: ('a', )\n"), "crashed:KeyError-a");
+        assert_eq!([name("crashed", ""), name("muted", "muted")], ["crashed", "muted"]);
+        assert_eq!(name("gloomers", "missing"), name("workload", "lost"));
+        assert_ne!(name("assertions", "a < b"), name("assertions", "a > b"));
+    }
+
+    #[test]
+    fn long_names_are_cut_but_stay_distinct() {
+        let start = "é".repeat(MAX_ANOMALY_CHARS);
+        let [whole, first, second] = ["", "a", &"b".repeat(99)].map(|end| name("facts", &format!("{start}{end}")));
+        assert_eq!(whole, format!("facts:{start}"));
+        assert!(first != second && first.len() == second.len(), "{first} {second}");
+    }
+
+    #[test]
+    fn a_stored_name_is_read_back_as_its_kind() {
+        let crash = CrashIdentity { error: "KeyError".to_owned(), place: Some("a.py:f".to_owned()) };
+        for kind in [FailureKind::of_crash(&crash), FailureKind::of(Check::FinalReads, "lost")] {
+            assert_eq!(FailureKind::from(kind.to_string()), kind);
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Tries whether a majority of the nodes serves requests while the others are cut off.
+//!
+//! The trial usually follows all other checks, where it cannot change the history. Under `--availability majority`,
+//! every other seed has it at the end of the main phase instead. Only the majority is healed at first then, so it must
+//! recover from the faults without any help from the other nodes.
+
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_runtime::time::Duration;
+use rand::seq::index;
+
+use super::{RequestRecord, RequestResult, Test, TestError};
+use crate::nemesis::{Fault, FaultEffect, FaultTransition, NemesisAction};
+use crate::network::jitter::stream;
+
+/// The ID of the random stream that chooses the minority.
+const STREAM: u64 = 32;
+
+/// The time that a majority gets to elect a leader and serve writes. It is several times the longest usual election
+/// timeout. Only a cluster that stalls uses it up.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The number of writes that must succeed. A transaction counts as a write, although a few only read.
+const MIN_WRITES: usize = 3;
+
+/// Without `--availability majority`, one in this many short tests has the trial, which keeps a swarm cheap.
+const SHORT_TESTS_ONE_IN: u64 = 4;
+
+/// The result of cutting a minority off.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MajorityTrial {
+    /// The nodes that were cut off.
+    pub minority: Vec<String>,
+    pub result: MajorityResult,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MajorityResult {
+    Served,
+    /// The majority got this many requests in this time, and served too few writes.
+    Stalled {
+        requests: usize,
+        duration: Duration,
+    },
+    /// The majority served too few writes, but the output of one of its nodes was being ignored.
+    Muted,
+    /// No client is bound to a node of the majority.
+    NotAsked,
+}
+
+impl Test<'_> {
+    /// Runs the trial in place of the first heal, if the test has it there.
+    pub(super) fn try_majority_first(&mut self) -> Result<(), TestError> {
+        let heals = self.config.rules.checks_progress || self.generator.has_final_phase();
+        if self.config.needs_majority && heals && self.config.seed.is_multiple_of(2) {
+            self.try_majority()?;
+        }
+        Ok(())
+    }
+
+    /// Runs the trial after all other checks, if the test has it there. The other checks do not see its requests.
+    pub(super) fn try_majority_last(&mut self) -> Result<(), TestError> {
+        let config = self.config;
+        let is_sampled = !config.has_short_recovery || config.seed.is_multiple_of(SHORT_TESTS_ONE_IN);
+        let is_usual = config.rules.checks_progress && config.virtual_time && is_sampled && config.can_try_majority();
+        if self.majority.is_some() || !(config.needs_majority || is_usual) {
+            return Ok(());
+        }
+        let log = self.testbed.log.clone();
+        let result = self.try_majority();
+        self.testbed.log = log;
+        result
+    }
+
+    fn try_majority(&mut self) -> Result<(), TestError> {
+        let (config, count) = (self.config, self.config.nodes.len());
+        let mut minority = index::sample(&mut stream(config.seed, STREAM), count, (count - 1) / 2).into_vec();
+        minority.sort_unstable();
+        let is_member = |node: usize| !minority.contains(&node);
+        let others =
+            |node| (0..count).filter(|other| *other != node && !(is_member(node) && is_member(*other))).collect();
+        let effect = FaultEffect::Partition((0..count).map(others).collect());
+        let transition = FaultTransition::Begins(Fault::Partition);
+        self.heal()?;
+        self.injector.inject(&mut self.testbed, NemesisAction { transition, invocation_value: Value::Nil, effect })?;
+
+        let (first, start) = (self.testbed.log.requests.len(), self.testbed.router.cluster.now());
+        let is_asked = |request: &&RequestRecord| request.node.is_some_and(is_member);
+        let is_write = |request: &&RequestRecord| request.result == RequestResult::Success && request.f != Some("read");
+        let has_served = |test: &Self| {
+            test.testbed.log.requests[first..].iter().filter(is_asked).filter(is_write).count() >= MIN_WRITES
+        };
+        self.generator.begin_fault_free_period(self.operation_interval());
+        self.run_operations_on(is_member, start + PATIENCE, has_served)?;
+
+        let requests = self.testbed.log.requests[first..].iter().filter(is_asked).count();
+        let is_muted = |node| is_member(node) && self.testbed.router.network.muted_now(node).is_some();
+        let result = match requests {
+            _ if has_served(self) => MajorityResult::Served,
+            _ if (0..count).any(is_muted) => MajorityResult::Muted,
+            0 => MajorityResult::NotAsked,
+            _ => MajorityResult::Stalled { requests, duration: PATIENCE },
+        };
+        let minority = minority.iter().map(|node| config.nodes[*node].clone()).collect();
+        self.majority = Some(MajorityTrial { minority, result });
+        self.healed_at = Some(self.testbed.elapsed());
+        self.injector.inject(&mut self.testbed, Fault::Partition.end())
+    }
+}

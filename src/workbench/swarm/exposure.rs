@@ -1,0 +1,87 @@
+//! Counts the faults that the tests of a swarm have really met. A swarm whose faults met no working cluster has shown
+//! nothing about them.
+
+use std::collections::BTreeSet;
+
+use gossip_gloomers_simulator::judge::{Judgement, had_fault_while_serving};
+use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig};
+use serde::{Deserialize, Serialize};
+
+/// At least one in this many tests with faults must have had one while the nodes were serving. Short tests often end
+/// before their first fault.
+const MAX_TESTS_PER_EXPOSED: usize = 10;
+
+/// The faults of one test, or the sum over several.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Exposure {
+    /// The number of tests with a nemesis that ran to their end.
+    with_faults: usize,
+    /// The number of those that had a fault while the nodes were serving.
+    exposed: usize,
+    /// The faults that the user or the challenge has named.
+    pub(super) named: BTreeSet<String>,
+    /// The faults that took effect.
+    effective: BTreeSet<String>,
+    /// The number of tests that cut a minority off.
+    majority_trials: usize,
+    /// The seeds in which the majority then served nothing, without `--availability majority`.
+    majority_stalls: BTreeSet<u64>,
+}
+
+impl Exposure {
+    pub(super) fn of(config: &TestConfig, outcome: &Outcome, judgement: &Judgement) -> Self {
+        let has_faults = !config.nemesis.is_empty() && judgement.assessment().is_some() && outcome.aborted_by.is_none();
+        let mut remarks = judgement.results().into_iter().flat_map(|it| &it.extended).flat_map(|it| &it.remarks);
+        Self {
+            with_faults: has_faults.into(),
+            exposed: (has_faults && had_fault_while_serving(outcome, config)).into(),
+            named: BTreeSet::new(),
+            effective: outcome.extended.effective_faults.iter().map(|fault| fault.name.to_owned()).collect(),
+            majority_trials: outcome.extended.majority.is_some().into(),
+            majority_stalls: remarks
+                .any(|it| matches!(it, Remark::MajorityStalled(_)))
+                .then_some(config.seed)
+                .into_iter()
+                .collect(),
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub(super) fn merge(&mut self, other: Self) {
+        self.with_faults += other.with_faults;
+        self.exposed += other.exposed;
+        self.named.extend(other.named);
+        self.effective.extend(other.effective);
+        self.majority_trials += other.majority_trials;
+        self.majority_stalls.extend(other.majority_stalls);
+    }
+
+    /// Describes why the swarm has shown nothing about its faults, if that is so.
+    pub(super) fn missing(&self) -> Option<String> {
+        let Self { with_faults, exposed, .. } = *self;
+        (exposed * MAX_TESTS_PER_EXPOSED < with_faults).then(|| {
+            format!(
+                "{exposed} of {with_faults} tests with faults had one while the nodes were serving; run more seeds, or \
+                 if the nodes need time to start, raise --time-limit"
+            )
+        })
+    }
+
+    /// Returns the notes on the faults without any effect, and on a majority that does not serve.
+    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+        let idle =
+            self.named.difference(&self.effective).map(|name| format!("The {name} fault had no effect in any test."));
+        let stalled = self.majority_stalls.first().map(|seed| {
+            format!(
+                "With a minority cut off, the other nodes served no writes in {} of {} tests, first in seed {seed}. A \
+                 fixed primary need not survive that, but consensus must, and --availability majority requires it.",
+                self.majority_stalls.len(),
+                self.majority_trials
+            )
+        });
+        idle.chain(stalled)
+    }
+}
