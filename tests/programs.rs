@@ -6,6 +6,7 @@
 
 mod assertions;
 mod async_nodes;
+mod bug_table;
 mod building;
 mod challenges;
 mod client_programs;
@@ -13,6 +14,7 @@ mod clients;
 mod clock_back;
 mod disks;
 mod durability;
+mod evidence;
 mod facts;
 mod file_sequences;
 mod floods;

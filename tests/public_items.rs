@@ -365,7 +365,13 @@ fn broken_promises<'a>(released: &'a str, present: &str) -> Vec<&'a str> {
         Some((path, names.trim_matches(['{', '}']).split_terminator(", ").collect()))
     }
     let traits: BTreeMap<_, _> = present.lines().filter_map(required).collect();
-    let lines: BTreeSet<_> = present.lines().map(normalize).collect();
+    // A program that omits the options of an async node gets their default.
+    let defaults = [("<O = ()>", ""), (", O = ()", ""), ("'_, O>", "'_, ()>"), (", O: Options + 'static", "")];
+    let defaults = defaults.into_iter().chain([(", O>", ">"), ("<O>", "")]);
+    let with_defaults = |line: &str| defaults.clone().fold(line.to_owned(), |line, (old, new)| line.replace(old, new));
+    let defaulted: Vec<_> =
+        present.lines().filter(|line| line.starts_with("tasks::Async")).map(with_defaults).collect();
+    let lines: BTreeSet<_> = present.lines().chain(defaulted.iter().map(String::as_str)).map(normalize).collect();
     let holds = |line: &str| match required(line) {
         Some((path, before)) => traits.get(path).is_some_and(|now| now.is_subset(&before)),
         None => lines.contains(&normalize(line)),

@@ -131,7 +131,11 @@ impl Findings {
         let disagreements: Vec<_> = checks.iter().map(|(name, why)| disagreement(evidence, name, why)).collect();
         if is_unexplained || disagreements.iter().all(Option::is_some) {
             let added = checks.into_iter().zip(disagreements);
-            let added = added.map(|((_, why), known)| known.unwrap_or_else(|| failed_check(evidence, why)));
+            let added = added.map(|((name, why), known)| match Check::named(name) {
+                // These are about the run as a whole, so no single operation illustrates them.
+                Some(Check::Limits | Check::Majority) => Explanation::new(Topic::FailedCheck, why, Vec::new()),
+                _ => known.unwrap_or_else(|| failed_check(evidence, why)),
+            });
             self.explanations.splice(..0, added);
             self.explanations.sort_by_key(|it| it.topic.is_unsuccessful());
             self.important = self.explanations.partition_point(|it| !it.topic.is_unsuccessful());

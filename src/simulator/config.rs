@@ -145,13 +145,13 @@ pub struct TestConfig {
 }
 
 /// The values that the metrics of a run must stay below.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChallengeLimits {
     /// The value of `--challenge`.
     pub challenge: &'static str,
-    pub msgs_per_op: f64,
-    pub median_ms: f64,
-    pub max_ms: f64,
+    pub msgs_per_op: u32,
+    pub median_ms: u32,
+    pub max_ms: u32,
 }
 
 /// Options that make the verdict stricter or more lenient than Maelstrom's. All are off by default.
@@ -362,7 +362,10 @@ impl TestConfig {
             let needs = "-w lin-kv or txn-list-append, the built-in clients, and at least three nodes";
             conflicts.push(format!("--availability majority needs {needs}"));
         }
-        let repeats = |step: &ScenarioStep| matches!(step.action, ScenarioAction::Message { message_fault, .. } if message_fault.name() == "repeat");
+        let repeats = |step: &ScenarioStep| match step.action {
+            ScenarioAction::Message { message_fault, .. } => message_fault.name() == "repeat",
+            _ => false,
+        };
         if self.keeps_order && (self.duplication > 0.0 || self.scenario.steps().iter().any(repeats)) {
             conflicts.push("--delivery ordered repeats no message; omit --duplication and `repeat` steps".to_owned());
         }

@@ -17,7 +17,7 @@ mod traffic;
 use experiment::Experiment;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use limit::WorkLimit;
-use replies::ReplyChains;
+use replies::{LONG_CHAIN, ReplyChains};
 use traffic::Meter;
 
 use crate::config::TestConfig;
@@ -187,9 +187,11 @@ impl FloodWatch {
     }
 
     /// Returns a flood if two nodes are still answering each other's errors. That is never on purpose, however slowly.
-    pub(crate) fn endless_errors(&self, now: Time) -> Option<SlowFlood> {
-        let (last, first) = self.replies.last_of_errors.as_ref()?;
-        (now.since(*last) <= (WINDOW * WINDOWS).max(MAX_LATENCIES * self.latency)).then(|| SlowFlood::of_errors(first))
+    /// Until the nodes have recovered, a short exchange is enough for a suspicion.
+    pub(crate) fn endless_errors(&self, now: Time, has_recovered: bool) -> Option<SlowFlood> {
+        let (last, errors, first) = self.replies.last_of_errors.as_ref()?;
+        let is_recent = now.since(*last) <= (WINDOW * WINDOWS).max(MAX_LATENCIES * self.latency);
+        (is_recent && (*errors >= LONG_CHAIN || !has_recovered)).then(|| SlowFlood::of_errors(first))
     }
 
     /// Describes the first reply that started a long chain of replies, if there was one.

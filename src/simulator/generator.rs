@@ -10,7 +10,7 @@ use chacha20::ChaCha8Rng;
 use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-pub use invocation::{FinalStep, Invocation};
+pub use invocation::{FinalStep, Invocation, is_update};
 pub use main_phase::{MainPhase, PhaseStep};
 pub use read_back::ReadBack;
 pub use stagger::Stagger;

@@ -198,10 +198,11 @@ impl Swarm {
 
     /// Returns the notes about options that have no effect on any test.
     pub fn notes(&self) -> Vec<String> {
+        const SAMPLED_SEEDS: u64 = 100;
         let nemesis = self.faults.clone().unwrap_or_else(|| Fault::STANDARD.to_vec());
         let mut notes = self.overrides.notes(&TestConfig { nemesis, ..self.overrides.test.clone() });
-        let has_own_load = self.overrides.has("rate") && self.overrides.has("time-limit");
-        notes.extend(self.challenge.filter(|_| !has_own_load).and_then(|it| it.note_on_limits(&self.overrides.test)));
+        let has_limits = (0..SAMPLED_SEEDS).any(|seed| self.config(seed).limits.is_some());
+        notes.extend(self.challenge.filter(|_| !has_limits).and_then(|it| it.note_on_limits(&self.overrides.test)));
         notes
     }
 

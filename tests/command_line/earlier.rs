@@ -264,7 +264,8 @@ fn the_names_of_known_failures_from_e22a2617_still_match() {
                 --no-shrink --bin";
     for entry in include_str!("../earlier/e22a2617/known.txt").lines() {
         let (names, stderr) = entry.split_once(' ').expect("names and a crash message");
-        for (names, expected) in [(names, 0), ("crashed:another-bug", 1)] {
+        // A known crash is no failure, but it leaves the only test unchecked.
+        for (names, expected) in [(names, 2), ("crashed:another-bug", 1)] {
             let known = names.split(',').flat_map(|name| ["--known", name]);
             let words: Vec<_> = line.split_whitespace().chain([&*node]).chain(known).chain(["--", stderr]).collect();
             let (status, text) = gloomers(folder.path(), &words);

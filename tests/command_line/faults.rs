@@ -52,7 +52,7 @@ fn shards_with_different_test_options_cannot_be_merged() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     for (shard, rate) in [(1, 5), (2, 6)] {
         let line =
-            format!("swarm -w echo --seeds 2 --time-limit 1 --rate {rate} --shard {shard}/2 --json {shard}.json");
+            format!("swarm -w echo --seeds 2 --nemesis none --rate {rate} --shard {shard}/2 --json {shard}.json");
         assert_eq!(run(folder.path(), &line).0, Some(0));
     }
     let (status, text) = run(folder.path(), "swarm merge 1.json 2.json");

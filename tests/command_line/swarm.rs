@@ -74,7 +74,7 @@ fn a_swarm_stops_at_a_failure_and_the_next_swarm_runs_that_seed_first() {
     assert_eq!(status, 1, "{text}");
     let corpus = fs::read_to_string(folder.path().join("seeds")).expect("a corpus");
     let (header, seeds) = corpus.split_once('\n').expect("two lines");
-    assert_eq!(header, "# gloomers corpus, version 3");
+    assert_eq!(header, "# gloomers corpus, version 4");
     let failed = seeds.lines().map(|line| line.split(' ').nth(1).expect("a seed")).collect::<Vec<_>>();
     assert!((1..=10).contains(&failed.len()) && seeds.starts_with("broadcast 4"), "{corpus}");
     let summary = fs::read_to_string(folder.path().join("summary.md")).expect("a summary");

@@ -1,11 +1,7 @@
-//! Takes pairs of a buggy and a fixed program from the first failure to a regression test, as a user would.
+//! Tests plans and saved regression tests. `bug_table` takes the common kinds of bug through every command.
 
 use std::fs;
 use std::path::Path;
-
-use gossip_gloomers::nodes::{Broadcast, Echo};
-use gossip_gloomers::simulation::Simulation;
-use tempfile::TempDir;
 
 use super::{SOURCES, compile_c};
 use crate::binary::{can_trace_python, shell};
@@ -16,95 +12,15 @@ const SUBJECT: &str = "regression tests";
 /// The arguments of a built-in node that gossips far too late.
 const LATE: &str = "-- --max-staleness 3600s";
 
-fn run(folder: &Path, line: &str) -> (i32, String) {
+pub(super) fn run(folder: &Path, line: &str) -> (i32, String) {
     let output = shell(folder, line).env("SOURCES", SOURCES).output().expect("the shell runs");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     (output.status.code().expect("no signal ends gloomers"), format!("$ {line}\n{text}"))
 }
 
 /// Returns the first printed command that starts with `start`.
-fn printed<'a>(text: &'a str, start: &str) -> &'a str {
+pub(super) fn printed<'a>(text: &'a str, start: &str) -> &'a str {
     text.lines().map(str::trim).find(|line| line.starts_with(start)).expect(text)
-}
-
-/// Finds a bug, keeps its test as `kept/bug.toml`, and runs that against each variant of the program.
-fn assert_loop(options: &str, finding: &str, program: impl Fn(&str) -> String) -> TempDir {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let run = |line: &str| run(folder.path(), line);
-    let (_, report) = run(&format!("gloomers test --quiet --virtual-time --seed 1 {options} {}", program("buggy")));
-    let (status, text) = run(printed(&report, "gloomers regress "));
-    assert!(status == 1 && mentions(&text, finding), "{report}{text}");
-    let (status, text) = run(&printed(&text, "gloomers test ").replacen(" test ", " test --experiments 0 ", 1));
-    assert!(status != 0 && status != 254, "{text}");
-
-    assert_eq!(run("mkdir kept && cp store/causes/*/regression.toml kept/bug.toml && rm -r store").0, 0);
-    for (environment, seed, variant, expected) in [
-        ("", "--seed 500000", "buggy", 1..=1),
-        ("RUST_BACKTRACE=full PYTHONHASHSEED=7 TZ=Asia/Tokyo", "", "buggy", 1..=1),
-        ("", "--seed 600000", "logged", 1..=1),
-        ("", "", "fixed", 0..=0),
-        ("", "", "dead", 1..=2),
-    ] {
-        let (status, text) = run(&format!("{environment} gloomers regress kept --jobs 1 {seed} {}", program(variant)));
-        assert!(expected.contains(&status), "{report}{}{text}", run("cat kept/bug.toml").1);
-    }
-    folder
-}
-
-fn python(arguments: &str) -> String {
-    format!("--bin \"$SOURCES/bug_and_fix.py\" -- {arguments}")
-}
-
-fn assert_python_loop(bug: &str, options: &str, finding: &str) -> Option<TempDir> {
-    can_trace_python(SUBJECT).then(|| assert_loop(options, finding, |variant| python(&format!("{bug} {variant}"))))
-}
-
-#[test]
-#[ignore = "run by .ci/repetitions"]
-fn the_test_of_a_lost_value_survives_a_renamed_message_and_runs_in_the_test_kit() {
-    let options = "-w broadcast --node-count 2 --rate 10 --time-limit 6 --nemesis partition --nemesis-interval 1";
-    let Some(folder) = assert_python_loop("lost", &format!("{options} --seeds 20"), "value was") else { return };
-    let kept = folder.path().join("kept");
-    let report = Simulation::of::<Broadcast>().regress(&kept).expect("the folder has a test");
-    assert!(report.is_valid() && report.to_string().starts_with("passed "), "{report}");
-    let report = Simulation::of::<Echo>().regress(&kept).expect("the folder has a test");
-    assert!(!report.is_valid() && report.to_string().starts_with("failed "), "{report}");
-    // The built-in node would pass.
-    let (status, text) = run(folder.path(), "gloomers regress kept");
-    assert!(status == 254 && mentions(&text, "saved with --bin"), "{text}");
-}
-
-#[test]
-#[ignore = "run by .ci/repetitions"]
-fn the_test_of_a_cycle_fails_until_the_fix() {
-    let options = "-w txn-list-append --node-count 2 --rate 20 --time-limit 3 --key-count 2";
-    let Some(folder) = assert_python_loop("cycle", options, "G-single") else { return };
-    let (status, text) = run(folder.path(), &format!("gloomers regress kept {}", python("cycle aborts")));
-    assert!(matches!(status, 1 | 2), "{text}");
-}
-
-#[test]
-fn the_test_of_a_stall_fails_until_the_fix() {
-    assert_python_loop("stall", "-w echo --node-count 1 --time-limit 3", "stopped answering");
-}
-
-#[test]
-#[ignore = "run by .ci/repetitions"]
-fn the_test_of_a_flood_fails_until_the_fix() {
-    assert_python_loop("flood", "-w broadcast --node-count 3 --rate 10 --time-limit 3", "messages");
-}
-
-#[test]
-#[ignore = "run by .ci/repetitions"]
-fn the_test_of_a_crash_fails_until_the_fix() {
-    assert_python_loop("crash", "-w echo --node-count 1 --time-limit 3", "AssertionError");
-}
-
-#[test]
-#[ignore = "run by .ci/repetitions"]
-fn the_test_of_a_race_between_requests_fails_until_the_fix() {
-    let options = "-w unique-ids --node-count 1 --concurrency 4 --rate 1000 --time-limit 200ms --seeds 20";
-    assert_python_loop("race", options, "more than once");
 }
 
 #[test]
@@ -114,18 +30,19 @@ fn the_test_of_a_race_between_threads_fails_in_other_builds_until_the_fix() {
     if !super::can_trace() || build("buggy").is_none() {
         return;
     }
+    let program = |variant: &str| format!("--bin '{}'", build(variant).expect("it compiles").display());
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let run = |line: &str| run(folder.path(), line);
     let options = "-w unique-ids --node-count 1 --concurrency 4 --rate 1000 --time-limit 1 --processors 2 --seeds 20";
-    assert_loop(options, "more than once", |variant| {
-        format!("--bin '{}'", build(variant).expect("it compiles").display())
-    });
-}
+    let (_, report) = run(&format!("gloomers test --quiet --virtual-time --seed 1 {options} {}", program("buggy")));
+    let (status, text) = run(printed(&report, "gloomers regress "));
+    assert!(status == 1 && mentions(&text, "more than once"), "{report}{text}");
 
-#[test]
-#[ignore = "run by .ci/repetitions"]
-fn the_test_of_a_fact_fails_until_the_fix_and_does_not_pass_without_that_fact() {
-    let Some(folder) = assert_python_loop("fact", "-w echo --node-count 1 --time-limit 3", "served") else { return };
-    let (status, text) = run(folder.path(), &format!("gloomers regress kept {}", python("fact silent")));
-    assert!(status == 2 && mentions(&text, "the fact `served`, which no program reported"), "{text}");
+    assert_eq!(run("mkdir kept && cp store/causes/*/regression.toml kept/bug.toml && rm -r store").0, 0);
+    for (variant, expected) in [("buggy", 1..=1), ("logged", 1..=1), ("fixed", 0..=0), ("dead", 1..=2)] {
+        let (status, text) = run(&format!("gloomers regress kept --jobs 1 --seed 500000 {}", program(variant)));
+        assert!(expected.contains(&status), "{report}{}{text}", run("cat kept/bug.toml").1);
+    }
 }
 
 #[test]
@@ -142,7 +59,8 @@ fn a_plan_that_loses_a_value_fails_whichever_node_is_read_last() {
     fs::write(folder.path().join("plan.toml"), plan).expect("a writable folder");
     for seed in 0..8 {
         let line = "gloomers test -w broadcast --virtual-time --node-count 2 --scenario plan.toml --experiments 0";
-        let (status, text) = run(folder.path(), &format!("{line} --seed {seed} {}", python("lost")));
+        let (status, text) =
+            run(folder.path(), &format!("{line} --seed {seed} --bin \"$SOURCES/bug_and_fix.py\" -- lost"));
         assert_eq!(status, 1, "{text}");
     }
 }

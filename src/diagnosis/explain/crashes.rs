@@ -35,8 +35,9 @@ struct CrashGroup<'a> {
 impl<'a> CrashGroup<'a> {
     /// Groups the crashes by cause, ordered by the first crash in each group.
     fn of(journal: &'a Journal) -> Vec<Self> {
-        let kind =
-            |crash: &CrashRecord| (crash.status.clone(), CrashIdentity::of(&crash.stderr_excerpt, &crash.status));
+        let kind = |crash: &CrashRecord| {
+            (crash.status.clone(), CrashIdentity::report_group(&crash.stderr_excerpt, &crash.status))
+        };
         let mut sorted: Vec<_> = journal.crashes().iter().collect();
         sorted.sort_by_key(|crash| crash.at);
         let mut all: Vec<Self> = Vec::new();
@@ -93,7 +94,7 @@ impl<'a> CrashGroup<'a> {
         let log = StepFact::LogFile { node: node.to_string() }.step();
         let steps = self::wrote(node, wrote).chain(self.last(evidence)).chain([log]);
         let steps = steps.map(|step| step.on(node)).collect();
-        let symptom = CrashIdentity::of(wrote, status).to_string();
+        let symptom = CrashIdentity::report_group(wrote, status);
         Explanation { symptom, ..Explanation::new(Topic::Crashed, title, steps) }
     }
 }

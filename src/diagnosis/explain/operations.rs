@@ -4,6 +4,7 @@ use crate::evidence::bodies::TracedItem;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::Op;
 use gossip_gloomers_checker::quote::truncate_chars;
+use gossip_gloomers_simulator::generator;
 
 /// The maximum number of characters quoted from an error. It is generous because the end is often the useful part.
 const MAX_ERROR: usize = 300;
@@ -64,9 +65,5 @@ pub(super) fn written_items(op: &Op) -> Vec<TracedItem> {
 
 /// Returns whether an operation asks a node to change its data.
 pub(super) fn is_update(op: &Op) -> bool {
-    match &*op.f {
-        "read" | "poll" | "assign" | "subscribe" | "crash" => false,
-        "txn" => writes(op).next().is_some(),
-        _ => true,
-    }
+    generator::is_update(&op.f, &op.value)
 }

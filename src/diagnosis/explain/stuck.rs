@@ -92,7 +92,7 @@ impl<'a> LoggedException<'a> {
         per_node.sort_by_key(|failure| (failure.impact, failure.since));
         let mut all: Vec<Self> = Vec::new();
         for failure in per_node {
-            let mut alike = all.iter_mut().filter(|known| known.identity() == failure.identity());
+            let mut alike = all.iter_mut().filter(|known| known.group() == failure.group());
             match alike.find(|known| known.impact == failure.impact || known.nodes.contains(&failure.nodes[0])) {
                 Some(known) if known.nodes.contains(&failure.nodes[0]) => {}
                 Some(known) => known.nodes.extend(failure.nodes),
@@ -102,8 +102,8 @@ impl<'a> LoggedException<'a> {
         all
     }
 
-    fn identity(&self) -> CrashIdentity {
-        CrashIdentity::of(self.wrote, "")
+    fn group(&self) -> String {
+        CrashIdentity::report_group(self.wrote, "")
     }
 
     /// Returns a summary such as `n0 logged an error at 1.19 s: KeyError: 75 (/src/node.py:25)`.
@@ -130,7 +130,7 @@ impl<'a> LoggedException<'a> {
             (count > 0).then(|| StepFact::UnansweredRequests { node: node.to_owned(), count, is_silent }.step().at(at));
         let steps = wrote(node, self.wrote).chain(left).map(|step| step.on(node)).collect();
         let topic = if self.impact == ClientImpact::Unknown { Topic::Exception } else { Topic::Silent };
-        Explanation { symptom: self.identity().to_string(), ..Explanation::new(topic, self.describe(evidence), steps) }
+        Explanation { symptom: self.group(), ..Explanation::new(topic, self.describe(evidence), steps) }
     }
 }
 

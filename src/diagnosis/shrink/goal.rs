@@ -45,8 +45,7 @@ impl ShrinkGoal {
         let failed = wanted.cloned().or_else(shown);
         let is_doubt = failed.is_none();
         let kind = failed.or_else(|| doubt(first.as_ref()?, judgement))?;
-        // The requirements of a challenge are about a whole run.
-        if matches!(kind.source(), KindSource::Check(check) if check.is_of_challenge()) {
+        if kind.needs_whole_run() {
             return None;
         }
         // After a failed restart or a stall of the whole cluster, the first explanation may be about something else.

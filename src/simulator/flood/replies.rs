@@ -10,7 +10,7 @@ use super::traffic::{FastMap, with_room};
 use crate::network::{Header, Message, RequestId};
 
 /// A chain of this many replies, each of which answers the one before, is no handshake.
-const LONG_CHAIN: u32 = 20;
+pub(super) const LONG_CHAIN: u32 = 20;
 
 /// The reply that started a chain, by being answered.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,8 +44,8 @@ pub(super) struct ReplyChains {
     chains: FastMap<(Rc<str>, Rc<str>, RequestId), Chain>,
     /// The start of the first long chain.
     pub(super) first_long: Option<AnsweredReply>,
-    /// The time at which a long chain of errors last grew, and its start.
-    pub(super) last_of_errors: Option<(Time, AnsweredReply)>,
+    /// The time at which an error last answered an error, the number of errors in its chain, and the chain's start.
+    pub(super) last_of_errors: Option<(Time, u32, AnsweredReply)>,
 }
 
 impl ReplyChains {
@@ -78,8 +78,8 @@ impl ReplyChains {
         if chain.length >= LONG_CHAIN {
             self.first_long.get_or_insert_with(|| chain.first.clone());
         }
-        if chain.errors >= LONG_CHAIN {
-            self.last_of_errors = Some((now, chain.first.clone()));
+        if chain.errors > 1 {
+            self.last_of_errors = Some((now, chain.errors, chain.first.clone()));
         }
         with_room(&mut self.chains).insert(key, chain);
     }

@@ -25,6 +25,17 @@ impl Invocation {
     }
 }
 
+/// Returns whether an operation with this name and value asks a node to change its data.
+pub fn is_update(f: &str, value: &Value) -> bool {
+    let is_read =
+        |step: &Value| step.items().and_then(|mut all| all.next()).is_some_and(|f| f.as_keyword() == Some("r"));
+    match f {
+        "read" | "poll" | "assign" | "subscribe" | "crash" => false,
+        "txn" => value.items().is_some_and(|mut steps| steps.any(|step| !is_read(&step))),
+        _ => true,
+    }
+}
+
 /// The next step of the final phase.
 #[derive(Debug, Clone, PartialEq)]
 pub enum FinalStep {

@@ -38,7 +38,8 @@ pub(super) fn checks(outcome: &Outcome, config: &TestConfig, results: &Results) 
 fn limits(limits: &ChallengeLimits, metrics: &Metrics, latency_ms: u64, [mean, p99, max]: [f64; 3]) -> CheckOutcome {
     // A value that is within its limit has crossed at most this many links, including those from and to a client.
     let hops = |limit: f64| (limit / latency_ms.max(1) as f64).floor() + 2.0;
-    let ChallengeLimits { challenge, msgs_per_op, median_ms, max_ms } = *limits;
+    let [msgs_per_op, median_ms, max_ms] = [limits.msgs_per_op, limits.median_ms, limits.max_ms].map(f64::from);
+    let challenge = limits.challenge;
     let all = [
         ("messages", "messages per operation", metrics.msgs_per_op, msgs_per_op, 0.0),
         ("median-latency", "ms of median latency", metrics.median_ms, median_ms, hops(median_ms) * mean),
@@ -56,8 +57,7 @@ fn limits(limits: &ChallengeLimits, metrics: &Metrics, latency_ms: u64, [mean, p
     if is_excused { CheckOutcome { result: CheckResult::Excused(Excuse::Lateness), ..outcome } } else { outcome }
 }
 
-/// Fails if no transaction read the write of another, or if no node ever got the write of another node. Replicas are
-/// compared only in virtual time.
+/// Fails if no transaction read the write of another, or if no node ever got the write of another node.
 fn replication(outcome: &Outcome, config: &TestConfig) -> CheckOutcome {
     let (log, convergence) = (&outcome.requests, &outcome.extended.convergence);
     let shares_nothing = matches!(convergence, Some(Convergence::Different(Divergence::Values { equal: 0, .. })));
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_missed_limit_is_excused_only_as_far_as_the_lateness_of_the_workbench_explains_it() {
-        let of_3d = ChallengeLimits { challenge: "3d", msgs_per_op: 30.0, median_ms: 400.0, max_ms: 600.0 };
+        let of_3d = ChallengeLimits { challenge: "3d", msgs_per_op: 30, median_ms: 400, max_ms: 600 };
         let excused = CheckResult::Excused(Excuse::Lateness);
         for (measured, lateness, expected) in [
             ([29.0, 399.0, 599.0], [0.0; 3], CheckResult::Passed),

@@ -103,6 +103,11 @@ impl FailureKind {
         self.is_of(&Check::OF_HISTORY)
     }
 
+    /// Returns whether only a whole run can have this kind, because it is a requirement of a challenge.
+    pub const fn needs_whole_run(&self) -> bool {
+        matches!(self.source, KindSource::Check(check) if check.is_of_challenge())
+    }
+
     /// Returns whether `pattern` is this name, or its start followed by `*`.
     pub fn matches(&self, pattern: &str) -> bool {
         let name = self.to_string();

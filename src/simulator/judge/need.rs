@@ -6,11 +6,9 @@ use gossip_gloomers_runtime::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::evidence::had_fault_while_serving;
-use super::{Check, FailureKind};
+use super::{Check, FailureKind, anomaly_name};
+use crate::config::ChallengeLimits;
 use crate::runner::{NodeSource, Outcome, RequestRecord, RequestResult, TestConfig};
-
-/// The operations that change no data.
-const READS: [&str; 3] = ["read", "poll", "list_committed_offsets"];
 
 /// Something that the failure was found with, and that a saved file cannot hold.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -28,6 +26,8 @@ pub enum Need {
     Write,
     /// A fault while the nodes were serving. A plan has its own rules, so this applies only to a whole test.
     Fault,
+    /// The limits of a challenge, which no option can express.
+    Limits(ChallengeLimits),
 }
 
 impl Need {
@@ -42,6 +42,7 @@ impl Need {
         let mut facts = extended.facts.iter().flat_map(|all| &all.violations);
         needs.extend(facts.find(|it| is_of_kind(Check::Facts, &it.kind())).map(|it| Self::Fact(it.name().to_owned())));
         needs.extend(writes(outcome).any(|write| write.result.is_served()).then_some(Self::Write));
+        needs.extend(config.limits.filter(|_| kind.is_of(&[Check::Limits])).map(Self::Limits));
         needs.extend(config.has_faults().then_some(Self::Fault));
         needs
     }
@@ -52,7 +53,7 @@ impl Need {
             Self::Program => (config.subject == NodeSource::Builtin).then_some("--bin or --server"),
             Self::Client => config.client.is_none().then_some("--client"),
             Self::Checker => config.checker.is_none().then_some("--checker"),
-            Self::Assertion(_) | Self::Fact(_) | Self::Write | Self::Fault => None,
+            Self::Assertion(_) | Self::Fact(_) | Self::Write | Self::Fault | Self::Limits(_) => None,
         }
     }
 
@@ -87,14 +88,14 @@ impl Need {
             }
             Self::Fact(name) => (!extended.facts.as_ref().is_some_and(|facts| facts.may_have(name)))
                 .then(|| format!("the test is about the fact `{}`, which no program reported", quote(name))),
-            Self::Program | Self::Client | Self::Checker => None,
+            Self::Program | Self::Client | Self::Checker | Self::Limits(_) => None,
         }
     }
 }
 
 /// Returns the requests of the main phase that may change data.
 fn writes(Outcome { requests: log, .. }: &Outcome) -> impl Iterator<Item = &RequestRecord> {
-    log.requests[..log.main_phase].iter().filter(|request| request.f.is_some_and(|f| !READS.contains(&f)))
+    log.requests[..log.main_phase].iter().filter(|request| request.is_write)
 }
 
 impl From<Need> for String {
@@ -105,6 +106,9 @@ impl From<Need> for String {
             Need::Checker => "checker".into(),
             Need::Write => "write".into(),
             Need::Fault => "fault".into(),
+            Need::Limits(ChallengeLimits { challenge, msgs_per_op, median_ms, max_ms }) => {
+                format!("limits {challenge} {msgs_per_op} {median_ms} {max_ms}")
+            }
             Need::Assertion(message) => format!("assertion {message}"),
             Need::Fact(name) => format!("fact {name}"),
         }
@@ -121,9 +125,16 @@ impl TryFrom<String> for Need {
             ("checker", "") => Ok(Self::Checker),
             ("write", "") => Ok(Self::Write),
             ("fault", "") => Ok(Self::Fault),
+            ("limits", limits) => parse_limits(limits).ok_or("limits are a challenge and three whole numbers"),
             ("assertion", message) => Ok(Self::Assertion(message.to_owned())),
             ("fact", name) => Ok(Self::Fact(name.to_owned())),
-            _ => Err("a test can need program, client, checker, write, fault, `assertion MESSAGE` or `fact NAME`"),
+            _ => Err("a test can need program, client, checker, write, fault, limits, an assertion or a fact"),
         }
     }
+}
+
+fn parse_limits(text: &str) -> Option<Need> {
+    let [challenge, msgs_per_op, median_ms, max_ms] = text.split(' ').collect::<Vec<_>>().try_into().ok()?;
+    let (msgs_per_op, median_ms, max_ms) = (msgs_per_op.parse().ok()?, median_ms.parse().ok()?, max_ms.parse().ok()?);
+    Some(Need::Limits(ChallengeLimits { challenge: anomaly_name(challenge), msgs_per_op, median_ms, max_ms }))
 }

@@ -39,18 +39,16 @@ mod tests {
 
     use super::*;
 
-    /// Returns the kinds of two final reads after an add of 10. n0 has had a stale read with each of these `shortfalls`.
+    /// Returns the kinds of two final reads after an add of 10. n0 has had a stale read for each of the `shortfalls`.
     fn names(reads: [i64; 2], shortfalls: &[Option<i64>]) -> String {
-        let op = |kind, process, f, value: i64| {
-            let is_final = f == "read";
-            format!(
-                "{{:index 0, :time 0, :type :{kind}, :process {process}, :f :{f}, :value {value}, :final? {is_final}}}\n"
-            )
-        };
         let ops = [(0, "add", 10), (0, "read", reads[0]), (1, "read", reads[1])];
-        let text =
-            ops.map(|(process, f, value)| op("invoke", process, f, value) + &op("ok", process, f, value)).concat();
-        let report = counter::check(&text.parse().expect("a history"), &[]).expect("the values are integers");
+        let events = ops.into_iter().flat_map(|op| [("invoke", op), ("ok", op)]);
+        let lines = events.enumerate().map(|(index, (kind, (process, f, value)))| {
+            let rest = format!(":process {process}, :f :{f}, :value {value}, :final? {}", f == "read");
+            format!("{{:index {index}, :time {index}, :type :{kind}, {rest}}}")
+        });
+        let history = lines.collect::<Vec<_>>().join("\n").parse().expect("a history");
+        let report = counter::check(&history, &[]).expect("the values are integers");
         let (zero, nodes) = (Duration::ZERO, ["n0", "n1"].map(str::to_owned));
         let stale =
             shortfalls.iter().map(|&shortfall| StaleReader { node: "n0".into(), state: zero, read: zero, shortfall });

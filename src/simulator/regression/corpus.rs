@@ -2,7 +2,7 @@
 //!
 //! Each line has a workload, a seed and a [`SavedTest`] as JSON, and `#` starts a comment. A comment on the first line
 //! gives the format version. Version 2 added the JSON, version 3 its repetitions, finding and needs, and version 4 the
-//! needs `write` and `fault`.
+//! needs `write`, `fault` and `limits`.
 
 use std::io;
 use std::path::Path;

@@ -59,7 +59,9 @@ impl RegressionTest {
     /// Returns the configuration of each run.
     pub fn runs(&self) -> impl Iterator<Item = TestConfig> {
         let seeds = (0..self.repetitions).map(|index| self.config.seed.wrapping_add(index.into()));
-        seeds.map(|seed| TestConfig { seed, ..self.config.clone() })
+        let saved = self.needs.iter().find_map(|it| if let Need::Limits(limits) = it { Some(*limits) } else { None });
+        let limits = saved.or(self.config.limits);
+        seeds.map(move |seed| TestConfig { seed, limits, ..self.config.clone() })
     }
 
     /// Returns the values of the options that are saved, in the order of their table.

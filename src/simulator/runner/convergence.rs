@@ -198,7 +198,14 @@ impl Test<'_> {
                     failure.map_or(RequestResult::Success, |it| RequestResult::of_failure(&it.reason, |_| false));
                 let ended = self.testbed.elapsed();
                 let sent = std::mem::replace(sent, ended);
-                self.testbed.log.requests.push(RequestRecord { node: Some(*node), f: None, sent, ended, result });
+                self.testbed.log.requests.push(RequestRecord {
+                    node: Some(*node),
+                    f: None,
+                    is_write: false,
+                    sent,
+                    ended,
+                    result,
+                });
                 match judged {
                     Ok(reply) => {
                         *failures = 0;

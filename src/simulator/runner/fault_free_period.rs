@@ -15,6 +15,7 @@ use super::{Convergence, Crash, Divergence, Outcome, Phase, RECOVERY, Remark, Te
 use crate::cluster::facts::FactChecker;
 use crate::flood::{FloodWatch, SlowFlood, WINDOW, WINDOWS};
 use crate::testbed::error::{client_failure, is_requested};
+use crate::workload::Data;
 
 /// Operations are paced in rounds, and rounds are grouped into batches. This is the number of rounds in a batch, chosen
 /// so that a batch outlasts the default client timeout of 5 s.
@@ -148,10 +149,14 @@ impl Test<'_> {
         let log = &self.testbed.log;
         let is_untested_plan = self.config.scenario.plan().is_some() && !log.has_success();
         let is_suspect = self.config.virtual_time && (is_untested_plan || log.last_results().any(|it| !it.is_served()));
-        if self.config.virtual_time || is_required {
+        // In real time the comparison is worth its wait only if a challenge requires replication.
+        let needs_replicas =
+            self.config.has_challenge_rules && self.config.workload.descriptor().data == Data::Versions;
+        let compares = self.config.virtual_time || needs_replicas && self.config.nodes.len() > 1;
+        if compares || is_required {
             self.testbed.router.watch.on_phase(Phase::Observing);
         }
-        if self.config.virtual_time {
+        if compares {
             outcome.extended.convergence = self.compare(outcome.history.ops());
         }
         let can_continue =
@@ -220,7 +225,7 @@ impl Test<'_> {
     /// clients' last writes were followed by a recovery period.
     fn find_slow_flood(&mut self, has_recovered: bool) -> Result<Option<SlowFlood>, TestError> {
         let (now, work) = (self.testbed.router.cluster.now(), self.testbed.router.work());
-        if let Some(flood) = self.flood_watch().endless_errors(now) {
+        if let Some(flood) = self.flood_watch().endless_errors(now, has_recovered) {
             return if has_recovered {
                 Ok(Some(flood))
             } else {

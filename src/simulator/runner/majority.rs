@@ -19,7 +19,7 @@ const STREAM: u64 = 32;
 /// timeout. Only a cluster that stalls uses it up.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The number of writes that must succeed. A transaction counts as a write, although a few only read.
+/// The number of writes that must succeed.
 const MIN_WRITES: usize = 3;
 
 /// Without `--availability majority`, one in this many short tests has the trial, which keeps a swarm cheap.
@@ -85,7 +85,7 @@ impl Test<'_> {
 
         let (first, start) = (self.testbed.log.requests.len(), self.testbed.router.cluster.now());
         let is_asked = |request: &&RequestRecord| request.node.is_some_and(is_member);
-        let is_write = |request: &&RequestRecord| request.result == RequestResult::Success && request.f != Some("read");
+        let is_write = |request: &&RequestRecord| request.result == RequestResult::Success && request.is_write;
         let has_served = |test: &Self| {
             test.testbed.log.requests[first..].iter().filter(is_asked).filter(is_write).count() >= MIN_WRITES
         };

@@ -22,7 +22,7 @@ use crate::nemesis::{Fault, FaultTransition, NemesisAction};
 /// releases can read the other files.
 const VERSION: u64 = 2;
 /// The version that the file of a [regression test](crate::regression) states. Version 3 added two tables before the
-/// steps, and version 4 the needs `write` and `fault`.
+/// steps, and version 4 the needs `write`, `fault` and `limits`.
 pub(crate) const SAVED_VERSION: u64 = 4;
 
 /// The maximum number of bytes that are parsed at once. The TOML parser needs many times as much memory, so a longer

@@ -61,6 +61,8 @@ pub struct RequestRecord {
     pub node: Option<usize>,
     /// The operation that the request belongs to; `None` for a request that compares the replicas.
     pub f: Option<&'static str>,
+    /// Whether the operation is known to ask for a change of the data.
+    pub is_write: bool,
     /// When the client sent the request.
     pub sent: Duration,
     /// When the reply arrived or the request timed out.

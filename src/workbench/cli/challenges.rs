@@ -32,7 +32,7 @@ use crate::report::{json_lines, markdown};
 const AFTER_HELP: &str = "With --bin-dir, programs are matched to challenges by file name. A name can be a \
     challenge (3d), a challenge number (3), a workload (broadcast), or a combination such as maelstrom-broadcast-3d. \
     Extensions are ignored, and the most specific name wins. With --manifest, each line of the file has the form \
-    NAME = COMMAND LINE, and paths may be relative to the manifest.\n\n\
+    NAME = [--topology T] COMMAND LINE, and paths may be relative to the manifest.\n\n\
     Programs run in virtual time where possible; with --real, all challenges take nine minutes. To pass a challenge, \
     a program must get a valid verdict, keep replying, retain what was written, and stay within the published \
     limits. A program with several threads must also pass a second test, in which its threads are preempted. A \

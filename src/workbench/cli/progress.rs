@@ -269,7 +269,7 @@ impl Watch for TestProgress<'_> {
     }
 
     fn on_death(&mut self, node: &str, status: &str, output_tail: &OutputTail) {
-        let kind = CrashIdentity::of(&output_tail.stderr, status).to_string();
+        let kind = CrashIdentity::report_group(&output_tail.stderr, status);
         if !self.reports_immediately() || self.phase == Phase::Starting || self.crash_kinds.contains(&kind) {
             // The final report lists every crash.
             return;

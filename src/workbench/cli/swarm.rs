@@ -48,8 +48,8 @@ const AFTER_HELP: &str = "Each seed determines the cluster size, the request rat
     `gloomers swarm merge *.json` prints the combined report. In a Kubernetes indexed job, or a Slurm job array that \
     starts at 1, --shard auto/16 takes the shard number from the task index.\n\n\
     Exit status: 0 if no test failed, 1 for a failure that is not --known, 2 if most tests or one of the corpus \
-    were undecided, a checker program failed, or a shard is missing or was interrupted, 254 for invalid arguments, \
-    130 after Ctrl-C (the report then covers the completed tests).";
+    were undecided, the faults did not meet serving nodes, a checker program failed, or a shard is missing or was \
+    interrupted, 254 for invalid arguments, 130 after Ctrl-C (the report then covers the completed tests).";
 
 /// Search for failures with many seeds and random faults
 #[derive(Debug, Args)]
@@ -405,7 +405,8 @@ mod tests {
         assert_eq!(test("--challenge 4 --nodes a,b").nodes, ["a", "b"]);
         for challenge in &crate::report::challenges::ALL {
             let (line, own) = (format!("--challenge {}", challenge.id()), test(&challenge.command()));
-            assert_eq!(test(&line), own);
+            let with_rules = TestConfig { has_challenge_rules: true, ..own.clone() };
+            assert_eq!(test(&line), TestConfig { limits: challenge.limits_for(&with_rules), ..with_rules });
             let swarm = swarm(&line).expect("valid input");
             for drawn in (0..30).map(|seed| swarm.config(seed)) {
                 let TestConfig { seed, rate, time_limit, nemesis_interval, jitter, rules, .. } = drawn;

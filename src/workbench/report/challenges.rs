@@ -9,6 +9,7 @@ use gossip_gloomers_checker::check::stats::OutcomeCounts;
 use gossip_gloomers_simulator::config::ChallengeLimits;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
 use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, CheckResult};
+use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
@@ -231,15 +232,17 @@ impl Challenge {
 
     /// Returns the limits that the judge applies to a test of this challenge. They hold only under the challenge's own
     /// load and network. The limits that we have set for the built-in nodes are not among them.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the published limits are whole")]
     pub fn limits_for(&self, test: &TestConfig) -> Option<ChallengeLimits> {
         let (plain, length) = (TestConfig::default(), self.value("time-limit")?.parse().ok()?);
         let has_own_load = test.time_limit.as_secs() >= length && test.concurrency == test.nodes.len();
         let has_own_network = (test.latency.shape, test.delivery) == (plain.latency.shape, plain.delivery)
             && !test.has_faults()
+            && matches!(test.jitter, Jitter::None | Jitter::Quiet)
             && test.processors == 1;
         let Metrics { msgs_per_op, median_ms, max_ms } = self.limits;
-        let limits =
-            ChallengeLimits { challenge: self.name, msgs_per_op: msgs_per_op?, median_ms: median_ms?, max_ms: max_ms? };
+        let [msgs_per_op, median_ms, max_ms] = [msgs_per_op?, median_ms?, max_ms?].map(|limit| limit as u32);
+        let limits = ChallengeLimits { challenge: self.name, msgs_per_op, median_ms, max_ms };
         (test.has_challenge_rules && Self::measures(test) && has_own_load && has_own_network).then_some(limits)
     }
 
@@ -247,7 +250,8 @@ impl Challenge {
     pub fn note_on_limits(&self, test: &TestConfig) -> Option<String> {
         (self.limits.max_ms.is_some() && test.limits.is_none()).then(|| {
             let name = self.name;
-            format!("the limits of {name} are checked only under its own load and network, as in `gloomers test --challenge {name}`")
+            let command = format!("gloomers test --challenge {name}");
+            format!("the limits of {name} are checked only under its own load and network, as in `{command}`")
         })
     }
 

@@ -130,7 +130,8 @@ impl RunReport<'_> {
         let facts = SummaryContext {
             needs_seed: options.is_seed_random && !has_command,
             faults: outcome.extended.effective_faults.clone(),
-            is_measured: Challenge::measures(config),
+            // Under the rules of a challenge, a report shows only the limits that count.
+            is_measured: Challenge::measures(config) && (!config.has_challenge_rules || config.limits.is_some()),
             folder: Some(store.folder().to_owned()),
             html_report: Some(store.path("report.html")).filter(|path| path.is_file()),
             write_errors: store.write_errors().to_vec(),

@@ -44,7 +44,7 @@ pub struct CaseOutcome {
     pub seed: u64,
     /// The failure, if any.
     pub failure: Option<FailedCase>,
-    /// The plan that replays the test, if it failed.
+    /// The plan that replays the test, if it failed. If it missed a requirement of a challenge, this is the test itself.
     pub plan: Option<Box<TestConfig>>,
     /// The needs of a regression test for each of the failure's kinds, in their order.
     pub needs: Vec<Vec<Need>>,
@@ -124,6 +124,8 @@ fn run_once(
     let plan = first.as_ref().map(|_| Box::new(run.to_plan(Messages::Seeded)));
     let failure = first.zip(plan.as_ref()).map(|(first, plan)| FailedCase::of(run, plan, &judgement, &first, replay));
     let failure = failure.map(|failed| FailedCase { is_unchecked: undecided_case.is_some(), ..failed });
+    let needs_whole_run = failure.iter().flat_map(FailedCase::findings).any(|it| it.kind.needs_whole_run());
+    let plan = if needs_whole_run { Some(Box::new(config.clone())) } else { plan };
     let findings = failure.iter().flat_map(FailedCase::findings);
     let needs = findings.map(|it| Need::of(config, &outcome, &it.kind)).collect();
     let case = CaseOutcome {

@@ -19,7 +19,6 @@ use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use super::Swarm;
-use crate::report::challenges::Challenge;
 
 /// The random stream used to generate the configuration. The test itself uses other streams of the same seed.
 const STREAM: u64 = 16;
@@ -107,9 +106,7 @@ impl Swarm {
             self.aim(&mut config);
         }
         self.apply_overrides(&mut config);
-        // Busy machines are drawn at random, and the limits are not meant for them.
-        let has_limits = |_: &&Challenge| config.jitter == config.default_jitter();
-        TestConfig { limits: self.challenge.filter(has_limits).and_then(|it| it.limits_for(&config)), ..config }
+        TestConfig { limits: self.challenge.and_then(|it| it.limits_for(&config)), ..config }
     }
 
     fn rules(&self) -> SwarmRules {

@@ -3,8 +3,10 @@
 
 use std::fmt;
 
+use gossip_gloomers_runtime::time::Time;
+
 use super::frames::StackFrame;
-use super::{excerpt, race};
+use super::{TraceParser, cause, excerpt, race};
 
 /// The starts of the messages with which Go's runtime panics. They are the only types that its errors have.
 const GO_PANICS: [&str; 6] = [
@@ -30,7 +32,11 @@ impl CrashIdentity {
     /// Identifies the error at the end of a program's `stderr`. `status` describes how the program exited, and may be
     /// empty.
     pub fn of(stderr: &[String], status: &str) -> Self {
-        let trace = excerpt(stderr);
+        let mut trace = excerpt(stderr);
+        // An uncaught exception ends a program with code 1, but its message or its clean-up may print further lines.
+        if of_status(status) == "exit-1" && !trace.iter().any(|line| StackFrame::of(line).is_some()) {
+            trace = last_trace(stderr).unwrap_or(trace);
+        }
         let frame = trace.iter().rev().find_map(|line| Some((line, StackFrame::of(line)?.location?)));
         let messages: Vec<_> = trace.iter().filter(|line| StackFrame::of(line).is_none()).map(|it| it.trim()).collect();
         if let Some(race) = race(&trace) {
@@ -60,6 +66,23 @@ impl CrashIdentity {
         }
         Self { error: word(error), place: Some(place) }
     }
+
+    /// Returns a text that is equal for the crashes that a report may show as one. If a crash has no place, the reader
+    /// needs each different message.
+    pub fn report_group(stderr: &[String], status: &str) -> String {
+        let identity = Self::of(stderr, status);
+        let message = cause(stderr).filter(|_| identity.place.is_none()).unwrap_or_default();
+        format!("{identity} {}", message.replace(|letter: char| letter.is_ascii_digit(), ""))
+    }
+}
+
+/// Returns the last trace with a frame, even if other lines follow it.
+fn last_trace(stderr: &[String]) -> Option<Vec<String>> {
+    let mut traces = TraceParser::default();
+    for line in stderr {
+        traces.read(Time::ZERO, line);
+    }
+    traces.last().map(|it| it.lines.clone()).filter(|lines| lines.iter().any(|line| StackFrame::of(line).is_some()))
 }
 
 /// Formats the identity as one word, such as `KeyError@node.py:on_add`.
@@ -217,6 +240,13 @@ mod tests {
         assert_ne!(identity(&rust(3), ""), identity(&rust(4), ""));
         let backtrace = "\nstack backtrace:\n   0: node::main\n             at ./src/main.rs:3:5";
         assert_eq!(identity(&(rust(3) + backtrace), ""), identity(&rust(3), ""));
+    }
+
+    #[test]
+    fn lines_after_an_uncaught_exception_do_not_change_its_identity() {
+        let stderr = "Traceback (most recent call last):\n  File \"a.py\", line 1, in f\nValueError: a\nb\nclosing";
+        assert_eq!(identity(stderr, "exit status: 1"), "ValueError@a.py:f");
+        assert_eq!(identity(stderr, "signal: 11 (SIGSEGV)"), "SIGSEGV");
     }
 
     #[test]

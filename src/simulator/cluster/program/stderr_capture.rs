@@ -99,7 +99,7 @@ mod tests {
         let crash = ["panic: no such node", "", "goroutine 1 [running]:", "main.main()", "\t/src/main.go:9 +0x1d"];
         assert_eq!(record_line(&mut capture, 2, &crash)[1..], crash);
         let frame = "\t/usr/lib/go-1.19/src/runtime/proc.go:250 +0x212";
-        assert_eq!(record_line(&mut capture, 2, &vec![frame; MAX_KEPT / frame.len()]), [crash[0], crash[4]]);
+        assert_eq!(record_line(&mut capture, 2, &vec![frame; MAX_KEPT / frame.len()]), [crash[0], crash[3], crash[4]]);
         let Stderr { text, times, left, traces, .. } = capture.kept();
         assert_eq!((text.lines().count(), times[0], times[1]), (times.len(), Time::from_millis(1_000), traces[0].0));
         assert!(text.starts_with("started\npanic: no such node\n") && text.len() < MAX_KEPT && left > 0);

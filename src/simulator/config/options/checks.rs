@@ -19,8 +19,8 @@ pub(super) const OPTIONS: &[TestOption] = &[
         value: Some("A"),
         commands: &[Test, Swarm, Check],
         group: Group::Verdict,
-        help: "Required availability: total, a fraction from 0 to 1, or majority, which cuts a minority of the nodes off \
-               and requires the others to serve",
+        help: "Required availability: total, a fraction from 0 to 1, or, in a test or a swarm, majority, which \
+               cuts a minority of the nodes off and requires the others to serve",
         brief: Some("Require total, majority, or 0 to 1"),
         other_defaults: &[(Check, "none, or without -w as in the run")],
         choices: || vec!["total", "majority"],

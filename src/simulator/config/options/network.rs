@@ -47,8 +47,8 @@ pub(super) const OPTIONS: &[TestOption] = &[
         name: "delivery",
         value: Some("D"),
         group: Group::Cluster,
-        help: "Delivery mode: held (as in Maelstrom), free (each message arrives as soon as it is due) or ordered (like \
-               free, but no link reorders or repeats messages, as with TCP)",
+        help: "Delivery mode: held (as in Maelstrom), free (each message arrives as soon as it is due) or ordered \
+               (like free, but a link never reorders or repeats messages; it can still lose them)",
         default: Some("held"),
         other_defaults: &[(Swarm, "held or free")],
         choices: || names(&DELIVERIES),

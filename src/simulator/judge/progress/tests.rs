@@ -18,7 +18,7 @@ fn log(partition: Option<(u64, u64)>, requests: &[Request]) -> RequestLog {
     log.requests.extend(requests.iter().map(|&(node, f, second, result)| {
         let sent = Duration::from_secs(second);
         let ended = sent + if result == Timeout { MIN_DURATION } else { Duration::ZERO };
-        RequestRecord { node: Some(node), f: Some(f), sent, ended, result }
+        RequestRecord { node: Some(node), f: Some(f), is_write: false, sent, ended, result }
     }));
     log.requests.sort_by_key(|request| request.ended);
     log

@@ -5,7 +5,7 @@ use gossip_gloomers_checker::history::{Op, OpKind, Process};
 use gossip_gloomers_runtime::time::Duration;
 
 use super::{Client, Completion};
-use crate::generator::Invocation;
+use crate::generator::{Invocation, is_update};
 use crate::runner::{RequestRecord, RequestResult};
 use crate::testbed::Testbed;
 use crate::testbed::recorder::op;
@@ -109,7 +109,8 @@ impl Client for BuiltInClients {
             RequestResult::of_failure(&failure.reason, |code| self.protocol.is_regular_error(f, code))
         });
         let node = Some(thread % testbed.router.nodes());
-        testbed.log.requests.push(RequestRecord { node, f: Some(f), sent, ended: testbed.elapsed(), result });
+        let (is_write, ended) = (is_update(f, &invocation.value), testbed.elapsed());
+        testbed.log.requests.push(RequestRecord { node, f: Some(f), is_write, sent, ended, result });
         let completion = match judged {
             Ok(reply) => {
                 let action = self.protocol.on_reply(thread, &invocation, reply);

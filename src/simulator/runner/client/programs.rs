@@ -297,7 +297,14 @@ impl ClientPrograms {
             OpKind::Info | OpKind::Invoke => RequestResult::Error,
         };
         let ended = testbed.elapsed();
-        testbed.log.requests.push(RequestRecord { node: None, f: Some("operation"), sent: at, ended, result });
+        testbed.log.requests.push(RequestRecord {
+            node: None,
+            f: Some("operation"),
+            is_write: false,
+            sent: at,
+            ended,
+            result,
+        });
         testbed.recorder.errors.note_reported(&op);
         testbed.record(op);
     }

@@ -133,7 +133,9 @@ fn the_progress_check_finds_a_late_leader_and_fails_without_one() {
     let rules = Rules { is_strict: true, excuses_faults: true, checks_progress: true };
     for seed in 0..20 {
         let config = TestConfig { rules, seed, rate: 5.0, time_limit: Duration::from_secs(5), ..registers() };
-        assert_eq!(judged(&config, |node, second| node == NODES - 1 && second >= 6).verdict, Verdict::True, "{seed}");
+        let late = judged(&config, |node, second| node == NODES - 1 && second >= 6);
+        let anomalies: Vec<_> = late.not_passed().flat_map(|check| check.anomalies.clone()).collect();
+        assert_eq!((late.verdict, anomalies), (Verdict::Unknown, vec!["no-success-in-main-phase"]), "{seed}");
     }
     let stalled = judged(&TestConfig { rules, ..registers() }, |_, second| second < 2);
     assert!(stalled.not_passed().any(|check| check.anomalies == ["no-progress"]));

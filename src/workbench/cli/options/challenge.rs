@@ -14,7 +14,7 @@ pub(in crate::cli) struct ChallengeArgument {
     /// Use a challenge's options, such as 3c
     ///
     /// Use the workload, nodes, network, faults and requirements of a challenge, such as 3c or 6b-cut; other options
-    /// override them
+    /// override them. A run that misses the challenge fails, even if Maelstrom would pass it
     #[arg(long, value_name = "NAME", help_heading = Group::Subject.heading())]
     challenge: Option<String>,
 }

@@ -1,0 +1,92 @@
+//! Tests that a pass has tested something: a challenge's requirements, its faults, and the loss of a minority.
+
+use tempfile::TempDir;
+
+use super::regressions::run;
+use crate::binary::can_trace_python;
+use crate::prose::mentions;
+
+/// The arguments of a built-in node that meets challenge 3e, but not 3d.
+const SLOW_GOSSIP: &str = "-- --max-staleness 1700ms";
+
+fn folder() -> TempDir {
+    tempfile::tempdir().expect("a temporary folder")
+}
+
+fn assert_ends(folder: &TempDir, line: &str, expected: i32, words: &str) {
+    let (status, text) = run(folder.path(), &format!("gloomers {line}"));
+    assert!(status == expected && mentions(&text, words), "{text}");
+}
+
+fn python(arguments: &str) -> String {
+    format!("--bin \"$SOURCES/evidence.py\" -- {arguments}")
+}
+
+#[test]
+fn a_missed_limit_fails_a_test_a_swarm_and_its_saved_test_but_only_under_the_challenges_own_load() {
+    let (folder, test) = (folder(), "test --virtual-time --seed 1 --challenge 3d");
+    assert_ends(&folder, &format!("{test} {SLOW_GOSSIP}"), 1, "valid under Maelstrom's rules");
+    assert_ends(&folder, &format!("{test} --time-limit 1 {SLOW_GOSSIP}"), 0, "only under its own load");
+    let swarm = "swarm --challenge 3d --rate 100 --time-limit 20 --jitter none --seeds 1 --corpus kept/";
+    assert_ends(&folder, &format!("{swarm} {SLOW_GOSSIP}"), 1, "limits:median-latency");
+    assert_ends(&folder, &format!("regress kept {SLOW_GOSSIP}"), 1, "challenge 3d requires");
+    assert_ends(&folder, "regress kept", 0, "0 failed");
+}
+
+#[test]
+#[ignore = "run by .ci/repetitions"]
+fn nodes_that_replicate_nothing_fail_a_swarm_and_its_saved_test() {
+    if can_trace_python("replication") {
+        let (folder, bin) = (folder(), "--bin \"$SOURCES/../../examples/challenges/txn_local.py\"");
+        let swarm = "swarm --challenge 6b --seeds 1 --rate 40 --time-limit 6 --corpus kept/";
+        assert_ends(&folder, &format!("{swarm} {bin}"), 1, "replication:nothing-replicated");
+        assert_ends(&folder, &format!("regress kept {bin}"), 1, "no value was replicated");
+    }
+}
+
+#[test]
+fn a_swarm_whose_nodes_serve_only_after_its_faults_is_undecided() {
+    if can_trace_python("faults of a swarm") {
+        let swarm = "swarm -w lin-kv --node-count 1 --nemesis kill --time-limit 4 --seeds 2";
+        assert_ends(&folder(), &format!("{swarm} {}", python("slow")), 2, "no operation succeeded in the main phase");
+    }
+}
+
+#[test]
+fn nodes_that_need_all_their_peers_get_a_note_or_fail_if_a_majority_must_serve() {
+    let test = "test -w lin-kv --virtual-time --node-count 3 --concurrency 2n --rate 50 --time-limit 3";
+    let folder = folder();
+    for seed in [1, 2] {
+        assert_ends(&folder, &format!("{test} --seed {seed} --availability majority"), 0, "valid");
+    }
+    if can_trace_python("a majority") {
+        let (test, node) = (format!("{test} --experiments 0"), python("unanimous"));
+        assert_ends(&folder, &format!("{test} --seed 1 --check-progress {node}"), 0, "majority requires it");
+        for seed in [1, 2] {
+            assert_ends(&folder, &format!("{test} --seed {seed} --availability majority {node}"), 1, "did not serve");
+        }
+    }
+}
+
+#[test]
+fn only_random_latency_reorders_a_link_and_nothing_reorders_an_ordered_one() {
+    if can_trace_python("ordered links") {
+        let test = "test -w echo --virtual-time --seed 1 --node-count 2 --time-limit 1 --rate 200 --latency 20";
+        let random = "--latency-dist exponential";
+        for (options, status) in [
+            ("--delivery free --jitter busy".to_owned(), 0),
+            (format!("--delivery free {random}"), 1),
+            (format!("--delivery ordered {random} --late 0.2 --nemesis lag,partition --nemesis-interval 0.2"), 0),
+        ] {
+            assert_ends(&folder(), &format!("{test} --experiments 0 {options} {}", python("numbers")), status, "");
+        }
+    }
+}
+
+#[test]
+fn nodes_that_answer_each_others_errors_are_a_flood() {
+    if can_trace_python("replies to replies") {
+        let test = "test -w echo --virtual-time --strict --seed 1 --node-count 2 --time-limit 1 --latency 100";
+        assert_ends(&folder(), &format!("{test} --experiments 0 {}", python("argues")), 1, "answered the reply");
+    }
+}
