@@ -66,7 +66,7 @@ fn replication(outcome: &Outcome, config: &TestConfig) -> CheckOutcome {
     let mut periods = periods.filter(|period| main_phase.last().is_some_and(|last| period.end <= last.ended));
     let had_time = periods.any(|period| log.fault_free.covers(period, Duration::ZERO));
     let found = match reach(&outcome.history, Layout::of(config)) {
-        Some(Reach::Transaction) => Some(("nothing-stored", "no value was ever read")),
+        Some(Reach::Transaction) => Some(("nothing-stored", "no write was ever read")),
         Some(Reach::Node) if shares_nothing && had_time => Some(("nothing-replicated", "no value was replicated")),
         Some(Reach::Node | Reach::Cluster) | None => None,
     };
