@@ -17,6 +17,7 @@ mod duration;
 mod error;
 mod file;
 mod parse;
+mod renumber;
 mod step;
 mod syntax;
 mod text;

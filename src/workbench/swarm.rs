@@ -180,7 +180,9 @@ impl Swarm {
     /// Returns the run that decided the outcome of a case, and the way to print its command.
     fn deciding_run(&self, case: CaseSource, outcome: &CaseOutcome) -> (TestConfig, Replay) {
         let (test, replay) = self.test(case);
-        (TestConfig { seed: outcome.seed, ..test.config }, replay)
+        let config = test.run(outcome.seed);
+        let replay = replay.of_run(&test, &config);
+        (config, replay)
     }
 
     /// Returns the shard's share of the stored tests.

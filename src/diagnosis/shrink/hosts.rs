@@ -45,20 +45,7 @@ pub(super) fn with_fewer_nodes(test: &TestConfig, cited: &[usize], min: usize) -
 fn with_nodes(test: &TestConfig, kept: &[usize]) -> TestConfig {
     let (old, new) = (test.nodes.len(), kept.len());
     let index = |end: usize| if end < old { kept.iter().position(|it| *it == end) } else { Some(end - old + new) };
-    let heir = |node: usize| index(node).unwrap_or(node % new);
-    let mut smaller = map_actions(test, &test.nodes[..new], |action| {
-        let mut action = action.clone();
-        match &mut action {
-            ScenarioAction::Fault(action) => action.effect = action.effect.renumbered(new, &index)?,
-            ScenarioAction::Message { ends, .. } => *ends = [index(ends[0])?, index(ends[1])?],
-            ScenarioAction::Invoke { node, .. }
-            | ScenarioAction::Send { node, .. }
-            | ScenarioAction::Preempt { node, .. } => *node = heir(*node),
-            ScenarioAction::Aimed(_) => unreachable!("a recorded plan names the victims of its faults"),
-            ScenarioAction::Loss(_) | ScenarioAction::Turn { .. } | ScenarioAction::Wait => {}
-        }
-        Some(action)
-    });
+    let mut smaller = map_actions(test, &test.nodes[..new], |action| action.renumbered(new, &index));
     if test.guarantees().is_bound_to_node {
         smaller.concurrency = test.concurrency.div_ceil(old) * new;
     }

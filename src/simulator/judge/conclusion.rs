@@ -42,6 +42,12 @@ impl RunVerdict {
         let failures = failures_by_kind(outcome, judgement).into_iter();
         let (set_aside, mut new): (Vec<_>, Vec<_>) =
             failures.partition(|(kind, failure)| known.contains(kind, failure.former_name.as_ref()));
+        // Nodes that refuse the writes of a plan have kept it from its bug, and have not shown another one.
+        let is_refused = config.scenario.plan().is_some() && new.iter().all(|(kind, _)| kind.is_lack_of_success());
+        let unserved = needs.iter().find(|need| is_refused && **need == Need::Write);
+        if let Some(reason) = unserved.and_then(|need| need.missing(config, outcome)).filter(|_| !new.is_empty()) {
+            return Self::Undecided { reason, is_broken: false };
+        }
         if !new.is_empty() {
             let own = judgement.failure().filter(|_| set_aside.is_empty());
             return Self::Failed(own.unwrap_or_else(|| new.swap_remove(0).1));

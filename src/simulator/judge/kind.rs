@@ -103,6 +103,11 @@ impl FailureKind {
         self.is_of(&Check::OF_HISTORY)
     }
 
+    /// Returns whether the failure is only that too few operations succeeded, as it is if a follower refuses them.
+    pub fn is_lack_of_success(&self) -> bool {
+        self.is_of(&[Check::Stats, Check::Evidence, Check::Availability])
+    }
+
     /// Returns whether only a whole run can have this kind, because it is a requirement of a challenge.
     pub const fn needs_whole_run(&self) -> bool {
         matches!(self.source, KindSource::Check(check) if check.is_of_challenge())

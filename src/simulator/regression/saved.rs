@@ -13,6 +13,9 @@ use crate::scenario::Scenario;
 /// The maximum number of runs of one test. More would take days, and are probably a typing error.
 pub const MAX_REPETITIONS: u32 = 1_000_000;
 
+/// The maximum number of [rotations](RegressionTest::rotations). It covers the clusters that consensus is tested on.
+const MAX_ROTATIONS: u32 = 6;
+
 /// Returns whether a saved test may have an option. It names no program and no file, so running someone else's test
 /// cannot run or read anything else.
 fn is_saved(option: &TestOption) -> bool {
@@ -56,12 +59,29 @@ impl RegressionTest {
         Self { config, finding: String::new(), repetitions: 1, needs: Vec::new() }
     }
 
-    /// Returns the configuration of each run.
+    /// Returns the configuration of each run: the repetitions, followed by the [rotations](Self::rotations).
     pub fn runs(&self) -> impl Iterator<Item = TestConfig> {
-        let seeds = (0..self.repetitions).map(|index| self.config.seed.wrapping_add(index.into()));
+        (0..self.repetitions + self.rotations()).map(|index| self.run(self.config.seed.wrapping_add(index.into())))
+    }
+
+    /// Returns the configuration of the run that has this seed.
+    pub fn run(&self, seed: u64) -> TestConfig {
         let saved = self.needs.iter().find_map(|it| if let Need::Limits(limits) = it { Some(*limits) } else { None });
-        let limits = saved.or(self.config.limits);
-        seeds.map(move |seed| TestConfig { seed, limits, ..self.config.clone() })
+        let mut config = TestConfig { seed, limits: saved.or(self.config.limits), ..self.config.clone() };
+        let rotation = seed.wrapping_sub(self.config.seed).checked_sub(self.repetitions.into());
+        if let Some(rotation) = rotation.and_then(|it| usize::try_from(it).ok()) {
+            config.scenario = config.scenario.rotated(&config.nodes, rotation + 1);
+        }
+        config
+    }
+
+    /// Returns the number of further runs in which each node takes the part of another. They find the bug if an edit
+    /// has made another node the leader.
+    pub(super) fn rotations(&self) -> u32 {
+        let TestConfig { nodes, concurrency, scenario, .. } = &self.config;
+        let is_symmetric = self.config.guarantees().obeys_generator && concurrency.is_multiple_of(nodes.len());
+        let has_rotations = scenario.plan().is_some() && is_symmetric && self.repetitions > 1;
+        u32::try_from(nodes.len() - 1).ok().filter(|_| has_rotations).map_or(0, |count| count.min(MAX_ROTATIONS))
     }
 
     /// Returns the values of the options that are saved, in the order of their table.

@@ -5,7 +5,7 @@ use std::fmt;
 use gossip_gloomers_checker::check::Verdict;
 
 use super::saved::RegressionTest;
-use crate::judge::RunVerdict;
+use crate::judge::{FailureKind, RunVerdict};
 
 /// The number of runs that must pass, if a test has that many. The others may be undecided, because with some seeds a
 /// step misses its message. The repetitions are chosen so that more than ten runs are expected to reach the bug.
@@ -39,6 +39,14 @@ impl RegressionTest {
                 RunVerdict::Failed(_) | RunVerdict::Undecided { is_broken: true, .. } => return Some(result),
                 RunVerdict::Undecided { .. } => first_undecided = first_undecided.or(Some(result)),
                 RunVerdict::Passed => (passed, first_passed) = (passed + 1, first_passed.or(Some(result))),
+            }
+        }
+        // A node may refuse the part of another, and the plan's steps may miss their messages then.
+        for index in self.repetitions..self.repetitions + self.rotations() {
+            let (run_verdict, data) = verdicts.next()?;
+            if run_verdict.failure().is_some_and(|it| !it.kinds.iter().all(FailureKind::is_lack_of_success)) {
+                let seed = self.config.seed.wrapping_add(index.into());
+                return Some(RegressionResult { run_verdict, seed, data, runs: index + 1, passed });
             }
         }
         let needed = MIN_PASSED.clamp(self.repetitions / MAX_RUNS_PER_PASS, self.repetitions);

@@ -121,7 +121,7 @@ pub(super) fn regress(arguments: &RegressArguments, output: &mut Output<'_>) -> 
     for (name, test) in &options.tests {
         let (result, known) = run(test, &options);
         let replay = result.as_ref().filter(|it| it.run_verdict != RunVerdict::Passed).map(|result| {
-            let command = replay_command(&TestConfig { seed: result.seed, ..test.config.clone() }, output);
+            let command = replay_command(&test.run(result.seed), output);
             with_store(command, arguments.common.store().as_deref())
         });
         let line = TestLine::new(name, test, result.as_ref(), replay, known);

@@ -94,8 +94,9 @@ pub fn run_case(
     check_timeout: Option<Duration>,
     is_canceled: &IsCanceled<'_>,
 ) -> Option<CaseOutcome> {
-    let runs =
-        test.runs().map_while(|config| run_once(&config, &test.needs, replay, known, check_timeout, is_canceled));
+    let runs = test.runs().map_while(|config| {
+        run_once(&config, &test.needs, &replay.of_run(test, &config), known, check_timeout, is_canceled)
+    });
     let mut first_known = None;
     let result = test.decide(runs.inspect(|(verdict, outcome)| {
         if *verdict == RunVerdict::Passed && outcome.failure.is_some() {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use gossip_gloomers_simulator::config::options::with_store;
+use gossip_gloomers_simulator::regression::RegressionTest;
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use crate::report::cause::PLAN;
@@ -21,6 +22,11 @@ impl Replay {
     /// Returns the way to replay a test that has this plan, which is shared under the store's `causes` folder.
     pub(super) fn with_plan(&self, plan: &str) -> Self {
         Self { scenario: (!plan.is_empty()).then(|| shared_path(self.root(), PLAN, plan)), store: self.store.clone() }
+    }
+
+    /// Returns the way to replay one run of a test, whose steps may differ from those of the first run.
+    pub(super) fn of_run(&self, test: &RegressionTest, run: &TestConfig) -> Self {
+        if run.scenario == test.config.scenario { self.clone() } else { self.with_plan(&run.scenario.to_toml()) }
     }
 
     /// Returns the text of the test's steps, if its command reads them from the store.
