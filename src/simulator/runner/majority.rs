@@ -51,7 +51,13 @@ impl Test<'_> {
     /// Runs the trial in place of the first heal, if the test has it there.
     pub(super) fn try_majority_first(&mut self) -> Result<(), TestError> {
         let heals = self.config.rules.checks_progress || self.generator.has_final_phase();
-        if self.config.needs_majority && heals && self.config.seed.is_multiple_of(2) {
+        // A node that has lost its state may need all the others in order to recover.
+        let erases = |fault: Fault| fault.is_of_files() || fault == Fault::Kill && !self.config.durable;
+        if self.config.needs_majority
+            && heals
+            && !self.config.planned_faults().any(erases)
+            && self.config.seed.is_multiple_of(2)
+        {
             self.try_majority()?;
         }
         Ok(())
