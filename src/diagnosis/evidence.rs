@@ -1,6 +1,7 @@
 //! The inputs to traces and explanations, and the lookups that link them, such as from an operation to its messages.
 
 pub(crate) mod bodies;
+mod exchanges;
 pub(crate) mod faults;
 pub(crate) mod place;
 pub(crate) mod run_info;
@@ -18,6 +19,8 @@ use gossip_gloomers_simulator::network::{Journal, MessageRecord, StepEffect, cli
 use gossip_gloomers_simulator::workload::roles::{ENVELOPE, Roles};
 
 use crate::evidence::bodies::{ClientValues, TracedItem, ValuePaths};
+use crate::evidence::exchanges::ClientMessages;
+pub(crate) use crate::evidence::exchanges::Exchange;
 use crate::evidence::faults::Faults;
 use crate::evidence::run_info::RunInfo;
 
@@ -32,7 +35,7 @@ pub struct Evidence<'a> {
     pub journal: &'a Journal,
     // The indexes below are built lazily, because a valid test does not need them.
     faults: OnceCell<Faults>,
-    by_thread: OnceCell<Vec<Vec<usize>>>,
+    client_messages: OnceCell<ClientMessages>,
     /// The journal indices of the messages between servers.
     between_servers: OnceCell<Vec<usize>>,
     /// For the index of each invocation and completion, the invocation's position in the history.
@@ -50,13 +53,6 @@ pub(crate) type OpPair<'a> = (&'a Op, Option<&'a Op>);
 /// Returns the interval from an operation's invocation to its completion, in microseconds.
 pub(crate) fn span((begin, end): OpPair<'_>) -> RangeInclusive<i64> {
     begin.time / 1_000..=end.map_or(i64::MAX, |end| end.time / 1_000)
-}
-
-/// The requests and replies of one operation.
-#[derive(Debug, Default)]
-pub(crate) struct Exchange<'a> {
-    pub(crate) requests: Vec<&'a MessageRecord>,
-    pub(crate) replies: Vec<&'a MessageRecord>,
 }
 
 /// For each client, the nodes that it sent anything to, with the times in microseconds, in the order of time.
@@ -90,28 +86,23 @@ impl<'a> Evidence<'a> {
     /// Combines the parts of a run.
     #[must_use]
     pub fn new(setting: &'a RunInfo, history: &'a History, journal: &'a Journal) -> Self {
-        let (faults, by_thread, between_servers, invocations, contacts, paths, latest) = Default::default();
-        Self { setting, history, journal, faults, by_thread, between_servers, invocations, contacts, paths, latest }
+        let (faults, client_messages, between_servers, invocations, contacts, paths, latest) = Default::default();
+        Self {
+            setting,
+            history,
+            journal,
+            faults,
+            client_messages,
+            between_servers,
+            invocations,
+            contacts,
+            paths,
+            latest,
+        }
     }
 
     pub(crate) fn faults(&self) -> &Faults {
         self.faults.get_or_init(|| Faults::of(self.history))
-    }
-
-    /// Returns, for each thread, the journal indices of the messages to and from its clients.
-    fn by_thread(&self) -> &[Vec<usize>] {
-        self.by_thread.get_or_init(|| {
-            let threads: HashMap<usize, usize> = self.journal.threads().iter().copied().collect();
-            let mut by_thread = vec![Vec::new(); self.setting.concurrency];
-            for (index, record) in self.journal.records().iter().enumerate() {
-                let client = client_id(&record.src).or_else(|| client_id(&record.dest));
-                let thread = client.and_then(|number| threads.get(&number));
-                if let Some(messages) = thread.and_then(|thread| by_thread.get_mut(*thread)) {
-                    messages.push(index);
-                }
-            }
-            by_thread
-        })
     }
 
     /// Converts a time to microseconds since the start of the history. Rounds down, as is done for operation times.
@@ -206,31 +197,6 @@ impl<'a> Evidence<'a> {
         let all = &self.journal.step_effects;
         let later = all[all.partition_point(|(other, _)| *other < id)..].iter();
         later.take_while(move |(other, _)| *other == id).map(|(_, effect)| *effect)
-    }
-
-    /// Returns the messages between a client and its node from an operation's invocation to its completion. This
-    /// excludes the messages of the thread's next operation, which may be invoked at the same instant.
-    pub(crate) fn exchange(&self, invocation: &Op, completion: Option<&Op>) -> Exchange<'a> {
-        let Some(messages) = self.thread(invocation).and_then(|thread| self.by_thread().get(thread)) else {
-            return Exchange::default();
-        };
-        let (from, to) = (invocation.time / 1_000, completion.map_or(i64::MAX, |op| op.time / 1_000));
-        let records = self.journal.records();
-        let first = messages.partition_point(|index| self.us(records[*index].sent) < from);
-        let own = messages[first..].iter().map(|index| &records[*index]);
-        let mut exchange = Exchange::default();
-        for record in own.take_while(|record| self.us(record.sent) <= to) {
-            let is_request = self.is_client(&record.src);
-            if !is_request {
-                // A reply that precedes the first request belongs to the previous operation.
-                if !exchange.requests.is_empty() {
-                    exchange.replies.push(record);
-                }
-            } else if exchange.requests.is_empty() || self.us(record.sent) < to {
-                exchange.requests.push(record);
-            }
-        }
-        exchange
     }
 
     /// Returns the reply to the operation whose invocation or completion has this index.

@@ -38,7 +38,11 @@ pub mod workers;
 
 pub mod limits;
 
+pub mod real_time;
+
 pub mod trials;
+
+mod margin;
 
 pub mod shrink;
 

@@ -63,6 +63,8 @@ pub struct Limits {
 pub enum EarlyStop {
     /// The caller canceled the search.
     Canceled,
+    /// The search ran in real time, where it tries only its first guesses.
+    RealTime,
     /// The search reached [`Limits::runs`].
     Runs,
     /// The search used up [`Budget::work`].

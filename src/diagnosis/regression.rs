@@ -13,11 +13,11 @@ use gossip_gloomers_simulator::runner::{TestConfig, is_flood};
 
 use crate::diagnose::FinishedTest;
 use crate::limits::{Cost, MAX_RUNS};
-use crate::shrink::ShrinkGoal;
+use crate::shrink::{ShrinkGoal, Shrunk};
 use crate::trials::{JudgedRun, run_and_judge};
 use crate::workers::IsCanceled;
 pub use sampling::SeedTally;
-use sampling::{Contender, sample};
+use sampling::{Contender, sample, sample_at_once};
 
 /// The distance between the seeds of the shrinker and those of each candidate.
 const SEED_STRIDE: u64 = 10_000;
@@ -33,28 +33,29 @@ pub enum Regression {
     Unchecked,
 }
 
-/// Makes a regression test for the failure of `original`, which has been shrunk to `minimal`. If the
-/// shrinker was allowed more than [`MAX_RUNS`] `runs`, the limits of the trials grow too.
+/// Makes a regression test for a failure that has been `shrunk`. `original` is the test that failed, with its work. If
+/// the shrinker was allowed more than [`MAX_RUNS`] `runs`, the limits of the trials grow too.
 /// A trial counts only if it has this `kind` of failure, or by default the kind that the shrinker preserves.
 pub fn make(
-    original: &FinishedTest<'_>,
-    minimal: &TestConfig,
+    original: (&TestConfig, u64),
+    shrunk: &Shrunk,
     kind: Option<&FailureKind>,
     runs: usize,
     is_canceled: &IsCanceled<'_>,
 ) -> Regression {
     let run = |config: &TestConfig| if is_canceled() { None } else { run_and_judge(config, None, is_canceled).ok() };
-    try_to_make(original, minimal, kind, runs.div_ceil(MAX_RUNS).max(1) as u64, run).unwrap_or(Regression::Unchecked)
+    try_to_make(original, shrunk, kind, runs.div_ceil(MAX_RUNS).max(1) as u64, run).unwrap_or(Regression::Unchecked)
 }
 
 /// Returns `None` if `run` was canceled.
 fn try_to_make(
-    original: &FinishedTest<'_>,
-    minimal: &TestConfig,
+    original: (&TestConfig, u64),
+    shrunk: &Shrunk,
     kind: Option<&FailureKind>,
     effort: u64,
-    run: impl Fn(&TestConfig) -> Option<JudgedRun>,
+    run: impl Fn(&TestConfig) -> Option<JudgedRun> + Sync,
 ) -> Option<Regression> {
+    let minimal = &shrunk.minimal.config;
     let JudgedRun { outcome, judgement } = run(minimal)?;
     let (test, known) = (FinishedTest::new(minimal, outcome), &KnownKinds::default());
     let outcome = &test.outcome;
@@ -64,7 +65,7 @@ fn try_to_make(
     let mut checks = judgement.assessment().into_iter().flat_map(Assessment::strict_findings);
     let strict = checks.find(|it| it.verdict() == Verdict::False).map(Failure::of_check);
     let Some((kind, failure)) = of_goal.or_else(|| strict.map(|failure| (failure.kinds[0].clone(), failure))) else {
-        return Some(Regression::Unreliable(SeedTally::default()));
+        return Some(Regression::Unreliable(SeedTally { runs: (!minimal.virtual_time).into(), hits: 0 }));
     };
     let expects_flood = outcome.aborted_by.as_ref().is_some_and(is_flood);
     let (work, needs) = (outcome.work, Need::of(minimal, outcome, &kind));
@@ -79,7 +80,9 @@ fn try_to_make(
 
     let plans = candidates::of_plan(minimal).into_iter().map(|config| (config, work));
     let (mut configs, mut contenders) = (Vec::new(), Vec::new());
-    for (mut config, work) in plans.chain(candidates::of_whole_test(original.config, original.outcome.work)) {
+    let alternatives = shrunk.alternatives.iter().map(|(config, work)| (config, *work));
+    let larger = alternatives.chain([original]).flat_map(|(config, work)| candidates::of_whole_test(config, work));
+    for (mut config, work) in plans.chain(larger.filter(|_| minimal.virtual_time)) {
         // The verdict of the minimal test may be unknown, with a finding that only the strict rules count.
         config.rules.is_strict |= verdict.failure().is_none();
         if !configs.contains(&config) && config.problems().is_empty() {
@@ -87,13 +90,18 @@ fn try_to_make(
             configs.push(config);
         }
     }
-    let winner = sample(&mut contenders, effort, |index, number| {
+    let trial = |index: usize, number: u32| {
         let seed = minimal.seed.wrapping_add((index as u64 + 1) * SEED_STRIDE + u64::from(number));
         let config = TestConfig { seed, expects_flood, ..configs[index].clone() };
         let judged = run(&config)?;
         let cost = Cost { work: judged.outcome.work, startup_work: judged.outcome.startup_work };
         Some((is_hit(&config, judged), cost))
-    });
+    };
+    let winner = if minimal.virtual_time {
+        sample(&mut contenders, effort, trial)
+    } else {
+        sample_at_once(&mut contenders, trial)
+    };
     let Some(index) = winner.ok()? else { return Some(Regression::Unreliable(SeedTally::total(&contenders))) };
     let tally = contenders[index].tally;
     let repetitions = tally.repetitions().expect("the winner has failed often enough");

@@ -8,9 +8,11 @@ mod chance;
 mod ddmin;
 mod edits;
 mod goal;
+mod guesses;
 mod hosts;
 mod idle;
 mod latency;
+mod noise;
 mod order;
 mod passes;
 mod profile;
@@ -31,6 +33,7 @@ use crate::limits::{Cost, EarlyStop, Limits};
 use crate::trials::{JudgedRun, Trial, Trials, Unfinished, run_and_judge, run_until_crash};
 use crate::workers::IsCanceled;
 pub(crate) use goal::ShrinkGoal;
+pub use guesses::MAX_GUESSES;
 pub use reproduction::Reproduction;
 use search::{Search, SearchRules};
 
@@ -71,6 +74,8 @@ pub struct Shrunk {
     /// Whether the plan has only a few operations, or at most half of those of the failed test. If not, a report
     /// must not call it minimal.
     pub is_reduced: bool,
+    /// Larger tests that had the finding too and may depend less on their seed, each with its work.
+    pub alternatives: Vec<(TestConfig, u64)>,
 }
 
 /// Returns whether a test can be replayed exactly, or may be once it has only one processor.
@@ -81,35 +86,68 @@ pub fn can_shrink(FinishedTest { config, outcome, .. }: &FinishedTest<'_>) -> bo
 
 /// Shrinks a test that did not pass. Returns `None` if the test shows no misbehavior that a plan reproduces.
 pub fn shrink(test: &FinishedTest<'_>, judgement: &Judgement, settings: Settings<'_>) -> Option<Shrunk> {
-    let run = FinishedRun { config: test.config, outcome: &test.outcome };
-    let (goal, first) = &ShrinkGoal::of(test, judgement, settings.kind).filter(|_| can_shrink(test))?;
-    let original = Reproduction::of(run, first, judgement.failure(), false);
-    let is_declined = first.topic == Topic::Refused || goal.is_statistical() && !original.has_unexpected_errors;
-    let rules = SearchRules {
-        min_nodes: settings.min_nodes,
-        narrows_partitions: settings.narrows_partitions,
-        is_statistical: goal.is_statistical(),
-        has_reference: is_declined && test.config.guarantees().obeys_generator,
-        is_flood: goal.is_flood(),
-        expects_flood: test.setting.is_flooded,
-        allows_late_violation: is_late_violation(first, test),
-    };
-    let try_variant = |variant: &TestConfig, max_work| try_variant(variant, max_work, goal, rules, settings);
-    let mut search = Search::new(Trials::new(&try_variant, settings.limits), rules, original);
-    if !test.outcome.extended.is_reproducible && search.restart_on_one_processor(test.config) != Ok(true) {
-        return None;
+    ShrinkStart::of(test, judgement, settings.kind).filter(|_| can_shrink(test))?.shrink(settings)
+}
+
+/// The part of a failed run from which a search starts. A run in real time cannot be repeated, so a swarm keeps this.
+#[derive(Debug, Clone)]
+pub struct ShrinkStart {
+    config: TestConfig,
+    goal: ShrinkGoal,
+    original: Reproduction,
+    rules: SearchRules,
+    is_reproducible: bool,
+}
+
+impl ShrinkStart {
+    /// Returns the start of a search for this `kind` of failure, or by default for the first finding.
+    pub fn of(test: &FinishedTest<'_>, judgement: &Judgement, kind: Option<&FailureKind>) -> Option<Self> {
+        let run = FinishedRun { config: test.config, outcome: &test.outcome };
+        let (goal, first) = ShrinkGoal::of(test, judgement, kind)?;
+        let original = Reproduction::of(run, &first, judgement.failure(), false);
+        let is_declined = first.topic == Topic::Refused || goal.is_statistical() && !original.has_unexpected_errors;
+        let rules = SearchRules {
+            min_nodes: 1,
+            narrows_partitions: false,
+            is_statistical: goal.is_statistical(),
+            has_reference: is_declined && test.config.guarantees().obeys_generator,
+            is_flood: goal.is_flood(),
+            expects_flood: test.setting.is_flooded,
+            allows_late_violation: is_late_violation(&first, test),
+        };
+        let is_reproducible = test.outcome.extended.is_reproducible;
+        Some(Self { config: test.config.clone(), goal, original, rules, is_reproducible })
     }
-    let (operations_before, gains_before) = (search.operations(), search.gains);
-    let latency_threshold = search.shrink().ok().flatten();
-    search.profile.print_if_requested();
-    // The recorded plan repeats the run, but a plan is judged more leniently if it has very few operations of a type.
-    if rules.is_statistical && search.gains == gains_before {
-        return None;
+
+    /// Runs the search. Returns `None` if no plan reproduces the failure.
+    pub fn shrink(self, settings @ Settings { min_nodes, narrows_partitions, .. }: Settings<'_>) -> Option<Shrunk> {
+        let Self { config, goal, original, rules, is_reproducible } = self;
+        let rules = SearchRules { min_nodes, narrows_partitions, ..rules };
+        let try_variant = |variant: &TestConfig, max_work| try_variant(variant, max_work, &goal, rules, settings);
+        let mut search = Search::new(Trials::new(&try_variant, settings.limits), rules, original);
+        if config.virtual_time && !is_reproducible && search.restart_on_one_processor(&config) != Ok(true) {
+            return None;
+        }
+        let (operations_before, gains_before) = (search.operations(), search.gains);
+        let mut latency_threshold = None;
+        if config.virtual_time {
+            search.quiet = noise::quiet_test(&config, min_nodes);
+            latency_threshold = search.shrink().ok().flatten();
+            search.profile.print_if_requested();
+        } else if !rules.is_statistical {
+            search.restart_from(guesses::of(&search.best)).ok()?;
+            search.trials.early_stop = Some(EarlyStop::RealTime);
+        }
+        // The recorded plan repeats a run in virtual time, but a plan is judged more leniently if it has very few
+        // operations of a type.
+        if (rules.is_statistical || !config.virtual_time) && search.gains == gains_before {
+            return None;
+        }
+        search.settle_idle_steps();
+        let is_reduced = search.operations() <= edits::SMALL || 2 * search.operations() <= operations_before;
+        let Search { best: minimal, alternatives, trials: Trials { early_stop, runs, .. }, .. } = search;
+        Some(Shrunk { minimal, latency_threshold, early_stop, runs, is_reduced, alternatives })
     }
-    search.settle_idle_steps();
-    let is_reduced = search.operations() <= edits::SMALL || 2 * search.operations() <= operations_before;
-    let Search { best: minimal, trials: Trials { early_stop, runs, .. }, .. } = search;
-    Some(Shrunk { minimal, latency_threshold, early_stop, runs, is_reduced })
 }
 
 fn try_variant(
@@ -120,7 +158,7 @@ fn try_variant(
     settings: Settings<'_>,
 ) -> Result<(Trial<Reproduction>, Cost), Unfinished> {
     (settings.before_run)(config);
-    let run = if goal.has_crash { run_and_judge } else { run_until_crash };
+    let run = if goal.has_crash || !config.virtual_time { run_and_judge } else { run_until_crash };
     let JudgedRun { outcome, judgement } = run(
         &TestConfig { expects_flood: rules.expects_flood, ..config.clone() },
         Some(max_work),
@@ -128,7 +166,7 @@ fn try_variant(
     )?;
     let cost = Cost { work: outcome.work, startup_work: outcome.startup_work };
     (settings.after_run)(cost);
-    if !goal.fits(&outcome, &judgement) || !outcome.extended.is_reproducible {
+    if !goal.fits(&outcome, &judgement) || config.virtual_time && !outcome.extended.is_reproducible {
         let is_valid = judgement.assessment().is_some_and(Assessment::is_valid);
         return Ok((if is_valid { Trial::Valid } else { Trial::Other }, cost));
     }

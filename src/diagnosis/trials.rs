@@ -10,11 +10,15 @@ use std::path::Path;
 use std::rc::Rc;
 
 use gossip_gloomers_checker::check::SearchBudget;
+use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
 use gossip_gloomers_simulator::cluster::{Halt, OutputTail};
-use gossip_gloomers_simulator::judge::{Judgement, judge};
-use gossip_gloomers_simulator::runner::{HostResources, Outcome, Phase, TestConfig, TestError, Watch, execute};
+use gossip_gloomers_simulator::judge::{Judgement, failures_by_kind, judge};
+use gossip_gloomers_simulator::runner::{
+    ConfigProblem, HostResources, Outcome, Phase, TestConfig, TestError, Watch, execute,
+};
 
 use crate::limits::{Cost, EarlyStop, Limits};
+use crate::real_time::Turn;
 use crate::workers::{IsCanceled, parallel_map};
 
 /// The work charged for a test whose nodes could not start: roughly the cost of starting a few Python processes.
@@ -23,7 +27,7 @@ const FAILED_START_WORK: u64 = 100_000;
 /// The work charged each time a checker polls its budget. The linearizability search polls every 1,024 steps.
 const WORK_PER_CHECKER_POLL: u64 = 200;
 
-/// A test that was run in virtual time and judged, without writing any files.
+/// A test that was run and judged, without writing any files.
 #[derive(Debug)]
 pub struct JudgedRun {
     /// The outcome, which is empty if the test could not start.
@@ -45,6 +49,8 @@ struct Limited<'a> {
     is_canceled: &'a IsCanceled<'a>,
     max_work: Option<u64>,
     ends_at_crash: bool,
+    /// The turn of a test in real time.
+    turn: Option<Turn>,
 }
 
 impl Watch for Limited<'_> {
@@ -53,6 +59,9 @@ impl Watch for Limited<'_> {
     }
 
     fn on_phase(&mut self, phase: Phase) {
+        if let Some(turn) = self.turn.as_mut().filter(|_| phase != Phase::Starting) {
+            turn.on_started();
+        }
         // A crash after the end of the history does not replace the history's findings.
         self.ends_at_crash &= phase != Phase::Observing;
     }
@@ -82,10 +91,43 @@ pub fn run_and_judge(
 pub fn run_and_judge_within(
     config: &TestConfig,
     max_work: Option<u64>,
-    budget: impl FnOnce() -> SearchBudget,
+    budget: impl Fn() -> SearchBudget,
     is_canceled: &IsCanceled<'_>,
 ) -> Result<JudgedRun, Unfinished> {
-    run_limited(config, Limited { is_canceled, max_work, ends_at_crash: false }, budget)
+    if !config.virtual_time {
+        return run_in_real_time(config, budget, is_canceled);
+    }
+    run_limited(config, &mut Limited { is_canceled, max_work, ends_at_crash: false, turn: None }, budget)
+}
+
+/// Runs a test beside others, and again alone if their load may have caused its failure.
+fn run_in_real_time(
+    config: &TestConfig,
+    budget: impl Fn() -> SearchBudget,
+    is_canceled: &IsCanceled<'_>,
+) -> Result<JudgedRun, Unfinished> {
+    if let Some(ConfigProblem::Conflict(why)) = config.problems().into_iter().next() {
+        let mut outcome = Outcome::default();
+        outcome.extended.no_verdict = Some(format!("this test cannot run in real time: {why}"));
+        return Ok(JudgedRun { outcome, judgement: Judgement::of_error(&TestError::InvalidConfig(why)) });
+    }
+    let run = |turn| {
+        let mut watch = Limited { is_canceled, max_work: None, ends_at_crash: false, turn: Some(turn) };
+        let run = if is_canceled() { Err(Unfinished::Canceled) } else { run_limited(config, &mut watch, &budget) }?;
+        let kinds = failures_by_kind(&run.outcome, &run.judgement).into_iter().map(|(kind, _)| kind).collect();
+        let is_doubtful = watch.turn.is_some_and(|turn| turn.finish(&run.outcome, &kinds));
+        Ok((run, kinds, is_doubtful))
+    };
+    let processes = config.hosts().len();
+    let (first, kinds, is_doubtful) = run(Turn::shared(processes))?;
+    let Some(turn) = is_doubtful.then(|| Turn::alone(processes, &kinds)).flatten() else { return Ok(first) };
+    let (mut second, repeated, _) = run(turn)?;
+    second.outcome.extended.no_verdict = kinds.first().filter(|_| repeated.is_empty()).map(|kind| {
+        format!(
+            "the run failed ({kind}) beside other tests, whose load may have caused that, and not when it ran alone"
+        )
+    });
+    Ok(second)
 }
 
 /// Like [`run_and_judge`], but ends the test at the first crash, which decides its verdict.
@@ -94,16 +136,20 @@ pub(crate) fn run_until_crash(
     max_work: Option<u64>,
     is_canceled: &IsCanceled<'_>,
 ) -> Result<JudgedRun, Unfinished> {
-    run_limited(config, Limited { is_canceled, max_work, ends_at_crash: true }, || SearchBudget::Steps)
+    run_limited(config, &mut Limited { is_canceled, max_work, ends_at_crash: true, turn: None }, || SearchBudget::Steps)
 }
 
 fn run_limited(
     config: &TestConfig,
-    mut watch: Limited<'_>,
+    watch: &mut Limited<'_>,
     budget: impl FnOnce() -> SearchBudget,
 ) -> Result<JudgedRun, Unfinished> {
-    let Limited { is_canceled, max_work, .. } = watch;
-    let mut outcome = match execute(config, &HostResources::default(), &mut watch) {
+    let Limited { is_canceled, max_work, .. } = *watch;
+    let signals = (!config.virtual_time).then(SignalHandlers::of_one_test).transpose();
+    let result = signals.map_err(|error| Halt::Io(error).into()).and_then(|signals| {
+        execute(config, &HostResources { interrupts: signals.as_ref(), ..HostResources::default() }, watch)
+    });
+    let mut outcome = match result {
         _ if is_canceled() => return Err(Unfinished::Canceled),
         Err(TestError::Halt(Halt::Stopped)) if watch.max_work == max_work => return Err(Unfinished::OverBudget),
         Err(error) => {
@@ -205,14 +251,22 @@ impl<'a, T: Send> Trials<'a, T> {
         }
     }
 
-    /// Runs a new variant without counting it, even if the search has reached its limits, but not if it was canceled.
-    /// Returns the extracted data if the variant reproduces the failure.
+    /// Runs a new variant without counting it, even if the search has reached its limits, but not if it was canceled
+    /// or runs in real time. Returns the extracted data if the variant reproduces the failure.
     pub fn run_beyond_limits(&self, variant: &TestConfig) -> Option<T> {
-        if self.early_stop == Some(EarlyStop::Canceled) || self.tried.contains_key(&fingerprint(variant)) {
+        if matches!(self.early_stop, Some(EarlyStop::Canceled | EarlyStop::RealTime))
+            || self.tried.contains_key(&fingerprint(variant))
+        {
             return None;
         }
         let (Trial::Fails(kept), _) = (self.try_variant)(variant, self.max_run_work).ok()? else { return None };
         Some(kept)
+    }
+
+    /// Raises the budget of work, so that the search can go on even if it has used it up.
+    pub const fn add_work(&mut self, work: u64) {
+        self.limits.budget.work = self.limits.budget.work.saturating_add(work);
+        self.early_stop = None;
     }
 
     /// Returns the total cost of the runs so far.

@@ -490,6 +490,11 @@ impl Network {
         }
     }
 
+    /// Records that a message is a request of the operation with this index.
+    pub(crate) fn attribute(&mut self, message: u64, operation: u64) {
+        self.journal.iter_mut().for_each(|journal| journal.attribute(message, operation));
+    }
+
     /// Updates a receiver's cached due time, and records `fate` for the messages that its inbox has dropped.
     fn on_inbox_changed(&mut self, receiver: usize, now: Time, fate: Fate) {
         let inbox = &mut self.receivers[receiver].inbox;

@@ -61,7 +61,7 @@ pub use convergence::{Convergence, Divergence};
 pub use majority::{MajorityResult, MajorityTrial};
 pub use outcome::{ExtendedResults, Outcome};
 pub use staleness::StaleReader;
-pub use subject::HostResources;
+pub use subject::{HostResources, virtual_time_obstacle};
 pub use throughput::Throughput;
 
 /// The time that nodes get to recover between the healing of the last fault and the final operations.

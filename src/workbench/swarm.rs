@@ -1,9 +1,9 @@
-//! Runs many tests in virtual time, each generated from a seed. Every test injects faults, heals them, and then
+//! Runs many tests, each generated from a seed. Every test injects faults, heals them, and then
 //! requires the cluster to make progress.
 //!
 //! The report groups the failures by kind, reduces one of each kind to a minimal plan, and names the valid tests
-//! with the worst performance. Each test is shown as the `gloomers test` command that reproduces it. The report depends
-//! only on the seeds, not on the number of threads. For external programs, each worker thread runs its own tracer.
+//! with the worst performance. Each test is shown as the `gloomers test` command that reproduces it. In virtual time,
+//! the report depends only on the seeds, and each worker thread runs its own tracer.
 
 mod case;
 mod coverage;
@@ -32,7 +32,7 @@ use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use crate::report::challenges::Challenge;
 pub(crate) use case::print_command_on_panic;
-use case::{CaseOutcome, corpus_entry, run_case, shrink_kind};
+use case::{CaseOutcome, corpus_entry, run_case, shrink_in_real_time, shrink_kind};
 use coverage::Coverage;
 pub use failed::FailedCase;
 pub use generate::SwarmGenerator;
@@ -85,6 +85,7 @@ enum CaseSource {
 
 /// The parameters of a swarm. A parameter that is `None` is picked at random for each seed.
 #[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent options")]
 pub struct Swarm {
     pub workload: WorkloadKind,
     /// The nodes under test.
@@ -103,6 +104,8 @@ pub struct Swarm {
     pub shrinks: bool,
     /// The kinds of failure that are only counted.
     pub known: KnownKinds,
+    /// Whether the tests run in real time.
+    pub is_real: bool,
     /// The number of worker threads.
     pub jobs: usize,
     /// The allowed cluster sizes.
@@ -132,6 +135,7 @@ impl Swarm {
             keeps_plans: false,
             shrinks: true,
             known: KnownKinds::default(),
+            is_real: false,
             jobs: 1,
             nodes: None,
             faults: None,
@@ -150,6 +154,7 @@ impl Swarm {
         let value = |name: &str| match name {
             "node-count" => self.nodes.as_ref().map(|nodes| format!("{}-{}", nodes.start(), nodes.end())),
             "nemesis" => self.faults.as_deref().map(Fault::list),
+            "real" => self.is_real.then(String::new),
             "durable" => self.durable.then(String::new),
             "check-timeout" => self.check_timeout.map(|timeout| timeout.as_secs_f64().to_string()),
             "" => (!self.arguments.is_empty()).then(|| self.arguments.join(" ")),
@@ -282,6 +287,10 @@ impl Swarm {
         let min_nodes = self.nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start());
         let shrunk = parallel_map(self.jobs, chosen.iter().filter(|_| self.shrinks), is_over, |(group, members)| {
             on_event(SwarmEvent::Shrinking);
+            if self.is_real {
+                let starts = members.iter().map(|it| failing[it.index].1.shrink_starts.get(it.position)?.clone());
+                return Some(shrink_in_real_time(starts, &group.kind, is_over));
+            }
             let tests = members.iter().map(|it| &*failing[it.index]).map(|(case, it)| self.deciding_run(*case, it));
             Some(shrink_kind(tests, &group.kind, min_nodes, is_over))
         });

@@ -6,10 +6,12 @@ use std::collections::{BTreeMap, HashSet};
 use gossip_gloomers_checker::check::counter::CounterReport;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
+use gossip_gloomers_simulator::network::MessageRecord;
 use serde_json::Value as Json;
 
 use crate::evidence::{Evidence, OpPair, span};
 use crate::explain::calls::{CallKind, CallProblem, KvCall};
+use crate::explain::requests::message_step;
 use crate::explain::{
     ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, NodeAdds, StepFact, Topic, calls,
     outcome_step,
@@ -62,12 +64,16 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[CallProblem], r
     if indeterminate > 0 {
         steps.push(StepFact::IndeterminateAdds { count: indeterminate }.step());
     }
-    let findings = findings(evidence, calls, all, read);
+    let findings = findings(evidence, calls, all, read, sum);
+    if findings.is_empty() && value < sum {
+        steps.extend(first_dropped(evidence));
+    }
     steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
     let is =
         |op: &Op| ExplanationStep::from_op(evidence, op, |node| format!("{node}'s final read returned {}", op.value));
     steps.extend(evidence.successes().filter(|op| op.f == "read" && op.is_final()).map(is));
-    let mut hints: Vec<_> = applied_twice(evidence, calls, value).into_iter().chain(calls::hints(&findings)).collect();
+    let mut hints: Vec<_> =
+        applied_twice(evidence, calls, value, sum).into_iter().chain(calls::hints(&findings)).collect();
     if findings.iter().any(CallProblem::is_stale)
         && let Some(no_op) = no_op_cas(evidence, node, read).or_else(|| no_op_write(evidence, calls, read))
     {
@@ -77,8 +83,15 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[CallProblem], r
 }
 
 /// Returns the findings for the service keys that the node read. If one key held the sum that the node returned, the
-/// findings are narrowed to that key. A stale read counts only if it was the node's last read of its key.
-fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[CallProblem], read: &Op) -> Vec<CallProblem> {
+/// findings are narrowed to that key. A stale read counts only if it was the node's last read of its key, and if
+/// fresh values would have made up for the difference to the acknowledged `total`.
+fn findings(
+    evidence: &Evidence<'_>,
+    calls: &[KvCall<'_>],
+    all: &[CallProblem],
+    read: &Op,
+    total: i64,
+) -> Vec<CallProblem> {
     let before = &calls[..calls.partition_point(|call| call.at_us <= read.time / 1_000)];
     let mut last_reads = calls::last_read_replies(before, evidence.node_of(read));
     let sum = read.value.as_int().map(Json::from);
@@ -86,11 +99,36 @@ fn findings(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[CallProblem], 
         // A key that is missing or zero may still be one term of the sum.
         last_reads.retain(|_, (_, value)| *value == sum.as_ref() || value.is_none_or(|value| value == 0));
     }
+    let value = read.value.as_int().unwrap_or_default();
+    let only_adds = evidence.history.pairs().all(|(add, _)| add.value.as_int().is_none_or(|by| by >= 0));
+    // Neither a stale read nor an overwritten value can raise a sum of positive numbers.
+    if only_adds && value > total {
+        return Vec::new();
+    }
+    let shortfall = last_reads.iter().try_fold(0_i64, |sum, (key, (_, seen))| {
+        let newest = before.iter().rev().filter(|call| call.key == **key).find_map(KvCall::stored);
+        let [newest, seen] = [newest, *seen].map(|value| value.map_or(Some(0), Json::as_i64));
+        sum.checked_add(newest?.checked_sub(seen?)?)
+    });
+    let can_be_stale = !only_adds || shortfall.is_none_or(|shortfall| value.saturating_add(shortfall) >= total);
     let is_own = |finding @ CallProblem { key, step, .. }: &&CallProblem| {
         let is_last = |id| step.messages.contains(id) && evidence.truncated_at().is_none();
-        last_reads.get(key).is_some_and(|(id, _)| !finding.is_stale() || is_last(id))
+        last_reads.get(key).is_some_and(|(id, _)| !finding.is_stale() || can_be_stale && is_last(id))
     };
     all.iter().filter(is_own).cloned().collect()
+}
+
+/// Returns a step for the first message between nodes that was dropped, with the number of its type that were.
+fn first_dropped(evidence: &Evidence<'_>) -> Option<ExplanationStep> {
+    let is_dropped = |it: &&MessageRecord| !it.fates.is_empty() && !it.has_arrived() && !it.header.is_reply();
+    let first = evidence.server_messages().find(is_dropped)?;
+    let count = evidence.server_messages().filter(is_dropped).filter(|it| it.kind() == first.kind()).count();
+    let more = if count > 1 {
+        format!(". {} of this type did not arrive either", counted(count - 1, "later message"))
+    } else {
+        String::new()
+    };
+    Some(message_step(evidence, first, &more))
 }
 
 /// Returns a hint if the node's last seq-kv request was a no-op cas, which may see stale state (protocol §8.3).
@@ -117,20 +155,25 @@ fn no_op_write(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read: &Op) -> Opti
     (stores.find(|call| call.key == *key)?.stored()? == value).then_some(hint)
 }
 
-/// Returns a hint if two cas requests succeeded for one add, and the read equals the sum of the increments of all
-/// successful cas requests.
-fn applied_twice(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read: i64) -> Option<Hint> {
+/// Returns a hint if two cas requests succeeded for one add, the read equals the sum of the increments of all
+/// successful cas requests, and that add would move it away from the acknowledged `total`.
+fn applied_twice(evidence: &Evidence<'_>, calls: &[KvCall<'_>], read: i64, total: i64) -> Option<Hint> {
     let added = |call: &KvCall<'_>| {
         let CallKind::Swap { from, to } = &call.action else { return None };
         to.as_i64()?.checked_sub(from.as_i64()?)
     };
     (calls.iter().filter_map(added).map(i128::from).sum::<i128>() == read.into()).then_some(())?;
-    let suspects = adds(evidence).filter(|(_, by)| *by != 0).filter_map(|(add, by)| {
-        let mut own = calls::during(evidence, calls, add).into_iter().filter(|call| added(call) == Some(by));
-        Some((add, by, own.next()?, own.next()?))
-    });
+    let suspects =
+        adds(evidence).filter(|(_, by)| *by != 0 && by.cmp(&0) == read.cmp(&total)).filter_map(|(add, by)| {
+            let mut own = calls::during(evidence, calls, add).into_iter().filter(|call| added(call) == Some(by));
+            Some((add, by, own.next()?, own.next()?))
+        });
+    let has_peers = evidence.server_messages().any(|it| evidence.is_node(&it.src) && evidence.is_node(&it.dest));
     suspects.take(MAX_EXPLAINED).find_map(|(add, by, first, again)| {
-        let is_like = |(other, _): &OpPair<'_>| other.value == add.0.value && evidence.node_of(other) == first.node;
+        // An add on another node may have been forwarded to this one.
+        let is_like = |(other, _): &OpPair<'_>| {
+            other.value == add.0.value && (has_peers || evidence.node_of(other) == first.node)
+        };
         let is_beside = |other: &OpPair<'_>| span(*other).contains(&first.at_us) || span(*other).contains(&again.at_us);
         let is_alone = evidence.history.pairs().filter(is_like).filter(is_beside).count() == 1;
         let (node, op) = (first.node.to_owned(), add.1?.index);

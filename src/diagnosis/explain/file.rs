@@ -66,7 +66,7 @@ impl From<ExceededLimit> for io::Error {
 #[derive(Serialize, Deserialize)]
 struct StoredHeader {
     #[serde(default)]
-    version: Version<1>,
+    version: Version<2>,
     #[serde(flatten)]
     setting: RunInfo,
     zero_ns: u64,
@@ -81,6 +81,9 @@ struct StoredHeader {
     stderr: Vec<StoredStderr>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     step_effects: Vec<(u64, StepEffect)>,
+    /// See [`Journal::requests`]. Version 2 added them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    requests: Vec<(u64, u64)>,
 }
 
 /// A node's stderr output. Each line's time is stored as a delta from the previous line.
@@ -197,6 +200,7 @@ pub fn serialize(setting: &RunInfo, journal: &Journal) -> io::Result<Vec<u8>> {
         died: died.collect(),
         stderr: journal.stderr().iter().map(StoredStderr::of).collect(),
         step_effects: journal.step_effects.clone(),
+        requests: journal.requests.clone(),
     };
     let mut text = serde_json::to_vec(&header)?;
     text.push(b'\n');
@@ -307,6 +311,7 @@ fn read_within(text: impl Read, limits: JournalLimits) -> io::Result<StoredJourn
     let journal = Journal::stored(Time::from_nanos(header.zero_ns), records, ignored, mutes, header.threads, ends);
     let mut journal = journal.with_stored_transfers(transfers);
     journal.step_effects = header.step_effects;
+    journal.requests = header.requests;
     let setting = header.setting;
     let stderr = header.stderr.into_iter().map(StoredStderr::restored).collect();
     Ok(StoredJournal { setting, journal: journal.with_crashes(crashes).with_stderr(stderr), ignored: ignored_keys })
@@ -384,6 +389,7 @@ mod tests {
         let workload = gossip_gloomers_simulator::workload::WorkloadKind::Broadcast;
         let (nodes, models) = (vec!["n0".into(), "n1".into()], vec!["serializable".into()]);
         let setting = RunInfo {
+            has_no_disks: false,
             is_flooded: false,
             has_slow_flood: false,
             has_power_loss: false,

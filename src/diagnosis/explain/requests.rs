@@ -79,7 +79,7 @@ pub(crate) fn may_be_from_follower(evidence: &Evidence<'_>, failure: &Explanatio
 }
 
 /// Returns whether a correct node may return this error to reject a request.
-fn is_ordinary(error: &str) -> bool {
+pub(super) fn is_ordinary(error: &str) -> bool {
     ["key-does-not-exist", "key-already-exists", "precondition-failed", "txn-conflict"].contains(&error)
 }
 
@@ -127,14 +127,20 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
             steps.push(StepFact::ConcurrentRequests { node: node.to_owned() }.step());
         }
         steps.extend(sent);
+        for copy in exchange.passed_on.iter().filter(|copy| copy.header.msg_id == request.header.msg_id) {
+            let (to, id, fate) = (&copy.dest, copy.id, describe_fate(evidence, copy));
+            let sentence = format!("The request was passed on to {to} (message {id}). It was {fate}.");
+            steps.push(ExplanationStep::sent(evidence, copy, sentence));
+        }
         if let Some(reply) = reply {
-            let (sent, kind) = (evidence.us(reply.sent), reply.kind().unwrap_or_default());
+            let (node, sent, kind) = (&*reply.src, evidence.us(reply.sent), reply.kind().unwrap_or_default());
             let took = duration(sent - at);
             let error = if kind == "error" { format!(" It contained {}.", error_text(reply)) } else { String::new() };
             let sentence = format!("{node} replied with `{kind}` after {took} (message {}).{error}", reply.id);
             steps.push(ExplanationStep::sent(evidence, reply, sentence).on(node));
         } else {
-            steps.extend(unanswered(evidence, request, node, at, until));
+            let last = exchange.passed_on.iter().rfind(|copy| copy.has_arrived()).unwrap_or(request);
+            steps.extend(unanswered(evidence, last, &last.dest, at, until));
         }
     }
     // A request that never arrived names the outages itself.
@@ -357,6 +363,9 @@ pub(super) fn local_reply(evidence: &Evidence<'_>, (begin, end): OpPair<'_>) -> 
     let (request, reply) = (exchange.requests.first()?, exchange.replies.last()?);
     let (from, to) = (request.arrivals().next()?, reply.sent);
     let node = &request.dest;
+    if reply.src != *node || !exchange.passed_on.is_empty() {
+        return None;
+    }
     let is_during = |record: &MessageRecord| {
         record.dest == *node && record.sent >= from && record.arrivals().any(|arrived| arrived <= to)
     };

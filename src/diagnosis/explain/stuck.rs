@@ -2,7 +2,7 @@
 //! other, or a node stopped sending. Data races are reported here too.
 
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_runtime::time::{Duration, Time};
@@ -134,15 +134,30 @@ impl<'a> LoggedException<'a> {
     }
 }
 
-/// Returns the arrival times of the client requests that a node never replied to, and the time of its last reply.
+/// Returns the arrival times of the client requests that a node neither replied to nor passed on, and the time at which
+/// it last did one of those.
 pub(super) fn unanswered(evidence: &Evidence<'_>, node: &str) -> (Vec<Time>, Option<Time>) {
-    let records = evidence.journal.records().iter();
-    let replies = records.clone().filter(|record| &*record.src == node && evidence.is_client(&record.dest));
-    let last = replies.clone().map(|reply| reply.sent).max();
-    let handled_requests: HashSet<_> = replies.map(|reply| (&*reply.dest, &reply.header.in_reply_to)).collect();
-    let requests = records.filter(|record| &*record.dest == node && evidence.is_client(&record.src));
-    let left = requests.filter(|request| !handled_requests.contains(&(&*request.src, &request.header.msg_id)));
-    (left.filter_map(|request| request.arrivals().next()).collect(), last)
+    let (mut open, mut last) = (HashMap::new(), None);
+    for record in evidence.journal.records() {
+        let is_handled = if evidence.is_client(&record.dest) {
+            open.remove(&(&*record.dest, &record.header.in_reply_to));
+            &*record.src == node
+        } else if !evidence.is_client(&record.src) {
+            false
+        } else if &*record.dest == node {
+            open.insert((&*record.src, &record.header.msg_id), record);
+            false
+        } else {
+            // A request that is passed on keeps the client as its sender.
+            record.header.msg_id.is_some() && open.remove(&(&*record.src, &record.header.msg_id)).is_some()
+        };
+        if is_handled {
+            last = Some(record.sent);
+        }
+    }
+    let mut arrivals: Vec<_> = open.values().filter_map(|request| request.arrivals().next()).collect();
+    arrivals.sort_unstable();
+    (arrivals, last)
 }
 
 /// Returns one sentence for each group of nodes that an exception or a deadlock prevented from replying.
@@ -227,7 +242,8 @@ pub(super) fn is_healthy(evidence: &Evidence<'_>, node: &str, since: Time) -> bo
 /// Explains a node that stopped sending altogether, although client requests kept arriving.
 fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     let records = evidence.journal.records();
-    let last = records.iter().rfind(|record| &*record.src == node)?.sent;
+    let sent = records.iter().rfind(|record| &*record.src == node)?.sent;
+    let last = unanswered(evidence, node).1.map_or(sent, |handled| handled.max(sent));
     let is_left =
         |it: &&MessageRecord| &*it.dest == node && evidence.is_client(&it.src) && it.arrivals().any(|at| at > last);
     let left: Vec<_> = records.iter().filter(is_left).collect();
@@ -257,7 +273,7 @@ fn stopped(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     let last = own.rfind(|record| !is_set || !record.header.is_reply())?;
     let since = evidence.us(last.sent);
     let ends = evidence.history.pairs().filter(|(begin, _)| begin.time / 1_000 > since).filter_map(|(_, end)| end);
-    let is_change = |end: &&Op| evidence.node_of(end) == node && is_update(end);
+    let is_change = |end: &&Op| evidence.node_of(end) == node && is_update(end) && !evidence.is_passed_on(end.index);
     let changes: Vec<_> = ends.filter(is_change).filter(|end| end.kind != OpKind::Fail).collect();
     let symptom = changes
         .get(MIN_UNSENT_UPDATES - 1)

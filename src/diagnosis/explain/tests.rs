@@ -97,6 +97,7 @@ impl Run {
             concurrency: NODES.len(),
             models: Vec::new(),
             excuses_kills: false,
+            has_no_disks: false,
             is_total: false,
             tested: String::new(),
             client_programs: None,

@@ -1,18 +1,24 @@
 //! Explains failures for which nothing more specific is known, by quoting the operations and their messages.
 
+use std::collections::BTreeMap;
+
 use gossip_gloomers_checker::check::CheckError;
-use gossip_gloomers_checker::history::OpKind;
+use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_checker::json;
+use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_simulator::network::MessageRecord;
 
-use crate::evidence::{Evidence, OpPair};
+use crate::evidence::{Evidence, OpPair, span};
 use crate::excerpt::{Focus, body_excerpt};
 use crate::explain::clients::on_node;
 use crate::explain::operations::error_of;
-use crate::explain::{Explanation, ExplanationStep, Topic};
+use crate::explain::requests::{is_ordinary, message_step};
+use crate::explain::{Explanation, ExplanationStep, Topic, sort_by_time};
 
 /// The maximum number of operations that are quoted for a failed check.
 const MAX_OPERATIONS: usize = 3;
+/// The number of operations in a row that must go unserved to be shown as a stall.
+const MIN_STALLED: usize = 3;
 /// The maximum number of characters quoted from a body.
 const MAX_BODY: usize = 160;
 
@@ -34,7 +40,52 @@ pub(super) fn undecided(evidence: &Evidence<'_>, error: &CheckError) -> Option<E
 /// Explains a check that did not pass for the reason `why`.
 #[must_use]
 pub fn failed_check(evidence: &Evidence<'_>, why: String) -> Explanation {
-    Explanation::new(Topic::FailedCheck, why, quoted(evidence, samples(evidence), &[]))
+    let steps = start_of_stall(evidence).unwrap_or_else(|| quoted(evidence, samples(evidence), &[]));
+    Explanation::new(Topic::FailedCheck, why, steps)
+}
+
+/// Shows how a stall began that lasts to the end of the history: the last operation that was served, the first one that
+/// was not, and what the nodes last sent and logged before it ended. The stall is that of the whole cluster, or else
+/// the longest one of a node or of one operation on a node.
+fn start_of_stall(evidence: &Evidence<'_>) -> Option<Vec<ExplanationStep>> {
+    let mut all: Vec<_> = evidence.history.pairs().filter(|(begin, _)| begin.f != "crash").collect();
+    all.sort_by_key(|(begin, _)| begin.index);
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for operation @ (begin, _) in &all {
+        for f in [None, Some(&*begin.f)] {
+            groups.entry((evidence.node_of(begin), f)).or_default().push(*operation);
+        }
+    }
+    // A follower may never have served anything.
+    let of_nodes =
+        groups.values().filter_map(|group| stall(group)).max_by_key(|(last, rest)| (last.is_some(), rest.len()));
+    let (last_served, unserved) = stall(&all).or(of_nodes)?;
+    let is_on_same_node =
+        |it: &&OpPair<'_>| last_served.is_some_and(|last| evidence.node_of(last) == evidence.node_of(it.0));
+    let first = *unserved.iter().find(is_on_same_node).unwrap_or(&unserved[0]);
+    let (node, until) = (evidence.node_of(first.0), *span(first).end());
+
+    let mut steps = Vec::from_iter(last_served.map(|end| {
+        ExplanationStep::from_op(evidence, end, |node| format!("A {} was served{}", end.f, on_node(evidence, node)))
+    }));
+    let message = evidence.server_messages().take_while(|it| evidence.us(it.sent) <= until).last();
+    steps.extend(message.map(|last| message_step(evidence, last, "")));
+    let stderr = evidence.journal.stderr().iter().filter(|(name, stderr)| **name == *node && stderr.left == 0);
+    let lines = stderr.flat_map(|(_, stderr)| stderr.times.iter().map(|at| evidence.us(*at)).zip(stderr.text.lines()));
+    steps.extend(lines.take_while(|(at, _)| *at <= until).last().map(|(at, line)| {
+        ExplanationStep::remark(format!("{node} logged: {}", truncate_chars(line, MAX_BODY))).at(at).on(node)
+    }));
+    steps.extend(quoted(evidence, vec![first], &[]));
+    sort_by_time(&mut steps);
+    Some(steps)
+}
+
+/// Returns the completion of the last operation that was served, and the later operations if they are a stall.
+fn stall<'a, 'b>(operations: &'b [OpPair<'a>]) -> Option<(Option<&'a Op>, &'b [OpPair<'a>])> {
+    let is_served = |end: &Op| end.kind == OpKind::Ok || error_of(end).is_some_and(|error| is_ordinary(&error));
+    let last = operations.iter().rposition(|(_, end)| end.is_some_and(is_served));
+    let rest = &operations[last.map_or(0, |last| last + 1)..];
+    (rest.len() >= MIN_STALLED).then(|| (last.and_then(|last| operations[last].1), rest))
 }
 
 /// Returns the first operations that did not succeed, or the last operations if all succeeded.
@@ -58,11 +109,7 @@ pub(super) fn quoted(evidence: &Evidence<'_>, mut pairs: Vec<OpPair<'_>>, focus:
     };
     let steps = |(begin, end): OpPair<'_>| {
         let exchange = evidence.exchange(begin, end);
-        // The second request of an operation may be missing from the exchange, and its reply alone would only confuse.
-        let numbers: Vec<_> = exchange.requests.iter().map(|request| request.header.msg_id.clone()).collect();
-        let is_ok = end.is_some_and(|end| end.kind == OpKind::Ok);
-        let replies = exchange.replies.into_iter().filter(|it| !is_ok || numbers.contains(&it.header.in_reply_to));
-        let mut messages: Vec<_> = exchange.requests.into_iter().chain(replies).collect();
+        let mut messages = [exchange.requests, exchange.replies].concat();
         messages.sort_by_key(|record| record.id);
         let outcome = end.map_or_else(
             || "never completed".to_owned(),

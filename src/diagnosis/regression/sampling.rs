@@ -2,11 +2,15 @@
 
 use crate::limits::Cost;
 use crate::trials::SearchAborted;
+use crate::workers::parallel_map;
 
 /// The first candidate that has failed this often is chosen.
 const WANTED_HITS: u32 = 5;
 /// If the budget ends before that, a candidate must have failed this often.
 const MIN_HITS: u32 = 3;
+
+/// The number of candidates that are tried in real time.
+const MAX_AT_ONCE: usize = 3;
 
 /// A candidate is given up when it has this many misses for each hit, and this many more.
 const MISSES_PER_HIT: u64 = 60;
@@ -97,6 +101,23 @@ pub(super) fn sample(
         }
     }
     Ok(contenders.iter().position(|it| it.tally.repetitions().is_some()))
+}
+
+/// Like [`sample`], for runs in real time: runs the first candidates side by side, and chooses the one that failed most
+/// often.
+pub(super) fn sample_at_once(
+    contenders: &mut [Contender],
+    run: impl Fn(usize, u32) -> Option<(bool, Cost)> + Sync,
+) -> Result<Option<usize>, SearchAborted> {
+    let indices = 0..contenders.len().min(MAX_AT_ONCE);
+    let trials: Vec<_> = indices.flat_map(|index| (0..WANTED_HITS).map(move |number| (index, number))).collect();
+    let results = parallel_map(trials.len(), trials.iter(), &|| false, |&(index, number)| Some(run(index, number)));
+    for ((index, _), result) in trials.into_iter().zip(results) {
+        let (tally, (is_hit, _)) = (&mut contenders[index].tally, result.ok_or(SearchAborted)?);
+        *tally = SeedTally { runs: tally.runs + 1, hits: tally.hits + u32::from(is_hit) };
+    }
+    let reliable = contenders.iter().enumerate().filter_map(|(index, it)| Some((it.tally.repetitions()?, index)));
+    Ok(reliable.min().map(|(_, index)| index))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use super::edits::{Class, SMALL, TINY, changed, prefix, retain, without_faults};
 use super::idle::{with_optional_steps, without_idle_steps};
 use super::passes::{FINISH, NEEDED_FAULTS, ROUND, ShrinkPass};
 use super::search::{Search, Searched};
+use crate::limits::EarlyStop;
 
 /// The number of parts into which the first round splits a list. A finer split costs many runs, so it waits until the
 /// other passes have had their turn.
@@ -65,13 +66,24 @@ impl Search<'_> {
         self.max_parts = COARSE_PARTS;
         let mut is_chance_tested = false;
         loop {
-            let is_stuck = !self.run_passes(ROUND)?;
+            let round = self.run_passes(ROUND);
+            // An expensive test can use up the work in its first round.
+            let is_exhausted = self.trials.early_stop == Some(EarlyStop::Work);
+            if is_exhausted && !is_chance_tested && self.may_be_noisy() {
+                is_chance_tested = true;
+                self.reduce_noise()?;
+                continue;
+            }
+            let is_stuck = !round?;
             let (is_small, is_tiny) = (self.operations() <= SMALL, self.operations() <= TINY);
             let resists_shrinking = !is_small || is_stuck && !is_tiny;
             if resists_shrinking && !is_chance_tested {
                 is_chance_tested = true;
                 if self.counted("other seeds", Self::depends_on_seed)? {
                     self.seeds = SEEDS;
+                    if self.may_be_noisy() {
+                        self.reduce_noise()?;
+                    }
                     continue;
                 }
             }

@@ -53,13 +53,28 @@ pub(super) struct Search<'a> {
     pub(super) max_parts: usize,
     /// The number of operations that the plan had at the last attempt to pin its order.
     pub(super) operations_at_pinning: Option<usize>,
+    /// The [quiet form](super::noise::quiet_test) of the failed test, if it has one.
+    pub(super) quiet: Option<TestConfig>,
+    /// See [`Shrunk::alternatives`](super::Shrunk::alternatives).
+    pub(super) alternatives: Vec<(TestConfig, u64)>,
     pub(super) profile: ShrinkProfile,
 }
 
 impl<'a> Search<'a> {
     pub(super) fn new(trials: Trials<'a, Reproduction>, rules: SearchRules, best: Reproduction) -> Self {
-        let profile = ShrinkProfile::default();
-        Self { trials, rules, best, gains: 0, seeds: 1, max_parts: usize::MAX, operations_at_pinning: None, profile }
+        let (operations_at_pinning, quiet, alternatives, profile) = Default::default();
+        Self {
+            trials,
+            rules,
+            best,
+            gains: 0,
+            seeds: 1,
+            max_parts: usize::MAX,
+            operations_at_pinning,
+            quiet,
+            alternatives,
+            profile,
+        }
     }
 
     /// Returns the number of operations in the best plan.

@@ -14,6 +14,7 @@ mod reaper;
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _};
+use std::sync::Mutex;
 use std::time::Instant;
 
 use child::Child;
@@ -22,7 +23,7 @@ use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 use reaper::Reaper;
 use rustix::event::{PollFd, PollFlags, Timespec};
-use rustix::process::Signal;
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 
 use crate::cluster::assertions::Assertions;
 use crate::cluster::assertions::files::OutputFiles;
@@ -44,6 +45,25 @@ const COALESCING_WINDOW: Duration = Duration::from_micros(10);
 const MAX_COALESCING: Duration = Duration::from_micros(40);
 const INTERRUPTED: Token = Token(usize::MAX);
 const CHILD_ENDED: Token = Token(usize::MAX - 1);
+
+/// The number of descriptors that is asked for. macOS allows no more, and gives a process only 256 by default.
+const WANTED_DESCRIPTORS: u64 = 10_240;
+
+/// Held while a process is started. On macOS a new pipe is inheritable for a moment, and another test's process would
+/// keep it open.
+static SPAWNING: Mutex<()> = Mutex::new(());
+
+fn spawning<T>(spawn: impl FnOnce() -> T) -> T {
+    let _held = SPAWNING.lock();
+    spawn()
+}
+
+/// Raises the limit on open descriptors as far as many tests at once need, and returns the new limit.
+pub fn raise_descriptor_limit() -> u64 {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let (old, new) = (current.unwrap_or(u64::MAX), maximum.unwrap_or(u64::MAX).min(WANTED_DESCRIPTORS));
+    if old < new && setrlimit(Resource::Nofile, Rlimit { current: Some(new), maximum }).is_ok() { new } else { old }
+}
 
 /// The pipes of a node.
 #[derive(Debug, Clone, Copy)]
@@ -96,7 +116,7 @@ impl<'a> Processes<'a> {
             names,
             children,
             dead: VecDeque::new(),
-            reaper: Reaper::start().ok(),
+            reaper: spawning(Reaper::start).ok(),
             poll,
             events: Events::with_capacity(MAX_EVENTS),
             started: Instant::now(),
@@ -185,7 +205,8 @@ impl Cluster for Processes<'_> {
         let log =
             self.children[node].take().map_or_else(|| self.launch.log(name, node, &self.facts), |child| child.log);
         let assertions = self.assertions.as_ref().map(|files| files.path(node));
-        let child = self.children[node].insert(Child::spawn(&self.launch, name, assertions.as_deref(), log)?);
+        let child = spawning(|| Child::spawn(&self.launch, name, assertions.as_deref(), log))?;
+        let child = self.children[node].insert(child);
         if let Some(reaper) = &mut self.reaper {
             reaper.watch(child.group());
         }

@@ -80,7 +80,7 @@ impl fmt::Display for Excuse {
             Self::TooFewSuccesses => f.write_str("too few operations succeeded for a verdict"),
             Self::Lateness => f.write_str(
                 "not counted, because gloomers itself delivered messages late enough to explain that; use an idle \
-                 machine or --virtual-time",
+                 machine",
             ),
             Self::Stopped => f.write_str("not counted, because the test was stopped"),
         }

@@ -39,6 +39,9 @@ impl RunVerdict {
         needs: &[Need],
         known: &KnownKinds,
     ) -> Self {
+        if let Some(reason) = outcome.extended.no_verdict.clone() {
+            return Self::Undecided { reason, is_broken: false };
+        }
         let failures = failures_by_kind(outcome, judgement).into_iter();
         let (set_aside, mut new): (Vec<_>, Vec<_>) =
             failures.partition(|(kind, failure)| known.contains(kind, failure.former_name.as_ref()));

@@ -228,6 +228,8 @@ pub struct Journal {
     pub(crate) choices: Vec<(u64, MessageFault)>,
     /// The effects of a scenario's steps on single messages, in the order of the messages' IDs.
     pub step_effects: Vec<(u64, StepEffect)>,
+    /// The index of an invocation and the ID of a request, for each recorded request of a built-in client.
+    pub requests: Vec<(u64, u64)>,
     ignored: Vec<MessageRecord>,
     transfers: Vec<MessageRecord>,
     mutes: Vec<MuteRecord>,
@@ -332,6 +334,13 @@ impl Journal {
 
     pub(super) fn assign(&mut self, client: usize, thread: usize) {
         self.threads.push((client, thread));
+    }
+
+    /// Records that a message is a request of the operation with this index, unless the journal was full.
+    pub(super) fn attribute(&mut self, message: u64, operation: u64) {
+        if !self.clients.full {
+            self.requests.push((operation, message));
+        }
     }
 
     /// Adds the nodes that crashed.

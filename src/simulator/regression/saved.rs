@@ -110,7 +110,7 @@ impl SavedTest {
         self.options.get("workload")?.last().map(String::as_str)
     }
 
-    /// Returns the test for the nodes, the client and the checker of `programs`.
+    /// Returns the test for the nodes, the client, the checker and the clock of `programs`.
     ///
     /// # Errors
     /// Returns the reason if an option or the plan is invalid, or if a program is missing.
@@ -129,8 +129,9 @@ impl SavedTest {
             None if config.scenario.is_empty() && !self.options.contains_key("time-limit") => {
                 Err("the test has no steps; a test without a plan needs the option time-limit".to_owned())
             }
-            None if !config.virtual_time => Err("a regression test runs only in virtual time".to_owned()),
+            None if !config.virtual_time => Err("a saved test cannot choose its clock; use --real".to_owned()),
             None => {
+                let config = if programs.virtual_time { config } else { config.in_real_time() };
                 Ok(RegressionTest { config, finding: finding.clone(), repetitions: *repetitions, needs: needs.clone() })
             }
             Some(ConfigProblem::Value(name, requirement)) => Err(format!("--{name} must {requirement}")),

@@ -68,7 +68,7 @@ fn a_file_with_a_mistake_is_refused_with_the_reason() {
         ("node-count = 2", "nodecount = 2", "no option `nodecount`"),
         ("node-count = 2", "node-count = {}", "must be a string"),
         ("node-count = 2", "bin = '/bin/sh'", "cannot have the option --bin"),
-        ("node-count = 2", "real = true", "only in virtual time"),
+        ("node-count = 2", "real = true", "cannot choose its clock"),
         ("node-count = 2", "[plans]", "unknown key `plans`"),
         ("node-count = 2", "[[steps]]\ndo = 'heal'", "would not run"),
         ("node-count = 2", "[[step]]\nat = '1s'\ndo = 'explode'", "line 9, step 1"),

@@ -148,7 +148,8 @@ impl Test<'_> {
     pub(super) fn run_post_checks(&mut self, outcome: &mut Outcome, is_required: bool) {
         let log = &self.testbed.log;
         let is_untested_plan = self.config.scenario.plan().is_some() && !log.has_success();
-        let is_suspect = self.config.virtual_time && (is_untested_plan || log.last_results().any(|it| !it.is_served()));
+        let can_wait = self.config.virtual_time || self.config.scenario.plan().is_some();
+        let is_suspect = can_wait && (is_untested_plan || log.last_results().any(|it| !it.is_served()));
         // In real time the comparison is worth its wait only if a challenge requires replication.
         let needs_replicas =
             self.config.has_challenge_rules && self.config.workload.descriptor().data == Data::Versions;

@@ -10,7 +10,7 @@ use crate::cluster::processes::{Processes, SignalHandlers};
 use crate::cluster::program::{ClientLaunch, Folders, Launch, executable};
 use crate::cluster::simulated::SimulatedCluster;
 use crate::cluster::traced::TracedCluster;
-use crate::cluster::{Halt, OwnCluster, can_trace};
+use crate::cluster::{Cluster as _, Halt, OwnCluster, can_trace};
 use crate::config::node_source::{ClusterFactory, NodeSource};
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
@@ -59,6 +59,11 @@ impl TestConfig {
     /// take no virtual time, so they never overlap and no race can occur.
     pub const fn default_jitter(&self) -> Jitter {
         if self.virtual_time && self.has_programs() { Jitter::Quiet } else { Jitter::None }
+    }
+
+    /// Returns the test in real time, where the machine supplies the jitter. It may need more than real time offers.
+    pub fn in_real_time(self) -> Self {
+        Self { virtual_time: false, jitter: Jitter::None, has_instant_logs: false, ..self }
     }
 
     /// Builds the cluster for this test without starting any node. Dropping the cluster kills its processes.
@@ -163,6 +168,20 @@ impl TestConfig {
             ..Launch::new(self.executable()?, arguments)
         })
     }
+}
+
+/// Returns why this machine cannot run programs in virtual time, if it cannot. This tries to trace a shell.
+pub fn virtual_time_obstacle() -> Option<&'static str> {
+    if can_trace().is_err() {
+        return Some("virtual time for programs needs Linux on x86-64 or 64-bit ARM");
+    }
+    let launch = Launch::new(executable::SHELL.into(), Vec::new());
+    let mut cluster = TracedCluster::new(launch, TestConfig::numbered_nodes(1), 0);
+    let error =
+        cluster.as_mut().map_or_else(|error| Some(error.to_string()), |it| it.start(0).err().map(|it| it.to_string()));
+    // Any other error is reported by the test that meets it.
+    let is_refusal = |error: &String| ["does not allow tracing", "requires Linux"].iter().any(|it| error.contains(it));
+    error.filter(is_refusal).map(|_| "this system does not allow the tracing that virtual time needs")
 }
 
 /// Returns the absolute path of a program, or the reason why it cannot be executed.

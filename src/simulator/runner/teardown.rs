@@ -82,6 +82,7 @@ impl Test<'_> {
             errors: std::mem::take(&mut self.testbed.recorder.errors),
             stale_readers: outdated,
             convergence: None,
+            no_verdict: None,
             majority: None,
             slow_flood: None,
             effective_faults,

@@ -224,7 +224,7 @@ impl<'a> Router<'a> {
     }
 
     /// Sends a request from a client. [`Router::next_reply`] later returns the result.
-    pub(crate) fn send_request(&mut self, id: usize, request: &Request) {
+    pub(crate) fn send_request(&mut self, id: usize, request: &Request) -> u64 {
         let now = self.cluster.now();
         let client = &mut self.clients[id];
         let body = client.start_request(request, now);
@@ -236,6 +236,7 @@ impl<'a> Router<'a> {
         }
         self.waiting.push(id);
         self.read_mail(id, now);
+        sent.id
     }
 
     fn read_mail(&mut self, id: usize, now: Time) {

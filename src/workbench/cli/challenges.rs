@@ -20,6 +20,7 @@ use run::{ChallengeRun, ChallengeRunner, NotRun};
 
 use super::options::{
     CheckTimeout, CommonArguments, ConfigFile, OUTPUT, OptionReader, Rejection, ReportFiles, TableArguments, change,
+    is_real_time,
 };
 use super::output::{warn, wrap_message};
 use super::{Output, reject};
@@ -150,12 +151,10 @@ fn read(arguments: &ChallengesArguments) -> Result<(Plan, ChallengeRunner), Reje
     let plan = Plan { submissions, challenges: chosen(&arguments.only).map_err(Rejection::error)? };
     if !plan.has_programs() {
         given.notes(&given.test).iter().for_each(warn);
-    } else if let (false, Err(why)) = (real, can_trace()) {
-        if given.has("virtual-time") {
-            return Err(Rejection::error(why));
-        }
-        warn(format_args!("Running in real time: {why}"));
-        real = true;
+    }
+    real = is_real_time(&given, plan.has_programs());
+    if !real && plan.has_programs() {
+        can_trace().map_err(Rejection::error)?;
     }
     let (seed, store) = (given.test.seed, arguments.common.store());
     let processors = given.has("processors").then_some(given.test.processors);

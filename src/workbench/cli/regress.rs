@@ -9,6 +9,7 @@ use std::{io, iter};
 use clap::Args;
 use gossip_gloomers_checker::check::SearchBudget;
 use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_diagnosis::real_time::default_jobs;
 use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge_within};
 use gossip_gloomers_diagnosis::workers::{default_threads, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
@@ -22,7 +23,7 @@ use gossip_gloomers_simulator::runner::activity::Activity;
 
 use super::options::{
     CheckTimeout, CommonArguments, ConfigFile, KnownArgument, OptionReader, Rejection, ReportFiles, TableArguments,
-    change, node_errors, with_default_in_steps,
+    change, is_real_time, node_errors, with_default_in_steps,
 };
 use super::output::warn;
 use super::{Output, print_tested, reject};
@@ -52,7 +53,7 @@ pub(super) struct RegressArguments {
     table: TableArguments<{ Command::Regress as u8 }>,
     #[command(flatten)]
     pub(super) config: ConfigFile,
-    /// Number of runs to perform in parallel [default: the number of CPU cores]
+    /// Number of runs to perform in parallel [default: one for each CPU core, and more in real time]
     #[arg(long, value_name = "N", help_heading = Group::Seeds.heading())]
     jobs: Option<String>,
     #[command(flatten)]
@@ -75,13 +76,14 @@ struct RegressOptions {
 /// Validates the arguments, and reads all tests before any of them runs.
 fn read(arguments: &RegressArguments) -> Result<RegressOptions, Rejection> {
     let mut reader = OptionReader::of(&arguments.config);
-    let base = TestConfig { arguments: arguments.arguments.clone(), ..TestConfig::default() };
-    let given = reader.table(&arguments.table, base);
+    let base = TestConfig { arguments: arguments.arguments.clone(), virtual_time: true, ..TestConfig::default() };
+    let mut given = reader.table(&arguments.table, base);
     let jobs = reader.count("jobs", arguments.jobs.as_ref(), u16::MAX);
-    let jobs = jobs.map_or_else(default_threads, usize::from);
     let known = arguments.known.read(&mut reader);
     let check_timeout = reader.check_timeout(&arguments.check_timeout);
     reader.check()?;
+    given.test.virtual_time = !is_real_time(&given, given.test.has_programs());
+    let jobs = jobs.map_or_else(if given.test.virtual_time { default_threads } else { default_jobs }, usize::from);
     let mut tests = Vec::new();
     for path in &arguments.paths {
         let saved = read_all(path).map_err(Rejection::error)?;
@@ -114,13 +116,16 @@ pub(super) fn regress(arguments: &RegressArguments, output: &mut Output<'_>) -> 
     }
     let handlers = SignalHandlers::new()?;
     let _caught = handlers.catch();
-    block_sigchld();
+    if first.virtual_time {
+        block_sigchld();
+    }
     let tested = if first.has_programs() { first.describe_nodes() } else { "the built-in nodes".to_owned() };
     print_tested(&one_line(&tested), output.writer)?;
     let mut lines = Vec::new();
     for (name, test) in &options.tests {
         let (result, known) = run(test, &options);
-        let replay = result.as_ref().filter(|it| it.run_verdict != RunVerdict::Passed).map(|result| {
+        let can_run = test.config.problems().is_empty();
+        let replay = result.as_ref().filter(|it| it.run_verdict != RunVerdict::Passed && can_run).map(|result| {
             let command = replay_command(&test.run(result.seed), output);
             with_store(command, arguments.common.store().as_deref())
         });

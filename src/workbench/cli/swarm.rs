@@ -1,4 +1,4 @@
-//! `gloomers swarm`: runs many tests in virtual time, each generated from a seed.
+//! `gloomers swarm`: runs many tests, each generated from a seed.
 
 mod corpus;
 mod merge;
@@ -11,6 +11,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use clap::{Arg, Args, Subcommand};
+use gossip_gloomers_diagnosis::real_time::default_jobs;
 use gossip_gloomers_diagnosis::workers::default_threads;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
@@ -23,7 +24,7 @@ use progress::SwarmProgress;
 use super::options::help::{DURATIONS, workload_names, workloads};
 use super::options::{
     ChallengeArgument, CheckTimeout, CommonArguments, ConfigFile, KnownArgument, OptionReader, Rejection, ReportFiles,
-    TableArguments, WithChallenge, change, clock_note, node_errors, with_default_in_steps,
+    TableArguments, WithChallenge, change, clock_note, is_real_time, node_errors, with_default_in_steps,
 };
 use super::output::warn;
 use super::{Output, reject};
@@ -33,6 +34,9 @@ use crate::swarm::{
     DEFAULT_SEEDS, MIN_NODES, Replay, Seeds, Shard, ShardError, Swarm, SwarmGenerator, SwarmPhase, SwarmReport,
     print_command_on_panic,
 };
+
+/// The default number of seeds in real time, which take a minute or two.
+const REAL_TIME_SEEDS: u64 = 50;
 
 const AFTER_HELP: &str = "Each seed determines the cluster size, the request rate, the network, the faults and the \
     jitter. Each test runs as `gloomers test --strict --excuse-faults --check-progress`: the history must be valid, \
@@ -44,6 +48,8 @@ const AFTER_HELP: &str = "Each seed determines the cluster size, the request rat
     --store to the commands that it prints.\n\n\
     With --challenge, the seed determines only the length, the rate, the timing of the faults, the jitter and the \
     CPUs, and --challenge-rules takes the place of --strict.\n\n\
+    In real time, a seed draws only the faults that need no tracing, and does not give the same run twice. Many tests \
+    run at once, and a failure that their load may have caused is repeated alone.\n\n\
     A swarm can be split across machines. Each machine runs one shard, as in --shard 3/16 --json 3.json, and \
     `gloomers swarm merge *.json` prints the combined report. In a Kubernetes indexed job, or a Slurm job array that \
     starts at 1, --shard auto/16 takes the shard number from the task index.\n\n\
@@ -93,7 +99,7 @@ fn with_json_alias(argument: Arg) -> Arg {
 struct SeedArguments {
     /// Number of tests [default: 1000]
     ///
-    /// Number of seeds to run [default: 1000, or unlimited with --time-budget]
+    /// Number of seeds to run [default: 1000, 50 in real time, or unlimited with --time-budget]
     #[arg(long, visible_alias = "test-count", value_name = "N")]
     seeds: Option<String>,
     /// Run the regression tests in this file or folder first, and add one for each new kind of failure; the name of a
@@ -119,7 +125,7 @@ struct SeedArguments {
     /// Run only one shard of the seeds, such as 3/16
     #[arg(long, value_name = "K/N")]
     shard: Option<String>,
-    /// Number of tests to run in parallel [default: the number of CPU cores]
+    /// Number of tests to run in parallel [default: one for each CPU core, and more in real time]
     #[arg(long, value_name = "N")]
     jobs: Option<String>,
 }
@@ -160,7 +166,7 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
     // A scenario must fit the smallest cluster.
     let smallest = TestConfig::numbered_nodes(nodes.as_ref().map_or(MIN_NODES, |nodes| *nodes.start()));
     let base = TestConfig { workload: WorkloadKind::Custom, nodes: smallest, seed: 1, ..TestConfig::default() };
-    let mut overrides = reader.table(&table, TestConfig { arguments: node_arguments, ..base });
+    let mut overrides = reader.table(&table, TestConfig { arguments: node_arguments, virtual_time: true, ..base });
     reader.errors.extend(remove_fixed_switches(&mut overrides, challenge.is_some()));
     let check_timeout = reader.check_timeout(&arguments.check_timeout);
     let count = reader.count("seeds", selection.seeds.as_ref(), u64::MAX);
@@ -172,17 +178,20 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
     let known = selection.known.read(&mut reader);
     reader.check()?;
 
-    let given = TestConfig { virtual_time: true, ..overrides.test.clone() };
+    let is_real = is_real_time(&overrides, overrides.test.has_programs());
+    let given = TestConfig { virtual_time: !is_real, ..overrides.test.clone() };
     reader.errors.extend(node_errors(&given, given.durable));
     let is_built_in = given.subject == NodeSource::Builtin;
     reader.errors.extend((is_built_in && given.power_loss).then(|| "--power-loss needs --bin or --server".to_owned()));
     reader.check()?;
 
-    let count = count.unwrap_or(if budget.is_some() { u64::MAX } else { DEFAULT_SEEDS });
+    let default_count = if is_real { REAL_TIME_SEEDS } else { DEFAULT_SEEDS };
+    let count = count.unwrap_or(if budget.is_some() { u64::MAX } else { default_count });
     // With a client program, the judge cannot tell which operations a killed node was allowed to lose.
     let needs_disks = given.has_disk_faults() || given.client.is_some() && given.workload.has_durable_node();
     // The swarm uses these values to generate its tests, so they must not replace the result.
-    let [_, _, has_faults, has_durable] = ["workload", "seed", "nemesis", "durable"].map(|it| overrides.remove(it));
+    let [.., has_faults, has_durable] =
+        ["virtual-time", "real", "workload", "seed", "nemesis", "durable"].map(|it| overrides.remove(it));
     let scenario = overrides.text("scenario").filter(|_| !given.scenario.is_empty()).map(PathBuf::from);
     let mut swarm = Swarm {
         subject: given.subject,
@@ -192,7 +201,8 @@ fn read(arguments: &SwarmArguments) -> Result<SwarmPlan, Rejection> {
         keeps_plans: selection.corpus.is_some(),
         shrinks: !selection.no_shrink,
         known,
-        jobs: jobs.map_or_else(default_threads, usize::from),
+        jobs: jobs.map_or_else(if is_real { default_jobs } else { default_threads }, usize::from),
+        is_real,
         nodes,
         challenge,
         faults: (has_faults || challenge.is_some()).then_some(given.nemesis),
@@ -263,7 +273,7 @@ pub(super) fn swarm(arguments: &SwarmArguments, output: &mut Output<'_>) -> io::
     let _caught = handlers.catch();
     if !plan.swarm.config(0).has_programs() {
         print_command_on_panic();
-    } else if let Err(error) = try_program(&plan.swarm) {
+    } else if let Err(error) = try_program(&plan.swarm, &handlers) {
         output.print(error)?;
         return Ok(BROKEN);
     }
@@ -280,10 +290,12 @@ enum StartError {
 }
 
 /// Starts the program once up front, because a program that cannot start would fail every test.
-fn try_program(swarm: &Swarm) -> Result<(), StartError> {
-    block_sigchld();
+fn try_program(swarm: &Swarm, handlers: &SignalHandlers) -> Result<(), StartError> {
+    if !swarm.is_real {
+        block_sigchld();
+    }
     let config = swarm.config(swarm.seeds.first);
-    let mut cluster = config.cluster(&HostResources::default())?;
+    let mut cluster = config.cluster(&HostResources { interrupts: Some(handlers), ..HostResources::default() })?;
     // The first host is a node, and the last one is a client if the test has a client program.
     let hosts = [0, config.hosts().len() - 1];
     let started = hosts.into_iter().try_for_each(|host| cluster.start(host));

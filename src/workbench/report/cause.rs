@@ -158,6 +158,7 @@ pub fn explanation(shrunk: &Shrunk) -> Explanation {
 fn describe_early_stop(shrunk: &Shrunk) -> Option<String> {
     let reason = match shrunk.early_stop? {
         EarlyStop::Canceled => "",
+        EarlyStop::RealTime => " In real time it tries only its first guesses.",
         EarlyStop::Runs => " It reached its limit on runs.",
         EarlyStop::Work => " It reached its limit on simulated work.",
         EarlyStop::StartupWork => " It reached its limit on the work of starting the programs.",

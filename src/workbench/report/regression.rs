@@ -49,8 +49,8 @@ impl RegressionOffer {
             Regression::Unchecked => "the search was stopped".to_owned(),
         };
         let summary = format!(
-            "No reliable regression test could be made, because {why}. The plan only replays this build, so a changed \
-             program may pass it and still have the bug."
+            "No reliable regression test could be made, because {why}. A changed program may pass the plan and still \
+             have the bug."
         );
         Self { summary, command: None, text: None }
     }

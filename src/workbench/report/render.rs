@@ -6,10 +6,10 @@ use std::io::{self, Write};
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::explain::words::counted;
-use gossip_gloomers_simulator::cluster::can_trace;
 use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Conclusion, Judgement};
 use gossip_gloomers_simulator::network::{Muted, TrailingText};
 use gossip_gloomers_simulator::runner::activity::Activity;
+use gossip_gloomers_simulator::runner::virtual_time_obstacle;
 use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig};
 
 use super::Run;
@@ -149,7 +149,8 @@ impl RunReport<'_> {
             return print_report(out, screen, None, &self.explained, &summary, closing);
         };
         let mut explained = self.explained.clone();
-        if assessment.verdict == Verdict::False && !config.virtual_time && config.has_faults() && can_trace().is_ok() {
+        let may_need_fault = assessment.verdict == Verdict::False && !config.virtual_time && config.has_faults();
+        if may_need_fault && (!config.has_programs() || virtual_time_obstacle().is_none()) {
             let hint = "Run the test with --virtual-time to find out which fault or message causes the failure.";
             explained.extend([ReportLine::Blank, ReportLine::Title(hint.to_owned())]);
         }

@@ -11,7 +11,7 @@ use gossip_gloomers_checker::terminal;
 use gossip_gloomers_diagnosis::diagnose::FinishedTest;
 use gossip_gloomers_diagnosis::limits::{Limits, MAX_RUNS};
 use gossip_gloomers_diagnosis::regression::{self, Regression};
-use gossip_gloomers_diagnosis::shrink::{Settings, Shrunk, shrink};
+use gossip_gloomers_diagnosis::shrink::{MAX_GUESSES, Settings, ShrinkStart, Shrunk, shrink};
 use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge, run_and_judge_within};
 use gossip_gloomers_diagnosis::workers::IsCanceled;
 use gossip_gloomers_runtime::time::Duration;
@@ -22,7 +22,7 @@ use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::exposure::Exposure;
-use super::failed::FailedCase;
+use super::failed::{FailedCase, KindFinding};
 use super::replay::Replay;
 use super::undecided::UndecidedCase;
 use crate::time_limit::time_limit;
@@ -34,11 +34,13 @@ const FEW_OPERATIONS: usize = 8;
 const MAX_RUNS_OF_SEARCH: usize = 2 * MAX_RUNS;
 /// The maximum number of tests that are shrunk for one kind.
 const MAX_SEARCHES: usize = 8;
+/// The same limit in real time, where a search takes at least ten seconds.
+const MAX_REAL_TIME_SEARCHES: usize = 2;
 /// No further search begins once those of a kind have cost this much work, which is about five seconds of CPU time.
 const MAX_WORK_OF_SEARCHES: u64 = 5_000_000;
 
 /// The outcome of one test.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 pub struct CaseOutcome {
     /// The seed of the run that decided the outcome. Only a test of the corpus has several runs.
     pub seed: u64,
@@ -48,6 +50,8 @@ pub struct CaseOutcome {
     pub plan: Option<Box<TestConfig>>,
     /// The needs of a regression test for each of the failure's kinds, in their order.
     pub needs: Vec<Vec<Need>>,
+    /// In real time, the start of a search for each of the failure's kinds, in their order.
+    pub shrink_starts: Vec<Option<ShrinkStart>>,
     /// The reason why the verdict is unknown, if it is.
     pub undecided_case: Option<UndecidedCase>,
     /// The faults that the run has met.
@@ -129,20 +133,26 @@ fn run_once(
     let plan = if needs_whole_run { Some(Box::new(config.clone())) } else { plan };
     let findings = failure.iter().flat_map(FailedCase::findings);
     let needs = findings.map(|it| Need::of(config, &outcome, &it.kind)).collect();
-    let case = CaseOutcome {
+    let mut case = CaseOutcome {
         seed: config.seed,
         failure,
         plan,
         needs,
+        shrink_starts: Vec::new(),
         undecided_case,
         exposure: Exposure::of(config, &outcome, &judgement),
-        is_inexact: outcome.extended.virtual_time && !outcome.extended.is_exact,
+        is_inexact: !config.virtual_time || outcome.extended.virtual_time && !outcome.extended.is_exact,
         operations: outcome.history.invocation_count(),
         succeeded: outcome.history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok).count(),
         staleness_ms: measured.and_then(|results| results.workload.stable_latencies()?.at(1.0)),
         messages: measured.and_then(|results| results.net.as_ref()?.servers_per_op()),
-        assertions: outcome.extended.assertions,
+        assertions: outcome.extended.assertions.clone(),
     };
+    if let Some(failed) = case.failure.as_ref().filter(|_| !config.virtual_time) {
+        let test = FinishedTest::new(config, outcome);
+        let start = |it: &KindFinding| ShrinkStart::of(&test, &judgement, Some(&it.kind));
+        case.shrink_starts = failed.findings().iter().map(start).collect();
+    }
     Some((verdict, case))
 }
 
@@ -186,7 +196,28 @@ pub(super) fn shrink_kind(
     }
     let (index, test, shrunk) = results.into_iter().min_by_key(|(.., shrunk)| size(shrunk))?;
     COMMAND.replace(tests[index].1.command(test.config));
-    let regression = regression::make(&test, &shrunk.minimal.config, Some(kind), MAX_RUNS, is_canceled);
+    let regression = regression::make((test.config, test.outcome.work), &shrunk, Some(kind), MAX_RUNS, is_canceled);
+    Some((index, (shrunk, regression)))
+}
+
+/// Like [`shrink_kind`], for tests in real time. It tries a further test only if no guess has reproduced the failure.
+pub(super) fn shrink_in_real_time(
+    starts: impl Iterator<Item = Option<ShrinkStart>>,
+    kind: &FailureKind,
+    is_canceled: &IsCanceled<'_>,
+) -> Option<(usize, (Shrunk, Regression))> {
+    let settings = Settings {
+        limits: Limits::for_cause(MAX_RUNS, MAX_GUESSES, 0),
+        kind: Some(kind),
+        min_nodes: 1,
+        narrows_partitions: false,
+        is_canceled,
+        before_run: &|_| {},
+        after_run: &|_| {},
+    };
+    let mut starts = starts.enumerate().filter_map(|(index, start)| Some((index, start?))).take(MAX_REAL_TIME_SEARCHES);
+    let (index, shrunk) = starts.find_map(|(index, start)| Some((index, start.shrink(settings)?)))?;
+    let regression = regression::make((&shrunk.minimal.config, 0), &shrunk, Some(kind), MAX_RUNS, is_canceled);
     Some((index, (shrunk, regression)))
 }
 

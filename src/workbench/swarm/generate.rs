@@ -105,6 +105,10 @@ impl Swarm {
         } else if generator == SwarmGenerator::Aimed {
             self.aim(&mut config);
         }
+        if self.is_real {
+            config.nemesis.retain(|fault| !fault.is_virtual());
+            config = TestConfig { processors: 1, ..config.in_real_time() };
+        }
         self.apply_overrides(&mut config);
         TestConfig { limits: self.challenge.and_then(|it| it.limits_for(&config)), ..config }
     }
@@ -157,6 +161,7 @@ impl Swarm {
     /// each cluster size.
     pub fn problems(&self) -> Vec<ConfigProblem> {
         let rules = self.rules();
+        let is_drawn = |fault: &Fault| !(self.is_real && fault.is_virtual());
         let sizes = (2..=rules.max_nodes).chain(rules.large_clusters.then_some(LARGE_CLUSTER));
         let problems = sizes.map(|size| self.cluster_size(size)).map(|nodes| {
             let mut config = TestConfig {
@@ -164,7 +169,7 @@ impl Swarm {
                 concurrency: rules.threads * nodes,
                 rate: MAX_RATE,
                 time_limit: self.main_phase(*SECONDS.end()),
-                nemesis: self.faults.clone().unwrap_or_else(|| rules.faults.to_vec()),
+                nemesis: self.faults.clone().unwrap_or_else(|| rules.faults.iter().copied().filter(is_drawn).collect()),
                 ..self.config(0)
             };
             self.apply_overrides(&mut config);

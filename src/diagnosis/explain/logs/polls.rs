@@ -55,7 +55,7 @@ pub(super) fn missing<'p, 'a>(polls: &'p [Poll<'a>], offset: i64, sent_ns: i64) 
 pub(super) fn by_log<'a>(evidence: &Evidence<'a>) -> HashMap<String, Vec<Poll<'a>>> {
     let mut polls: HashMap<_, Vec<_>> = HashMap::new();
     for (begin, end) in evidence.history.pairs().filter(|(it, _)| matches!(&*it.f, "poll" | "txn")) {
-        let Exchange { requests, replies } = evidence.exchange(begin, end);
+        let Exchange { requests, replies, .. } = evidence.exchange(begin, end);
         let Some((request, reply)) = requests.iter().zip(replies).find(|(it, _)| it.kind().as_deref() == Some("poll"))
         else {
             continue;

@@ -8,7 +8,10 @@ use std::sync::{Arc, LazyLock};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
+use signal_hook::SigId;
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
+
+const TERMINATING: [i32; 3] = [SIGINT, SIGTERM, SIGHUP];
 
 /// Whether a termination signal has ever arrived.
 static RAISED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
@@ -52,6 +55,8 @@ pub struct SignalHandlers {
     pipe: UnixStream,
     children: UnixStream,
     uncaught: Arc<AtomicBool>,
+    /// The handlers that write to the pipes.
+    writers: Vec<SigId>,
 }
 
 /// A guard that keeps termination signals caught until it is dropped.
@@ -61,20 +66,28 @@ pub struct SignalGuard<'a>(&'a SignalHandlers);
 impl SignalHandlers {
     /// Installs the signal handlers. This needs to be done only once per process.
     pub fn new() -> io::Result<Self> {
+        let handlers = Self::of_one_test()?;
+        for signal in TERMINATING {
+            if !IS_SUPERVISED.load(Ordering::SeqCst) {
+                signal_hook::flag::register_conditional_default(signal, Arc::clone(&handlers.uncaught))?;
+            }
+            record(signal)?;
+        }
+        Ok(handlers)
+    }
+
+    /// Returns further pipes for one of several tests that run at once, because reading a pipe empties it. The caller
+    /// must already [catch](Self::catch) the signals.
+    pub fn of_one_test() -> io::Result<Self> {
         let (pipe, signalled) = UnixStream::pair()?;
         let (children, ended) = UnixStream::pair()?;
         pipe.set_nonblocking(true)?;
         children.set_nonblocking(true)?;
-        let uncaught = Arc::new(AtomicBool::new(true));
-        for signal in [SIGINT, SIGTERM, SIGHUP] {
-            if !IS_SUPERVISED.load(Ordering::SeqCst) {
-                signal_hook::flag::register_conditional_default(signal, Arc::clone(&uncaught))?;
-            }
-            record(signal)?;
-            signal_hook::low_level::pipe::register(signal, signalled.try_clone()?)?;
+        let mut handlers = Self { pipe, children, uncaught: Arc::new(AtomicBool::new(true)), writers: Vec::new() };
+        for (signal, writer) in TERMINATING.map(|signal| (signal, &signalled)).into_iter().chain([(SIGCHLD, &ended)]) {
+            handlers.writers.push(signal_hook::low_level::pipe::register(signal, writer.try_clone()?)?);
         }
-        signal_hook::low_level::pipe::register(SIGCHLD, ended)?;
-        Ok(Self { pipe, children, uncaught })
+        Ok(handlers)
     }
 
     /// Catches termination signals until the returned guard is dropped.
@@ -104,6 +117,14 @@ impl SignalHandlers {
     pub(super) fn take(&self) -> bool {
         let mut bytes = [0; 16];
         matches!((&self.pipe).read(&mut bytes), Ok(1..))
+    }
+}
+
+impl Drop for SignalHandlers {
+    fn drop(&mut self) {
+        for writer in &self.writers {
+            signal_hook::low_level::unregister(*writer);
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use rustix::io::Errno;
 use crate::cluster::Status;
 
 /// The shell that runs scripts without a `#!` line.
-pub(in crate::cluster) const SHELL: &str = "/bin/sh";
+pub(crate) const SHELL: &str = "/bin/sh";
 /// The maximum number of bytes that Linux reads from a script's `#!` line.
 const MAX_SHEBANG_BYTES: u64 = 256;
 

@@ -12,6 +12,8 @@ use crate::config::{MAX_NODES, TestConfig};
 use crate::scenario::format_duration;
 use crate::workload::WorkloadKind;
 
+const WHERE_POSSIBLE: &str = "on, where it is possible";
+
 /// The maximum number of client threads. Each thread uses a client and at least one client ID.
 const MAX_THREADS: usize = 100_000;
 
@@ -41,21 +43,19 @@ pub(super) const OPTIONS: &[TestOption] = &[
     },
     TestOption {
         name: "virtual-time",
-        commands: &[Test, Swarm, Challenges],
-        fixed_in_swarm: Some(true),
+        commands: &[Test, Swarm, Challenges, Regress],
         group: Group::Clock,
         help: "Run on a simulated clock, so that the test never waits and a seed always gives the same run; programs \
                need Linux for this",
         brief: Some("Simulate time: fast and reproducible"),
-        other_defaults: &[(Challenges, "on, where it is possible")],
+        other_defaults: &[(Swarm, WHERE_POSSIBLE), (Challenges, WHERE_POSSIBLE), (Regress, WHERE_POSSIBLE)],
         read: |test, text| set(&mut test.virtual_time, parsed(text)),
         show: |test| one(test.virtual_time),
         ..OPTION
     },
     TestOption {
         name: "real",
-        commands: &[Test, Swarm, Challenges],
-        fixed_in_swarm: Some(false),
+        commands: &[Test, Swarm, Challenges, Regress],
         opposite: Some("virtual-time"),
         group: Group::Clock,
         help: "Run processes in real time; the opposite of --virtual-time",

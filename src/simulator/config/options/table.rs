@@ -4,7 +4,7 @@ use std::path::Path;
 
 use gossip_gloomers_checker::quote::shell_word;
 
-use super::definition::{Command, Printed, TestOption};
+use super::definition::{Command, Group, Printed, TestOption};
 use super::{checks, faults, load, network, programs};
 use crate::config::{ConfigProblem, TestConfig};
 
@@ -44,7 +44,10 @@ impl TestConfig {
     /// Returns the `gloomers regress` command that runs `file` with the programs of this test, quoted for a shell.
     /// The command sets the `known` kinds of failure aside.
     pub fn regress_command<'a>(&self, file: &Path, known: impl IntoIterator<Item = &'a String>) -> String {
-        let programs = self.words(|option| option.commands.contains(&Command::Regress) && option.name != "seed", None);
+        let is_own =
+            |it: &TestOption| it.commands.contains(&Command::Regress) && it.group != Group::Clock && it.name != "seed";
+        let mut programs = self.words(is_own, None);
+        programs.splice(..0, (!self.virtual_time).then(|| "--real".to_owned()));
         let known = known.into_iter().flat_map(|kind| ["--known".to_owned(), kind.clone()]).collect();
         command_line("regress", &[known, vec![file.display().to_string()], programs].concat())
     }

@@ -18,6 +18,8 @@ struct Worker {
     client: Option<usize>,
     /// Whether the client must be replaced before the next operation.
     needs_new_client: bool,
+    /// The index of the current operation's invocation, unless the history is closed.
+    operation: Option<u64>,
     /// The current operation, the expected reply, and the time at which the request was sent.
     pending: Option<(Invocation, Schema, Duration)>,
 }
@@ -48,7 +50,10 @@ impl BuiltInClients {
                 let worker = &mut self.workers[thread];
                 worker.pending = Some((invocation, request.reply, testbed.elapsed()));
                 let client = worker.client.expect("a client is opened before an operation is invoked");
-                testbed.router.send_request(client, &request);
+                let message = testbed.router.send_request(client, &request);
+                if let Some(operation) = worker.operation {
+                    testbed.router.network.attribute(message, operation);
+                }
                 return None;
             }
             ClientAction::Complete(value) => (OpKind::Ok, value),
@@ -96,6 +101,8 @@ impl Client for BuiltInClients {
         }
         let process = Process::Client(worker.process);
         testbed.record(op(OpKind::Invoke, process, invocation.f, invocation.value.clone(), invocation.marks.clone()));
+        worker.operation =
+            testbed.recorder.history.ops().last().filter(|_| !testbed.recorder.closed).map(|op| op.index);
         let action = self.protocol.begin(thread, &invocation);
         self.perform(testbed, thread, invocation, action)
     }

@@ -6,7 +6,9 @@ use gossip_gloomers_diagnosis::limits::MAX_RUNS;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::can_trace;
 use gossip_gloomers_simulator::config::options::BareNumber;
+use gossip_gloomers_simulator::config::options::Overrides;
 use gossip_gloomers_simulator::nemesis::Fault;
+use gossip_gloomers_simulator::runner::virtual_time_obstacle;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 
@@ -15,6 +17,7 @@ use super::arguments::TestArguments;
 use super::challenge::WithChallenge;
 use super::error::Rejection;
 use super::reader::OptionReader;
+use crate::cli::output::warn;
 use crate::report::options::ReportOptions;
 
 /// Converts arguments to options, or returns all errors.
@@ -106,6 +109,16 @@ pub(in crate::cli) fn clock_note(config: &TestConfig) -> Option<String> {
     let note =
         "without --durable, a built-in node that restarts after its clock was set back may be ignored by its peers";
     (is_unsupported && has(Fault::Kill) && has(Fault::ClockBack)).then(|| note.to_owned())
+}
+
+/// Returns whether tests run in real time: on request, or with a note if the user's programs cannot run in virtual time
+/// here and the user has not chosen a clock.
+pub(in crate::cli) fn is_real_time(given: &Overrides, has_programs: bool) -> bool {
+    let is_server = matches!(given.test.subject, NodeSource::Server(_));
+    if given.has("virtual-time") || given.has("real") || !has_programs || is_server {
+        return !given.test.virtual_time;
+    }
+    virtual_time_obstacle().inspect(|why| warn(format_args!("Running in real time: {why}"))).is_some()
 }
 
 /// Returns an error if this machine cannot run the programs in virtual time, if the built-in node rejects its

@@ -57,9 +57,7 @@ pub(super) fn add(path: &Path, swarm: &Swarm, report: &SwarmReport) -> io::Resul
     let replays = new.iter().filter(|(_, test)| test.repetitions == 1).count();
     if replays > 0 {
         let (failures, path) = (counted(replays, "failure"), path.display());
-        warn(format_args!(
-            "For {failures}, {path} got only a replay of this build, which may miss the bug after an edit."
-        ));
+        warn(format_args!("For {failures}, {path} got only a single run, which may miss the bug after an edit."));
     }
     Ok(())
 }

@@ -64,7 +64,8 @@ pub(super) fn find_cause(
         Some(run_minimal_test(config, &options.report, store).or_else(unexplained)?)
     };
     let _activity = Activity::begin("trying the plan with other seeds");
-    let regression = regression::make(test, config, None, options.experiments, &interrupts::is_raised);
+    let regression =
+        regression::make((test.config, test.outcome.work), &shrunk, None, options.experiments, &interrupts::is_raised);
     Some(FoundCause { shrunk, regression, doubled_runs: limits.doubled_runs(), minimal })
 }
 

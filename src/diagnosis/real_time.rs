@@ -1,0 +1,151 @@
+//! Shares the machine among the tests that run in real time. Such a test mostly waits, so many can run at once.
+
+use std::collections::BTreeSet;
+use std::sync::{Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
+
+use gossip_gloomers_simulator::cluster::processes::raise_descriptor_limit;
+use gossip_gloomers_simulator::judge::{Check, FailureKind, KindSource};
+use gossip_gloomers_simulator::runner::Outcome;
+
+use crate::workers::default_threads;
+
+/// The number of processes that may run for each core, and in all. The second limit keeps them within a laptop's memory.
+const PROCESSES_PER_CORE: usize = 40;
+const MAX_PROCESSES: usize = 160;
+
+/// The number of descriptors that a process needs, with its share of those of its test.
+const DESCRIPTORS_PER_PROCESS: u64 = 16;
+
+/// The size of a usual cluster.
+const USUAL_PROCESSES: usize = 5;
+
+/// A run is disturbed if the workbench was this late with 1% of its deliveries, or with any, in milliseconds.
+const MAX_P99_LATENESS: f64 = 25.0;
+const MAX_LATENESS: f64 = 250.0;
+
+/// The checks that a node can fail merely because it gets too little CPU time, which the workbench cannot measure.
+const OF_SPEED: [Check; 7] =
+    [Check::Progress, Check::Majority, Check::Availability, Check::Stats, Check::Evidence, Check::Muted, Check::Limits];
+
+static MAX_CAPACITY: LazyLock<usize> = LazyLock::new(|| {
+    let by_descriptors = usize::try_from(raise_descriptor_limit() / DESCRIPTORS_PER_PROCESS).unwrap_or(usize::MAX);
+    (PROCESSES_PER_CORE * default_threads()).min(MAX_PROCESSES).min(by_descriptors)
+});
+static LOAD: LazyLock<Mutex<Load>> = LazyLock::new(|| Mutex::new(Load { capacity: *MAX_CAPACITY, ..Load::default() }));
+static CHANGED: Condvar = Condvar::new();
+
+/// Returns the number of threads that can keep the machine busy with tests in real time.
+pub fn default_jobs() -> usize {
+    (*MAX_CAPACITY / USUAL_PROCESSES).max(1)
+}
+
+#[derive(Debug, Default)]
+struct Load {
+    /// The number of processes that may run. It shrinks with each late run, and grows back with each other one.
+    capacity: usize,
+    processes: usize,
+    /// The number of tests whose programs are starting, which takes a core for each.
+    starting: usize,
+    /// The number of tests that run alone or wait to. No other test starts meanwhile.
+    alone: usize,
+    /// The kinds of failure that a run has shown although the load cannot have caused them.
+    confirmed: BTreeSet<FailureKind>,
+}
+
+impl Load {
+    const fn admits(&self, processes: usize, cores: usize) -> bool {
+        self.alone == 0 && self.starting < cores && (self.processes == 0 || self.processes + processes <= self.capacity)
+    }
+}
+
+fn load() -> MutexGuard<'static, Load> {
+    LOAD.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The right to run one test.
+#[derive(Debug)]
+pub(crate) struct Turn {
+    processes: usize,
+    is_starting: bool,
+    is_alone: bool,
+}
+
+impl Turn {
+    /// Waits until the machine can carry this many further processes.
+    pub(crate) fn shared(processes: usize) -> Self {
+        let cores = default_threads();
+        let load = CHANGED.wait_while(load(), |load| !load.admits(processes, cores));
+        Self::begin(&mut load.unwrap_or_else(PoisonError::into_inner), processes, false)
+    }
+
+    /// Waits until no other test runs. Returns `None` if another run has confirmed all of the `kinds` meanwhile.
+    pub(crate) fn alone(processes: usize, kinds: &BTreeSet<FailureKind>) -> Option<Self> {
+        let mut load = load();
+        load.alone += 1;
+        let must_wait = |load: &mut Load| load.processes > 0 && !kinds.is_subset(&load.confirmed);
+        let mut load = CHANGED.wait_while(load, must_wait).unwrap_or_else(PoisonError::into_inner);
+        if kinds.is_subset(&load.confirmed) {
+            load.alone -= 1;
+            CHANGED.notify_all();
+            return None;
+        }
+        Some(Self::begin(&mut load, processes, true))
+    }
+
+    const fn begin(load: &mut Load, processes: usize, is_alone: bool) -> Self {
+        load.processes += processes;
+        load.starting += 1;
+        Self { processes, is_starting: true, is_alone }
+    }
+
+    /// Lets the next test start its programs.
+    pub(crate) fn on_started(&mut self) {
+        if std::mem::take(&mut self.is_starting) {
+            load().starting -= 1;
+            CHANGED.notify_all();
+        }
+    }
+
+    /// Ends the turn of a run that has these `kinds` of failure. Returns whether the load may have caused one of them.
+    pub(crate) fn finish(self, outcome: &Outcome, kinds: &BTreeSet<FailureKind>) -> bool {
+        let [_, p99, max] = outcome.extended.lateness.in_ms();
+        let (is_late, mut load) = (p99 > MAX_P99_LATENESS || max > MAX_LATENESS, load());
+        load.capacity =
+            if is_late { load.capacity * 3 / 4 } else { (load.capacity + self.processes).min(*MAX_CAPACITY) };
+        let is_doubtful = |kind: &FailureKind| is_late || kind.is_of(&OF_SPEED) || kind.source() == KindSource::Start;
+        load.confirmed.extend(kinds.iter().filter(|kind| self.is_alone || !is_doubtful(kind)).cloned());
+        !kinds.is_subset(&load.confirmed)
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.on_started();
+        let mut load = load();
+        load.processes -= self.processes;
+        load.alone -= usize::from(self.is_alone);
+        CHANGED.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_test_starts_only_if_the_machine_has_room_and_no_other_must_run_alone() {
+        let load = |processes, starting, alone| Load { capacity: 20, processes, starting, alone, ..Load::default() };
+        assert!(load(15, 1, 0).admits(5, 2) && load(0, 0, 0).admits(25, 2));
+        assert!(!load(16, 0, 0).admits(5, 2) && !load(10, 2, 0).admits(5, 2) && !load(0, 0, 1).admits(5, 2));
+    }
+
+    #[test]
+    fn a_stall_counts_only_once_it_has_been_seen_alone_but_an_anomaly_counts_at_once() {
+        let kinds = |check| BTreeSet::from([FailureKind::of(check, "in this test")]);
+        let (outcome, stall) = (&Outcome::default(), &kinds(Check::Progress));
+        assert!(!Turn::shared(1).finish(outcome, &kinds(Check::Workload)));
+        assert!(Turn::shared(1).finish(outcome, stall));
+        assert!(!Turn::alone(1, stall).expect("nothing has confirmed the stall").finish(outcome, stall));
+        assert!(!Turn::shared(1).finish(outcome, stall) && Turn::alone(1, stall).is_none());
+    }
+}
