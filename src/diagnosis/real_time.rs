@@ -10,7 +10,7 @@ use gossip_gloomers_simulator::runner::Outcome;
 use crate::workers::default_threads;
 
 /// The number of processes that may run for each core, and in all. The second limit keeps them within a laptop's memory.
-const PROCESSES_PER_CORE: usize = 40;
+const PROCESSES_PER_CORE: usize = 45;
 const MAX_PROCESSES: usize = 160;
 
 /// The number of descriptors that a process needs, with its share of those of its test.

@@ -25,6 +25,8 @@ struct Bug {
     kind: &'static str,
     /// Words that a report on the bug contains.
     finding: &'static str,
+    /// The hints that are true of the bug. A report has no others.
+    hints: &'static [&'static str],
     /// The edits that keep the bug, besides those of [`COMMON_EDITS`]. The first one is run before each merge.
     edits: &'static [&'static str],
     /// The variants in which a saved test cannot reach the bug, besides `dead`.
@@ -41,6 +43,7 @@ const BUGS: [Bug; 8] = [
         challenge: Some("3c"),
         kind: "workload:lost",
         finding: "value",
+        hints: &["dropped message not retried", "value not forwarded"],
         edits: &["timer", "forwards", "forwards leader"],
         untestable: &[],
     },
@@ -50,6 +53,7 @@ const BUGS: [Bug; 8] = [
         challenge: Some("3b"),
         kind: "workload:lost",
         finding: "value",
+        hints: &["value not forwarded"],
         edits: &["forwards", "timer"],
         untestable: &[],
     },
@@ -59,6 +63,7 @@ const BUGS: [Bug; 8] = [
         challenge: None,
         kind: "flood",
         finding: "flood",
+        hints: &[],
         edits: &["random", "forwards"],
         untestable: &[],
     },
@@ -68,6 +73,7 @@ const BUGS: [Bug; 8] = [
         challenge: None,
         kind: "workload:G-single",
         finding: "G-single",
+        hints: &["nodes never communicate"],
         edits: &["leader", "forwards", "forwards leader"],
         untestable: &["aborts"],
     },
@@ -77,6 +83,7 @@ const BUGS: [Bug; 8] = [
         challenge: None,
         kind: "workload:duplicated",
         finding: "more than once",
+        hints: &["unread value overwritten"],
         edits: &["slow"],
         untestable: &[],
     },
@@ -86,6 +93,7 @@ const BUGS: [Bug; 8] = [
         challenge: Some("1"),
         kind: "progress:",
         finding: "stopped",
+        hints: &[],
         edits: &["second"],
         untestable: &[],
     },
@@ -95,6 +103,7 @@ const BUGS: [Bug; 8] = [
         challenge: Some("1"),
         kind: "crashed:AssertionError@node.py:echo",
         finding: "AssertionError",
+        hints: &[],
         edits: &["moved random"],
         untestable: &[],
     },
@@ -104,6 +113,7 @@ const BUGS: [Bug; 8] = [
         challenge: None,
         kind: "facts:monotonic-served",
         finding: "served",
+        hints: &[],
         edits: &["second"],
         untestable: &["silent"],
     },
@@ -191,6 +201,8 @@ impl Checkout {
     fn assert_bug_is_found(&self, edit: &str) {
         for (status, text, kinds) in self.fresh_runs(edit) {
             let is_same = kinds.map_or_else(|| mentions(&text, self.bug.finding), |kinds| kinds.contains(&self.kind));
+            let mut hints = text.lines().filter_map(|line| line.trim().strip_prefix("hint:")?.split(':').next());
+            assert!(hints.all(|hint| self.bug.hints.contains(&hint.trim())), "{text}");
             // `test` exits with 255 after a crash.
             assert!(matches!(status, 1 | 255) && is_same && !text.contains("Everything looks good"), "{text}");
         }

@@ -305,7 +305,7 @@ fn try_program(swarm: &Swarm, handlers: &SignalHandlers) -> Result<(), StartErro
 fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
     let SwarmPlan { swarm, ends, .. } = plan;
     let seeds = swarm.test_count();
-    let progress = SwarmProgress::new(seeds, swarm.known.clone(), plan.quiet);
+    let progress = SwarmProgress::new(swarm, plan.quiet);
     let is_late = |budget: Option<Duration>| budget.is_some_and(|budget| progress.elapsed() >= budget);
     let ends = |phase| match phase {
         SwarmPhase::Tests => ends.at_failure && progress.has_new_failures() || is_late(ends.budget),

@@ -18,7 +18,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::slow::SlowSeeds;
 use crate::cli::supervisor::progress_delay;
-use crate::swarm::{FailedCase, SwarmEvent};
+use crate::swarm::{FailedCase, Swarm, SwarmEvent};
 
 /// The bounds on the interval between status lines. The interval grows with the elapsed time, to keep logs short.
 const MIN_LINE_INTERVAL: Duration = Duration::from_secs(5);
@@ -54,13 +54,16 @@ enum ProgressMode {
 }
 
 impl SwarmProgress {
-    pub(super) fn new(seeds: Option<u64>, known: KnownKinds, quiet: bool) -> Self {
+    pub(super) fn new(swarm: &Swarm, quiet: bool) -> Self {
+        let (seeds, known) = (swarm.test_count(), swarm.known.clone());
+        // In real time, a usual test takes up to a minute.
+        let delay = progress_delay() * if swarm.is_real { 12 } else { 1 };
         let display = match quiet {
             true => ProgressMode::Hidden,
             false if io::stderr().is_terminal() && io::stdout().is_terminal() => ProgressMode::Bar(bar(seeds)),
             false => ProgressMode::Lines,
         };
-        let counts = Mutex::new(SwarmCounts { slow: SlowSeeds::new(progress_delay()), ..SwarmCounts::default() });
+        let counts = Mutex::new(SwarmCounts { slow: SlowSeeds::new(delay), ..SwarmCounts::default() });
         Self { display, seeds, known, counts, started_at: Instant::now() }
     }
 
