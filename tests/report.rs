@@ -7,6 +7,7 @@ mod large;
 mod page;
 mod runs;
 mod stderr;
+mod steps;
 mod svg;
 
 use std::io::Write as _;

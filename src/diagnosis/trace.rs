@@ -15,7 +15,7 @@ mod short;
 
 use std::ops::RangeInclusive;
 
-pub use marks::{Citation, TraceSubject};
+pub use marks::{Citation, OpMessages, TraceSubject};
 pub use rows::{INDENT, SendPlaces};
 pub use short::{MARK, ShortTrace};
 

@@ -28,7 +28,10 @@ pub mod store;
 pub mod stored_test;
 pub mod summary;
 
+use std::collections::BTreeMap;
+
 use gossip_gloomers_diagnosis::findings::Findings;
+use gossip_gloomers_diagnosis::trace::OpMessages;
 use gossip_gloomers_simulator::judge::{Assessment, Results};
 use gossip_gloomers_simulator::runner::{Outcome, TestConfig};
 
@@ -45,6 +48,8 @@ pub struct Run<'a> {
     pub remarks: &'a [String],
     /// The explanations of the failure, if any.
     pub findings: &'a Findings,
+    /// The messages of a plan's operations, by the index of the invocation.
+    pub op_messages: &'a BTreeMap<u64, OpMessages>,
 }
 
 impl<'a> Run<'a> {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use gossip_gloomers_simulator::cluster::facts::{FactReport, fingerprint};
+use serde::Serialize;
 
 use super::event::{Event, EventKind};
 use crate::evidence::Evidence;
@@ -37,6 +38,27 @@ pub struct TraceSubject {
     pub(crate) focus: Vec<Focus>,
     /// Whether the cited messages are part of a flood.
     pub(crate) is_flood: bool,
+}
+
+/// The messages of one operation, on which a diagram marks its invocation and its completion.
+#[derive(Debug, Serialize)]
+pub struct OpMessages {
+    /// The IDs of the requests and the replies, in the order of sending.
+    all: Vec<u64>,
+    /// The ID of the reply that holds the operation's result.
+    reply: Option<u64>,
+}
+
+impl OpMessages {
+    /// Returns the index of each invocation in the history, with the messages of its operation.
+    pub fn of(evidence: &Evidence<'_>) -> impl Iterator<Item = (u64, Self)> {
+        evidence.history.pairs().map(move |(begin, end)| {
+            let exchange = evidence.exchange(begin, end);
+            let mut all: Vec<_> = exchange.requests.iter().chain(&exchange.replies).map(|record| record.id).collect();
+            all.sort_unstable();
+            (begin.index, Self { all, reply: evidence.reply_of(begin.index).map(|record| record.id) })
+        })
+    }
 }
 
 impl Citation {

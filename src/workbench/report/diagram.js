@@ -1,6 +1,8 @@
 // The space-time diagram (Lamport 1978): a lane for each participant, a line for each message. This is what it shows and
 // how it is drawn; what it is asked to show comes from the other scripts.
 
+// oxlint-disable no-unused-vars -- The page's scripts share one scope, and the others use these names.
+
 /** The heights of the time axis and of the names of phases; lanes begin below. */
 const [TIMES, PHASES, TOP] = [10, 27, 44];
 /** The maximum distance, in pixels, at which the pointer hits a message. */
@@ -99,7 +101,7 @@ const diagram = {
   countInView() {
     const { begin, end } = this.between(this.from, this.to);
     let found = 0;
-    for (let place = begin; place < end; place += 1) found += scale.until[this.chosen[place]] >= this.from;
+    for (let place = begin; place < end; place += 1) found += Number(scale.until[this.chosen[place]] >= this.from);
     return found;
   },
 
@@ -155,7 +157,9 @@ const diagram = {
       context.lineWidth = 3.5;
       drawMessage(context, this.selected, colour("ink"));
     }
-    if (scale.isOrdered) labels.draw(context);
+    const marks = marksInView();
+    if (scale.isOrdered) labels.draw(context, marks);
+    drawMarks(context, marks);
     context.restore();
     find("shown").textContent = `${plural(shown, "message")} in ${span(Math.round(scale.time(this.to) - scale.time(this.from)))}`;
     drawOverview();

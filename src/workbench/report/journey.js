@@ -1,14 +1,21 @@
 // A journey: an explanation, an operation or a value, whose messages are in colour while all others are grey.
 
+// oxlint-disable no-unused-vars -- The page's scripts share one scope, and the others use these names.
+
 /** The operations with either of these indices in the history; -1 if there is none. */
 function operationAt(index) {
   const { begun, ended } = report.operations;
   return begun.findIndex((first, i) => first === index || ended[i] === index);
 }
 
-/** The messages between a client and its node in the time of an operation. */
+/** The indices of the messages with these IDs. */
+const withIds = (ids) => ids.map((id) => messages.byId.get(id)).filter((i) => i !== undefined);
+
+/** The requests and replies of an operation. Without a plan, these are its client's messages in the operation's time. */
 function exchange(operation) {
-  const { process, start_us, took_us } = report.operations;
+  const { begun, process, start_us, took_us } = report.operations;
+  const recorded = report.op_messages[begun[operation]];
+  if (recorded) return withIds(recorded.all);
   const lane = laneOfName.get(`client ${process[operation] % report.clients}`);
   const [from, to] = [start_us[operation], start_us[operation] + took_us[operation] + ROUNDING_US];
   const found = [];
@@ -18,32 +25,23 @@ function exchange(operation) {
   return found;
 }
 
-/** The messages of a step: those that it names, and those of its operation. */
-function messagesOf({ messages: ids = [], op }) {
-  const named = ids.map((id) => messages.byId.get(id)).filter((i) => i !== undefined);
-  const operation = op === undefined ? -1 : operationAt(op);
-  return operation < 0 ? named : [...named, ...exchange(operation)];
+/** The messages that a step names. The ID of an ignored message is ambiguous, and the step about a mute has none. */
+function namedBy({ messages: ids = [], node, to, fate, fact }) {
+  const ignored = () => [...messages.id.keys()].filter((i) => wasIgnored(i) && messages.names[messages.src[i]] === node);
+  if (fact?.type === "unheard") return ignored().slice(0, 1);
+  if (fate !== "ignored") return withIds(ids);
+  return ignored().filter((i) => messages.names[messages.dest[i]] === to && ids.includes(messages.id[i]));
 }
 
-/** The position of a step that has a time. Within one instant, that is where its message touches its node. */
-function positionOf(step) {
-  const { time_us: time, node } = step;
-  if (!scale.isOrdered) return time;
-  const lane = laneOfName.get(node);
-  const named = messagesOf({ messages: step.messages ?? step.sites?.map(({ message }) => message), op: undefined });
-  const own = named.length > 0 ? named : messagesOf(step);
-  // A step with a request and its reply is about the reply, unless it names the invocation.
-  if (!report.operations.begun.includes(step.op)) own.sort((a, b) => b - a);
-  const isNow = (us) => Math.abs(us - time) <= ROUNDING_US;
-  for (const i of own) {
-    if (ends.src[i] === lane && isNow(messages.sent[i])) return scale.sent[i];
-    if (ends.dest[i] === lane && isNow(messages.sent[i] + messages.took[i])) return scale.ended[i];
-  }
-  return scale.lastPosition(time);
+/** The messages of a step: those that it names, and those of its operation. */
+function messagesOf(step) {
+  const operation = step.op === undefined ? -1 : operationAt(step.op);
+  return operation < 0 ? namedBy(step) : [...namedBy(step), ...exchange(operation)];
 }
 
 /** Shows a journey: `steps` and `hints` as explanations have them, and messages that no step names. */
-function showJourney({ title, steps, hints = [], sites = [], missing_sites: missing, listing = [], others = [] }) {
+function showJourney({ title, steps: given, hints = [], sites = [], missing_sites: missing, listing = [], others = [] }) {
+  const steps = numbered(given);
   const found = new Set([...steps.flatMap(messagesOf), ...others]);
   diagram.journey = { messages: found, steps };
   diagram.selected = -1;
@@ -71,21 +69,22 @@ function goToJourney(journey) {
 /** Returns the lines that describe places in the program's source code. */
 const siteLines = (sites = []) => sites.flatMap((site) => site.lines).map((line) => make("code", { class: "site" }, line));
 
-/** A step: its time, and its sentence, which leads to its messages. */
+/** A step: the number of its mark, its time, and its sentence, which leads to its messages. */
 function stepItem(step) {
-  const { time_us: time, sentence } = step;
+  const { time_us: time, sentence, number, place } = step;
   if (time === undefined) return make("li", {}, sentence, ...siteLines(step.sites));
   const go = () => {
     const own = messagesOf(step);
     showTimes([step], own);
-    if (own.length > 0) diagram.select(own[0]);
+    if (own.length > 0) diagram.select(place.message ?? own[0]);
   };
-  return make("li", {}, make("span", { class: "time" }, seconds(time)), linkTo("diagram", sentence, go), ...siteLines(step.sites));
+  const parts = [make("span", { class: "time" }, seconds(time)), linkTo("diagram", sentence, go), ...siteLines(step.sites)];
+  return make("li", number ? { value: number } : {}, ...parts);
 }
 
 /** Shows the time of steps and messages, with some room around them; around an instant more, to see what else was. */
 function showTimes(steps, found) {
-  const positions = steps.filter(({ time_us }) => time_us !== undefined).map(positionOf);
+  const positions = steps.flatMap(({ place }) => place?.position ?? []);
   for (const i of found) positions.push(scale.sent[i], scale.until[i]);
   if (positions.length === 0) return;
   const [from, to] = [positions.reduce((a, b) => Math.min(a, b)), positions.reduce((a, b) => Math.max(a, b))];
@@ -102,9 +101,9 @@ function closeJourney() {
   diagram.filter();
 }
 
-/** Draws the messages of the journey above the grey ones, why they were dropped, and the numbers of the steps. */
+/** Draws the messages of the journey above the grey ones, and why they were dropped. */
 function drawJourney(context) {
-  const { messages: found, steps } = diagram.journey;
+  const found = diagram.journey.messages;
   const isInView = (i) => scale.sent[i] <= diagram.to && scale.until[i] >= diagram.from;
   const drawn = [...found].filter((i) => diagram.isDrawn(i) && isInView(i));
   for (const i of drawn) {
@@ -112,17 +111,6 @@ function drawJourney(context) {
     drawMessage(context, i, seriesColour(messages.rank[messages.kind[i]]));
   }
   if (!scale.isOrdered && diagram.pitch >= 12) drawReasons(context, drawn);
-  const taken = new Map();
-  steps.forEach((step, number) => {
-    const lane = laneOfName.get(step.node);
-    if (step.time_us === undefined || !diagram.row.has(lane)) return;
-    const position = positionOf(step);
-    if (position < diagram.from || position > diagram.to) return;
-    const [x, y] = [diagram.x(position), diagram.y(lane)];
-    const spot = `${lane} ${Math.round(x / 16)}`;
-    taken.set(spot, (taken.get(spot) ?? -1) + 1);
-    stepMark(context, Math.min(x + 17 * taken.get(spot), diagram.width - 9), y, number + 1);
-  });
 }
 
 /** Writes why messages were dropped, once for each place: attempts that were repeated would overlap. */
@@ -147,16 +135,6 @@ function drawReasons(context, drawn) {
   }
 }
 
-function stepMark(context, x, y, number) {
-  context.fillStyle = colour("ink");
-  context.beginPath();
-  context.arc(x, y, 8, 0, 7);
-  context.fill();
-  context.fillStyle = colour("card");
-  context.textAlign = "center";
-  context.fillText(String(number), x, y);
-}
-
 /** An operation as a journey: its request, what became of it, and its completion. */
 function showOperation(operation) {
   const { names, name, outcome, start_us, took_us, begun, ended, process, value } = report.operations;
@@ -165,14 +143,14 @@ function showOperation(operation) {
   const [client, node] = [`client ${thread}`, nodeNames[thread % report.nodes]];
   const [start, took] = [start_us[operation], took_us[operation]];
   const steps = [
-    { time_us: start, node: client,
+    { time_us: start, node: client, op: begun[operation],
       sentence: `Process ${process[operation]} invoked ${names[name[operation]]} (operation ${begun[operation]}).` },
     ...own.map((i) => ({ time_us: messages.sent[i], node: messages.names[messages.src[i]], messages: [messages.id[i]],
       sentence: `${route(i)}: ${messages.types[messages.kind[i]]} (message ${messages.id[i]}), ${fateInWords(i)}.` })),
   ];
   const index = ended[operation];
   if (index !== null) {
-    steps.push({ time_us: start + took, node: client,
+    steps.push({ time_us: start + took, node: client, op: index,
       sentence: `The operation completed as ${OUTCOMES[outcome[operation]]} after ${span(took)} (operation ${index}): ${value[operation]}` });
   } else {
     steps.push({ sentence: "The operation never completed." });

@@ -1,5 +1,7 @@
 // All messages in columns, in the order of sending, and what is known of each.
 
+// oxlint-disable no-unused-vars -- The page's scripts share one scope, and the others use these names.
+
 /** The columns, filled by `loadMessages`; times are in microseconds of the history. A copy of a message is under way for
  `took`. */
 const messages = { count: 0, total: 0, names: [], types: [], fates: [] };
@@ -19,7 +21,7 @@ async function loadMessages() {
     again: new Map(stored.again.map(([i, took, fate]) => [i, { took, fate }])),
     byId: new Map(),
   });
-  for (let i = 0; i < count; i += 1) messages.byId.set(messages.id[i], i);
+  for (let i = 0; i < count; i += 1) if (!wasIgnored(i) || !messages.byId.has(messages.id[i])) messages.byId.set(messages.id[i], i);
   countTypes();
 }
 
@@ -34,6 +36,8 @@ function countTypes() {
 
 const fateName = (fate) => (fate === 0 ? "in flight" : messages.fates[fate - 1]);
 const wasDelivered = (i) => fateName(messages.fate[i]) === "delivered";
+/** An ignored message of a muted node shares its ID with the next message that was really sent. */
+const wasIgnored = (i) => fateName(messages.fate[i]) === "ignored";
 
 const route = (i) => `${messages.names[messages.src[i]]} → ${messages.names[messages.dest[i]]}`;
 

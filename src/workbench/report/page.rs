@@ -8,7 +8,7 @@ mod chunks;
 mod compress;
 mod messages;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io::{self, Write};
 
 use gossip_gloomers_checker::check::set_full;
@@ -16,6 +16,7 @@ use gossip_gloomers_checker::edn::{Value, abridged};
 use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_diagnosis::explain::words::counted;
 use gossip_gloomers_diagnosis::explain::{Explanation, Faults, Outage, OutageKind, PartitionSpan, Topic};
+use gossip_gloomers_diagnosis::trace::OpMessages;
 use gossip_gloomers_simulator::judge::Assessment;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
 use gossip_gloomers_simulator::nemesis::{Fault, FaultSpan, HistoryPoint};
@@ -39,7 +40,7 @@ const MAX_LATENCIES: usize = 20_000;
 
 const TEMPLATE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
-const SCRIPTS: [&str; 26] = [
+const SCRIPTS: [&str; 27] = [
     include_str!("runs.js"),
     include_str!("basics.js"),
     include_str!("unpack.js"),
@@ -60,6 +61,7 @@ const SCRIPTS: [&str; 26] = [
     include_str!("details.js"),
     include_str!("overview.js"),
     include_str!("navigate.js"),
+    include_str!("marks.js"),
     include_str!("journey.js"),
     include_str!("search.js"),
     include_str!("timeline.js"),
@@ -97,6 +99,7 @@ struct Page<'a> {
     /// The number of concurrent clients. A client's successive process IDs differ by this amount.
     clients: usize,
     operations: OperationColumns<'a>,
+    op_messages: &'a BTreeMap<u64, OpMessages>,
     quantiles: Quantiles,
     rates: Windows<Vec<[f64; OUTCOMES.len()]>>,
     faults: Vec<(&'static str, String, i64, i64)>,
@@ -207,7 +210,7 @@ pub(super) fn write(
     minimal: Option<&str>,
     mut file: impl Write,
 ) -> io::Result<()> {
-    let Run { outcome, assessment, config, remarks, findings } = *run;
+    let Run { outcome, assessment, config, remarks, findings, op_messages } = *run;
     let operations = Operations::of(&outcome.history);
     let lanes = lanes(run);
     let faults_by_node = Faults::of(&outcome.history);
@@ -237,6 +240,7 @@ pub(super) fn write(
         clients: config.concurrency,
         nodes: config.nodes.len(),
         operations: drawn(&operations),
+        op_messages,
         quantiles: Quantiles { levels: QUANTILES, windows: operations.quantiles() },
         rates: operations.rates(),
         faults: faults_by_node.spans.injections().map(band).collect(),

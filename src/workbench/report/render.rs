@@ -60,12 +60,19 @@ impl RunReport<'_> {
     /// Writes the results and the HTML report to the run's folder.
     pub fn write_files(&self, store: &mut RunFolder) {
         let _activity = Activity::begin("writing the report");
-        let Self { outcome, config, findings, .. } = self;
+        let Self { outcome, config, findings, op_messages, .. } = self;
         let assessment = self.judgement.assessment();
         if assessment.is_some() {
             store.write_results(&self.edn);
         }
-        store.write_html_report(&Run { outcome, assessment, config, remarks: &self.html_remarks(), findings });
+        store.write_html_report(&Run {
+            outcome,
+            assessment,
+            config,
+            remarks: &self.html_remarks(),
+            findings,
+            op_messages,
+        });
     }
 
     /// Writes the JSON, `JUnit` and Markdown files that were requested, and replaces the `drafts` in them.

@@ -1,5 +1,7 @@
 //! Assembles the result of a test: the one value that every output format renders.
 
+use std::collections::BTreeMap;
+
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::quote::one_line;
@@ -8,6 +10,7 @@ use gossip_gloomers_diagnosis::explain::{ReportLine, summarize_crashes};
 use gossip_gloomers_diagnosis::findings::Findings;
 use gossip_gloomers_diagnosis::regression::Regression;
 use gossip_gloomers_diagnosis::shrink::Shrunk;
+use gossip_gloomers_diagnosis::trace::OpMessages;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::config::options::with_store;
 use gossip_gloomers_simulator::judge::{AssertionsReport, FactsReport, Failure, Judgement};
@@ -15,6 +18,7 @@ use gossip_gloomers_simulator::runner::{ClientFailure, Outcome, TestConfig, clie
 
 use super::cause;
 use super::no_verdict::error_to_edn;
+use super::operations::MAX_DRAWN;
 use super::options::{ReportOptions, RunPath};
 use super::regression::RegressionOffer;
 use super::store::RunFolder;
@@ -54,6 +58,8 @@ pub struct RunReport<'a> {
     pub broken: Option<String>,
     /// All explanations, including the cause.
     pub findings: Findings,
+    /// The messages of each operation, by the index of the invocation. It is empty unless the test has a plan.
+    pub op_messages: BTreeMap<u64, OpMessages>,
     /// The most important explanations, followed by the command that reproduces the failure.
     pub explained: Vec<ReportLine>,
     /// Whether `explained` ends with a command that reproduces the run.
@@ -123,7 +129,9 @@ impl<'a> RunReport<'a> {
             ]);
             explained.extend(offer.iter().flat_map(RegressionOffer::lines));
         }
-        Self { config, outcome, judgement, broken, findings, explained, has_command, edn }
+        let op_messages = config.scenario.plan().map(|_| OpMessages::of(&test.evidence()).take(MAX_DRAWN).collect());
+        let op_messages = op_messages.unwrap_or_default();
+        Self { config, outcome, judgement, broken, findings, op_messages, explained, has_command, edn }
     }
 
     /// Returns the exit status for this test alone.

@@ -1,6 +1,7 @@
 //! Tests the reports of small runs, including runs with hostile text. Browser tests cover how the HTML report looks and
 //! behaves.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Read as _;
 
@@ -214,7 +215,14 @@ fn written(mut network: Network, history: &str, remarks: &[String]) -> impl Fn(&
     let config = &TestOptions::parse(line.split_whitespace().map(OsString::from)).expect("a valid command line").config;
     let (counts, journal) = (network.counts(), network.take_journal(Time::from_millis(2)));
     let outcome = &Outcome { history: history.parse().expect("a history"), counts, journal, ..Outcome::default() };
-    let run = Run { outcome, assessment: None, config, remarks, findings: &Findings::default() };
+    let run = Run {
+        outcome,
+        assessment: None,
+        config,
+        remarks,
+        findings: &Findings::default(),
+        op_messages: &BTreeMap::new(),
+    };
     store.write_html_report(&run);
     assert!(store.write_errors().is_empty(), "{:?}", store.write_errors());
     move |name| {
