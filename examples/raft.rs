@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 /// The pause between the answer to one `append_entries` and the next one.
-const HEARTBEAT: Duration = Duration::from_millis(20);
-/// How long a node waits for a peer. An election timeout is up to twice as long.
+const HEARTBEAT: Duration = Duration::from_millis(50);
+/// How long a node waits for a peer. An election timeout is longer, so that one lost heartbeat starts no election.
 const TIMEOUT: Duration = Duration::from_millis(700);
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -92,7 +92,7 @@ impl Raft {
     }
 
     fn postpone_election(&mut self, now: Time) {
-        self.election_at = now + TIMEOUT.mul_f64(1.0 + self.random.f64());
+        self.election_at = now + TIMEOUT.mul_f64(1.5 + 1.5 * self.random.f64());
     }
 
     fn load(&mut self, record: Record) {

@@ -9,7 +9,7 @@ use gossip_gloomers_simulator::runner::Outcome;
 
 use crate::workers::default_threads;
 
-/// The number of processes that may run for each core, and in all. The second limit keeps them within a laptop's memory.
+/// The number of processes that may run for each core, and in all, so that they fit into a laptop's memory.
 const PROCESSES_PER_CORE: usize = 45;
 const MAX_PROCESSES: usize = 160;
 
@@ -64,13 +64,13 @@ fn load() -> MutexGuard<'static, Load> {
 
 /// The right to run one test.
 #[derive(Debug)]
-pub(crate) struct Turn {
+pub(crate) struct MachineSlot {
     processes: usize,
     is_starting: bool,
     is_alone: bool,
 }
 
-impl Turn {
+impl MachineSlot {
     /// Waits until the machine can carry this many further processes.
     pub(crate) fn shared(processes: usize) -> Self {
         let cores = default_threads();
@@ -106,7 +106,7 @@ impl Turn {
         }
     }
 
-    /// Ends the turn of a run that has these `kinds` of failure. Returns whether the load may have caused one of them.
+    /// Ends the slot of a run that has these `kinds` of failure. Returns whether the load may have caused one of them.
     pub(crate) fn finish(self, outcome: &Outcome, kinds: &BTreeSet<FailureKind>) -> bool {
         let [_, p99, max] = outcome.extended.lateness.in_ms();
         let (is_late, mut load) = (p99 > MAX_P99_LATENESS || max > MAX_LATENESS, load());
@@ -118,7 +118,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for MachineSlot {
     fn drop(&mut self) {
         self.on_started();
         let mut load = load();
@@ -143,9 +143,9 @@ mod tests {
     fn a_stall_counts_only_once_it_has_been_seen_alone_but_an_anomaly_counts_at_once() {
         let kinds = |check| BTreeSet::from([FailureKind::of(check, "in this test")]);
         let (outcome, stall) = (&Outcome::default(), &kinds(Check::Progress));
-        assert!(!Turn::shared(1).finish(outcome, &kinds(Check::Workload)));
-        assert!(Turn::shared(1).finish(outcome, stall));
-        assert!(!Turn::alone(1, stall).expect("nothing has confirmed the stall").finish(outcome, stall));
-        assert!(!Turn::shared(1).finish(outcome, stall) && Turn::alone(1, stall).is_none());
+        assert!(!MachineSlot::shared(1).finish(outcome, &kinds(Check::Workload)));
+        assert!(MachineSlot::shared(1).finish(outcome, stall));
+        assert!(!MachineSlot::alone(1, stall).expect("nothing has confirmed the stall").finish(outcome, stall));
+        assert!(!MachineSlot::shared(1).finish(outcome, stall) && MachineSlot::alone(1, stall).is_none());
     }
 }

@@ -131,7 +131,7 @@ impl ShrinkStart {
         let (operations_before, gains_before) = (search.operations(), search.gains);
         let mut latency_threshold = None;
         if config.virtual_time {
-            search.quiet = noise::quiet_test(&config, min_nodes);
+            search.quiet = noise::quiet_tests(&config, min_nodes);
             latency_threshold = search.shrink().ok().flatten();
             search.profile.print_if_requested();
         } else if !rules.is_statistical {

@@ -17,8 +17,8 @@ use gossip_gloomers_simulator::runner::{
     ConfigProblem, HostResources, Outcome, Phase, TestConfig, TestError, Watch, execute,
 };
 
-use crate::limits::{Cost, EarlyStop, Limits};
-use crate::real_time::Turn;
+use crate::limits::{Cost, EarlyStop, Limits, MAX_RUNS};
+use crate::real_time::MachineSlot;
 use crate::workers::{IsCanceled, parallel_map};
 
 /// The work charged for a test whose nodes could not start: roughly the cost of starting a few Python processes.
@@ -49,8 +49,8 @@ struct Limited<'a> {
     is_canceled: &'a IsCanceled<'a>,
     max_work: Option<u64>,
     ends_at_crash: bool,
-    /// The turn of a test in real time.
-    turn: Option<Turn>,
+    /// The slot of a test in real time.
+    slot: Option<MachineSlot>,
 }
 
 impl Watch for Limited<'_> {
@@ -59,8 +59,8 @@ impl Watch for Limited<'_> {
     }
 
     fn on_phase(&mut self, phase: Phase) {
-        if let Some(turn) = self.turn.as_mut().filter(|_| phase != Phase::Starting) {
-            turn.on_started();
+        if let Some(slot) = self.slot.as_mut().filter(|_| phase != Phase::Starting) {
+            slot.on_started();
         }
         // A crash after the end of the history does not replace the history's findings.
         self.ends_at_crash &= phase != Phase::Observing;
@@ -97,7 +97,7 @@ pub fn run_and_judge_within(
     if !config.virtual_time {
         return run_in_real_time(config, budget, is_canceled);
     }
-    run_limited(config, &mut Limited { is_canceled, max_work, ends_at_crash: false, turn: None }, budget)
+    run_limited(config, &mut Limited { is_canceled, max_work, ends_at_crash: false, slot: None }, budget)
 }
 
 /// Runs a test beside others, and again alone if their load may have caused its failure.
@@ -111,17 +111,17 @@ fn run_in_real_time(
         outcome.extended.no_verdict = Some(format!("this test cannot run in real time: {why}"));
         return Ok(JudgedRun { outcome, judgement: Judgement::of_error(&TestError::InvalidConfig(why)) });
     }
-    let run = |turn| {
-        let mut watch = Limited { is_canceled, max_work: None, ends_at_crash: false, turn: Some(turn) };
+    let run = |slot| {
+        let mut watch = Limited { is_canceled, max_work: None, ends_at_crash: false, slot: Some(slot) };
         let run = if is_canceled() { Err(Unfinished::Canceled) } else { run_limited(config, &mut watch, &budget) }?;
         let kinds = failures_by_kind(&run.outcome, &run.judgement).into_iter().map(|(kind, _)| kind).collect();
-        let is_doubtful = watch.turn.is_some_and(|turn| turn.finish(&run.outcome, &kinds));
+        let is_doubtful = watch.slot.is_some_and(|slot| slot.finish(&run.outcome, &kinds));
         Ok((run, kinds, is_doubtful))
     };
     let processes = config.hosts().len();
-    let (first, kinds, is_doubtful) = run(Turn::shared(processes))?;
-    let Some(turn) = is_doubtful.then(|| Turn::alone(processes, &kinds)).flatten() else { return Ok(first) };
-    let (mut second, repeated, _) = run(turn)?;
+    let (first, kinds, is_doubtful) = run(MachineSlot::shared(processes))?;
+    let Some(slot) = is_doubtful.then(|| MachineSlot::alone(processes, &kinds)).flatten() else { return Ok(first) };
+    let (mut second, repeated, _) = run(slot)?;
     second.outcome.extended.no_verdict = kinds.first().filter(|_| repeated.is_empty()).map(|kind| {
         format!(
             "the run failed ({kind}) beside other tests, whose load may have caused that, and not when it ran alone"
@@ -136,7 +136,7 @@ pub(crate) fn run_until_crash(
     max_work: Option<u64>,
     is_canceled: &IsCanceled<'_>,
 ) -> Result<JudgedRun, Unfinished> {
-    run_limited(config, &mut Limited { is_canceled, max_work, ends_at_crash: true, turn: None }, || SearchBudget::Steps)
+    run_limited(config, &mut Limited { is_canceled, max_work, ends_at_crash: true, slot: None }, || SearchBudget::Steps)
 }
 
 fn run_limited(
@@ -263,8 +263,12 @@ impl<'a, T: Send> Trials<'a, T> {
         Some(kept)
     }
 
-    /// Raises the budget of work, so that the search can go on even if it has used it up.
-    pub const fn add_work(&mut self, work: u64) {
+    /// Raises the limits, so that the search can go on even if it has used up its work. A limit on runs that the user
+    /// has lowered stays.
+    pub const fn extend(&mut self, runs: usize, work: u64) {
+        if self.limits.runs >= MAX_RUNS {
+            self.limits.runs = self.limits.runs.saturating_add(runs);
+        }
         self.limits.budget.work = self.limits.budget.work.saturating_add(work);
         self.early_stop = None;
     }

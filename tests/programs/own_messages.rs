@@ -6,7 +6,7 @@ use super::regressions::run;
 use crate::binary::can_trace_python;
 use crate::prose::mentions;
 
-/// Runs a plan, or a whole test if there are no `steps`, and checks the first finding of its stored run.
+/// Runs a plan, or a whole test if there are no `steps`, and checks the first finding and its marked messages.
 fn assert_finding(bug: &str, options: &str, steps: &[&str], present: &[&str], absent: &[&str]) {
     if !can_trace_python("the messages that a report cites") {
         return;
@@ -19,8 +19,11 @@ fn assert_finding(bug: &str, options: &str, steps: &[&str], present: &[&str], ab
     let test = format!("gloomers test --virtual-time --strict --seed 1 --experiments 0 --jitter none {scenario}");
     let (status, printed) =
         run(folder.path(), &format!("{test} {options} --bin \"$SOURCES/own_messages.py\" -- {bug}"));
-    let finding = printed.split("\n\n").nth(1).expect("a report has paragraphs");
-    assert!(status == 1 && present.iter().all(|words| mentions(finding, words)), "{printed}");
+    let (_, explained) = run(folder.path(), "gloomers explain store/latest");
+    let paragraphs = [&printed, &explained].map(|text| text.split("\n\n").nth(1).expect("a report has paragraphs"));
+    let marked = printed.lines().filter(|line| line.starts_with('>'));
+    let finding = &marked.chain(paragraphs).collect::<Vec<_>>().join("\n");
+    assert!(status == 1 && present.iter().all(|words| mentions(finding, words)), "{printed}{explained}");
     assert!(!absent.iter().any(|words| mentions(finding, words)), "{printed}");
 }
 
@@ -32,7 +35,7 @@ fn write(node: &str, key: u8, value: u8) -> String {
 fn each_of_several_reads_at_one_instant_has_its_own_reply() {
     let steps = [0, 1, 2].map(|key| write("n0", key, key));
     let options = "-w lin-kv --read-back --node-count 1 --concurrency 2n";
-    assert_finding("forgets", options, &steps.each_ref().map(String::as_str), &["`error` (message"], &["`read_ok`"]);
+    assert_finding("forgets", options, &steps.each_ref().map(String::as_str), &["\"code\": 20"], &["read_ok"]);
 }
 
 #[test]
@@ -57,7 +60,7 @@ fn a_low_sum_is_blamed_on_its_dropped_message_and_not_on_a_double_add() {
         "drops",
         "-w g-counter --node-count 2 --latency 100",
         &steps,
-        &["dropped by the partition"],
+        &["DROPPED by the partition"],
         &["hint"],
     );
 }

@@ -15,32 +15,42 @@ const QUIET_NODES: usize = 3;
 const QUIET_LENGTH: Duration = Duration::from_secs(8);
 const QUIET_RATE: f64 = 10.0;
 
-/// The number of seeds with which a quiet test is tried, and their distance from the seed of the failed test.
-const QUIET_SEEDS: u64 = 80;
+/// The number of quiet tests that are tried, and the distance of their seeds from that of the failed test.
+const QUIET_TESTS: usize = 240;
 const SEED_OFFSET: u64 = 1_000;
 
 /// The number of failures of quiet tests from which the smallest is chosen.
-const QUIET_FAILURES: usize = 3;
+const QUIET_FAILURES: usize = 2;
 
-/// The work that such a failure may spend in addition to the budget of the search: about half a minute.
-const EXTRA_WORK: u64 = 30_000_000;
+/// The work that such a failure may spend in addition to the budget of the search: about a minute.
+const EXTRA_WORK: u64 = 70_000_000;
 
 /// The classes of steps in the order in which they are swept, each with the number that is removed at a time.
 const SWEEPS: [(Class, usize); 4] =
     [(Class::Operation, 8), (Class::Operation, 3), (Class::Fault, 1), (Class::Operation, 1)];
 
-/// Returns a short test with the nemesis of `test`, but without its random latency, loss and jitter. The nemesis still
-/// reacts to the elections, which the faults of a plan do not.
-pub(super) fn quiet_test(test: &TestConfig, min_nodes: usize) -> Option<TestConfig> {
-    let count = test.nodes.len().min(QUIET_NODES.max(min_nodes));
-    let mut quiet = TestConfig { nodes: test.nodes[..count].to_vec(), ..test.clone() };
-    if test.guarantees().is_bound_to_node {
-        quiet.concurrency = test.concurrency.div_ceil(test.nodes.len()) * count;
+/// Returns short tests with the nemesis of `test`, but without its random latency, loss and jitter. The nemesis still
+/// reacts to the elections, which the faults of a plan do not. A bug may need repeated or reordered messages, or
+/// the original cluster, so some of the tests keep those.
+pub(super) fn quiet_tests(test: &TestConfig, min_nodes: usize) -> Vec<TestConfig> {
+    if test.nemesis.is_empty() || !test.scenario.is_empty() {
+        return Vec::new();
     }
+    let mut quiet = TestConfig { jitter: Jitter::None, has_instant_logs: false, processors: 1, ..test.clone() };
     (quiet.rate, quiet.time_limit) = (test.rate.min(QUIET_RATE), test.time_limit.min(test.warm_up + QUIET_LENGTH));
-    (quiet.loss, quiet.duplication, quiet.latency.shape, quiet.delivery) = (0.0, 0.0, Shape::Constant, Delivery::Free);
-    (quiet.jitter, quiet.has_instant_logs, quiet.processors, quiet.limits) = (Jitter::None, false, 1, None);
-    (!test.nemesis.is_empty() && test.scenario.is_empty()).then_some(quiet)
+    (quiet.loss, quiet.latency.shape, quiet.delivery, quiet.limits) = (0.0, Shape::Constant, Delivery::Free, None);
+    let count = test.nodes.len().min(QUIET_NODES.max(min_nodes));
+    let mut small = TestConfig { nodes: test.nodes[..count].to_vec(), ..quiet.clone() };
+    if test.guarantees().is_bound_to_node {
+        small.concurrency = test.concurrency.div_ceil(test.nodes.len()) * count;
+    }
+    let mut tests = vec![
+        TestConfig { duplication: 0.0, late: 0.0, ..small.clone() },
+        TestConfig { latency: test.latency, ..small },
+        quiet,
+    ];
+    tests.dedup();
+    tests
 }
 
 impl Search<'_> {
@@ -49,32 +59,48 @@ impl Search<'_> {
         self.operations() > SMALL && Class::Fault.count(&self.best.plan) > 0 && !self.rules.is_flood
     }
 
-    /// Looks for the failure in a quiet test, keeps the smaller plan, and sweeps it.
+    /// Looks for the failure in quiet tests, sweeps the plans, and keeps the smallest.
     pub(super) fn reduce_noise(&mut self) -> Searched {
-        self.trials.add_work(EXTRA_WORK);
+        self.trials.extend(QUIET_TESTS, EXTRA_WORK);
         (self.seeds, self.max_parts) = (1, usize::MAX);
-        let mut smallest = self.best.clone();
-        let result = self.counted("quiet test", |search| {
-            let Some(quiet) = search.quiet.clone() else { return Ok(()) };
-            let with_seed =
-                |offset| TestConfig { seed: quiet.seed.wrapping_add(SEED_OFFSET + offset), ..quiet.clone() };
-            for _ in 0..QUIET_FAILURES {
-                // The seeds that have already been run are skipped.
-                if smallest.operations.len() <= SMALL || !search.restart_from((0..QUIET_SEEDS).map(with_seed))? {
-                    break;
-                }
-                search.alternatives.push((quiet.clone(), search.best.work));
-                let cut = CUTS.iter().try_for_each(|pass| (pass.run)(search).map(drop));
-                if search.best.complexity < smallest.complexity {
-                    smallest = search.best.clone();
-                }
-                cut?;
+        let (noisy, mut smallest) = (self.best.clone(), self.best.clone());
+        let mut improve = |search: &mut Self| {
+            let result = search.cut_and_sweep();
+            if search.best.complexity < smallest.complexity {
+                smallest = search.best.clone();
             }
-            Ok(())
-        });
+            result.map(|()| smallest.operations.len() <= SMALL)
+        };
+        let mut search_all = || {
+            for _ in 0..QUIET_FAILURES {
+                if !self.counted("quiet tests", Self::restart_in_quiet_test)? {
+                    break;
+                } else if improve(self)? {
+                    return Ok(());
+                }
+            }
+            self.best = noisy.clone();
+            improve(self).map(drop)
+        };
+        let result = search_all();
         self.best = smallest;
-        result?;
-        self.alternatives.push((self.best.config.clone(), self.best.work));
+        result
+    }
+
+    /// Makes the next quiet test that has the finding the best one. The tests that have been run before are skipped.
+    fn restart_in_quiet_test(&mut self) -> Searched<bool> {
+        let forms = self.quiet.clone();
+        let with_seed =
+            |(test, offset): (&TestConfig, u64)| TestConfig { seed: test.seed.wrapping_add(offset), ..test.clone() };
+        let tests = forms.iter().cycle().zip(SEED_OFFSET..).take(QUIET_TESTS).map(with_seed);
+        let is_found = self.restart_from(tests.clone())?;
+        let found = tests.filter(|test| is_found && test.seed == self.best.config.seed);
+        self.alternatives.extend(found.map(|test| (test, self.best.work)));
+        Ok(is_found)
+    }
+
+    fn cut_and_sweep(&mut self) -> Searched {
+        self.run_passes(CUTS)?;
         self.counted("sweep", |search| SWEEPS.into_iter().try_for_each(|(class, size)| search.sweep(class, size)))
     }
 

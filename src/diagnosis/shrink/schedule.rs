@@ -52,7 +52,7 @@ impl Search<'_> {
     }
 
     /// Runs each pass that applies. Returns whether any gained something.
-    fn run_passes(&mut self, passes: &[ShrinkPass]) -> Searched<bool> {
+    pub(super) fn run_passes(&mut self, passes: &[ShrinkPass]) -> Searched<bool> {
         let before = self.gains;
         for pass in passes {
             if (pass.applies)(self) {

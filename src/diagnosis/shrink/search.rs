@@ -53,8 +53,8 @@ pub(super) struct Search<'a> {
     pub(super) max_parts: usize,
     /// The number of operations that the plan had at the last attempt to pin its order.
     pub(super) operations_at_pinning: Option<usize>,
-    /// The [quiet form](super::noise::quiet_test) of the failed test, if it has one.
-    pub(super) quiet: Option<TestConfig>,
+    /// The [quiet forms](super::noise::quiet_tests) of the failed test.
+    pub(super) quiet: Vec<TestConfig>,
     /// See [`Shrunk::alternatives`](super::Shrunk::alternatives).
     pub(super) alternatives: Vec<(TestConfig, u64)>,
     pub(super) profile: ShrinkProfile,

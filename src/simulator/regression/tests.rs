@@ -84,7 +84,8 @@ fn a_file_with_a_mistake_is_refused_with_the_reason() {
 fn options_that_a_corpus_entry_omits_have_the_defaults_of_its_printed_command() {
     let line = r#"echo 1 {"options":{"node-count":["3"],"concurrency":[]},"plan":"[plan]"}"#;
     let entry = corpus::parse("seeds".as_ref(), line).expect("a corpus").remove(0).test.expect("a test");
-    let RegressionTest { config, repetitions, .. } = entry.bind(&programs()).expect("a valid test");
+    let RegressionTest { config, repetitions, .. } =
+        entry.bind(&TestConfig { virtual_time: true, ..programs() }).expect("a valid test");
     assert_eq!((config.concurrency, config.jitter.name(), repetitions), (3, "quiet", 1));
 }
 

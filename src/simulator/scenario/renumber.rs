@@ -3,7 +3,7 @@
 use super::{Scenario, ScenarioAction, ScenarioStep};
 
 impl ScenarioAction {
-    /// Returns the action for a cluster of `count` nodes, in which `index` gives the new index of each node and service.
+    /// Returns the action for a cluster of `count` nodes, where `index` renumbers the nodes and the services.
     /// Another node inherits the operations of a node without an index, and a fault without a victim is `None`.
     pub fn renumbered(&self, count: usize, index: &dyn Fn(usize) -> Option<usize>) -> Option<Self> {
         let mut action = self.clone();

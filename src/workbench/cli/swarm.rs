@@ -508,7 +508,7 @@ mod tests {
             "-w echo --jobs none",
             "-w echo --time-limit 0",
             "-w echo --test-count 0",
-            "-w echo --real",
+            "-w echo --real --nemesis skew",
             "-w echo --strict=false",
             "-w echo --processors 0",
             "-w g-set --nemesis disk-full --durable=false",

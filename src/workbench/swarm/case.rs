@@ -46,7 +46,7 @@ pub struct CaseOutcome {
     pub seed: u64,
     /// The failure, if any.
     pub failure: Option<FailedCase>,
-    /// The plan that replays the test, if it failed. If it missed a requirement of a challenge, this is the test itself.
+    /// The plan that replays the test, if it failed. For a missed challenge, it is the test itself.
     pub plan: Option<Box<TestConfig>>,
     /// The needs of a regression test for each of the failure's kinds, in their order.
     pub needs: Vec<Vec<Need>>,

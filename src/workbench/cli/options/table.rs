@@ -100,7 +100,8 @@ fn argument(option: &TestOption, command: Command) -> Arg {
         .overrides_with_all(option.opposite)
         .hide(command == Command::Swarm && option.fixed_in_swarm.is_some())
         .help_heading(option.group.heading());
-    match option.brief {
+    // Only `test` is in real time by default, so the short help of the other commands has no room for the clock.
+    match option.brief.filter(|_| command == Command::Test || option.name != "virtual-time") {
         Some(brief) => argument.help(with_default(brief, option.brief_default_in(command))).long_help(help),
         None => argument.help(help),
     }

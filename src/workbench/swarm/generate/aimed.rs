@@ -67,6 +67,10 @@ impl Swarm {
             config.latency.shape = Shape::Constant;
         }
         config.delivery = if rng.random_ratio(1, 4) { Delivery::Held } else { Delivery::Free };
+        // Jitter keeps a link in order, so a fast network needs some random latency in order to reorder a burst.
+        if config.has_programs() && config.delivery == Delivery::Free && config.latency.mean_ms <= 1 {
+            config.latency = Latency { mean_ms: 1, shape: Shape::Exponential };
+        }
         config.nemesis_interval = Duration::from_millis(one_of(&INTERVALS_MS, rng));
         let min_fifths = if self.faults.is_some() { 3 } else { 0 };
         let is_drawn = |fault: &Fault, rng: &mut ChaCha8Rng| {
