@@ -6,7 +6,7 @@ These arguments are edits that keep the bug:
   random    puts a random ID into each message between nodes, and into the text of a crash
   timer     sends to other nodes only once per second
   leader    makes the last node the leader, and not the first
-  slow      refuses all requests for the first 1.5 s
+  slow      serves nothing for the first 1.5 s: it delays an echo, and refuses any other request
   forwards  lets the leader handle the writes of all nodes
   second    adds a second bug, which violates the fact `second`
 
@@ -104,6 +104,8 @@ def generate(body, ok):
 
 def echo(body, ok):
     global served
+    if "slow" in EDITS:
+        time.sleep(max(0, started + 1.5 - time.monotonic()))
     served += 1
     is_wrong = served >= 3 and not FIXED
     assert not (BUG == "crash" and is_wrong), random_id()
@@ -133,7 +135,7 @@ def handle(src, body):
         ok()
     elif "aborts" in EDITS:
         ok(type="error", code=30)
-    elif "slow" in EDITS and src not in peers and time.monotonic() < started + 1.5:
+    elif "slow" in EDITS and body["type"] != "echo" and src not in peers and time.monotonic() < started + 1.5:
         ok(type="error", code=11)
     elif "dead" not in EDITS:
         {"txn": transact, "generate": generate, "echo": echo}.get(body["type"], broadcast)(body, ok)

@@ -13,6 +13,17 @@ use super::Message;
 use super::journal::Slot;
 use crate::network::jitter::{Delays, ThreadState};
 
+/// What may let a message overtake an earlier one on its link, under [`Delivery::Free`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LinkOrder {
+    /// The latency is random, and jitter only adds to it.
+    Random,
+    /// Only a fault or a step that delays the earlier message. Jitter alone reorders nothing.
+    Steady,
+    /// Nothing.
+    Kept,
+}
+
 /// The delivery model: how messages leave a receiver's queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Delivery {
@@ -112,15 +123,15 @@ impl Inbox {
         self.dropped.drain(..)
     }
 
-    /// Queues a message. Jitter never lets it overtake its sender's last one. With `keeps_order`, nothing does.
-    pub(super) fn push(&mut self, mut message: Message, now: Time, keeps_order: bool, delays: &mut Delays) {
+    /// Queues a message.
+    pub(super) fn push(&mut self, mut message: Message, now: Time, order: LinkOrder, delays: &mut Delays) {
         assert!(message.sent <= message.deadline, "message {} has a negative latency", message.id);
         if self.delivery == Delivery::Free {
             let planned = message.deadline;
             message.deadline = delays.delivery(planned, ThreadState::Sleeping);
-            if let Some(from) = message.from {
+            if let Some(from) = message.from.filter(|_| order != LinkOrder::Random) {
                 let (last_planned, last_due) = self.latest.entry(from).or_default();
-                if keeps_order || planned >= *last_planned {
+                if order == LinkOrder::Kept || planned >= *last_planned {
                     message.deadline = message.deadline.max(*last_due);
                 }
                 (*last_planned, *last_due) = (planned, message.deadline);

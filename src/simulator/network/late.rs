@@ -9,6 +9,8 @@ use chacha20::ChaCha8Rng;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use rand::RngExt as _;
 
+use super::Shape;
+use super::inbox::LinkOrder;
 use super::fault::{Faults, MessageFault};
 use super::jitter::stream;
 use super::{Fate, Message, Network};
@@ -187,7 +189,12 @@ impl Network {
 
     fn push(&mut self, message: Message, now: Time) {
         let receiver = message.receiver.expect("a message is addressed to a client or to a receiver");
-        self.receivers[receiver].inbox.push(message, now, self.late.keeps_order, &mut self.delays);
+        let order = match (self.late.keeps_order, self.conditions.latency.shape) {
+            (true, _) => LinkOrder::Kept,
+            (false, Shape::Constant) => LinkOrder::Steady,
+            (false, Shape::Uniform | Shape::Exponential) => LinkOrder::Random,
+        };
+        self.receivers[receiver].inbox.push(message, now, order, &mut self.delays);
         self.on_inbox_changed(receiver, now, Fate::Partitioned);
     }
 }

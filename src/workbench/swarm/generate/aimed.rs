@@ -68,7 +68,8 @@ impl Swarm {
         }
         config.delivery = if rng.random_ratio(1, 4) { Delivery::Held } else { Delivery::Free };
         // Jitter keeps a link in order, so a fast network needs some random latency in order to reorder a burst.
-        if config.has_programs() && config.delivery == Delivery::Free && config.latency.mean_ms <= 1 {
+        let is_steady = config.latency.shape == Shape::Constant && config.latency.mean_ms <= 1;
+        if is_steady && config.has_programs() && config.delivery == Delivery::Free {
             config.latency = Latency { mean_ms: 1, shape: Shape::Exponential };
         }
         config.nemesis_interval = Duration::from_millis(one_of(&INTERVALS_MS, rng));
