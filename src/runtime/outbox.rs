@@ -411,6 +411,7 @@ impl<N: Node> Outbox<N> {
             log::error!("a call failed without being sent: {MAX_CALLS} calls are already pending");
             self.wheel.arm(self.output.now, Due::Unsent(id, Unsent::Full));
         } else {
+            // A response leaves this entry in the wheel, because ignoring it later is cheaper than removing it.
             self.wheel.arm(self.output.now + timeout, Due::Call(id));
         }
         self.output.send(to.into(), kind).integer(b",\"msg_id\":", id).discard_if(full)

@@ -9,6 +9,12 @@
 //! identifies the node and cluster that the directory belongs to. An incomplete batch at the end of the log is
 //! discarded. Any other corruption is reported as an error with the file name and offset.
 //!
+//! A batch is written only after the previous one is durable. Invalid bytes are therefore an incomplete write if no
+//! valid batch follows them, and corruption otherwise.
+//!
+//! A node keeps its state in memory, so it needs neither an index nor queries. Embedded databases such as redb and
+//! fjall each take longer to build than the whole runtime. `benches/README.md` has a command that compares them.
+//!
 //! The log maintains these invariants:
 //!
 //! - Batches have consecutive sequence numbers within a segment, and each is durable before the next is written.

@@ -4,6 +4,10 @@
 //! which the peer holds everything. Each message names the range of the log that it covers, and the peer acknowledges
 //! the position that it has reached. Messages also omit operations above that position if the peer is known to hold
 //! them, because it sent them or listed them in a digest.
+//!
+//! No operation is lost, because a position counts only if the peer's current incarnation has acknowledged it, and a
+//! peer does so only if it holds everything below. An operation that a parent or follower is missing is therefore still
+//! to be sent, in flight with a timeout running, or in a message whose loss makes that peer retransmit.
 
 use std::ops::{Index, IndexMut, Range};
 

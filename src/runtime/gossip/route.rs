@@ -5,6 +5,9 @@
 //! node accepts only routes that are better than every route that it has advertised itself. A route that leads through
 //! the node derives from one of those, so the routes to a hub cannot form a cycle. This is the feasibility condition of
 //! the routing protocol Babel.
+//!
+//! Nodes that switch to different hubs at the same moment can still follow each other, until their messages have gone
+//! around once.
 
 use std::cmp::Reverse;
 

@@ -5,6 +5,16 @@ use crate::node::options::parse_duration_option;
 use crate::time::Duration;
 
 /// Upper limit of `--max-delay`. Requests must not time out while they wait to be batched.
+///
+/// With n nodes, a majority of q, r requests per second and a delay of D, a leader's batch holds b = 1 + r D requests.
+/// The messages per operation are then the sum of these terms:
+///
+/// ```text
+/// 2 (n - 1) / (n + r D)               from a follower to the leader, and the response
+/// (q - 2) / b                         to relay a batch
+/// 2 (q - 1) (1 - (1 - 1 / n)^b) / b   if the batch has requests from the leader's clients
+/// 10 (n - q) / r                      to update the followers not needed for a majority
+/// ```
 pub const MAX_DELAY: Duration = Duration::from_millis(200);
 
 /// The trade-off between latency and the number of messages.

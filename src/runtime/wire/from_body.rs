@@ -18,6 +18,12 @@ use crate::logging as log;
 ///
 /// The body's `msg_id` and `in_reply_to` reach only the fields that have those names. The exception is a `T` that is
 /// itself a map, such as `serde_json::Value`, which gets the whole body.
+///
+/// Once one `untagged` variant or `flatten` field has asked for `msg_id`, a map in another one gets it too. In an enum
+/// without a tag, a variant with a `flatten` field never gets it.
+///
+/// In a received message, `-0` is the integer 0, and a duplicate key has its last value or is rejected. A sent variant
+/// that holds `Value::Null` arrives with `{}`. As in `serde_json`, NaN and infinity are sent as `null`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Serde<T>(pub T);
 

@@ -80,6 +80,7 @@ fn split(order: &[usize], size: usize, first_refuse: bool, others_refuse: bool) 
 }
 
 /// Arranges the nodes in a ring. Each node receives from the majority around it and drops messages from the rest.
+/// With three nodes, this blocks each link in one direction.
 fn ring(order: &[usize]) -> Grudges {
     let count = order.len();
     let majority = count / 2 + 1;
