@@ -1,7 +1,7 @@
 //! Generates the broadcast tables in `docs/results.md`. Virtual time makes them the same on every machine.
 //!
 //! ```console
-//! $ cargo bench --bench figures -- all                  # updates all tables and the plot
+//! $ cargo bench --bench figures -- all                  # updates the tables of the page, and the plot
 //! $ cargo bench --bench figures -- staleness plot.svg   # prints one table and writes its plot
 //! $ cargo bench --bench figures -- growth
 //! ```
@@ -83,7 +83,5 @@ fn update_all() -> Result<(), Error> {
     let page = page::replace(&page, "staleness", &staleness(None)?)?;
     let page = page::replace(&page, "growth", &growth::growth()?)?;
     let page = page::replace(&page, "faults", &faults::faults()?)?;
-    let page = page::replace(&page, "jitter", &jitter::jitter()?)?;
-    let page = page::replace(&page, "punctuality", &jitter::punctuality()?)?;
     Ok(std::fs::write(PAGE, page)?)
 }
