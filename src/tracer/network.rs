@@ -4,6 +4,31 @@
 //! therefore uses no real ports, sends nothing off the machine, and does not depend on the kernel's timers or
 //! background work. The tracer keeps each socket's state and emulates the calls on it. The Unix socket is kept in a
 //! matching state, so that the kernel's `poll` and `epoll` report the right events.
+//!
+//! `docs/machines.md` lists the differences from Linux that a server is likely to notice. These are the others:
+//!
+//! - Timeouts are not rounded to the kernel's ticks. The values of uncommon options are not checked, and default to 0.
+//! - Sockets that share a port with `SO_REUSEPORT` divide the senders by source port, not by a hash. If several UDP
+//!   sockets on one port are connected to the same peer, an IPv4 socket wins, and then the one that was bound last.
+//! - A read waits for `SO_RCVLOWAT` bytes, but `poll` and `epoll` report the first byte.
+//! - Only datagrams have control messages. Their TTL is 64 and their type of service 0. Packet information is complete
+//!   even for a datagram that arrived before it was requested. `MSG_ERRQUEUE` has only refused datagrams.
+//! - `TCP_USER_TIMEOUT` counts only retransmissions, and not the wait for a peer whose buffer is full.
+//! - A TCP socket becomes unconnected again through `shutdown` while it listens or connects, `connect` with
+//!   `AF_UNSPEC`, or a `connect` that reports an earlier failure. It then reports `POLLIN` and `POLLRDHUP` in addition
+//!   to `POLLHUP`, and a former listener reports no `POLLOUT`. If it listens or connects again, it leaves its `epoll`
+//!   sets, and only the file descriptor used for that call keeps working.
+//! - A socket that has listened may connect afterward, and the other way around. Recent kernels refuse both.
+//! - A TCP socket that connects to its own address is refused.
+//! - A connected IPv6 UDP socket that turns to an IPv4 peer, or back, may get another source address. After it has
+//!   disconnected from an IPv4 peer, it receives IPv6 datagrams again.
+//! - `shutdown` of an unconnected TCP socket fails as on Linux, but does not mark the socket as shut down.
+//! - A writable TCP socket also reports `POLLWRBAND`. No new edge-triggered event follows a refused blocking `connect`
+//!   or one with `AF_UNSPEC`, and none is repeated after `shutdown` for writing.
+//! - `recvmmsg` does not write the remaining time back, and `SO_RCVTIMEO` limits the whole call.
+//! - A send or a receive ignores the protection of its buffer. Only an unmapped buffer gives `EFAULT`.
+//! - `sendfile` and `splice` run on the Unix socket. If one blocks, the test loses 40 ms of real time but stays exact.
+//!   `preadv2` and `pwritev2` with an offset of -1 also run there, and cannot receive datagrams.
 
 mod address;
 mod connection;

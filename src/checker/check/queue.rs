@@ -4,6 +4,8 @@
 //! Unlike Jepsen's checker, this one reports a message as lost only if no correct queue could have produced the
 //! history: the final drain began after the message was acknowledged, and no indeterminate operation can have taken it.
 //! If such an operation may have taken it, the verdict is unknown.
+//!
+//! Jepsen's checker also accepts the delivery of a message whose enqueue failed or began later. This one does not.
 
 mod order;
 mod tracks;

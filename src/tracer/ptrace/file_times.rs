@@ -1,4 +1,7 @@
 //! Finds the files whose times a system call changes, and gives them the time of the node's clock.
+//!
+//! The times follow the rules of ext4 with `noatime`. A write to mapped memory gets the time at which a program next
+//! asks.
 
 use std::fs::{File, Metadata};
 use std::io;

@@ -4,6 +4,10 @@
 //! rename a folder of the host (`EXDEV`). In a user namespace, it also cannot copy a *foreign* file, which has another
 //! owner or group than the user's own (`EOVERFLOW`). The tracer does the copying where it can. Otherwise it *exposes*
 //! the path: from then on, all calls at or below that path go to the host's `/tmp`.
+//!
+//! Two limits remain. A process that has a folder of the host open, or works in it, sees an empty folder after a node
+//! has renamed it. An ordinary user's node cannot rename such a folder if it has already changed the folder, and the
+//! folder has a foreign subfolder.
 
 use std::ffi::OsStr;
 use std::fs::{self, Metadata, Permissions};
