@@ -84,13 +84,9 @@ split "${GLOOMERS_ARGUMENTS:-}"
 common_arguments=(${words[@]+"${words[@]}"})
 seeds=${GLOOMERS_SEEDS:-0}
 shard=${GLOOMERS_SHARD:-1/1}
-clock=(--virtual-time)
-# Only Linux supports virtual time for external programs.
-[[ ${GLOOMERS_REAL_TIME:-false} == false && $(uname -s) == Linux ]] || clock=()
-if [[ $seeds != 0 && ${#clock[@]} -eq 0 ]]; then
-    echo "::error::seeds requires virtual time: use a Linux runner and leave real-time off"
-    exit 254
-fi
+# Only Linux supports virtual time for external programs. Only `gloomers test` runs in real time by default.
+clock=(--virtual-time) real=()
+[[ ${GLOOMERS_REAL_TIME:-false} == false && $(uname -s) == Linux ]] || clock=() real=(--real)
 
 number=0
 merged=0
@@ -141,14 +137,14 @@ while IFS= read -r line; do
         command=(gloomers swarm merge gloomers-"$number"-*.json --markdown "$summary")
     elif [[ ${words[0]} == challenges ]]; then
         command=(gloomers challenges --markdown --junit "gloomers-$number.xml" --bin-dir "${GLOOMERS_BIN:-}" "${words[@]:1}")
-        [[ ${#clock[@]} -gt 0 ]] || command+=(--real)
+        command+=(${real[@]+"${real[@]}"})
     elif [[ ${words[0]} == regress ]]; then
         command=(gloomers "${words[@]}" ${subject[@]+"${subject[@]}"} --markdown "$summary"
-            --junit "gloomers-$number.xml" --quiet)
+            --junit "gloomers-$number.xml" --quiet ${real[@]+"${real[@]}"})
     elif [[ $seeds != 0 ]]; then
         command=(gloomers swarm "${words[@]}" ${subject[@]+"${subject[@]}"} --seeds "$seeds" --shard "$shard"
             --markdown "$summary" --json "gloomers-$number-${shard//\//-of-}.json"
-            --junit "gloomers-$number-${shard//\//-of-}.xml" --quiet)
+            --junit "gloomers-$number-${shard//\//-of-}.xml" --quiet ${real[@]+"${real[@]}"})
     else
         command=(gloomers test "${words[@]}" ${subject[@]+"${subject[@]}"} ${clock[@]+"${clock[@]}"}
             --markdown "$summary" --junit "gloomers-$number.xml" --quiet)

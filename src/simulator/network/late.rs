@@ -10,8 +10,8 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use rand::RngExt as _;
 
 use super::Shape;
-use super::inbox::LinkOrder;
 use super::fault::{Faults, MessageFault};
+use super::inbox::LinkOrder;
 use super::jitter::stream;
 use super::{Fate, Message, Network};
 
