@@ -58,6 +58,12 @@ impl Load {
     }
 }
 
+/// Returns whether the workbench itself was so late in a run that the machine must have been overloaded.
+pub(crate) fn is_late(outcome: &Outcome) -> bool {
+    let [_, p99, max] = outcome.extended.lateness.in_ms();
+    p99 > MAX_P99_LATENESS || max > MAX_LATENESS
+}
+
 fn load() -> MutexGuard<'static, Load> {
     LOAD.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -78,13 +84,13 @@ impl MachineSlot {
         Self::begin(&mut load.unwrap_or_else(PoisonError::into_inner), processes, false)
     }
 
-    /// Waits until no other test runs. Returns `None` if another run has confirmed all of the `kinds` meanwhile.
+    /// Waits until no other test runs. Returns `None` if another run has confirmed one of the `kinds` meanwhile.
     pub(crate) fn alone(processes: usize, kinds: &BTreeSet<FailureKind>) -> Option<Self> {
         let mut load = load();
         load.alone += 1;
-        let must_wait = |load: &mut Load| load.processes > 0 && !kinds.is_subset(&load.confirmed);
+        let must_wait = |load: &mut Load| load.processes > 0 && kinds.is_disjoint(&load.confirmed);
         let mut load = CHANGED.wait_while(load, must_wait).unwrap_or_else(PoisonError::into_inner);
-        if kinds.is_subset(&load.confirmed) {
+        if !kinds.is_disjoint(&load.confirmed) {
             load.alone -= 1;
             CHANGED.notify_all();
             return None;
@@ -106,15 +112,14 @@ impl MachineSlot {
         }
     }
 
-    /// Ends the slot of a run that has these `kinds` of failure. Returns whether the load may have caused one of them.
+    /// Ends the slot of a run that has these `kinds` of failure. Returns whether the load may have caused all of them.
     pub(crate) fn finish(self, outcome: &Outcome, kinds: &BTreeSet<FailureKind>) -> bool {
-        let [_, p99, max] = outcome.extended.lateness.in_ms();
-        let (is_late, mut load) = (p99 > MAX_P99_LATENESS || max > MAX_LATENESS, load());
+        let (is_late, mut load) = (is_late(outcome), load());
         load.capacity =
             if is_late { load.capacity * 3 / 4 } else { (load.capacity + self.processes).min(*MAX_CAPACITY) };
         let is_doubtful = |kind: &FailureKind| is_late || kind.is_of(&OF_SPEED) || kind.source() == KindSource::Start;
         load.confirmed.extend(kinds.iter().filter(|kind| self.is_alone || !is_doubtful(kind)).cloned());
-        !kinds.is_subset(&load.confirmed)
+        !kinds.is_empty() && kinds.is_disjoint(&load.confirmed)
     }
 }
 
@@ -144,6 +149,7 @@ mod tests {
         let kinds = |check| BTreeSet::from([FailureKind::of(check, "in this test")]);
         let (outcome, stall) = (&Outcome::default(), &kinds(Check::Progress));
         assert!(!MachineSlot::shared(1).finish(outcome, &kinds(Check::Workload)));
+        assert!(!MachineSlot::shared(1).finish(outcome, &(stall | &kinds(Check::Checker))));
         assert!(MachineSlot::shared(1).finish(outcome, stall));
         assert!(!MachineSlot::alone(1, stall).expect("nothing has confirmed the stall").finish(outcome, stall));
         assert!(!MachineSlot::shared(1).finish(outcome, stall) && MachineSlot::alone(1, stall).is_none());

@@ -6,14 +6,13 @@
 mod candidates;
 mod sampling;
 
-use gossip_gloomers_checker::check::Verdict;
-use gossip_gloomers_simulator::judge::{Assessment, Failure, FailureKind, KnownKinds};
-use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
-use gossip_gloomers_simulator::runner::{TestConfig, is_flood};
+use gossip_gloomers_simulator::judge::FailureKind;
+use gossip_gloomers_simulator::regression::RegressionTest;
+use gossip_gloomers_simulator::runner::TestConfig;
 
 use crate::diagnose::FinishedTest;
 use crate::limits::{Cost, MAX_RUNS};
-use crate::shrink::{ShrinkGoal, Shrunk};
+use crate::shrink::{RegressionTarget, Shrunk};
 use crate::trials::{JudgedRun, run_and_judge};
 use crate::workers::IsCanceled;
 pub use sampling::SeedTally;
@@ -56,19 +55,14 @@ fn try_to_make(
     run: impl Fn(&TestConfig) -> Option<JudgedRun> + Sync,
 ) -> Option<Regression> {
     let minimal = &shrunk.minimal.config;
-    let JudgedRun { outcome, judgement } = run(minimal)?;
-    let (test, known) = (FinishedTest::new(minimal, outcome), &KnownKinds::default());
-    let outcome = &test.outcome;
-    let verdict = RunVerdict::of(minimal, outcome, &judgement, &[], known);
-    let goal = ShrinkGoal::of(&test, &judgement, kind).map(|(goal, _)| goal);
-    let of_goal = goal.iter().find_map(|goal| Some((goal.kind.clone(), goal.kind.find(outcome, &judgement)?)));
-    let mut checks = judgement.assessment().into_iter().flat_map(Assessment::strict_findings);
-    let strict = checks.find(|it| it.verdict() == Verdict::False).map(Failure::of_check);
-    let Some((kind, failure)) = of_goal.or_else(|| strict.map(|failure| (failure.kinds[0].clone(), failure))) else {
-        return Some(Regression::Unreliable(SeedTally { runs: (!minimal.virtual_time).into(), hits: 0 }));
+    let mut target = shrunk.minimal.target.clone();
+    if target.is_none() {
+        let JudgedRun { outcome, judgement } = run(minimal)?;
+        target = RegressionTarget::of(&FinishedTest::new(minimal, outcome), &judgement, kind);
+    }
+    let Some(RegressionTarget { goal, kind, failure, needs, needs_strict, expects_flood, work }) = target else {
+        return Some(Regression::Unreliable(SeedTally::default()));
     };
-    let expects_flood = outcome.aborted_by.as_ref().is_some_and(is_flood);
-    let (work, needs) = (outcome.work, Need::of(minimal, outcome, &kind));
     let is_hit = |config: &TestConfig, JudgedRun { outcome, judgement }| {
         // After the fix, a run that misses a step would be undecided.
         if outcome.extended.missed_step.is_some() || kind.find(&outcome, &judgement).is_none() {
@@ -83,8 +77,7 @@ fn try_to_make(
     let alternatives = shrunk.alternatives.iter().map(|(config, work)| (config, *work));
     let larger = alternatives.chain([original]).flat_map(|(config, work)| candidates::of_whole_test(config, work));
     for (mut config, work) in plans.chain(larger.filter(|_| minimal.virtual_time)) {
-        // The verdict of the minimal test may be unknown, with a finding that only the strict rules count.
-        config.rules.is_strict |= verdict.failure().is_none();
+        config.rules.is_strict |= needs_strict;
         if !configs.contains(&config) && config.problems().is_empty() {
             contenders.push(Contender::new(work, candidates::has_drawback(&config)));
             configs.push(config);

@@ -21,6 +21,7 @@ mod requests;
 mod schedule;
 mod search;
 mod summaries;
+mod target;
 mod times;
 
 use gossip_gloomers_simulator::judge::{Assessment, FailureKind, Judgement};
@@ -32,10 +33,11 @@ use crate::explain::{Explanation, Topic};
 use crate::limits::{Cost, EarlyStop, Limits};
 use crate::trials::{JudgedRun, Trial, Trials, Unfinished, run_and_judge, run_until_crash};
 use crate::workers::IsCanceled;
-pub(crate) use goal::ShrinkGoal;
+use goal::ShrinkGoal;
 pub use guesses::MAX_GUESSES;
 pub use reproduction::Reproduction;
 use search::{Search, SearchRules};
+pub(crate) use target::RegressionTarget;
 
 /// The settings of a search.
 #[derive(Clone, Copy)]
@@ -135,8 +137,9 @@ impl ShrinkStart {
             latency_threshold = search.shrink().ok().flatten();
             search.profile.print_if_requested();
         } else if !rules.is_statistical {
-            search.restart_from(guesses::of(&search.best)).ok()?;
-            search.trials.early_stop = Some(EarlyStop::RealTime);
+            let guesses = guesses::of(&search.best);
+            search.restart_from(guesses.clone()).ok()?;
+            (search.trials.runs, search.trials.early_stop) = (guesses.len(), Some(EarlyStop::RealTime));
         }
         // The recorded plan repeats a run in virtual time, but a plan is judged more leniently if it has very few
         // operations of a type.
@@ -180,7 +183,10 @@ fn try_variant(
     let first = goal.explain(&test, &judgement).filter(|first| goal.is_shown_by(first));
     let first = first.filter(|first| rules.allows_late_violation || !is_late_violation(first, &test));
     let run = FinishedRun { config, outcome: &test.outcome };
-    let keep = |first| Reproduction::of(run, first, judgement.failure(), config.scenario.plan().is_some());
+    let keep = |first| Reproduction {
+        target: (!config.virtual_time).then(|| RegressionTarget::of(&test, &judgement, Some(&goal.kind))).flatten(),
+        ..Reproduction::of(run, first, judgement.failure(), config.scenario.plan().is_some())
+    };
     Ok((first.as_ref().map(keep).map_or(Trial::Other, Trial::Fails), cost))
 }
 

@@ -4,7 +4,7 @@
 //! have needed is discarded. The outcome therefore depends on neither the number of threads nor the machine's load.
 
 use std::cell::Cell;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 use std::rc::Rc;
@@ -18,7 +18,8 @@ use gossip_gloomers_simulator::runner::{
 };
 
 use crate::limits::{Cost, EarlyStop, Limits, MAX_RUNS};
-use crate::real_time::MachineSlot;
+use crate::real_time::{MachineSlot, is_late};
+use crate::words::list;
 use crate::workers::{IsCanceled, parallel_map};
 
 /// The work charged for a test whose nodes could not start: roughly the cost of starting a few Python processes.
@@ -108,26 +109,31 @@ fn run_in_real_time(
 ) -> Result<JudgedRun, Unfinished> {
     if let Some(ConfigProblem::Conflict(why)) = config.problems().into_iter().next() {
         let mut outcome = Outcome::default();
-        outcome.extended.no_verdict = Some(format!("this test cannot run in real time: {why}"));
+        outcome.extended.no_verdict = Some((format!("this test cannot run in real time: {why}"), true));
         return Ok(JudgedRun { outcome, judgement: Judgement::of_error(&TestError::InvalidConfig(why)) });
     }
     let run = |slot| {
         let mut watch = Limited { is_canceled, max_work: None, ends_at_crash: false, slot: Some(slot) };
         let run = if is_canceled() { Err(Unfinished::Canceled) } else { run_limited(config, &mut watch, &budget) }?;
-        let kinds = failures_by_kind(&run.outcome, &run.judgement).into_iter().map(|(kind, _)| kind).collect();
+        let kinds: BTreeSet<_> =
+            failures_by_kind(&run.outcome, &run.judgement).into_iter().map(|(kind, _)| kind).collect();
         let is_doubtful = watch.slot.is_some_and(|slot| slot.finish(&run.outcome, &kinds));
         Ok((run, kinds, is_doubtful))
     };
     let processes = config.hosts().len();
-    let (first, kinds, is_doubtful) = run(MachineSlot::shared(processes))?;
+    let (mut first, kinds, is_doubtful) = run(MachineSlot::shared(processes))?;
     let Some(slot) = is_doubtful.then(|| MachineSlot::alone(processes, &kinds)).flatten() else { return Ok(first) };
-    let (mut second, repeated, _) = run(slot)?;
-    second.outcome.extended.no_verdict = kinds.first().filter(|_| repeated.is_empty()).map(|kind| {
-        format!(
-            "the run failed ({kind}) beside other tests, whose load may have caused that, and not when it ran alone"
-        )
-    });
-    Ok(second)
+    let ending = match run(slot) {
+        Ok((second, repeated, _)) if !repeated.is_empty() => return Ok(second),
+        Ok(_) => "but not when it ran alone",
+        Err(_) => "and was interrupted when it ran alone",
+    };
+    // Without a sign of overload, the bug may simply be rare. A regression test has few runs, so it cannot ignore one.
+    let may_hide_bug = !is_late(&first.outcome) || config.scenario.plan().is_some();
+    let kinds = list(kinds.iter().map(ToString::to_string));
+    first.outcome.extended.no_verdict =
+        Some((format!("the run failed ({kinds}) beside other tests, {ending}"), may_hide_bug));
+    Ok(first)
 }
 
 /// Like [`run_and_judge`], but ends the test at the first crash, which decides its verdict.

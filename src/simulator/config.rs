@@ -362,9 +362,9 @@ impl TestConfig {
             let needs = "-w lin-kv or txn-list-append, the built-in clients, and at least three nodes";
             conflicts.push(format!("--availability majority needs {needs}"));
         }
-        let repeats = |step: &ScenarioStep| match step.action {
-            ScenarioAction::Message { message_fault, .. } => message_fault.name() == "repeat",
-            _ => false,
+        let repeats = |step: &ScenarioStep| {
+            let ScenarioAction::Message { message_fault, .. } = step.action else { return false };
+            message_fault.name() == "repeat"
         };
         if self.keeps_order && (self.duplication > 0.0 || self.scenario.steps().iter().any(repeats)) {
             conflicts.push("--delivery ordered repeats no message; omit --duplication and `repeat` steps".to_owned());

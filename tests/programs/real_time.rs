@@ -44,8 +44,8 @@ fn a_lost_value_and_a_hang_get_regression_tests_in_real_time() {
 #[test]
 fn a_saved_test_that_needs_virtual_time_is_undecided_in_real_time() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let test = "version = 4\n[test]\n[options]\nworkload = 'echo'\ntime-limit = 1\nnemesis = 'skew'\n";
-    fs::write(folder.path().join("skew.toml"), test).expect("the folder is writable");
+    let saved = "version = 4\n[test]\n[options]\nworkload = 'echo'\ntime-limit = 1\nnemesis = 'skew'\n";
+    fs::write(folder.path().join("skew.toml"), saved).expect("the folder is writable");
     let Some((status, text)) = without_tracing(folder.path(), "regress skew.toml", "none") else { return };
     assert!(status == 2 && mentions(&text, "cannot run in real time: --nemesis skew"), "{text}");
 }

@@ -118,11 +118,16 @@ fn findings(
     all.iter().filter(is_own).cloned().collect()
 }
 
-/// Returns a step for the first message between nodes that was dropped, with the number of its type that were.
+/// Returns a step for the first message that a node sent during an acknowledged add and that was dropped, with the
+/// number of later ones of its type.
 fn first_dropped(evidence: &Evidence<'_>) -> Option<ExplanationStep> {
     let is_dropped = |it: &&MessageRecord| !it.fates.is_empty() && !it.has_arrived() && !it.header.is_reply();
-    let first = evidence.server_messages().find(is_dropped)?;
-    let count = evidence.server_messages().filter(is_dropped).filter(|it| it.kind() == first.kind()).count();
+    let adds: Vec<_> = adds(evidence).map(|(add, _)| (evidence.node_of(add.0), span(add))).collect();
+    let is_of_add =
+        |it: &&MessageRecord| adds.iter().any(|(node, span)| **node == *it.src && span.contains(&evidence.us(it.sent)));
+    let mut dropped = evidence.server_messages().filter(is_dropped);
+    let first = dropped.find(is_of_add)?;
+    let count = 1 + dropped.filter(|it| it.kind() == first.kind()).count();
     let more = if count > 1 {
         format!(". {} of this type did not arrive either", counted(count - 1, "later message"))
     } else {

@@ -26,7 +26,7 @@ pub(super) fn of(Reproduction { plan, listed, operations: facts, .. }: &Reproduc
     // A hang or a crash may need the request before the one that shows it.
     selections.extend(cited.first().filter(|first| **first > 0).map(|first| vec![first - 1, *first]));
     let of_cited = selections.len();
-    selections.extend([1, 2, 4, SMALL].map(|count| (0..count.min(all.len())).collect()));
+    selections.extend([1, 2, 3, 5, SMALL].map(|count| (0..count.min(all.len())).collect()));
 
     let faults: Vec<_> = plan.scenario.steps().iter().filter(|step| Class::of(step) == Class::Fault).collect();
     let calm = without_faults(plan);

@@ -15,6 +15,7 @@ use gossip_gloomers_simulator::services::Services;
 use super::edits::{OperationFacts, normalized, operations};
 use super::order::Complexity;
 use super::summaries::summaries;
+use super::target::RegressionTarget;
 use crate::explain::{Explanation, ExplanationStep, Topic};
 
 /// A plan with at most this many steps for single messages has them in their [open](Messages::Open) form.
@@ -43,6 +44,8 @@ pub struct Reproduction {
     pub summaries: Vec<String>,
     /// For the first `stale` steps of the test, by their indices, the time of the request that the step selected.
     pub stale_times: BTreeMap<usize, Duration>,
+    /// The facts for a regression test. They are kept only in real time, where a further run would take long.
+    pub(crate) target: Option<RegressionTarget>,
     /// The sort key of `config`.
     pub(super) complexity: Complexity,
     /// The indices of the steps of `config` that are faults and had no effect.
@@ -101,6 +104,7 @@ impl Reproduction {
                 .then(|| ScenarioStep::of(at, ScenarioAction::Preempt { node, switch }, &config.nodes))
         };
         Self {
+            target: None,
             complexity: Complexity::of(&test),
             idle_steps: idle_steps(run, &test),
             stale_times: stale_times(run, &test),

@@ -24,8 +24,9 @@ pub enum RunVerdict {
     Failed(Failure),
     Undecided {
         reason: String,
-        /// Whether the user's checker gave no usable answer, or an assertion or a fact could not be read. That may
-        /// hide the very failure that shows a bug, so other runs cannot make up for it.
+        /// Whether the user's checker gave no usable answer, an assertion or a fact could not be read, or a failure in
+        /// real time did not recur. That may hide the very failure that shows a bug, so other runs cannot make up for
+        /// it.
         is_broken: bool,
     },
 }
@@ -39,8 +40,8 @@ impl RunVerdict {
         needs: &[Need],
         known: &KnownKinds,
     ) -> Self {
-        if let Some(reason) = outcome.extended.no_verdict.clone() {
-            return Self::Undecided { reason, is_broken: false };
+        if let Some((reason, is_broken)) = outcome.extended.no_verdict.clone() {
+            return Self::Undecided { reason, is_broken };
         }
         let failures = failures_by_kind(outcome, judgement).into_iter();
         let (set_aside, mut new): (Vec<_>, Vec<_>) =

@@ -11,7 +11,7 @@
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::redirects::{Redirects, RetryScope};
-use super::{Convergence, Crash, Divergence, Outcome, Phase, RECOVERY, Remark, Test, TestError};
+use super::{Convergence, Crash, Divergence, Outcome, Phase, RECOVERY, Remark, RequestResult, Test, TestError};
 use crate::cluster::facts::FactChecker;
 use crate::flood::{FloodWatch, SlowFlood, WINDOW, WINDOWS};
 use crate::testbed::error::{client_failure, is_requested};
@@ -60,12 +60,23 @@ impl Test<'_> {
         self.generator.begin_fault_free_period(self.operation_interval());
         let data = self.config.workload.descriptor().data;
         for _ in 0..MAX_BATCHES {
+            let first = self.testbed.log.requests.len();
             self.run_operations_until(self.testbed.router.cluster.now() + ROUNDS_PER_BATCH * round, |_| false)?;
-            if self.testbed.log.ends_healthy(data) {
+            if self.testbed.log.ends_healthy(data) || self.has_hung_in_real_time(first) {
                 break;
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a node has answered none of its requests from this index on, in a plan that runs in real time.
+    /// A swarm runs three rounds of such plans, and further batches would add 40 s to each.
+    fn has_hung_in_real_time(&self, first: usize) -> bool {
+        let has_hung = |node| {
+            let mut own = self.testbed.log.requests[first..].iter().filter(|request| request.node == Some(node));
+            own.clone().count() > 1 && own.all(|request| request.result == RequestResult::Timeout)
+        };
+        !self.config.virtual_time && self.config.scenario.plan().is_some() && (0..self.config.nodes.len()).any(has_hung)
     }
 
     fn round(&self) -> Duration {

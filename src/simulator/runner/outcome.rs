@@ -84,8 +84,9 @@ pub struct ExtendedResults {
     pub stale_readers: Vec<StaleReader>,
     /// Whether all replicas were equal at the end; `None` if they were not compared.
     pub convergence: Option<Convergence>,
-    /// The reason why a swarm or a regression test must not count the run, if there is one.
-    pub no_verdict: Option<String>,
+    /// The reason why a swarm or a regression test must not count the run, if there is one, and whether other runs
+    /// cannot make up for that.
+    pub no_verdict: Option<(String, bool)>,
     /// The result of cutting a minority off; `None` if the test did not try that.
     pub majority: Option<MajorityTrial>,
     /// The flood that continued after the test, if there was one.

@@ -18,8 +18,8 @@ use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::config::options::{Command, Group, with_store};
 use gossip_gloomers_simulator::judge::{FailureKind, KnownKinds, failures_by_kind};
 use gossip_gloomers_simulator::regression::{RegressionResult, RegressionTest, RunVerdict, read_all};
-use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::runner::activity::Activity;
+use gossip_gloomers_simulator::runner::{TestConfig, virtual_time_obstacle};
 
 use super::options::{
     CheckTimeout, CommonArguments, ConfigFile, KnownArgument, OptionReader, Rejection, ReportFiles, TableArguments,
@@ -112,6 +112,10 @@ pub(super) fn regress(arguments: &RegressArguments, output: &mut Output<'_>) -> 
     let first = &options.tests[0].1.config;
     if let Err(error) = first.resolved() {
         output.print(error)?;
+        return Ok(BROKEN);
+    }
+    if let Some(why) = (first.virtual_time && first.has_programs()).then(virtual_time_obstacle).flatten() {
+        output.print(format_args!("The tests cannot run in virtual time: {why}"))?;
         return Ok(BROKEN);
     }
     let handlers = SignalHandlers::new()?;

@@ -38,6 +38,9 @@ use crate::swarm::{
 /// The default number of seeds in real time, which take a minute or two.
 const REAL_TIME_SEEDS: u64 = 50;
 
+/// The time beyond a budget in which the last tests can end and a failure can be shrunk in real time.
+const REAL_TIME_SHRINKING: Duration = Duration::from_secs(180);
+
 const AFTER_HELP: &str = "Each seed determines the cluster size, the request rate, the network, the faults and the \
     jitter. Each test runs as `gloomers test --strict --excuse-faults --check-progress`: the history must be valid, \
     all nodes must converge once the faults are healed, and the cluster must then make progress. Replies from a \
@@ -108,7 +111,8 @@ struct SeedArguments {
     corpus: Option<PathBuf>,
     /// Stop after this time, such as 10m
     ///
-    /// Stop starting tests after this much time, such as 90s, 10m or 2h; shrinking failures may add another 50%
+    /// Stop starting tests after this much time, such as 90s, 10m or 2h; shrinking failures may add another 50%, and
+    /// three more minutes in real time
     #[arg(long, value_name = "TIME")]
     time_budget: Option<String>,
     /// Stop starting tests after the first failure that is not --known
@@ -307,9 +311,10 @@ fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
     let seeds = swarm.test_count();
     let progress = SwarmProgress::new(swarm, plan.quiet);
     let is_late = |budget: Option<Duration>| budget.is_some_and(|budget| progress.elapsed() >= budget);
+    let extra = if swarm.is_real { REAL_TIME_SHRINKING } else { Duration::ZERO };
     let ends = |phase| match phase {
         SwarmPhase::Tests => ends.at_failure && progress.has_new_failures() || is_late(ends.budget),
-        SwarmPhase::Shrinking => is_late(ends.budget.map(|budget| budget * 3 / 2)),
+        SwarmPhase::Shrinking => is_late(ends.budget.map(|budget| (budget * 3 / 2).saturating_add(extra))),
     };
     let report = progress.during(|| swarm.run(&|event| progress.on_event(event), &ends, &interrupts::is_raised));
     if let Some(path) = &plan.corpus

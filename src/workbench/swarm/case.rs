@@ -10,10 +10,11 @@ use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::terminal;
 use gossip_gloomers_diagnosis::diagnose::FinishedTest;
 use gossip_gloomers_diagnosis::limits::{Limits, MAX_RUNS};
+use gossip_gloomers_diagnosis::real_time::default_jobs;
 use gossip_gloomers_diagnosis::regression::{self, Regression};
 use gossip_gloomers_diagnosis::shrink::{MAX_GUESSES, Settings, ShrinkStart, Shrunk, shrink};
 use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge, run_and_judge_within};
-use gossip_gloomers_diagnosis::workers::IsCanceled;
+use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::assertions::Assertions;
 use gossip_gloomers_simulator::judge::{FailureKind, KnownKinds};
@@ -98,9 +99,15 @@ pub fn run_case(
     check_timeout: Option<Duration>,
     is_canceled: &IsCanceled<'_>,
 ) -> Option<CaseOutcome> {
-    let runs = test.runs().map_while(|config| {
+    let run = |config: TestConfig| {
         run_once(&config, &test.needs, &replay.of_run(test, &config), known, check_timeout, is_canceled)
-    });
+    };
+    let mut configs = test.runs();
+    let batch = || match test.config.virtual_time || test.repetitions == 1 {
+        true => Vec::from_iter(configs.next().and_then(run)),
+        false => parallel_map(default_jobs(), configs.by_ref().take(default_jobs()), is_canceled, run),
+    };
+    let runs = std::iter::repeat_with(batch).take_while(|runs| !runs.is_empty()).flatten();
     let mut first_known = None;
     let result = test.decide(runs.inspect(|(verdict, outcome)| {
         if *verdict == RunVerdict::Passed && outcome.failure.is_some() {
@@ -141,7 +148,11 @@ fn run_once(
         shrink_starts: Vec::new(),
         undecided_case,
         exposure: Exposure::of(config, &outcome, &judgement),
-        is_inexact: !config.virtual_time || outcome.extended.virtual_time && !outcome.extended.is_exact,
+        is_inexact: if config.virtual_time {
+            outcome.extended.virtual_time && !outcome.extended.is_exact
+        } else {
+            !outcome.history.ops().is_empty()
+        },
         operations: outcome.history.invocation_count(),
         succeeded: outcome.history.client_ops().filter(|(_, op)| op.kind == OpKind::Ok).count(),
         staleness_ms: measured.and_then(|results| results.workload.stable_latencies()?.at(1.0)),

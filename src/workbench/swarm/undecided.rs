@@ -29,7 +29,12 @@ pub struct UndecidedCase {
 impl UndecidedCase {
     pub(super) fn new(config: &TestConfig, replay: &Replay, reason: String) -> Self {
         let plan = replay.shared_plan(config);
-        Self { case: SwarmCase::of(config, replay), reason, is_broken: false, plan }
+        let mut case = SwarmCase::of(config, replay);
+        // A saved test may need more than real time offers, and its command would then be refused.
+        if !config.problems().is_empty() {
+            case.command.clear();
+        }
+        Self { case, reason, is_broken: false, plan }
     }
 
     /// Describes a test if its verdict is unknown.
@@ -51,7 +56,7 @@ impl UndecidedCase {
     /// Writes the rows of the printed report.
     pub(super) fn write(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write_row(f, &format!("  seed {}", self.case.seed), &self.reason)?;
-        write_command(f, &self.case.command)
+        if self.case.command.is_empty() { Ok(()) } else { write_command(f, &self.case.command) }
     }
 
     /// Returns the reason and the command for `JUnit`.

@@ -1,0 +1,42 @@
+//! The failure that the regression test of a minimal plan must show.
+
+use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_simulator::judge::{Assessment, Failure, FailureKind, Judgement, KnownKinds, Need, RunVerdict};
+use gossip_gloomers_simulator::runner::is_flood;
+
+use super::goal::ShrinkGoal;
+use crate::diagnose::FinishedTest;
+
+/// The facts about one run of a minimal plan from which its regression test is made.
+#[derive(Debug, Clone)]
+pub(crate) struct RegressionTarget {
+    pub(crate) goal: Option<ShrinkGoal>,
+    pub(crate) kind: FailureKind,
+    pub(crate) failure: Failure,
+    pub(crate) needs: Vec<Need>,
+    /// Whether the run's verdict is unknown, with a finding that only the strict rules count.
+    pub(crate) needs_strict: bool,
+    pub(crate) expects_flood: bool,
+    pub(crate) work: u64,
+}
+
+impl RegressionTarget {
+    /// Returns `None` if the run has no failed check. By default, the kind is the one that the shrinker preserves.
+    pub(crate) fn of(test: &FinishedTest<'_>, judgement: &Judgement, kind: Option<&FailureKind>) -> Option<Self> {
+        let FinishedTest { config, outcome, .. } = test;
+        let goal = ShrinkGoal::of(test, judgement, kind).map(|(goal, _)| goal);
+        let of_goal = goal.iter().find_map(|goal| Some((goal.kind.clone(), goal.kind.find(outcome, judgement)?)));
+        let mut checks = judgement.assessment().into_iter().flat_map(Assessment::strict_findings);
+        let strict = checks.find(|it| it.verdict() == Verdict::False).map(Failure::of_check);
+        let (kind, failure) = of_goal.or_else(|| strict.map(|failure| (failure.kinds[0].clone(), failure)))?;
+        Some(Self {
+            needs: Need::of(config, outcome, &kind),
+            needs_strict: RunVerdict::of(config, outcome, judgement, &[], &KnownKinds::default()).failure().is_none(),
+            expects_flood: outcome.aborted_by.as_ref().is_some_and(is_flood),
+            work: outcome.work,
+            goal,
+            kind,
+            failure,
+        })
+    }
+}
