@@ -142,6 +142,9 @@ fn run_with_generator(
     if config.keeps_order {
         test.testbed.router.network.keep_order();
     }
+    if config.scenario.has_delays() {
+        test.testbed.router.network.expect_listed_latencies();
+    }
     test.prepare_scenario();
     test.testbed.start()?;
     test.testbed.set_up()?;

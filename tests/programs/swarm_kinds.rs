@@ -48,7 +48,7 @@ fn a_kind_that_is_not_the_first_finding_is_shrunk_and_shown_in_every_format() {
     for (bug, kind, finding) in [
         (r#"printf "@fact agree rare = %s\n" 1 2 >&2"#, "facts:agree-rare", "`rare`"),
         ("echo=wrong", "workload:", "wrong echo"),
-        ("echo oops >&2; exit 3", "crashed:oops", "crashed"),
+        ("echo oops >&2; exit 3", "crashed:exit-3", "crashed"),
         ("while read -r line; do :; done; exit", "progress:", "n0"),
     ] {
         let Some(folder) = folder() else { return };
@@ -99,14 +99,14 @@ fn a_known_crash_does_not_hide_an_anomaly_in_the_history() {
     let Some(folder) = folder() else { return };
     executables::script(&folder.path().join("node"), node);
     let swarm = SWARM.replace("echo", "lin-kv").replace("count 1", "count 2").replace("rate 20", "rate 200")
-        + " --known crashed:oops --no-shrink";
-    run(&folder, &format!(r#"{swarm} -- '"error","code":11' '"error","code":11'"#), 0);
+        + " --known crashed:exit-3 --no-shrink";
+    run(&folder, &format!(r#"{swarm} -- '"error","code":11' '"error","code":11'"#), 2);
     for (read, kind, finding) in [
         (r#""read_ok","value":-1"#, "2 tests workload:", "not linearizable"),
         (r#""error","code":20"#, "2 tests gloomers:vanished", "vanished"),
     ] {
         let printed = run(&folder, &format!(r#"{swarm} -- '"write_ok"' '{read}'"#), 1);
-        assert!([kind, "2 tests crashed:oops"].iter().all(|it| mentions(&printed, it)), "{printed}");
+        assert!([kind, "2 tests crashed:exit-3"].iter().all(|it| mentions(&printed, it)), "{printed}");
         let command = printed.lines().find(|line| line.trim().starts_with("gloomers test")).expect("a command");
         let replayed = run(&folder, &command.replacen(" test", " test --experiments 0", 1), 255);
         assert!(mentions(&replayed, finding) && mentions(&replayed, "the history has an anomaly"), "{replayed}");
@@ -135,7 +135,7 @@ fn the_regression_test_of_a_new_kind_passes_after_its_fix_while_a_known_kind_rem
     let command = printed.lines().find(|line| line.trim().starts_with("gloomers regress")).expect(&printed);
     assert!(run(&folder, command, 1).contains("`rare`"));
     bug("1 1").expect("a file");
-    assert!(run(&folder, command, 0).contains("the known failure facts:agree-common-a"));
+    assert!(mentions(&run(&folder, command, 0), "the known failure facts:agree-common-a"));
     let without_fact = run(&folder, &format!("{SWARM} {known} --corpus kept"), 2);
     assert!(mentions(&without_fact, "the fact `rare`, which no program reported"), "{without_fact}");
 }

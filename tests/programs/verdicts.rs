@@ -88,13 +88,13 @@ fn a_healthy_deterministic_run_looks_good_and_keeps_its_remarks() {
 #[ignore = "run by .ci/repetitions"]
 fn a_node_that_hangs_or_floods_misses_the_challenge_and_the_replay_fails() {
     let Some(folder) = folder() else { return };
-    for (mode, test_status) in [("hangs", 1), ("floods", 255)] {
+    for (mode, test_status, verdict) in [("hangs", 1, "invalid"), ("floods", 255, "inconclusive")] {
         std::fs::write(folder.path().join("programs"), format!("3a = ./node {mode}\n")).expect("write the file");
         let (status, table) = run(folder.path(), "gloomers challenges --manifest programs --only 3a");
         assert!(status == 1 && table.contains("\n3a            missed "), "{table}");
         let command = table.lines().find(|line| line.starts_with("  gloomers test ")).expect(&table);
         let (status, out) = run(folder.path(), &command.replacen("test", "test --experiments 0 --quiet", 1));
-        assert!(status == test_status && out.contains("\nverdict         invalid"), "{out}");
+        assert!(status == test_status && out.contains(&format!("\nverdict         {verdict}")), "{out}");
     }
 }
 

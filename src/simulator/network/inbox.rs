@@ -18,7 +18,7 @@ use crate::network::jitter::{Delays, ThreadState};
 pub(super) enum LinkOrder {
     /// The latency is random, and jitter only adds to it.
     Random,
-    /// Only a fault or a step that delays the earlier message. Jitter alone reorders nothing.
+    /// Only a fault that delays the earlier message. Jitter alone reorders nothing.
     Steady,
     /// Nothing.
     Kept,

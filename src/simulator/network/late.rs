@@ -45,6 +45,8 @@ struct KeptMessage {
 pub(super) struct LateMessages {
     /// Whether a message must wait for the earlier ones on its link.
     keeps_order: bool,
+    /// Whether steps give single messages other latencies, as they do in the plan of a run with random latency.
+    has_listed_latencies: bool,
     /// The probability that a message is postponed.
     share: f64,
     rng: ChaCha8Rng,
@@ -61,7 +63,16 @@ pub(super) struct LateMessages {
 impl LateMessages {
     pub(super) fn new(seed: u64) -> Self {
         let rng = stream(seed, LATE_STREAM);
-        Self { keeps_order: false, share: 0.0, rng, postponed: BTreeMap::new(), keys: 0, held: Vec::new(), drawn: 0 }
+        Self {
+            keeps_order: false,
+            has_listed_latencies: false,
+            share: 0.0,
+            rng,
+            postponed: BTreeMap::new(),
+            keys: 0,
+            held: Vec::new(),
+            drawn: 0,
+        }
     }
 
     /// Adds random lateness to the random `faults` of a message.
@@ -119,6 +130,11 @@ impl Network {
     /// Keeps the messages of each link in order from now on. This needs [`Delivery::Free`](super::Delivery::Free).
     pub const fn keep_order(&mut self) {
         self.late.keeps_order = true;
+    }
+
+    /// Treats the latency as random, so that a plan with `delay` steps repeats the run that it was recorded from.
+    pub(crate) const fn expect_listed_latencies(&mut self) {
+        self.late.has_listed_latencies = true;
     }
 
     /// Holds the links to each node from the senders listed at its index, and releases all other links. Returns the
@@ -189,10 +205,11 @@ impl Network {
 
     fn push(&mut self, message: Message, now: Time) {
         let receiver = message.receiver.expect("a message is addressed to a client or to a receiver");
-        let order = match (self.late.keeps_order, self.conditions.latency.shape) {
+        let is_random = self.conditions.latency.shape != Shape::Constant || self.late.has_listed_latencies;
+        let order = match (self.late.keeps_order, is_random) {
             (true, _) => LinkOrder::Kept,
-            (false, Shape::Constant) => LinkOrder::Steady,
-            (false, Shape::Uniform | Shape::Exponential) => LinkOrder::Random,
+            (false, false) => LinkOrder::Steady,
+            (false, true) => LinkOrder::Random,
         };
         self.receivers[receiver].inbox.push(message, now, order, &mut self.delays);
         self.on_inbox_changed(receiver, now, Fate::Partitioned);

@@ -6,6 +6,7 @@ use gossip_gloomers_runtime::time::Duration;
 use super::action::ScenarioAction;
 use super::duration::format_duration;
 use crate::nemesis::Fault;
+use crate::network::MessageFault;
 
 /// An action and the time at which it is due.
 #[derive(Debug, Clone)]
@@ -95,6 +96,13 @@ impl Scenario {
     /// Returns whether the scenario changes nothing about a test.
     pub const fn is_empty(&self) -> bool {
         self.steps.is_empty() && self.plan.is_none()
+    }
+
+    /// Returns whether a step sets the latency of a message.
+    pub(crate) fn has_delays(&self) -> bool {
+        let is_delay =
+            |action: &_| matches!(action, &ScenarioAction::Message { message_fault: MessageFault::Delayed(_), .. });
+        self.steps().iter().any(|step| is_delay(&step.action))
     }
 
     /// Returns the number of operations, or of turns, that the scenario lists.
