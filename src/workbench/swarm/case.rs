@@ -103,9 +103,11 @@ pub fn run_case(
         run_once(&config, &test.needs, &replay.of_run(test, &config), known, check_timeout, is_canceled)
     };
     let mut configs = test.runs();
-    let batch = || match test.config.virtual_time || test.repetitions == 1 {
-        true => Vec::from_iter(configs.next().and_then(run)),
-        false => parallel_map(default_jobs(), configs.by_ref().take(default_jobs()), is_canceled, run),
+    let batch = || {
+        if test.config.virtual_time || test.repetitions == 1 {
+            return Vec::from_iter(configs.next().and_then(run));
+        }
+        parallel_map(default_jobs(), configs.by_ref().take(default_jobs()), is_canceled, run)
     };
     let runs = std::iter::repeat_with(batch).take_while(|runs| !runs.is_empty()).flatten();
     let mut first_known = None;
