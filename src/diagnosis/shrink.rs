@@ -24,7 +24,7 @@ mod summaries;
 mod target;
 mod times;
 
-use gossip_gloomers_simulator::judge::{Assessment, FailureKind, Judgement};
+use gossip_gloomers_simulator::judge::{Assessment, Check, FailureKind, Judgement};
 use gossip_gloomers_simulator::plan::FinishedRun;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig, is_requested};
 
@@ -180,7 +180,9 @@ fn try_variant(
         }
     }
     let test = FinishedTest::new(config, outcome);
-    let first = goal.explain(&test, &judgement).filter(|first| goal.is_shown_by(first));
+    // The explanation of a hang depends on how many requests follow it, and real time has no runs to spare on that.
+    let is_any_hang = !config.virtual_time && goal.kind.is_of(&[Check::Progress]);
+    let first = goal.explain(&test, &judgement).filter(|first| is_any_hang || goal.is_shown_by(first));
     let first = first.filter(|first| rules.allows_late_violation || !is_late_violation(first, &test));
     let run = FinishedRun { config, outcome: &test.outcome };
     let keep = |first| Reproduction {
