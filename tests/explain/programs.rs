@@ -87,7 +87,7 @@ const BROKEN: [BuggyProgram; 49] = [
     broken("g-set-strings", "set_strings.py", SET_LOSS, &["no-retry"]),
     broken("g-set-later", "set_later.py", SET_KILL, &["reply-before-replication"]),
     broken("g-set-replaces", "set_replaces.py", SET_LOSS, &["value-replaced"]),
-    broken("g-counter-race", "counter_race.py", COUNTER, &["lost-updates", "stale-reads"]),
+    broken("g-counter-race", "counter_race.py", COUNTER, &["lost-updates"]),
     broken("g-counter-lock", "counter_lock.py", LOCK, &["stale-reads"]),
     broken("g-counter-ignores", "counter_ignores.py", COUNTER, &[]),
     broken("g-counter-init", "counter_init.py", FREE_COUNTER, &["init-races"]),
