@@ -6,8 +6,9 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::LazyLock;
 
-use crate::prose::mentions;
-use crate::skip::skip;
+use test_support::prose::mentions;
+use test_support::skip::skip;
+
 use crate::tools;
 
 pub(crate) const GLOOMERS: &str = env!("CARGO_BIN_EXE_gloomers");

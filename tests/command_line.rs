@@ -22,9 +22,9 @@ mod text;
 use std::path::Path;
 
 use gossip_gloomers::simulation::Workload;
+use test_support::prose::mentions;
 
 use crate::executables::script;
-use crate::prose::mentions;
 
 /// Runs `gloomers` in `folder` and returns its exit code and its stdout followed by its stderr.
 fn gloomers(folder: &Path, arguments: &[impl AsRef<std::ffi::OsStr>]) -> (Option<i32>, String) {

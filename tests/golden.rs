@@ -7,7 +7,8 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use crate::recordings;
+use test_support::recordings;
+
 use gossip_gloomers::simulation::Workload;
 
 /// The files whose digests are compared.

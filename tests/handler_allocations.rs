@@ -6,9 +6,8 @@ use std::time::Duration;
 use gossip_gloomers::nodes::Echo;
 use gossip_gloomers::simulation::{Cluster as _, Simulation};
 use gossip_gloomers::{Json, requests};
-
-use crate::allocations::allocations;
-use crate::bare_node::init;
+use test_support::allocations::allocations;
+use test_support::bare_node::init;
 
 /// Returns the number of allocations during 10,000 simulated echoes, after a warm-up of 1,000. The count includes the
 /// simulator's own allocations.

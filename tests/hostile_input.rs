@@ -5,10 +5,9 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-
-use crate::corpus::{GIANT, MAX_OUTPUT, corpus, giant};
-use crate::host::{init, line};
-use crate::protocol::{self, SentMessage, assert_addressed, is_valid_reply, messages};
+use test_support::corpus::{GIANT, MAX_OUTPUT, corpus, giant};
+use test_support::host::{init, line};
+use test_support::protocol::{self, SentMessage, assert_addressed, is_valid_reply, messages};
 
 /// Runs a node binary with the given input and returns the messages that it prints.
 fn sent_by(program: &str, input: &[u8]) -> Vec<SentMessage> {

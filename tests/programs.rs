@@ -47,11 +47,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use gossip_gloomers::simulation::{Fault, Simulation, Workload};
+use test_support::patience::with_slack;
+use test_support::prose::mentions;
+use test_support::skip::skip;
 
 use crate::binary::TRACING_FORBIDDEN;
-use crate::patience::with_slack;
-use crate::prose::mentions;
-use crate::skip::skip;
 use crate::{executables, tools};
 use building::{GO_BUILD, build, compile_c, example, program};
 

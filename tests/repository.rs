@@ -6,6 +6,5 @@ mod executables;
 mod modules;
 mod public_items;
 mod release;
-mod skip;
 mod tidy;
 mod tools;

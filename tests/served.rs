@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::process::{Command, Output, Stdio};
 
-use crate::skip::skip;
+use test_support::skip::skip;
 
 /// Runs the example with `lines` as its input. If it has not been built, reports a skipped test and returns `None`.
 fn run(arguments: &[&str], lines: &str) -> Option<Output> {

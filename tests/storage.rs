@@ -8,7 +8,8 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-use crate::skip::skip;
+use test_support::skip::skip;
+
 use crate::tools;
 
 const UNIQUE_IDS: &str = env!("CARGO_BIN_EXE_unique-ids");

@@ -136,18 +136,18 @@ fn debug_assertions_appear_only_in_the_runtime() {
     assert_none(&violations);
 }
 
-/// The harness hides what a passing test prints, so a skip that does not use `tests/skip.rs` would be invisible.
+/// The harness hides what a passing test prints, so a skip that does not use `tests/support/skip.rs` would be invisible.
 #[test]
 fn tests_are_skipped_only_through_the_helper() {
     let mut violations = Vec::new();
     for Source { path, text } in sources(&["src", "tests", "examples"]) {
-        if path == "tests/skip.rs" || path == "tests/tidy.rs" {
+        if path == "tests/support/skip.rs" || path == "tests/tidy.rs" {
             continue;
         }
         for (at, _) in ["print!(", "println!(", "say("].iter().flat_map(|printer| text.match_indices(printer)) {
             let statement = text[at..].split(';').next().unwrap_or_default();
             if statement.split('"').nth(1).is_some_and(|message| message.to_lowercase().contains("skip")) {
-                violations.push(format!("{path}:{}: use skip() of tests/skip.rs", text[..at].lines().count()));
+                violations.push(format!("{path}:{}: use skip() of tests/support/skip.rs", text[..at].lines().count()));
             }
         }
     }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{LazyLock, Mutex, PoisonError};
 
-use crate::skip::skip;
+use test_support::skip::skip;
 
 /// The environment that turns off the progress of long phases, and lets an interrupted command finish its report.
 const PATIENT: [(&str, &str); 2] = [("GLOOMERS_PROGRESS_DELAY", "1e6"), ("GLOOMERS_GRACE_PERIOD", "1e6")];

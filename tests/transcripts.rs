@@ -8,8 +8,9 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::sync::mpsc;
 use std::thread;
 
-use crate::protocol::{self, Participants, SentMessage, is_valid_reply, message};
-use crate::recordings::{Run, runs};
+use test_support::protocol::{self, Participants, SentMessage, is_valid_reply, message};
+use test_support::recordings::{Run, runs};
+
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::SeedableRng as _;
 use gossip_gloomers::simulation::Services;

@@ -1,6 +1,6 @@
 //! Checks that a seed determines every stored file of a run in virtual time, byte for byte, even under faults.
 
-use crate::main_phase::{WORKLOADS, invocation_times_s};
+use test_support::main_phase::{WORKLOADS, invocation_times_s};
 
 /// The files to compare.
 const FILES: [&str; 7] =

@@ -14,7 +14,8 @@
 
 mod callgrind;
 mod cases;
-#[path = "../../src/runtime/tests/gossip_meta.rs"]
+#[allow(dead_code, unreachable_pub, reason = "the file is a module of a library")]
+#[path = "../../tests/support/gossip_meta.rs"]
 mod gossip_meta;
 #[path = "../mix.rs"]
 mod mix;

@@ -10,7 +10,8 @@ mod contender;
 mod counted;
 mod counter;
 mod fixed_rate;
-#[path = "../../src/runtime/tests/gossip_meta.rs"]
+#[allow(dead_code, unreachable_pub, reason = "the file is a module of a library")]
+#[path = "../../tests/support/gossip_meta.rs"]
 mod gossip_meta;
 #[path = "../mix.rs"]
 mod mix;

@@ -3,13 +3,15 @@
 //! Benchmark IDs have the form `subject/case/contender`. Each case compares our code with a naive baseline. Both
 //! versions do the complete job, and their results are checked against each other before they are timed.
 
-#[path = "../../src/runtime/tests/bare_node.rs"]
+#[allow(dead_code, unreachable_pub, reason = "the file is a module of a library")]
+#[path = "../../tests/support/bare_node.rs"]
 mod bare_node;
 mod codec;
 mod contender;
 mod engine;
 mod gossip;
-#[path = "../../src/runtime/tests/gossip_meta.rs"]
+#[allow(dead_code, unreachable_pub, reason = "the file is a module of a library")]
+#[path = "../../tests/support/gossip_meta.rs"]
 mod gossip_meta;
 mod pipe;
 #[path = "../programs.rs"]

@@ -24,7 +24,3 @@ pub mod text_file;
 pub mod history;
 
 pub mod check;
-
-#[cfg(test)]
-#[path = "../../tests/skip.rs"]
-mod skip;

@@ -112,7 +112,7 @@ mod tests {
             let line = words.iter().map(|word| shell_word(word)).collect::<Vec<_>>().join(" ");
             assert!(line.chars().all(is_visible) && !line.contains("##["), "{line:?}");
             let printed = std::process::Command::new(shell).args(["-c", &format!("printf '%s|' {line}")]).output();
-            let Ok(printed) = printed else { return crate::skip::skip("quoting for a shell", shell) };
+            let Ok(printed) = printed else { return test_support::skip::skip("quoting for a shell", shell) };
             assert_eq!(String::from_utf8_lossy(&printed.stdout), words.join("|") + "|");
         }
     }

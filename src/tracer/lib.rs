@@ -19,9 +19,6 @@ mod network;
 pub mod observer;
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 mod ptrace;
-#[cfg(all(test, target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
-#[path = "../../tests/skip.rs"]
-mod skip;
 
 #[cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 pub use network::{DelaySampler, Links, PacketFault, Transfer, TransferOutcome};

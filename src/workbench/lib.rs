@@ -21,12 +21,5 @@ mod swarm;
 #[cfg(feature = "command")]
 mod cli;
 
-#[cfg(all(test, feature = "command"))]
-#[path = "../runtime/tests/gossip_meta.rs"]
-mod gossip_meta;
-#[cfg(all(test, feature = "command"))]
-#[path = "../../tests/skip.rs"]
-mod skip;
-
 #[cfg(feature = "command")]
 pub use cli::main;

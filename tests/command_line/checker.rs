@@ -133,7 +133,7 @@ fn no_child_of_a_checker_survives_its_exit_or_its_time_limit() {
             fixture.expect(&format!("check history --checker checker --check-timeout {limit}"), status, &[&phrase]);
             fs::read_to_string(fixture.0.path().join("child"))
         };
-        let child = crate::patience::with_slack(check, Result::is_ok);
+        let child = test_support::patience::with_slack(check, Result::is_ok);
         super::stopping::await_exit(&child.expect("the checker starts its child"));
     }
 }

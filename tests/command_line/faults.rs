@@ -1,7 +1,8 @@
 //! Tests disk faults, and the options that keep a test from being starved, on the built-in nodes.
 
+use test_support::prose::mentions;
+
 use super::{gloomers, without_files};
-use crate::prose::mentions;
 
 /// Runs a command line in `folder`.
 fn run(folder: &std::path::Path, line: &str) -> (Option<i32>, String) {

@@ -2,9 +2,9 @@
 
 use gossip_gloomers::simulation::Workload;
 use serde_json::{Value, json};
+use test_support::recordings;
 
 use super::gloomers;
-use crate::recordings;
 
 /// Keywords that do not constrain a value.
 const ANNOTATIONS: [&str; 5] = ["$schema", "$id", "$comment", "title", "description"];

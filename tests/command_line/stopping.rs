@@ -6,10 +6,10 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 
 use rustix::process::{Pid, Signal, kill_process};
+use test_support::patience::{poll_until, with_slack};
 
 use super::{gloomers, mentions, script};
 use crate::binary::can_trace;
-use crate::patience::{poll_until, with_slack};
 
 /// A running `gloomers`, which is killed if the test fails.
 struct Running(Child);

@@ -173,7 +173,7 @@ fn a_slow_seed_is_named_with_its_command_even_in_a_quiet_swarm() {
 fn a_swarm_stops_when_its_time_budget_is_spent() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let run = |slack| swarm(folder.path(), &format!("-w echo --time-budget {}ms --quiet", 200 * slack), false);
-    let (status, text) = crate::patience::with_slack(run, |(_, text)| !text.contains("no test ran"));
+    let (status, text) = test_support::patience::with_slack(run, |(_, text)| !text.contains("no test ran"));
     assert_eq!(status, 0, "{text}");
     assert!(text.contains("failures        0\n"), "{text}");
 }

@@ -1,6 +1,6 @@
 //! Checks that a printed trace contains and marks whatever the finding above it and the plan's faults refer to.
 
-use crate::prose::collapse_whitespace;
+use test_support::prose::collapse_whitespace;
 
 /// The actions that select one message, each with the word that the row of that message must have.
 const ACTIONS: [(&str, &str); 5] = [

@@ -1,9 +1,9 @@
 //! Tests that the cause and the explanation speak of the same test, and that machine faults count as faults.
 
 use serde_json::{Value, json};
+use test_support::prose::mentions;
 
 use crate::explain::run::{Run, assert_fits, has_part, is_possible};
-use crate::prose::mentions;
 
 #[test]
 #[ignore = "run by .ci/repetitions"]

@@ -1,10 +1,10 @@
 //! Tests that explanations state facts, even if the facts suggest a mistake that the program does not have.
 
 use serde_json::{Value, json};
+use test_support::prose::mentions;
 
 use crate::explain::oracle::Oracle;
 use crate::explain::run::{Run, has_part, hints, is_possible};
-use crate::prose::mentions;
 
 const SET: &str = "-w g-set --node-count 1 --rate 10 --time-limit 2 --strict";
 const REGISTERS: &str = "-w txn-rw-register --consistency-models read-committed";

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use test_support::prose::collapse_whitespace;
 
 use crate::command_line::cause::plan_file;
 use crate::explain::expected::assert_expected;
 use crate::explain::oracle::Oracle;
 use crate::explain::run::{Run, assert_fits, has_part, hints, is_possible};
-use crate::prose::collapse_whitespace;
 
 const SET: &str = "-w g-set --node-count 2 --rate 40 --time-limit 2 --latency 30 --strict";
 const COUNTER: &str = "-w g-counter --node-count 1 --rate 40 --time-limit 2 --latency 20";

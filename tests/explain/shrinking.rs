@@ -1,8 +1,9 @@
 //! Tests that a shrunk plan is small, keeps the main bug, and can be passed by a correct program.
 
+use test_support::prose::mentions;
+
 use crate::command_line::cause::plan_file;
 use crate::explain::run::{Run, hints, is_possible};
-use crate::prose::mentions;
 
 fn shrink(program: &str, options: &str, experiments: u32) -> Option<Run> {
     is_possible().then(|| Run::with_experiments(program, &format!("--virtual-time {options}"), 1, experiments))

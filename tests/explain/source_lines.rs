@@ -6,9 +6,9 @@
 use std::fs;
 
 use serde_json::Value;
+use test_support::prose::mentions;
 
 use crate::binary::can_trace;
-use crate::prose::mentions;
 use crate::{executables, tools};
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/source_lines");

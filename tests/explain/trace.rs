@@ -1,9 +1,10 @@
 //! Tests `gloomers trace` and the trace of a report on real programs.
 
+use test_support::prose::collapse_whitespace;
+
 use crate::explain::citations::checked_marks;
 use crate::explain::oracle::Oracle;
 use crate::explain::run::{Run, hints, is_possible};
-use crate::prose::collapse_whitespace;
 
 /// Returns the rows that the command prints, each as its time in seconds and its text.
 fn rows(run: &Run, arguments: &[&str]) -> Vec<(f64, String)> {

@@ -5,9 +5,6 @@
 //! programs are built against a separate copy of the library, so a plain `cargo test` leaves this package out. Run
 //! `cargo test --package mistakes`, with `TRYBUILD=overwrite` to update the expected errors.
 
-#[path = "../skip.rs"]
-mod skip;
-
 use std::process::Command;
 
 const COMPILER: &str = "rustc 1.95.";
@@ -18,7 +15,7 @@ fn incorrect_nodes_get_helpful_compile_errors() {
     let version = Command::new(rustc).arg("--version").output().expect("a compiler runs");
     let version = String::from_utf8_lossy(&version.stdout).into_owned();
     if !version.starts_with(COMPILER) {
-        skip::skip("the compile error tests", &COMPILER.trim_end_matches('.').replace(' ', "-"));
+        test_support::skip::skip("the compile error tests", &COMPILER.trim_end_matches('.').replace(' ', "-"));
         return;
     }
     let programs = trybuild::TestCases::new();

@@ -5,9 +5,9 @@
 use std::fmt::Write as _;
 
 use serde_json::json;
+use test_support::patience::with_slack;
 
-use crate::patience::with_slack;
-use crate::run::{Run, gloomers, time_limit};
+use super::run::{Run, gloomers, time_limit};
 
 /// Options shared by all workloads. The nodes are up most of the time, so most requests can get a reply.
 const OPTIONS: &str = "--node-count 5 --concurrency 2n --rate 40 --durable --scenario kills.toml";

@@ -1,10 +1,10 @@
 //! Checks that a broken node gets the same verdict and exit code as under Maelstrom.
 
 use serde_json::{Value, json};
+use test_support::patience::with_slack;
 
-use crate::broken::{EXIT_STATUS, GARBAGE, GOOD_REQUESTS, LAST_GARBAGE_LINE};
-use crate::patience::with_slack;
-use crate::run::{Run, time_limit};
+use super::broken::{EXIT_STATUS, GARBAGE, GOOD_REQUESTS, LAST_GARBAGE_LINE};
+use super::run::{Run, time_limit};
 
 const ECHO: &str = "-w echo --node-count 1 --rate 50";
 /// A workload that stays valid even if some requests get no reply.

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
+use test_support::patience::with_slack;
 
-use crate::patience::with_slack;
-use crate::run::{Run, time_limit};
+use super::run::{Run, time_limit};
 
 /// Asserts that no node was muted, that every operation succeeded, and that clients exchanged exactly two messages per
 /// request. `rounds` is the number of setup requests (`init`, `topology`) that each node receives.

@@ -5,11 +5,11 @@ use std::process::Stdio;
 use std::thread;
 
 use serde_json::json;
+use test_support::patience::with_slack;
+use test_support::prose::mentions;
 
+use super::run::{BROKEN_NODE, Run, gloomers, gloomers_on_broken, time_limit};
 use crate::executables;
-use crate::patience::with_slack;
-use crate::prose::mentions;
-use crate::run::{BROKEN_NODE, Run, gloomers, gloomers_on_broken, time_limit};
 
 const ECHO: &str = "-w echo --node-count 1 --rate 100";
 const IDS: &str = "-w unique-ids --node-count 1 --rate 100";

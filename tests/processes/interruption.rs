@@ -10,10 +10,10 @@ use std::thread;
 
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use test_support::patience::{poll_until, with_slack};
 
-use crate::broken::WITNESS_VARIABLE;
-use crate::patience::{poll_until, with_slack};
-use crate::run::{Run, gloomers, gloomers_on_broken, time_limit};
+use super::broken::WITNESS_VARIABLE;
+use super::run::{Run, gloomers, gloomers_on_broken, time_limit};
 
 const NODES: usize = 3;
 

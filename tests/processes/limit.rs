@@ -2,10 +2,11 @@
 
 use std::thread;
 
-use crate::main_phase::{WORKLOADS, invocation_times_s};
-use crate::patience::with_slack;
-use crate::prose::mentions;
-use crate::run::{Run, time_limit};
+use test_support::main_phase::{WORKLOADS, invocation_times_s};
+use test_support::patience::with_slack;
+use test_support::prose::mentions;
+
+use super::run::{Run, time_limit};
 
 #[test]
 fn clients_continue_until_the_time_limit_under_any_nemesis() {

@@ -6,10 +6,10 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 use tempfile::TempDir;
+use test_support::patience::{HANG_LIMIT, with_slack};
+use test_support::prose::mentions;
 
 use crate::executables;
-use crate::patience::{HANG_LIMIT, with_slack};
-use crate::prose::mentions;
 
 /// The output of a run.
 pub(crate) struct Run {

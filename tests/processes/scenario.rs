@@ -1,7 +1,8 @@
 //! Runs a scenario in real time. `tests/command_line/scenario.rs` checks the exact times, in virtual time.
 
-use crate::patience::with_slack;
-use crate::run::{Run, gloomers, time_limit};
+use test_support::patience::with_slack;
+
+use super::run::{Run, gloomers, time_limit};
 
 const SCENARIO: &str = "[[step]]\nat = \"1.2s\"\ndo = \"heal\"\n\n[[step]]\nat = \"400ms\"\ndo = \"cut n0 > n1 n2\"\n\n\
                         [[step]]\nat = \"1.5s\"\ndo = \"kill n1\"\n\n[[step]]\nat = \"1.8s\"\ndo = \"start\"\n\n\

@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use test_support::patience::with_slack;
 
 use super::swarm::{shell, text};
 use super::{forbidding, mentions, program, run, run_with};
 use crate::command_line::schema::Schema;
-use crate::patience::with_slack;
 use crate::{executables, tools};
 
 const ECHO: &str = "-w echo --node-count 2 --time-limit 2 --assertions";

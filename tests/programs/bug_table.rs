@@ -7,10 +7,10 @@ use std::fs;
 
 use serde_json::Value;
 use tempfile::TempDir;
+use test_support::prose::mentions;
 
 use super::regressions::{printed, run};
 use crate::binary::can_trace_python;
-use crate::prose::mentions;
 
 /// The kind of the bug that the edit `second` adds.
 const SECOND: &str = "facts:monotonic-second";

@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use test_support::skip::skip;
+
 use super::{CD_TO_SCRIPT_FOLDER, SOURCES, can_trace};
-use crate::skip::skip;
 use crate::{executables, tools};
 
 /// Returns an empty temporary folder, and the executable of the program `name` from `tests/programs`. All tests share

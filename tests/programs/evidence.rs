@@ -1,10 +1,10 @@
 //! Tests that a pass has tested something: a challenge's requirements, its faults, and the loss of a minority.
 
 use tempfile::TempDir;
+use test_support::prose::mentions;
 
 use super::regressions::run;
 use crate::binary::can_trace_python;
-use crate::prose::mentions;
 
 /// The arguments of a built-in node that meets challenge 3e, but not 3d.
 const SLOW_GOSSIP: &str = "-- --max-staleness 1700ms";

@@ -7,8 +7,9 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use test_support::skip::skip;
+
 use super::{Run, program, run_with, shared_folder};
-use crate::skip::skip;
 use crate::{executables, tools};
 
 const NOBODY: u32 = 65_534;

@@ -90,7 +90,7 @@ fn rdrand_and_rdseed_are_seeded_or_reported() {
     let Some(node) = compile_c("random_instructions.c", "") else { return };
     let [first, again, other] = [1, 1, 2].map(|seed| run(&node, seed, ECHO, &[&echo]));
     if first.reports(warning) {
-        crate::skip::skip("RDRAND from the seed", "hardware-breakpoints");
+        test_support::skip::skip("RDRAND from the seed", "hardware-breakpoints");
         return;
     }
     assert_eq!(first.log.matches("drew").count(), 3, "{}", first.log);

@@ -2,9 +2,10 @@
 
 use std::fs;
 
+use test_support::prose::mentions;
+
 use super::regressions::run;
 use crate::binary::can_trace_python;
-use crate::prose::mentions;
 
 /// Runs a plan, or a whole test if there are no `steps`, and checks the first finding and its marked messages.
 fn assert_finding(bug: &str, options: &str, steps: &[&str], present: &[&str], absent: &[&str]) {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::thread;
 
-use crate::prose::collapse_whitespace;
+use test_support::prose::collapse_whitespace;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use test_support::skip::skip;
+
 use super::{ECHO, SOURCES, build, can_trace, compile_c, program, run_without_search};
 use crate::executables;
-use crate::skip::skip;
 
 /// Asserts that the race at `line` is reported, and that it fails only a strict test.
 fn assert_race_is_reported(program: &Path, line: &str) {

@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use test_support::prose::mentions;
+
 use super::{SOURCES, forbidding};
 use crate::binary::can_trace_python;
-use crate::prose::mentions;
 
 /// Runs `gloomers` with a variant of `bug_and_fix.py`. Returns `None` if this machine cannot refuse `ptrace`.
 fn without_tracing(folder: &Path, line: &str, variant: &str) -> Option<(i32, String)> {

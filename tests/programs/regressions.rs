@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use test_support::prose::mentions;
+
 use super::{SOURCES, compile_c};
 use crate::binary::{can_trace_python, shell};
-use crate::prose::mentions;
 
 const SUBJECT: &str = "regression tests";
 

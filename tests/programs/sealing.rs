@@ -3,8 +3,9 @@
 use std::fs;
 use std::path::Path;
 
+use test_support::skip::skip;
+
 use super::{Run, forbidding, program, run, run_with, shared_folder};
-use crate::skip::skip;
 use crate::tools;
 
 const ECHO: &str = "-w echo --node-count 1 --time-limit 1";

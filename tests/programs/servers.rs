@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use test_support::prose::mentions;
+use test_support::skip::skip;
+
 use super::systems::SYSTEMS;
 use super::{Run, can_trace, run};
-use crate::prose::mentions;
-use crate::skip::skip;
 use crate::tools;
 
 const POSTGRES: &str = "-w txn-list-append --node-count 1 --concurrency 10 --key-count 4 --strict --experiments 0 \

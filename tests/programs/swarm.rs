@@ -5,11 +5,11 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
+use test_support::patience::poll_until;
 
 use super::{can_trace, mentions, program};
 use crate::command_line::stopping::is_running_with;
 use crate::executables;
-use crate::patience::poll_until;
 
 /// Runs a shell command in `folder`, with the `gloomers` binary on the `PATH`.
 pub(super) fn shell(folder: &Path, line: &str) -> Output {

@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use test_support::skip::skip;
+
 use super::swarm::{shell, text};
 use super::{can_trace, example, mentions};
-use crate::skip::skip;
 use crate::{executables, tools};
 
 /// Runs one test without searching for the cause of a failure.

@@ -8,8 +8,7 @@ use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 use serde_json::{Value as Json, json};
-
-use crate::patience::HANG_LIMIT;
+use test_support::patience::HANG_LIMIT;
 
 /// Executable names under which Chromium may be installed.
 const NAMES: [&str; 4] =

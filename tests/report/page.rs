@@ -1,11 +1,11 @@
 //! Tests `report.html` in a browser.
 
 use serde_json::json;
+use test_support::patience::poll_until;
+use test_support::skip::skip;
 
-use crate::patience::poll_until;
 use crate::report::Store;
 use crate::report::browser::Browser;
-use crate::skip::skip;
 
 pub(super) const CHALLENGE_3D: &str = "-w broadcast --node-count 25 --time-limit 20 --rate 100 --latency 100 --seed 1";
 

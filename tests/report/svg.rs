@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::json;
+use test_support::patience::poll_until;
 
-use crate::patience::poll_until;
 use crate::report::Store;
 use crate::report::page::{assert_no_errors, center_of, open_report, settle};
 

@@ -6,8 +6,7 @@ use std::time::Duration;
 use gossip_gloomers::simulation::{Cluster as _, SimulatedCluster, Simulation, Workload};
 use gossip_gloomers::wire::ErrorCode;
 use gossip_gloomers::{Handle, requests};
-
-use crate::protocol::{self, SentMessage};
+use test_support::protocol::{self, SentMessage};
 
 requests! {
     enum Request<'a> {

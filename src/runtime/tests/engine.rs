@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use crate::host::{Host, init, line};
-use crate::protocol::SentMessage;
+use test_support::host::{Host, init, line};
+use test_support::protocol::SentMessage;
+
 use gossip_gloomers::engine::{MAX_EARLY, MAX_NODE_ID, MAX_NODES, SETTLE};
 use gossip_gloomers::node::{Node, NodeContext, Peer, ReplyTo, Response, Service, Target};
 use gossip_gloomers::outbox::{MAX_CALLS, MAX_WAIT, Outbox, REPLY_WITHIN};

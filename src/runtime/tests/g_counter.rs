@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use crate::host::{Host, init, line};
-use crate::protocol::SentMessage;
+use test_support::host::{Host, init, line};
+use test_support::protocol::SentMessage;
+
 use gossip_gloomers::kv::DEFAULT_POLICY;
 use gossip_gloomers::nodes::g_counter::{GCounter, MAX_INTERVAL};
 use serde_json::{Value, json};

@@ -2,16 +2,16 @@
 //!
 //! After the invalid input, each test checks that the node still replies to a valid request.
 
-mod corpus;
 mod generators;
 mod quoting;
 mod replication;
 
 use std::time::Duration;
 
-use crate::host::{Host, init, line};
-use crate::protocol::{self, SentMessage, assert_addressed, is_valid_reply};
-use corpus::corpus;
+use test_support::corpus::corpus;
+use test_support::host::{Host, init, line};
+use test_support::protocol::{self, SentMessage, assert_addressed, is_valid_reply};
+
 use generators::{gossip, json, request, source};
 use gossip_gloomers::node::Node;
 use gossip_gloomers::nodes::{Broadcast, Echo, UniqueIds};

@@ -3,8 +3,9 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use crate::host::{Host, line};
-use crate::protocol::SentMessage;
+use test_support::host::{Host, line};
+use test_support::protocol::SentMessage;
+
 use gossip_gloomers::engine::StateMachine as _;
 use gossip_gloomers::kv::{self, DEFAULT_POLICY, IfMissing, KvClient, LIN_KV, LWW_KV, Policy, Repetition, SEQ_KV};
 use gossip_gloomers::node::{Node, NodeContext, ReplyTo, Response};

@@ -13,10 +13,9 @@ use gossip_gloomers::node::Node;
 use gossip_gloomers::nodes::{Broadcast, Echo, GCounter, GSet, Kafka, LinKv, ListAppend, PnCounter, Txn, UniqueIds};
 use gossip_gloomers::storage::{Batch, Storage};
 use gossip_gloomers::time::Time;
-
-use crate::allocations::{self, allocations};
-use crate::bare_node::{BareNode, EPOCH, init};
-use crate::gossip_meta::{Label, Meta};
+use test_support::allocations::{self, allocations};
+use test_support::bare_node::{BareNode, EPOCH, init};
+use test_support::gossip_meta::{Label, Meta};
 
 /// An initialized node, by default in a cluster of three, with a preallocated buffer for its output.
 struct Warm<N: Node> {

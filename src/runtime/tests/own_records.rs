@@ -9,9 +9,8 @@ use gossip_gloomers::outbox::Outbox;
 use gossip_gloomers::raft::{Answer, Received, Replicated, Settings, State, Tick};
 use gossip_gloomers::requests;
 use gossip_gloomers::storage::Storage;
-
-use crate::bare_node::{BareNode, EPOCH};
-use crate::host::{init, line};
+use test_support::bare_node::{BareNode, EPOCH};
+use test_support::host::{init, line};
 
 requests! {
     /// Requests to the node.

@@ -4,9 +4,8 @@
 use gossip_gloomers::engine::SETTLE;
 use gossip_gloomers::node::Node;
 use gossip_gloomers::nodes::{Broadcast, GSet, Kafka, PnCounter, Txn};
-
-use crate::allocations::new_bytes;
-use crate::bare_node::{BareNode, init};
+use test_support::allocations::new_bytes;
+use test_support::bare_node::{BareNode, init};
 
 /// The number of writes. Their entries would fill several times [`MAX_NEW_BYTES`] in any table.
 const WRITES: u32 = 20_000;

@@ -20,8 +20,7 @@ use gossip_gloomers::wire::{DecodeOwned, Message, PADDING, Reader};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
-
-use crate::host::{Host, line};
+use test_support::host::{Host, line};
 
 /// The `msg_id` of the request that a [`Sender`] handles.
 const REQUEST_ID: u64 = 41;

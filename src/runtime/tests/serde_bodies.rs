@@ -12,8 +12,7 @@ use gossip_gloomers::tasks::{Async, AsyncNode, Context, Result};
 use gossip_gloomers::wire::{DecodeOwned, Serde};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-
-use crate::host::{Host, init, line};
+use test_support::host::{Host, init, line};
 
 /// A node that replies with the request.
 struct Mirror<T>(PhantomData<T>);

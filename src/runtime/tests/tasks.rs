@@ -18,9 +18,8 @@ use gossip_gloomers::node::Peer;
 use gossip_gloomers::tasks::{Async, AsyncNode, Context, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-
-use crate::host::{Host, line};
-use crate::protocol::SentMessage;
+use test_support::host::{Host, line};
+use test_support::protocol::SentMessage;
 
 const SECOND: Duration = Duration::from_secs(1);
 

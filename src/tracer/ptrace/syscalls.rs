@@ -72,7 +72,7 @@ mod tests {
     fn every_system_call_in_the_kernels_headers_has_a_row_with_its_number() {
         for arch in ["x86_64", "aarch64"] {
             let Some(calls) = bindings(arch).as_deref().map(defined) else {
-                return crate::skip::skip("the table of system calls", "linux-raw-sys");
+                return test_support::skip::skip("the table of system calls", "linux-raw-sys");
             };
             assert!(calls.len() > 300, "only {} calls of {arch} were recognized", calls.len());
             let number = |row: &Syscall| if arch == "x86_64" { row.signature.x86_64 } else { row.signature.aarch64 };

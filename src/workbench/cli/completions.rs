@@ -111,7 +111,7 @@ mod tests {
                 String::from_utf8_lossy(&script)
             );
             let answer = std::process::Command::new("bash").args(["--norc", "-c", &ask]).output();
-            let Ok(answer) = answer else { return crate::skip::skip("completions for bash", "bash") };
+            let Ok(answer) = answer else { return test_support::skip::skip("completions for bash", "bash") };
             assert_eq!(String::from_utf8_lossy(&answer.stdout).trim(), expected, "{line}: {answer:?}");
         }
     }

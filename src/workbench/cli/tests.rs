@@ -6,7 +6,7 @@ use super::*;
 
 /// Returns whether this system can run programs in virtual time. If not, reports that their options are not tested.
 pub(crate) fn has_tracer() -> bool {
-    can_trace().inspect_err(|_| crate::skip::skip("the options of programs in virtual time", "ptrace")).is_ok()
+    can_trace().inspect_err(|_| test_support::skip::skip("the options of programs in virtual time", "ptrace")).is_ok()
 }
 
 /// Runs `gloomers` with the arguments in `line`, storing runs in `store`. Returns the exit status and the output.

@@ -1,8 +1,5 @@
 //! Compares the judge with real Maelstrom, using histories and results that Jepsen recorded.
 
-#[path = "../../../tests/recordings.rs"]
-mod recordings;
-
 use std::sync::LazyLock;
 
 use gossip_gloomers_checker::check::linearizable::{self, KeyOutcome};
@@ -13,7 +10,7 @@ use gossip_gloomers_checker::history::{self, Format, History, Op, OpKind};
 use gossip_gloomers_simulator::judge::testing::judge_history;
 use gossip_gloomers_simulator::judge::{Note, StoredRules, judge_stored};
 use gossip_gloomers_simulator::workload::{WorkloadKind, shape};
-use recordings::{Run, runs};
+use test_support::recordings::{Run, runs};
 
 fn options(run: &Run) -> CheckerOptions {
     let total = run.option("--availability") == Some("total");

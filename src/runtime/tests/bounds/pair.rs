@@ -8,8 +8,7 @@ use gossip_gloomers::engine::StateMachine as _;
 use gossip_gloomers::node::Node;
 use gossip_gloomers::time::Time;
 use gossip_gloomers::wire::{Json, MAX_LINE, Message, PADDING, Reader};
-
-use crate::bare_node::BareNode;
+use test_support::bare_node::BareNode;
 
 /// A line in transit, as (destination, text).
 type Sent = (String, Vec<u8>);

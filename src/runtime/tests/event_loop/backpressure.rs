@@ -1,9 +1,10 @@
 //! Tests the event loop when stdout is slow, full or closed.
 
+use test_support::patience::poll_until;
+
 use crate::event_loop::echo::{
     Echo, Progress, assert_same, await_count, broken_pipe, numbered_lines, read_all, serve, write_all,
 };
-use crate::patience::poll_until;
 use gossip_gloomers::engine::{Engine, EngineConfig, StateMachine};
 use gossip_gloomers::event_loop::{self, PENDING_LIMIT};
 use gossip_gloomers::gossip::Settings;

@@ -1,8 +1,9 @@
 //! Tests the event loop in a child process, on its real stdin and stdout.
 
+use test_support::patience::poll_until;
+
 use crate::event_loop::echo::{Echo, assert_same, numbered_lines, write_all};
 use crate::event_loop::flags::is_blocking;
-use crate::patience::poll_until;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, ExitStatus, Stdio};

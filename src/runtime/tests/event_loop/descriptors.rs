@@ -1,7 +1,8 @@
 //! Tests the event loop on pipes, sockets, files, terminals and `/dev/null`, with input split at arbitrary points.
 
+use test_support::skip::skip;
+
 use crate::event_loop::echo::{Echo, assert_same, numbered_lines, read_all, serve, write_all};
-use crate::skip::skip;
 use proptest::prelude::*;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use std::fs::File;

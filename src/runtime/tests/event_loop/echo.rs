@@ -10,8 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
-
-use crate::patience::{HANG_LIMIT, poll_until};
+use test_support::patience::{HANG_LIMIT, poll_until};
 
 /// The state of an [`Echo`] that a test can read while its event loop is running.
 #[derive(Debug, Default)]

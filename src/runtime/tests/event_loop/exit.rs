@@ -17,9 +17,8 @@ use gossip_gloomers::storage::Stored;
 use gossip_gloomers::tasks::{Async, AsyncNode, Context, Result};
 use gossip_gloomers::wire::Serde;
 use serde_json::json;
-
-use crate::host::{init, line};
-use crate::protocol;
+use test_support::host::{init, line};
+use test_support::protocol;
 
 const NAP: Duration = Duration::from_millis(20);
 

@@ -125,7 +125,7 @@ fn reads_block_while_no_deadline_is_pending_and_timers_still_fire_afterward() {
         // The loop has started to poll by the time it handles the next line.
         round_trip(Echo::ARM_TIMER);
         assert!(is_polled(&input));
-        crate::patience::poll_until("the loop to stop polling", || {
+        test_support::patience::poll_until("the loop to stop polling", || {
             round_trip("line");
             (!is_polled(&input)).then_some(())
         });

@@ -1,7 +1,8 @@
 //! Runs the event loop's tests on the code for macOS, and counts the writes of both variants.
 
+use test_support::skip::skip;
+
 use crate::event_loop::echo::{Echo, assert_same, numbered_lines, read_all};
-use crate::skip::skip;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;

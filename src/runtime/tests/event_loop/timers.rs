@@ -1,7 +1,8 @@
 //! Tests that timers fire when stdin is idle, busy or a regular file.
 
+use test_support::patience::{HANG_LIMIT, poll_until};
+
 use crate::event_loop::echo::{Echo, await_count, numbered_lines, serve};
-use crate::patience::{HANG_LIMIT, poll_until};
 use gossip_gloomers::engine::StateMachine;
 use gossip_gloomers::event_loop;
 use gossip_gloomers::time::Time;

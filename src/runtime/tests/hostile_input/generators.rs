@@ -2,8 +2,7 @@
 
 use proptest::prelude::*;
 use serde_json::Value;
-
-use crate::gossip_meta::{Ack, Label, Meta};
+use test_support::gossip_meta::{Ack, Label, Meta};
 
 /// Generates the text of an arbitrary JSON value.
 pub(crate) fn json() -> impl Strategy<Value = String> {

@@ -5,10 +5,9 @@ use std::time::Duration;
 use gossip_gloomers::engine::SETTLE;
 use gossip_gloomers::nodes::Broadcast;
 use gossip_gloomers::wire::{MAX_DEPTH, REQUEST};
-
-use crate::gossip_meta::{Label, Meta};
-use crate::host::{Host, init, line};
-use crate::protocol::SentMessage;
+use test_support::gossip_meta::{Label, Meta};
+use test_support::host::{Host, init, line};
+use test_support::protocol::SentMessage;
 
 /// Nodes `n0` and `n1` in a cluster of three.
 struct Pair([Host<Broadcast>; 2]);

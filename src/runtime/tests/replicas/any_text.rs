@@ -9,8 +9,7 @@ use gossip_gloomers::outbox::Outbox;
 use gossip_gloomers::requests;
 use gossip_gloomers::wire::Raw;
 use serde_json::json;
-
-use crate::host::{Host, init, line};
+use test_support::host::{Host, init, line};
 
 requests! {
     /// Requests to the node.

@@ -7,8 +7,8 @@ use gossip_gloomers::engine::StateMachine as _;
 use gossip_gloomers::node::Node;
 use gossip_gloomers::time::Time;
 use serde_json::{Value, json};
+use test_support::bare_node::{BareNode, EPOCH, init};
 
-use crate::bare_node::{BareNode, EPOCH, init};
 use crate::replicas::rng::Rng;
 
 /// Selects a message by its body.

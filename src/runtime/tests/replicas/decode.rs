@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use serde::Deserialize;
+use test_support::gossip_meta::{Label, Meta};
 
-use crate::gossip_meta::{Label, Meta};
 use crate::replicas::recording_node::OpId;
 
 #[derive(Deserialize)]

@@ -7,8 +7,7 @@ use gossip_gloomers::gossip::{Message, Origin, Replicated, Settings, Tick, View}
 use gossip_gloomers::node::{Node, NodeContext, ReplyTo};
 use gossip_gloomers::outbox::Outbox;
 use gossip_gloomers::requests;
-
-use crate::host::{Host, init, line};
+use test_support::host::{Host, init, line};
 
 requests! {
     /// Requests to the node.

@@ -7,9 +7,9 @@ use gossip_gloomers::engine::{Engine, EngineConfig, SETTLE, StateMachine as _};
 use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::node::Node;
 use gossip_gloomers::storage::Storage;
+use test_support::bare_node::{BareNode, EPOCH, init};
+use test_support::gossip_meta::{Label, Meta};
 
-use crate::bare_node::{BareNode, EPOCH, init};
-use crate::gossip_meta::{Label, Meta};
 use crate::replicas::network::{Action, Cluster, Network};
 use crate::replicas::recording_node::RecordingNode;
 use crate::replicas::rng::{Rng, each_seed};

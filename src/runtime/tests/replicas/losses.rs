@@ -6,10 +6,10 @@ use std::time::Duration;
 use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::nodes::{Broadcast, Kafka};
 use serde_json::{Value, json};
+use test_support::bare_node::{BareNode, EPOCH, init};
+use test_support::gossip_meta::{Ack, Label, Meta};
+use test_support::host::{Host, line};
 
-use crate::bare_node::{BareNode, EPOCH, init};
-use crate::gossip_meta::{Ack, Label, Meta};
-use crate::host::{Host, line};
 use crate::replicas::cluster::{NodeCluster, Predicate};
 use crate::replicas::recording_node::RecordingNode;
 use crate::replicas::rng::{Rng, each_seed};

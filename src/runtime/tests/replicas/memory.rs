@@ -7,9 +7,9 @@ use gossip_gloomers::gossip::log::{Log, Origin};
 use gossip_gloomers::gossip::{Settings, View};
 use gossip_gloomers::time::Time;
 use gossip_gloomers::wire::Raw;
+use test_support::allocations::heap_size;
+use test_support::bare_node::{BareNode, init};
 
-use crate::allocations::heap_size;
-use crate::bare_node::{BareNode, init};
 use crate::replicas::decode::{self, Output};
 use crate::replicas::incarnations::feed_incarnations;
 use crate::replicas::network::append;

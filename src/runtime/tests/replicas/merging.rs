@@ -8,8 +8,8 @@ use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::nodes::Broadcast;
 use gossip_gloomers::time::Time;
 use serde_json::{Value, json};
+use test_support::bare_node::{BareNode, EPOCH, init};
 
-use crate::bare_node::{BareNode, EPOCH, init};
 use crate::replicas::cluster::NodeCluster;
 use crate::replicas::fault_plan::{self, FaultPlan};
 use crate::replicas::network::Packet;

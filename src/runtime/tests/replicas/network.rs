@@ -6,8 +6,8 @@ use std::time::Duration;
 use gossip_gloomers::engine::StateMachine as _;
 use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::time::Time;
+use test_support::bare_node::{BareNode, EPOCH, init};
 
-use crate::bare_node::{BareNode, EPOCH, init};
 use crate::replicas::decode::{self, GossipMessage, Output};
 use crate::replicas::oracle::Oracle;
 use crate::replicas::recording_node::{OpId, RecordingNode};

@@ -10,10 +10,10 @@ use gossip_gloomers::wire::{MAX_DEPTH, Serde};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use test_support::host::{Host, line};
 
 use super::data_model::{Color, External, Internal, Positional};
 use super::{Carrier, PATHS, Path, SECOND, Sender, body, field, logged, receive};
-use crate::host::{Host, line};
 
 /// Asserts that a body is refused on every path to a peer, for a reason that mentions `reason`.
 #[track_caller]

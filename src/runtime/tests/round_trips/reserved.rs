@@ -212,7 +212,7 @@ fn a_proxy_can_pass_on_a_request_and_its_reply_with_their_ids() {
     });
     let id = receive::<Value>(&call).expect("the request is passed on")["msg_id"].clone();
     let reply = json!({"type": "read_ok", "in_reply_to": id, "value": 2}).to_string();
-    let reply = receive(&proxy.deliver(&crate::host::line("n1", "n0", &reply)));
+    let reply = receive(&proxy.deliver(&test_support::host::line("n1", "n0", &reply)));
     assert_eq!(reply, Ok(json!({"type": "read_ok", "in_reply_to": REQUEST_ID, "value": 2})));
 }
 

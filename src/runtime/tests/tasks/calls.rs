@@ -5,9 +5,9 @@ use gossip_gloomers::kv::{CallError, IfMissing, LIN_KV, Policy};
 use gossip_gloomers::storage::{MemoryLog, Stored};
 use gossip_gloomers::tasks::{quorum, quorum_where};
 use serde_json::json;
+use test_support::host::init;
 
 use super::{Message, SECOND, TestNode, done, failure, n1, reply, run, success, value};
-use crate::host::init;
 
 #[derive(serde::Deserialize)]
 struct Number {

@@ -5,9 +5,9 @@ use gossip_gloomers::node::NodeContext;
 use gossip_gloomers::tasks::{Async, AsyncNode, Context, Error, Result};
 use gossip_gloomers::wire::ErrorCode;
 use serde_json::json;
+use test_support::host::Host;
 
 use super::{Message, SECOND, Scripted, done, failure, logged, n1, reply, run, success, value};
-use crate::host::Host;
 
 const CONFLICT: CallError = CallError::Definite(ErrorCode::TXN_CONFLICT);
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use gossip_gloomers::prelude::*;
 use serde_json::json;
+use test_support::host::line;
 
 use super::{Message, NEXT_SCRIPT, SECOND, TestNode, done, n1, reply, run, success, value};
-use crate::host::line;
 
 #[test]
 fn a_reply_or_an_error_is_passed_on_unchanged() {

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use gossip_gloomers::engine::{Engine, EngineConfig, StateMachine as _};
 use gossip_gloomers::prelude::*;
 use gossip_gloomers::storage::{MemoryLog, Stored};
+use test_support::host::init;
 
 use super::{Scripted, TestNode, done, n1};
-use crate::host::init;
 
 /// Returns the data that a node finds after a handler has run `action`.
 fn stored_by(action: fn(&Context<Scripted>)) -> Stored {

@@ -4,10 +4,10 @@ use std::io::Write as _;
 use std::rc::Rc;
 
 use gossip_gloomers::prelude::*;
+use test_support::allocations::{allocations, heap_size};
+use test_support::bare_node::{self, BareNode, EPOCH};
 
 use super::{Message, SECOND, n1, run};
-use crate::allocations::{allocations, heap_size};
-use crate::bare_node::{self, BareNode, EPOCH};
 
 /// A node that makes 26 calls for each request, and ends with an error every other time.
 #[derive(Default)]

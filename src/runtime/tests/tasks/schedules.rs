@@ -12,10 +12,10 @@ use gossip_gloomers::tasks::{Async, AsyncNode, Context, MAX_TASKS, Result, quoru
 use rand::{RngExt as _, SeedableRng as _};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use test_support::host::{Host, line};
+use test_support::protocol::SentMessage;
 
 use super::{Message, SECOND, failure, n1};
-use crate::host::{Host, line};
-use crate::protocol::SentMessage;
 
 const TIMEOUT: Duration = Duration::from_millis(100);
 

@@ -4,10 +4,10 @@ use gossip_gloomers::engine::{SETTLE, StateMachine as _};
 use gossip_gloomers::prelude::*;
 use gossip_gloomers::tasks::MAX_TASKS;
 use serde_json::json;
+use test_support::host::{Host, init, line};
+use test_support::protocol::SentMessage;
 
 use super::{Message, SECOND, done, logged, reply, value};
-use crate::host::{Host, init, line};
-use crate::protocol::SentMessage;
 
 const PING: &str = r#"{"type":"ping","msg_id":2}"#;
 

@@ -11,9 +11,9 @@ use gossip_gloomers_simulator::judge::Signature;
 use gossip_gloomers_simulator::runner::NodeSource;
 use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde_json::{Value as Json, json};
+use test_support::gossip_meta::Meta;
 
 use super::mutants::{assert_found, engine};
-use crate::gossip_meta::Meta;
 use crate::swarm::FailedCase;
 
 /// A function that alters a received message and the contents of its `meta` field.

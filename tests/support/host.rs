@@ -1,7 +1,5 @@
 //! A wrapper around [`BareNode`] that parses the node's output as strictly as Maelstrom does.
 
-#![allow(dead_code, reason = "each test binary uses only some of these helpers")]
-
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
@@ -13,7 +11,7 @@ use crate::bare_node::BareNode;
 use crate::protocol::{self, SentMessage};
 
 /// An in-process node whose output is returned as parsed messages.
-pub(crate) struct Host<N: Node>(BareNode<N>);
+pub struct Host<N: Node>(BareNode<N>);
 
 impl<N: Node> Deref for Host<N> {
     type Target = BareNode<N>;
@@ -31,14 +29,14 @@ impl<N: Node> DerefMut for Host<N> {
 
 impl<N: Node<Options: Default>> Host<N> {
     /// Creates a node that has not received `init` yet.
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         let mut node = BareNode::with_options(N::Options::default());
         node.now = Time::from_millis(1000);
         Self(node)
     }
 
     /// Creates node `n0` in a cluster of three, already initialized and settled.
-    pub(crate) fn started() -> Self {
+    pub fn started() -> Self {
         let mut host = Self::new();
         let sent = host.deliver(&init("c0", "n0", &["n0", "n1", "n2"]));
         assert_eq!(sent.len(), 1, "{sent:?}");
@@ -49,36 +47,36 @@ impl<N: Node<Options: Default>> Host<N> {
 
 impl<N: Node> Host<N> {
     /// Delivers lines and returns the messages that the node sends in response.
-    pub(crate) fn deliver_bytes(&mut self, lines: &[u8]) -> Vec<SentMessage> {
+    pub fn deliver_bytes(&mut self, lines: &[u8]) -> Vec<SentMessage> {
         self.feed(lines);
         self.take_sent()
     }
 
     /// Like [`Self::deliver_bytes`], for text.
-    pub(crate) fn deliver(&mut self, lines: &str) -> Vec<SentMessage> {
+    pub fn deliver(&mut self, lines: &str) -> Vec<SentMessage> {
         self.deliver_bytes(lines.as_bytes())
     }
 
     /// Advances the clock by `duration`, firing timers, and returns the messages that the node sent.
-    pub(crate) fn advance(&mut self, duration: Duration) -> Vec<SentMessage> {
+    pub fn advance(&mut self, duration: Duration) -> Vec<SentMessage> {
         let mut sent = Vec::new();
         self.0.advance(duration, |node| sent.extend(protocol::messages(&std::mem::take(node.output()))));
         sent
     }
 
     /// Returns the messages sent since the last call.
-    pub(crate) fn take_sent(&mut self) -> Vec<SentMessage> {
+    pub fn take_sent(&mut self) -> Vec<SentMessage> {
         protocol::messages(&std::mem::take(self.output()))
     }
 }
 
 /// Builds an `init` line. The IDs must already be JSON-escaped.
-pub(crate) fn init(client: &str, me: &str, nodes: &[&str]) -> String {
+pub fn init(client: &str, me: &str, nodes: &[&str]) -> String {
     let nodes = nodes.join(r#"",""#);
     line(client, me, &format!(r#"{{"type":"init","node_id":"{me}","node_ids":["{nodes}"],"msg_id":1}}"#))
 }
 
 /// Builds a line in Maelstrom's format. The IDs must already be JSON-escaped.
-pub(crate) fn line(src: &str, dest: &str, body: &str) -> String {
+pub fn line(src: &str, dest: &str, body: &str) -> String {
     format!("{{\"id\":41,\"src\":\"{src}\",\"dest\":\"{dest}\",\"body\":{body}}}\n")
 }

@@ -1,7 +1,6 @@
 //! A global allocator that counts allocations per thread, so that tests can run in parallel.
 
 #![expect(unsafe_code, reason = "a global allocator cannot be implemented in safe code")]
-#![allow(dead_code, reason = "each test binary uses only some of these helpers")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -60,26 +59,26 @@ unsafe impl GlobalAlloc for Counting {
 static ALLOCATOR: Counting = Counting;
 
 /// Returns the number of allocations that this thread has made so far.
-pub(crate) fn allocation_count() -> u64 {
+pub fn allocation_count() -> u64 {
     COUNT.get()
 }
 
 /// Runs a closure and returns the number of allocations that it made.
-pub(crate) fn allocations(run: impl FnOnce()) -> u64 {
+pub fn allocations(run: impl FnOnce()) -> u64 {
     let before = allocation_count();
     run();
     allocation_count() - before
 }
 
 /// Runs a closure and returns the size of the new blocks that it allocated, in bytes.
-pub(crate) fn new_bytes(run: impl FnOnce()) -> usize {
+pub fn new_bytes(run: impl FnOnce()) -> usize {
     let before = NEW.get();
     run();
     NEW.get().wrapping_sub(before)
 }
 
 /// Drops a value and returns the number of heap bytes that were freed.
-pub(crate) fn heap_size<T>(value: T) -> usize {
+pub fn heap_size<T>(value: T) -> usize {
     let before = HELD.get();
     drop(value);
     before.wrapping_sub(HELD.get())

@@ -1,7 +1,5 @@
 //! Reads and writes the `meta` field of a gossip message for tests and benchmarks. Shares no code with the nodes.
 
-#![allow(dead_code, reason = "some of the programs that include this file only write the field")]
-
 use std::borrow::Cow;
 use std::fmt::{self, Write as _};
 
@@ -10,34 +8,34 @@ const LAST: &[u8] = b"#$%!'()*+,-./0123456789:;^=]?@ABCDEFGHIJKLMNOPQRSTUVWXYZ["
 
 /// Identifies a run of operations. The incarnation is relative to the sender's.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Label {
-    pub(crate) node: u64,
-    pub(crate) incarnation: i64,
-    pub(crate) first: u64,
-    pub(crate) count: u64,
+pub struct Label {
+    pub node: u64,
+    pub incarnation: i64,
+    pub first: u64,
+    pub count: u64,
 }
 
 /// An acknowledgment. The incarnation is relative to the sender's.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Ack {
-    pub(crate) incarnation: i64,
-    pub(crate) age: u64,
-    pub(crate) hold: u64,
-    pub(crate) have: u64,
+pub struct Ack {
+    pub incarnation: i64,
+    pub age: u64,
+    pub hold: u64,
+    pub have: u64,
 }
 
 /// The contents of the field. `Display` writes them without the quotes.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Meta<'a> {
-    pub(crate) age: u64,
-    pub(crate) ack: Option<Ack>,
+pub struct Meta<'a> {
+    pub age: u64,
+    pub ack: Option<Ack>,
     /// The start and the length of the range of the sender's log.
-    pub(crate) log: Option<[u64; 2]>,
+    pub log: Option<[u64; 2]>,
     /// The stable positions in the receiver's log and in the sender's.
-    pub(crate) stable: Option<[u64; 2]>,
-    pub(crate) next: Option<[u64; 2]>,
-    pub(crate) waited: Option<u64>,
-    pub(crate) labels: Cow<'a, [Label]>,
+    pub stable: Option<[u64; 2]>,
+    pub next: Option<[u64; 2]>,
+    pub waited: Option<u64>,
+    pub labels: Cow<'a, [Label]>,
 }
 
 const fn zigzag(number: i64) -> u64 {
@@ -65,7 +63,7 @@ fn read_number(text: &mut std::str::Bytes<'_>) -> u64 {
 }
 
 impl Meta<'_> {
-    pub(crate) fn parse(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         let mut text = text.bytes();
         let mut next = || read_number(&mut text);
         let flags = next();

@@ -8,7 +8,7 @@ use std::io::Write as _;
 /// Reports that the test of `subject` cannot run without `prerequisite`, such as `python3` or `ptrace`.
 ///
 /// The scripts in `.ci` fail if they see this report, unless the machine is meant to lack the prerequisite.
-pub(crate) fn skip(subject: &str, prerequisite: &str) {
+pub fn skip(subject: &str, prerequisite: &str) {
     assert!(!prerequisite.contains(' '), "the scripts in .ci list prerequisites as words");
     // The harness names the thread of a test after the test.
     let test = std::thread::current().name().map(|name| format!("{name}: ")).unwrap_or_default();

@@ -2,8 +2,6 @@
 //! participant (protocol §1.4, §1.7). Each client request must get one reply that exactly matches the schema (protocol
 //! §2.6).
 
-#![allow(dead_code, reason = "each test binary uses only some of these helpers")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::Write as _;
@@ -14,26 +12,26 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 /// The services that Maelstrom always runs.
-pub(crate) const SERVICES: [&str; 4] = ["lin-kv", "seq-kv", "lww-kv", "lin-tso"];
+pub const SERVICES: [&str; 4] = ["lin-kv", "seq-kv", "lww-kv", "lin-tso"];
 
 /// A message that a node has sent.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct SentMessage {
-    pub(crate) src: String,
-    pub(crate) dest: String,
-    pub(crate) body: BTreeMap<String, Value>,
+pub struct SentMessage {
+    pub src: String,
+    pub dest: String,
+    pub body: BTreeMap<String, Value>,
 }
 
 impl SentMessage {
-    pub(crate) fn kind(&self) -> &str {
+    pub fn kind(&self) -> &str {
         self.body.get("type").and_then(Value::as_str).unwrap_or_default()
     }
 
-    pub(crate) fn integer(&self, key: &str) -> Option<i64> {
+    pub fn integer(&self, key: &str) -> Option<i64> {
         self.body.get(key)?.as_i64()
     }
 
-    pub(crate) fn code(&self) -> Option<i64> {
+    pub fn code(&self) -> Option<i64> {
         (self.kind() == "error").then(|| self.integer("code"))?
     }
 }
@@ -66,7 +64,7 @@ impl<'a, T: Deserialize<'a>> Deserialize<'a> for Object<T> {
 }
 
 /// Parses one line, which must not include the newline.
-pub(crate) fn message(line: &str) -> Result<SentMessage, String> {
+pub fn message(line: &str) -> Result<SentMessage, String> {
     let Object(mut envelope) = serde_json::from_str::<Object<&RawValue>>(line).map_err(|error| error.to_string())?;
     let mut take = |key: &str| envelope.remove(key).ok_or_else(|| format!("no {key}"));
     let id =
@@ -91,7 +89,7 @@ pub(crate) fn message(line: &str) -> Result<SentMessage, String> {
 ///
 /// # Panics
 /// If Maelstrom would reject one of the lines.
-pub(crate) fn messages(output: &[u8]) -> Vec<SentMessage> {
+pub fn messages(output: &[u8]) -> Vec<SentMessage> {
     let text = std::str::from_utf8(output).expect("output is UTF-8");
     assert!(text.is_empty() || text.ends_with('\n'), "the last line has no newline");
     assert!(!text.contains('\r'), "Maelstrom treats a carriage return as a line break");
@@ -101,20 +99,20 @@ pub(crate) fn messages(output: &[u8]) -> Vec<SentMessage> {
 
 /// The IDs of the nodes, clients and services on the network.
 #[derive(Debug, Default)]
-pub(crate) struct Participants(BTreeSet<String>);
+pub struct Participants(BTreeSet<String>);
 
 impl Participants {
-    pub(crate) fn new<'a>(ids: impl IntoIterator<Item = &'a str>) -> Self {
+    pub fn new<'a>(ids: impl IntoIterator<Item = &'a str>) -> Self {
         Self(ids.into_iter().chain(SERVICES).map(str::to_owned).collect())
     }
 
-    pub(crate) fn add(&mut self, id: &str) {
+    pub fn add(&mut self, id: &str) {
         self.0.insert(id.to_owned());
     }
 
     /// # Panics
     /// If a message is not from `me`, or has an unknown destination.
-    pub(crate) fn assert_addressed(&self, me: &str, messages: &[SentMessage]) {
+    pub fn assert_addressed(&self, me: &str, messages: &[SentMessage]) {
         for message in messages {
             assert_eq!(message.src, me, "{message:?}");
             assert!(self.0.contains(&message.dest), "unknown destination {:?}: {message:?}", message.dest);
@@ -123,7 +121,7 @@ impl Participants {
 }
 
 /// Asserts that all messages come from `n0` and are addressed to known participants.
-pub(crate) fn assert_addressed(sent: &[SentMessage]) {
+pub fn assert_addressed(sent: &[SentMessage]) {
     let mut participants = Participants::new(["n0", "n1", "n2"]);
     for message in sent {
         // A reply goes to whoever sent the request, so accept its destination as a client.
@@ -135,7 +133,7 @@ pub(crate) fn assert_addressed(sent: &[SentMessage]) {
 }
 
 /// Returns whether `reply` is a valid reply to `request`: it has the right type and fields, and no other fields.
-pub(crate) fn is_valid_reply(request: &Value, reply: &SentMessage) -> bool {
+pub fn is_valid_reply(request: &Value, reply: &SentMessage) -> bool {
     let field = |key: &str| reply.body.get(key);
     let is_list = |key: &str| field(key).is_some_and(Value::is_array);
     let is_object = |key: &str| field(key).is_some_and(Value::is_object);
@@ -168,7 +166,7 @@ pub(crate) fn is_valid_reply(request: &Value, reply: &SentMessage) -> bool {
 ///
 /// # Panics
 /// If the program cannot be started.
-pub(crate) fn spawn(program: &str) -> Child {
+pub fn spawn(program: &str) -> Child {
     Command::new(program)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -181,7 +179,7 @@ pub(crate) fn spawn(program: &str) -> Child {
 ///
 /// # Panics
 /// If the node does not read all of its input, or exits with an error.
-pub(crate) fn output_of(program: &str, input: &[u8]) -> Vec<u8> {
+pub fn output_of(program: &str, input: &[u8]) -> Vec<u8> {
     let mut child = spawn(program);
     let mut stdin = child.stdin.take().expect("a pipe is available");
     let output = std::thread::scope(|scope| {

@@ -5,19 +5,19 @@ use gossip_gloomers::wire::{MAX_ERROR_TEXT, MAX_QUOTE};
 use crate::host::line;
 
 /// The size of a rejected input that is too long to quote, in bytes.
-pub(crate) const GIANT: usize = 3_000_000;
+pub const GIANT: usize = 3_000_000;
 
 /// An upper bound on the output caused by one line, in bytes. It allows for two messages with their envelopes, in which
 /// each quoted byte may become a six-byte escape.
-pub(crate) const MAX_OUTPUT: usize = 2 * (6 * MAX_QUOTE + MAX_ERROR_TEXT + 500);
+pub const MAX_OUTPUT: usize = 2 * (6 * MAX_QUOTE + MAX_ERROR_TEXT + 500);
 
 /// Returns a text of [`GIANT`] bytes.
-pub(crate) fn giant() -> String {
+pub fn giant() -> String {
     "é".repeat(GIANT / 2)
 }
 
 /// Returns many invalid lines, and a few that are valid but unusual.
-pub(crate) fn corpus() -> Vec<Vec<u8>> {
+pub fn corpus() -> Vec<Vec<u8>> {
     let mut corpus: Vec<Vec<u8>> = FRAGMENTS.iter().map(|line| line.as_bytes().to_vec()).collect();
     for (body, src) in BODIES.iter().flat_map(|body| ["c1", "n1", "n2", "n0", "lin-kv"].map(|src| (body, src))) {
         corpus.push(line(src, "n0", body).into_bytes());

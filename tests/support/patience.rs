@@ -1,13 +1,12 @@
 //! Waits for events in real time, so that a slow or busy machine makes a test take longer but does not make it fail.
 
-#![allow(dead_code, reason = "each test binary uses only some of these helpers")]
 #![expect(clippy::disallowed_methods, reason = "the tests wait for other threads and processes")]
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 /// How long a test waits for any event before it reports a hang.
-pub(crate) const HANG_LIMIT: Duration = Duration::from_secs(120);
+pub const HANG_LIMIT: Duration = Duration::from_secs(120);
 
 /// The factors by which [`with_slack`] stretches time. With the last one, a test of two seconds takes about as long as
 /// [`HANG_LIMIT`].
@@ -18,7 +17,7 @@ const SLACKS: [u32; 4] = [1, 4, 16, 64];
 /// # Panics
 /// After [`HANG_LIMIT`].
 #[track_caller]
-pub(crate) fn poll_until<T>(event: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+pub fn poll_until<T>(event: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
         if let Some(value) = poll() {
@@ -33,7 +32,7 @@ pub(crate) fn poll_until<T>(event: &str, mut poll: impl FnMut() -> Option<T>) ->
 /// the test needs. Returns the last attempt in any case, so the caller's assertions still decide.
 ///
 /// `had_time` must not ask for the right result if a bug could give the wrong result only now and then.
-pub(crate) fn with_slack<T>(mut attempt: impl FnMut(u32) -> T, had_time: impl Fn(&T) -> bool) -> T {
+pub fn with_slack<T>(mut attempt: impl FnMut(u32) -> T, had_time: impl Fn(&T) -> bool) -> T {
     let [earlier @ .., last] = SLACKS;
     earlier.into_iter().map(&mut attempt).find(had_time).unwrap_or_else(|| attempt(last))
 }

@@ -1,7 +1,5 @@
 //! An in-process node: tests drive its engine directly, without an event loop.
 
-#![allow(dead_code, reason = "each test binary uses only some of these helpers")]
-
 use std::fmt;
 use std::time::Duration;
 
@@ -11,12 +9,12 @@ use gossip_gloomers::time::Time;
 use gossip_gloomers::wire::PADDING;
 
 /// The wall-clock time at which tests start, in microseconds since the Unix epoch.
-pub(crate) const EPOCH: u64 = 1_763_838_000_000_000;
+pub const EPOCH: u64 = 1_763_838_000_000_000;
 
 /// An engine, together with the clock and input buffer that the event loop would normally provide.
-pub(crate) struct BareNode<N: Node> {
-    pub(crate) engine: Engine<N>,
-    pub(crate) now: Time,
+pub struct BareNode<N: Node> {
+    pub engine: Engine<N>,
+    pub now: Time,
     buffer: Vec<u8>,
 }
 
@@ -28,16 +26,16 @@ impl<N: Node> fmt::Debug for BareNode<N> {
 
 impl<N: Node> BareNode<N> {
     /// Creates a node that has not received `init` yet.
-    pub(crate) fn with_options(options: N::Options) -> Self {
+    pub fn with_options(options: N::Options) -> Self {
         Self::incarnation(EPOCH, 7, options)
     }
 
     /// Like [`Self::with_options`], but with the given incarnation and seed.
-    pub(crate) fn incarnation(incarnation: u64, seed: u64, options: N::Options) -> Self {
+    pub fn incarnation(incarnation: u64, seed: u64, options: N::Options) -> Self {
         Self::of(Engine::new(EngineConfig { incarnation, seed, options }))
     }
 
-    pub(crate) fn of(engine: Engine<N>) -> Self {
+    pub fn of(engine: Engine<N>) -> Self {
         Self { engine, now: Time::ZERO, buffer: Vec::new() }
     }
 
@@ -45,7 +43,7 @@ impl<N: Node> BareNode<N> {
     ///
     /// # Panics
     /// If the engine modifies the padding after the lines.
-    pub(crate) fn feed(&mut self, lines: &[u8]) {
+    pub fn feed(&mut self, lines: &[u8]) {
         const FILL: [u8; PADDING] = [0x5a; PADDING];
         self.buffer.clear();
         self.buffer.extend_from_slice(lines);
@@ -59,7 +57,7 @@ impl<N: Node> BareNode<N> {
     }
 
     /// Advances the clock by `duration`, stopping at each deadline to handle it and call `then`.
-    pub(crate) fn advance(&mut self, duration: Duration, mut then: impl FnMut(&mut Self)) {
+    pub fn advance(&mut self, duration: Duration, mut then: impl FnMut(&mut Self)) {
         let end = self.now + duration;
         while let Some(due) = self.engine.next_deadline().filter(|due| *due <= end) {
             self.now = self.now.max(due);
@@ -70,7 +68,7 @@ impl<N: Node> BareNode<N> {
     }
 
     /// Sets the clock to `now` in one step, and then handles all deadlines that are due.
-    pub(crate) fn jump_to(&mut self, now: Time) {
+    pub fn jump_to(&mut self, now: Time) {
         self.now = now;
         while self.engine.next_deadline().is_some_and(|due| due <= now) {
             self.engine.on_deadline(now);
@@ -78,7 +76,7 @@ impl<N: Node> BareNode<N> {
     }
 
     /// Returns the engine's output buffer.
-    pub(crate) fn output(&mut self) -> &mut Vec<u8> {
+    pub fn output(&mut self) -> &mut Vec<u8> {
         self.engine.output()
     }
 
@@ -86,13 +84,13 @@ impl<N: Node> BareNode<N> {
     ///
     /// # Panics
     /// If the node has not received `init`.
-    pub(crate) fn node(&self) -> &N {
+    pub fn node(&self) -> &N {
         self.engine.node().expect("the node is initialized")
     }
 }
 
 /// Returns the `init` line for the node with index `node` in a cluster of `nodes` nodes.
-pub(crate) fn init(node: usize, nodes: usize) -> String {
+pub fn init(node: usize, nodes: usize) -> String {
     let ids: Vec<_> = (0..nodes).map(|node| format!("n{node}")).collect();
     let body = format!(r#"{{"type":"init","msg_id":1,"node_id":"n{node}","node_ids":{ids:?}}}"#);
     format!("{{\"src\":\"c0\",\"dest\":\"n{node}\",\"body\":{body}}}\n")

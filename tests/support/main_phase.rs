@@ -3,7 +3,7 @@
 /// Options that run each workload on a minimal cluster, with the concurrency that it requires.
 ///
 /// `lin-kv` and `txn-list-append` get a single node, because they need a majority and would stall in a partition.
-pub(crate) const WORKLOADS: [&str; 10] = [
+pub const WORKLOADS: [&str; 10] = [
     "-w echo --node-count 1",
     "-w unique-ids --node-count 1",
     "-w broadcast --node-count 2",
@@ -17,7 +17,7 @@ pub(crate) const WORKLOADS: [&str; 10] = [
 ];
 
 /// Returns the times, in seconds, of all invocations in `history` that precede `end_s`.
-pub(crate) fn invocation_times_s(history: &str, end_s: f64) -> Vec<f64> {
+pub fn invocation_times_s(history: &str, end_s: f64) -> Vec<f64> {
     let invocations = history.lines().filter(|line| line.contains(":type :invoke"));
     let times = invocations.map(|line| {
         let (_, rest) = line.split_once(":time ").expect("each operation has a time");

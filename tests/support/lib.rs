@@ -1,0 +1,29 @@
+//! Helpers that several test programs share.
+//!
+//! The helpers that start programs are modules in `tests`, because Cargo gives the paths of the binaries and of its
+//! temporary folder only to integration tests. The benchmarks include two of these files by their paths, because Cargo
+//! would build this crate's dependencies with fat LTO for them.
+
+#![allow(
+    missing_docs,
+    clippy::missing_errors_doc,
+    clippy::missing_panics_doc,
+    clippy::must_use_candidate,
+    clippy::return_self_not_must_use,
+    reason = "these lints are for published interfaces, and a helper fails its test by panicking"
+)]
+
+// The benchmarks know the runtime by the name that users see.
+extern crate gossip_gloomers_runtime as gossip_gloomers;
+
+pub mod allocations;
+pub mod bare_node;
+pub mod corpus;
+pub mod gossip_meta;
+pub mod host;
+pub mod main_phase;
+pub mod patience;
+pub mod prose;
+pub mod protocol;
+pub mod recordings;
+pub mod skip;
