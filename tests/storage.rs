@@ -8,6 +8,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
+use test_support::earlier::stored_files;
 use test_support::skip::skip;
 
 use crate::tools;
@@ -136,8 +137,9 @@ fn copy(directory: &Path) -> tempfile::TempDir {
 
 #[test]
 fn data_from_every_earlier_version_can_be_read_and_appended_to() {
+    let releases = stored_files();
     for version in ["f0842c2", "37cb4ea", "dc6be48", "26c0c50", "21ca1152", "e22a2617"] {
-        let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier").join(version).join("data");
+        let stored = releases.path().join(version).join("data");
         for (name, program, query, expected) in EARLIER {
             let directory = copy(&stored.join(name));
             // Start twice, to check that the second start can read the data that the first one wrote.
@@ -152,7 +154,8 @@ fn data_from_every_earlier_version_can_be_read_and_appended_to() {
 /// to the directory.
 #[test]
 fn other_node_kinds_reject_data_from_an_earlier_version_without_modifying_it() {
-    let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier/37cb4ea/data");
+    let releases = stored_files();
+    let stored = releases.path().join("37cb4ea/data");
     let log = |name: &str| match name {
         "lin-kv" | "txn-list-append" => "raft",
         "unique-ids" => "none",
@@ -239,7 +242,7 @@ fn a_missing_segment_is_detected() {
 /// Segments in format version 1 do not record whether another segment follows.
 #[test]
 fn a_missing_segment_is_detected_after_a_version_1_segment() {
-    let directory = copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier/f0842c2/data/broadcast"));
+    let directory = copy(&stored_files().path().join("f0842c2/data/broadcast"));
     let broadcast = env!("CARGO_BIN_EXE_broadcast");
     let mut node = Process::initialized(broadcast, directory.path());
     assert!(node.request(r#""type":"broadcast","message":70"#).contains("broadcast_ok"));

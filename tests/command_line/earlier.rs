@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
+use test_support::earlier::stored_files;
 
 use super::{gloomers, mentions};
 use crate::binary::{can_trace, can_trace_python};
@@ -15,7 +16,7 @@ const WITH_CLIENTS: [&str; 3] = ["26c0c50", "21ca1152", "e22a2617"];
 
 /// Runs each command line in a shell, all in one folder, and checks the exit status in front of it.
 fn assert_exit_codes(lines: &str) {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = stored_files();
     for (name, text) in [("nodes.txt", "a\nb\n"), ("kill.toml", "[[step]]\nat = '1s'\ndo = 'kill n1'\n")] {
         fs::write(folder.path().join(name), text).expect("the folder is writable");
     }
@@ -25,7 +26,8 @@ fn assert_exit_codes(lines: &str) {
         let output = crate::tools::command("/bin/sh")
             .args(["-c", &format!("exec \"$BINS\"/gloomers {words}")])
             .env("BINS", Path::new(env!("CARGO_BIN_EXE_gloomers")).parent().expect("a folder"))
-            .env("EARLIER", EARLIER)
+            .env("EARLIER", folder.path())
+            .env("EXAMPLES", concat!(env!("CARGO_MANIFEST_DIR"), "/examples"))
             .env("PROGRAMS", format!("{EARLIER}/26c0c50/programs"))
             .env("SWARM", "swarm --seeds 1 --time-limit 2 --node-count 2 --quiet")
             .env("REAL", "test --seed 5 --init-timeout 120 --client-timeout 120")
@@ -53,7 +55,7 @@ fn command_lines_that_trace_programs_keep_their_exit_codes() {
 
 #[test]
 fn run_folders_from_earlier_releases_can_be_checked_and_explained() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = stored_files();
     // These details can only come from the stored message journal, cause, minimal test and source lines.
     for (path, lost, details) in [
         ("37cb4ea/run", 4, &["message 43", "[n0 n1 | n2]"][..]),
@@ -63,19 +65,18 @@ fn run_folders_from_earlier_releases_can_be_checked_and_explained() {
         ("21ca1152/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
         ("e22a2617/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
     ] {
-        let run = format!("{EARLIER}/{path}");
-        let (status, results) = gloomers(folder.path(), &["check", &run, "-w", "broadcast", "--json"]);
+        let (status, results) = gloomers(folder.path(), &["check", path, "-w", "broadcast", "--json"]);
         let results: Value = serde_json::from_str(&results).unwrap_or_else(|error| panic!("{error}: {results}"));
         assert_eq!((status, &results["workload"]["lost"][0]), (Some(1), &Value::from(lost)), "{path}");
 
-        let (status, text) = gloomers(folder.path(), &["explain", &run]);
+        let (status, text) = gloomers(folder.path(), &["explain", path]);
         assert!(status == Some(0) && details.iter().all(|detail| mentions(&text, detail)), "{path}: {text}");
     }
 }
 
 #[test]
 fn run_folders_from_earlier_releases_can_be_traced() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = stored_files();
     for (path, row) in [
         ("37cb4ea/run", "(DROPPED by the partition)"),
         ("dc6be48/run", "1.5000 s  fault: n2 is killed"),
@@ -90,7 +91,7 @@ fn run_folders_from_earlier_releases_can_be_traced() {
         ("e22a2617/run/minimal", "n1 stderr: started"),
         ("e22a2617/clients", "c1 invoke: knock 1"),
     ] {
-        let (status, text) = gloomers(folder.path(), &["trace", &format!("{EARLIER}/{path}")]);
+        let (status, text) = gloomers(folder.path(), &["trace", path]);
         assert!(status == Some(0) && text.contains(row), "{path}: {text}");
     }
 }
@@ -98,18 +99,12 @@ fn run_folders_from_earlier_releases_can_be_traced() {
 #[test]
 fn an_earlier_run_with_client_programs_keeps_its_assertions_and_its_checkers_findings() {
     for release in WITH_CLIENTS {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let (status, text) = gloomers(folder.path(), &["explain", &format!("{EARLIER}/{release}/clients")]);
+        let folder = stored_files();
+        let (status, text) = gloomers(folder.path(), &["explain", &format!("{release}/clients")]);
         let details =
             ["c1 violated always \"the door is shut\"", "client.sh:1", "a client knocked", "c1 invoked knock 1"];
         assert!(status == Some(0) && details.iter().all(|detail| mentions(&text, detail)), "{release}: {text}");
     }
-}
-
-/// Copies a run folder of a release to `to`.
-fn copy_run(release: &str, name: &str, to: &Path) {
-    let copied = crate::tools::command("cp").arg("-R").arg(format!("{EARLIER}/{release}/{name}")).arg(to).status();
-    assert!(copied.expect("cp starts").success());
 }
 
 #[test]
@@ -118,16 +113,16 @@ fn earlier_runs_can_be_replayed() {
         return;
     }
     for release in WITH_CLIENTS {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = stored_files();
         for (run, operation) in [("run", "5"), ("clients", "1")] {
-            copy_run(release, run, &folder.path().join(run));
+            let run = &format!("{release}/{run}");
             let options = folder.path().join(run).join("test.json");
             let programs = Value::from(format!("{EARLIER}/26c0c50/programs")).to_string();
             let moved =
                 fs::read_to_string(&options).expect("a test").replace("/tmp/example", programs.trim_matches('"'));
             fs::write(options, moved).expect("the folder is writable");
             let (status, text) = gloomers(folder.path(), &["debug", run, "--op", operation]);
-            assert!(status == Some(0) && mentions(&text, "The replay stopped at"), "{release}/{run}: {text}");
+            assert!(status == Some(0) && mentions(&text, "The replay stopped at"), "{run}: {text}");
         }
     }
 }
@@ -135,10 +130,11 @@ fn earlier_runs_can_be_replayed() {
 #[test]
 fn the_index_of_a_store_shows_the_figures_of_an_earlier_run() {
     for release in WITH_CLIENTS {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = stored_files();
         let runs = folder.path().join("store/broadcast");
         fs::create_dir_all(&runs).expect("the folder is writable");
-        copy_run(release, "run", &runs.join("20260101T000000.000+0000"));
+        let run = folder.path().join(release).join("run");
+        fs::rename(run, runs.join("20260101T000000.000+0000")).expect("the folder is writable");
         let (status, text) = gloomers(folder.path(), &["test", "-w", "echo", "--virtual-time", "--time-limit", "1"]);
         assert_eq!(status, Some(0), "{release}: {text}");
         let index = fs::read_to_string(folder.path().join("store/index.html")).expect("an index");
@@ -148,10 +144,9 @@ fn the_index_of_a_store_shows_the_figures_of_an_earlier_run() {
 
 #[test]
 fn a_scenario_of_26c0c50_injects_every_kind_of_fault() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let scenario = format!("{EARLIER}/26c0c50/every_action.toml");
+    let folder = stored_files();
     let line = "test -w broadcast --virtual-time --seed 3 --node-count 3 --time-limit 4 --durable --scenario";
-    let words: Vec<_> = line.split_whitespace().chain([scenario.as_str()]).collect();
+    let words: Vec<_> = line.split_whitespace().chain(["26c0c50/every_action.toml"]).collect();
     let (status, text) = gloomers(folder.path(), &words);
     assert!(status == Some(0) && mentions(&text, "extra request to n1"), "{text}");
     let history = fs::read_to_string(folder.path().join("store/latest/history.txt")).expect("a history");
@@ -162,9 +157,9 @@ fn a_scenario_of_26c0c50_injects_every_kind_of_fault() {
 
 #[test]
 fn the_scenarios_of_dc6be48_inject_their_faults() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = stored_files();
     for (file, faults) in [("split.toml", &[":start-partition", ":kill"][..]), ("run/cause.toml", &[":kill"])] {
-        let scenario = format!("{EARLIER}/dc6be48/{file}");
+        let scenario = format!("dc6be48/{file}");
         let line = "test -w broadcast --virtual-time --seed 3 --node-count 3 --rate 10 --time-limit 2 --latency 50 \
                     --durable=false --experiments 0 --scenario";
         let words: Vec<_> = line.split_whitespace().chain([scenario.as_str()]).collect();
@@ -177,14 +172,14 @@ fn the_scenarios_of_dc6be48_inject_their_faults() {
 
 #[test]
 fn shard_reports_from_earlier_releases_are_merged_with_all_their_failures() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = stored_files();
     for (release, seeds) in [
         ("dc6be48", &[1, 3, 6][..]),
         ("26c0c50", &[1, 3, 6]),
         ("21ca1152", &[1, 2, 3, 4, 5, 6]),
         ("e22a2617", &[1, 3, 5, 6]),
     ] {
-        let [first, second] = [1, 2].map(|shard| format!("{EARLIER}/{release}/shard-{shard}.json"));
+        let [first, second] = [1, 2].map(|shard| format!("{release}/shard-{shard}.json"));
         let (status, text) = gloomers(folder.path(), &["swarm", "merge", &first, &second, "--json", "all.json"]);
         assert_eq!(status, Some(1), "{release}: {text}");
         assert_eq!(failed_seeds(&folder.path().join("all.json")), seeds, "{release}");
@@ -194,8 +189,8 @@ fn shard_reports_from_earlier_releases_are_merged_with_all_their_failures() {
 #[test]
 fn earlier_shard_reports_keep_their_assertions_and_undecided_tests() {
     for release in WITH_CLIENTS {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let [first, second] = [1, 2].map(|shard| format!("{EARLIER}/{release}/client-shard-{shard}.json"));
+        let folder = stored_files();
+        let [first, second] = [1, 2].map(|shard| format!("{release}/client-shard-{shard}.json"));
         let (status, text) = gloomers(folder.path(), &["swarm", "merge", &first, &second]);
         let details = ["1 known, 0 never reached", "the checker program failed"];
         assert!(status == Some(2) && details.iter().all(|detail| mentions(&text, detail)), "{release}: {text}");
@@ -204,11 +199,12 @@ fn earlier_shard_reports_keep_their_assertions_and_undecided_tests() {
 
 #[test]
 fn a_swarm_runs_the_seeds_in_corpora_from_earlier_releases() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = stored_files();
     let line = "swarm -w broadcast --quiet --time-limit 2 --node-count 2-3 --first-seed 100 --seeds 1 --corpus corpus \
                 --json all.json -- --max-staleness 3600s";
     for release in ["dc6be48", "26c0c50"] {
-        fs::copy(format!("{EARLIER}/{release}/corpus"), folder.path().join("corpus")).expect("the folder is writable");
+        fs::copy(folder.path().join(release).join("corpus"), folder.path().join("corpus"))
+            .expect("the folder is writable");
         let (status, text) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
         assert_eq!(status, Some(1), "{release}: {text}");
         let seeds = failed_seeds(&folder.path().join("all.json"));
@@ -230,7 +226,7 @@ fn earlier_plans_scenarios_and_corpora_still_expose_their_bug() {
     if !can_trace("earlier plans") {
         return;
     }
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = stored_files();
     for (file, operations) in [
         ("21ca1152/run/cause.toml", ":broadcast"),
         ("21ca1152/plan.toml", ":broadcast :start-partition"),
@@ -238,7 +234,7 @@ fn earlier_plans_scenarios_and_corpora_still_expose_their_bug() {
         ("e22a2617/run/cause.toml", ":broadcast"),
     ] {
         let line = "test --virtual-time --seed 1 --time-limit 4 --rate 20 --experiments 0 --scenario";
-        assert_fails_with(folder.path(), line, &format!("{EARLIER}/{file}"));
+        assert_fails_with(folder.path(), line, file);
         let history = fs::read_to_string(folder.path().join("store/latest/history.txt")).expect("a history");
         assert!(operations.split(' ').all(|operation| history.contains(operation)), "{file}: {history}");
     }
@@ -247,7 +243,8 @@ fn earlier_plans_scenarios_and_corpora_still_expose_their_bug() {
     let line = "swarm --time-limit 1 --nemesis none --loss 0 --duplication 0 --first-seed 100 --seeds 1 --no-shrink \
                 --json all.json --corpus";
     for (release, seed) in [("21ca1152", 1), ("e22a2617", 2)] {
-        fs::copy(format!("{EARLIER}/{release}/corpus"), folder.path().join("corpus")).expect("the folder is writable");
+        fs::copy(folder.path().join(release).join("corpus"), folder.path().join("corpus"))
+            .expect("the folder is writable");
         assert_fails_with(folder.path(), line, "corpus");
         assert_eq!(failed_seeds(&folder.path().join("all.json")), [seed], "{release}");
     }

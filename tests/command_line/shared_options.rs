@@ -124,9 +124,9 @@ fn check_takes_the_workload_and_the_models_from_the_run() {
     fs::copy(folder.path().join("store/latest/history.edn"), folder.path().join("history.edn")).expect("a history");
     assert!(mentions(&run(folder.path(), "check history.edn", 254), "name the workload with -w"));
 
+    let stored = test_support::earlier::stored_files();
     for release in ["37cb4ea", "dc6be48"] {
-        let earlier = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/earlier").join(release);
-        assert!(mentions(&run(&earlier, "check run", 1), "lost"), "{release}");
+        assert!(mentions(&run(&stored.path().join(release), "check run", 1), "lost"), "{release}");
     }
 }
 

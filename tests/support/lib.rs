@@ -19,6 +19,7 @@ extern crate gossip_gloomers_runtime as gossip_gloomers;
 pub mod allocations;
 pub mod bare_node;
 pub mod corpus;
+pub mod earlier;
 pub mod gossip_meta;
 pub mod host;
 pub mod main_phase;
