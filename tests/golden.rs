@@ -1,11 +1,11 @@
 //! Golden tests: seeded runs, history checks and swarms keep their output, exit code and files, byte for byte.
 //!
-//! `tests/golden` has one text file per case, with the command, its exit code, digests of the files, and the output.
+//! `tests/golden` has one file per workload. A case has the command, its exit code, file digests, and the output.
 //! After an intended change, regenerate the files with `GOLDEN=write cargo test --test workbench golden` and commit
 //! them together with the change.
 
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use test_support::recordings;
 
@@ -58,20 +58,10 @@ fn snapshot(line: &str, prepare: impl FnOnce(&Path)) -> String {
     text
 }
 
-/// Compares `actual` with the golden file for `case`, or overwrites the file if `GOLDEN=write` is set.
-fn assert_golden(case: &str, actual: &str) {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/{case}.txt"));
-    if std::env::var_os("GOLDEN").is_some_and(|value| value == "write") {
-        std::fs::write(&path, actual).expect("the file is writable");
-        return;
-    }
-    let expected = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    if let Some((index, (actual, expected))) =
-        actual.lines().zip(expected.lines()).enumerate().find(|(_, (actual, expected))| actual != expected)
-    {
-        panic!("{case}, line {}:\n  expected {expected}\n  actual   {actual}", index + 1);
-    }
-    assert_eq!(actual.len(), expected.len(), "{case}: the length differs");
+/// Compares `actual` with a case in the workload's golden file.
+fn assert_golden(workload: &str, case: &str, actual: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/{workload}.txt"));
+    test_support::golden::assert_section(&path, case, actual);
 }
 
 #[test]
@@ -79,7 +69,7 @@ fn runs_without_faults_are_unchanged() {
     for workload in Workload::ALL.map(Workload::name) {
         let line = format!("test -w {workload} --virtual-time --seed 5 --node-count 3 --concurrency 2n --rate 30");
         let line = format!("{line} --time-limit 5 --latency 20 --jitter busy --strict --verbose");
-        assert_golden(&format!("quiet-{workload}"), &snapshot(&line, |_| ()));
+        assert_golden(workload, &format!("quiet-{workload}"), &snapshot(&line, |_| ()));
     }
 }
 
@@ -93,7 +83,7 @@ fn runs_with_faults_are_unchanged() {
         let line = format!(
             "{line} --nemesis partition,one-way,kill,pause,slow,skew --nemesis-interval 2 --verbose --junit junit.xml"
         );
-        assert_golden(&format!("faults-{workload}"), &snapshot(&line, |_| ()));
+        assert_golden(workload, &format!("faults-{workload}"), &snapshot(&line, |_| ()));
     }
 }
 
@@ -102,7 +92,7 @@ fn the_cause_of_a_failure_is_unchanged() {
     // With `--durable=false`, built-in nodes lose acknowledged values when they are killed.
     let line = "test -w broadcast --virtual-time --seed 3 --node-count 5 --rate 20 --time-limit 10 --latency 50 \
                 --nemesis kill,partition --nemesis-interval 2 --durable=false";
-    assert_golden("cause-broadcast", &snapshot(line, |_| ()));
+    assert_golden("broadcast", "cause-broadcast", &snapshot(line, |_| ()));
 }
 
 #[test]
@@ -113,7 +103,7 @@ fn verdicts_on_recorded_histories_are_unchanged() {
         let prepare = |folder: &Path| {
             std::fs::write(folder.join("history.edn"), run.file("history.edn")).expect("the file is writable");
         };
-        assert_golden(&format!("check-{}", run.name()), &snapshot(&line, prepare));
+        assert_golden(run.workload(), &format!("check-{}", run.name()), &snapshot(&line, prepare));
     }
 }
 
@@ -121,6 +111,7 @@ fn verdicts_on_recorded_histories_are_unchanged() {
 fn swarms_are_unchanged() {
     for workload in Workload::ALL.map(Workload::name) {
         assert_golden(
+            workload,
             &format!("swarm-{workload}"),
             &snapshot(&format!("swarm -w {workload} --generator classic --seeds 20 --jobs 2 --quiet"), |_| ()),
         );

@@ -4,11 +4,15 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::{env, fs};
 
 use serde_json::Value;
+use test_support::golden::assert_section;
 
 const EXPECTED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/expected");
+
+/// The names of the golden files: the workloads, the causes, and the bugs of `mistakes.py`.
+const FILES: [&str; 11] =
+    ["broadcast", "cause", "echo", "g-counter", "g-set", "ids", "kafka", "lin-kv", "mistake", "pn-counter", "txn"];
 
 /// Formats the first explanation of each anomaly as text.
 pub(crate) fn transcript(explanations: &[Value]) -> String {
@@ -27,11 +31,8 @@ pub(crate) fn transcript(explanations: &[Value]) -> String {
     lines.join("\n").replace(concat!(env!("CARGO_MANIFEST_DIR"), "/"), "") + "\n"
 }
 
-/// Compares the [`transcript`] of the explanations with the named golden file, or regenerates that file.
+/// Compares the [`transcript`] of the explanations with the case `name`, which starts with one of the [`FILES`].
 pub(crate) fn assert_expected(name: &str, explanations: &[Value]) {
-    let (path, text) = (Path::new(EXPECTED).join(format!("{name}.txt")), transcript(explanations));
-    if env::var_os("GOLDEN").is_some_and(|mode| mode == "write") {
-        fs::write(&path, &text).expect("the golden file is writable");
-    }
-    assert_eq!(text, fs::read_to_string(&path).expect("the golden file exists"), "{name}");
+    let file = FILES.iter().find(|file| name.starts_with(*file)).expect("the name starts with that of a file");
+    assert_section(&Path::new(EXPECTED).join(format!("{file}.txt")), name, &transcript(explanations));
 }

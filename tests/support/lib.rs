@@ -20,6 +20,7 @@ pub mod allocations;
 pub mod bare_node;
 pub mod corpus;
 pub mod earlier;
+pub mod golden;
 pub mod gossip_meta;
 pub mod host;
 pub mod main_phase;
