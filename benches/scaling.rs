@@ -77,7 +77,7 @@ const CASES: &[Case] = &[
     Case::valid("g-set", 500),
     Case::invalid("g-set", 300, "tests/explain/programs/set_replaces.py"),
     Case::valid("g-counter", 2_000),
-    Case::invalid("g-counter", 300, "tests/explain/programs/counter_race.py"),
+    Case::invalid("g-counter", 300, "examples/challenges/counter_race.py"),
     Case::valid("pn-counter", 2_000),
     Case::invalid("pn-counter", 500, "tests/explain/programs/pn_local.py"),
     Case::valid("kafka", 2_000),

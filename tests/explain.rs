@@ -21,6 +21,7 @@ mod trace;
 mod workloads;
 
 use oracle::Oracle;
+pub(crate) use run::source;
 use run::{Run, is_possible};
 
 /// Checks every explanation of a program across many seeds.

@@ -9,7 +9,7 @@ use crate::command_line::cause::{builtin_test, verify_causes};
 use crate::explain::citations::checked_marks;
 use crate::explain::expected::{assert_expected, transcript};
 use crate::explain::oracle::Oracle;
-use crate::explain::run::{Run, SOURCES, hints, is_possible};
+use crate::explain::run::{Run, hints, is_possible, source};
 
 /// A buggy program, its options, and the hint types expected with seed 1.
 struct BuggyProgram {
@@ -246,7 +246,7 @@ fn causes_of_all_workloads_and_broken_programs_hold() {
         }
         // The stride covers all workloads even with few seeds.
         let BuggyProgram { program, options, .. } = &BROKEN[seed / 10 * 5 % BROKEN.len()];
-        format!("test {options} --bin '{SOURCES}/{program}' --virtual-time --quiet --seed {seed}")
+        format!("test {options} --bin '{}' --virtual-time --quiet --seed {seed}", source(program))
     };
     if is_possible() {
         verify_causes(1_000, (1..).map(test));

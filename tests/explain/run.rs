@@ -9,6 +9,13 @@ use crate::explain::citations::checked_marks;
 
 pub(crate) const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs");
 
+/// Returns the path of a program in [`SOURCES`], or else among the tutorial's examples.
+pub(crate) fn source(program: &str) -> String {
+    let folders = [SOURCES, concat!(env!("CARGO_MANIFEST_DIR"), "/examples/challenges")];
+    let paths = folders.map(|folder| Path::new(folder).join(program));
+    paths.iter().find(|path| path.exists()).expect(program).display().to_string()
+}
+
 /// A run in its own temporary folder.
 pub(crate) struct Run {
     folder: tempfile::TempDir,
@@ -22,7 +29,7 @@ pub(crate) fn is_possible() -> bool {
 }
 
 impl Run {
-    /// Runs a program from `SOURCES` in virtual time. The options are passed to `gloomers test`.
+    /// Runs a [program](source) in virtual time. The options are passed to `gloomers test`.
     pub(crate) fn of(program: &str, options: &str, seed: u64) -> Self {
         Self::with(program, &format!("{options} --virtual-time"), seed)
     }
@@ -40,7 +47,7 @@ impl Run {
         let output = crate::binary::command()
             .current_dir(folder.path())
             .args(["test", "--quiet", "--experiments", &experiments.to_string(), "--seed", &seed.to_string(), "--bin"])
-            .arg(Path::new(SOURCES).join(program))
+            .arg(source(program))
             .args(jitter.into_iter().flatten())
             .args(crate::tools::words(options))
             .output()

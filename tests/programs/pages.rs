@@ -21,8 +21,8 @@ const PAGES: [(&str, &str); 7] = [
     ("docs/challenges.md", "examples/challenges"),
     ("docs/teaching.md", "examples/challenges"),
     ("docs/faults.md", "examples/challenges"),
-    ("docs/debugging.md", "tests/explain/programs"),
-    ("docs/scenarios.md", "tests/explain/programs"),
+    ("docs/debugging.md", "examples/challenges"),
+    ("docs/scenarios.md", "examples/challenges"),
 ];
 
 /// Marks omitted output in a page.

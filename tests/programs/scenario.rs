@@ -18,7 +18,7 @@ fn an_interactive_session_is_explained_and_its_scenario_replays_it() {
     if !can_trace_python("scenarios with programs") {
         return;
     }
-    let programs = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs");
+    let programs = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/challenges");
     let folder = tempfile::tempdir().expect("create a temporary folder");
     // The typed steps rely on the exact order of deliveries.
     let test = format!("{TEST} --jitter none --bin '{programs}/broadcast_once.py'");
@@ -46,7 +46,7 @@ fn until_shows_the_last_line_of_each_program() {
         return;
     }
     let folder = tempfile::tempdir().expect("create a temporary folder");
-    let node = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs/broadcast_once.py");
+    let node = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/challenges/broadcast_once.py");
     let stopped = shell(folder.path(), &format!("{TEST} --bin '{node}' --until 1s"));
     assert_eq!(stopped.status.code(), Some(2));
     let shown = text(&stopped);

@@ -147,7 +147,7 @@ fn the_commands_of_two_hundred_failing_seeds_fail_with_the_same_signature() {
         ("txn-list-append", "txn_local"),
         ("txn-rw-register", "rw_forgets"),
     ] {
-        let Some((folder, source)) = program(&format!("../explain/programs/{name}.py")) else { return };
+        let Some((folder, source)) = program(&crate::explain::source(&format!("{name}.py"))) else { return };
         let options = "--seeds 32 --node-count 2-3 --time-limit 3 --quiet --json swarm.json";
         let (status, out) =
             run(folder.path(), &format!("gloomers swarm -w {workload} {options} --bin '{}'", source.display()));

@@ -28,7 +28,7 @@ fn failed_run() -> Option<&'static Store> {
         fs::remove_dir_all(cache.join(name)).ok();
         let folder = tempfile::Builder::new().prefix(name).rand_bytes(0).tempdir_in(cache).expect("create the folder");
         let store = Store { folder };
-        let program = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/explain/programs/broadcast_once.py");
+        let program = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/challenges/broadcast_once.py");
         store.test(&FAILURE.replace("PROGRAM", program));
         (store, lock)
     });
