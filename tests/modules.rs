@@ -5,6 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::LazyLock;
+
+use proc_macro2::{TokenStream, TokenTree};
+use syn::visit::{self, Visit};
+
+use crate::syntax::{bindings, is_test};
 
 /// The permitted cycles. Each is a folder, and the modules in that folder that may import each other.
 const ALLOWED_CYCLES: [(&str, &str); 1] = [
@@ -18,80 +24,88 @@ const PARENT: &str = "super";
 /// For each module in a folder, the modules that it imports, each with one of the paths that it uses.
 type Graph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, String>>;
 
-/// Returns a file's code without comments and tests, and the names of the test modules that it declares.
-fn code(text: &str) -> (String, Vec<&str>) {
-    let (mut code, mut tests) = (String::new(), Vec::new());
-    let mut lines = text.lines();
-    while let Some(line) = lines.next() {
-        if line.starts_with("#[cfg(") && line.contains("test") {
-            let item = lines.next().unwrap_or_default();
-            if let Some((_, name)) = item.strip_suffix(';').and_then(|item| item.split_once("mod ")) {
-                tests.push(name);
-            } else if item.ends_with('{') {
-                lines.by_ref().find(|line| *line == "}");
-            }
-        } else if !line.trim_start().starts_with("//") {
-            code.push_str(line);
-            code.push('\n');
-        }
-    }
-    (code, tests)
-}
-
-/// Splits the identifier at the start of `text` from the rest.
-fn identifier(text: &str) -> (&str, &str) {
-    text.split_at(text.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len()))
-}
-
-/// Appends the paths of a tree such as `a::{b, c::D as E}` to `paths`, each with the name that it would bind in a `use`
-/// declaration. Returns the text after the tree.
-fn expand<'a>(prefix: &str, text: &'a str, paths: &mut Vec<(String, String)>) -> &'a str {
-    if let Some(mut rest) = text.strip_prefix('{') {
-        loop {
-            rest = expand(prefix, rest.trim_start(), paths).trim_start();
-            let Some(next) = rest.strip_prefix(',') else { return rest.strip_prefix('}').unwrap_or(rest) };
-            rest = next;
-        }
-    }
-    let (segment, rest) = identifier(text);
-    if let Some(rest) = rest.strip_prefix("::") {
-        return expand(&format!("{prefix}{segment}::"), rest, paths);
-    }
-    let path = format!("{prefix}{segment}");
-    let last = path.trim_end_matches("::self").rsplit("::").next().unwrap_or_default();
-    let (alias, rest) = rest.strip_prefix(" as ").map_or(("", rest), identifier);
-    let name = if alias.is_empty() { last } else { alias };
-    paths.push((path.clone(), name.to_owned()));
-    rest
+/// Returns the part of a module's name before the first slash.
+fn first_segment(module: &str) -> &str {
+    module.split_once('/').map_or(module, |(first, _)| first)
 }
 
 /// A source file without its tests.
+#[derive(Default)]
 struct Module {
-    code: String,
     /// Every path in the code that has several segments.
     paths: BTreeSet<String>,
     /// The path behind each name that a `use` declaration binds.
     bindings: BTreeMap<String, String>,
+    /// The names of the structs, enums and traits.
+    types: Vec<String>,
+    /// The names of the submodules that only tests compile.
+    test_modules: Vec<String>,
 }
 
 impl Module {
-    fn of(code: String) -> Self {
-        let (mut paths, mut bindings, mut rest) = (BTreeSet::new(), BTreeMap::new(), code.as_str());
-        while let Some(separator) = rest.find("::") {
-            let before = rest[..separator].trim_end_matches(|c: char| c.is_alphanumeric() || c == '_');
-            let mut found = Vec::new();
-            rest = expand("", &rest[before.len()..], &mut found);
-            for (path, name) in found {
-                // A trailing comma in a group yields an empty name.
-                if before.ends_with("use ") && !name.is_empty() && identifier(&path).0 != name {
-                    bindings.insert(name, path.clone());
-                }
-                paths.insert(path);
+    fn of(code: &str) -> Self {
+        let mut module = Self::default();
+        module.visit_file(&syn::parse_file(code).expect("valid Rust"));
+        module
+    }
+
+    /// Adds the paths in the arguments of a macro or an attribute, which have no syntax tree.
+    fn add_paths(&mut self, tokens: TokenStream) {
+        let mut words = String::new();
+        for token in tokens {
+            match token {
+                TokenTree::Ident(name) if words.ends_with("::") => words += &name.to_string(),
+                TokenTree::Ident(name) => words.extend([" ", &name.to_string()]),
+                TokenTree::Punct(mark) if mark.as_char() == ':' => words.push(':'),
+                TokenTree::Group(group) => self.add_paths(group.stream()),
+                TokenTree::Punct(_) | TokenTree::Literal(_) => words.push(' '),
             }
         }
-        Self { code, paths, bindings }
+        self.paths.extend(words.split(' ').filter(|word| word.contains("::")).map(str::to_owned));
     }
 }
+
+impl Visit<'_> for Module {
+    fn visit_item(&mut self, item: &syn::Item) {
+        use syn::{Item, ItemEnum, ItemStruct, ItemTrait};
+        if is_test(item) {
+            if let Item::Mod(module) = item {
+                self.test_modules.push(module.ident.to_string());
+            }
+            return;
+        }
+        if let Item::Struct(ItemStruct { ident, .. })
+        | Item::Enum(ItemEnum { ident, .. })
+        | Item::Trait(ItemTrait { ident, .. }) = item
+        {
+            self.types.push(ident.to_string());
+        }
+        visit::visit_item(self, item);
+    }
+
+    fn visit_use_tree(&mut self, tree: &syn::UseTree) {
+        for (name, path) in bindings(tree) {
+            // A name such as that of `use log::log` would resolve to itself forever.
+            if path.split("::").next() != Some(&name) {
+                self.bindings.insert(name, path.clone());
+            }
+            self.paths.insert(path);
+        }
+    }
+
+    fn visit_path(&mut self, path: &syn::Path) {
+        if path.segments.len() > 1 {
+            self.paths.insert(path.segments.iter().map(|it| it.ident.to_string()).collect::<Vec<_>>().join("::"));
+        }
+        visit::visit_path(self, path);
+    }
+
+    fn visit_token_stream(&mut self, tokens: &TokenStream) {
+        self.add_paths(tokens.clone());
+    }
+}
+
+static SOURCES: LazyLock<Sources> = LazyLock::new(Sources::read);
 
 /// The modules of all crates, by names such as `runtime/wire/json`.
 struct Sources(BTreeMap<String, Module>);
@@ -111,11 +125,11 @@ impl Sources {
     /// Adds the module in `file`, and its submodules in `folder`.
     fn add(&mut self, module: &str, file: &Path, folder: &Path) {
         let text = std::fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
-        let (code, tests) = code(&text);
-        self.0.insert(module.to_owned(), Module::of(code));
+        self.0.insert(module.to_owned(), Module::of(&text));
         for path in folder.read_dir().into_iter().flatten().map(|entry| entry.expect("readable").path()) {
             let name = path.file_stem().and_then(|name| name.to_str()).expect("UTF-8");
-            if path.extension().is_some_and(|extension| extension == "rs") && path != file && !tests.contains(&name) {
+            let is_test = self.0[module].test_modules.iter().any(|test| test == name);
+            if path.extension().is_some_and(|extension| extension == "rs") && path != file && !is_test {
                 self.add(&format!("{module}/{name}"), &path, &path.with_extension(""));
             }
         }
@@ -128,7 +142,7 @@ impl Sources {
         for segment in path.split("::") {
             module = match (segment, self.0.get_key_value(&format!("{module}/{segment}"))) {
                 ("self", _) => module,
-                ("crate", _) => identifier(module).0,
+                ("crate", _) => first_segment(module),
                 ("super", _) => module.rsplit_once('/').map_or(module, |(parent, _)| parent),
                 (_, Some((child, _))) => child,
                 (_, None) => {
@@ -148,7 +162,7 @@ impl Sources {
     fn graph(&self, folder: &str) -> Graph<'_> {
         fn member<'a>(folder: &str, module: &'a str) -> Option<&'a str> {
             let rest = module.strip_prefix(folder)?;
-            if rest.is_empty() { Some(PARENT) } else { Some(identifier(rest.strip_prefix('/')?).0) }
+            if rest.is_empty() { Some(PARENT) } else { Some(first_segment(rest.strip_prefix('/')?)) }
         }
         let mut graph = Graph::new();
         for (name, module) in &self.0 {
@@ -184,7 +198,7 @@ fn cyclic_imports<'a>(graph: &Graph<'a>) -> Vec<(&'a str, &'a str)> {
 
 #[test]
 fn no_folder_has_an_import_cycle_except_the_permitted_ones() {
-    let (sources, mut problems) = (Sources::read(), Vec::new());
+    let (sources, mut problems) = (&*SOURCES, Vec::new());
     let mut found = Vec::new();
     for folder in sources.0.keys() {
         let graph = sources.siblings(folder);
@@ -203,7 +217,7 @@ fn no_folder_has_an_import_cycle_except_the_permitted_ones() {
 
 #[test]
 fn the_gossip_files_have_no_import_cycle_through_their_parent() {
-    assert_eq!(cyclic_imports(&Sources::read().graph("runtime/gossip")), []);
+    assert_eq!(cyclic_imports(&SOURCES.graph("runtime/gossip")), []);
 }
 
 #[test]
@@ -216,7 +230,7 @@ fn a_cycle_is_found_however_its_imports_are_written() {
             ("c/f/b", ""),
             ("c/f/b/inner", import),
         ];
-        let sources = Sources(files.map(|(name, code)| (name.to_owned(), Module::of(code.to_owned()))).into());
+        let sources = Sources(files.map(|(name, code)| (name.to_owned(), Module::of(code))).into());
         cyclic_imports(&sources.siblings("c/f")) == [("a", "b"), ("b", "a")]
     };
     for import in [
@@ -224,6 +238,7 @@ fn a_cycle_is_found_however_its_imports_are_written() {
         "use super::super::a;",
         "use crate::f::{\n    Shared, b::{self, B},\n    A,\n};",
         "use crate::f::Renamed;",
+        "fn g() { assert!(h(x, crate::f::a::g())) }",
         "use crate::f; fn g() { f::a::g::<u8>() }",
     ] {
         assert!(cycle(import), "{import}");
@@ -240,11 +255,10 @@ fn only_descriptors_match_on_the_workload() {
     // Exceptions: the default for `--workload`, and the workload of challenge 3d. `Custom` stands for the absence
     // of a workload.
     const EXCEPTIONS: [(&str, &str); 2] = [("simulator/config", "LinKv"), ("report/challenges", "Broadcast")];
-    for (module, Module { code, .. }) in Sources::read().0 {
+    for (module, Module { paths, .. }) in &SOURCES.0 {
         // The test kit has a frozen list of its own, which it converts.
         let is_list = module.starts_with("simulator/workload") || module == "workbench/simulation/workload";
-        for rest in code.split("WorkloadKind::").skip(1).filter(|_| !is_list) {
-            let name = rest.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
+        for (_, name) in paths.iter().filter_map(|path| path.split_once("WorkloadKind::")).filter(|_| !is_list) {
             let is_variant = name.starts_with(char::is_uppercase) && name.contains(char::is_lowercase);
             let is_exception = EXCEPTIONS.iter().any(|(place, variant)| module.ends_with(place) && name == *variant);
             assert!(!is_variant || is_exception || name == "Custom", "{module} refers to the workload {name}");
@@ -256,12 +270,11 @@ fn only_descriptors_match_on_the_workload() {
 fn no_two_types_of_the_workbench_have_the_same_name() {
     // The test kit has frozen copies of the first three. The others have a placeholder in builds that lack them.
     const DEFINED_TWICE: [&str; 5] = ["Fault", "Jitter", "WorkloadKind", "SignalHandlers", "TracedCluster"];
-    let (sources, mut homes) = (Sources::read(), BTreeMap::<_, BTreeSet<_>>::new());
-    let is_checked = |module: &str| matches!(identifier(module).0, "simulator" | "diagnosis" | "workbench");
-    for (module, Module { code, .. }) in sources.0.iter().filter(|(module, _)| is_checked(module)) {
-        let rests = ["struct ", "enum ", "trait "].into_iter().flat_map(|keyword| code.split(keyword).skip(1));
-        for rest in rests.filter(|rest| rest.starts_with(char::is_uppercase)) {
-            homes.entry(identifier(rest).0).or_default().insert(module);
+    let (sources, mut homes) = (&*SOURCES, BTreeMap::<_, BTreeSet<_>>::new());
+    let is_checked = |module: &str| matches!(first_segment(module), "simulator" | "diagnosis" | "workbench");
+    for (module, Module { types, .. }) in sources.0.iter().filter(|(module, _)| is_checked(module)) {
+        for name in types {
+            homes.entry(name.as_str()).or_default().insert(module);
         }
     }
     homes.retain(|name, modules| modules.len() > 1 + usize::from(DEFINED_TWICE.contains(name)));
@@ -272,7 +285,7 @@ fn no_two_types_of_the_workbench_have_the_same_name() {
 fn code_is_distinguished_from_tests() {
     let text = "use crate::a::B;\n// crate::c\n#[cfg(test)]\nmod tests {\n    use crate::d;\n}\n\
                 use gossip_gloomers_runtime::e::F;\n#[cfg(test)]\nmod f;\n";
-    let (code, tests) = code(text);
-    assert_eq!(code, "use crate::a::B;\nuse gossip_gloomers_runtime::e::F;\n");
-    assert_eq!(tests, ["f"]);
+    let module = Module::of(text);
+    assert_eq!(Vec::from_iter(module.paths), ["crate::a::B", "gossip_gloomers_runtime::e::F"]);
+    assert_eq!(module.test_modules, ["tests", "f"]);
 }

@@ -7,163 +7,140 @@
 //! Every line of a released list must remain. Some additions break programs too, so the list also has each item's
 //! *shape*: one line with all the members that a struct expression, a `match` or an `impl` has to name.
 
+#![expect(clippy::wildcard_enum_match_arm, reason = "the enums of syn are not exhaustive")]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
+
+use proc_macro2::{Delimiter, TokenTree};
+use quote::ToTokens;
+use syn::{Fields, Item, TraitItem, Type, Visibility};
+
+use crate::syntax::{bindings, has_attribute, is_test};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// Names that are public only so that the workbench can use them.
 const INTERNAL: [&str; 4] = ["checked", "invariants", "program", "MemoryLog"];
 
-/// Keywords that introduce a named item.
-const KINDS: [&str; 8] = ["fn", "struct", "enum", "trait", "type", "const", "static", "mod"];
-
 /// Separates the path of a trait from its members that have no default.
 const REQUIRES: &str = ": requires ";
-
-/// A top-level item: its signature joined into one line, and the source lines of its body.
-struct Item {
-    signature: String,
-    body: Vec<String>,
-    /// Whether the item lacks `#[non_exhaustive]`.
-    is_exhaustive: bool,
-}
-
-impl Item {
-    /// Returns the item's keyword and name, or `None` for an unnamed item such as an `impl` block.
-    fn name(&self) -> Option<(&str, &str)> {
-        let mut words =
-            self.signature.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty());
-        let kind = words.by_ref().find(|word| KINDS.contains(word) && !self.signature.starts_with("impl"));
-        // `const fn` is a function, not a constant.
-        let kind = if kind == Some("const") && self.signature.contains(" fn ") {
-            words.find(|word| *word == "fn")
-        } else {
-            kind
-        };
-        Some((kind?, words.next()?))
-    }
-
-    /// Returns the item's entries in the list, without those of its `impl` blocks.
-    fn entries(&self) -> Vec<String> {
-        let kind = self.name().map(|(kind, _)| kind);
-        let mut entries = vec![without_private_fields(strip_syntax(&self.signature))];
-        entries.extend(members(&self.body, matches!(kind, Some("enum" | "trait"))));
-        entries.extend(self.shape());
-        if kind == Some("enum") {
-            entries.extend(variants_with_fields(&self.body));
-        }
-        entries
-    }
-
-    /// Returns the item's shape, unless programs cannot depend on it. The shape of an alias is its target.
-    fn shape(&self) -> Option<String> {
-        let members = declarations(&self.body);
-        let names = |members: &[String]| {
-            let names: BTreeSet<_> = members.iter().map(|member| member_name(member)).collect();
-            format!("{{{}}}", Vec::from_iter(names).join(", "))
-        };
-        match self.name()?.0 {
-            "struct" if self.is_exhaustive => {
-                let positional = split_parenthesized(&self.signature).map(|(_, fields, _)| fields).unwrap_or_default();
-                let mut fields = members.iter().map(String::as_str).chain(positional);
-                fields.all(|field| field.starts_with("pub ")).then(|| format!("has only {}", names(&members)))
-            }
-            "enum" if self.is_exhaustive => Some(format!("has only {}", names(&members))),
-            "trait" => {
-                let has_value = |member: &str| member.starts_with("const ") && member.contains(" = ");
-                let required: Vec<_> = members.into_iter().filter(|it| it.ends_with(';') && !has_value(it)).collect();
-                Some(format!("requires {}", names(&required)))
-            }
-            "type" => self.signature.rsplit_once(" = ").map(|(_, target)| format!("stands for {target}")),
-            _ => None,
-        }
-    }
-}
-
-/// Returns the name that a field, a variant or a member of a trait declares.
-fn member_name(declaration: &str) -> &str {
-    let mut words = declaration.split(|c: char| !c.is_alphanumeric() && c != '_');
-    words.find(|word| !KINDS.contains(word) && !["", "pub", "async", "unsafe"].contains(word)).unwrap_or_default()
-}
 
 fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Joins a signature that spans several lines into one line, skipping comments.
-fn signature(first: &str, lines: &mut dyn Iterator<Item = &str>) -> String {
-    let mut signature = first.split(" // ").next().unwrap_or_default().trim().to_owned();
-    // rustfmt may put each parameter on its own line, so a comma ends a signature only outside parentheses.
-    let is_complete = |signature: &str| {
-        let is_balanced = signature.matches('(').count() == signature.matches(')').count();
-        let is_export = signature.starts_with("pub use ");
-        let ends: &[char] = if signature.contains(" where ") { &['{', ';', '}'] } else { &['{', ';', '}', ','] };
-        if is_export { signature.ends_with(';') } else { is_balanced && signature.ends_with(ends) }
-    };
-    while !is_complete(&signature) {
-        let Some(line) = lines.next() else { break };
-        if !line.trim_start().starts_with("//") {
-            signature = format!("{signature} {}", line.trim());
-        }
-    }
-    signature.replace("( ", "(").replace(", )", ")")
-}
-
-/// Strips `pub`, trailing punctuation and the value of a constant from a signature.
-fn strip_syntax(signature: &str) -> &str {
-    let signature = signature.trim_start_matches("pub ").trim_end_matches("{}").trim_end_matches(['{', ';', ',', ' ']);
-    let has_value =
-        ["const ", "static ", "type "].iter().any(|kind| signature.starts_with(kind)) && !signature.contains("fn ");
-    if has_value { signature.split(" = ").next().unwrap_or_default() } else { signature }
-}
-
 /// Returns the top-level items of a file, excluding test code.
 fn items(text: &str) -> Vec<Item> {
-    let (mut items, mut lines, mut is_test) = (Vec::new(), text.lines(), false);
-    let mut is_exhaustive = true;
-    while let Some(line) = lines.next() {
-        is_exhaustive &= !line.starts_with("#[non_exhaustive]");
-        is_test |= line.starts_with("#[cfg(") && line.contains("test");
-        if line.is_empty() || line.starts_with([' ', '/', '#', '}', ')']) {
-            continue;
-        }
-        let signature = signature(line, &mut lines);
-        let mut body = Vec::new();
-        if signature.ends_with('{') && !signature.contains('}') {
-            body.extend(lines.by_ref().take_while(|line| !line.starts_with('}')).map(str::to_owned));
-        }
-        if !std::mem::take(&mut is_test) {
-            items.push(Item { signature: signature.trim_end_matches(['{', ';', ' ']).to_owned(), body, is_exhaustive });
-        }
-        is_exhaustive = true;
+    syn::parse_file(text).expect("valid Rust").items.into_iter().filter(|item| !is_test(item)).collect()
+}
+
+const fn is_public(visibility: &Visibility) -> bool {
+    matches!(visibility, Visibility::Public(_))
+}
+
+/// Returns the name of a public item other than a re-export.
+fn public_name(item: &Item) -> Option<String> {
+    let (visibility, name) = match item {
+        Item::Const(item) => (&item.vis, &item.ident),
+        Item::Enum(item) => (&item.vis, &item.ident),
+        Item::Fn(item) => (&item.vis, &item.sig.ident),
+        Item::Mod(item) => (&item.vis, &item.ident),
+        Item::Static(item) => (&item.vis, &item.ident),
+        Item::Struct(item) => (&item.vis, &item.ident),
+        Item::Trait(item) => (&item.vis, &item.ident),
+        Item::Type(item) => (&item.vis, &item.ident),
+        _ => return None,
+    };
+    is_public(visibility).then(|| name.to_string())
+}
+
+/// Returns the names that an item re-exports, each with its path.
+fn exports(item: &Item) -> Vec<(String, String)> {
+    match item {
+        Item::Use(item) if is_public(&item.vis) => bindings(&item.tree),
+        _ => Vec::new(),
     }
-    items
 }
 
-/// Returns the declarations in the body of an item, each joined into one line.
-fn declarations(body: &[String]) -> Vec<String> {
-    let mut declarations = Vec::new();
-    let mut lines = body.iter().map(String::as_str);
-    while let Some(line) = lines.next() {
-        let own = line.strip_prefix("    ").filter(|line| !line.starts_with([' ', '/', '#', '}', ')']));
-        declarations.extend(own.map(|own| signature(own, &mut lines)));
+/// Returns the source of a declaration in one line, without its attributes, its comments and its body.
+fn declaration(syntax: impl ToTokens) -> String {
+    let mut tokens = syntax.into_token_stream().into_iter().peekable();
+    while tokens.next_if(|token| token.to_string() == "#").is_some() {
+        tokens.next();
     }
-    declarations
+    let header =
+        tokens.take_while(|token| !matches!(token, TokenTree::Group(it) if it.delimiter() == Delimiter::Brace));
+    let span = header.map(|token| token.span()).reduce(|start, end| start.join(end).expect("one file"));
+    let source = span.and_then(|span| span.source_text()).expect("the syntax was parsed from text");
+    let lines: Vec<_> = source.lines().map(str::trim).filter(|line| !line.starts_with("//")).collect();
+    lines.join(" ").replace("( ", "(").replace(", )", ")").trim_end_matches([';', ',']).to_owned()
 }
 
-/// Returns the members declared in `body`: every member if `all` is set (enums and traits), otherwise the public ones.
-fn members(body: &[String], all: bool) -> Vec<String> {
-    declarations(body).iter().filter(|it| all || it.starts_with("pub ")).map(|it| strip_syntax(it).to_owned()).collect()
+/// Returns a [`declaration`] without `pub`, and without the value of a constant or an alias.
+fn signature(syntax: impl ToTokens) -> String {
+    let declaration = declaration(syntax);
+    let text = declaration.trim_start_matches("pub ");
+    let has_value = ["const ", "static ", "type "].iter().any(|kind| text.starts_with(kind)) && !text.contains("fn ");
+    text.split_once(" =").filter(|_| has_value).map_or(text, |(before, _)| before).to_owned()
 }
 
-/// Returns the variants whose named fields span several lines, each with those fields.
-fn variants_with_fields(body: &[String]) -> Vec<String> {
-    let unindented: Vec<_> = body.iter().filter_map(|line| line.strip_prefix("    ")).collect();
-    let variants = items(&unindented.join("\n")).into_iter().filter(|variant| !variant.body.is_empty());
-    variants.map(|it| format!("{} {{ {} }}", it.signature, members(&it.body, true).join(", "))).collect()
+fn shape<'a>(relation: &str, names: impl Iterator<Item = &'a syn::Ident>) -> String {
+    let names: BTreeSet<_> = names.map(ToString::to_string).collect();
+    format!("{relation} {{{}}}", Vec::from_iter(names).join(", "))
+}
+
+fn variant_entries(variant: &syn::Variant) -> Vec<String> {
+    let Fields::Named(fields) = &variant.fields else { return vec![signature(variant)] };
+    let whole =
+        format!("{} {{ {} }}", variant.ident, fields.named.iter().map(signature).collect::<Vec<_>>().join(", "));
+    // The released lists also have the bare name of a variant that spans several lines.
+    let span = fields.brace_token.span.join();
+    if span.start().line == span.end().line { vec![whole] } else { vec![whole, variant.ident.to_string()] }
+}
+
+/// Returns an item's entries in the list, without those of its `impl` blocks.
+fn entries(item: &Item) -> Vec<String> {
+    let mut entries = vec![without_private_fields(&signature(item))];
+    match item {
+        Item::Struct(item) => {
+            entries.extend(item.fields.iter().filter(|it| it.ident.is_some() && is_public(&it.vis)).map(signature));
+            if !has_attribute(&item.attrs, "non_exhaustive") && item.fields.iter().all(|it| is_public(&it.vis)) {
+                entries.push(shape("has only", item.fields.iter().filter_map(|field| field.ident.as_ref())));
+            }
+        }
+        Item::Enum(item) => {
+            entries.extend(item.variants.iter().flat_map(variant_entries));
+            if !has_attribute(&item.attrs, "non_exhaustive") {
+                entries.push(shape("has only", item.variants.iter().map(|variant| &variant.ident)));
+            }
+        }
+        Item::Trait(item) => {
+            entries.extend(item.items.iter().map(signature));
+            let required = item.items.iter().filter_map(|member| match member {
+                TraitItem::Const(member) if member.default.is_none() => Some(&member.ident),
+                TraitItem::Fn(member) if member.default.is_none() => Some(&member.sig.ident),
+                TraitItem::Type(member) => Some(&member.ident),
+                _ => None,
+            });
+            entries.push(shape("requires", required));
+        }
+        Item::Type(item) => entries.push(format!("stands for {}", declaration(&item.ty))),
+        _ => {}
+    }
+    entries
+}
+
+/// Returns the entries that an item adds to the type `name`, if the item is one of its `impl` blocks.
+fn impl_entries(item: &Item, name: &str) -> Vec<String> {
+    let Item::Impl(block) = item else { return Vec::new() };
+    if !matches!(&*block.self_ty, Type::Path(it) if it.path.segments[0].ident == name) {
+        return Vec::new();
+    }
+    let members = block.items.iter().filter(|member| declaration(member).starts_with("pub "));
+    members.map(signature).chain(block.trait_.is_some().then(|| signature(block))).collect()
 }
 
 /// The crate's public API, one item per line.
@@ -173,77 +150,41 @@ struct Interface {
 }
 
 impl Interface {
-    /// Adds a public module.
-    fn module(&mut self, path: &str, file: &Path) {
-        for item in &items(&read(file)) {
-            if let Some(name) = item.signature.strip_prefix("pub mod ") {
-                if INTERNAL.contains(&name) {
-                    continue;
-                }
-                let below = file.with_extension("").join(format!("{name}.rs"));
-                let below = if path.is_empty() { file.with_file_name(format!("{name}.rs")) } else { below };
-                let nested = format!("{path}::{name}");
-                if below.exists() {
-                    self.module(&nested, &below);
-                } else {
-                    for line in item.body.iter().filter_map(|line| line.trim().strip_prefix("pub use ")) {
-                        self.export(&nested, file, line.trim_end_matches(';'));
-                    }
-                }
-            } else if let Some(exported) = item.signature.strip_prefix("pub use ") {
-                self.export(path, file, exported);
-            } else if item.signature.starts_with("pub ") {
-                self.item(path, None, item, file);
+    /// Adds the items of a public module, which are written in `file`.
+    fn module(&mut self, path: &str, items: &[Item], file: &Path) {
+        for item in items {
+            if let Some(name) = public_name(item) {
+                self.item(&format!("{path}::{name}"), item, file);
             }
-        }
-    }
-
-    /// Adds the items named by a re-export such as `a::b::{C, D as E}`.
-    fn export(&mut self, path: &str, file: &Path, exported: &str) {
-        let (from, names) = exported.rsplit_once("::").expect("a path");
-        for name in names.trim_matches(['{', '}', ' ', ',']).split(',').map(str::trim) {
-            let (name, renamed) = name.split_once(" as ").unwrap_or((name, name));
-            // The members of these items are not ours, or are listed under their own paths.
-            if from.starts_with("std::") || path.ends_with("prelude") {
-                self.lines.insert(format!("{path}::{renamed}: use {from}::{name}"));
-                continue;
-            }
-            let origin = module(from, file);
-            if read(&origin).contains(&format!("pub mod {name};")) {
-                self.module(&format!("{path}::{renamed}"), &origin.with_file_name(format!("{name}.rs")));
-            } else if !MACROS.contains(name) && !INTERNAL.contains(&name) {
-                let (item, origin) = find(from, name, file).unwrap_or_else(|| panic!("{exported}: {name} not found"));
-                self.item(path, Some(renamed), &item, &origin);
+            for (name, origin) in exports(item) {
+                // The members of these items are not ours, or are listed under their own paths.
+                if origin.starts_with("std::") || path.ends_with("prelude") {
+                    self.lines.insert(format!("{path}::{name}: use {origin}"));
+                } else if !MACROS.contains(&name) && !INTERNAL.contains(&name.as_str()) {
+                    let (item, file) = find(&origin, file).unwrap_or_else(|| panic!("{origin} was not found"));
+                    self.item(&format!("{path}::{name}"), &item, &file);
+                }
             }
         }
     }
 
     /// Adds an item, its members, and the methods and trait impls defined in its file or in submodules.
-    fn item(&mut self, path: &str, renamed: Option<&str>, item: &Item, file: &Path) {
-        let Some((kind, name)) = item.name() else { return };
-        let full = format!("{path}::{}", renamed.unwrap_or(name));
-        self.lines.extend(item.entries().iter().map(|entry| format!("{full}: {entry}")));
-        if !matches!(kind, "struct" | "enum") {
-            return;
-        }
-        for part in files(file).iter().flat_map(|file| items(&read(file))) {
-            let Some(self_type) = part.signature.strip_prefix("impl") else { continue };
-            let self_type = self_type.split(" where ").next().unwrap_or_default();
-            let (is_trait, self_type) =
-                self_type.split_once(" for ").map_or((false, self_type), |(_, self_type)| (true, self_type));
-            let self_type = if self_type.starts_with('<') {
-                self_type.split_once("> ").map_or(self_type, |(_, self_type)| self_type)
-            } else {
-                self_type
-            };
-            if self_type.trim().split(['<', ' ']).next() != Some(name) {
-                continue;
+    fn item(&mut self, path: &str, item: &Item, file: &Path) {
+        let name = public_name(item).expect("the item is public");
+        match item {
+            Item::Mod(_) if INTERNAL.contains(&name.as_str()) => {}
+            Item::Mod(syn::ItemMod { content: Some((_, items)), .. }) => self.module(path, items, file),
+            Item::Mod(_) => {
+                let file = module(&name, file);
+                self.module(path, &items(&read(&file)), &file);
             }
-            if is_trait {
-                self.lines.insert(format!("{full}: {}", strip_syntax(&part.signature)));
-            }
-            for member in members(&part.body, false) {
-                self.lines.insert(format!("{full}: {member}"));
+            _ => {
+                let mut entries = entries(item);
+                if matches!(item, Item::Struct(_) | Item::Enum(_)) {
+                    let texts = files(file).into_iter().map(|file| read(&file)).filter(|text| text.contains(&name));
+                    entries.extend(texts.flat_map(|text| items(&text)).flat_map(|item| impl_entries(&item, &name)));
+                }
+                self.lines.extend(entries.iter().map(|entry| format!("{path}: {entry}")));
             }
         }
     }
@@ -290,20 +231,13 @@ fn module(path: &str, file: &Path) -> PathBuf {
     if names.is_empty() { module.join("lib.rs") } else { module.with_extension("rs") }
 }
 
-/// Looks up `name` in the module `from`, as written in `file`, following re-exports. Returns the item and its file.
-fn find(from: &str, name: &str, file: &Path) -> Option<(Item, PathBuf)> {
+/// Looks up a path, as written in `file`, following re-exports. Returns the item and its file.
+fn find(path: &str, file: &Path) -> Option<(Item, PathBuf)> {
+    let (from, name) = path.rsplit_once("::")?;
     let target = module(from, file);
-    let mut exports = Vec::new();
-    for item in items(&read(&target)) {
-        if item.name().is_some_and(|(_, found)| found == name) && item.signature.starts_with("pub ") {
-            return Some((item, target));
-        }
-        exports.extend(item.signature.strip_prefix("pub use ").map(str::to_owned));
-    }
-    exports.iter().find_map(|exported| {
-        let (from, names) = exported.rsplit_once("::")?;
-        let mut names = names.trim_matches(['{', '}', ' ']).split(',').map(str::trim);
-        names.any(|exported| exported == name).then(|| find(from, name, &target))?
+    items(&read(&target)).into_iter().find_map(|item| match public_name(&item) {
+        Some(found) => (found == name).then(|| (item, target.clone())),
+        None => find(&exports(&item).iter().find(|(exported, _)| exported == name)?.1, &target),
     })
 }
 
@@ -381,9 +315,10 @@ fn broken_promises<'a>(released: &'a str, present: &str) -> Vec<&'a str> {
 
 #[test]
 fn a_change_is_refused_only_if_it_can_break_a_program() {
-    // In these sources, `|` starts an indented line, and `@` is the place of the change.
+    // In these sources, `|` starts an indented line, and `@` is the place of the change. The last brace is omitted.
     let list = |source: &str| {
-        let entries = items(&source.replace('|', "\n    "))[0].entries();
+        let end = "}".repeat(source.matches('{').count() - source.matches('}').count());
+        let entries = entries(&items(&(source.replace('|', "\n    ") + &end))[0]);
         entries.iter().map(|entry| format!("A: {entry}")).collect::<Vec<_>>().join("\n")
     };
     for (source, before, after, breaks) in [
@@ -417,7 +352,7 @@ fn a_change_is_refused_only_if_it_can_break_a_program() {
 #[test]
 fn comments_are_not_part_of_a_signature() {
     let items = items("pub struct A(\n    /// A comment (with a comma,\n    pub u8,\n    u16,\n);\n");
-    assert_eq!(without_private_fields(strip_syntax(&items[0].signature)), "struct A(pub u8, _)");
+    assert_eq!(entries(&items[0])[0], "struct A(pub u8, _)");
 }
 
 #[test]
@@ -438,7 +373,8 @@ fn normalization_keeps_only_what_users_depend_on() {
 #[test]
 fn the_public_items_match_the_list() {
     let mut interface = Interface::default();
-    interface.module("", &Path::new(ROOT).join("src/lib.rs"));
+    let root = Path::new(ROOT).join("src/lib.rs");
+    interface.module("", &items(&read(&root)), &root);
     interface.lines.extend(MACROS.iter().map(|name| format!("{name}!: macro")));
     let mut found = String::new();
     for line in &interface.lines {

@@ -6,5 +6,6 @@ mod executables;
 mod modules;
 mod public_items;
 mod release;
+mod syntax;
 mod tidy;
 mod tools;
