@@ -44,6 +44,12 @@ fn anchors(prose: &str) -> BTreeSet<String> {
     headings.map(anchor).collect()
 }
 
+/// Returns whether the file exists and has a heading with this anchor, which may be empty.
+fn resolves(file: &Path, anchor: &str) -> bool {
+    let has_heading = || fs::read_to_string(file).is_ok_and(|text| anchors(&prose(&text)).contains(anchor));
+    if anchor.is_empty() { file.exists() } else { has_heading() }
+}
+
 #[test]
 fn every_link_resolves() {
     let mut broken = Vec::new();
@@ -52,16 +58,30 @@ fn every_link_resolves() {
         for link in links(&prose).filter(|link| !link.contains("://")) {
             let (file, heading) = link.split_once('#').unwrap_or((link, ""));
             let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
-            let resolves = target.exists() && {
-                let text = fs::read_to_string(&target).unwrap_or_default();
-                heading.is_empty() || anchors(&self::prose(&text)).contains(heading)
-            };
-            if !resolves {
+            if !resolves(&target, heading) {
                 broken.push(format!("{}: {link}", page.strip_prefix(ROOT).unwrap_or(&page).display()));
             }
         }
     }
     assert!(broken.is_empty(), "{broken:#?}");
+}
+
+#[test]
+fn every_page_that_a_message_or_a_comment_names_exists() {
+    let (mut count, mut broken) = (0, Vec::new());
+    let is_end = |letter: char| !letter.is_alphanumeric() && !"/.#-_".contains(letter);
+    for path in files(Path::new(ROOT)) {
+        let Ok(text) = fs::read_to_string(&path) else { continue };
+        let words = text.lines().filter(|line| line.contains(".md")).flat_map(|line| line.split(is_end));
+        for link in words.map(|word| word.trim_matches(['.', '/'])).filter(|word| word.starts_with("docs/")) {
+            let (file, heading) = link.split_once('#').unwrap_or((link, ""));
+            count += 1;
+            if !resolves(&Path::new(ROOT).join(file), heading) {
+                broken.push(format!("{}: {link}", path.display()));
+            }
+        }
+    }
+    assert!(count > 50 && broken.is_empty(), "{count} links: {broken:#?}");
 }
 
 /// `tests/programs/guide.txt` lists the examples that swarms run.
