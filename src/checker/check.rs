@@ -42,7 +42,6 @@ mod counts;
 mod differential;
 pub mod echo;
 pub mod exceptions;
-mod id_map;
 mod interner;
 pub mod kafka;
 pub mod keyed;
@@ -70,6 +69,10 @@ use crate::edn::{Incomparable, Value};
 use crate::history::{Op, Unpaired};
 use crate::json;
 use crate::quote::{quote, truncate_chars};
+
+/// A fast hash table. Its hash has no secret, so the keys must be IDs that a checker assigned, not a history's values.
+type IdMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::FixedState>;
+type IdSet<K> = std::collections::HashSet<K, foldhash::fast::FixedState>;
 
 /// The number of cases of one anomaly that the mutex, queue and bank checkers explain. More would repeat the first.
 const MAX_EXAMPLES: usize = 3;

@@ -10,8 +10,7 @@ use super::case::EdgeEvidence;
 use super::graph::{Edges, Graph, PROCESS, REALTIME, RW, WR, WW};
 use super::transactions::{MicroOp, MicroOpKind, Transactions, writes};
 use super::{CheckError, MAX_EDGES, bounded};
-use crate::check::id_map::{IdMap, IdSet};
-use crate::check::to_u32;
+use crate::check::{IdMap, IdSet, to_u32};
 use crate::history::OpKind;
 
 pub(super) use anomalies::find;

@@ -7,7 +7,7 @@ use super::anomaly::Anomaly;
 use super::case::{ReadAnomaly, TxnCase};
 use super::collector::Collector;
 use super::transactions::{MicroOpKind, Transactions, may_repeat_key, writes};
-use crate::check::id_map::{IdMap, IdSet};
+use crate::check::{IdMap, IdSet};
 use crate::edn::Value;
 use crate::history::{Op, OpKind};
 

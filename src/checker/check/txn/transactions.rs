@@ -2,9 +2,8 @@
 
 use std::borrow::Cow;
 
-use crate::check::id_map::{IdMap, IdSet};
 use crate::check::interner::Interner;
-use crate::check::{CheckError, to_u32};
+use crate::check::{CheckError, IdMap, IdSet, to_u32};
 use crate::edn::Value;
 use crate::history::{History, OpKind, Process};
 

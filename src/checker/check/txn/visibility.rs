@@ -14,7 +14,7 @@ use super::collector::Collector;
 use super::guarantees::{Guarantee, HistoryLimits};
 use super::register::cycles_of;
 use super::transactions::{MicroOpKind, Transactions, writes};
-use crate::check::id_map::{IdMap, IdSet};
+use crate::check::{IdMap, IdSet};
 use crate::history::{OpKind, Process};
 
 /// The maximum total number of vector clock entries, which take about 400 MB. Each write needs one entry per process.

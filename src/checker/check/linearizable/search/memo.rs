@@ -2,8 +2,7 @@
 
 use std::hash::Hash;
 
-use crate::check::id_map::{IdMap, halves};
-use crate::check::to_u32;
+use crate::check::{IdMap, to_u32};
 
 /// A point in the search, apart from the timed-out calls that were used to reach it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,8 +18,9 @@ pub(super) struct Point<S> {
 type Key<S> = (u32, S, (u64, u64));
 
 impl<S: Copy> Point<S> {
+    #[expect(clippy::cast_possible_truncation, reason = "each cast keeps one half")]
     fn key(&self) -> Key<S> {
-        (to_u32(self.at), self.state, halves(self.done))
+        (to_u32(self.at), self.state, ((self.done >> 64) as u64, self.done as u64))
     }
 }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::super::model::{Access, Call, Model};
 use super::MAX_OPEN;
-use crate::check::id_map::IdMap;
+use crate::check::IdMap;
 
 /// An acknowledged call.
 pub(super) struct Acknowledged<Op> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::AppendAnalysis;
-use crate::check::id_map::IdMap;
+use crate::check::IdMap;
 use crate::check::txn::TxnHistory;
 use crate::check::txn::anomaly::Anomaly;
 use crate::check::txn::case::{ReadAnomaly, TxnCase};
