@@ -9,6 +9,7 @@
     clippy::missing_errors_doc,
     clippy::missing_panics_doc,
     clippy::must_use_candidate,
+    clippy::new_without_default,
     clippy::return_self_not_must_use,
     reason = "these lints are for published interfaces, and a helper fails its test by panicking"
 )]

@@ -63,7 +63,13 @@ impl AsyncNode for Scripted {
 
 type TestNode = Host<Async<Scripted>>;
 
-impl TestNode {
+/// The requests of a [`TestNode`].
+trait Scripts {
+    fn run(&mut self, script: impl AsyncFnOnce(&Context<Scripted>) -> Result + 'static) -> Vec<SentMessage>;
+    fn ping(&mut self) -> Vec<SentMessage>;
+}
+
+impl Scripts for TestNode {
     fn run(&mut self, script: impl AsyncFnOnce(&Context<Scripted>) -> Result + 'static) -> Vec<SentMessage> {
         NEXT_SCRIPT.set(Some(Box::new(|node| Box::pin(async move { script(node).await }))));
         self.deliver(&line("c1", "n0", r#"{"type":"run","msg_id":7}"#))
@@ -74,7 +80,13 @@ impl TestNode {
     }
 }
 
-impl<A: AsyncNode> Host<Async<A>> {
+/// Answers the calls of any async node, and tells whether its tasks have ended.
+trait AsyncHost {
+    fn respond(&mut self, call: &SentMessage, body: impl Serialize) -> Vec<SentMessage>;
+    fn is_idle(&self) -> bool;
+}
+
+impl<A: AsyncNode> AsyncHost for Host<Async<A>> {
     fn respond(&mut self, call: &SentMessage, body: impl Serialize) -> Vec<SentMessage> {
         let mut body = json!(body);
         body["in_reply_to"] = call.body["msg_id"].clone();

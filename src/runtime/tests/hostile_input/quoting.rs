@@ -6,10 +6,9 @@ use gossip_gloomers::nodes::{Kafka, PnCounter, Txn};
 use gossip_gloomers::outbox::Outbox;
 use gossip_gloomers::requests;
 use gossip_gloomers::wire::ErrorCode;
+use test_support::corpus::{GIANT, MAX_OUTPUT, giant};
 use test_support::host::{Host, line};
 use test_support::protocol::SentMessage;
-
-use super::corpus::{GIANT, MAX_OUTPUT, giant};
 
 /// Sends each body to a new node as a request, and returns the error replies.
 fn errors<N: Node<Options: Default>>(bodies: &[String]) -> Vec<SentMessage> {

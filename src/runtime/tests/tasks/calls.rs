@@ -7,7 +7,7 @@ use gossip_gloomers::tasks::{quorum, quorum_where};
 use serde_json::json;
 use test_support::host::init;
 
-use super::{Message, SECOND, TestNode, done, failure, n1, reply, run, success, value};
+use super::{AsyncHost as _, Message, SECOND, Scripts as _, TestNode, done, failure, n1, reply, run, success, value};
 
 #[derive(serde::Deserialize)]
 struct Number {

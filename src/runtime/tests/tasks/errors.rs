@@ -7,7 +7,9 @@ use gossip_gloomers::wire::ErrorCode;
 use serde_json::json;
 use test_support::host::Host;
 
-use super::{Message, SECOND, Scripted, done, failure, logged, n1, reply, run, success, value};
+use super::{
+    AsyncHost as _, Message, SECOND, Scripted, Scripts as _, done, failure, logged, n1, reply, run, success, value,
+};
 
 const CONFLICT: CallError = CallError::Definite(ErrorCode::TXN_CONFLICT);
 

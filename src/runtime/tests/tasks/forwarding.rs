@@ -6,7 +6,7 @@ use gossip_gloomers::prelude::*;
 use serde_json::json;
 use test_support::host::line;
 
-use super::{Message, NEXT_SCRIPT, SECOND, TestNode, done, n1, reply, run, success, value};
+use super::{AsyncHost as _, Message, NEXT_SCRIPT, SECOND, TestNode, done, n1, reply, run, success, value};
 
 #[test]
 fn a_reply_or_an_error_is_passed_on_unchanged() {

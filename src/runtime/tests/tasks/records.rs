@@ -7,7 +7,7 @@ use gossip_gloomers::prelude::*;
 use gossip_gloomers::storage::{MemoryLog, Stored};
 use test_support::host::init;
 
-use super::{Scripted, TestNode, done, n1};
+use super::{Scripted, Scripts as _, TestNode, done, n1};
 
 /// Returns the data that a node finds after a handler has run `action`.
 fn stored_by(action: fn(&Context<Scripted>)) -> Stored {

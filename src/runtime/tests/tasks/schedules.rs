@@ -15,7 +15,7 @@ use serde_json::json;
 use test_support::host::{Host, line};
 use test_support::protocol::SentMessage;
 
-use super::{Message, SECOND, failure, n1};
+use super::{AsyncHost as _, Message, SECOND, failure, n1};
 
 const TIMEOUT: Duration = Duration::from_millis(100);
 

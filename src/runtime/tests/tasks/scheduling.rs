@@ -16,7 +16,7 @@ use gossip_gloomers::engine::StateMachine as _;
 use gossip_gloomers::tasks::{Context, Result};
 use serde_json::json;
 
-use super::{Message, SECOND, Scripted, TestNode, done, n1, run, value};
+use super::{AsyncHost as _, Message, SECOND, Scripted, Scripts as _, TestNode, done, n1, run, value};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 

@@ -7,7 +7,7 @@ use serde_json::json;
 use test_support::host::{Host, init, line};
 use test_support::protocol::SentMessage;
 
-use super::{Message, SECOND, done, logged, reply, value};
+use super::{AsyncHost as _, Message, SECOND, done, logged, reply, value};
 
 const PING: &str = r#"{"type":"ping","msg_id":2}"#;
 
