@@ -41,6 +41,8 @@ fn nodes_that_replicate_nothing_fail_a_swarm_and_its_saved_test() {
         let swarm = "swarm --challenge 6b --seeds 1 --rate 40 --time-limit 6 --corpus kept/";
         assert_ends(&folder, &format!("{swarm} {bin}"), 1, "replication:nothing-replicated");
         assert_ends(&folder, &format!("regress kept {bin}"), 1, "no value was replicated");
+        let short = "test --challenge 6c --virtual-time --seed 1 --rate 20 --time-limit 2 --experiments 0";
+        assert_ends(&folder, &format!("{short} {bin}"), 1, "no value was replicated");
     }
 }
 

@@ -18,7 +18,9 @@ use crate::workload::Data;
 /// is written 16 times before it is retired, so only one read in 17 precedes the first write.
 const MIN_READS: usize = 100;
 
-/// The nodes must have had this long without a fault before it counts against them that they replicated nothing.
+const NOTHING_REPLICATED: (&str, &str) = ("nothing-replicated", "no value was replicated");
+
+/// Nodes that send messages must have had this long without a fault before they fail for replicating nothing.
 const MIN_TIME_TO_REPLICATE: Duration = Duration::from_secs(4);
 
 /// Returns the checks of a test with the rules of a challenge. A plan is too small for them.
@@ -67,7 +69,13 @@ fn replication(outcome: &Outcome, config: &TestConfig) -> CheckOutcome {
     let had_time = periods.any(|period| log.fault_free.covers(period, Duration::ZERO));
     let found = match reach(&outcome.history, Layout::of(config)) {
         Some(Reach::Transaction) => Some(("nothing-stored", "no write was ever read")),
-        Some(Reach::Node) if shares_nothing && had_time => Some(("nothing-replicated", "no value was replicated")),
+        Some(Reach::Node) | None if shares_nothing && outcome.counts.servers.send == 0 => Some(NOTHING_REPLICATED),
+        Some(Reach::Node) if shares_nothing && had_time => Some(NOTHING_REPLICATED),
+        Some(Reach::Node) if shares_nothing => {
+            let why = "no value was replicated, but the nodes had little time without a fault; try another seed, or \
+                       raise --time-limit";
+            return CheckOutcome::undecided(Check::Replication, "not-checked", why.to_owned());
+        }
         Some(Reach::Node | Reach::Cluster) | None => None,
     };
     let found = found.map(|(anomaly, sentence)| violation(anomaly, sentence.to_owned()));
