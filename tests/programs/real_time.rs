@@ -50,3 +50,16 @@ fn a_saved_test_that_needs_virtual_time_is_undecided_in_real_time() {
     let Some((status, text)) = without_tracing(folder.path(), "regress skew.toml", "none") else { return };
     assert!(status == 2 && mentions(&text, "cannot run in real time: --nemesis skew"), "{text}");
 }
+
+#[test]
+fn a_saved_flood_cannot_pass_in_real_time() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let rest = "[options]\nworkload = 'echo'\nnode-count = 1\ninit-timeout = 120\nclient-timeout = 120\n[plan]\n\
+                [[step]]\nat = '0s'\ndo = 'invoke n0 {\"type\":\"echo\",\"echo\":\"a\"}'";
+    for (version, field) in [(4, "needs = ['virtual-time']"), (3, "finding = 'the nodes flood the network'")] {
+        let saved = format!("version = {version}\n[test]\n{field}\n{rest}");
+        fs::write(folder.path().join("flood.toml"), saved).expect("the folder is writable");
+        let Some((status, text)) = without_tracing(folder.path(), "regress flood.toml", "none") else { return };
+        assert!(status == 2 && mentions(&text, "runs only in virtual time"), "{text}");
+    }
+}

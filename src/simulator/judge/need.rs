@@ -26,6 +26,8 @@ pub enum Need {
     Write,
     /// A fault while the nodes were serving. A plan has its own rules, so this applies only to a whole test.
     Fault,
+    /// Virtual time, without which nothing looks for a flood or compares the replicas.
+    VirtualTime,
     /// The limits of a challenge, which no option can express.
     Limits(ChallengeLimits),
 }
@@ -44,7 +46,14 @@ impl Need {
         needs.extend(writes(outcome).any(|write| write.result.is_served()).then_some(Self::Write));
         needs.extend(config.limits.filter(|_| kind.is_of(&[Check::Limits])).map(Self::Limits));
         needs.extend(config.has_faults().then_some(Self::Fault));
+        let is_virtual = config.virtual_time && kind.is_of(&[Check::Flood, Check::Converged]);
+        needs.extend(is_virtual.then_some(Self::VirtualTime));
         needs
+    }
+
+    /// Returns the need that a file of version 3 could not list. Such a file has only the text of its finding.
+    pub(crate) fn of_stored_finding(finding: &str) -> Option<Self> {
+        ["the nodes flood", "the replicas differ"].iter().any(|it| finding.contains(it)).then_some(Self::VirtualTime)
     }
 
     /// Returns the option that the test lacks, if this is the need for a program.
@@ -53,7 +62,9 @@ impl Need {
             Self::Program => (config.subject == NodeSource::Builtin).then_some("--bin or --server"),
             Self::Client => config.client.is_none().then_some("--client"),
             Self::Checker => config.checker.is_none().then_some("--checker"),
-            Self::Assertion(_) | Self::Fact(_) | Self::Write | Self::Fault | Self::Limits(_) => None,
+            Self::Assertion(_) | Self::Fact(_) | Self::Write | Self::Fault | Self::VirtualTime | Self::Limits(_) => {
+                None
+            }
         }
     }
 
@@ -78,6 +89,9 @@ impl Need {
                            the test's time-limit";
                 let is_whole_test = config.scenario.plan().is_none() && config.has_faults();
                 (is_whole_test && !had_fault_while_serving(outcome, config)).then(|| why.to_owned())
+            }
+            Self::VirtualTime => {
+                (!config.virtual_time).then(|| "the check that found this bug runs only in virtual time".to_owned())
             }
             Self::Assertion(message) => {
                 let is_reached = extended.assertions.as_ref().is_some_and(|all| {
@@ -106,6 +120,7 @@ impl From<Need> for String {
             Need::Checker => "checker".into(),
             Need::Write => "write".into(),
             Need::Fault => "fault".into(),
+            Need::VirtualTime => "virtual-time".into(),
             Need::Limits(ChallengeLimits { challenge, msgs_per_op, median_ms, max_ms }) => {
                 format!("limits {challenge} {msgs_per_op} {median_ms} {max_ms}")
             }
@@ -125,10 +140,13 @@ impl TryFrom<String> for Need {
             ("checker", "") => Ok(Self::Checker),
             ("write", "") => Ok(Self::Write),
             ("fault", "") => Ok(Self::Fault),
+            ("virtual-time", "") => Ok(Self::VirtualTime),
             ("limits", limits) => parse_limits(limits).ok_or("limits are a challenge and three whole numbers"),
             ("assertion", message) => Ok(Self::Assertion(message.to_owned())),
             ("fact", name) => Ok(Self::Fact(name.to_owned())),
-            _ => Err("a test can need program, client, checker, write, fault, limits, an assertion or a fact"),
+            _ => Err(
+                "a test can need program, client, checker, write, fault, virtual-time, limits, an assertion or a fact",
+            ),
         }
     }
 }

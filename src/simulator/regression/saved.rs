@@ -132,7 +132,9 @@ impl SavedTest {
             None if !config.virtual_time => Err("a saved test cannot choose its clock; use --real".to_owned()),
             None => {
                 let config = if programs.virtual_time { config } else { config.in_real_time() };
-                Ok(RegressionTest { config, finding: finding.clone(), repetitions: *repetitions, needs: needs.clone() })
+                let implied = Need::of_stored_finding(finding).filter(|it| !config.virtual_time && !needs.contains(it));
+                let needs = needs.iter().cloned().chain(implied).collect();
+                Ok(RegressionTest { config, finding: finding.clone(), repetitions: *repetitions, needs })
             }
             Some(ConfigProblem::Value(name, requirement)) => Err(format!("--{name} must {requirement}")),
             Some(ConfigProblem::Models(reason) | ConfigProblem::Conflict(reason)) => Err(reason),

@@ -69,14 +69,15 @@ impl Test<'_> {
         Ok(())
     }
 
-    /// Returns whether a node has answered none of its requests from this index on, in a plan that runs in real time.
-    /// A swarm runs three rounds of such plans, and further batches would add 40 s to each.
+    /// Returns whether a node has answered none of its requests from this index on, in a plan or a challenge that runs
+    /// in real time. A swarm runs several rounds of such tests, and further batches would add 40 s to each.
     fn has_hung_in_real_time(&self, first: usize) -> bool {
         let has_hung = |node| {
             let mut own = self.testbed.log.requests[first..].iter().filter(|request| request.node == Some(node));
             own.clone().count() > 1 && own.all(|request| request.result == RequestResult::Timeout)
         };
-        !self.config.virtual_time && self.config.scenario.plan().is_some() && (0..self.config.nodes.len()).any(has_hung)
+        let is_repeated = self.config.scenario.plan().is_some() || self.config.has_challenge_rules;
+        !self.config.virtual_time && is_repeated && (0..self.config.nodes.len()).any(has_hung)
     }
 
     fn round(&self) -> Duration {

@@ -26,6 +26,8 @@ pub struct Exposure {
     majority_trials: usize,
     /// The seeds in which the majority then served nothing, without `--availability majority`.
     majority_stalls: BTreeSet<u64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_real_time: bool,
 }
 
 impl Exposure {
@@ -35,6 +37,7 @@ impl Exposure {
         Self {
             with_faults: has_faults.into(),
             exposed: (has_faults && had_fault_while_serving(outcome, config)).into(),
+            is_real_time: !config.virtual_time,
             named: BTreeSet::new(),
             effective: outcome.extended.effective_faults.iter().map(|fault| fault.name.to_owned()).collect(),
             majority_trials: outcome.extended.majority.is_some().into(),
@@ -53,6 +56,7 @@ impl Exposure {
     pub(super) fn merge(&mut self, other: Self) {
         self.with_faults += other.with_faults;
         self.exposed += other.exposed;
+        self.is_real_time |= other.is_real_time;
         self.named.extend(other.named);
         self.effective.extend(other.effective);
         self.majority_trials += other.majority_trials;
@@ -70,7 +74,7 @@ impl Exposure {
         })
     }
 
-    /// Returns the notes on the faults without any effect, and on a majority that does not serve.
+    /// Returns the notes on the faults without any effect, on a majority that does not serve, and on real time.
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
         let idle =
             self.named.difference(&self.effective).map(|name| format!("The {name} fault had no effect in any test."));
@@ -82,6 +86,7 @@ impl Exposure {
                 self.majority_trials
             )
         });
-        idle.chain(stalled)
+        let unchecked = self.is_real_time.then(|| "Tests in real time do not look for message floods.".to_owned());
+        idle.chain(stalled).chain(unchecked)
     }
 }
