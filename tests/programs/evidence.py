@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""A node for echo and lin-kv, which keeps its registers in the service lin-kv. Its argument changes it:
+"""A node for echo, g-set and lin-kv, which keeps its registers in the service lin-kv. Its argument changes it:
 
-slow       refuses all requests for the first 5 s
+slow       refuses all requests for the first 5 s, except that it serves the reads of a g-set
 unanimous  asks every peer for permission before each operation
 numbers    sends numbered messages to its peers, and reports the numbers that it receives as a fact
 argues     greets its peers, and answers every reply of theirs with an error
@@ -13,7 +13,7 @@ import sys
 import time
 
 MODE, started, ids = sys.argv[1], time.monotonic(), itertools.count(1)
-me, peers, waiting = "", [], {}
+me, peers, waiting, elements = "", [], {}, []
 
 
 def send(dest, body, then=None):
@@ -50,7 +50,12 @@ for message in map(json.loads, sys.stdin):
         for peer in peers:
             send(peer, {"type": "number" if MODE == "numbers" else "ask"})
         reply(message, {"type": "echo_ok", "echo": body["echo"]})
+    elif body["type"] == "read" and "key" not in body:
+        reply(message, {"type": "read_ok", "value": elements})
     elif MODE == "slow" and time.monotonic() < started + 5:
         reply(message, {"type": "error", "code": 11})
+    elif body["type"] == "add":
+        elements.append(body["element"])
+        reply(message, {"type": "add_ok"})
     else:
         execute(message, peers if MODE == "unanimous" else [])

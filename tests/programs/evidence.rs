@@ -51,6 +51,23 @@ fn a_swarm_whose_nodes_serve_only_after_its_faults_is_undecided() {
     if can_trace_python("faults of a swarm") {
         let swarm = "swarm -w lin-kv --node-count 1 --nemesis kill --time-limit 4 --seeds 2";
         assert_ends(&folder(), &format!("{swarm} {}", python("slow")), 2, "no operation succeeded in the main phase");
+        let test = "test -w g-set --virtual-time --strict --excuse-faults --seed 1 --node-count 1 --time-limit 4";
+        let test =
+            format!("{test} --rate 20 --nemesis pause --nemesis-interval 0.2 --experiments 0 {}", python("slow"));
+        assert_ends(&folder(), &test, 2, "no write succeeded in the main phase");
+    }
+}
+
+#[test]
+fn a_saved_partition_that_drops_nothing_is_a_note_unless_it_ends_before_the_nodes_serve() {
+    for (second, status, words) in [(2, 0, "partition dropped no message"), (4, 2, "was over before")] {
+        let mut steps = [(1, "cut n0 | n1"), (3, "heal"), (second, r#"invoke n0 {"type":"echo","echo":"a"}"#)];
+        steps.sort_unstable();
+        let step = |(at, action)| format!("[[step]]\nat = '{at}s'\ndo = '{action}'\noptional = true\n");
+        let head = "version = 4\n[test]\n[options]\nworkload = 'echo'\nnode-count = 2\n[plan]\n".to_owned();
+        let folder = folder();
+        std::fs::write(folder.path().join("cut.toml"), head + &steps.map(step).concat()).expect("write the test");
+        assert_ends(&folder, "regress cut.toml", status, words);
     }
 }
 

@@ -3,6 +3,7 @@
 
 use gossip_gloomers_checker::check::{CheckError, Verdict};
 use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_runtime::time::Duration;
 
 use super::assessment::{Assessment, EarlyEnd, Standard};
 use super::checks::{Check, CheckOutcome, CheckResult};
@@ -20,7 +21,10 @@ const HIDING: [Check; 4] = [Check::Completed, Check::Muted, Check::Progress, Che
 /// the run, and a pass needs evidence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RunVerdict {
-    Passed,
+    Passed {
+        /// Whether the run is that of a plan whose partitions dropped nothing.
+        has_idle_partition: bool,
+    },
     Failed(Failure),
     Undecided {
         reason: String,
@@ -65,6 +69,7 @@ impl RunVerdict {
         let undecided = assessment.not_passed().filter(|it| it.verdict() == Verdict::Unknown);
         let is_broken = assessment.has_broken_check();
         let hiding = set_aside.iter().find(|(kind, _)| kind.is_of(&HIDING) || outcome.aborted_by.is_some());
+        let has_idle_partition = !idle_partitions(config, outcome).is_empty();
         hiding
             .map(|(kind, _)| hidden_by(kind))
             .or_else(|| undecided.min_by_key(|it| !is_users(it)).map(CheckOutcome::reason))
@@ -72,7 +77,11 @@ impl RunVerdict {
             .or_else(|| is_broken.then(|| "an assertion could not be read".to_owned()))
             .or_else(|| untested_plan(config, outcome).map(str::to_owned))
             .or_else(|| needs.iter().find_map(|need| need.missing(config, outcome)))
-            .map_or(Self::Passed, |reason| Self::Undecided { reason, is_broken })
+            .map_or(Self::Passed { has_idle_partition }, |reason| Self::Undecided { reason, is_broken })
+    }
+
+    pub const fn is_pass(&self) -> bool {
+        matches!(self, Self::Passed { .. })
     }
 
     pub const fn failure(&self) -> Option<&Failure> {
@@ -88,14 +97,22 @@ fn untested_plan(config: &TestConfig, outcome: &Outcome) -> Option<&'static str>
         return Some("no operation succeeded, not even after the plan");
     }
     // A partition may drop nothing, because a correct node may send nothing. But then it must have met a working node.
-    let spans = FaultSpans::of(&outcome.history);
-    let cuts = spans.all().iter().filter(|span| matches!(span.kind, SpanKind::Injected(fault) if fault.cuts()));
-    let healed = cuts.map(|span| span.over().map(|over| over.at)).collect::<Option<Vec<_>>>()?.into_iter().max()?;
-    let has_dropped = outcome.extended.effective_faults.iter().any(|it| Fault::named(it.name).is_some_and(Fault::cuts));
-    (!has_dropped && first_success(outcome).is_some_and(|first| first > healed)).then_some(
-        "the plan's partition was over before the nodes served an operation, and it dropped nothing; if they start \
+    let healed = idle_partitions(config, outcome).into_iter().collect::<Option<Vec<_>>>()?.into_iter().max()?;
+    (first_success(outcome)? > healed).then_some(
+        "the plan's partition was over before the nodes began to serve, and it dropped nothing; if they start \
          more slowly now, save a new test with a swarm",
     )
+}
+
+/// Returns when each partition of a plan healed, if it did, unless one of them dropped a message.
+fn idle_partitions(config: &TestConfig, outcome: &Outcome) -> Vec<Option<Duration>> {
+    let has_dropped = outcome.extended.effective_faults.iter().any(|it| Fault::named(it.name).is_some_and(Fault::cuts));
+    if has_dropped || config.scenario.plan().is_none() {
+        return Vec::new();
+    }
+    let spans = FaultSpans::of(&outcome.history);
+    let cuts = spans.all().iter().filter(|span| matches!(span.kind, SpanKind::Injected(fault) if fault.cuts()));
+    cuts.map(|span| span.over().map(|over| over.at)).collect()
 }
 
 /// The verdict on a checked history, in the form that each output needs.

@@ -42,15 +42,22 @@ pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
 pub(super) fn main_phase(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutcome> {
     let has_operations = outcome.requests.main_phase > 0 && config.scenario.plan().is_none();
     (config.rules.excuses_faults && has_operations && first_success(outcome).is_none()).then(|| {
-        let why = "no operation succeeded in the main phase, so no fault met a working cluster; if the nodes need \
-                   time to start, raise --time-limit or set --warm-up";
-        CheckOutcome::undecided(Check::Evidence, "no-success-in-main-phase", why.to_owned())
+        let requests = &outcome.requests.requests[..outcome.requests.main_phase];
+        let what = if requests.iter().any(|it| it.result == RequestResult::Success) { "write" } else { "operation" };
+        let why = format!(
+            "no {what} succeeded in the main phase, so no fault met a working cluster; if the nodes need time to \
+             start, raise --time-limit or set --warm-up"
+        );
+        CheckOutcome::undecided(Check::Evidence, "no-success-in-main-phase", why)
     })
 }
 
-/// Returns when the first operation of the main phase succeeded.
+/// Returns when the first write of the main phase succeeded, or the first operation if none is known to be a write. A
+/// node that has only served reads has nothing to lose.
 pub(super) fn first_success(Outcome { requests: log, .. }: &Outcome) -> Option<Duration> {
-    log.requests[..log.main_phase].iter().find(|it| it.result == RequestResult::Success).map(|it| it.ended)
+    let requests = &log.requests[..log.main_phase];
+    let has_writes = requests.iter().any(|it| it.is_write);
+    requests.iter().find(|it| it.result == RequestResult::Success && it.is_write == has_writes).map(|it| it.ended)
 }
 
 /// Returns whether a fault was active in the main phase after an operation had succeeded. In a test with a nemesis,

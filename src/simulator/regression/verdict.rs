@@ -38,7 +38,7 @@ impl RegressionTest {
             match result.run_verdict {
                 RunVerdict::Failed(_) | RunVerdict::Undecided { is_broken: true, .. } => return Some(result),
                 RunVerdict::Undecided { .. } => first_undecided = first_undecided.or(Some(result)),
-                RunVerdict::Passed => (passed, first_passed) = (passed + 1, first_passed.or(Some(result))),
+                RunVerdict::Passed { .. } => (passed, first_passed) = (passed + 1, first_passed.or(Some(result))),
             }
         }
         // A node may refuse the part of another, and the plan's steps may miss their messages then.
@@ -58,7 +58,7 @@ impl RegressionTest {
 impl<T> RegressionResult<T> {
     pub const fn verdict(&self) -> Verdict {
         match self.run_verdict {
-            RunVerdict::Passed => Verdict::True,
+            RunVerdict::Passed { .. } => Verdict::True,
             RunVerdict::Failed(_) => Verdict::False,
             RunVerdict::Undecided { .. } => Verdict::Unknown,
         }
@@ -67,7 +67,7 @@ impl<T> RegressionResult<T> {
     /// Returns the result as one word.
     pub const fn word(&self) -> &'static str {
         match self.run_verdict {
-            RunVerdict::Passed => "passed",
+            RunVerdict::Passed { .. } => "passed",
             RunVerdict::Failed(_) => "failed",
             RunVerdict::Undecided { .. } => "undecided",
         }
@@ -79,11 +79,17 @@ impl<T> fmt::Display for RegressionResult<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { seed, runs, passed, .. } = *self;
         match &self.run_verdict {
-            RunVerdict::Passed if runs == 1 => f.write_str("only 1 run, which may miss a bug that depends on the seed"),
-            RunVerdict::Passed if runs == passed => write!(f, "{runs} runs"),
-            RunVerdict::Passed => write!(f, "{runs} runs, {} of them undecided", runs - passed),
+            RunVerdict::Passed { .. } if runs == 1 => {
+                f.write_str("only 1 run, which may miss a bug that depends on the seed")
+            }
+            RunVerdict::Passed { .. } if runs == passed => write!(f, "{runs} runs"),
+            RunVerdict::Passed { .. } => write!(f, "{runs} runs, {} of them undecided", runs - passed),
             RunVerdict::Failed(failure) => write!(f, "seed {seed}: {failure}"),
             RunVerdict::Undecided { reason, .. } => write!(f, "seed {seed}: {reason}"),
+        }?;
+        if matches!(self.run_verdict, RunVerdict::Passed { has_idle_partition: true }) {
+            write!(f, "; the plan's partition dropped no message in seed {seed}, so check the fix with a swarm too")?;
         }
+        Ok(())
     }
 }

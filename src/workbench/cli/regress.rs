@@ -129,7 +129,7 @@ pub(super) fn regress(arguments: &RegressArguments, output: &mut Output<'_>) -> 
     for (name, test) in &options.tests {
         let (result, known) = run(test, &options);
         let can_run = test.config.problems().is_empty();
-        let replay = result.as_ref().filter(|it| it.run_verdict != RunVerdict::Passed && can_run).map(|result| {
+        let replay = result.as_ref().filter(|it| !it.run_verdict.is_pass() && can_run).map(|result| {
             let command = replay_command(&test.run(result.seed), output);
             with_store(command, arguments.common.store().as_deref())
         });

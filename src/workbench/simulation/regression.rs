@@ -64,7 +64,7 @@ impl Simulation {
             let result = test.decide(test.runs().map(|config| run(&config, &test.needs)));
             let Some(result) = result else { unreachable!("every run has a verdict") };
             summary.line(format_args!("{} {name}: {result}", result.word()));
-            if result.run_verdict != RunVerdict::Passed {
+            if !result.run_verdict.is_pass() {
                 is_valid = false;
                 summary.warnings(&result.data);
             }

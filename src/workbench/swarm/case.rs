@@ -112,7 +112,7 @@ pub fn run_case(
     let runs = std::iter::repeat_with(batch).take_while(|runs| !runs.is_empty()).flatten();
     let mut first_known = None;
     let result = test.decide(runs.inspect(|(verdict, outcome)| {
-        if *verdict == RunVerdict::Passed && outcome.failure.is_some() {
+        if verdict.is_pass() && outcome.failure.is_some() {
             first_known.get_or_insert_with(|| outcome.clone());
         }
     }))?;
