@@ -3,6 +3,7 @@
 
 slow       refuses all requests for the first 5 s, except that it serves the reads of a g-set
 unanimous  asks every peer for permission before each operation
+read       does so only before a read
 numbers    sends numbered messages to its peers, and reports the numbers that it receives as a fact
 argues     greets its peers, and answers every reply of theirs with an error
 """
@@ -58,4 +59,4 @@ for message in map(json.loads, sys.stdin):
         elements.append(body["element"])
         reply(message, {"type": "add_ok"})
     else:
-        execute(message, peers if MODE == "unanimous" else [])
+        execute(message, peers if MODE in ("unanimous", body["type"]) else [])

@@ -84,6 +84,8 @@ fn nodes_that_need_all_their_peers_get_a_note_or_fail_if_a_majority_must_serve()
         for seed in [1, 2] {
             assert_ends(&folder, &format!("{test} --seed {seed} --availability majority {node}"), 1, "did not serve");
         }
+        let test = format!("{test} --seed 1 --availability majority {}", python("read"));
+        assert_ends(&folder, &test, 1, "did not serve reads");
     }
 }
 

@@ -31,10 +31,13 @@ pub(super) fn remark(outcome: &Outcome, config: &TestConfig) -> Option<Remark> {
 }
 
 fn describe(MajorityTrial { minority, result }: &MajorityTrial) -> String {
-    let MajorityResult::Stalled { requests, duration } = result else { unreachable!("only a stall is described") };
+    let MajorityResult::Stalled { requests, duration, has_written } = result else {
+        unreachable!("only a stall is described")
+    };
     let (minority, seconds) = (minority.join(", "), duration.as_secs());
+    let unserved = if *has_written { "reads" } else { "writes" };
     format!(
-        "with {minority} cut off and no other fault, the majority did not serve writes within {seconds} s and \
+        "with {minority} cut off and no other fault, the majority did not serve {unserved} within {seconds} s and \
          {requests} requests"
     )
 }

@@ -22,6 +22,10 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// The number of writes that must succeed.
 const MIN_WRITES: usize = 3;
 
+/// A read must be served too if there were this many. Long transactions are rarely read-only, and the first few may come
+/// during the election.
+const MIN_READS: usize = 10;
+
 /// Without `--availability majority`, one in this many short tests has the trial, which keeps a swarm cheap.
 const SHORT_TESTS_ONE_IN: u64 = 4;
 
@@ -36,12 +40,13 @@ pub struct MajorityTrial {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MajorityResult {
     Served,
-    /// The majority got this many requests in this time, and served too few writes.
+    /// The majority got this many requests in this time, and served too few writes or no read.
     Stalled {
         requests: usize,
         duration: Duration,
+        has_written: bool,
     },
-    /// The majority served too few writes, but the output of one of its nodes was being ignored.
+    /// The majority stalled, but the output of one of its nodes was being ignored.
     Muted,
     /// No client is bound to a node of the majority.
     NotAsked,
@@ -90,21 +95,25 @@ impl Test<'_> {
         self.injector.inject(&mut self.testbed, NemesisAction { transition, invocation_value: Value::Nil, effect })?;
 
         let (first, start) = (self.testbed.log.requests.len(), self.testbed.router.cluster.now());
-        let is_asked = |request: &&RequestRecord| request.node.is_some_and(is_member);
-        let is_write = |request: &&RequestRecord| request.result == RequestResult::Success && request.is_write;
-        let has_served = |test: &Self| {
-            test.testbed.log.requests[first..].iter().filter(is_asked).filter(is_write).count() >= MIN_WRITES
+        let count_if = |test: &Self, is_counted: fn(&RequestRecord) -> bool| {
+            test.testbed.log.requests[first..]
+                .iter()
+                .filter(|it| it.node.is_some_and(is_member) && is_counted(it))
+                .count()
         };
+        let has_written =
+            |test: &Self| count_if(test, |it| it.is_write && it.result == RequestResult::Success) >= MIN_WRITES;
+        let has_read = |test: &Self| count_if(test, |it| !it.is_write && it.result.is_served()) > 0;
         self.generator.begin_fault_free_period(self.operation_interval());
-        self.run_operations_on(is_member, start + PATIENCE, has_served)?;
+        self.run_operations_on(is_member, start + PATIENCE, |test| has_written(test) && has_read(test))?;
 
-        let requests = self.testbed.log.requests[first..].iter().filter(is_asked).count();
+        let (requests, reads) = (count_if(self, |_| true), count_if(self, |it| !it.is_write));
         let is_muted = |node| is_member(node) && self.testbed.router.network.muted_now(node).is_some();
         let result = match requests {
-            _ if has_served(self) => MajorityResult::Served,
+            _ if has_written(self) && (has_read(self) || reads < MIN_READS) => MajorityResult::Served,
             _ if (0..count).any(is_muted) => MajorityResult::Muted,
             0 => MajorityResult::NotAsked,
-            _ => MajorityResult::Stalled { requests, duration: PATIENCE },
+            _ => MajorityResult::Stalled { requests, duration: PATIENCE, has_written: has_written(self) },
         };
         let minority = minority.iter().map(|node| config.nodes[*node].clone()).collect();
         self.majority = Some(MajorityTrial { minority, result });

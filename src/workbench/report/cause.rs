@@ -89,6 +89,7 @@ fn random_faults(config: &TestConfig) -> Vec<String> {
             processors > 1 && !has_switches,
             format!("threads are switched in the middle of their code (--processors {processors})"),
         ),
+        (config.needs_majority, "a minority is cut off after the plan (--availability majority)".to_owned()),
         (power_loss, "each kill is a power failure, which can undo unsynced writes (--power-loss)".to_owned()),
         (loss > 0.0, format!("traffic between servers is dropped at random (--loss {loss})")),
         (duplication > 0.0, format!("messages between servers are duplicated at random (--duplication {duplication})")),
@@ -125,7 +126,7 @@ pub fn explanation(shrunk: &Shrunk) -> Explanation {
     let unit = if config.guarantees().obeys_generator { "operation" } else { "turn" };
     let (operations, nodes) = (counted(config.scenario.operations(), unit), counted(config.nodes.len(), "node"));
     let faults_clause = match faults {
-        0 if config.has_faults() => String::new(),
+        0 if config.has_faults() || config.needs_majority => String::new(),
         0 => " and no injected fault".to_owned(),
         count => format!(" and {}", counted(count, "fault")),
     };

@@ -80,7 +80,7 @@ impl Exposure {
             self.named.difference(&self.effective).map(|name| format!("The {name} fault had no effect in any test."));
         let stalled = self.majority_stalls.first().map(|seed| {
             format!(
-                "With a minority cut off, the other nodes served no writes in {} of {} tests, first in seed {seed}. A \
+                "With a minority cut off, the other nodes stopped serving in {} of {} tests, first in seed {seed}. A \
                  fixed primary need not survive that, but consensus must, and --availability majority requires it.",
                 self.majority_stalls.len(),
                 self.majority_trials
