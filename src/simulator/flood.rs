@@ -117,6 +117,7 @@ impl FloodWatch {
 
     /// Notes that a message has reached its node.
     pub(crate) fn on_delivery(&mut self, message: &Message, now: Time) {
+        self.replies.on_delivery(message, now);
         self.meter.on_delivery(message, now);
     }
 
@@ -186,12 +187,12 @@ impl FloodWatch {
         self.found.as_ref()
     }
 
-    /// Returns a flood if two nodes are still answering each other's errors. That is never on purpose, however slowly.
+    /// Returns a flood if two nodes are still answering each other's errors or acknowledgments, however slowly.
     /// Until the nodes have recovered, a short exchange is enough for a suspicion.
-    pub(crate) fn endless_errors(&self, now: Time, has_recovered: bool) -> Option<SlowFlood> {
-        let (last, errors, first) = self.replies.last_of_errors.as_ref()?;
+    pub(crate) fn endless_replies(&self, now: Time, has_recovered: bool) -> Option<SlowFlood> {
+        let (last, length, first) = self.replies.last_of_results.as_ref()?;
         let is_recent = now.since(*last) <= (WINDOW * WINDOWS).max(MAX_LATENCIES * self.latency);
-        (is_recent && (*errors >= LONG_CHAIN || !has_recovered)).then(|| SlowFlood::of_errors(first))
+        (is_recent && (*length >= LONG_CHAIN || !has_recovered)).then(|| SlowFlood::of_replies(first))
     }
 
     /// Describes the first reply that started a long chain of replies, if there was one.

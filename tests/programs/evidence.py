@@ -6,6 +6,10 @@ unanimous  asks every peer for permission before each operation
 read       does so only before a read
 numbers    sends numbered messages to its peers, and reports the numbers that it receives as a fact
 argues     greets its peers, and answers every reply of theirs with an error
+thanks     does so with an acknowledgment
+polite     greets its peers, and ignores their replies
+
+With the second argument `no-ids`, no message has a `msg_id`.
 """
 
 import itertools
@@ -20,11 +24,12 @@ me, peers, waiting, elements = "", [], {}, []
 def send(dest, body, then=None):
     number = next(ids)
     waiting[number] = then
-    print(json.dumps({"src": me, "dest": dest, "body": {**body, "msg_id": number}}), flush=True)
+    body = body if "no-ids" in sys.argv else {**body, "msg_id": number}
+    print(json.dumps({"src": me, "dest": dest, "body": body}), flush=True)
 
 
 def reply(message, body):
-    send(message["src"], {**body, "in_reply_to": message["body"]["msg_id"]})
+    send(message["src"], {**body, "in_reply_to": message["body"].get("msg_id", 0)})
 
 
 def execute(message, unasked):
@@ -41,8 +46,11 @@ for message in map(json.loads, sys.stdin):
         reply(message, {"type": "init_ok"})
     elif "in_reply_to" in body and MODE == "argues":
         reply(message, {"type": "error", "code": 10})
+    elif "in_reply_to" in body and MODE == "thanks":
+        reply(message, {"type": "ask_ok"})
     elif "in_reply_to" in body:
-        waiting.pop(body["in_reply_to"])(body)
+        if then := waiting.pop(body["in_reply_to"], None):
+            then(body)
     elif body["type"] == "ask":
         reply(message, {"type": "ask_ok"})
     elif body["type"] == "number":

@@ -105,9 +105,12 @@ fn only_random_latency_reorders_a_link_and_nothing_reorders_an_ordered_one() {
 }
 
 #[test]
-fn nodes_that_answer_each_others_errors_are_a_flood() {
+fn nodes_that_answer_each_others_replies_are_a_flood_with_or_without_ids() {
     if can_trace_python("replies to replies") {
         let test = "test -w echo --virtual-time --strict --seed 1 --node-count 2 --time-limit 1 --latency 100";
-        assert_ends(&folder(), &format!("{test} --experiments 0 {}", python("argues")), 1, "answered the reply");
+        for mode in ["argues", "thanks", "argues no-ids", "thanks no-ids"] {
+            assert_ends(&folder(), &format!("{test} --experiments 0 {}", python(mode)), 1, "answered the reply");
+        }
+        assert_ends(&folder(), &format!("{test} --rate 200 {}", python("polite no-ids")), 0, "Everything looks good");
     }
 }

@@ -31,7 +31,7 @@ pub struct SlowFlood {
 }
 
 impl SlowFlood {
-    pub(super) fn of_errors(first: &AnsweredReply) -> Self {
+    pub(super) fn of_replies(first: &AnsweredReply) -> Self {
         Self { rate: 0, refusal: None, answered: Some(first.clone()) }
     }
 
@@ -45,7 +45,7 @@ impl fmt::Display for SlowFlood {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rate = self.rate;
         if let Some(first) = &self.answered {
-            return write!(f, "the nodes flood the network: {first} with errors, while no client was active");
+            return write!(f, "the nodes flood the network: {first}, while no client was active");
         }
         f.write_str("the nodes flood the network: while no client was active, ")?;
         match &self.refusal {

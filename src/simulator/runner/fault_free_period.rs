@@ -238,7 +238,7 @@ impl Test<'_> {
     /// clients' last writes were followed by a recovery period.
     fn find_slow_flood(&mut self, has_recovered: bool) -> Result<Option<SlowFlood>, TestError> {
         let (now, work) = (self.testbed.router.cluster.now(), self.testbed.router.work());
-        if let Some(flood) = self.flood_watch().endless_errors(now, has_recovered) {
+        if let Some(flood) = self.flood_watch().endless_replies(now, has_recovered) {
             return if has_recovered {
                 Ok(Some(flood))
             } else {
