@@ -6,7 +6,7 @@ use gossip_gloomers_runtime::time::Duration;
 
 use super::checks::{NO_SUCCESS, UNREAD_WRITES, violation};
 use super::failure::describe;
-use super::{Check, CheckOutcome, FailureKind, Results, progress};
+use super::{Check, CheckOutcome, FailureKind, KindSource, Results, progress};
 use crate::cluster::Threads;
 use crate::nemesis::FaultSpans;
 use crate::network::jitter::Jitter;
@@ -34,6 +34,8 @@ pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
     });
     // A flood that cuts a long test short may let a small one run to its end.
     let refined = outcome.aborted_by.iter().filter(|it| is_flood(it)).map(|_| FailureKind::of(Check::Flood, ""));
+    let crash = |error| FailureKind::of_unready(KindSource::Check(Check::Completed), error);
+    let refined = refined.chain(outcome.aborted_by.as_ref().and_then(crash));
     let check = CheckOutcome::of(Check::Completed, cut_short.as_slice(), &["report.html", "node-logs"]);
     CheckOutcome { refined: refined.collect(), ..check }
 }

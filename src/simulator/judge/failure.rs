@@ -61,7 +61,8 @@ impl Failure {
     pub fn of_check(outcome: &CheckOutcome) -> Self {
         let prefix = if outcome.check.is_strict() { "" } else { "invalid: " };
         let (check, anomalies) = (outcome.check, &outcome.anomalies);
-        let is_renamed = check == Check::Workload && !outcome.refined.is_empty();
+        let is_renamed =
+            outcome.refined.iter().any(|kind| kind.is_of(&[Check::Workload, Check::Completed]) && kind.is_of(&[check]));
         Self {
             kinds: outcome.kinds(),
             former_name: is_renamed.then(|| FailureKind::of_check(check, anomalies).swap_remove(0)),
@@ -99,7 +100,10 @@ impl Failure {
     pub fn of_error(error: &TestError) -> Self {
         let (anomaly, description) = describe(error);
         let signature = Signature::new(KindSource::Start.name(), [anomaly]);
-        Self { kinds: vec![FailureKind::new(KindSource::Start, anomaly)], former_name: None, signature, description }
+        let (general, crash) =
+            (FailureKind::new(KindSource::Start, anomaly), FailureKind::of_unready(KindSource::Start, error));
+        let former_name = crash.is_some().then(|| general.clone());
+        Self { kinds: vec![crash.unwrap_or(general)], former_name, signature, description }
     }
 }
 
@@ -140,6 +144,15 @@ mod tests {
         let lost = |sentence| failure(Check::Workload, &["lost"], sentence);
         assert_eq!(lost("values lost (2): 1, 2").kinds, lost("values lost (1): 7").kinds);
         assert_eq!(lost("values lost (2): 1, 2").to_string(), "invalid: values lost (2): 1, 2");
+    }
+
+    #[test]
+    fn a_crash_during_the_start_is_known_by_its_place_and_by_its_former_name() {
+        let stderr = ["  File \"/a.py\", line 1, in load", "KeyError: 1"].map(str::to_owned).into();
+        let output_tail = OutputTail { stderr, ..OutputTail::default() };
+        let failure = Failure::of_error(&TestError::Unready { node: "n0".into(), what: String::new(), output_tail });
+        assert_eq!(failure.kinds[0].to_string(), "start:KeyError@a.py:load");
+        assert_eq!(failure.former_name.map(String::from).as_deref(), Some("start:not-ready"));
     }
 
     #[test]

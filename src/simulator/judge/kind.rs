@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::catalog::Check;
 use crate::cluster::crash_output::CrashIdentity;
+use crate::runner::TestError;
 
 /// The maximum number of characters of an anomaly in the name of a kind. A hash stands for the rest.
 const MAX_ANOMALY_CHARS: usize = 60;
@@ -76,6 +77,13 @@ impl FailureKind {
 
     pub fn of_crash(identity: &CrashIdentity) -> Self {
         Self { source: KindSource::Crash, anomaly: identity.to_string() }
+    }
+
+    /// Returns the kind of a node that did not become ready, if a stack trace tells why.
+    pub(super) fn of_unready(source: KindSource, error: &TestError) -> Option<Self> {
+        let TestError::Unready { output_tail, .. } = error else { return None };
+        let identity = CrashIdentity::of(&output_tail.stderr, "");
+        identity.place.is_some().then(|| Self { source, anomaly: identity.to_string() })
     }
 
     /// Returns a kind for each anomaly that a check has found, and at least one.

@@ -6,6 +6,7 @@ use std::fmt;
 use gossip_gloomers_runtime::time::Time;
 
 use super::frames::StackFrame;
+use super::traces::is_go_assertion;
 use super::{TraceParser, cause, excerpt, race};
 
 /// The starts of the messages with which Go's runtime panics. They are the only types that its errors have.
@@ -32,10 +33,15 @@ impl CrashIdentity {
     /// Identifies the error at the end of a program's `stderr`. `status` describes how the program exited, and may be
     /// empty.
     pub fn of(stderr: &[String], status: &str) -> Self {
+        // Python puts a bar before each line of the exceptions in a group.
+        let is_group = stderr.iter().any(|line| line.trim_start().starts_with("+-----"));
+        let ungrouped =
+            |line: &String| line.trim_start().strip_prefix("| ").filter(|_| is_group).unwrap_or(line).to_owned();
+        let stderr = &stderr.iter().map(ungrouped).collect::<Vec<_>>();
         let mut trace = excerpt(stderr);
         // An uncaught exception ends a program with code 1, but its message or its clean-up may print further lines.
         if of_status(status) == "exit-1" && !trace.iter().any(|line| StackFrame::of(line).is_some()) {
-            trace = last_trace(stderr).unwrap_or(trace);
+            trace = last_trace(stderr).filter(|_| !was_caught(stderr)).unwrap_or(trace);
         }
         let frame = trace.iter().rev().find_map(|line| Some((line, StackFrame::of(line)?.location?)));
         let messages: Vec<_> = trace.iter().filter(|line| StackFrame::of(line).is_none()).map(|it| it.trim()).collect();
@@ -46,6 +52,9 @@ impl CrashIdentity {
         let own_panic = messages.first().and_then(|first| rust_location(first)).filter(|it| StackFrame::is_own(it));
         if let Some(location) = own_panic {
             return Self { error: "panic".to_owned(), place: Some(place(location, None)) };
+        }
+        if let Some(identity) = messages.first().and_then(|first| of_ruby(first, stderr, frame.as_ref())) {
+            return identity;
         }
         let Some((line, location)) = frame else {
             let (error, place) = without_frames(&messages).unwrap_or_else(|| (of_status(status), None));
@@ -59,7 +68,11 @@ impl CrashIdentity {
             stderr.get(index.checked_add_signed(offset)?).map(|neighbor| neighbor.trim())
         };
         let function = if location.contains(".go:") { neighbor(-1).map(go_function) } else { function(line) };
-        let mut place = place(&location, function);
+        let caller = neighbor(-1).filter(|it| location.contains(".go:") && is_go_assertion(it)).and(neighbor(2));
+        let mut place = match caller {
+            Some(caller) => place(caller, neighbor(1).map(go_function)),
+            None => place(&location, function),
+        };
         // A failed assertion has the same type as every other one, so its source text tells it from its neighbors.
         if let Some(source) = neighbor(1).filter(|it| error == "AssertionError" && it.starts_with("assert")) {
             place = format!("{place}:{:04x}", crc32fast::hash(source.as_bytes()) & 0xffff);
@@ -74,6 +87,26 @@ impl CrashIdentity {
         let message = cause(stderr).filter(|_| identity.place.is_none()).unwrap_or_default();
         format!("{identity} {}", message.replace(|letter: char| letter.is_ascii_digit(), ""))
     }
+}
+
+/// Identifies an error of Ruby, whose first line has the innermost frame, as in `a.rb:3:in 'add': text (KeyError)`.
+/// `start` is the excerpt of that line, and `caller` is the next frame with its location.
+fn of_ruby(start: &str, stderr: &[String], caller: Option<&(&String, String)>) -> Option<CrashIdentity> {
+    let (frame, _) = start.split_once("': ")?;
+    let (location, method) = frame.split_once(":in ")?;
+    let (_, error) = stderr.iter().rfind(|line| line.starts_with(frame))?.strip_suffix(')')?.rsplit_once('(')?;
+    // A built-in method has the location of its caller.
+    let caller = caller.filter(|(_, of_caller)| of_caller == location || !StackFrame::is_own(location));
+    let place =
+        caller.map_or_else(|| place(location, Some(method)), |(line, location)| place(location, function(line)));
+    Some(CrashIdentity { error: word(error), place: Some(place) })
+}
+
+/// Returns whether the last traceback is one that a Python program caught and printed. An uncaught one starts at the
+/// top level.
+fn was_caught(stderr: &[String]) -> bool {
+    let start = stderr.windows(2).rfind(|pair| pair[0].starts_with("Traceback (most recent call last):"));
+    start.is_some_and(|pair| !pair[1].ends_with(" in <module>") && !pair[1].contains("runpy"))
 }
 
 /// Returns the last trace with a frame, even if other lines follow it.
@@ -190,7 +223,18 @@ mod tests {
     }
 
     /// In each trace, DIR stands for a folder, LINE for a line number and DATA for a random text.
-    const TRACES: [(&str, &str); 11] = [
+    const TRACES: [(&str, &str); 14] = [
+        ("DIR/a.rb:1LINE:in `add': IOError DATA (Raft::Gap)\n\tfrom DIR/a.rb:LINE:in `handle'", "Raft-Gap@a.rb:add"),
+        (
+            "panic: DATA\n\ngoroutine 1 [running]:\nmain.assert(...)\n\tDIR/assert.go:LINE\n\
+             main.vote()\n\tDIR/raft.go:LINE +0x1d",
+            "panic@raft.go:main.vote",
+        ),
+        (
+            "    | Traceback (most recent call last):\n    |   File \"DIR/a.py\", line LINE, in f\n    \
+             | KeyError: DATA\n    +------------------------------------",
+            "KeyError@a.py:f",
+        ),
         (
             "Traceback (most recent call last):\n  File \"DIR/a.py\", line LINE, in on_add\n    x[y]\nKeyError: 'DATA'",
             "KeyError@a.py:on_add",
@@ -244,8 +288,9 @@ mod tests {
 
     #[test]
     fn lines_after_an_uncaught_exception_do_not_change_its_identity() {
-        let stderr = "Traceback (most recent call last):\n  File \"a.py\", line 1, in f\nValueError: a\nb\nclosing";
-        assert_eq!(identity(stderr, "exit status: 1"), "ValueError@a.py:f");
+        let stderr = "Traceback (most recent call last):\n  File \"a.py\", line 1, in <module>\nValueError: a\nb\nend";
+        assert_eq!(identity(&stderr.replace("<module>", "catcher"), "exit status: 1"), "exit-1");
+        assert_eq!(identity(stderr, "exit status: 1"), "ValueError@a.py:module");
         assert_eq!(identity(stderr, "signal: 11 (SIGSEGV)"), "SIGSEGV");
     }
 

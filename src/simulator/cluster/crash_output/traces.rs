@@ -95,6 +95,13 @@ fn starting_layout(line: &str) -> Option<TraceLayout> {
     (is_panic || !line.starts_with("thread '")).then_some(*layout)
 }
 
+/// Returns whether a line such as `main.mustParse(0x1)` names a helper that panics for its caller. Go has no `assert`,
+/// so programs write their own.
+pub(super) fn is_go_assertion(line: &str) -> bool {
+    let names = line.rsplit('/').next().unwrap_or(line).to_ascii_lowercase();
+    [".assert", ".must", ".check(", ".checkerr", ".panic"].iter().any(|name| names.contains(name))
+}
+
 pub(super) fn is_indented(line: &str) -> bool {
     line.starts_with([' ', '\t'])
 }
@@ -133,20 +140,23 @@ pub(in crate::cluster) struct Trace {
     pub(in crate::cluster) lines: Vec<String>,
     /// The line that Go prints above the last kept frame, which names its function.
     function: Option<String>,
+    /// The function and the location of the next frame, if `function` is an [assertion helper](is_go_assertion).
+    caller: Option<[String; 2]>,
     layout: TraceLayout,
     state: ParseState,
 }
 
 impl Trace {
     fn new(at: Time, layout: TraceLayout) -> Self {
-        Self { at, lines: Vec::new(), function: None, layout, state: ParseState::SeekingLocation }
+        Self { at, lines: Vec::new(), function: None, caller: None, layout, state: ParseState::SeekingLocation }
     }
 
-    /// Returns the kept lines, and with them the function of a Go frame.
+    /// Returns the kept lines, and with them the function of a Go frame and the caller of an assertion helper.
     pub(in crate::cluster) fn lines_with_function(&self) -> Vec<String> {
         let mut lines = self.lines.clone();
         if let (Some(function), Some(frame)) = (&self.function, lines.iter().rposition(|it| it.contains(".go:"))) {
             lines.insert(frame, function.clone());
+            lines.extend(self.caller.iter().flatten().cloned());
         }
         lines
     }
@@ -213,6 +223,8 @@ impl Trace {
             self.take_frame(line, &frame);
             if was_seeking && line.contains(".go:") && self.lines.last().is_some_and(|kept| kept == line.trim_end()) {
                 self.function = Some(above.to_owned());
+            } else if self.function.as_deref().is_some_and(is_go_assertion) {
+                self.caller.get_or_insert_with(|| [above.to_owned(), truncate_chars(line, MAX_CHARS)]);
             }
             return;
         }
