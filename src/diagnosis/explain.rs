@@ -494,7 +494,9 @@ impl ExplainedAnomalies {
             of_values.or_else(|| report.map(|report| Self::of_history(evidence, report))).unwrap_or_default();
         for explanation in &mut cases.explanations {
             explanation.hints.extend(no_communication_hint(evidence, &explanation.steps));
-            hosts::mention_kill_without_disk(evidence, explanation);
+            if hosts::may_be_loss(explanation.topic) {
+                hosts::mention_kill_without_disk(evidence, explanation);
+            }
         }
         let mut uncounted = cases.explanations.split_off(cases.decisive);
         let [decisive, mut others, mut inconclusive] = requests::failures(evidence);

@@ -79,7 +79,12 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[CallProblem], r
     {
         hints.insert(0, no_op);
     }
-    Explanation { hints, ..Explanation::new(Topic::WrongSum, title, steps) }
+    let mut explanation = Explanation { hints, ..Explanation::new(Topic::WrongSum, title, steps) };
+    // Only the loss of a negative add makes a sum too high.
+    if adds(evidence).any(|(_, by)| by.cmp(&0) == sum.cmp(&value)) {
+        super::hosts::mention_kill_without_disk(evidence, &mut explanation);
+    }
+    explanation
 }
 
 /// Returns the findings for the service keys that the node read. If one key held the sum that the node returned, the

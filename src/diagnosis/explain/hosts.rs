@@ -49,14 +49,18 @@ pub(super) fn add_context(evidence: &Evidence<'_>, explained: &mut Vec<Explanati
     }
 }
 
+/// Returns whether a forgotten write can cause every finding with this topic.
+pub(super) fn may_be_loss(topic: Topic) -> bool {
+    matches!(topic, Topic::Vanished | Topic::NotLinearizable)
+        || ["lost", "missing", "unseen", "incompatible-order"].iter().any(|word| topic.name().contains(word))
+}
+
 /// Starts the title of a lost write with the kill that is closest to the write, if the nodes have no disks. No other
 /// fact matters more, because such a node forgets everything.
 pub(super) fn mention_kill_without_disk(
     evidence: &Evidence<'_>,
     Explanation { topic, title, steps, .. }: &mut Explanation,
 ) {
-    let is_loss = matches!(topic, Topic::Vanished | Topic::NotLinearizable | Topic::WrongSum)
-        || ["lost", "missing", "unseen", "incompatible-order"].iter().any(|word| topic.name().contains(word));
     let times = steps.iter().filter(|it| it.op.is_some()).filter_map(|it| it.time_us);
     let Some((start, end)) = times.clone().min().zip(times.max()) else { return };
     let is_named = |node: &String| steps.iter().any(|step| step.node.as_ref() == Some(node));
@@ -64,9 +68,9 @@ pub(super) fn mention_kill_without_disk(
     let nodes = evidence.setting.nodes.iter().filter(|node| is_named(node) || *topic != Topic::Anomaly("lost"));
     let outages = nodes.flat_map(|node| evidence.faults().outages_of(node, i64::MIN, end));
     let kill = outages
-        .filter(|it| it.stop == OutageKind::Killed)
+        .filter(|it| it.stop == OutageKind::Killed && (*topic != Topic::NotLinearizable || it.from_us >= start))
         .min_by_key(|it| (!is_named(&it.node), it.from_us < start, it.from_us.abs_diff(start)));
-    if let Some(kill) = kill.filter(|_| is_loss && evidence.setting.has_no_disks) {
+    if let Some(kill) = kill.filter(|_| evidence.setting.has_no_disks) {
         let (node, when) = (&kill.node, at_time(kill.from_us));
         *title = format!("{node} was killed {when} and had no disk (see --durable); {title}");
     }
