@@ -114,3 +114,32 @@ fn nodes_that_answer_each_others_replies_are_a_flood_with_or_without_ids() {
         assert_ends(&folder(), &format!("{test} --rate 200 {}", python("polite no-ids")), 0, "Everything looks good");
     }
 }
+
+#[test]
+fn a_run_that_a_known_crash_has_ended_is_undecided() {
+    if can_trace_python("a known crash") {
+        let swarm = "swarm --challenge 1 --seeds 1 --known 'crashed:*' --bin \"$SOURCES/bug_and_fix.py\" -- crash";
+        assert_ends(&folder(), swarm, 2, "kept the run from being checked");
+    }
+}
+
+#[test]
+#[ignore = "run by .ci/repetitions"]
+fn a_low_sum_a_high_sum_and_a_stale_read_are_three_kinds_with_one_former_name() {
+    if !can_trace_python("the kinds of a counter") {
+        return;
+    }
+    let swarm = "swarm --challenge 4 --latency 10 --rate 50 --time-limit 2 --seeds 4 --no-shrink";
+    for (program, kind) in [
+        ("../../examples/challenges/counter_race.py", "workload:sum-too-low"),
+        ("../../examples/challenges/counter_cas.py", "workload:stale-read"),
+        ("own_messages.py --node-count 1 -- doubles", "workload:sum-too-high"),
+    ] {
+        assert_ends(
+            &folder(),
+            &format!("{swarm} --nemesis none --known workload:errors --bin \"$SOURCES\"/{program}"),
+            0,
+            kind,
+        );
+    }
+}

@@ -5,6 +5,7 @@ forgets  stores only the first two keys
 proxy    n1 passes its requests to n0 with the client as their sender, and logs an exception; n0 ignores a second write
 resigns  refuses everything after its 20th request
 drops    n1 sends its adds to n0 without a retry, and n0 adds them to lin-kv one at a time
+doubles  reads twice the sum of its adds
 """
 
 import json
@@ -62,6 +63,8 @@ for message in map(json.loads, sys.stdin):
         send(me, "n0", type="add", delta=body["delta"], msg_id=requests)
     elif body["type"] == "add":
         add(body["delta"])
+    elif BUG == "doubles":
+        reply = {"value": 2 * sum(adds)}
     else:
         reply = {"value": sum(adds)} if BUG == "drops" else register(body)
     send(me, src, **{"type": body["type"] + "_ok", "in_reply_to": body["msg_id"], **reply})

@@ -73,3 +73,9 @@ fn a_lost_write_starts_with_the_kill_of_a_node_without_a_disk() {
     assert_finding("none", options, &steps, &words, &[]);
     assert_finding("none", &format!("{options} --durable"), &steps, &[], &["had no disk"]);
 }
+
+#[test]
+fn a_high_sum_is_not_blamed_on_a_kill() {
+    let steps = ["kill n0", "start n0", r#"invoke n0 {"type":"add","delta":1}"#];
+    assert_finding("doubles", "-w g-counter --node-count 1", &steps, &["returned 2"], &["had no disk"]);
+}

@@ -26,7 +26,7 @@ pub struct SlowFlood {
     rate: u32,
     /// One of the refused requests, or `None` if messages circulate between the nodes.
     refusal: Option<RefusedCall>,
-    /// The start of an endless exchange of errors. Its rate is not measured.
+    /// The start of an endless exchange of replies. Its rate is not measured.
     answered: Option<AnsweredReply>,
 }
 

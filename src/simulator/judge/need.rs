@@ -53,7 +53,7 @@ impl Need {
 
     /// Returns the need that a file of version 3 could not list. Such a file has only the text of its finding.
     pub(crate) fn of_stored_finding(finding: &str) -> Option<Self> {
-        ["the nodes flood", "the replicas differ"].iter().any(|it| finding.contains(it)).then_some(Self::VirtualTime)
+        ["the nodes flood", "did not converge"].iter().any(|it| finding.contains(it)).then_some(Self::VirtualTime)
     }
 
     /// Returns the option that the test lacks, if this is the need for a program.
