@@ -28,13 +28,18 @@ pub struct Exposure {
     majority_stalls: BTreeSet<u64>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_real_time: bool,
+    /// The seeds that passed although a strict check failed, as the rules of a challenge allow.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    warned: BTreeSet<u64>,
 }
 
 impl Exposure {
     pub(super) fn of(config: &TestConfig, outcome: &Outcome, judgement: &Judgement) -> Self {
         let has_faults = !config.nemesis.is_empty() && judgement.assessment().is_some() && outcome.aborted_by.is_none();
         let mut remarks = judgement.results().into_iter().flat_map(|it| &it.extended).flat_map(|it| &it.remarks);
+        let has_warning = judgement.assessment().is_some_and(|it| it.is_valid() && !it.warnings.is_empty());
         Self {
+            warned: has_warning.then_some(config.seed).into_iter().collect(),
             with_faults: has_faults.into(),
             exposed: (has_faults && had_fault_while_serving(outcome, config)).into(),
             is_real_time: !config.virtual_time,
@@ -57,6 +62,7 @@ impl Exposure {
         self.with_faults += other.with_faults;
         self.exposed += other.exposed;
         self.is_real_time |= other.is_real_time;
+        self.warned.extend(other.warned);
         self.named.extend(other.named);
         self.effective.extend(other.effective);
         self.majority_trials += other.majority_trials;
@@ -74,7 +80,7 @@ impl Exposure {
         })
     }
 
-    /// Returns the notes on the faults without any effect, on a majority that does not serve, and on real time.
+    /// Returns the notes on what a pass of the swarm does not show.
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
         let idle =
             self.named.difference(&self.effective).map(|name| format!("The {name} fault had no effect in any test."));
@@ -87,6 +93,12 @@ impl Exposure {
             )
         });
         let unchecked = self.is_real_time.then(|| "Tests in real time do not look for message floods.".to_owned());
-        idle.chain(stalled).chain(unchecked)
+        let warned = self.warned.first().map(|seed| {
+            let count = self.warned.len();
+            format!(
+                "The strict checks, which a challenge ignores, warned in {count} of the tests, first in seed {seed}."
+            )
+        });
+        idle.chain(stalled).chain(warned).chain(unchecked)
     }
 }
