@@ -272,10 +272,10 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_supports_arguments_and_relative_paths() {
+    fn a_manifest_supports_a_topology_arguments_and_relative_paths() {
         let folder = folder(&[("node.py", 0o644), ("my node", 0o755)]);
         let list = folder.path().join("programs");
-        let text = "# mine\n\nbroadcast = sh node.py --fast\n\"3d\" = \"my node\" --name 'a b'\n";
+        let text = "# mine\n\nbroadcast = --topology line sh node.py --fast\n\"3d\" = \"my node\" --name 'a b'\n";
         std::fs::write(&list, text).expect("the write succeeds");
         let programs = Programs::from_manifest(&list).expect("valid input");
         let here = folder.path().canonicalize().expect("the folder exists");
@@ -283,6 +283,7 @@ mod tests {
         let broadcast = programs.of(challenge("3a")).expect("the entry exists");
         assert!(broadcast.bin.is_absolute() && broadcast.bin.ends_with("sh"), "{broadcast:?}");
         assert_eq!(broadcast.arguments, [path("node.py"), "--fast".to_owned()]);
+        assert_eq!(broadcast.topology.as_deref(), Some("line"));
         let other = programs.of(challenge("3d")).expect("the entry exists");
         assert_eq!(
             (&other.bin, &*other.arguments),
