@@ -29,11 +29,12 @@ fn an_interactive_session_is_explained_and_its_scenario_replays_it() {
     for expected in [
         "extra request to n0: {\"type\":\"broadcast_ok\"",
         "\"broadcast_ok\", \"in_reply_to\": 1}}\n", // the last line that n0 printed
-        "n0 -> n3 {\"type\": \"news\", \"batch\": {\"values\": [1000]}}",
+        "n0 -> n3 {\"type\": \"news\", \"value\": 1000}",
     ] {
         assert!(shown.contains(expected), "{expected}: {shown}");
     }
     assert!(mentions(&shown, "was dropped by the partition [n0 n3 | n1 n2 n4], which lasted"), "{shown}");
+    assert!(!mentions(&shown, "had no disk (see --durable); value 4 "), "n4 never had that value: {shown}");
     let first = history(folder.path());
     let again = shell(folder.path(), &format!("cp store/latest/scenario.toml . && {test} --scenario scenario.toml"));
     assert_eq!(again.status.code(), session.status.code(), "{}", text(&again));

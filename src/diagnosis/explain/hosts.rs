@@ -67,8 +67,12 @@ pub(super) fn mention_kill_without_disk(
     // The journey of a value names every node that had it.
     let nodes = evidence.setting.nodes.iter().filter(|node| is_named(node) || *topic != Topic::Anomaly("lost"));
     let outages = nodes.flat_map(|node| evidence.faults().outages_of(node, i64::MIN, end));
+    // An earlier kill erased no copy of the value, but its writer may have forgotten where to send it.
+    let writer = steps.iter().find(|it| it.op.is_some()).and_then(|it| it.node.as_ref());
+    let counts_before_write =
+        |node: &String| *topic != Topic::NotLinearizable && (*topic != Topic::Anomaly("lost") || writer == Some(node));
     let kill = outages
-        .filter(|it| it.stop == OutageKind::Killed && (*topic != Topic::NotLinearizable || it.from_us >= start))
+        .filter(|it| it.stop == OutageKind::Killed && (it.from_us >= start || counts_before_write(&it.node)))
         .min_by_key(|it| (!is_named(&it.node), it.from_us < start, it.from_us.abs_diff(start)));
     if let Some(kill) = kill.filter(|_| evidence.setting.has_no_disks) {
         let (node, when) = (&kill.node, at_time(kill.from_us));

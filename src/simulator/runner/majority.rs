@@ -22,8 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// The number of writes that must succeed.
 const MIN_WRITES: usize = 3;
 
-/// A read must be served too if there were this many. Long transactions are rarely read-only, and the first few may come
-/// during the election.
+/// A read must be served too if there were this many. Long transactions are rarely read-only, and the first few may
+/// come during the election.
 const MIN_READS: usize = 10;
 
 /// Without `--availability majority`, one in this many short tests has the trial, which keeps a swarm cheap.
