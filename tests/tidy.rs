@@ -136,7 +136,7 @@ fn debug_assertions_appear_only_in_the_runtime() {
     assert_none(&violations);
 }
 
-/// The harness hides what a passing test prints, so a skip that does not use `tests/support/skip.rs` would be invisible.
+/// The harness hides what a passing test prints, so a skip that does not use `test_support::skip` would be invisible.
 #[test]
 fn tests_are_skipped_only_through_the_helper() {
     let mut violations = Vec::new();
