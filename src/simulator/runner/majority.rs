@@ -56,10 +56,12 @@ impl Test<'_> {
     /// Runs the trial in place of the first heal, if the test has it there.
     pub(super) fn try_majority_first(&mut self) -> Result<(), TestError> {
         let heals = self.config.rules.checks_progress || self.generator.has_final_phase();
-        // A node that has lost its state may need all the others in order to recover.
+        // A node that has lost its state may need all the others in order to recover, and so may a new cluster
+        // in order to form.
         let erases = |fault: Fault| fault.is_of_files() || fault == Fault::Kill && !self.config.durable;
         if self.config.needs_majority
             && heals
+            && self.testbed.log.has_success()
             && !self.config.planned_faults().any(erases)
             && self.config.seed.is_multiple_of(2)
         {
