@@ -159,8 +159,8 @@ fn a_cluster_may_form_before_its_majority_must_serve() {
     let scenario = "[[step]]\nat = '0s'\ndo = 'cut n0 | n1 | n2'";
     std::fs::write(folder.path().join("apart.toml"), scenario).expect("write the scenario");
     // An even seed heals the majority first if it can.
-    let test = "test -w lin-kv --virtual-time --seed 2 --node-count 3 --concurrency 2n --time-limit 2 --latency 50 \
+    let line = "test -w lin-kv --virtual-time --seed 2 --node-count 3 --concurrency 2n --time-limit 2 --latency 50 \
                 --check-progress --experiments 0 --scenario apart.toml --availability majority";
-    let (_, text) = run(folder.path(), &format!("gloomers {test}"));
+    let (_, text) = run(folder.path(), &format!("gloomers {line}"));
     assert!(text.contains("verdict") && !mentions(&text, "majority check"), "{text}");
 }
