@@ -152,16 +152,6 @@ mod tests {
     }
 
     #[test]
-    fn an_extended_search_may_also_start_more_programs() {
-        let cost = Cost { work: 1, startup_work: MAX_STARTUP_WORK / 50 };
-        let try_variant = |_: &TestConfig, _| Ok((Trial::<()>::Valid, cost));
-        let mut trials = Trials::new(&try_variant, Limits::for_cause(MAX_RUNS, 1, 0));
-        trials.extend(0, MAX_STARTUP_WORK);
-        let variants = (0..500).map(|seed| TestConfig { seed, ..TestConfig::default() });
-        assert_eq!((trials.first_failing(variants), trials.runs), (Err(SearchAborted), 100));
-    }
-
-    #[test]
     fn fewer_runs_do_not_lower_the_budget() {
         assert_eq!(end_of_search(Limits::for_cause(5, 1, 0), MAX_WORK / 5, u64::MAX), (5, EarlyStop::Runs));
     }

@@ -276,7 +276,6 @@ impl<'a, T: Send> Trials<'a, T> {
             self.limits.runs = self.limits.runs.saturating_add(runs);
         }
         self.limits.budget.work = self.limits.budget.work.saturating_add(work);
-        self.limits.budget.startup_work = self.limits.budget.startup_work.saturating_add(work);
         self.early_stop = None;
     }
 

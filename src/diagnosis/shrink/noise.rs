@@ -22,8 +22,7 @@ const SEED_OFFSET: u64 = 1_000;
 /// The number of failures of quiet tests from which the smallest is chosen.
 const QUIET_FAILURES: usize = 2;
 
-/// The work that such a failure may spend in addition to the budget of the search: about a minute. It gets as much
-/// again for starting programs, because its kills restart them in every run.
+/// The work that such a failure may spend in addition to the budget of the search: about a minute.
 const EXTRA_WORK: u64 = 70_000_000;
 
 /// The classes of steps in the order in which they are swept, each with the number that is removed at a time.

@@ -41,18 +41,19 @@ impl ShrinkPass {
 
 const FAULT_FREE_PERIOD: ShrinkPass = pass("fault-free period", drop_fault_free_period);
 const CITED_OPERATIONS: ShrinkPass = pass("cited operations", focus);
+const END: ShrinkPass = pass("end", cut_end).when(|it| it.seeds == 1);
 const LISTED_MESSAGES: ShrinkPass = pass("listed messages", |it| it.attempt([it.best.listed.clone()]));
 const IDLE_TIME: ShrinkPass = pass("idle time", |it| it.attempt(times::with_less_idle_time(&it.best.plan)));
 
 /// The passes that remove the most for the fewest runs.
-pub(super) const CUTS: &[ShrinkPass] = &[FAULT_FREE_PERIOD, CITED_OPERATIONS];
+pub(super) const CUTS: &[ShrinkPass] = &[FAULT_FREE_PERIOD, CITED_OPERATIONS, END];
 
 /// The passes that are repeated until none of them gains anything.
 pub(super) const ROUND: &[ShrinkPass] = &[
     FAULT_FREE_PERIOD,
     pass("cited flood", isolate_flood).when(|it| it.rules.is_flood),
     CITED_OPERATIONS,
-    pass("end", cut_end).when(|it| it.seeds == 1),
+    END,
     pass("all faults", |it| it.attempt([without_faults(&it.best.plan)])),
     pass("idle steps", |it| it.attempt(idle::without_idle_steps(&it.best.config, &it.best.idle_steps))),
     LISTED_MESSAGES,
