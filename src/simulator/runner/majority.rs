@@ -15,15 +15,19 @@ use crate::network::jitter::stream;
 /// The ID of the random stream that chooses the minority.
 const STREAM: u64 = 32;
 
-/// The time that a majority gets to elect a leader and serve writes. It is several times the longest usual election
+/// The time that a majority gets to elect a leader and serve requests. It is several times the longest usual election
 /// timeout. Only a cluster that stalls uses it up.
-const PATIENCE: Duration = Duration::from_secs(30);
+const MIN_PATIENCE: Duration = Duration::from_secs(30);
+
+/// The majority also gets this many client timeouts. A correct node may drop a request during the election, and that
+/// client asks again only after its timeout.
+const MIN_TIMEOUTS: u32 = 6;
 
 /// The number of writes that must succeed.
 const MIN_WRITES: usize = 3;
 
-/// A read must be served too if there were this many. Long transactions are rarely read-only, and the first few may
-/// come during the election.
+/// A majority that has served no read has stalled if it got this many, and is undecided otherwise. Long transactions
+/// are rarely read-only, and the first few may come during the election.
 const MIN_READS: usize = 10;
 
 /// Without `--availability majority`, one in this many short tests has the trial, which keeps a swarm cheap.
@@ -46,6 +50,8 @@ pub enum MajorityResult {
         duration: Duration,
         has_written: bool,
     },
+    /// The majority served writes but no read, and it got only this many reads.
+    TooFewReads(usize),
     /// The majority stalled, but the output of one of its nodes was being ignored.
     Muted,
     /// No client is bound to a node of the majority.
@@ -106,16 +112,18 @@ impl Test<'_> {
         let has_written =
             |test: &Self| count_if(test, |it| it.is_write && it.result == RequestResult::Success) >= MIN_WRITES;
         let has_read = |test: &Self| count_if(test, |it| !it.is_write && it.result.is_served()) > 0;
+        let patience = MIN_PATIENCE.max(self.testbed.client_timeout() * MIN_TIMEOUTS);
         self.generator.begin_fault_free_period(self.operation_interval());
-        self.run_operations_on(is_member, start + PATIENCE, |test| has_written(test) && has_read(test))?;
+        self.run_operations_on(is_member, start + patience, |test| has_written(test) && has_read(test))?;
 
         let (requests, reads) = (count_if(self, |_| true), count_if(self, |it| !it.is_write));
         let is_muted = |node| is_member(node) && self.testbed.router.network.muted_now(node).is_some();
         let result = match requests {
-            _ if has_written(self) && (has_read(self) || reads < MIN_READS) => MajorityResult::Served,
+            _ if has_written(self) && has_read(self) => MajorityResult::Served,
             _ if (0..count).any(is_muted) => MajorityResult::Muted,
             0 => MajorityResult::NotAsked,
-            _ => MajorityResult::Stalled { requests, duration: PATIENCE, has_written: has_written(self) },
+            _ if has_written(self) && reads < MIN_READS => MajorityResult::TooFewReads(reads),
+            _ => MajorityResult::Stalled { requests, duration: patience, has_written: has_written(self) },
         };
         let minority = minority.iter().map(|node| config.nodes[*node].clone()).collect();
         self.majority = Some(MajorityTrial { minority, result });

@@ -6,6 +6,7 @@ mod floods;
 mod generators;
 mod hosts;
 mod leaders;
+mod majority;
 mod restarts;
 mod swarm_options;
 

@@ -13,7 +13,7 @@ use crate::scenario::Scenario;
 const NODES: usize = 5;
 
 /// Executes a request of lin-kv or a transaction.
-fn execute_on(data: &mut BTreeMap<String, Json>, body: &Json) -> Json {
+pub(super) fn execute_on(data: &mut BTreeMap<String, Json>, body: &Json) -> Json {
     if let Some(mut steps) = body["txn"].as_array().cloned() {
         for step in &mut steps {
             let stored = data.entry(step[1].to_string()).or_default();

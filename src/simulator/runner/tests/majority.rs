@@ -1,0 +1,83 @@
+//! Tests that a majority passes only if it serves both writes and reads, whatever the clients' timeout is.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use gossip_gloomers_checker::check::{SearchBudget, Verdict};
+
+use super::leaders::execute_on;
+use super::*;
+use crate::judge::{Check, assess};
+
+const NODES: usize = 3;
+const TIMEOUTS: [Option<u64>; 4] = [None, Some(10), Some(30), Some(100)];
+
+fn registers(timeout: Option<u64>) -> TestConfig {
+    TestConfig {
+        workload: WorkloadKind::LinKv,
+        concurrency: 2 * NODES,
+        time_limit: Duration::from_secs(1),
+        client_timeout: timeout.map(Duration::from_secs),
+        needs_majority: true,
+        ..config(NODES)
+    }
+}
+
+fn is_read(body: &Json) -> bool {
+    body["type"] == "read" || body["txn"].as_array().is_some_and(|steps| steps.iter().all(|step| step[0] == "r"))
+}
+
+/// Runs a test on nodes that share one store, and returns its trial and the verdict of the check `majority`. After the
+/// main phase, the nodes ignore each request for which `ignores` is true. It also takes the seconds since the start.
+fn trial(config: &TestConfig, ignores: fn(&Json, u64) -> bool) -> (MajorityResult, Verdict) {
+    let (clock, data) = (Rc::new(Cell::new(Time::ZERO)), Rc::new(RefCell::new(BTreeMap::new())));
+    let cluster = Scripted::new(NODES, |_| {
+        let (clock, data, time_limit) = (Rc::clone(&clock), Rc::clone(&data), config.time_limit);
+        Box::new(move |message| {
+            let (body, now) = (&message["body"], clock.get().since(Time::ZERO));
+            match kind_of(message) {
+                "init" => vec![reply(message, json!({"type": "init_ok"}))],
+                _ if now + Duration::from_millis(100) > time_limit && ignores(body, now.as_secs()) => Vec::new(),
+                _ => vec![reply(message, execute_on(&mut data.borrow_mut(), body))],
+            }
+        })
+    });
+    let outcome = run(config, &mut Scripted { clock, ..cluster }, &mut Unwatched).expect("the test runs");
+    let assessment = assess(&outcome, config, SearchBudget::default());
+    let verdict =
+        assessment.not_passed().find(|it| it.check == Check::Majority).map(crate::judge::CheckOutcome::verdict);
+    (outcome.extended.majority.expect("a trial").result, verdict.unwrap_or(Verdict::True))
+}
+
+#[test]
+fn a_majority_whose_reads_or_writes_hang_fails_with_any_timeout() {
+    for config in TIMEOUTS.map(registers) {
+        let (result, verdict) = trial(&config, |body, _| is_read(body));
+        assert!(matches!(result, MajorityResult::Stalled { has_written: true, .. }), "{result:?}");
+        assert_eq!(verdict, Verdict::False);
+        let (result, verdict) = trial(&config, |body, _| !is_read(body));
+        assert!(matches!(result, MajorityResult::Stalled { has_written: false, .. }), "{result:?}");
+        assert_eq!(verdict, Verdict::False);
+    }
+}
+
+#[test]
+fn a_majority_may_drop_its_first_requests_with_any_timeout() {
+    for timeout in TIMEOUTS {
+        // Without operations in the main phase, the trial starts at once.
+        let config = TestConfig { rate: 0.0, time_limit: Duration::from_millis(1), ..registers(timeout) };
+        assert_eq!(trial(&config, |_, second| second < 20), (MajorityResult::Served, Verdict::True), "{timeout:?}");
+    }
+}
+
+#[test]
+fn a_majority_that_got_few_reads_and_served_none_is_undecided() {
+    // Every client waits for its timeout after each read, so a single client gets no more than six.
+    let trials = (0..8).map(|seed| {
+        let config = TestConfig { workload: WorkloadKind::TxnListAppend, concurrency: 1, seed, ..registers(None) };
+        trial(&config, |body, _| is_read(body))
+    });
+    let trials: Vec<_> = trials.collect();
+    assert!(trials.iter().all(|(_, verdict)| *verdict != Verdict::True), "{trials:?}");
+    assert!(trials.iter().any(|it| matches!(it, (MajorityResult::TooFewReads(1..=6), Verdict::Unknown))), "{trials:?}");
+}
