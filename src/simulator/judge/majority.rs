@@ -17,9 +17,10 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutco
             MajorityResult::Stalled { .. } => {
                 CheckOutcome::of(Check::Majority, &[violation("not-served", describe(trial))], &["node-logs"])
             }
-            MajorityResult::TooFewReads(reads) => undecided(&format!(
-                "it served writes but no read, and only {reads} of its requests were reads; raise --concurrency"
-            )),
+            MajorityResult::TooFewReads(0) => undecided("the clients sent its nodes no read-only request"),
+            MajorityResult::TooFewReads(reads) => {
+                undecided(&format!("its nodes served no read, but the clients sent them only {reads}"))
+            }
             MajorityResult::Muted => undecided("a node was muted"),
             MajorityResult::NotAsked => undecided("none of its nodes had a client; raise --concurrency"),
         },

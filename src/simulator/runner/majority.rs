@@ -19,9 +19,9 @@ const STREAM: u64 = 32;
 /// timeout. Only a cluster that stalls uses it up.
 const MIN_PATIENCE: Duration = Duration::from_secs(30);
 
-/// The majority also gets this many client timeouts. A correct node may drop a request during the election, and that
-/// client asks again only after its timeout.
-const MIN_TIMEOUTS: u32 = 6;
+/// The majority also gets the time for this many requests in a row, each as slow as its slowest. A correct node may drop
+/// a request during the election, and that client asks again only after its timeout.
+const MIN_ATTEMPTS: u32 = 6;
 
 /// The number of writes that must succeed.
 const MIN_WRITES: usize = 3;
@@ -112,14 +112,19 @@ impl Test<'_> {
         let has_written =
             |test: &Self| count_if(test, |it| it.is_write && it.result == RequestResult::Success) >= MIN_WRITES;
         let has_read = |test: &Self| count_if(test, |it| !it.is_write && it.result.is_served()) > 0;
-        let patience = MIN_PATIENCE.max(self.testbed.client_timeout() * MIN_TIMEOUTS);
+        let has_served = |test: &Self| has_written(test) && has_read(test);
         self.generator.begin_fault_free_period(self.operation_interval());
-        self.run_operations_on(is_member, start + patience, |test| has_written(test) && has_read(test))?;
+        self.run_operations_on(is_member, start + MIN_PATIENCE, has_served)?;
+        let slowest = self.testbed.log.requests[first..].iter().map(|it| it.ended.saturating_sub(it.sent)).max();
+        let patience = MIN_PATIENCE.max(slowest.unwrap_or_default() * MIN_ATTEMPTS);
+        if patience > MIN_PATIENCE && !has_served(self) {
+            self.run_operations_on(is_member, start + patience, has_served)?;
+        }
 
         let (requests, reads) = (count_if(self, |_| true), count_if(self, |it| !it.is_write));
         let is_muted = |node| is_member(node) && self.testbed.router.network.muted_now(node).is_some();
         let result = match requests {
-            _ if has_written(self) && has_read(self) => MajorityResult::Served,
+            _ if has_served(self) => MajorityResult::Served,
             _ if (0..count).any(is_muted) => MajorityResult::Muted,
             0 => MajorityResult::NotAsked,
             _ if has_written(self) && reads < MIN_READS => MajorityResult::TooFewReads(reads),

@@ -95,7 +95,7 @@ fn each_step_that_does_nothing_is_named_even_if_another_of_its_kind_takes_effect
         "the step `heal` at 1s had no effect: no such fault was active",
         "the step `cut n1 | n2` at 2s had no effect: it dropped no message",
         "the step `lose n0 > n1 9999` at 5s had no effect: it was applied to no message",
-        "the step `kill n2` at 7s had no effect: its nodes were down",
+        "the step `kill n2` at 7s had no effect: it met no node that was up",
         "the step `start` at 9s had no effect: no such fault was active",
     ];
     assert_eq!(notes, expected);

@@ -10,14 +10,17 @@ use super::*;
 use crate::judge::{Check, assess};
 
 const NODES: usize = 3;
-const TIMEOUTS: [Option<u64>; 4] = [None, Some(10), Some(30), Some(100)];
 
-fn registers(timeout: Option<u64>) -> TestConfig {
+/// Pairs of `--client-timeout` in seconds and a latency in milliseconds. A high latency lengthens the default timeout.
+const TIMEOUTS: [(Option<u64>, u64); 5] = [(None, 0), (Some(10), 0), (Some(30), 0), (Some(100), 0), (None, 3_000)];
+
+fn registers((timeout, mean_ms): (Option<u64>, u64)) -> TestConfig {
     TestConfig {
         workload: WorkloadKind::LinKv,
         concurrency: 2 * NODES,
         time_limit: Duration::from_secs(1),
         client_timeout: timeout.map(Duration::from_secs),
+        latency: Latency { shape: Shape::Constant, mean_ms },
         needs_majority: true,
         ..config(NODES)
     }
@@ -74,7 +77,7 @@ fn a_majority_may_drop_its_first_requests_with_any_timeout() {
 fn a_majority_that_got_few_reads_and_served_none_is_undecided() {
     // Every client waits for its timeout after each read, so a single client gets no more than six.
     let trials = (0..8).map(|seed| {
-        let config = TestConfig { workload: WorkloadKind::TxnListAppend, concurrency: 1, seed, ..registers(None) };
+        let config = TestConfig { workload: WorkloadKind::TxnListAppend, concurrency: 1, seed, ..registers((None, 0)) };
         trial(&config, |body, _| is_read(body))
     });
     let trials: Vec<_> = trials.collect();
