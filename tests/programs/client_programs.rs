@@ -67,6 +67,18 @@ fn clients_outlive_kills_and_the_seed_determines_the_history() {
 }
 
 #[test]
+fn a_durable_server_keeps_its_folder_and_no_server_is_said_to_lack_a_disk() {
+    let Some(folder) = Folder::new() else { return };
+    assert_reports(&folder.test("tcp", DURABLE, "--durable"), 0, &[]);
+    assert!(!folder.read("data/n0/set.txt").is_empty());
+    let steps = "step = [{ at = '1.5s', do = 'kill n0' }, { at = '1.6s', do = 'start' }]";
+    std::fs::write(folder.0.path().join("kill.toml"), steps).expect("write the scenario");
+    let run = folder.test("tcp", VOLATILE, "--scenario kill.toml --rate 20 --strict --experiments 0");
+    assert_reports(&run, 1, &["was acknowledged but is missing"]);
+    assert!(!run.reports("had no disk"), "{}", run.stdout);
+}
+
+#[test]
 fn a_fault_that_blocks_a_client_until_the_heal_is_no_hang() {
     let Some(folder) = Folder::new() else { return };
     std::fs::write(folder.0.path().join("pause.toml"), "[[step]]\nat = \"1s\"\ndo = \"pause n0\"\n").expect("write");

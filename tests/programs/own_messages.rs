@@ -71,7 +71,9 @@ fn a_lost_write_starts_with_the_kill_of_a_node_without_a_disk() {
     let steps = [&write("n0", 0, 1), "kill n0", "start n0"];
     let (options, words) = ("-w lin-kv --read-back --node-count 1 --concurrency 2n", ["vanished: n0 was killed"]);
     assert_finding("none", options, &steps, &words, &[]);
-    assert_finding("none", &format!("{options} --durable"), &steps, &[], &["had no disk"]);
+    for disk in ["--durable", "--power-loss"] {
+        assert_finding("none", &format!("{options} {disk}"), &steps, &[], &["had no disk"]);
+    }
 }
 
 #[test]

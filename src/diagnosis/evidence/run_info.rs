@@ -30,7 +30,7 @@ pub struct RunInfo {
     /// Whether the checker tolerated the loss of values on killed nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub excuses_kills: bool,
-    /// Whether a kill erased a node's files. Earlier releases did not record it.
+    /// Whether the test's options assume that the nodes store nothing. Earlier releases did not record it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_no_disks: bool,
     /// Whether the test was cut short because the nodes flooded the network.

@@ -74,7 +74,9 @@ pub(super) fn mention_kill_without_disk(
     let kill = outages
         .filter(|it| it.stop == OutageKind::Killed && (it.from_us >= start || counts_before_write(&it.node)))
         .min_by_key(|it| (!is_named(&it.node), it.from_us < start, it.from_us.abs_diff(start)));
-    if let Some(kill) = kill.filter(|_| evidence.setting.has_no_disks) {
+    // A server stores its data in the node's folder even without `--durable`. Client programs and recorded socket
+    // traffic are the signs of a server.
+    if let Some(kill) = kill.filter(|_| evidence.setting.has_no_disks && !evidence.has_unknown_paths()) {
         let (node, when) = (&kill.node, at_time(kill.from_us));
         *title = format!("{node} was killed {when} and had no disk (see --durable); {title}");
     }
