@@ -94,3 +94,18 @@ fn a_slow_program_meets_a_challenge_that_has_no_limits() {
     let (status, table) = challenges(folder.path(), &["--manifest", "mine"]);
     assert_eq!((status, row(&table, "1")[1]), (0, "met"), "{table}");
 }
+
+#[test]
+fn an_invalid_challenge_names_its_finding() {
+    let Some((folder, _)) = program("node_asyncio.py") else { return };
+    let node = "import json, sys\n\
+                for request in map(json.loads, sys.stdin): \
+                body = {'type': request['body']['type'] + '_ok', 'in_reply_to': request['body']['msg_id']}; \
+                body.update(echo='wrong'); \
+                print(json.dumps({'src': request['dest'], 'dest': request['src'], 'body': body}), flush=True)\n";
+    std::fs::write(folder.path().join("node.py"), node).expect("write the program");
+    std::fs::write(folder.path().join("mine"), "1 = python3 node.py\n").expect("write the manifest");
+    let (status, table) = challenges(folder.path(), &["--manifest", "mine"]);
+    let (_, finding) = table.split_once("(limit: every request succeeds); ").expect(&table);
+    assert!(status == 1 && finding.contains("wrong"), "{table}");
+}

@@ -50,6 +50,8 @@ pub struct Published {
 pub struct ChallengeResult {
     /// The verdict.
     pub verdict: Verdict,
+    /// The reason for the verdict, if one of Maelstrom's checks did not pass.
+    pub finding: Option<String>,
     /// The metrics.
     pub metrics: Metrics,
     /// The reason why the run does not meet the challenge despite a valid verdict.
@@ -311,6 +313,7 @@ impl ChallengeResult {
             } else {
                 maelstroms.fold(Verdict::True, Verdict::merge)
             },
+            finding: assessment.not_passed().find(|it| !is_ours(it)).map(CheckOutcome::reason),
             metrics: Metrics::of(results),
             shortcoming: caveat.or(is_short.then_some(Shortcoming::TooFewOperations)),
             success_count: (count(|tally| tally.ok), count(OutcomeCounts::all)),

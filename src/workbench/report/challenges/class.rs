@@ -120,7 +120,7 @@ mod tests {
             .map(|name| ALL.iter().find(|challenge| challenge.name == name).expect("the challenge exists"));
         let result = |verdict, msgs_per_op| {
             let metrics = Metrics { msgs_per_op: Some(msgs_per_op), median_ms: Some(90.0), max_ms: Some(99.0) };
-            ChallengeResult { verdict, metrics, shortcoming: None, success_count: (5, 5) }
+            ChallengeResult { verdict, finding: None, metrics, shortcoming: None, success_count: (5, 5) }
         };
         let table = ClassTable::new(format, ["ada", "benjamin"].into_iter(), &challenges);
         let rows = [

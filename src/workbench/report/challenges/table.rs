@@ -134,7 +134,7 @@ pub(super) fn comparison(challenge: &Challenge, attempt: &ChallengeResult) -> St
     let why = match &attempt.shortcoming {
         Some(Shortcoming::Check(outcome)) if outcome.check != Check::Replication => format!("; {}", outcome.reason()),
         Some(Shortcoming::Preempted(why)) => format!("; {why}"),
-        Some(_) | None => String::new(),
+        Some(_) | None => attempt.finding.as_ref().map(|finding| format!("; {finding}")).unwrap_or_default(),
     };
     format!("{}: {} (limit: {}){why}", verdict(challenge, attempt), measured(attempt), limit(challenge))
 }
@@ -167,7 +167,7 @@ mod tests {
 
     fn attempt(msgs_per_op: f64) -> ChallengeResult {
         let metrics = Metrics { msgs_per_op: Some(msgs_per_op), median_ms: Some(232.0), max_ms: Some(459.0) };
-        ChallengeResult { verdict: Verdict::True, metrics, shortcoming: None, success_count: (53, 53) }
+        ChallengeResult { verdict: Verdict::True, finding: None, metrics, shortcoming: None, success_count: (53, 53) }
     }
 
     fn challenge(name: &str) -> &'static Challenge {
