@@ -48,4 +48,11 @@ fn a_failure_that_needs_a_fault_outside_the_challenges_says_so_in_its_first_line
     let text = run(folder.path(), &format!("swarm -w unique-ids --seeds 1 --quiet {options}"), 1);
     let line = text.lines().next().unwrap_or_default();
     assert!(line.contains("needs kill, which no challenge uses"), "{text}");
+    if crate::binary::can_trace("a program with a disk") {
+        let node = env!("CARGO_BIN_EXE_unique-ids");
+        std::os::unix::fs::symlink(node, folder.path().join("node")).expect("a writable folder");
+        let line = format!("swarm -w unique-ids --seeds 1 --quiet {options} --bin ./node --durable");
+        let text = run(folder.path(), &line, 1);
+        assert!(!mentions(&text, "no challenge uses"), "a node with a disk is meant to be killed: {text}");
+    }
 }
