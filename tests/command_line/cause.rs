@@ -223,3 +223,11 @@ fn a_saved_plan_replays_the_history_of_its_run() {
     };
     assert_eq!(operations(&read("store/latest/history.edn")), operations(&history));
 }
+
+#[test]
+fn the_second_run_of_a_determinism_check_saves_no_plan() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let line = "test -w echo --virtual-time --time-limit 1 --check-determinism --save-plan plan.toml";
+    let output = crate::binary::shell(folder.path(), &format!("gloomers {line}")).output().expect("the shell starts");
+    assert_eq!(String::from_utf8_lossy(&output.stderr).matches("Saved the plan").count(), 1, "{output:?}");
+}

@@ -157,7 +157,7 @@ table! {
         weight: 1,
         swarm_fifths: 1,
         unit: "time",
-        why_idle: "its nodes were down or already paused",
+        why_idle: "it met no running node",
     },
     Kill => FaultSpec {
         name: "kill",
@@ -172,7 +172,7 @@ table! {
         aim: Some(|draw, node| FaultEffect::Kill(draw.group_around(node))),
         weight: 3,
         swarm_fifths: 4,
-        why_idle: "its nodes were down",
+        why_idle: "it met no node that was up",
         ..like(Fault::Pause)
     },
     Slow => FaultSpec {
@@ -338,7 +338,7 @@ table! {
         needs: Prerequisite::ClientPrograms,
         stream: Fault::ClientPause,
         draw: |draw| draw.clients(FaultEffect::Pause),
-        why_idle: "its clients were down or already paused",
+        why_idle: "it met no running client",
         ..like(Fault::Pause)
     },
     ClientKill => FaultSpec {
@@ -347,7 +347,7 @@ table! {
         needs: Prerequisite::ClientPrograms,
         stream: Fault::ClientPause,
         draw: |draw| draw.clients(FaultEffect::Kill),
-        why_idle: "its clients were down",
+        why_idle: "it met no client that was up",
         ..like(Fault::Kill)
     },
 }

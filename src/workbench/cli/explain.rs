@@ -171,7 +171,7 @@ fn explained(arguments: &ExplainArguments, run: &Path) -> Result<(String, Findin
     let activity = Activity::begin("reading the run");
     let ((setting, journal), folder) = (stored_run::messages(run)?, folder_of(run));
     let history = history(&file(run.to_owned()), setting.workload)?;
-    let _activity = activity.then("explaining the run");
+    let activity = activity.then("explaining the run");
     let (evidence, tested) = (Evidence::new(&setting, &history, &journal), setting.tested.clone());
     if arguments.unreached {
         return Ok((tested, vec![unreached::explain(&stored_run::test(folder)?, &evidence)?].into()));
@@ -191,6 +191,8 @@ fn explained(arguments: &ExplainArguments, run: &Path) -> Result<(String, Findin
         return Ok((tested, findings));
     }
     findings.add_locations(&evidence, &locations);
+    // The minimal test shows its own progress.
+    drop(activity);
     if let Some(cause) = cause::stored(folder) {
         let minimal = folder.join(MINIMAL_TEST);
         let minimal = minimal.is_dir().then(|| explained(arguments, &minimal)).and_then(|explained| {

@@ -151,7 +151,7 @@ fn check_determinism(
     output: &mut Output<'_>,
 ) -> io::Result<u8> {
     let mut again = Output { writer: &mut io::sink(), screen: Screen::Redirected, store: output.store };
-    let mut repeated = options.clone();
+    let mut repeated = TestOptions { save_plan: None, ..options.clone() };
     (repeated.report.json_file, repeated.report.junit, repeated.report.markdown) = (None, None, None);
     let TestRun { status: status_again, store: second, is_inexact } =
         run_test(&repeated, interrupts, Audience::Nobody, &mut again)?;
