@@ -51,9 +51,14 @@ impl Need {
         needs
     }
 
-    /// Returns the need that a file of version 3 could not list. Such a file has only the text of its finding.
-    pub(crate) fn of_stored_finding(finding: &str) -> Option<Self> {
-        ["the nodes flood", "did not converge"].iter().any(|it| finding.contains(it)).then_some(Self::VirtualTime)
+    /// Returns the need that a test of version 3 could not list. Such a test has only the text of its finding.
+    ///
+    /// A corpus may mix versions, so the `listed` needs decide. Version 3 listed only programs, assertions and facts,
+    /// and the finding of an assertion or a fact may contain these words by chance.
+    pub(crate) fn of_stored_finding(finding: &str, listed: &[Self]) -> Option<Self> {
+        let may_lack_need = listed.iter().all(|need| matches!(need, Self::Program | Self::Client | Self::Checker));
+        let is_virtual = ["the nodes flood", "did not converge"].iter().any(|it| finding.contains(it));
+        (may_lack_need && is_virtual).then_some(Self::VirtualTime)
     }
 
     /// Returns the option that the test lacks, if this is the need for a program.

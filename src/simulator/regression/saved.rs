@@ -132,7 +132,7 @@ impl SavedTest {
             None if !config.virtual_time => Err("a saved test cannot choose its clock; use --real".to_owned()),
             None => {
                 let config = if programs.virtual_time { config } else { config.in_real_time() };
-                let implied = Need::of_stored_finding(finding).filter(|it| !config.virtual_time && !needs.contains(it));
+                let implied = Need::of_stored_finding(finding, needs).filter(|_| !config.virtual_time);
                 let needs = needs.iter().cloned().chain(implied).collect();
                 Ok(RegressionTest { config, finding: finding.clone(), repetitions: *repetitions, needs })
             }

@@ -24,6 +24,16 @@ fn bind(text: &str) -> Result<RegressionTest, String> {
 }
 
 #[test]
+fn only_a_test_that_could_not_list_virtual_time_gets_that_need_from_its_finding() {
+    for (needs, is_implied) in [("'program'", true), ("'write'", false), ("'assertion it did not converge'", false)] {
+        let file = FILE.replace("[test]", &format!("[test]\nfinding = 'it did not converge'\nneeds = [{needs}]"));
+        let in_real_time = TestConfig { virtual_time: false, ..programs() };
+        let test = SavedTest::parse(file).and_then(|test| test.bind(&in_real_time)).expect("a valid test");
+        assert_eq!(test.needs.contains(&Need::VirtualTime), is_implied, "{needs}");
+    }
+}
+
+#[test]
 fn every_option_survives_a_file_and_a_corpus() {
     let (folder, mut tested) = (tempfile::tempdir().expect("a temporary folder"), 0);
     for option in options::all().filter(|option| option.needs.is_none()) {
