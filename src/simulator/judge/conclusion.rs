@@ -69,13 +69,14 @@ impl RunVerdict {
         let undecided = assessment.not_passed().filter(|it| it.verdict() == Verdict::Unknown);
         let is_broken = assessment.has_broken_check();
         let hiding = set_aside.iter().find(|(kind, _)| kind.is_of(&HIDING) || outcome.aborted_by.is_some());
-        let has_idle_partition = !idle_partitions(config, outcome).is_empty();
+        let idle = idle_partitions(config, outcome);
+        let has_idle_partition = !idle.is_empty();
         hiding
             .map(|(kind, _)| hidden_by(kind))
             .or_else(|| undecided.min_by_key(|it| !is_users(it)).map(CheckOutcome::reason))
             .or_else(|| outcome.extended.facts.as_ref()?.describe_malformed())
             .or_else(|| is_broken.then(|| "an assertion could not be read".to_owned()))
-            .or_else(|| untested_plan(config, outcome).map(str::to_owned))
+            .or_else(|| untested_plan(config, outcome, idle).map(str::to_owned))
             .or_else(|| needs.iter().find_map(|need| need.missing(config, outcome)))
             .map_or(Self::Passed { has_idle_partition }, |reason| Self::Undecided { reason, is_broken })
     }
@@ -89,15 +90,15 @@ impl RunVerdict {
     }
 }
 
-/// Describes why the run of a plan has tested nothing, if that is so.
-fn untested_plan(config: &TestConfig, outcome: &Outcome) -> Option<&'static str> {
+/// Describes why the run of a plan has tested nothing, if that is so. `idle` has its [`idle_partitions`].
+fn untested_plan(config: &TestConfig, outcome: &Outcome, idle: Vec<Option<Duration>>) -> Option<&'static str> {
     config.scenario.plan()?;
     // A plan's own operations may all be declined, but the fault-free period then follows.
     if !outcome.requests.has_success() {
         return Some("no operation succeeded, not even after the plan");
     }
     // A partition may drop nothing, because a correct node may send nothing. But then it must have met a working node.
-    let healed = idle_partitions(config, outcome).into_iter().collect::<Option<Vec<_>>>()?.into_iter().max()?;
+    let healed = idle.into_iter().collect::<Option<Vec<_>>>()?.into_iter().max()?;
     (first_success(outcome)? > healed).then_some(
         "the plan's partition was over before the nodes began to serve, and it dropped nothing; if they start \
          more slowly now, save a new test with a swarm",

@@ -61,8 +61,7 @@ impl Failure {
     pub fn of_check(outcome: &CheckOutcome) -> Self {
         let prefix = if outcome.check.is_strict() { "" } else { "invalid: " };
         let (check, anomalies) = (outcome.check, &outcome.anomalies);
-        let is_renamed =
-            outcome.refined.iter().any(|kind| kind.is_of(&[Check::Workload, Check::Completed]) && kind.is_of(&[check]));
+        let is_renamed = outcome.refined.iter().any(|kind| kind.is_of(&[check]));
         Self {
             kinds: outcome.kinds(),
             former_name: is_renamed.then(|| FailureKind::of_check(check, anomalies).swap_remove(0)),

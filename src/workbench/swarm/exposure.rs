@@ -1,5 +1,5 @@
-//! Counts the faults that the tests of a swarm have really met. A swarm whose faults met no working cluster has shown
-//! nothing about them.
+//! Records what the tests of a swarm were exposed to, and derives the notes on what a pass does not show. A swarm whose
+//! faults met no working cluster has shown nothing about them.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// before their first fault.
 const MAX_TESTS_PER_EXPOSED: usize = 10;
 
-/// The faults of one test, or the sum over several.
+/// The faults, the clock and the warnings of one test, or their sum over several.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exposure {
     /// The number of tests with a nemesis that ran to their end.

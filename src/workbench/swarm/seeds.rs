@@ -1,6 +1,5 @@
 //! Selects the seeds that a swarm runs: first the corpus, then a range. A shard runs a subset of both.
 
-use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -61,12 +60,6 @@ impl FromStr for Shard {
         let shard = numbers.map(|(number, total)| Self { number, total });
         let is_valid = |shard: &Self| (1..=shard.total).contains(&shard.number) && shard.total <= MAX_SHARDS;
         shard.filter(is_valid).ok_or_else(|| ShardError::Invalid(text.to_owned()))
-    }
-}
-
-impl fmt::Display for Shard {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.number, self.total)
     }
 }
 
