@@ -19,8 +19,8 @@ const STREAM: u64 = 32;
 /// timeout. Only a cluster that stalls uses it up.
 const MIN_PATIENCE: Duration = Duration::from_secs(30);
 
-/// The majority also gets the time for this many requests in a row, each as slow as its slowest. A correct node may drop
-/// a request during the election, and that client asks again only after its timeout.
+/// The majority also gets the time for this many requests in a row, each as slow as its slowest. A correct node may
+/// drop a request during the election, and that client asks again only after its timeout.
 const MIN_ATTEMPTS: u32 = 6;
 
 /// The number of writes that must succeed.
