@@ -127,7 +127,7 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         models: config.consistency_models.clone(),
         is_total: config.availability == Some(Availability::Total),
         excuses_kills: config.excuses_kills(),
-        has_no_disks: !(config.durable || config.power_loss || config.has_disk_faults()),
+        has_no_disks: !(config.has_disks() || config.has_disk_faults()),
         is_flooded: outcome.aborted_by.as_ref().is_some_and(is_flood),
         has_slow_flood: outcome.extended.slow_flood.is_some(),
         has_power_loss: config.power_loss,

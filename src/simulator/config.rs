@@ -289,6 +289,11 @@ impl TestConfig {
         self.subject == NodeSource::Builtin && needs_disks && self.workload.has_durable_node()
     }
 
+    /// Returns whether the test gives the nodes disks, so that their data must survive a kill.
+    pub const fn has_disks(&self) -> bool {
+        self.durable || self.power_loss
+    }
+
     /// Returns the kinds of fault that the nemesis or the scenario may inject. A kind may appear more than once.
     pub fn planned_faults(&self) -> impl Iterator<Item = Fault> {
         let scripted = self.scenario.steps().iter().filter_map(|step| step.action.fault());

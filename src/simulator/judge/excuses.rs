@@ -42,7 +42,7 @@ impl TestConfig {
     /// Returns whether a killed node is allowed to lose data that no other node had. This is never allowed for a node
     /// with a disk, nor if the operations cannot be attributed to a node.
     pub const fn excuses_kills(&self) -> bool {
-        self.rules.excuses_faults && self.guarantees().is_bound_to_node && !self.durable && !self.power_loss
+        self.rules.excuses_faults && self.guarantees().is_bound_to_node && !self.has_disks()
     }
 }
 

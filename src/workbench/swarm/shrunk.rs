@@ -142,8 +142,7 @@ pub(super) fn extra_faults(config: &TestConfig) -> Vec<ExtraFault> {
     let injects = |fault: &Fault| steps().any(|action| action.begins(*fault));
     let extra = |fault: &str, left_out_by| ExtraFault { fault: fault.to_owned(), left_out_by };
     // A user who gives a program a disk means it to survive a kill.
-    let is_intended =
-        |fault: Fault| fault == Fault::Kill && config.has_programs() && (config.durable || config.power_loss);
+    let is_intended = |fault: Fault| fault == Fault::Kill && config.has_programs() && config.has_disks();
     let of_nemesis = Fault::ALL.into_iter().filter(|fault| !fault.cuts() && !is_intended(*fault)).filter(injects);
     let of_nemesis = of_nemesis.map(|fault| extra(fault.name(), format!("--nemesis {}", USED_BY_CHALLENGES.name())));
     let has = |action| {
