@@ -124,8 +124,7 @@ impl Launch {
     fn prepare(&self, name: &str, folder: &Path, command: &mut Command) {
         let client = self.client_on(name);
         command.args(client.map_or(&self.arguments, |client| &client.arguments));
-        // A server runs in its folder, and its command takes no further arguments.
-        if self.durable && client.is_none() && !self.is_server {
+        if self.durable && client.is_none() {
             command.arg("--data-dir").arg(folder);
         }
         command

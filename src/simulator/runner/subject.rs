@@ -160,7 +160,8 @@ impl TestConfig {
             log_stderr,
             call_logs: host.call_logs.clone(),
             folders,
-            durable: self.durable,
+            // A server runs in its folder, and its command takes no further arguments.
+            durable: self.durable && !is_server,
             client,
             assertions: self.assertions,
             is_server,
