@@ -37,36 +37,34 @@ pub(super) fn execute_on(data: &mut BTreeMap<String, Json>, body: &Json) -> Json
     json!({"type": format!("{kind}_ok")})
 }
 
-/// Runs a test on nodes that share one store, which a restart empties. `serves` takes a node and the current second.
-fn run_with(config: &TestConfig, serves: impl Fn(usize, usize) -> bool + Copy + 'static) -> Outcome {
-    run_on_store(config, serves, false)
-}
-
-fn run_on_store(
+/// Runs a test on nodes that share one store, which a restart empties. `respond` takes a node, the time since the
+/// start, the store and the body of a request. It returns the body of the reply, if there is one.
+pub(super) fn run_on_store(
     config: &TestConfig,
-    serves: impl Fn(usize, usize) -> bool + Copy + 'static,
-    executes_refused: bool,
+    respond: impl Fn(usize, Duration, &mut BTreeMap<String, Json>, &Json) -> Option<Json> + Copy + 'static,
 ) -> Outcome {
     let (clock, data) = (Rc::new(Cell::new(Time::ZERO)), Rc::new(RefCell::new(BTreeMap::new())));
-    let cluster = Scripted::new(NODES, |node| {
+    let cluster = Scripted::new(config.nodes.len(), |node| {
         let (clock, data) = (Rc::clone(&clock), Rc::clone(&data));
         Box::new(move |message| {
-            let second = clock.get().since(Time::ZERO).as_secs().try_into().expect("a short test");
             let body = if kind_of(message) == "init" {
                 data.borrow_mut().clear();
-                json!({"type": "init_ok"})
-            } else if serves(node, second) {
-                execute_on(&mut data.borrow_mut(), &message["body"])
+                Some(json!({"type": "init_ok"}))
             } else {
-                if executes_refused && kind_of(message) != "cas" {
-                    execute_on(&mut data.borrow_mut(), &message["body"]);
-                }
-                json!({"type": "error", "code": 11})
+                respond(node, clock.get().since(Time::ZERO), &mut data.borrow_mut(), &message["body"])
             };
-            vec![reply(message, body)]
+            body.into_iter().map(|body| reply(message, body)).collect()
         })
     });
     run(config, &mut Scripted { clock, ..cluster }, &mut Unwatched).expect("the test runs")
+}
+
+/// Runs a test in which a node refuses a request unless `serves` is true for that node and the current second.
+fn run_with(config: &TestConfig, serves: impl Fn(usize, usize) -> bool + Copy + 'static) -> Outcome {
+    run_on_store(config, move |node, now, data, body| {
+        let second = now.as_secs().try_into().expect("a short test");
+        Some(if serves(node, second) { execute_on(data, body) } else { json!({"type": "error", "code": 11}) })
+    })
 }
 
 fn judged(config: &TestConfig, serves: impl Fn(usize, usize) -> bool + Copy + 'static) -> Assessment {
@@ -98,7 +96,10 @@ fn the_final_read_finds_a_lost_write_whichever_node_leads() {
 fn the_next_attempt_does_not_hide_a_refused_write_that_took_effect() {
     for workload in [WorkloadKind::LinKv, WorkloadKind::TxnListAppend] {
         let config = TestConfig { workload, finds_leader: true, reads_back: true, ..registers() };
-        let outcome = run_on_store(&config, |node, _| node == 1, true);
+        let outcome = run_on_store(&config, |node, _, data, body| {
+            let reply = (node == 1 || body["type"] != "cas").then(|| execute_on(data, body));
+            reply.filter(|_| node == 1).or_else(|| Some(json!({"type": "error", "code": 11})))
+        });
         assert_eq!(assess(&outcome, &config, SearchBudget::default()).results.workload.verdict(), Verdict::False);
     }
 }

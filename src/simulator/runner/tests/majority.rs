@@ -1,11 +1,8 @@
 //! Tests that a majority passes only if it serves both writes and reads, whatever the clients' timeout is.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
-
 use gossip_gloomers_checker::check::{SearchBudget, Verdict};
 
-use super::leaders::execute_on;
+use super::leaders::{execute_on, run_on_store};
 use super::*;
 use crate::judge::{Check, assess};
 
@@ -30,22 +27,14 @@ fn is_read(body: &Json) -> bool {
     body["type"] == "read" || body["txn"].as_array().is_some_and(|steps| steps.iter().all(|step| step[0] == "r"))
 }
 
-/// Runs a test on nodes that share one store, and returns its trial and the verdict of the check `majority`. After the
-/// main phase, the nodes ignore each request for which `ignores` is true. It also takes the seconds since the start.
+/// Runs a test, and returns its trial and the verdict of the check `majority`. From 100 ms before the end of the main
+/// phase, the nodes ignore each request for which `ignores` is true. It also takes the seconds since the start.
 fn trial(config: &TestConfig, ignores: fn(&Json, u64) -> bool) -> (MajorityResult, Verdict) {
-    let (clock, data) = (Rc::new(Cell::new(Time::ZERO)), Rc::new(RefCell::new(BTreeMap::new())));
-    let cluster = Scripted::new(NODES, |_| {
-        let (clock, data, time_limit) = (Rc::clone(&clock), Rc::clone(&data), config.time_limit);
-        Box::new(move |message| {
-            let (body, now) = (&message["body"], clock.get().since(Time::ZERO));
-            match kind_of(message) {
-                "init" => vec![reply(message, json!({"type": "init_ok"}))],
-                _ if now + Duration::from_millis(100) > time_limit && ignores(body, now.as_secs()) => Vec::new(),
-                _ => vec![reply(message, execute_on(&mut data.borrow_mut(), body))],
-            }
-        })
+    let time_limit = config.time_limit;
+    let outcome = run_on_store(config, move |_, now, data, body| {
+        let is_ignored = now + Duration::from_millis(100) > time_limit && ignores(body, now.as_secs());
+        (!is_ignored).then(|| execute_on(data, body))
     });
-    let outcome = run(config, &mut Scripted { clock, ..cluster }, &mut Unwatched).expect("the test runs");
     let assessment = assess(&outcome, config, SearchBudget::default());
     let verdict =
         assessment.not_passed().find(|it| it.check == Check::Majority).map(crate::judge::CheckOutcome::verdict);
