@@ -81,31 +81,38 @@ fn the_examples_meet_the_challenges_that_depend_on_timing() {
     assert!(status == 0 && table.contains("\n4 of 4 met"), "{table}");
 }
 
+/// Runs challenge 1 on an echo node that executes a Python `statement` before it sends the reply `body`.
+fn first_challenge_with(statement: &str) -> Option<(i32, String)> {
+    let (folder, _) = program("node_asyncio.py")?;
+    let node = format!(
+        "import json, sys, time\n\
+         for request in map(json.loads, sys.stdin): \
+         body = request['body']; body.update(type=body['type'] + '_ok', in_reply_to=body.pop('msg_id')); \
+         {statement}; print(json.dumps(dict(src=request['dest'], dest=request['src'], body=body)), flush=True)\n"
+    );
+    std::fs::write(folder.path().join("node.py"), node).expect("write the program");
+    std::fs::write(folder.path().join("mine"), "1 = python3 node.py\n").expect("write the manifest");
+    Some(challenges(folder.path(), &["--manifest", "mine"]))
+}
+
 #[test]
 fn a_slow_program_meets_a_challenge_that_has_no_limits() {
-    let Some((folder, _)) = program("node_asyncio.py") else { return };
-    let node = "import json, sys, time\n\
-                for request in map(json.loads, sys.stdin): \
-                time.sleep(2); body = request['body']; \
-                body.update(type=body['type'] + '_ok', in_reply_to=body.pop('msg_id')); \
-                print(json.dumps({'src': request['dest'], 'dest': request['src'], 'body': body}), flush=True)\n";
-    std::fs::write(folder.path().join("slow.py"), node).expect("write the program");
-    std::fs::write(folder.path().join("mine"), "1 = python3 slow.py\n").expect("write the manifest");
-    let (status, table) = challenges(folder.path(), &["--manifest", "mine"]);
+    let Some((status, table)) = first_challenge_with("time.sleep(2)") else { return };
     assert_eq!((status, row(&table, "1")[1]), (0, "met"), "{table}");
 }
 
 #[test]
 fn an_invalid_challenge_names_its_finding() {
-    let Some((folder, _)) = program("node_asyncio.py") else { return };
-    let node = "import json, sys\n\
-                for request in map(json.loads, sys.stdin): \
-                body = {'type': request['body']['type'] + '_ok', 'in_reply_to': request['body']['msg_id']}; \
-                body.update(echo='wrong'); \
-                print(json.dumps({'src': request['dest'], 'dest': request['src'], 'body': body}), flush=True)\n";
-    std::fs::write(folder.path().join("node.py"), node).expect("write the program");
-    std::fs::write(folder.path().join("mine"), "1 = python3 node.py\n").expect("write the manifest");
-    let (status, table) = challenges(folder.path(), &["--manifest", "mine"]);
+    let Some((status, table)) = first_challenge_with("body.update(echo='wrong')") else { return };
     let (_, finding) = table.split_once("(limit: every request succeeds); ").expect(&table);
+    assert!(status == 1 && finding.contains("wrong"), "{table}");
+}
+
+#[test]
+fn a_challenge_that_is_invalid_only_with_preemption_names_its_finding() {
+    let statement = "import os, threading; threading.Thread().start(); \
+                     body.update({'echo': 'wrong'} if len(os.sched_getaffinity(0)) > 1 else {})";
+    let Some((status, table)) = first_challenge_with(statement) else { return };
+    let (_, finding) = table.split_once("; with --processors 2, ").expect(&table);
     assert!(status == 1 && finding.contains("wrong"), "{table}");
 }

@@ -157,6 +157,7 @@ impl ChallengeRunner {
                 Some(Shortcoming::Check(outcome)) => outcome.why.clone(),
                 Some(other) => other.text().to_owned(),
             },
+            Ok(ChallengeResult { finding: Some(finding), .. }) => finding.clone(),
             Ok(ChallengeResult { verdict, .. }) => format!("the verdict is {}", verdict.word()),
         };
         let shortcoming = Some(Shortcoming::Preempted(format!("with --processors {processors}, {why}")));
