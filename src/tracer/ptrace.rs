@@ -256,7 +256,7 @@ pub struct Tracer {
     busy: Option<ThreadId>,
     devices: FileCache<Option<Device>>,
     random_instructions: FileCache<RandomSites>,
-    _ticks: Ticks,
+    ticks: Ticks,
     /// Pins this thread and all tracees to one core.
     _core: Core,
     /// Whether this thread had already blocked `SIGCHLD` before the tracer was created. Every ptrace stop raises that
@@ -346,7 +346,7 @@ impl Tracer {
             busy: None,
             devices: FileCache::new(),
             random_instructions: FileCache::new(),
-            _ticks: Ticks::every_ms(TICK_MS)?,
+            ticks: Ticks::every_ms(TICK_MS)?,
             _core: Core::take(),
             was_sigchld_blocked: system::block_signal(libc::SIGCHLD, true),
         })

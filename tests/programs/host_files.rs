@@ -198,6 +198,17 @@ fn renames_and_links_work_between_all_folders() {
 }
 
 #[test]
+fn a_file_that_takes_long_to_copy_can_be_renamed_and_linked() {
+    let Some(system) = System::new(None, true) else { return };
+    let folders = system.folders();
+    for name in ["T/file", "T/other"] {
+        fs::write(folders.expand(name), vec![1; 64 << 20]).expect("write the file");
+    }
+    let run = system.run_in(&folders, "rename T/file O/renamed, link T/other O/linked", "/tmp");
+    assert_eq!(run.log, "1 rename: ok\n2 link: ok\n");
+}
+
+#[test]
 fn files_of_other_users_and_groups_in_tmp_can_be_changed() {
     for system in System::all() {
         let (folders, run) = system.run(

@@ -5,6 +5,7 @@ import ctypes
 import fcntl
 import json
 import os
+import signal
 import socket
 import struct
 import subprocess
@@ -126,6 +127,10 @@ def churns():
                     os._exit(0)
         assert os.waitpid(child, 0)[1] == 0
         time.sleep(0.01)
+
+
+def blocked():
+    log("blocked signals", len(signal.pthread_sigmask(signal.SIG_BLOCK, [])))
 
 
 def accepts():

@@ -119,6 +119,11 @@ fn file_times_and_free_space_are_simulated() {
 }
 
 #[test]
+fn a_node_does_not_inherit_the_signal_mask_of_the_tracer() {
+    assert_sees("blocked", ECHO, "blocked signals 0\n");
+}
+
+#[test]
 fn a_node_has_its_own_name_and_interfaces() {
     let expected = "n0 10.0.0.1 n0 [(1, 'lo'), (2, 'eth0')]\n10.0.0.1 127.0.0.1 10.0.0.1\ncapabilities 0 0 0\n";
     assert_sees("identity", ECHO, expected);

@@ -177,7 +177,7 @@ impl Tracer {
                 Waited::Changed(_, status) if self.absorb_stop(thread, status)? => {
                     // The thread may stop so often that no tick interrupts a wait.
                     asleep = 0;
-                    if !system::take_tick() {
+                    if !self.ticks.take() {
                         continue;
                     }
                 }
@@ -416,7 +416,7 @@ impl Tracer {
 
     /// Checks, at most once per tick, for processes that were killed from outside. Returns whether there is new work.
     pub(super) fn detect_outside_kills(&mut self) -> io::Result<bool> {
-        if !system::take_tick() {
+        if !self.ticks.take() {
             return Ok(false);
         }
         self.collect(false, NO_THREAD)?;
