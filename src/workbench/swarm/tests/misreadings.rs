@@ -37,10 +37,7 @@ impl StateMachine for MisreadingNode {
         }
         (self.misread)(&mut message, &mut meta);
         message["body"]["meta"] = json!(meta.to_string());
-        let mut line = format!("{message}\n").into_bytes();
-        let length = line.len();
-        line.resize(length + PADDING, 0);
-        self.engine.on_lines(&mut line, length, now);
+        deliver(&mut *self.engine, &message, now);
     }
 
     fn on_deadline(&mut self, now: Time) {
@@ -53,6 +50,44 @@ impl StateMachine for MisreadingNode {
 
     fn output(&mut self) -> &mut Vec<u8> {
         self.engine.output()
+    }
+}
+
+fn deliver(engine: &mut dyn StateMachine, message: &Json, now: Time) {
+    let mut line = format!("{message}\n").into_bytes();
+    let length = line.len();
+    line.resize(length + PADDING, 0);
+    engine.on_lines(&mut line, length, now);
+}
+
+/// A broadcast node that stores each value with [`PREFIX`] before its digits, which its clients do not see.
+struct LongValues(Box<dyn StateMachine>);
+
+const PREFIX: &str = "1234567890";
+
+impl StateMachine for LongValues {
+    fn on_lines(&mut self, buffer: &mut [u8], lines: usize, now: Time) {
+        let mut message: Json = serde_json::from_slice(&buffer[..lines]).expect("a message");
+        if let Some(value) = message["body"].get_mut("message") {
+            *value = format!("{PREFIX}{value}").parse().expect("an integer");
+        }
+        deliver(&mut *self.0, &message, now);
+    }
+
+    fn on_deadline(&mut self, now: Time) {
+        self.0.on_deadline(now);
+    }
+
+    fn next_deadline(&self) -> Option<Time> {
+        self.0.next_deadline()
+    }
+
+    fn output(&mut self) -> &mut Vec<u8> {
+        let output = self.0.output();
+        let lines = std::str::from_utf8(output).expect("the node writes text").split_inclusive('\n');
+        let shorten = |line: &str| if line.contains("read_ok") { line.replace(PREFIX, "") } else { line.to_owned() };
+        *output = lines.map(shorten).collect::<String>().into_bytes();
+        output
     }
 }
 
@@ -110,7 +145,15 @@ fn a_digest_that_claims_one_operation_too_many_is_found() {
             }
         })
     };
-    assert_found(WorkloadKind::Broadcast, misreading(program::BROADCAST, one_more), 100);
+    // A node sends a digest only if it is shorter than the missing values. With short values, the size of the smallest
+    // plan would depend on how many digits the seed's values have.
+    let mutant = NodeSource::engines(move |count, seed, _| {
+        Ok(cluster_with_factory(count, seed, move |_, incarnation, seed| {
+            let engine = Box::new(LongValues(engine(program::BROADCAST, incarnation, seed, None)));
+            Box::new(MisreadingNode { engine, misread: one_more() })
+        }))
+    });
+    assert_found(WorkloadKind::Broadcast, mutant, 100);
 }
 
 #[test]
