@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use gossip_gloomers_runtime::engine::StateMachine;
 use gossip_gloomers_runtime::nodes::program::{self, Program};
 use gossip_gloomers_runtime::time::Time;
-use gossip_gloomers_runtime::wire::PADDING;
 use gossip_gloomers_simulator::cluster::simulated::cluster_with_factory;
 use gossip_gloomers_simulator::judge::Signature;
 use gossip_gloomers_simulator::runner::NodeSource;
@@ -13,7 +12,7 @@ use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde_json::{Value as Json, json};
 use test_support::gossip_meta::Meta;
 
-use super::mutants::{assert_found, engine};
+use super::mutants::{assert_found, deliver, engine};
 use crate::swarm::FailedCase;
 
 /// A function that alters a received message and the contents of its `meta` field.
@@ -51,13 +50,6 @@ impl StateMachine for MisreadingNode {
     fn output(&mut self) -> &mut Vec<u8> {
         self.engine.output()
     }
-}
-
-fn deliver(engine: &mut dyn StateMachine, message: &Json, now: Time) {
-    let mut line = format!("{message}\n").into_bytes();
-    let length = line.len();
-    line.resize(length + PADDING, 0);
-    engine.on_lines(&mut line, length, now);
 }
 
 /// A broadcast node that stores each value with [`PREFIX`] before its digits, which its clients do not see.

@@ -27,6 +27,14 @@ pub(super) fn engine(program: Program, incarnation: u64, seed: u64, stored: Opti
     program.engine(&[], config, stored, &SharedInvariants::default()).expect("an empty argument list is valid")
 }
 
+/// Passes a message to a node as a line of its input.
+pub(super) fn deliver(engine: &mut dyn StateMachine, message: &Json, now: Time) {
+    let mut line = format!("{message}\n").into_bytes();
+    let length = line.len();
+    line.resize(length + PADDING, 0);
+    engine.on_lines(&mut line, length, now);
+}
+
 fn broadcast(incarnation: u64, seed: u64) -> Box<dyn StateMachine> {
     engine(program::BROADCAST, incarnation, seed, None)
 }
@@ -60,7 +68,7 @@ pub(super) fn assert_found(workload: WorkloadKind, mutant: NodeSource, seeds: u6
 /// first value is lost.
 struct AcknowledgesFirst {
     engine: Box<dyn StateMachine>,
-    unmerged: Option<(Time, Vec<u8>)>,
+    unmerged: Option<(Time, Json)>,
 }
 
 /// The delay between acknowledging a value and merging it.
@@ -76,14 +84,12 @@ impl StateMachine for AcknowledgesFirst {
         let reply = json!({"src": message["dest"], "dest": message["src"], "body": body});
         self.engine.output().extend_from_slice(format!("{reply}\n").as_bytes());
         message["body"].as_object_mut().expect("a body").remove("msg_id");
-        self.unmerged = Some((now + MERGE_DELAY, format!("{message}\n").into_bytes()));
+        self.unmerged = Some((now + MERGE_DELAY, message));
     }
 
     fn on_deadline(&mut self, now: Time) {
-        if let Some((_, mut line)) = self.unmerged.take_if(|(due, _)| *due <= now) {
-            let length = line.len();
-            line.resize(length + PADDING, 0);
-            self.engine.on_lines(&mut line, length, now);
+        if let Some((_, message)) = self.unmerged.take_if(|(due, _)| *due <= now) {
+            deliver(&mut *self.engine, &message, now);
         }
         self.engine.on_deadline(now);
     }
