@@ -59,11 +59,15 @@ pub(super) fn run_on_store(
     run(config, &mut Scripted { clock, ..cluster }, &mut Unwatched).expect("the test runs")
 }
 
+fn refusal() -> Json {
+    json!({"type": "error", "code": 11})
+}
+
 /// Runs a test in which a node refuses a request unless `serves` is true for that node and the current second.
 fn run_with(config: &TestConfig, serves: impl Fn(usize, usize) -> bool + Copy + 'static) -> Outcome {
     run_on_store(config, move |node, now, data, body| {
         let second = now.as_secs().try_into().expect("a short test");
-        Some(if serves(node, second) { execute_on(data, body) } else { json!({"type": "error", "code": 11}) })
+        Some(if serves(node, second) { execute_on(data, body) } else { refusal() })
     })
 }
 
@@ -97,8 +101,13 @@ fn the_next_attempt_does_not_hide_a_refused_write_that_took_effect() {
     for workload in [WorkloadKind::LinKv, WorkloadKind::TxnListAppend] {
         let config = TestConfig { workload, finds_leader: true, reads_back: true, ..registers() };
         let outcome = run_on_store(&config, |node, _, data, body| {
-            let reply = (node == 1 || body["type"] != "cas").then(|| execute_on(data, body));
-            reply.filter(|_| node == 1).or_else(|| Some(json!({"type": "error", "code": 11})))
+            if node == 1 {
+                return Some(execute_on(data, body));
+            }
+            if body["type"] != "cas" {
+                execute_on(data, body);
+            }
+            Some(refusal())
         });
         assert_eq!(assess(&outcome, &config, SearchBudget::default()).results.workload.verdict(), Verdict::False);
     }
