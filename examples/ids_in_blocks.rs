@@ -36,7 +36,8 @@ impl AsyncNode for Ids {
     type Request = Request;
 
     async fn init(node: &Context<Self>) -> Result {
-        while reserve_block(node).await.is_err() {}
+        // Retries could make `init_ok` late. After a failure, the first request reserves the block.
+        reserve_block(node).await.ok();
         Ok(())
     }
 

@@ -38,6 +38,14 @@ fn an_example_with_a_lock_of_tokio_is_deterministic() {
 
 #[test]
 #[ignore = "run by .ci/repetitions"]
+fn an_example_that_calls_a_service_in_init_starts_even_if_every_call_is_lost() {
+    let Some(program) = example("ids_in_blocks").filter(|_| can_trace()) else { return };
+    let run = run_without_search(&program, 1, "-w unique-ids --node-count 1 --time-limit 2 --loss 1", &[]);
+    assert!(run.history.contains(":generate"), "{}", run.stdout);
+}
+
+#[test]
+#[ignore = "run by .ci/repetitions"]
 fn the_option_of_an_async_node_is_in_its_help_and_is_checked() {
     let Some(program) = example("batched_gossip") else { return };
     let run = |arguments: &[&str]| Command::new(&program).args(arguments).output().expect("run the example");
