@@ -60,7 +60,7 @@ pub trait AsyncNode<O = ()>: Default + 'static {
     /// each other. Their handlers must then expect an incomplete state.
     ///
     /// # Errors
-    /// An error makes the node panic, as in `start`. Retry the calls that can fail.
+    /// An error makes the node panic, as in `start`. Handle failed calls, but retry them only within the 10 s.
     #[must_use]
     fn init(node: &Context<Self>) -> impl Future<Output = Result> {
         node.node.has_default_init.set(true);
