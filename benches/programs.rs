@@ -42,5 +42,5 @@ pub(crate) fn node(name: &str) -> PathBuf {
     }
     let (kind, target) = name.strip_prefix("examples/").map_or(("--bin", name), |example| ("--example", example));
     let arguments = ["--package", "gossip-gloomers", "--no-default-features", "--features", "nodes", kind, target];
-    build("../Cargo.toml", "nodes", "dist", &arguments).join(name)
+    build("../Cargo.toml", ".", "dist", &arguments).join(name)
 }

@@ -12,7 +12,7 @@
 //! workload checks that no token is issued twice:
 //!
 //! ```console
-//! $ cargo build --release --example lock_service
+//! $ cargo build --release --no-default-features --example lock_service
 //! $ go build -o target/lock_client examples/workloads/client.go examples/workloads/lock_service.go
 //! $ cargo run --release -- test --config examples/workloads/lock_service.test.toml
 //! $ cargo run --release -- test -w unique-ids --bin target/release/examples/lock_service --nemesis partition

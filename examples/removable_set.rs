@@ -6,7 +6,7 @@
 //! [`Replicated`] delivers every operation to every node. This file only defines what the operations do.
 //!
 //! ```console
-//! $ cargo build --release --example removable_set
+//! $ cargo build --release --no-default-features --example removable_set
 //! $ cargo run --release -- test -w g-set --bin target/release/examples/removable_set --nemesis partition
 //! ```
 

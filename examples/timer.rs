@@ -1,7 +1,7 @@
 //! A node that uses a timer to reply to each `echo` request after 50 ms.
 //!
 //! ```console
-//! $ cargo build --release --example timer
+//! $ cargo build --release --no-default-features --example timer
 //! $ cargo run --release -- test -w echo --bin target/release/examples/timer --node-count 1 --time-limit 5
 //! ```
 

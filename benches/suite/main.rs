@@ -1,4 +1,4 @@
-//! All criterion benchmarks in one binary. For example, `cargo bench --bench suite -- codec` runs one subject.
+//! The criterion benchmarks, which a plain `cargo bench` runs. `cargo bench -- codec` runs one subject.
 //!
 //! Benchmark IDs have the form `subject/case/contender`. Each case compares our code with a naive baseline. Both
 //! versions do the complete job, and their results are checked against each other before they are timed.
@@ -18,14 +18,29 @@ mod pipe;
 mod programs;
 mod wheel;
 
+use std::time::Duration;
+
 use criterion::Criterion;
 
+// With criterion's defaults, each case would take about ten seconds. Its options, such as `--measurement-time`,
+// override these values.
+const WARM_UP_TIME: Duration = Duration::from_millis(300);
+const MEASUREMENT_TIME: Duration = Duration::from_secs(1);
+const SAMPLES: usize = 20;
+const BOOTSTRAP_RESAMPLES: usize = 10_000;
+
 fn main() {
-    let mut criterion = Criterion::default().configure_from_args();
+    let mut criterion = Criterion::default()
+        .warm_up_time(WARM_UP_TIME)
+        .measurement_time(MEASUREMENT_TIME)
+        .sample_size(SAMPLES)
+        .nresamples(BOOTSTRAP_RESAMPLES)
+        .configure_from_args();
     codec::bench(&mut criterion);
     engine::bench(&mut criterion);
     gossip::bench(&mut criterion);
-    pipe::bench(&mut criterion);
     wheel::bench(&mut criterion);
+    // This subject comes last, because it has to build its programs first.
+    pipe::bench(&mut criterion);
     criterion.final_summary();
 }

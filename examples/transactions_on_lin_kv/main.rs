@@ -12,7 +12,7 @@
 //! For fairness, the winner backs off for one round trip.
 //!
 //! ```console
-//! $ cargo build --release --example transactions_on_lin_kv
+//! $ cargo build --release --no-default-features --example transactions_on_lin_kv
 //! $ cargo run --release -- test -w txn-list-append --bin target/release/examples/transactions_on_lin_kv
 //! ```
 

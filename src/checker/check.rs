@@ -51,7 +51,6 @@ pub mod net;
 pub mod queue;
 pub mod set_full;
 pub mod stats;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod txn;
 pub mod unique_ids;

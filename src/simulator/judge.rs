@@ -31,7 +31,6 @@ mod progress;
 mod results;
 mod stored;
 mod sums;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
 use std::borrow::Cow;

@@ -2,8 +2,8 @@
 //! expected errors.
 //!
 //! The wording differs between compiler versions, so the test is skipped unless the compiler is [`COMPILER`]. The
-//! programs are built against a separate copy of the library, so a plain `cargo test` leaves this package out. Run
-//! `cargo test --package mistakes`, with `TRYBUILD=overwrite` to update the expected errors.
+//! programs are built against a separate copy of the library, so even `cargo test --workspace` leaves them out. Run
+//! `cargo test --package mistakes --features trybuild`, with `TRYBUILD=overwrite` to update the expected errors.
 
 use std::process::Command;
 

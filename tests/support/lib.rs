@@ -1,8 +1,7 @@
 //! Helpers that several test programs share.
 //!
-//! The helpers that start programs are modules in `tests`, because Cargo gives the paths of the binaries and of its
-//! temporary folder only to integration tests. The benchmarks include two of these files by their paths, because Cargo
-//! would build this crate's dependencies with fat LTO for them.
+//! The benchmarks include two of these files by their paths, because Cargo would build this crate's dependencies with
+//! fat LTO for them.
 
 #![allow(
     missing_docs,
@@ -19,8 +18,11 @@ extern crate gossip_gloomers_runtime as gossip_gloomers;
 
 pub mod allocations;
 pub mod bare_node;
+pub mod binary;
+pub mod built;
 pub mod corpus;
 pub mod earlier;
+pub mod executables;
 pub mod golden;
 pub mod gossip_meta;
 pub mod host;
@@ -29,4 +31,6 @@ pub mod patience;
 pub mod prose;
 pub mod protocol;
 pub mod recordings;
+pub mod rng;
 pub mod skip;
+pub mod tools;

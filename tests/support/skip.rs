@@ -1,4 +1,4 @@
-//! The only allowed way to skip a test, as enforced by `tests/tidy.rs`.
+//! The only allowed way to skip a test, as enforced by `tests/repository/tidy.rs`.
 //!
 //! A doctest cannot be skipped this way, because rustdoc hides the output of passing tests. Mark it `no_run`, and test
 //! the behavior elsewhere.

@@ -7,7 +7,6 @@
 #[cfg(feature = "command")]
 pub(super) mod files;
 mod line;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
 use std::collections::BTreeMap;

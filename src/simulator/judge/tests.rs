@@ -100,7 +100,6 @@ fn failed(assessment: &Assessment) -> Vec<Check> {
 }
 
 #[test]
-#[ignore = "run by .ci/repetitions"]
 fn a_cluster_that_stops_working_fails_the_swarm_rules_in_every_workload() {
     for workload in WorkloadKind::MAELSTROM {
         let healthy = assessed(&config(workload, SWARM));
@@ -261,7 +260,6 @@ fn planned(workload: WorkloadKind, steps: &[(u32, &str)]) -> TestConfig {
 }
 
 #[test]
-#[ignore = "run by .ci/repetitions"]
 fn nodes_that_serve_nothing_pass_no_plan() {
     for (workload, request) in [
         (WorkloadKind::UniqueIds, r#"invoke n0 {"type": "generate"}"#),

@@ -317,7 +317,6 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "run by .ci/repetitions"]
     fn quiet_jitter_matches_the_journals_of_real_runs() {
         let (mut delivered, mut replied) = (Vec::new(), Vec::new());
         for seed in 1..=10 {

@@ -69,7 +69,6 @@ fn random_test(seed: u64) -> TestConfig {
 }
 
 #[test]
-#[ignore = "run by .ci/repetitions"]
 fn the_plan_of_any_run_replays_to_the_same_history() {
     let seeds = std::env::var("SEEDS").map_or(200, |seeds| seeds.parse().expect("SEEDS is a number"));
     for config in (0..seeds).map(random_test) {

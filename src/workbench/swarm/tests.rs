@@ -62,7 +62,6 @@ fn the_nodes_of_every_workload_pass_a_few_seeds() {
 }
 
 #[test]
-#[ignore = "run by .ci/repetitions"]
 fn with_disks_nothing_acknowledged_is_lost_when_nodes_are_killed() {
     for workload in WorkloadKind::MAELSTROM.into_iter().filter(|workload| workload.has_durable_node()) {
         let faults = Some(vec![Fault::Partition, Fault::Kill]);

@@ -66,7 +66,6 @@ fn judge(history: &History, is_list: bool, model: &Model) -> Result<Option<Verdi
 }
 
 #[test]
-#[ignore = "run by .ci/repetitions"]
 fn the_transaction_checkers_agree_with_the_oracle() {
     for is_list in [true, false] {
         let of_models = |history: &History| {

@@ -143,7 +143,6 @@ fn a_node_that_skips_recovery_is_found() {
 }
 
 #[test]
-#[ignore = "run by .ci/repetitions"]
 fn bootstrapping_without_all_votes_is_found() {
     assert_found(after_step(|raft| {
         if let Role::Recovering(recovery) = &mut raft.role {

@@ -34,7 +34,6 @@ fn ledger(config: &TestConfig) -> (Vec<&'static str>, Vec<String>) {
 }
 
 #[test]
-#[ignore = "run by .ci/repetitions"]
 fn every_kind_of_fault_is_listed_if_it_takes_effect() {
     for fault in Fault::ALL.into_iter().filter(|fault| !fault.needs_programs()) {
         let config = TestConfig { nemesis: vec![fault], durable: true, ..config(WorkloadKind::GSet, 3, &[]) };

@@ -175,7 +175,6 @@ fn finding_the_leader_changes_nothing_if_no_node_refuses() {
 }
 
 #[test]
-#[ignore = "run by .ci/repetitions"]
 fn a_run_with_redirects_is_valid_and_its_plan_replays_it() {
     let serves = |node, second| node == second % (NODES + 1);
     for seed in 0..16 {

@@ -1,5 +1,5 @@
 //! The table of system calls. Each row gives a call's name, its numbers on x86-64 and ARM64, its arguments, and how the
-//! tracer treats it. `GOLDEN=write cargo test` updates `docs/system-calls.md` after a change.
+//! tracer treats it. `GOLDEN=write cargo test --workspace` updates `docs/system-calls.md` after a change.
 
 use super::row::Argument::{
     Address, Clock, Domain, FcntlOp, Fd, Folder, FutexOp, Hex, Int, Long, MapFlags, Mode, NewFds, OpenFlags, Path,

@@ -307,7 +307,6 @@ fn commands(words: &[String], command: &clap::Command) -> Vec<(Vec<String>, clap
 }
 
 #[test]
-#[ignore = "run by .ci/repetitions"]
 fn every_option_of_every_command_takes_a_negative_value_but_not_the_next_option() {
     let mut count = 0;
     for (words, definition) in commands(&[], &Gloomers::command()) {

@@ -187,7 +187,6 @@ fn counting_a_retransmitted_addition_twice_is_found() {
 const TIMESTAMP_STEP: u64 = 1 << 20;
 
 #[test]
-#[ignore = "run by .ci/repetitions"]
 fn registers_that_keep_the_value_received_last_are_found() {
     // Each received transaction gets a timestamp later than all earlier ones, instead of its execution time.
     let last = || -> Misread {
@@ -206,7 +205,6 @@ fn registers_that_keep_the_value_received_last_are_found() {
 }
 
 #[test]
-#[ignore = "run by .ci/repetitions"]
 fn a_poll_that_returns_messages_before_they_are_stable_is_found() {
     // The end of the sender's log is mistaken for the position that all nodes have replicated.
     let early = || -> Misread {

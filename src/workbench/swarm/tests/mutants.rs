@@ -105,7 +105,6 @@ impl StateMachine for AcknowledgesFirst {
 }
 
 #[test]
-#[ignore = "run by .ci/repetitions"]
 fn an_acknowledgment_before_the_merge_is_found() {
     let mutant = |count: usize, seed: u64, _: &[String]| {
         Ok(cluster_with_factory(count, seed, |_, incarnation, seed| {
@@ -122,7 +121,6 @@ fn reusing_incarnations(count: usize, seed: u64, _: &[String]) -> Result<Simulat
 }
 
 #[test]
-#[ignore = "run by .ci/repetitions"]
 fn reusing_an_incarnation_number_after_a_restart_is_found() {
     assert_found(WorkloadKind::Broadcast, NodeSource::engines(reusing_incarnations), 10);
 }

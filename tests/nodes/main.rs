@@ -1,0 +1,8 @@
+//! Integration tests of nodes as programs: their storage, their command lines, and how they handle invalid input.
+
+mod handler_allocations;
+mod hostile_input;
+mod node_help;
+mod storage;
+#[cfg(feature = "simulation")]
+mod transcripts;

@@ -1,0 +1,211 @@
+//! A cluster of built-in nodes with a client, on a network that delays and drops messages.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use gossip_gloomers::engine::StateMachine as _;
+use gossip_gloomers::node::Node;
+use gossip_gloomers::time::Time;
+use serde_json::{Value, json};
+use test_support::bare_node::{BareNode, EPOCH, init};
+use test_support::rng::Rng;
+
+/// Selects a message by its body.
+pub(crate) type Predicate = Box<dyn FnMut(&Value) -> bool>;
+
+/// A node and its start time.
+struct Process<N: Node> {
+    node: BareNode<N>,
+    started: Time,
+}
+
+impl<N: Node> Process<N> {
+    fn due(&self) -> Option<Time> {
+        self.node.engine.next_deadline().map(|due| self.started + due.since(Time::ZERO))
+    }
+}
+
+/// A cluster of nodes of the same type, with a client and a mock lin-kv.
+pub(crate) struct NodeCluster<N: Node> {
+    processes: Vec<Process<N>>,
+    now: Time,
+    settings: N::Options,
+    latency: Duration,
+    rng: Rng,
+    network: BTreeMap<(Time, u64), (usize, Vec<u8>)>,
+    sequence: u64,
+    /// Directed links, as (from, to), that drop every message.
+    pub(crate) blocked: BTreeSet<(usize, usize)>,
+    /// The next message that matches this predicate is dropped.
+    drop_next: Option<Predicate>,
+    /// The messages that were dropped because they matched `drop_next`.
+    pub(crate) dropped: Vec<Value>,
+    replies: Vec<Value>,
+    /// Extra latency for responses from lin-kv.
+    pub(crate) lin_kv_delay: Duration,
+    /// The contents of lin-kv.
+    lin_kv: BTreeMap<String, Value>,
+    /// The number of messages sent between nodes.
+    pub(crate) messages: usize,
+}
+
+impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
+    /// Creates a cluster with default options and runs it for two seconds.
+    pub(crate) fn of(nodes: usize, latency: Duration, rng: Rng) -> Self {
+        let mut cluster = Self::starting(nodes, latency, N::Options::default(), rng);
+        cluster.advance(Duration::from_secs(2));
+        cluster
+    }
+
+    /// Creates a cluster whose nodes have just received `init`.
+    pub(crate) fn starting(nodes: usize, latency: Duration, settings: N::Options, rng: Rng) -> Self {
+        let now = Time::from_millis(1);
+        let process = |_| Process { node: BareNode::with_options(settings), started: now };
+        let mut cluster = Self {
+            processes: (0..nodes).map(process).collect(),
+            now,
+            settings,
+            latency,
+            rng,
+            network: BTreeMap::new(),
+            sequence: 0,
+            blocked: BTreeSet::new(),
+            drop_next: None,
+            dropped: Vec::new(),
+            replies: Vec::new(),
+            lin_kv_delay: Duration::ZERO,
+            lin_kv: BTreeMap::new(),
+            messages: 0,
+        };
+        for node in 0..nodes {
+            cluster.start(node);
+        }
+        cluster
+    }
+
+    /// Partitions the nodes into two random groups.
+    pub(crate) fn partition(&mut self, rng: &mut Rng) {
+        let nodes = self.processes.len();
+        let side: Vec<bool> = (0..nodes).map(|_| rng.percent(50)).collect();
+        let links = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
+        self.blocked = links.filter(|(from, to)| side[*from] != side[*to]).collect();
+    }
+
+    /// Drops the next message between nodes that matches the predicate.
+    pub(crate) fn drop_next(&mut self, drop_next: impl FnMut(&Value) -> bool + 'static) {
+        self.drop_next = Some(Box::new(drop_next));
+    }
+
+    /// Starts a new incarnation of a node.
+    fn start(&mut self, node: usize) {
+        let incarnation = EPOCH + self.now.as_nanos() / 1000;
+        let fresh = BareNode::incarnation(incarnation, self.rng.below(u64::MAX), self.settings);
+        self.processes[node] = Process { node: fresh, started: self.now };
+        self.deliver(node, init(node, self.processes.len()).as_bytes());
+    }
+
+    /// Kills a node and starts its next incarnation.
+    pub(crate) fn restart(&mut self, node: usize) {
+        self.start(node);
+    }
+
+    /// Advances the clock, firing timers and delivering messages.
+    pub(crate) fn advance(&mut self, duration: Duration) {
+        let end = self.now + duration;
+        loop {
+            let due =
+                self.processes.iter().enumerate().filter_map(|(node, process)| Some((process.due()?, node))).min();
+            let arrival = self.network.first_key_value().map(|((at, _), _)| *at);
+            let next = due.map(|(at, _)| at).into_iter().chain(arrival).min().filter(|next| *next <= end);
+            let Some(next) = next else { break };
+            self.now = self.now.max(next);
+            if arrival == Some(next) {
+                let (_, (node, line)) = self.network.pop_first().expect("a message is in transit");
+                self.deliver(node, &line);
+            } else if let Some((_, node)) = due {
+                let process = &mut self.processes[node];
+                process.node.now = Time::ZERO + self.now.since(process.started);
+                process.node.engine.on_deadline(process.node.now);
+                self.collect(node);
+            }
+        }
+        self.now = end;
+    }
+
+    /// Passes lines to a node.
+    fn deliver(&mut self, node: usize, lines: &[u8]) {
+        let process = &mut self.processes[node];
+        process.node.now = Time::ZERO + self.now.since(process.started);
+        process.node.feed(lines);
+        self.collect(node);
+    }
+
+    /// Routes each line of a node's output to its destination.
+    fn collect(&mut self, node: usize) {
+        let output = std::mem::take(self.processes[node].node.output());
+        for line in output.split_inclusive(|byte| *byte == b'\n') {
+            let message: Value = serde_json::from_slice(line).expect("nodes print JSON");
+            let dest = message["dest"].as_str().expect("a message has a dest");
+            self.sequence += 1;
+            let arrival = (self.now + self.rng.up_to(self.latency), self.sequence);
+            if dest == "lin-kv" {
+                let response = swap(&mut self.lin_kv, node, &message["body"]);
+                self.network.insert((arrival.0 + self.lin_kv_delay, arrival.1), (node, response.into_bytes()));
+                continue;
+            }
+            let Some(to) = dest.strip_prefix('n').and_then(|index| index.parse().ok()) else {
+                self.replies.push(message["body"].clone());
+                continue;
+            };
+            self.messages += 1;
+            if self.drop_next.as_mut().is_some_and(|drop_next| drop_next(&message["body"])) {
+                self.drop_next = None;
+                self.dropped.push(message);
+            } else if !self.blocked.contains(&(node, to)) {
+                self.network.insert(arrival, (to, line.to_vec()));
+            }
+        }
+    }
+
+    /// Sends a request and waits for the reply.
+    pub(crate) fn request(&mut self, node: usize, body: Value) -> Value {
+        let request = body.to_string();
+        self.send(node, body);
+        self.reply_within(Duration::from_secs(5)).unwrap_or_else(|| panic!("no reply to {request}"))
+    }
+
+    /// Sends a request without waiting for the reply.
+    pub(crate) fn send(&mut self, node: usize, mut body: Value) {
+        self.replies.clear();
+        body["msg_id"] = json!(1);
+        let line = format!("{}\n", json!({"src": "c1", "dest": format!("n{node}"), "body": body}));
+        self.deliver(node, line.as_bytes());
+    }
+
+    /// Waits for the reply to the last request.
+    pub(crate) fn reply_within(&mut self, timeout: Duration) -> Option<Value> {
+        let end = self.now + timeout;
+        loop {
+            let reply = self.replies.pop();
+            if reply.is_some() || self.now >= end {
+                return reply;
+            }
+            self.advance(Duration::from_millis(1));
+        }
+    }
+}
+
+/// Executes a compare-and-set with `create_if_not_exists`, and returns the response line.
+fn swap(lin_kv: &mut BTreeMap<String, Value>, node: usize, body: &Value) -> String {
+    let key = body["key"].as_str().expect("the request has a key").to_owned();
+    let value = lin_kv.entry(key).or_insert_with(|| body["from"].clone());
+    let done = *value == body["from"];
+    if done {
+        *value = body["to"].clone();
+    }
+    let response =
+        if done { json!({"type": "cas_ok"}) } else { json!({"type": "error", "code": 22, "text": "differs"}) };
+    let mut line = json!({"src": "lin-kv", "dest": format!("n{node}"), "body": response});
+    line["body"]["in_reply_to"] = body["msg_id"].clone();
+    format!("{line}\n")
+}

@@ -1,0 +1,39 @@
+//! Tests the replicated logs on in-process nodes, using a faulty network and an oracle that inspects every message.
+//!
+//! `SEEDS=10000 cargo test --test replicas` runs each test with that many seeds instead of its default.
+//! `SEED=17 cargo test --test replicas TEST_NAME` replays a single seed.
+
+// The tests use the name that users see.
+extern crate gossip_gloomers_runtime as gossip_gloomers;
+
+mod any_text;
+mod backlog;
+mod cluster;
+mod convergence;
+mod decode;
+mod direct;
+mod exhaustive;
+mod fault_plan;
+mod forgetful;
+mod hubs;
+mod incarnations;
+mod late;
+mod logs;
+mod losses;
+mod memory;
+mod merging;
+mod network;
+mod oracle;
+mod recording_node;
+mod redundancy;
+mod routes;
+mod seeds;
+mod slow_reader;
+mod snapshots;
+mod staleness;
+mod transactions;
+
+use std::time::Duration;
+
+/// The longest time that an operation waits at a node for the next gossip round.
+const MAX_ROUND_WAIT: Duration = Duration::from_millis(380);

@@ -1,0 +1,277 @@
+//! Checks that command lines and stored files from earlier releases still work.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::Value;
+use test_support::binary::{can_trace, can_trace_python};
+use test_support::earlier::stored_files;
+use test_support::{binary, built, tools};
+
+use super::{gloomers, mentions};
+
+const EARLIER: &str = concat!(env!("REPOSITORY"), "/tests/earlier");
+
+/// The releases that have client programs, and whose run folders can be replayed.
+const WITH_CLIENTS: [&str; 3] = ["26c0c50", "21ca1152", "e22a2617"];
+
+/// Runs each command line in a shell, all in one folder, and checks the exit status in front of it.
+fn assert_exit_codes(lines: &str) {
+    let folder = stored_files();
+    for (name, text) in [("nodes.txt", "a\nb\n"), ("kill.toml", "[[step]]\nat = '1s'\ndo = 'kill n1'\n")] {
+        fs::write(folder.path().join(name), text).expect("the folder is writable");
+    }
+    super::script(&folder.path().join("false"), "exit 1");
+    for line in lines.lines().filter(|line| !line.starts_with('#')) {
+        let (status, words) = line.split_once(' ').expect("a status and a command");
+        let output = tools::command("/bin/sh")
+            .args(["-c", &format!("exec \"$BINS\"/gloomers {words}")])
+            .env("BINS", built::folder())
+            .env("EARLIER", folder.path())
+            .env("EXAMPLES", concat!(env!("REPOSITORY"), "/examples"))
+            .env("PROGRAMS", format!("{EARLIER}/26c0c50/programs"))
+            .env("SWARM", "swarm --seeds 1 --time-limit 2 --node-count 2 --quiet")
+            .env("REAL", "test --seed 5 --init-timeout 120 --client-timeout 120")
+            .env("SHORT", "test --virtual-time --time-limit 5 --seed 5")
+            .current_dir(folder.path())
+            .output()
+            .expect("the shell starts");
+        assert_eq!(output.status.code(), status.parse().ok(), "gloomers {words}: {output:?}");
+    }
+}
+
+#[test]
+fn command_lines_from_earlier_releases_keep_their_exit_codes() {
+    assert_exit_codes(include_str!("../../earlier/command_lines.txt"));
+}
+
+#[test]
+fn command_lines_that_trace_programs_keep_their_exit_codes() {
+    if can_trace_python("earlier command lines with programs") {
+        assert_exit_codes(include_str!("../../earlier/traced_command_lines.txt"));
+    }
+}
+
+#[test]
+fn run_folders_from_earlier_releases_can_be_checked_and_explained() {
+    let folder = stored_files();
+    // These details can only come from the stored message journal, cause, minimal test and source lines.
+    for (path, lost, details) in [
+        ("37cb4ea/run", 4, &["message 43", "[n0 n1 | n2]"][..]),
+        ("dc6be48/run", 3, &["message 25", "the 2nd message from n2 to n0 (gossip) is lost", "/cause.toml"]),
+        ("26c0c50/run", 0, &["[n0 | n1]", "the 1st message from n1 to n0 (news) is dropped", "in the minimal test"]),
+        ("26c0c50/python", 0, &["`news` (message 11) was sent at broadcast_once.py:12 in broadcast"]),
+        ("21ca1152/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
+        ("e22a2617/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
+    ] {
+        let (status, results) = gloomers(folder.path(), &["check", path, "-w", "broadcast", "--json"]);
+        let results: Value = serde_json::from_str(&results).unwrap_or_else(|error| panic!("{error}: {results}"));
+        assert_eq!((status, &results["workload"]["lost"][0]), (Some(1), &Value::from(lost)), "{path}");
+
+        let (status, text) = gloomers(folder.path(), &["explain", path]);
+        assert!(status == Some(0) && details.iter().all(|detail| mentions(&text, detail)), "{path}: {text}");
+    }
+}
+
+#[test]
+fn run_folders_from_earlier_releases_can_be_traced() {
+    let folder = stored_files();
+    for (path, row) in [
+        ("37cb4ea/run", "(DROPPED by the partition)"),
+        ("dc6be48/run", "1.5000 s  fault: n2 is killed"),
+        ("26c0c50/run", "0.3000 s  fault: the partition [n0 | n1] starts"),
+        ("26c0c50/run", "n1 stderr: started"),
+        ("26c0c50/python", "broadcast_once.py:12"),
+        ("26c0c50/clients", "c1 invoke: knock 1"),
+        ("21ca1152/run", "0.3000 s  fault: the partition [n0 | n1] starts"),
+        ("21ca1152/run/minimal", "n1 stderr: started"),
+        ("21ca1152/clients", "c1 invoke: knock 1"),
+        ("e22a2617/run", "0.3000 s  fault: the partition [n0 | n1] starts"),
+        ("e22a2617/run/minimal", "n1 stderr: started"),
+        ("e22a2617/clients", "c1 invoke: knock 1"),
+    ] {
+        let (status, text) = gloomers(folder.path(), &["trace", path]);
+        assert!(status == Some(0) && text.contains(row), "{path}: {text}");
+    }
+}
+
+#[test]
+fn an_earlier_run_with_client_programs_keeps_its_assertions_and_its_checkers_findings() {
+    for release in WITH_CLIENTS {
+        let folder = stored_files();
+        let (status, text) = gloomers(folder.path(), &["explain", &format!("{release}/clients")]);
+        let details =
+            ["c1 violated always \"the door is shut\"", "client.sh:1", "a client knocked", "c1 invoked knock 1"];
+        assert!(status == Some(0) && details.iter().all(|detail| mentions(&text, detail)), "{release}: {text}");
+    }
+}
+
+#[test]
+fn earlier_runs_can_be_replayed() {
+    if !can_trace("replays of earlier runs") {
+        return;
+    }
+    for release in WITH_CLIENTS {
+        let folder = stored_files();
+        for (run, operation) in [("run", "5"), ("clients", "1")] {
+            let run = &format!("{release}/{run}");
+            let options = folder.path().join(run).join("test.json");
+            let programs = Value::from(format!("{EARLIER}/26c0c50/programs")).to_string();
+            let moved =
+                fs::read_to_string(&options).expect("a test").replace("/tmp/example", programs.trim_matches('"'));
+            fs::write(options, moved).expect("the folder is writable");
+            let (status, text) = gloomers(folder.path(), &["debug", run, "--op", operation]);
+            assert!(status == Some(0) && mentions(&text, "The replay stopped at"), "{run}: {text}");
+        }
+    }
+}
+
+#[test]
+fn the_index_of_a_store_shows_the_figures_of_an_earlier_run() {
+    for release in WITH_CLIENTS {
+        let folder = stored_files();
+        let runs = folder.path().join("store/broadcast");
+        fs::create_dir_all(&runs).expect("the folder is writable");
+        let run = folder.path().join(release).join("run");
+        fs::rename(run, runs.join("20260101T000000.000+0000")).expect("the folder is writable");
+        let (status, text) = gloomers(folder.path(), &["test", "-w", "echo", "--virtual-time", "--time-limit", "1"]);
+        assert_eq!(status, Some(0), "{release}: {text}");
+        let index = fs::read_to_string(folder.path().join("store/index.html")).expect("an index");
+        assert!(index.contains(">10227<"), "the stable latency is missing: {index}");
+    }
+}
+
+#[test]
+fn a_scenario_of_26c0c50_injects_every_kind_of_fault() {
+    let folder = stored_files();
+    let line = "test -w broadcast --virtual-time --seed 3 --node-count 3 --time-limit 4 --durable --scenario";
+    let words: Vec<_> = line.split_whitespace().chain(["26c0c50/every_action.toml"]).collect();
+    let (status, text) = gloomers(folder.path(), &words);
+    assert!(status == Some(0) && mentions(&text, "extra request to n1"), "{text}");
+    let history = fs::read_to_string(folder.path().join("store/latest/history.txt")).expect("a history");
+    let faults = ":start-partition :start-one-way :kill :pause :start-slow :start-skew :start-clock-back \
+                  :start-disk-error :start-disk-full :start-fsync-error :start-disk-stall";
+    assert!(faults.split(' ').all(|fault| history.contains(fault)), "{history}");
+}
+
+#[test]
+fn the_scenarios_of_dc6be48_inject_their_faults() {
+    let folder = stored_files();
+    for (file, faults) in [("split.toml", &[":start-partition", ":kill"][..]), ("run/cause.toml", &[":kill"])] {
+        let scenario = format!("dc6be48/{file}");
+        let line = "test -w broadcast --virtual-time --seed 3 --node-count 3 --rate 10 --time-limit 2 --latency 50 \
+                    --durable=false --experiments 0 --scenario";
+        let words: Vec<_> = line.split_whitespace().chain([scenario.as_str()]).collect();
+        let (status, text) = gloomers(folder.path(), &words);
+        assert_eq!(status, Some(1), "{file}: {text}");
+        let history = fs::read_to_string(folder.path().join("store/latest/history.txt")).expect("a history");
+        assert!(faults.iter().all(|fault| history.contains(fault)), "{file}: {history}");
+    }
+}
+
+#[test]
+fn shard_reports_from_earlier_releases_are_merged_with_all_their_failures() {
+    let folder = stored_files();
+    for (release, seeds) in [
+        ("dc6be48", &[1, 3, 6][..]),
+        ("26c0c50", &[1, 3, 6]),
+        ("21ca1152", &[1, 2, 3, 4, 5, 6]),
+        ("e22a2617", &[1, 3, 5, 6]),
+    ] {
+        let [first, second] = [1, 2].map(|shard| format!("{release}/shard-{shard}.json"));
+        let (status, text) = gloomers(folder.path(), &["swarm", "merge", &first, &second, "--json", "all.json"]);
+        assert_eq!(status, Some(1), "{release}: {text}");
+        assert_eq!(failed_seeds(&folder.path().join("all.json")), seeds, "{release}");
+    }
+}
+
+#[test]
+fn earlier_shard_reports_keep_their_assertions_and_undecided_tests() {
+    for release in WITH_CLIENTS {
+        let folder = stored_files();
+        let [first, second] = [1, 2].map(|shard| format!("{release}/client-shard-{shard}.json"));
+        let (status, text) = gloomers(folder.path(), &["swarm", "merge", &first, &second]);
+        let details = ["1 known, 0 never reached", "the checker program failed"];
+        assert!(status == Some(2) && details.iter().all(|detail| mentions(&text, detail)), "{release}: {text}");
+    }
+}
+
+#[test]
+fn a_swarm_runs_the_seeds_in_corpora_from_earlier_releases() {
+    let folder = stored_files();
+    let line = "swarm -w broadcast --quiet --time-limit 2 --node-count 2-3 --first-seed 100 --seeds 1 --corpus corpus \
+                --json all.json -- --max-staleness 3600s";
+    for release in ["dc6be48", "26c0c50"] {
+        fs::copy(folder.path().join(release).join("corpus"), folder.path().join("corpus"))
+            .expect("the folder is writable");
+        let (status, text) = gloomers(folder.path(), &line.split_whitespace().collect::<Vec<_>>());
+        assert_eq!(status, Some(1), "{release}: {text}");
+        let seeds = failed_seeds(&folder.path().join("all.json"));
+        assert!(seeds.contains(&1) && seeds.contains(&3), "{release}: {text}");
+    }
+}
+
+/// Runs `gloomers` with `line`, a file and the broadcast node that sends each value only once. Asserts a failure.
+fn assert_fails_with(folder: &Path, line: &str, file: &str) {
+    let line = format!("{line} \"$FILE\" -w broadcast --node-count 2 --jitter none --durable --bin \"$NODE\"");
+    let mut shell = binary::shell(folder, &format!("gloomers {line}"));
+    shell.env("FILE", file).env("NODE", format!("{EARLIER}/26c0c50/programs/node.sh"));
+    let output = shell.output().expect("the shell starts");
+    assert_eq!(output.status.code(), Some(1), "{file}: {output:?}");
+}
+
+#[test]
+fn earlier_plans_scenarios_and_corpora_still_expose_their_bug() {
+    if !can_trace("earlier plans") {
+        return;
+    }
+    let folder = stored_files();
+    for (file, operations) in [
+        ("21ca1152/run/cause.toml", ":broadcast"),
+        ("21ca1152/plan.toml", ":broadcast :start-partition"),
+        ("21ca1152/new_actions.toml", ":start-hold :start-lag :bit-flip :truncate :wipe"),
+        ("e22a2617/run/cause.toml", ":broadcast"),
+    ] {
+        let line = "test --virtual-time --seed 1 --time-limit 4 --rate 20 --experiments 0 --scenario";
+        assert_fails_with(folder.path(), line, file);
+        let history = fs::read_to_string(folder.path().join("store/latest/history.txt")).expect("a history");
+        assert!(operations.split(' ').all(|operation| history.contains(operation)), "{file}: {history}");
+    }
+
+    // These options inject no fault, so only the stored plan can lose a value.
+    let line = "swarm --time-limit 1 --nemesis none --loss 0 --duplication 0 --first-seed 100 --seeds 1 --no-shrink \
+                --json all.json --corpus";
+    for (release, seed) in [("21ca1152", 1), ("e22a2617", 2)] {
+        fs::copy(folder.path().join(release).join("corpus"), folder.path().join("corpus"))
+            .expect("the folder is writable");
+        assert_fails_with(folder.path(), line, "corpus");
+        assert_eq!(failed_seeds(&folder.path().join("all.json")), [seed], "{release}");
+    }
+}
+
+#[test]
+fn the_names_of_known_failures_from_e22a2617_still_match() {
+    if !can_trace("earlier names of known failures") {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let node = format!("{EARLIER}/e22a2617/programs/crash.sh");
+    let line = "swarm -w echo --first-seed 1 --seeds 1 --time-limit 1 --node-count 1 --nemesis none --loss 0 \
+                --no-shrink --bin";
+    for entry in include_str!("../../earlier/e22a2617/known.txt").lines() {
+        let (names, stderr) = entry.split_once(' ').expect("names and a crash message");
+        // A known crash is no failure, but it leaves the only test unchecked.
+        for (names, expected) in [(names, 2), ("crashed:another-bug", 1)] {
+            let known = names.split(',').flat_map(|name| ["--known", name]);
+            let words: Vec<_> = line.split_whitespace().chain([&*node]).chain(known).chain(["--", stderr]).collect();
+            let (status, text) = gloomers(folder.path(), &words);
+            assert_eq!(status, Some(expected), "{names}: {text}");
+        }
+    }
+}
+
+/// Returns the seeds of the failures in a swarm's JSON report.
+fn failed_seeds(report: &Path) -> Vec<u64> {
+    let report: Value = serde_json::from_slice(&fs::read(report).expect("a report")).expect("JSON");
+    report["failures"].as_array().expect("a list").iter().filter_map(|failure| failure["seed"].as_u64()).collect()
+}

@@ -1,0 +1,73 @@
+//! Finds or builds the executables of the test programs.
+
+use std::path::{Path, PathBuf};
+
+use test_support::skip::skip;
+use test_support::{built, executables, tools};
+
+use super::{CD_TO_SCRIPT_FOLDER, SOURCES, can_trace};
+
+/// Returns an empty temporary folder, and the executable of the program `name` from `tests/programs`. All tests share
+/// the executable.
+///
+/// Returns `None` and prints a skip notice if the language is not installed or tracing is forbidden.
+pub(super) fn program(name: &str) -> Option<(tempfile::TempDir, PathBuf)> {
+    if !can_trace() {
+        return None;
+    }
+    let (source, subject) = (Path::new(SOURCES).join(name), format!("{name} in virtual time"));
+    let has = |tool| tools::has(&subject, tool);
+    let build = |tool, line: &str| has(tool).then(|| build(tool, line, &[name]));
+    let launcher = |command: &str| {
+        format!("cat >node <<'END'\n#!/bin/sh\n{CD_TO_SCRIPT_FOLDER} && exec {command}\nEND\nchmod +x node")
+    };
+    let executable = match name.rsplit_once('.').expect("has an extension").1 {
+        "py" => has("python3").then_some(source),
+        "rb" => has("ruby").then_some(source),
+        "js" => has("node").then_some(source),
+        "c" => compile_c(name, ""),
+        "go" => build("go", GO_BUILD),
+        "java" => {
+            let class = source.file_stem().expect("the file is named after its class").display();
+            build(
+                "javac",
+                &format!("javac -J-XX:TieredStopAtLevel=1 -d . \"$1\" && {}", launcher(&format!("java {class}"))),
+            )
+        }
+        "ts" => {
+            let compile = r#""$TOOL" --format=esm --log-level=error "$1" >node.mjs"#;
+            build(ESBUILD, &format!("{compile} && {}", launcher("node node.mjs"))).filter(|_| has("node"))
+        }
+        // The only Rust program is an example of this crate.
+        "rs" => Some(built::example("first_node")),
+        other => panic!("no language for .{other}"),
+    };
+    Some((tempfile::tempdir().expect("create a temporary folder"), executable?))
+}
+
+/// The shell command that builds a Go program, for [`build`].
+pub(super) const GO_BUILD: &str = r#"go build -o node "$@""#;
+
+/// Builds files of `tests/programs` as [`executables::build`] does. The build must succeed.
+pub(super) fn build(tool: &str, line: &str, names: &[&str]) -> PathBuf {
+    let sources: Vec<_> = names.iter().map(|name| Path::new(SOURCES).join(name)).collect();
+    executables::build(tool, line, &sources).unwrap_or_else(|error| panic!("{error}"))
+}
+
+/// The TypeScript compiler, at the path where `.ci/run` installs it.
+const ESBUILD: &str = concat!(env!("REPOSITORY"), "/target/npm/node_modules/.bin/esbuild");
+
+/// Compiles the C or C++ program `name` with further options. Returns `None` and prints a skip notice if the compiler
+/// or a library is missing.
+pub(super) fn compile_c(name: &str, options: &str) -> Option<PathBuf> {
+    let (subject, source) = (format!("{name} in virtual time"), Path::new(SOURCES).join(name));
+    let compiler = if source.extension().is_some_and(|extension| extension == "cc") { "c++" } else { "cc" };
+    if !tools::has(&subject, compiler) {
+        return None;
+    }
+    let built = executables::build(compiler, &format!(r#""$TOOL" -O1 -pthread -o node "$1" {options}"#), &[source]);
+    // Static linking and sanitizers need libraries that a compiler may lack.
+    let special = options.split(' ').find(|option| *option == "-static" || option.starts_with("-fsanitize"));
+    let fail = |error: &String| skip(&subject, &format!("{compiler}{}", special.expect(error)));
+    built.inspect_err(fail).ok()
+}

@@ -1,0 +1,120 @@
+//! Tests `gloomers challenges` with user-supplied programs.
+
+use std::path::Path;
+
+use test_support::{binary, executables};
+
+use super::{mentions, program};
+
+/// Runs `gloomers challenges` in `folder`, and returns its exit status and stdout.
+fn challenges(folder: &Path, options: &[&str]) -> (i32, String) {
+    let mut gloomers = binary::command();
+    let output = gloomers.arg("challenges").args(options).current_dir(folder).output().expect("run gloomers");
+    (
+        output.status.code().expect("gloomers is not killed by a signal"),
+        String::from_utf8_lossy(&output.stdout).into_owned(),
+    )
+}
+
+/// Returns the cells of the table row for the challenge `name`.
+fn row<'a>(table: &'a str, name: &str) -> Vec<&'a str> {
+    let row = table.lines().find(|line| line.starts_with(&format!("{name} "))).unwrap_or_else(|| panic!("{table}"));
+    row.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect()
+}
+
+#[test]
+fn programs_in_a_folder_are_matched_to_challenges_by_name() {
+    let Some((folder, source)) = program("node_asyncio.py") else { return };
+    std::fs::create_dir(folder.path().join("bin")).expect("create the folder");
+    executables::copy(&source, &folder.path().join("bin/maelstrom-echo-1.py"));
+    std::fs::write(folder.path().join("bin/broadcast-2"), "").expect("write the file");
+    let (status, table) = challenges(folder.path(), &["--bin-dir", "bin"]);
+    assert_eq!(status, 0, "{table}");
+    assert_eq!(row(&table, "1"), ["1", "met", "every request succeeds", "52 of 52 ok"]);
+    assert_eq!(row(&table, "3a")[1], "-");
+    assert!(table.contains("\n1 of 19 met, 18 without a program\n"), "{table}");
+    assert!(table.contains("\nUnused files in bin: broadcast-2 (challenge 2 is unique-ids).\n"), "{table}");
+    assert!(folder.path().join("store/echo/latest/results.edn").exists(), "the run's files were not stored");
+}
+
+#[test]
+fn a_manifest_passes_arguments_and_one_crash_does_not_stop_other_challenges() {
+    let Some((folder, source)) = program("node_asyncio.py") else { return };
+    std::fs::copy(source, folder.path().join("node.py")).expect("copy the program");
+    std::fs::write(folder.path().join("mine"), "1 = python3 node.py\nunique-ids = sh -c 'exit 3'\n")
+        .expect("write the file");
+    let (status, table) = challenges(folder.path(), &["--manifest", "mine"]);
+    assert_eq!(status, 255, "{table}");
+    assert_eq!((row(&table, "1")[1], row(&table, "2")[1]), ("met", "not run"), "{table}");
+    assert!(mentions(&table, "(exit status: 3) before replying to init"), "{table}");
+    let (status, error) = challenges(folder.path(), &["--bin-dir", "."]);
+    assert!(status == 254 && mentions(&error, "has no program for any challenge"), "{error}");
+}
+
+#[test]
+fn a_program_with_several_threads_must_also_pass_with_preemption() {
+    let Some((folder, source)) = program("node_asyncio.py") else { return };
+    // The program crashes if it sees several CPUs. With an argument, it has a second thread.
+    let start = "import os, runpy, sys, threading\n\
+                 if sys.argv[1:]: threading.Thread(target=threading.Event().wait, daemon=True).start()\n\
+                 if len(os.sched_getaffinity(0)) > 1: sys.exit(3)\n\
+                 runpy.run_path(os.path.join(os.path.dirname(__file__), 'node.py'), run_name='__main__')\n";
+    std::fs::copy(source, folder.path().join("node.py")).expect("copy the program");
+    std::fs::write(folder.path().join("start.py"), start).expect("write the file");
+    let run = |argument: &str, options: &[&str]| {
+        std::fs::write(folder.path().join("mine"), format!("1 = python3 start.py {argument}")).expect("write the file");
+        challenges(folder.path(), &[&["--manifest", "mine", "--only", "1"], options].concat())
+    };
+    for (options, shown) in [(&[][..], "--processors 2"), (&["--processors", "3"], "--processors 3")] {
+        let (status, table) = run("threads", options);
+        assert!(status == 1 && row(&table, "1")[1] == "missed" && mentions(&table, "fails when preempted"), "{table}");
+        assert!(table.lines().any(|line| line.starts_with("  gloomers test") && line.contains(shown)), "{table}");
+    }
+    assert_eq!([run("threads", &["--processors", "1"]).0, run("", &[]).0], [0, 0]);
+}
+
+#[test]
+#[ignore = "slow; run by .ci/thorough"]
+fn the_examples_meet_the_challenges_that_depend_on_timing() {
+    let Some((folder, example)) = program("../../examples/challenges/ids.py") else { return };
+    let manifest = example.with_file_name("challenges.txt");
+    let options = ["--manifest", manifest.to_str().expect("valid UTF-8"), "--only", "3d,3e,5a,5b"];
+    let (status, table) = challenges(folder.path(), &options);
+    assert!(status == 0 && table.contains("\n4 of 4 met"), "{table}");
+}
+
+/// Runs challenge 1 on an echo node that executes a Python `statement` before it sends the reply `body`.
+fn first_challenge_with(statement: &str) -> Option<(i32, String)> {
+    let (folder, _) = program("node_asyncio.py")?;
+    let node = format!(
+        "import json, sys, time\n\
+         for request in map(json.loads, sys.stdin): \
+         body = request['body']; body.update(type=body['type'] + '_ok', in_reply_to=body.pop('msg_id')); \
+         {statement}; print(json.dumps(dict(src=request['dest'], dest=request['src'], body=body)), flush=True)\n"
+    );
+    std::fs::write(folder.path().join("node.py"), node).expect("write the program");
+    std::fs::write(folder.path().join("mine"), "1 = python3 node.py\n").expect("write the manifest");
+    Some(challenges(folder.path(), &["--manifest", "mine"]))
+}
+
+#[test]
+fn a_slow_program_meets_a_challenge_that_has_no_limits() {
+    let Some((status, table)) = first_challenge_with("time.sleep(2)") else { return };
+    assert_eq!((status, row(&table, "1")[1]), (0, "met"), "{table}");
+}
+
+#[test]
+fn an_invalid_challenge_names_its_finding() {
+    let Some((status, table)) = first_challenge_with("body.update(echo='wrong')") else { return };
+    let (_, finding) = table.split_once("(limit: every request succeeds); ").expect(&table);
+    assert!(status == 1 && finding.contains("wrong"), "{table}");
+}
+
+#[test]
+fn a_challenge_that_is_invalid_only_with_preemption_names_its_finding() {
+    let statement = "import os, threading; threading.Thread().start(); \
+                     body.update({'echo': 'wrong'} if len(os.sched_getaffinity(0)) > 1 else {})";
+    let Some((status, table)) = first_challenge_with(statement) else { return };
+    let (_, finding) = table.split_once("; with --processors 2, ").expect(&table);
+    assert!(status == 1 && finding.contains("wrong"), "{table}");
+}

@@ -1,0 +1,64 @@
+//! Tests programs that keep the network or the CPU busy, although Maelstrom's checks pass them.
+
+use test_support::binary;
+
+use super::{Run, program, run_without_search};
+
+const TWO_NODES: &str = "-w g-set --node-count 2 --rate 30 --time-limit 1";
+
+fn run(mode: &str, options: &str) -> Option<Run> {
+    let (_folder, node) = program("loops.py")?;
+    Some(run_without_search(&node, 1, options, &[mode.as_ref()]))
+}
+
+#[test]
+fn messages_that_circulate_are_named_above_the_closing_line_and_fail_a_strict_test() {
+    // The contents of the second kind change with every hop.
+    for (mode, options, status) in [("ring", "--jitter none", 0), ("counted-ring", "--strict", 1)] {
+        let Some(run) = run(mode, &format!("{TWO_NODES} --latency 60 {options}")) else { return };
+        assert!(run.status == status && run.reports("messages kept circulating"), "{}", run.stdout);
+        assert!(run.results.contains("circulating-messages") && !run.reports("looks good"), "{}", run.stdout);
+    }
+}
+
+#[test]
+fn requests_that_a_service_keeps_refusing_are_a_flood() {
+    for mode in ["refused", "rereads"] {
+        let Some(run) = run(mode, "-w g-set --node-count 1 --rate 30 --time-limit 1 --latency 15") else { return };
+        assert!(run.status == 0 && run.reports("n0 kept sending requests that a service refused"), "{}", run.stdout);
+        assert!(run.reports("and refused with code 20") && !run.reports("sent different messages"), "{}", run.stdout);
+        assert!(run.stdout.ends_with("but the nodes flooded the network.\n"), "{}", run.stdout);
+    }
+}
+
+#[test]
+fn timers_and_tokens_are_no_flood() {
+    // Here each message arrives at the very instant at which its receiver's timer sends the same message.
+    let coinciding = "--latency 60 --jitter none --delivery free";
+    for (mode, options) in [("resends", coinciding), ("token", "--latency 8"), ("polls", "--latency 1")] {
+        let Some(run) = run(mode, &format!("-w g-set --node-count 2 --rate 10 --time-limit 1 --strict {options}"))
+        else {
+            return;
+        };
+        assert!(run.status == 0 && run.reports("looks good"), "{}", run.stdout);
+    }
+}
+
+#[test]
+#[ignore = "slow; run by .ci/thorough"]
+fn an_expensive_flood_ends_the_main_phase_early() {
+    let Some(run) = run("ring", "-w g-set --node-count 5 --rate 100 --time-limit 600 --latency 20") else { return };
+    assert!(run.status == 0 && run.reports("the main phase was ended early"), "{}", run.stdout);
+    assert!(run.reports("messages kept circulating"), "{}", run.stdout);
+}
+
+#[test]
+#[ignore = "slow; run by .ci/thorough"]
+fn a_node_that_computes_for_longer_than_the_test_gets_a_warning_that_is_not_in_the_results() {
+    let Some((folder, node)) = program("loops.py") else { return };
+    let mut command = binary::command();
+    command.args("test -w g-set --node-count 1 --rate 2000 --time-limit 0.5s --virtual-time --quiet --bin".split(' '));
+    let output = command.arg(node).args(["--", "computes"]).current_dir(&folder).output().expect("run gloomers");
+    let [stdout, stderr] = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
+    assert!(stderr.contains("Computing takes no virtual time") && !stdout.contains("Computing"), "{stdout}{stderr}");
+}
