@@ -289,7 +289,8 @@ impl Ticks {
             let mut event: libc::sigevent = std::mem::zeroed();
             event.sigev_notify = libc::SIGEV_THREAD_ID;
             event.sigev_signo = tick_signal();
-            event.sigev_notify_thread_id = libc::gettid();
+            // The releases support versions of glibc before 2.30, which have no `gettid`.
+            event.sigev_notify_thread_id = rustix::thread::gettid().as_raw_pid();
             let mut timer: libc::timer_t = std::ptr::null_mut();
             check(libc::timer_create(libc::CLOCK_MONOTONIC, &raw mut event, &raw mut timer).into())?;
             let ticks = Self {
