@@ -49,9 +49,12 @@ impl<'a> de::Deserializer<'a> for Json<'a> {
             Node::String(text) => visitor.visit_borrowed_str(text),
             Node::Static(StaticNode::I64(number)) => visitor.visit_i64(number),
             Node::Static(StaticNode::U64(number)) => visitor.visit_u64(number),
-            Node::Static(StaticNode::F64(number)) => visitor.visit_f64(number),
+            #[allow(clippy::useless_conversion, reason = "simd-json's feature `ordered-float` wraps the number")]
+            Node::Static(StaticNode::F64(number)) => visitor.visit_f64(number.into()),
             Node::Static(StaticNode::Bool(boolean)) => visitor.visit_bool(boolean),
             Node::Static(StaticNode::Null) => visitor.visit_unit(),
+            #[allow(unreachable_patterns, reason = "simd-json's feature `128bit` adds variants")]
+            Node::Static(_) => unreachable!("a text with an integer beyond 64 bits is rejected"),
             Node::Array { len, count } => visit_array(Items(self.children(count)), len, visitor),
             Node::Object { count, .. } => visitor.visit_map(Fields::of(Entries(self.children(count)), &[])),
         }

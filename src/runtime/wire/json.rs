@@ -173,10 +173,13 @@ impl<'a> Json<'a> {
             Node::String(text) => write_str(out, text),
             Node::Static(StaticNode::I64(number)) => write_signed(out, number),
             Node::Static(StaticNode::U64(number)) => write_int(out, number),
-            Node::Static(StaticNode::F64(number)) => write_f64(out, number),
+            #[allow(clippy::useless_conversion, reason = "simd-json's feature `ordered-float` wraps the number")]
+            Node::Static(StaticNode::F64(number)) => write_f64(out, number.into()),
             Node::Static(StaticNode::Bool(true)) => out.extend_from_slice(b"true"),
             Node::Static(StaticNode::Bool(false)) => out.extend_from_slice(b"false"),
             Node::Static(StaticNode::Null) => out.extend_from_slice(b"null"),
+            #[allow(unreachable_patterns, reason = "simd-json's feature `128bit` adds variants")]
+            Node::Static(_) => unreachable!("a text with an integer beyond 64 bits is rejected"),
             Node::Array { .. } | Node::Object { .. } => self.write_nested(out),
         }
     }
@@ -202,6 +205,27 @@ impl<'a> Json<'a> {
             out.push(b'}');
         }
     }
+}
+
+/// Returns whether a tape has an integer beyond 64 bits, which a [`Json`] must not contain.
+///
+/// The parser rejects such an integer itself, unless a crate in the user's program enables simd-json's feature
+/// `128bit`. Without that feature, this function compiles to `false`.
+#[inline]
+pub(super) fn has_wide_integer(tape: &[Node<'_>]) -> bool {
+    use StaticNode::{Bool, F64, I64, Null, U64};
+
+    if size_of::<StaticNode>() <= size_of::<u128>() {
+        return false;
+    }
+    for node in tape {
+        if let Node::Static(scalar) = node
+            && !matches!(scalar, I64(_) | U64(_) | F64(_) | Bool(_) | Null)
+        {
+            return true;
+        }
+    }
+    false
 }
 
 impl fmt::Debug for Json<'_> {

@@ -6,7 +6,7 @@ use std::mem;
 use simd_json::{Buffers, ErrorType, Node, Tape};
 
 use super::PADDING;
-use super::json::Json;
+use super::json::{Json, has_wide_integer};
 
 /// Maximum nesting depth of arrays and objects in a line. Deeper lines are rejected, which bounds the stack usage of
 /// code that recurses over a value.
@@ -87,6 +87,7 @@ impl Reader {
         assert!(buffer.len() >= len + PADDING, "a line must be followed by padding");
         let mut tape = mem::replace(&mut self.tape, Tape(Vec::new())).reset();
         let result = match simd_json::fill_tape_padded(buffer, len, &mut self.buffers, &mut tape) {
+            Ok(()) if has_wide_integer(&tape.0) => handle(Err(Unreadable::Syntax(INTEGER_LIMIT.to_owned()))),
             Ok(()) => match &Message::from_nodes(&tape.0) {
                 Ok(message) => handle(Ok(message)),
                 Err(why) => handle(Err(Unreadable::NotAMessage(why))),
@@ -102,11 +103,14 @@ impl Reader {
     }
 }
 
+/// The explanation for a number that is rejected.
+const INTEGER_LIMIT: &str = "an integer must fit in 64 bits";
+
 /// Describes an error of the parser, and names the limit that a valid JSON text may have exceeded.
 #[cold]
 fn syntax_error(why: &simd_json::Error) -> Unreadable {
     Unreadable::Syntax(if *why.error() == ErrorType::InvalidNumber {
-        format!("{why}; an integer must fit in 64 bits")
+        format!("{why}; {INTEGER_LIMIT}")
     } else if matches!(why.error(), ErrorType::DepthLimitExceeded) {
         format!("{why}; a line may be nested {MAX_DEPTH} deep")
     } else {

@@ -4,7 +4,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde::ser::Error as _;
 
-use super::json::Json;
+use super::json::{Json, has_wide_integer};
 use super::limits::Limits;
 use super::serialize::serialize;
 use super::writer::Unwritable;
@@ -18,5 +18,8 @@ pub(crate) fn write(value: &impl Serialize, out: &mut Vec<u8>) -> Result<(), Unw
 pub(crate) fn read<T: DeserializeOwned>(record: &[u8]) -> Result<T, String> {
     let mut text = record.to_vec();
     let tape = simd_json::to_tape(&mut text).map_err(|_| "it is not JSON".to_owned())?;
+    if has_wide_integer(&tape.0) {
+        return Err("it has an integer beyond 64 bits".to_owned());
+    }
     Json::of(&tape.0).to().map_err(|why| why.to_string())
 }
