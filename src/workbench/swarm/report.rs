@@ -1,10 +1,12 @@
 //! The report of a swarm: its failures by kind, and the valid tests with the worst performance.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::format::Version;
+use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_diagnosis::words::counted;
 use gossip_gloomers_simulator::judge::KnownKinds;
 use gossip_gloomers_simulator::regression::RegressionTest;
@@ -48,6 +50,9 @@ pub struct SwarmReport {
     /// The version of the format. Version 2 added `exposure`, and changed the names of some kinds of failure.
     #[serde(default)]
     pub version: Version<2>,
+    /// The program under test. Shards can have different paths to it, and reports from earlier releases name none.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub tested: BTreeSet<String>,
     /// The workload's name.
     pub workload: String,
     /// The workload and the options that determine which test a seed generates.
@@ -138,6 +143,7 @@ impl SwarmReport {
         exposure.named.extend(named.map(|fault| fault.name().to_owned()));
         let mut report = Self {
             version: Version,
+            tested: BTreeSet::from([swarm.config(first).describe_nodes()]),
             workload: swarm.workload.name().to_owned(),
             options: swarm.options(),
             first_seed: first,
@@ -215,6 +221,7 @@ impl SwarmReport {
         if let Some(duplicate) = other.shards().find(|shard| ours.contains(shard)) {
             return Err(MergeError::DuplicateShard(duplicate));
         }
+        self.tested.extend(other.tested);
         self.done_shards.extend(other.done_shards);
         self.interrupted_shards.extend(other.interrupted_shards);
         self.tests += other.tests;
@@ -264,6 +271,9 @@ impl SwarmReport {
         text.extend(self.known_clause());
         text.extend(self.incomplete().map(|what| format!(", incomplete: {what}")));
         text.push_str("\n\n");
+        for program in &self.tested {
+            writeln!(text, "Tested: {}\n", markdown::escape(program)).expect(INFALLIBLE);
+        }
         text.push_str("| seeds | operations | undecided | failures |\n|---|--:|--:|--:|\n");
         let (seeds, operations, undecided) = (self.seeds(), self.operations, self.undecided);
         writeln!(text, "| {seeds} | {operations} | {undecided} | {} |", failures.len()).expect(INFALLIBLE);
@@ -304,12 +314,15 @@ impl SwarmReport {
         let checked_failures = self.failures.iter().filter(|failed| !failed.is_unchecked).count();
         let valid = self.tests.saturating_sub(checked_failures + self.undecided);
         let valid = case(format!("valid seeds ({valid})"), CaseResult::Passed);
+        let mut output: Vec<_> = self.tested.iter().map(|program| format!("tested: {}", one_line(program))).collect();
+        output.extend(self.assertions.iter().flat_map(Coverage::lines));
+        output.extend(self.notes(&groups));
         Suite {
             name: format!("gloomers.swarm.{}", self.workload),
             seed: Some(self.first_seed),
             seconds: None,
             cases: failed.chain(corpus).chain(undecided).chain(incomplete).chain(untested).chain([valid]).collect(),
-            output: self.assertions.iter().flat_map(Coverage::lines).chain(self.notes(&groups)).collect(),
+            output,
         }
     }
 
@@ -411,6 +424,9 @@ impl fmt::Display for SwarmReport {
         }
         if !self.stalest.is_empty() || !self.costliest.is_empty() {
             writeln!(f)?;
+        }
+        for program in &self.tested {
+            write_row(f, "tested", one_line(program))?;
         }
         write_row(f, "workload", &self.workload)?;
         write_row(f, "seeds", self.seeds())?;

@@ -47,6 +47,33 @@ fn merging_all_shards_gives_the_report_of_the_unsharded_swarm() {
 }
 
 #[test]
+fn every_format_of_a_report_names_the_tested_program() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let line = "-w echo --seeds 2 --time-limit 1 --node-count 1 --nemesis none --loss 0 --quiet";
+    let (_, text) = swarm(folder.path(), line, false);
+    assert!(text.contains("tested          built-in echo node (no --bin)\n"), "{text}");
+
+    if !crate::binary::can_trace("the program in a swarm's report") {
+        return;
+    }
+    // Each machine may keep the program in another folder.
+    for (shard, machine) in [(1, "a"), (2, "b")] {
+        let home = folder.path().join(machine);
+        fs::create_dir(&home).expect("the folder is writable");
+        std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_echo"), home.join("node")).expect("the folder is writable");
+        let line = format!("{line} --bin {machine}/node --shard {shard}/2 --json {shard}.json");
+        let (_, text) = swarm(folder.path(), &line, false);
+        assert!(text.contains(&format!("tested          {machine}/node\n")), "{text}");
+    }
+    let (_, text) = swarm(folder.path(), "merge 2.json 1.json --json json --markdown markdown --junit junit", false);
+    assert!(text.contains("tested          a/node\ntested          b/node\n"), "{text}");
+    for (file, expected) in [("json", "\"b/node\""), ("markdown", "Tested: b/node"), ("junit", "tested: b/node")] {
+        let text = fs::read_to_string(folder.path().join(file)).expect("a report");
+        assert!(text.contains(expected), "{text}");
+    }
+}
+
+#[test]
 fn merge_reports_missing_shards_and_unusable_files() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     for (shard, workload) in [("1/3", "echo"), ("2/3", "echo"), ("3/3", "g-set")] {

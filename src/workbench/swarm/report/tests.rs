@@ -47,6 +47,7 @@ fn summaries(report: &SwarmReport) -> Vec<String> {
 fn report(number: u64, total: u64, failing: impl IntoIterator<Item = u64>) -> SwarmReport {
     SwarmReport {
         version: Version,
+        tested: BTreeSet::new(),
         workload: "echo".into(),
         options: "echo".into(),
         first_seed: 1,
