@@ -42,21 +42,15 @@ jobs:
         run: |
           rustup target add "$TARGET"
           python3 -m venv "$RUNNER_TEMP/venv"
-          # zig links against the oldest libc version that the wheel claims to support.
-          "$RUNNER_TEMP/venv/bin/pip" install 'maturin[zig]>=1.9,<2'
+          "$RUNNER_TEMP/venv/bin/pip" install --requirement packaging/requirements.txt
           export PATH="$RUNNER_TEMP/venv/bin:$PATH"
-          case $TARGET in
-          *-gnu) MATURIN_ARGUMENTS='--zig --compatibility manylinux2014' packaging/build "$TARGET" ;;
-          *-musl) MATURIN_ARGUMENTS='--zig --compatibility musllinux_1_2' packaging/build "$TARGET" ;;
-          *) packaging/build "$TARGET" ;;
-          esac
+          packaging/build "$TARGET"
       - name: Test the packages
         env:
           TARGET: ${{ matrix.target }}
         run: |
-          host=$(rustc -vV | sed -n 's/^host: //p')
           if [[ $RUNNER_OS == macOS ]]; then command -v go || brew install go; fi
-          if [[ $TARGET == "$host" ]]; then packaging/try; fi
+          packaging/try "$TARGET"
       # The artifacts are later unpacked into one folder in parallel, so no two of them may contain the same file.
       - name: Keep one copy of the main npm package
         if: matrix.target != 'x86_64-unknown-linux-gnu'
