@@ -47,6 +47,13 @@ jobs:
         env:
           MAY_LACK: esbuild etcd python3-redis redis-server root
       - run: docker build --tag gloomers --file packaging/Dockerfile .
+      - name: Start the image's binary on Debian 12
+        run: |
+          docker build - <<'DOCKERFILE'
+          FROM debian:bookworm-slim
+          COPY --from=gloomers /usr/local/bin/gloomers /usr/local/bin/
+          RUN gloomers --version
+          DOCKERFILE
       - run: |
           CGO_ENABLED=0 go build -o target/container/node tests/programs/node.go
           cd target/container
