@@ -29,7 +29,7 @@ inputs:
     description: Run in real time instead of virtual time
     default: "false"
   version:
-    description: The gloomers release, such as v0.1.0. Defaults to the action's version, built from source if unreleased
+    description: The gloomers release, such as v0.1.0. Defaults to the action's commit, which is built if unreleased
     default: ""
   artifact:
     description: Name of the artifact that contains reports, histories and logs. Leave empty to skip the upload
@@ -38,12 +38,32 @@ inputs:
 runs:
   using: composite
   steps:
+    - name: Choose the cache entry
+      id: cache
+      shell: bash
+      env:
+        ACTION: ${{ github.action_path }}
+      run: bash "$ACTION/packaging/action-install.sh" describe-cache >>"$GITHUB_OUTPUT"
+    - name: Restore the build of gloomers
+      if: inputs.version == ''
+      uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+      with:
+        key: ${{ steps.cache.outputs.key }}
+        path: ${{ steps.cache.outputs.path }}
     - name: Install gloomers
+      id: install
       shell: bash
       env:
         ACTION: ${{ github.action_path }}
         VERSION: ${{ inputs.version }}
       run: bash "$ACTION/packaging/action-install.sh"
+    # The plain cache action would save the build only if the tests pass.
+    - name: Save the build of gloomers
+      if: steps.install.outputs.built == 'true'
+      uses: actions/cache/save@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+      with:
+        key: ${{ steps.cache.outputs.key }}
+        path: ${{ steps.cache.outputs.path }}
     - name: Test
       shell: bash
       env:

@@ -36,7 +36,7 @@ on:
         type: string
         default: '["1/1"]'
       version:
-        description: The gloomers release. Defaults to the version of this workflow
+        description: The gloomers release. Defaults to the commit of this workflow
         type: string
         default: ""
       arguments:
@@ -55,7 +55,41 @@ permissions:
   contents: read
 
 jobs:
+  # Fills the action's cache. The shards start at the same time, so each of them would otherwise build gloomers.
+  install:
+    runs-on: ubuntu-24.04
+    steps:
+      # The `job` context names the repository and the commit of this file, whereas `github` names the caller's.
+      # actionlint 1.7.12 predates these two properties, so they are read through JSON.
+      - name: Check out the action
+        uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          repository: ${{ fromJSON(toJSON(job)).workflow_repository }}
+          ref: ${{ fromJSON(toJSON(job)).workflow_sha }}
+          path: .gloomers-action
+          persist-credentials: false
+      - name: Choose the cache entry
+        id: cache
+        run: bash .gloomers-action/packaging/action-install.sh describe-cache >>"$GITHUB_OUTPUT"
+      - name: Restore the build of gloomers
+        if: inputs.version == ''
+        uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+        with:
+          key: ${{ steps.cache.outputs.key }}
+          path: ${{ steps.cache.outputs.path }}
+      - name: Install gloomers
+        id: install
+        env:
+          VERSION: ${{ inputs.version }}
+        run: bash .gloomers-action/packaging/action-install.sh
+      - name: Save the build of gloomers
+        if: steps.install.outputs.built == 'true'
+        uses: actions/cache/save@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+        with:
+          key: ${{ steps.cache.outputs.key }}
+          path: ${{ steps.cache.outputs.path }}
   test:
+    needs: install
     runs-on: ubuntu-24.04
     strategy:
       fail-fast: false
@@ -75,8 +109,6 @@ jobs:
           NAME: ${{ inputs.artifact }}
           SHARD: ${{ matrix.shard }}
         run: echo "artifact=$NAME-${SHARD//\//-of-}" >>"$GITHUB_OUTPUT"
-      # The `job` context names the repository and the commit of this file, whereas `github` names the caller's.
-      # actionlint 1.7.12 predates these two properties, so they are read through JSON.
       - name: Check out the action
         uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -97,7 +129,7 @@ jobs:
   # Combines the reports of all shards in the job summary.
   merge:
     needs: test
-    if: always() && inputs.seeds > 0
+    if: always() && inputs.seeds > 0 && needs.test.result != 'skipped'
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1

@@ -1,7 +1,8 @@
-//! Tests `packaging/publish` against mocks of `gh`, `npm` and `cargo`.
+//! Tests `packaging/publish` and the action's installer against mocks of `gh`, `npm` and `cargo`, and checks the
+//! recipes that need Docker or a cluster to run.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use test_support::tools;
 
@@ -9,8 +10,11 @@ const TAG: &str = "v1.2.3";
 
 /// Copies the scripts, installs the mocks and creates the npm packages.
 const SET_UP: &str = r#"
-    mkdir -p bin package packaging target/package
-    for file in publish release repository install.sh; do cp "$ROOT/packaging/$file" packaging; done
+    mkdir -p bin package packaging target/package src .cargo
+    touch Cargo.lock .cargo/config.toml src/main.rs
+    for file in publish release repository install.sh action-install.sh source-digest; do
+        cp "$ROOT/packaging/$file" packaging
+    done
     for tool in gh npm cargo; do cp "$ROOT/tests/repository/release/mock.sh" bin/$tool; chmod +x bin/$tool; done
     echo 'repository = "file:///repository"' >Cargo.toml
     echo '{"optionalDependencies": {"@gloomers/linux": "1.2.3", "@gloomers/mac": "1.2.3"}}' >package/package.json
@@ -156,4 +160,60 @@ fn nothing_is_published_with_a_wrong_tag_a_missing_package_or_no_repository() {
     assert_refused("npm", TAG, "gloomers-mac-1.2.3.tgz is missing");
     checkout.write("Cargo.toml", "repository = \"\"\n");
     assert_refused("crates", TAG, "does not set `repository`");
+}
+
+#[test]
+fn the_action_downloads_only_the_release_of_its_own_sources_and_builds_other_sources_once() {
+    let Some(checkout) = Checkout::new() else { return };
+    checkout.write("Cargo.toml", "version = \"1.2.3\"\nrepository = \"site\"\n");
+    assert_eq!(checkout.publish("github", TAG, u16::MAX), Ok(()));
+    checkout.write("packaging/install.sh", "echo downloaded $GLOOMERS_RELEASE");
+    let curl = "#!/bin/sh\ncat registry/assets/${2#site/releases/download/v1.2.3/}\n";
+    crate::executables::write(&checkout.path("bin/curl"), curl);
+    let install = |version: &str| {
+        let mut bash = tools::command("bash");
+        bash.arg(checkout.path("packaging/action-install.sh")).env("PATH", tools::path_with(&checkout.path("bin")));
+        bash.env("HOME", checkout.path("target")).env_remove("RUNNER_TEMP").env_remove("GITHUB_OUTPUT");
+        let output = bash.env("VERSION", version).output().expect("bash starts");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stdout).lines().last().unwrap_or_default().to_owned()
+    };
+    assert_eq!(install(""), "downloaded site/releases/download/v1.2.3");
+    for file in ["src/main.rs", "src/page.js", "Cargo.lock"] {
+        checkout.write(file, "a fix after the release");
+        assert_eq!([install(""), install("")], ["compiled", ""], "{file}");
+    }
+    assert_eq!(install("v1.0.0"), "downloaded site/releases/download/v1.0.0");
+}
+
+/// Reads a file of this repository.
+fn source(path: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect(path)
+}
+
+/// A binary from a later builder needs glibc 2.39, but many language images have the 2.36 of Debian 12.
+#[test]
+fn the_binary_of_the_image_is_linked_on_debian_12() {
+    let dockerfile = source("packaging/Dockerfile");
+    assert!(dockerfile.contains("-bookworm AS build\n"), "{dockerfile}");
+}
+
+#[test]
+fn a_recipe_that_runs_a_shell_in_the_image_replaces_the_entry_point() {
+    let pages = ["docs/ci.md", "docs/teaching.md"].map(source).concat().replace("\\\n", "");
+    let shells: Vec<_> = pages.lines().filter(|line| line.starts_with("docker run") && line.contains(" -c ")).collect();
+    assert!(!shells.is_empty() && shells.iter().all(|line| line.contains("--entrypoint sh ")), "{shells:#?}");
+}
+
+#[test]
+fn the_cluster_recipes_test_the_users_program_and_allow_restarts_and_tracing() {
+    let page = source("docs/swarm.md");
+    for line in page.lines() {
+        if line.contains("gloomers swarm -w") && line.contains("--shard") {
+            assert!(line.contains("--bin "), "{line}");
+        }
+    }
+    for setting in [" --requeue ", "backoffLimitPerIndex: ", "seccompProfile: { type: Unconfined }"] {
+        assert!(page.contains(setting), "{setting}");
+    }
 }

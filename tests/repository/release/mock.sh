@@ -66,5 +66,12 @@ case "${0##*/} $*" in
     shift 2
     for option; do publish "${option#--package=}"; done
     ;;
+'cargo install '*' --root '*)
+    for root; do :; done
+    mkdir -p "$root/bin"
+    printf '#!/bin/sh\n' >"$root/bin/gloomers"
+    chmod +x "$root/bin/gloomers"
+    echo compiled
+    ;;
 *) fail "unexpected command: $0 $*" ;;
 esac
