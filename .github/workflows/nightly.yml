@@ -16,7 +16,7 @@ jobs:
       fail-fast: false
       matrix:
         part: [tests, servers, workloads, source-lines, swarms, score, disks, compile-errors, benchmarks, semver, platforms,
-          arm, slow, user, container, packages]
+          arm, slow, user, container, packages, recipes, newest-dependencies]
         include:
           - { part: arm, image: "rust:1-bookworm" } # it needs Debian's packages
     steps:
