@@ -17,3 +17,10 @@ mod durable_set;
 mod kafka_on_lin_kv;
 #[path = "../earlier/e22a2617/examples/reliable_broadcast.rs"]
 mod reliable_broadcast;
+
+#[path = "../earlier/cd84c258/examples/batched_gossip.rs"]
+mod batched_gossip;
+#[path = "../earlier/cd84c258/examples/ids_in_blocks.rs"]
+mod ids_in_blocks;
+#[path = "../earlier/cd84c258/examples/registers_on_lin_kv.rs"]
+mod registers_on_lin_kv;

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use test_support::tools;
+use test_support::{executables, tools};
 
 const TAG: &str = "v1.2.3";
 
@@ -169,7 +169,7 @@ fn the_action_downloads_only_the_release_of_its_own_sources_and_builds_other_sou
     assert_eq!(checkout.publish("github", TAG, u16::MAX), Ok(()));
     checkout.write("packaging/install.sh", "echo downloaded $GLOOMERS_RELEASE");
     let curl = "#!/bin/sh\ncat registry/assets/${2#site/releases/download/v1.2.3/}\n";
-    crate::executables::write(&checkout.path("bin/curl"), curl);
+    executables::write(&checkout.path("bin/curl"), curl);
     let install = |version: &str| {
         let mut bash = tools::command("bash");
         bash.arg(checkout.path("packaging/action-install.sh")).env("PATH", tools::path_with(&checkout.path("bin")));
@@ -188,7 +188,7 @@ fn the_action_downloads_only_the_release_of_its_own_sources_and_builds_other_sou
 
 /// Reads a file of this repository.
 fn source(path: &str) -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect(path)
+    fs::read_to_string(Path::new(crate::ROOT).join(path)).expect(path)
 }
 
 /// A binary from a later builder needs glibc 2.39, but many language images have the 2.36 of Debian 12.

@@ -27,9 +27,12 @@ pub(crate) fn json() -> impl Strategy<Value = String> {
 }
 
 /// Generates edge cases, plausible timestamps and small numbers.
+///
+/// The strategy is boxed, because the state of the many integers in a message would overflow an unoptimized stack.
 fn integer() -> impl Strategy<Value = u64> {
     let edges = [0, 1, 2, 3, 1 << 31, (1 << 32) - 1, 1 << 32, (1 << 63) - 1, 1 << 63, u64::MAX - 1, u64::MAX];
     prop_oneof![prop::sample::select(edges.to_vec()), 1_763_838_000_000_000..1_763_838_003_000_000_u64, 0..20_u64]
+        .boxed()
 }
 
 /// Generates values for a numeric field, including some that are not numbers.
@@ -45,7 +48,7 @@ fn number() -> impl Strategy<Value = String> {
 fn meta() -> impl Strategy<Value = Meta<'static>> {
     use prop::option::of;
 
-    let position = || prop_oneof![16 => 0..20_u64, 1 => Just((1 << 31) - 1), 1 => integer()];
+    let position = || prop_oneof![16 => 0..20_u64, 1 => Just((1 << 31) - 1), 1 => integer()].boxed();
     let incarnation = |usual: i64| prop_oneof![3 => Just(usual), 1 => integer().prop_map(u64::cast_signed)];
     // Usually refer to the receiver's actual incarnation.
     let ack = (incarnation(-500), 0..9_000_000_u64, integer(), position())

@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 
-use test_support::{binary, executables};
+use test_support::{binary, built, executables};
 
 use super::{gloomers, mentions};
 
@@ -53,14 +53,14 @@ fn every_format_of_a_report_names_the_tested_program() {
     let (_, text) = swarm(folder.path(), line, false);
     assert!(text.contains("tested          built-in echo node (no --bin)\n"), "{text}");
 
-    if !crate::binary::can_trace("the program in a swarm's report") {
+    if !binary::can_trace("the program in a swarm's report") {
         return;
     }
     // Each machine may keep the program in another folder.
     for (shard, machine) in [(1, "a"), (2, "b")] {
         let home = folder.path().join(machine);
         fs::create_dir(&home).expect("the folder is writable");
-        std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_echo"), home.join("node")).expect("the folder is writable");
+        std::os::unix::fs::symlink(built::binary("echo"), home.join("node")).expect("the folder is writable");
         let line = format!("{line} --bin {machine}/node --shard {shard}/2 --json {shard}.json");
         let (_, text) = swarm(folder.path(), &line, false);
         assert!(text.contains(&format!("tested          {machine}/node\n")), "{text}");
