@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs gloomers under ~/.local for the GitHub action. Downloads release $VERSION if that is set. Otherwise the
-# binary has the sources of this checkout, and comes from the cache, from a release or from a new build.
+# binary matches the sources of this checkout, and comes from the cache, from a release or from a new build.
 #
 #   action-install.sh describe-cache    prints the step outputs `key` and `path` for GitHub's cache
 #   action-install.sh                   installs gloomers, and sets the step output `built` if there is a build to cache

@@ -39,14 +39,26 @@ pub fn example(name: &str) -> PathBuf {
     folder().join("examples").join(name)
 }
 
-/// Builds the programs with the settings of `cargo test`, so nothing is compiled after that command.
+/// Builds the programs with the profile and the target of this test program, and with the default features. After a
+/// plain `cargo test`, there is nothing left to compile.
 fn build() -> Result<(), String> {
     let folder_name = PROFILE_FOLDER.file_name().expect("the folder has a name");
     let profile = if folder_name == "debug" { "test".as_ref() } else { folder_name };
+    let package = std::env::current_dir().expect("cargo runs a test in the folder of its package");
+    let root = package.ancestors().find(|folder| folder.join("Cargo.lock").exists());
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
-    cargo.args(["build", "--quiet", "--bins", "--examples", "--profile"]).arg(profile);
-    cargo.arg("--target-dir").arg(target_folder());
+    cargo.current_dir(root.expect("the test runs in the repository"));
+    cargo.args(["build", "--quiet", "--locked", "--bins", "--examples", "--profile"]).arg(profile);
+
+    // With `--target`, cargo builds in a subfolder that is named after the target.
+    let mut folder = target_folder();
+    let name = folder.file_name().unwrap_or_default().to_string_lossy();
+    if name.starts_with(&format!("{}-", std::env::consts::ARCH)) {
+        cargo.args(["--target", &name]);
+        folder = folder.parent().expect("a subfolder has a parent");
+    }
+    cargo.arg("--target-dir").arg(folder);
+
     let output = cargo.output().map_err(|error| error.to_string())?;
     if !output.status.success() {
         return Err(String::from_utf8_lossy(&output.stderr).into_owned());

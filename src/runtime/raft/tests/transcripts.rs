@@ -1,8 +1,8 @@
 //! Golden transcripts of the messages that replicas exchange.
 //!
 //! Each file in `transcripts/` contains commands, marked with `>`, each followed by its output. After an intended
-//! change, `GOLDEN=write cargo test --lib raft::tests::transcripts` rewrites the files. Commit the diff with the
-//! change.
+//! change, `GOLDEN=write cargo test -p gossip-gloomers-runtime raft::tests::transcripts` rewrites the files. Commit the
+//! diff with the change.
 //!
 //! * `cluster 5 10ms` starts five diskless nodes with a latency of 10 ms. `cluster 5 10ms disks` gives them disks.
 //! * `write n1` and `read n1` send client requests.
