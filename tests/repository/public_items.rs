@@ -408,6 +408,6 @@ fn every_public_item_of_an_earlier_release_keeps_its_signature_and_its_shape() {
     let released = others.collect::<String>() + &list("earlier/e22a2617/shell.txt");
     // These types appear in signatures but were never exported, so no program can refer to them by name.
     let released = released.replace("&Wires", "&SocketLinks").replace("&Moment", "&TestSnapshot");
-    let broken = broken_promises(&released, &list("public_items.txt"));
+    let broken = broken_promises(&released, &list("repository/public_items.txt"));
     assert!(broken.is_empty(), "programs can depend on these released items, which changed:\n{}", broken.join("\n"));
 }
