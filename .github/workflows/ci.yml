@@ -43,7 +43,7 @@ jobs:
           persist-credentials: false
       - name: Allow user namespaces
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: .ci/suite programs guide::
+      - run: .ci/suite programs guide
         env:
           MAY_LACK: esbuild etcd python3-redis redis-server root
       - run: docker build --tag gloomers --file packaging/Dockerfile .
