@@ -14,6 +14,8 @@ use mio::unix::SourceFd;
 use mio::{Interest, Registry};
 use rustix::fs::{FileType, OFlags};
 use rustix::io::Errno;
+use rustix::net::SocketType;
+use rustix::net::sockopt::socket_type;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
@@ -49,6 +51,7 @@ pub(super) struct Input<'fd> {
     /// last writer left reports no hang-up.
     nonblocking: NonBlocking<'fd>,
     file_type: FileType,
+    socket_type: Option<SocketType>,
     mode: Mode,
     /// Whether a polled descriptor may be readable.
     ready: bool,
@@ -69,10 +72,12 @@ pub(super) struct Input<'fd> {
 
 impl<'fd> Input<'fd> {
     pub(super) fn open(fd: BorrowedFd<'fd>) -> io::Result<Self> {
+        let file_type = FileType::from_raw_mode(rustix::fs::fstat(fd)?.st_mode);
         Ok(Self {
             fd,
             nonblocking: NonBlocking::open(fd, OFlags::RDONLY)?.unwrap_or(NonBlocking::Shared(Shared::PollFirst(fd))),
-            file_type: FileType::from_raw_mode(rustix::fs::fstat(fd)?.st_mode),
+            file_type,
+            socket_type: if file_type == FileType::Socket { socket_type(fd).ok() } else { None },
             mode: Mode::Blocking,
             ready: true,
             closed: false,
@@ -159,9 +164,10 @@ impl<'fd> Input<'fd> {
             Ok(0) => self.finish(),
             Ok(length) => {
                 if !blocks {
-                    // A terminal returns one line per read, so a short read does not mean that it is drained.
-                    let stream = matches!(self.file_type, FileType::Fifo | FileType::Socket);
-                    self.ready = length == free_space.len() || self.closed || !stream;
+                    // A terminal returns one line per read, and a packet socket one packet, so a short read does not
+                    // mean that they are drained.
+                    let is_stream = self.file_type == FileType::Fifo || self.socket_type == Some(SocketType::STREAM);
+                    self.ready = length == free_space.len() || self.closed || !is_stream;
                 }
                 self.append(length);
             }

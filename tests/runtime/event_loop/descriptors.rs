@@ -79,6 +79,30 @@ fn one_socket_can_be_both_input_and_output() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn every_packet_that_waits_in_a_socket_is_handled() {
+    use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
+    use test_support::patience::HANG_LIMIT;
+
+    for kind in [SocketType::SEQPACKET, SocketType::DGRAM] {
+        let (to, input) = socketpair(AddressFamily::UNIX, kind, SocketFlags::CLOEXEC, None).expect("create sockets");
+        let lines = numbered_lines(5);
+        for line in lines.split_inclusive(|byte| *byte == b'\n') {
+            rustix::io::write(&to, line).expect("the packet fits in the socket");
+        }
+        let (mut from, output) = UnixStream::pair().expect("create sockets");
+        from.set_read_timeout(Some(HANG_LIMIT)).expect("set a timeout");
+        // With a timer, the loop polls its input, and gets one event for all packets.
+        let served = serve(input, output, Echo::ticking(50));
+        let mut echoed = vec![0; lines.len()];
+        from.read_exact(&mut echoed).expect("every packet is echoed");
+        assert_same(&echoed, &lines);
+        rustix::io::write(&to, b"").expect("an empty packet ends the input");
+        served.finish();
+    }
+}
+
+#[test]
 fn input_and_output_can_be_regular_files() {
     for echo in [Echo::default(), Echo::ticking(1)] {
         let lines = numbered_lines(50_000);
