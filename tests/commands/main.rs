@@ -4,7 +4,7 @@ use tempfile::TempDir;
 use test_support::main_phase::WORKLOADS;
 use test_support::patience::{HANG_LIMIT, with_slack};
 use test_support::prose::mentions;
-use test_support::{binary, built};
+use test_support::{bare_node, binary, built};
 
 /// The arguments with which the built-in broadcast node loses values, because it holds them back for an hour.
 const BUG: &str = "-- --max-staleness 3600s";
@@ -128,8 +128,8 @@ fn the_shards_of_a_swarm_can_be_merged() {
 
 #[test]
 fn a_built_in_node_answers_on_stdout() {
-    let init = r#"{"src":"c0","dest":"n0","body":{"type":"init","msg_id":1,"node_id":"n0","node_ids":["n0"]}}"#;
-    Shell::new().expect(&format!("echo '{init}' | gloomers node echo"), 0, "init_ok");
+    let init = bare_node::init(0, 1);
+    Shell::new().expect(&format!("printf %s '{init}' | gloomers node echo"), 0, "init_ok");
 }
 
 #[test]

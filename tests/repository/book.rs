@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::ROOT;
+use crate::{ROOT, read_file};
 
 /// Returns the Markdown pages that these tests check.
 fn pages() -> Vec<PathBuf> {
@@ -88,15 +88,14 @@ fn every_page_that_a_message_or_a_comment_names_exists() {
 /// `tests/examples/guide.txt` lists the examples that swarms run.
 #[test]
 fn every_recipe_of_the_guide_is_part_of_the_example_linked_before_it_which_a_swarm_runs() {
-    let read = |path: &str| fs::read_to_string(Path::new(ROOT).join(path)).expect("a file");
-    let (page, swarms) = (read("docs/runtime.md"), read("tests/examples/guide.txt"));
+    let (page, swarms) = (read_file("docs/runtime.md"), read_file("tests/examples/guide.txt"));
     let unindented = |code: &str| code.lines().map(str::trim_start).collect::<Vec<_>>().join("\n");
     let recipes: Vec<_> = page.match_indices("```rust\n").collect();
     assert!(recipes.len() > 10);
     for (start, fence) in recipes {
         let (code, _) = page[start + fence.len()..].split_once("```").expect("a closing fence");
         let link = links(&page[..start]).filter_map(|link| link.strip_prefix("../examples/")).last().expect("a link");
-        let example = unindented(&read(&format!("examples/{link}")));
+        let example = unindented(&read_file(&format!("examples/{link}")));
         assert!(example.contains(&unindented(code)), "examples/{link} lacks this code from docs/runtime.md:\n{code}");
         let name = link.split(['/', '.']).next();
         assert!(swarms.lines().any(|line| line.split(' ').next() == name), "no swarm runs examples/{link}");

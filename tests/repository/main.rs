@@ -10,3 +10,8 @@ mod tidy;
 
 /// The root of the repository.
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+
+/// Reads a file, given its path from [`ROOT`].
+fn read_file(path: &str) -> String {
+    std::fs::read_to_string(std::path::Path::new(ROOT).join(path)).expect(path)
+}

@@ -2,9 +2,11 @@
 //! recipes that need Docker or a cluster to run.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use test_support::{executables, tools};
+
+use crate::{ROOT, read_file};
 
 const TAG: &str = "v1.2.3";
 
@@ -43,7 +45,7 @@ impl Checkout {
         let checkout =
             Self(tempfile::TempDir::with_prefix_in("a release", tools::cache()).expect("a temporary folder"));
         let mut shell = tools::command("/bin/sh");
-        shell.args(["-ec", SET_UP]).env("ROOT", crate::ROOT).current_dir(&checkout.0);
+        shell.args(["-ec", SET_UP]).env("ROOT", ROOT).current_dir(&checkout.0);
         assert!(shell.status().expect("the shell starts").success());
         checkout.reset();
         Some(checkout)
@@ -186,28 +188,23 @@ fn the_action_downloads_only_the_release_of_its_own_sources_and_builds_other_sou
     assert_eq!(install("v1.0.0"), "downloaded site/releases/download/v1.0.0");
 }
 
-/// Reads a file of this repository.
-fn source(path: &str) -> String {
-    fs::read_to_string(Path::new(crate::ROOT).join(path)).expect(path)
-}
-
 /// A binary from a later builder needs glibc 2.39, but many language images have the 2.36 of Debian 12.
 #[test]
 fn the_binary_of_the_image_is_linked_on_debian_12() {
-    let dockerfile = source("packaging/Dockerfile");
+    let dockerfile = read_file("packaging/Dockerfile");
     assert!(dockerfile.contains("-bookworm AS build\n"), "{dockerfile}");
 }
 
 #[test]
 fn a_recipe_that_runs_a_shell_in_the_image_replaces_the_entry_point() {
-    let pages = ["docs/ci.md", "docs/teaching.md"].map(source).concat().replace("\\\n", "");
+    let pages = ["docs/ci.md", "docs/teaching.md"].map(read_file).concat().replace("\\\n", "");
     let shells: Vec<_> = pages.lines().filter(|line| line.starts_with("docker run") && line.contains(" -c ")).collect();
     assert!(!shells.is_empty() && shells.iter().all(|line| line.contains("--entrypoint sh ")), "{shells:#?}");
 }
 
 #[test]
 fn the_cluster_recipes_test_the_users_program_and_allow_restarts_and_tracing() {
-    let page = source("docs/swarm.md");
+    let page = read_file("docs/swarm.md");
     for line in page.lines() {
         if line.contains("gloomers swarm -w") && line.contains("--shard") {
             assert!(line.contains("--bin "), "{line}");

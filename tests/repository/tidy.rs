@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::ROOT;
+use crate::{ROOT, read_file};
 
 const MAX_FILE_LINES: usize = 600;
 const MAX_LINE_WIDTH: usize = 120;
@@ -187,21 +187,21 @@ fn there_are_no_todos() {
 
 #[test]
 fn the_readme_the_guide_and_the_front_page_show_the_same_first_node() {
-    let file = read(&Path::new(ROOT).join("examples/first_node/echo.rs"));
+    let file = read_file("examples/first_node/echo.rs");
     let (_, code) = file.split_once("\n\n").expect("a header");
-    let front_page = read(&Path::new(ROOT).join("src/lib.rs"));
+    let front_page = read_file("src/lib.rs");
     let front_page = front_page.lines().map(|line| line.trim_start_matches("//!").trim_start_matches(' '));
     let flat = |text: &str| text.lines().map(str::trim_start).collect::<Vec<_>>().join("\n");
     assert!(front_page.collect::<Vec<_>>().join("\n").contains(&flat(code)), "src/lib.rs must show:\n{code}");
     for page in ["README.md", "docs/runtime.md"] {
-        let text = read(&Path::new(ROOT).join(page));
+        let text = read_file(page);
         assert!(text.split("```rust\n").nth(1).is_some_and(|rest| rest.starts_with(code)), "{page} must show:\n{code}");
     }
 }
 
 #[test]
 fn the_tests_of_every_example_are_run() {
-    let modules = read(&Path::new(ROOT).join("tests/examples/own_tests.rs"));
+    let modules = read_file("tests/examples/own_tests.rs");
     let mut violations = Vec::new();
     for Source { path, text } in sources(&["examples"]) {
         if text.contains("#[test]") && !modules.contains(&path) {
@@ -213,8 +213,7 @@ fn the_tests_of_every_example_are_run() {
 
 #[test]
 fn every_part_of_the_thorough_checks_is_a_nightly_job() {
-    let [script, workflow] =
-        [".ci/thorough", ".github/workflows/nightly.yml"].map(|path| read(&Path::new(ROOT).join(path)));
+    let [script, workflow] = [".ci/thorough", ".github/workflows/nightly.yml"].map(read_file);
     let list = |text: &str, start: &str, end: char| -> Vec<String> {
         let (list, _) = text.split_once(start).and_then(|(_, rest)| rest.split_once(end)).expect(start);
         list.replace(',', " ").split_whitespace().map(str::to_owned).collect()
@@ -227,7 +226,7 @@ fn every_part_of_the_thorough_checks_is_a_nightly_job() {
 
 #[test]
 fn the_release_workflow_leaves_the_checkout_clean() {
-    let workflow = read(&Path::new(ROOT).join(".github/workflows/release.yml"));
+    let workflow = read_file(".github/workflows/release.yml");
     let (_, job) = workflow.split_once("\n  github:").expect("the workflow has that job");
     let words: Vec<_> = job.split_whitespace().collect();
     let folders: Vec<_> = words.windows(2).filter(|pair| ["path:", "mkdir"].contains(&pair[0])).collect();
@@ -236,7 +235,7 @@ fn the_release_workflow_leaves_the_checkout_clean() {
 
 #[test]
 fn any_failed_command_fails_the_build_step_of_the_reusable_workflow() {
-    let workflow = read(&Path::new(ROOT).join(".github/workflows/test-node.yml"));
+    let workflow = read_file(".github/workflows/test-node.yml");
     let mut steps = workflow.lines().filter_map(|line| line.trim().strip_prefix("run: "));
     let step = steps.find(|step| step.contains("$BUILD")).expect("the workflow has that step");
     assert!(step.starts_with("bash -e -o pipefail "), "{step}");
@@ -262,7 +261,7 @@ fn cited(text: &str) -> Vec<String> {
 
 #[test]
 fn every_cited_protocol_section_exists() {
-    let page = read(&Path::new(ROOT).join("docs/protocol.md"));
+    let page = read_file("docs/protocol.md");
     let headings = page.lines().filter(|line| line.starts_with("## ") || line.starts_with("### "));
     let headings = headings.filter_map(|line| line.split(' ').nth(1)).map(|number| number.trim_end_matches('.'));
     let headings = headings.collect::<Vec<_>>();

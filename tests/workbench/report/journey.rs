@@ -31,7 +31,10 @@ fn failed_run() -> Option<&'static Store> {
         store.test(&FAILURE.replace("PROGRAM", program));
         (store, lock)
     });
-    binary::can_trace_python("the report of a program in virtual time").then(|| &SHARED.0)
+    if !binary::can_trace_python("the report of a program in virtual time") {
+        return None;
+    }
+    Some(&SHARED.0)
 }
 
 /// Counts the pixels in the diagram that have the given style sheet color.
