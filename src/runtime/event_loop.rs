@@ -8,8 +8,7 @@
 //! blocking `read`, and a round trip costs two system calls. Once a deadline is set or stdout fills up, reads become
 //! non-blocking, and a round trip costs three: poll, read and write. The loop returns to blocking reads when it has not
 //! needed to poll for a while. Input that cannot be polled, such as a file, gets one blocking read per wake-up, and
-//! deadlines are handled between reads. epoll timeouts are rounded up to whole milliseconds, so a timer can fire up to
-//! one millisecond late. On Linux, a busy node waits for a timerfd instead of a timeout, which is cheaper.
+//! deadlines are handled between reads. On Linux, a timerfd ends the poll at the next deadline.
 //!
 //! The loop never changes the flags of stdin or stdout, which other programs may share. On Linux that costs no system
 //! call per message. On macOS, a `poll` precedes each non-blocking read or write. A pipe then gets as much of a batch
@@ -184,7 +183,8 @@ impl<'fd> EventLoop<'fd> {
             let exit_at = *exit_at.get_or_insert_with(|| self.now() + EXIT_GRACE);
             let is_worth_waiting = machine.owes_replies() && self.handled_at < exit_at;
             let Some(deadline) = machine.next_deadline().filter(|_| is_worth_waiting) else { break };
-            self.poll((!is_full(machine)).then(|| deadline.min(exit_at).since(self.now())))?;
+            let deadline = if is_full(machine) { None } else { Some(deadline.min(exit_at)) };
+            self.poll_with_deadline(deadline)?;
         }
         machine.on_exit();
         self.flush_remaining(machine, None)
@@ -204,9 +204,7 @@ impl<'fd> EventLoop<'fd> {
         if may_read && self.output.is_blocked() {
             self.poll(Some(Duration::ZERO))?;
         } else if !may_read {
-            let now = || Time::ZERO + self.origin.elapsed();
-            let timeout = deadline.and_then(|at| self.alarm.timeout(at, now, self.poll.registry()));
-            self.poll(timeout)?;
+            self.poll_with_deadline(deadline)?;
         }
         if may_read && self.input.blocks() { self.input.read(self.poll.registry()) } else { Ok(()) }
     }
@@ -289,6 +287,14 @@ impl<'fd> EventLoop<'fd> {
         Ok(())
     }
 
+    /// Polls until an event arrives, or at most until `deadline`.
+    #[inline]
+    fn poll_with_deadline(&mut self, deadline: Option<Time>) -> io::Result<()> {
+        let now = || Time::ZERO + self.origin.elapsed();
+        let timeout = deadline.and_then(|at| self.alarm.timeout(at, now, self.poll.registry()));
+        self.poll(timeout)
+    }
+
     fn poll(&mut self, timeout: Option<Duration>) -> io::Result<()> {
         let mut polled = self.poll.poll(&mut self.events, timeout);
         if polled.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::Interrupted) {
@@ -298,9 +304,6 @@ impl<'fd> EventLoop<'fd> {
         match polled {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(()),
             polled => polled?,
-        }
-        if self.events.is_empty() {
-            self.alarm.on_timeout();
         }
         for event in &self.events {
             match event.token() {

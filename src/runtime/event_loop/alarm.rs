@@ -1,18 +1,13 @@
-//! A timerfd that replaces the poll's timeout while a node is busy. It exists only on Linux.
+//! A timerfd that ends the poll at the next deadline. It exists only on Linux.
 //!
-//! For each wait with a timeout, the event loop reads the clock, and the kernel starts and cancels a timer. A timerfd
-//! keeps running from one wait to the next, but setting it costs a system call. The alarm is therefore set only when
-//! input keeps arriving before the deadline.
+//! The poll's own timeout is rounded up to whole milliseconds, whereas a timerfd is exact. Setting it costs a system
+//! call, but it keeps running from one wait to the next, so the messages that arrive before the deadline cost none.
 
 use super::nonblocking::has_linux_io;
 use crate::time::Time;
 use mio::Registry;
 use std::io;
 use std::time::Duration;
-
-/// The alarm is set after this many waits in a row that did not time out. A follower in challenge 3d waits only a few
-/// times for each deadline, and an alarm for every deadline raises its CPU time by a tenth.
-const WAITS_BEFORE_ALARM: u32 = 16;
 
 /// A kernel timer that mio reports with the token [`ALARM`](super::ALARM).
 #[derive(Debug, Default)]
@@ -24,8 +19,6 @@ pub(super) struct Alarm {
     fd: Option<std::os::fd::OwnedFd>,
     /// The time for which the alarm is set, until mio reports that it has rung.
     rings_at: Option<Time>,
-    /// The number of waits with a timeout since one timed out or the alarm was set.
-    waits: u32,
 }
 
 impl Alarm {
@@ -45,27 +38,17 @@ impl Alarm {
             return None;
         }
         let delay = deadline.since(now());
-        // A delay of zero would disarm the timerfd.
-        if self.waits >= WAITS_BEFORE_ALARM && !delay.is_zero() {
-            self.waits = 0;
-            // The alarm is only an optimization. If the system refuses it, the timeout still works.
-            if self.is_available && self.set(delay, registry).is_ok() {
-                self.rings_at = Some(deadline);
-                return None;
-            }
+        // A delay of zero would disarm the timerfd. If the system refuses the timerfd, the timeout still works.
+        if self.is_available && !delay.is_zero() && self.set(delay, registry).is_ok() {
+            self.rings_at = Some(deadline);
+            return None;
         }
-        self.waits += 1;
         Some(delay)
     }
 
     /// Records that the alarm has rung. The timerfd is not read, because mio is edge-triggered.
     pub(super) fn on_ring(&mut self) {
         self.rings_at = None;
-    }
-
-    /// Records that a wait has timed out.
-    pub(super) fn on_timeout(&mut self) {
-        self.waits = 0;
     }
 
     #[cfg(target_os = "linux")]
@@ -101,38 +84,36 @@ mod tests {
     use super::*;
     use mio::Poll;
 
-    /// Returns how many of `waits` waits for a deadline in `ms` milliseconds get a timeout.
-    fn timeouts(alarm: &mut Alarm, poll: &Poll, ms: u64, waits: u32) -> u32 {
-        let mut wait = || alarm.timeout(Time::from_millis(ms), || Time::ZERO, poll.registry());
-        (0..waits).map(|_| u32::from(wait().is_some())).sum()
-    }
-
     fn start() -> (Alarm, Poll) {
         (Alarm { is_available: true, ..Alarm::default() }, Poll::new().expect("epoll is available"))
     }
 
     #[test]
-    fn the_alarm_replaces_timeouts_only_for_deadlines_that_it_meets() {
+    fn the_first_wait_for_a_deadline_uses_the_alarm() {
         let (mut alarm, poll) = start();
-        assert_eq!(timeouts(&mut alarm, &poll, 50, 100), WAITS_BEFORE_ALARM);
-        assert_eq!(timeouts(&mut alarm, &poll, 60, 100), 0);
-        assert_eq!(timeouts(&mut alarm, &poll, 40, 100), WAITS_BEFORE_ALARM);
-        alarm.on_ring();
-        assert_eq!(timeouts(&mut alarm, &poll, 60, 100), WAITS_BEFORE_ALARM);
+        for ms in [50, 60] {
+            assert_eq!(alarm.timeout(Time::from_millis(ms), || Time::ZERO, poll.registry()), None);
+            assert_eq!(alarm.rings_at, Some(Time::from_millis(ms)));
+            alarm.on_ring();
+        }
     }
 
     #[test]
-    fn a_node_with_few_waits_per_deadline_sets_no_alarm() {
+    fn a_running_alarm_is_set_again_only_for_an_earlier_deadline() {
         let (mut alarm, poll) = start();
-        for ms in 1..5 {
-            assert_eq!(timeouts(&mut alarm, &poll, ms, WAITS_BEFORE_ALARM), WAITS_BEFORE_ALARM);
-            alarm.on_timeout();
+        alarm.timeout(Time::from_millis(50), || Time::ZERO, poll.registry());
+        for ms in [50, 60] {
+            let clock = || panic!("the clock is read only to set the alarm");
+            assert_eq!(alarm.timeout(Time::from_millis(ms), clock, poll.registry()), None);
         }
+        alarm.timeout(Time::from_millis(40), || Time::ZERO, poll.registry());
+        assert_eq!(alarm.rings_at, Some(Time::from_millis(40)));
     }
 
     #[test]
     fn an_expired_deadline_sets_no_alarm() {
         let (mut alarm, poll) = start();
-        assert_eq!(timeouts(&mut alarm, &poll, 0, 100), 100);
+        assert_eq!(alarm.timeout(Time::ZERO, || Time::ZERO, poll.registry()), Some(Duration::ZERO));
+        assert_eq!(alarm.rings_at, None);
     }
 }

@@ -61,7 +61,7 @@ fn timers_fire_after_each_burst_of_round_trips() {
     let progress = Arc::clone(&echo.progress);
     let served = serve(input, output, echo);
     for _ in 0..3 {
-        // This many waits for one deadline make the event loop set its alarm.
+        // The alarm must keep running through all these waits.
         for _ in 0..100 {
             to.write_all(b"x\n").expect("write to the event loop");
             from.read_exact(&mut [0; 2]).expect("read the echo");
