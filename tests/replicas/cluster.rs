@@ -133,7 +133,7 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
     }
 
     /// Passes lines to a node.
-    fn deliver(&mut self, node: usize, lines: &[u8]) {
+    pub(crate) fn deliver(&mut self, node: usize, lines: &[u8]) {
         let process = &mut self.processes[node];
         process.node.now = Time::ZERO + self.now.since(process.started);
         process.node.feed(lines);

@@ -23,6 +23,7 @@ mod losses;
 mod memory;
 mod merging;
 mod network;
+mod old_incarnations;
 mod oracle;
 mod recording_node;
 mod redundancy;

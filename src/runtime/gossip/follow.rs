@@ -84,7 +84,7 @@ impl Replica {
 
     /// Like [`Self::ask`], but does nothing while the reply to an earlier request is not overdue. Many peers can report
     /// the same news at once, and a request for each report would flood the peer that the news is about.
-    fn ask_once(&mut self, peer: Peer, now: Time) {
+    pub(super) fn ask_once(&mut self, peer: Peer, now: Time) {
         if self.links[peer].asked.is_none_or(|asked| now.since(asked) >= self.timeout(peer)) {
             self.ask(peer, now);
         }

@@ -51,6 +51,8 @@ const HAS_LOG_RANGE: u64 = 2;
 const HAS_STABLE: u64 = 4;
 const HAS_NEXT: u64 = 8;
 const HAS_WAITED: u64 = 16;
+/// The flag for [`Header::uses_stability`], which has no part of its own.
+const USES_STABILITY: u64 = 32;
 
 /// A duration of at most [`MAX_STALENESS`]. It takes a quarter of the space of a `Duration`, which matters because
 /// every request of a node is as large as a [`Message`].
@@ -121,6 +123,8 @@ pub(super) struct Header {
     pub waited: Option<Micros>,
     /// Whether the sender expects an immediate reply.
     pub wants_reply: bool,
+    /// Whether the cluster relies on [causal stability](super::stability), as far as the sender knows.
+    pub uses_stability: bool,
 }
 
 /// A received message, which borrows from the input line.
@@ -196,6 +200,12 @@ impl<'a> Message<'a> {
         if self.follows(from)? == from { Some(Route { hub: from, beat: self.at, hops: 0 }) } else { self.header.route }
     }
 
+    /// Returns a copy that says nothing about the sender's log.
+    pub(super) fn without_log(&self) -> Self {
+        let header = Header { log_range: None, ..self.header };
+        Self { header, labels: Packed(&[]), ops: None, have: None, stable: None, ..*self }
+    }
+
     /// Returns the labels of the runs.
     pub(super) const fn labels(&self) -> Labels<'a> {
         Labels { packed: self.labels, sender: self.incarnation }
@@ -254,6 +264,7 @@ impl Header {
     fn unpack(&mut self, meta: &mut Packed<'_>, at: u64, is_partial: bool) -> Option<u64> {
         let flags = meta.number()?;
         let sender = at.checked_sub(meta.number()?).filter(|incarnation| *incarnation > 0)?;
+        self.uses_stability = flags & USES_STABILITY != 0;
         if flags & HAS_ACK != 0 {
             let (incarnation, age) = (meta.relative(sender)?, meta.number()?);
             let (hold, have) = (Duration::from_micros(meta.number()?), position(meta.number()?)?);
@@ -286,6 +297,7 @@ impl Header {
             (HAS_STABLE, stable != (0, 0)),
             (HAS_NEXT, self.next.is_some()),
             (HAS_WAITED, self.waited.is_some()),
+            (USES_STABILITY, self.uses_stability),
         ];
         pack(out, flags.iter().map(|(flag, is_set)| flag * u64::from(*is_set)).sum());
         pack(out, age);
@@ -474,6 +486,7 @@ mod tests {
     #[test]
     fn a_header_round_trips() {
         let header = Header {
+            uses_stability: false,
             ack: Some(Ack {
                 incarnation: STARTED - 7,
                 age: 900,

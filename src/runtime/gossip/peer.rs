@@ -191,6 +191,9 @@ pub(super) enum PeerState {
 pub(super) struct Link {
     /// The peer's latest known incarnation, or 0 if none is known. Never decreases.
     pub incarnation: u64,
+    /// The latest incarnation of the peer that has named this replica's incarnation, and so has run at the same time.
+    /// Recorded only if the cluster uses stability.
+    pub confirmed_incarnation: u64,
     pub state: PeerState,
     pub outbound: Outbound,
     pub inbound: Inbound,

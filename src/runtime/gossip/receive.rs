@@ -34,6 +34,11 @@ impl Replica {
             return;
         }
         self.on_incarnation(from, message.incarnation, now);
+        self.stability.is_used |= message.header.uses_stability;
+        if self.stability.is_used && !self.confirm_sender(from, message) {
+            self.on_unconfirmed(from, message, now);
+            return self.wake(out);
+        }
         let start = self.log.end();
         self.merge(from, message, now);
         if self.log.end() > start {
@@ -55,6 +60,22 @@ impl Replica {
         self.wake(out);
     }
 
+    /// Returns whether this message or an earlier one proves that the sender has run at the same time as this replica.
+    fn confirm_sender(&mut self, from: Peer, message: &Message<'_>) -> bool {
+        if message.header.ack.is_some_and(|ack| ack.incarnation == self.me().incarnation) {
+            self.links[from].confirmed_incarnation = message.incarnation;
+        }
+        self.links[from].confirmed_incarnation == message.incarnation
+    }
+
+    /// Handles a message whose sender may have died before this replica started. Its operations are ignored, for the
+    /// reason in `stability.rs`. A live sender learns this incarnation from the reply, and sends them again.
+    #[cold]
+    fn on_unconfirmed(&mut self, from: Peer, message: &Message<'_>, now: Time) {
+        self.on_header(from, &message.without_log(), now);
+        self.ask_once(from, now);
+    }
+
     /// Records an incarnation of `node`, learned from any peer. Messages from earlier incarnations may still be in
     /// flight, and are ignored from now on.
     fn on_incarnation(&mut self, node: Peer, incarnation: u64, now: Time) {
@@ -64,6 +85,11 @@ impl Replica {
         }
         if link.incarnation == 0 {
             link.incarnation = incarnation;
+            if self.stability.is_used {
+                // The earlier messages did not name this incarnation, so the peer has ignored their operations.
+                link.outbound.repeat();
+                link.is_owed_message |= self.mode == Mode::Direct;
+            }
             return;
         }
         link.restart(incarnation);
@@ -89,6 +115,10 @@ impl Replica {
         } else {
             self.merge_runs(from, message.labels(), message.operations(), is_tracked, now);
         }
+        debug_assert!(
+            !self.stability.has_late_operation(&self.log, start),
+            "no operation of an incarnation arrives after its successor's join is stable"
+        );
         let new = start..self.log.end();
         if is_tracked {
             self.links[from].outbound.acked.insert(new.clone());

@@ -198,6 +198,7 @@ impl Replica {
             waited: (is_parent && self.mode_toward(to) == Mode::Rounds && link.outbound.lacks(self.log.end()))
                 .then(|| self.waiting.map_or(Duration::ZERO, |since| now.since(since)).into()),
             wants_reply: link.wants_reply,
+            uses_stability: self.stability.is_used,
         }
     }
 
@@ -247,12 +248,13 @@ impl Replica {
     /// guarantee delivery.
     pub(super) fn flood<N: Node<Timer: From<Tick>>>(&mut self, now: Time, out: &mut Outbox<N>) {
         let incarnation = self.me().incarnation;
+        let header = Header { uses_stability: self.stability.is_used, ..Header::default() };
         while let Some(start) = self.fresh.take() {
             for peer in self.peers() {
                 let own = self.log.made_by(self.me, start..self.log.end());
                 let write = |text: &mut Vec<u8>| self.fresh = self.writer.write(text, &self.log, own, None);
                 let message = out.send(peer, "gossip").field_unchecked("ops", write);
-                Header::default().write(message, incarnation, now, &mut self.writer.labels);
+                header.write(message, incarnation, now, &mut self.writer.labels);
             }
         }
     }

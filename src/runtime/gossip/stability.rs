@@ -11,6 +11,13 @@
 //! only advances if it includes the join of every node's latest incarnation. Once its own join is stable, a new
 //! incarnation therefore holds everything that was ever stable. Nothing becomes stable while no single hub has all
 //! nodes as followers, for example during a partition.
+//!
+//! A crashed incarnation's messages may still be in flight, with operations that no live replica holds. These must not
+//! appear once the successor's join is stable. A replica that holds the join ignores those messages, but forgets the
+//! join if it restarts. A replica therefore accepts operations only from an incarnation that has named the replica's own
+//! incarnation in a message. Such a sender was still alive after the replica's predecessor died, so that predecessor
+//! cannot have acknowledged a later join of the sender's node. Operations on a disk are not affected, because the
+//! successor restores them and sends them itself.
 
 use smallvec::SmallVec;
 
@@ -23,6 +30,9 @@ pub(super) const JOIN: &[u8] = b"[]";
 /// that call, it adopts the stability information that other nodes announce.
 #[derive(Debug, Default)]
 pub(super) struct Stability {
+    /// Whether this replica or any other is known to track stability. Messages pass this on, because a restarted node
+    /// receives operations before it starts tracking.
+    pub is_used: bool,
     /// For each origin slot, the highest stable sequence number. Never decreases.
     numbers: Vec<u32>,
     /// Incremented whenever `numbers` changes.
@@ -88,6 +98,7 @@ impl Stability {
 
     /// Starts tracking stability in a cluster of `nodes` nodes. `join` is the sequence number of this replica's join.
     pub(super) fn start_tracking(&mut self, log: &Log, join: u32, nodes: usize) {
+        self.is_used = true;
         self.join = Some(join);
         self.joined = vec![(0, 0); nodes];
         self.on_operations(log, 0..log.end());
@@ -96,6 +107,22 @@ impl Stability {
     /// Returns whether the log below `end` includes the join of each node's latest incarnation.
     pub(super) fn includes_joins(&self, incarnations: impl Iterator<Item = u64>, end: Position) -> bool {
         self.joined.iter().zip(incarnations).all(|((joined, at), latest)| *joined >= latest && *joined > 0 && *at < end)
+    }
+
+    /// Returns whether an operation from position `start` on belongs to an incarnation whose successor's join is stable.
+    pub(super) fn has_late_operation(&self, log: &Log, start: Position) -> bool {
+        for (run, _) in log.runs(start..log.end()) {
+            let origin = log.origin(run.slot);
+            if let Some(&(joined, at)) = self.joined.get(origin.node as usize)
+                && origin.incarnation < joined
+            {
+                let (join, _) = log.runs(at..at + 1).next().expect("the join is in the log");
+                if self.number(join.slot) >= join.first {
+                    return true;
+                }
+            }
+        }
+        false
     }
 
     /// Records the join operations in a range of positions.

@@ -90,6 +90,7 @@ struct Topic {
 
 impl Topic {
     fn publish(&mut self, offset: u64, message: &[u8]) {
+        debug_assert!(self.visible.last().is_none_or(|(last, _)| *last < offset), "offsets become visible in order");
         self.text.push(b',');
         (offset, Raw(message)).encode(&mut self.text);
         self.visible.push((offset, self.text.len()));
