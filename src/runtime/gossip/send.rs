@@ -47,9 +47,14 @@ impl Replica {
                 continue;
             }
             // In direct mode, do not compare digests with a follower again right after the previous comparison.
-            let compared =
-                self.links[peer].last_sent.filter(|_| self.mode_toward(peer) == Mode::Direct && self.is_hub());
-            if let Some(next) = compared.map(|at| self.next_round(at)).filter(|next| *next > now) {
+            // Announcing a new stable position needs no comparison.
+            let Link { outbound, last_sent, .. } = &self.links[peer];
+            let only_announces = outbound.stable_sent < self.stability.decided() && !outbound.lacks(self.log.end());
+            let compares = self.mode_toward(peer) == Mode::Direct && self.is_hub() && !only_announces;
+            if compares
+                && let Some(next) = last_sent.map(|at| self.next_round(at))
+                && next > now
+            {
                 self.deadlines.by(Event::Round, next);
             } else {
                 // This message also replaces any message already scheduled for the follower.
