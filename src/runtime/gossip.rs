@@ -319,6 +319,9 @@ impl<V: View> Replicated<V> {
 
     /// Starts tracking causal stability. Call this once, as soon as the node's next incarnation is guaranteed to learn
     /// about the current incarnation. No operation becomes stable until every node has called this method.
+    ///
+    /// If the node crashes, an operation that it appended before this call may still arrive after concurrent operations
+    /// have become stable.
     pub fn track_stability<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         self.replica.track_stability(out);
         self.store(out);

@@ -14,10 +14,10 @@
 //!
 //! A crashed incarnation's messages may still be in flight, with operations that no live replica holds. These must not
 //! appear once the successor's join is stable. A replica that holds the join ignores those messages, but forgets the
-//! join if it restarts. A replica therefore accepts operations only from an incarnation that has named the replica's own
-//! incarnation in a message. Such a sender was still alive after the replica's predecessor died, so that predecessor
-//! cannot have acknowledged a later join of the sender's node. Operations on a disk are not affected, because the
-//! successor restores them and sends them itself.
+//! join if it restarts. A replica therefore accepts operations only from an incarnation that has named the replica's
+//! own incarnation in a message. Such a sender was still alive after the replica's predecessor died, so that
+//! predecessor cannot have acknowledged a later join of the sender's node. Operations on a disk are not affected,
+//! because the successor restores them and sends them itself.
 
 use smallvec::SmallVec;
 
@@ -109,7 +109,8 @@ impl Stability {
         self.joined.iter().zip(incarnations).all(|((joined, at), latest)| *joined >= latest && *joined > 0 && *at < end)
     }
 
-    /// Returns whether an operation from position `start` on belongs to an incarnation whose successor's join is stable.
+    /// Returns whether an operation from position `start` on belongs to an incarnation whose successor's join is
+    /// stable.
     pub(super) fn has_late_operation(&self, log: &Log, start: Position) -> bool {
         for (run, _) in log.runs(start..log.end()) {
             let origin = log.origin(run.slot);
