@@ -7,6 +7,7 @@ mod bound;
 mod clues;
 mod decode;
 mod deserialize;
+mod envelope;
 mod from_body;
 mod json;
 mod limits;

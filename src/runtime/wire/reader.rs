@@ -6,6 +6,7 @@ use std::mem;
 use simd_json::{Buffers, ErrorType, Node, Tape};
 
 use super::PADDING;
+use super::envelope::Envelope;
 use super::json::{Json, has_wide_integer};
 
 /// Maximum nesting depth of arrays and objects in a line. Deeper lines are rejected, which bounds the stack usage of
@@ -85,7 +86,36 @@ impl Reader {
         handle: impl FnOnce(Result<&Message<'_>, Unreadable>) -> R,
     ) -> R {
         assert!(buffer.len() >= len + PADDING, "a line must be followed by padding");
-        let mut tape = mem::replace(&mut self.tape, Tape(Vec::new())).reset();
+        if let Some(Envelope { src, dest, padded_body, body_len }) = Envelope::split(buffer, len) {
+            let mut tape = self.take_tape();
+            if simd_json::fill_tape_padded(padded_body, body_len, &mut self.buffers, &mut tape).is_ok()
+                && !has_wide_integer(&tape.0)
+                && let Ok(message) = &Message::from_body(src, dest, Json::of(&tape.0))
+            {
+                let result = handle(Ok(message));
+                self.tape = tape.reset();
+                return result;
+            }
+            // The line is invalid, or further keys follow its body.
+            self.tape = tape.reset();
+        }
+        self.read_whole(buffer, len, handle)
+    }
+
+    /// Takes the empty tape, which can then borrow from a line.
+    #[inline]
+    fn take_tape<'a>(&mut self) -> Tape<'a> {
+        mem::replace(&mut self.tape, Tape(Vec::new())).reset()
+    }
+
+    /// Like [`read`](Self::read), but passes the envelope to the parser as well.
+    pub(super) fn read_whole<R>(
+        &mut self,
+        buffer: &mut [u8],
+        len: usize,
+        handle: impl FnOnce(Result<&Message<'_>, Unreadable>) -> R,
+    ) -> R {
+        let mut tape = self.take_tape();
         let result = match simd_json::fill_tape_padded(buffer, len, &mut self.buffers, &mut tape) {
             Ok(()) if has_wide_integer(&tape.0) => handle(Err(Unreadable::Syntax(INTEGER_LIMIT.to_owned()))),
             Ok(()) => match &Message::from_nodes(&tape.0) {
@@ -133,6 +163,11 @@ impl<'a> Message<'a> {
         let src = src.ok_or("a message must have a string field \"src\"")?;
         let dest = dest.ok_or("a message must have a string field \"dest\"")?;
         let body = body.ok_or("a message must have a body")?;
+        Self::from_body(src, dest, body)
+    }
+
+    #[inline]
+    fn from_body(src: &'a str, dest: &'a str, body: Json<'a>) -> Result<Self, &'static str> {
         let (mut kind, mut msg_id, mut in_reply_to) = (None, None, None);
         for (key, value) in body.entries().ok_or("a message's body must be an object")? {
             match key {
