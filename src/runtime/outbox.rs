@@ -20,6 +20,7 @@ mod names;
 mod output;
 mod peer_ids;
 mod retries;
+mod sweep;
 mod unanswered;
 
 use std::collections::HashMap;
@@ -42,6 +43,7 @@ use retries::Retries;
 pub(crate) use names::{Names, escaped};
 pub(crate) use output::Output;
 pub use retries::{Policy, Repetition};
+pub(crate) use sweep::MIN_SWEEP;
 pub(crate) use unanswered::is_too_late;
 
 /// Maximum age of a client request that still gets a reply. Clients time out 5 s after sending a request and may then
@@ -142,6 +144,8 @@ pub struct Outbox<N: Node> {
     /// The earliest time at which a message in the current input batch may have arrived.
     received: Time,
     wheel: Wheel<Due<N::Timer>>,
+    /// The number of entries in the wheel at which the next call sweeps it.
+    sweep_at: usize,
     /// The pending calls by `msg_id`. The node chooses these keys itself, so they need no random hash function.
     calls: HashMap<i64, N::Call, FixedState>,
     retries: Retries,
@@ -170,6 +174,7 @@ impl<N: Node> Outbox<N> {
             suspended: None,
             received: Time::ZERO,
             wheel: Wheel::new(),
+            sweep_at: MIN_SWEEP,
             calls: HashMap::default(),
             retries: Retries::new(seed),
             next_call: first_call,
@@ -404,6 +409,9 @@ impl<N: Node> Outbox<N> {
     /// now.
     #[track_caller]
     pub fn call(&mut self, to: impl Into<Target>, timeout: Duration, call: N::Call, kind: &str) -> Line<'_> {
+        if self.wheel.len() >= self.sweep_at {
+            self.sweep(|_| true);
+        }
         let full = self.calls.len() >= MAX_CALLS;
         let id = self.register(call);
         if full {
@@ -411,7 +419,7 @@ impl<N: Node> Outbox<N> {
             log::error!("a call failed without being sent: {MAX_CALLS} calls are already pending");
             self.wheel.arm(self.output.now, Due::Unsent(id, Unsent::Full));
         } else {
-            // A response leaves this entry in the wheel, because ignoring it later is cheaper than removing it.
+            // A response leaves this entry in the wheel, until its deadline or the next sweep.
             self.wheel.arm(self.output.now + timeout, Due::Call(id));
         }
         self.output.send(to.into(), kind).integer(b",\"msg_id\":", id).discard_if(full)
@@ -434,22 +442,6 @@ impl<N: Node> Outbox<N> {
     /// Forgets a pending call. It is not retransmitted, and its response is ignored.
     pub(crate) fn cancel(&mut self, id: i64) {
         assert!(self.expire(id).is_some(), "only a pending call can be canceled");
-    }
-
-    /// Returns the number of entries in the timer wheel, including those of completed calls.
-    pub(crate) fn deadline_count(&self) -> usize {
-        self.wheel.len()
-    }
-
-    /// Removes the deadlines of completed calls, and the timers that `is_needed` rejects.
-    pub(crate) fn sweep(&mut self, is_needed: impl Fn(N::Timer) -> bool) {
-        // Most completed calls are older than every pending one, which saves their lookups.
-        let oldest = self.calls.keys().min().copied().unwrap_or(self.next_call);
-        self.wheel.retain(|due| match due {
-            Due::Timer(timer) => is_needed(timer),
-            Due::Call(id) | Due::Retry(id) | Due::Unsent(id, _) => id >= oldest && self.calls.contains_key(&id),
-            Due::Settled => true,
-        });
     }
 
     /// Like [`Self::call`], but retransmits the request with the same `msg_id` according to `policy`.
