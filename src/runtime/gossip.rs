@@ -179,11 +179,17 @@ impl<V: View> Replicated<V> {
 
     #[inline]
     fn on_progress(&mut self) {
-        let Self { replica: Replica { log, stability, .. }, view, .. } = self;
-        if stability.version != self.stable {
-            self.stable = stability.version;
-            view.on_stable(|origin, number| log.find(origin).is_some_and(|slot| stability.number(slot) >= number));
+        if self.replica.stability.version != self.stable {
+            self.stable = self.replica.stability.version;
+            let (view, is_stable) = self.view_and_stability();
+            view.on_stable(is_stable);
         }
+    }
+
+    /// Returns the view, and the test for stable operations that [`View::on_stable`] receives.
+    pub(crate) fn view_and_stability(&mut self) -> (&mut V, impl Fn(Origin, u32) -> bool) {
+        let Self { replica: Replica { log, stability, .. }, view, .. } = self;
+        (view, |origin, number| log.find(origin).is_some_and(|slot| stability.number(slot) >= number))
     }
 
     /// Applies an operation to the view, and returns whether the view changed. If so, the operation is replicated.

@@ -1,9 +1,12 @@
 //! Tests that no write pays for all the data that came before it. The tests count work instead of time: a table that
 //! moves all its entries at once needs a new block of memory that is as large as those entries.
 
+use std::time::Duration;
+
 use gossip_gloomers::engine::SETTLE;
 use gossip_gloomers::node::Node;
 use gossip_gloomers::nodes::{Broadcast, GSet, Kafka, PnCounter, Txn};
+use serde_json::{Value, json};
 use test_support::allocations::new_bytes;
 use test_support::bare_node::{BareNode, init};
 
@@ -13,9 +16,8 @@ const WRITES: u32 = 20_000;
 /// The most memory that one write may allocate: two segments of a hash table, and a few small blocks.
 const MAX_NEW_BYTES: usize = 68 << 10;
 
-/// Asserts that no request allocates more than [`MAX_NEW_BYTES`]. `fields` returns a request's fields from its number.
-#[track_caller]
-fn assert_writes_are_small<N: Node<Options: Default>>(fields: fn(u32) -> String) {
+/// Starts a node that is alone in its cluster.
+fn start_alone<N: Node<Options: Default>>() -> BareNode<N> {
     let mut node = BareNode::<N>::with_options(N::Options::default());
     node.feed(init(0, 1).as_bytes());
     node.advance(SETTLE, |_| ());
@@ -27,6 +29,13 @@ fn assert_writes_are_small<N: Node<Options: Default>>(fields: fn(u32) -> String)
             format!(r#"{{"src":"lin-kv","dest":"n0","body":{{"type":"cas_ok","in_reply_to":{id}}}}}"#).as_bytes(),
         );
     }
+    node
+}
+
+/// Asserts that no request allocates more than [`MAX_NEW_BYTES`]. `fields` returns a request's fields from its number.
+#[track_caller]
+fn assert_writes_are_small<N: Node<Options: Default>>(fields: fn(u32) -> String) {
+    let mut node = start_alone::<N>();
     for number in 0..WRITES {
         let line = format!(r#"{{"src":"c1","dest":"n0","body":{{{},"msg_id":{number}}}}}"#, fields(number));
         node.output().clear();
@@ -52,4 +61,34 @@ fn no_new_key_rebuilds_a_table() {
 #[test]
 fn no_operation_rebuilds_the_log() {
     assert_writes_are_small::<PnCounter>(|_| r#""type":"add","delta":1000000"#.to_owned());
+}
+
+fn request(node: &mut BareNode<Kafka>, body: &Value) -> Value {
+    node.output().clear();
+    node.feed(json!({"src": "c1", "dest": "n0", "body": body}).to_string().as_bytes());
+    serde_json::from_slice::<Value>(node.output()).expect("one reply")["body"].take()
+}
+
+#[test]
+fn kafka_publishes_a_backlog_over_several_wake_ups() {
+    const MESSAGES: usize = 2_000;
+    const MAX_PER_WAKE_UP: usize = 512;
+    for keys in [10, MESSAGES] {
+        let mut node = start_alone::<Kafka>();
+        let mut poll = json!({"type": "poll", "msg_id": 1});
+        for number in 0..MESSAGES {
+            let key = (number % keys).to_string();
+            request(&mut node, &json!({"type": "send", "msg_id": 1, "key": key, "msg": number}));
+            poll["offsets"][key] = json!(0);
+        }
+        let mut visible = 0;
+        node.advance(Duration::from_secs(1), |node| {
+            let reply = request(node, &poll);
+            let logs = reply["msgs"].as_object().expect("a poll returns logs");
+            let count: usize = logs.values().filter_map(Value::as_array).map(Vec::len).sum();
+            assert!(count <= visible + MAX_PER_WAKE_UP, "{count} messages are visible after {visible}");
+            visible = count;
+        });
+        assert_eq!(visible, MESSAGES);
+    }
 }

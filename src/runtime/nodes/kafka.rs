@@ -15,7 +15,7 @@
 //! ([`Replicated::has_caught_up`]). With durable storage, nothing is lost and a restarted node replies immediately.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BinaryHeap, VecDeque};
 
 use smallvec::SmallVec;
 
@@ -28,6 +28,7 @@ use crate::node::{Node, NodeContext, ReplyTo, Response};
 use crate::outbox::Outbox;
 use crate::requests;
 use crate::storage::Stored;
+use crate::time::{Duration, Time};
 use crate::wire::{Bound, ErrorCode, Json, MAX_LINE, REQUEST, Raw, TooLarge, write_int, write_str};
 
 /// Maximum number of messages per key that a poll returns. The client fetches the rest with further polls.
@@ -40,6 +41,13 @@ pub const MAX_POLL_BYTES: usize = MAX_LINE / 2;
 /// The size limit for a key and its message. It leaves space for a comma and a Lamport clock value of up to twenty
 /// digits.
 const SEND_LIMIT: Bound = Bound { bytes: REQUEST.bytes - 21, depth: REQUEST.depth };
+
+/// The number of steps in a batch of [`Topics::publish_batch`]. All messages of a round or of a partition become stable
+/// at once, and requests would have to wait if they were also published at once.
+const PUBLISH_BATCH: usize = 512;
+
+/// The time between two batches, which is longer than a batch takes.
+const PUBLISH_INTERVAL: Duration = Duration::from_micros(250);
 
 requests! {
     /// Requests to a kafka node.
@@ -89,10 +97,12 @@ struct Topic {
 }
 
 impl Topic {
-    fn publish(&mut self, offset: u64, message: &[u8]) {
+    /// Makes the invisible message with the lowest offset visible.
+    fn publish_next(&mut self) {
+        let Reverse(Unstable { offset, message, .. }) = self.unstable.pop().expect("a message is not visible yet");
         debug_assert!(self.visible.last().is_none_or(|(last, _)| *last < offset), "offsets become visible in order");
         self.text.push(b',');
-        (offset, Raw(message)).encode(&mut self.text);
+        (offset, Raw(&message)).encode(&mut self.text);
         self.visible.push((offset, self.text.len()));
     }
 
@@ -112,13 +122,17 @@ impl Topic {
 }
 
 /// The logs of all keys.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Topics {
     nodes: u64,
     /// The logs, by the JSON text of their keys.
     all: Map<Topic>,
     /// Indices of the logs that have messages that are not visible yet.
-    with_unstable: Vec<usize>,
+    with_unstable: VecDeque<usize>,
+    /// The number of logs at the front of `with_unstable` that may have stable messages to publish.
+    unchecked: usize,
+    /// The number of messages that were appended while the next batch was waiting.
+    appended: usize,
 }
 
 impl Topics {
@@ -133,10 +147,38 @@ impl Topics {
         let topic = &mut self.all[index];
         topic.clock = topic.clock.max(clock.saturating_add(1));
         if topic.unstable.is_empty() {
-            self.with_unstable.push(index);
+            self.with_unstable.push_back(index);
+        }
+        if self.unchecked > 0 {
+            self.appended += 1;
         }
         let message = SmallVec::from_slice(message);
         topic.unstable.push(Reverse(Unstable { offset, origin, number, message }));
+    }
+
+    /// Makes a bounded number of stable messages visible, in offset order. Each step publishes a message or skips a
+    /// log. Every new message adds two steps to the batch, so that publishing keeps up with any load.
+    fn publish_batch(&mut self, is_stable: impl Fn(Origin, u32) -> bool) {
+        let steps = PUBLISH_BATCH + 2 * self.appended;
+        self.appended = 0;
+        for _ in 0..steps {
+            if self.unchecked == 0 {
+                return;
+            }
+            let index = self.with_unstable[0];
+            let topic = &mut self.all[index];
+            let Reverse(next) = topic.unstable.peek().expect("a log in `with_unstable` has an invisible message");
+            if !is_stable(next.origin, next.number) {
+                self.with_unstable.rotate_left(1);
+                self.unchecked -= 1;
+                continue;
+            }
+            topic.publish_next();
+            if topic.unstable.is_empty() {
+                self.with_unstable.pop_front();
+                self.unchecked -= 1;
+            }
+        }
     }
 
     /// Raises a key's committed offset, and returns whether it changed.
@@ -165,19 +207,8 @@ impl View for Topics {
         true
     }
 
-    /// Makes stable messages visible, in offset order.
-    fn on_stable(&mut self, is_stable: impl Fn(Origin, u32) -> bool) {
-        let Self { all, with_unstable, .. } = self;
-        with_unstable.retain(|index| {
-            let topic = &mut all[*index];
-            let is_next = |next: &Reverse<Unstable>| is_stable(next.0.origin, next.0.number);
-            while topic.unstable.peek().is_some_and(is_next)
-                && let Some(Reverse(Unstable { offset, message, .. })) = topic.unstable.pop()
-            {
-                topic.publish(offset, &message);
-            }
-            !topic.unstable.is_empty()
-        });
+    fn on_stable(&mut self, _: impl Fn(Origin, u32) -> bool) {
+        self.unchecked = self.with_unstable.len();
     }
 }
 
@@ -226,6 +257,8 @@ pub struct Kafka {
     /// earlier incarnations assigned.
     may_assign: bool,
     waiting: RequestQueue,
+    /// The earliest time for the next batch of stable messages. If it is in the future, a timer is set for it.
+    next_batch: Time,
     /// Scratch buffer for the JSON text of a key.
     key: Vec<u8>,
     /// Scratch buffer for the JSON text of an operation.
@@ -359,8 +392,22 @@ impl Kafka {
     }
 
     fn on_progress(&mut self, out: &mut Outbox<Self>) {
+        self.publish(out);
         if !self.may_assign && self.log.has_caught_up() {
             self.resume(out);
+        }
+    }
+
+    /// Publishes a batch of stable messages if one is due, and sets a timer if more remain.
+    fn publish(&mut self, out: &mut Outbox<Self>) {
+        if out.now() < self.next_batch {
+            return;
+        }
+        let (topics, is_stable) = self.log.view_and_stability();
+        topics.publish_batch(is_stable);
+        if topics.unchecked > 0 {
+            self.next_batch = out.now() + PUBLISH_INTERVAL;
+            out.arm(PUBLISH_INTERVAL, Tick);
         }
     }
 
@@ -397,13 +444,14 @@ impl Node for Kafka {
     }
 
     fn start(context: &NodeContext<'_, Settings>, out: &mut Outbox<Self>) -> Self {
-        let topics = Topics { nodes: context.nodes.len() as u64, all: Map::default(), with_unstable: Vec::new() };
+        let topics = Topics { nodes: context.nodes.len() as u64, ..Topics::default() };
         let log = Replicated::new(context, context.options, topics);
         let mut node = Self {
             may_assign: log.is_restored(),
             log,
             name: context.nodes[context.me.index()].clone(),
             waiting: RequestQueue::default(),
+            next_batch: Time::ZERO,
             key: Vec::new(),
             operation: Vec::new(),
             scratch: Vec::new(),
