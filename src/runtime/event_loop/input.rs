@@ -51,7 +51,9 @@ pub(super) struct Input<'fd> {
     /// last writer left reports no hang-up.
     nonblocking: NonBlocking<'fd>,
     file_type: FileType,
-    socket_type: Option<SocketType>,
+    /// Whether the descriptor is a socket that returns one packet per read. Such a read discards what does not fit, so
+    /// the buffer always has its maximum size. The kernel provides only the pages that are used.
+    has_packets: bool,
     mode: Mode,
     /// Whether a polled descriptor may be readable.
     ready: bool,
@@ -73,16 +75,17 @@ pub(super) struct Input<'fd> {
 impl<'fd> Input<'fd> {
     pub(super) fn open(fd: BorrowedFd<'fd>) -> io::Result<Self> {
         let file_type = FileType::from_raw_mode(rustix::fs::fstat(fd)?.st_mode);
+        let has_packets = file_type == FileType::Socket && socket_type(fd) != Ok(SocketType::STREAM);
         Ok(Self {
             fd,
             nonblocking: NonBlocking::open(fd, OFlags::RDONLY)?.unwrap_or(NonBlocking::Shared(Shared::PollFirst(fd))),
             file_type,
-            socket_type: if file_type == FileType::Socket { socket_type(fd).ok() } else { None },
+            has_packets,
             mode: Mode::Blocking,
             ready: true,
             closed: false,
             ended: false,
-            buffer: vec![0; INITIAL_BUFFER],
+            buffer: vec![0; if has_packets { MAX_BUFFER } else { INITIAL_BUFFER }],
             start: 0,
             lines: 0,
             end: 0,
@@ -166,7 +169,7 @@ impl<'fd> Input<'fd> {
                 if !blocks {
                     // A terminal returns one line per read, and a packet socket one packet, so a short read does not
                     // mean that they are drained.
-                    let is_stream = self.file_type == FileType::Fifo || self.socket_type == Some(SocketType::STREAM);
+                    let is_stream = matches!(self.file_type, FileType::Fifo | FileType::Socket) && !self.has_packets;
                     self.ready = length == free_space.len() || self.closed || !is_stream;
                 }
                 self.append(length);
@@ -198,7 +201,7 @@ impl<'fd> Input<'fd> {
         if self.start == self.end {
             self.rewind();
         }
-        if self.buffer.len() > MAX_RETAINED_BUFFER && self.end - self.start < MIN_FREE {
+        if self.buffer.len() > MAX_RETAINED_BUFFER && self.end - self.start < MIN_FREE && !self.has_packets {
             self.move_to_front();
             self.buffer.truncate(INITIAL_BUFFER);
             self.buffer.shrink_to_fit();
@@ -207,7 +210,7 @@ impl<'fd> Input<'fd> {
 
     /// Ensures that [`MIN_FREE`] bytes are free, unless the buffer has reached its maximum size.
     fn reserve(&mut self) {
-        if self.free_space() < MIN_FREE && self.start > 0 {
+        if self.start > 0 && (self.free_space() < MIN_FREE || self.has_packets) {
             self.move_to_front();
         }
         if self.free_space() < MIN_FREE {

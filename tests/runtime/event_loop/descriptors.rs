@@ -97,6 +97,13 @@ fn every_packet_that_waits_in_a_socket_is_handled() {
         let mut echoed = vec![0; lines.len()];
         from.read_exact(&mut echoed).expect("every packet is echoed");
         assert_same(&echoed, &lines);
+
+        // This packet is larger than the input buffer of a pipe.
+        let large = [&vec![b'x'; 150_000][..], b"\n"].concat();
+        rustix::io::write(&to, &large).expect("the packet fits in the socket");
+        echoed.resize(large.len(), 0);
+        from.read_exact(&mut echoed).expect("the whole packet is echoed");
+        assert_same(&echoed, &large);
         rustix::io::write(&to, b"").expect("an empty packet ends the input");
         served.finish();
     }
