@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use gossip_gloomers::engine::StateMachine as _;
+use gossip_gloomers::engine::{Engine, EngineConfig, StateMachine as _};
 use gossip_gloomers::node::Node;
+use gossip_gloomers::storage::MemoryLog;
 use gossip_gloomers::time::Time;
 use serde_json::{Value, json};
 use test_support::bare_node::{BareNode, EPOCH, init};
@@ -28,6 +29,8 @@ impl<N: Node> Process<N> {
 /// A cluster of nodes of the same type, with a client and a mock lin-kv.
 pub(crate) struct NodeCluster<N: Node> {
     processes: Vec<Process<N>>,
+    /// The disk of each node, or none at all.
+    disks: Vec<MemoryLog>,
     now: Time,
     settings: N::Options,
     latency: Duration,
@@ -40,7 +43,8 @@ pub(crate) struct NodeCluster<N: Node> {
     drop_next: Option<Predicate>,
     /// The messages that were dropped because they matched `drop_next`.
     pub(crate) dropped: Vec<Value>,
-    replies: Vec<Value>,
+    /// The replies since the last request.
+    pub(crate) replies: Vec<Value>,
     /// Extra latency for responses from lin-kv.
     pub(crate) lin_kv_delay: Duration,
     /// The contents of lin-kv.
@@ -59,10 +63,21 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
 
     /// Creates a cluster whose nodes have just received `init`.
     pub(crate) fn starting(nodes: usize, latency: Duration, settings: N::Options, rng: Rng) -> Self {
+        Self::new(nodes, latency, settings, rng, Vec::new())
+    }
+
+    /// Like [`Self::starting`], but each node has a disk.
+    pub(crate) fn with_disks(nodes: usize, latency: Duration, settings: N::Options, rng: Rng) -> Self {
+        let disks = (0..nodes).map(|_| MemoryLog::default()).collect();
+        Self::new(nodes, latency, settings, rng, disks)
+    }
+
+    fn new(nodes: usize, latency: Duration, settings: N::Options, rng: Rng, disks: Vec<MemoryLog>) -> Self {
         let now = Time::from_millis(1);
         let process = |_| Process { node: BareNode::with_options(settings), started: now };
         let mut cluster = Self {
             processes: (0..nodes).map(process).collect(),
+            disks,
             now,
             settings,
             latency,
@@ -99,8 +114,12 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
     /// Starts a new incarnation of a node.
     fn start(&mut self, node: usize) {
         let incarnation = EPOCH + self.now.as_nanos() / 1000;
-        let fresh = BareNode::incarnation(incarnation, self.rng.below(u64::MAX), self.settings);
-        self.processes[node] = Process { node: fresh, started: self.now };
+        let config = EngineConfig { incarnation, seed: self.rng.below(u64::MAX), options: self.settings };
+        let engine = match self.disks.get_mut(node) {
+            Some(disk) => Engine::durable(config, disk.stored()),
+            None => Engine::new(config),
+        };
+        self.processes[node] = Process { node: BareNode::of(engine), started: self.now };
         self.deliver(node, init(node, self.processes.len()).as_bytes());
     }
 
@@ -140,8 +159,11 @@ impl<N: Node<Options: Copy + Default>> NodeCluster<N> {
         self.collect(node);
     }
 
-    /// Routes each line of a node's output to its destination.
+    /// Saves a node's records, and routes each line of its output to its destination.
     fn collect(&mut self, node: usize) {
+        if let Some(unsaved) = self.processes[node].node.engine.unsaved() {
+            self.disks[node].commit(unsaved);
+        }
         let output = std::mem::take(self.processes[node].node.output());
         for line in output.split_inclusive(|byte| *byte == b'\n') {
             let message: Value = serde_json::from_slice(line).expect("nodes print JSON");

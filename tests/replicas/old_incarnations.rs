@@ -18,6 +18,7 @@ const REPAIR_TIME: Duration = Duration::from_secs(20);
 struct Placement {
     nodes: usize,
     settings: Settings,
+    has_disks: bool,
     /// The number of gossip messages that precede the late one.
     earlier_messages: usize,
     /// The age of the restarted receiver when the late message arrives.
@@ -38,8 +39,10 @@ fn poll(cluster: &mut NodeCluster<Kafka>, node: usize) -> Vec<(u64, usize)> {
 }
 
 impl Placement {
-    /// Sends messages to the nodes in turn, until the late gossip message is sent. Returns that message.
-    fn intercept(self, cluster: &mut NodeCluster<Kafka>) -> Option<Value> {
+    /// Sends messages to the nodes in turn, until the late gossip message is sent. Returns that message, and the
+    /// offsets that the nodes have acknowledged.
+    fn intercept(self, cluster: &mut NodeCluster<Kafka>) -> Option<(Value, Vec<u64>)> {
+        let mut acknowledged = Vec::new();
         let mut count = 0;
         cluster.drop_next(move |_| {
             count += 1;
@@ -50,8 +53,9 @@ impl Placement {
                 cluster.send((1 + ms / 250) % self.nodes, send(0));
             }
             cluster.advance(Duration::from_millis(1));
+            acknowledged.extend(cluster.replies.drain(..).filter_map(|reply| reply["offset"].as_u64()));
             if let Some(message) = cluster.dropped.pop() {
-                return Some(message);
+                return Some((message, acknowledged));
             }
         }
         None
@@ -59,8 +63,9 @@ impl Placement {
 
     /// Asserts that the late message changes no log. Returns `false` if the nodes send too few messages.
     fn check(self) -> bool {
-        let mut cluster = NodeCluster::<Kafka>::starting(self.nodes, LATENCY, self.settings, Rng::new(7));
-        let Some(late) = self.intercept(&mut cluster) else { return false };
+        let start = if self.has_disks { NodeCluster::with_disks } else { NodeCluster::starting };
+        let mut cluster = start(self.nodes, LATENCY, self.settings, Rng::new(7));
+        let Some((late, acknowledged)) = self.intercept(&mut cluster) else { return false };
         let (sender, receiver) = (node_index(&late["src"]), node_index(&late["dest"]));
         cluster.restart(sender);
         cluster.advance(REPAIR_TIME);
@@ -70,6 +75,11 @@ impl Placement {
         cluster.advance(REPAIR_TIME);
         let visible = poll(&mut cluster, sender);
         assert_eq!(visible.last().map(|(_, message)| *message), Some(6), "{self:?}");
+        if self.has_disks {
+            for offset in acknowledged {
+                assert!(visible.iter().any(|(at, _)| *at == offset), "offset {offset} is lost with {self:?}");
+            }
+        }
 
         cluster.restart(receiver);
         cluster.advance(self.receiver_age);
@@ -82,14 +92,13 @@ impl Placement {
     }
 }
 
-#[test]
-fn no_message_of_an_old_incarnation_changes_a_visible_log() {
+fn check_every_placement(has_disks: bool) {
     for nodes in [2, 3] {
         for max_staleness in [None, Some(Duration::ZERO)] {
             // The receiver has not yet registered with lin-kv, has just done so, or has caught up.
             for receiver_age in [Duration::ZERO, LATENCY, REPAIR_TIME] {
                 let settings = Settings { max_staleness };
-                let mut placement = Placement { nodes, settings, earlier_messages: 0, receiver_age };
+                let mut placement = Placement { nodes, settings, has_disks, earlier_messages: 0, receiver_age };
                 while placement.check() {
                     placement.earlier_messages += 1;
                 }
@@ -97,4 +106,14 @@ fn no_message_of_an_old_incarnation_changes_a_visible_log() {
             }
         }
     }
+}
+
+#[test]
+fn no_message_of_an_old_incarnation_changes_a_visible_log() {
+    check_every_placement(false);
+}
+
+#[test]
+fn with_disks_no_late_message_changes_a_visible_log_and_no_acknowledged_message_is_lost() {
+    check_every_placement(true);
 }
