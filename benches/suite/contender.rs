@@ -31,7 +31,8 @@ pub(crate) const INIT: &str = concat!(
 );
 
 /// The names of all contenders. Ours is the first and the floor is the second.
-pub(crate) const NAMES: [&str; 6] = ["ours", "floor", "copier", "tape", "threads", "maelstrom-node"];
+pub(crate) const NAMES: [&str; 8] =
+    ["ours", "floor", "copier", "sonic-rs", "serde-json", "tape", "threads", "maelstrom-node"];
 
 /// A node to benchmark.
 pub(crate) struct Contender {
