@@ -8,9 +8,9 @@ use memchr::memchr;
 
 use super::reader::MAX_DEPTH;
 
-/// Maximum length of a body that is parsed without its envelope. The parser then does not count the envelope's level of
-/// nesting, but such a body is too short to be nested [`MAX_DEPTH`] deep. A longer body would also gain little.
-const MAX_BODY: usize = 2 * MAX_DEPTH - 1;
+/// Maximum length of a line that is split. The parser then does not count the envelope's level of nesting, but such a
+/// line is too short to be nested more than [`MAX_DEPTH`] deep. A longer line would also gain little.
+const MAX_SPLIT_LINE: usize = 2 * MAX_DEPTH;
 
 /// Maximum number of digits in the `id`. Every number of this length fits in 64 bits.
 const MAX_ID_DIGITS: usize = 19;
@@ -28,13 +28,16 @@ impl<'a> Envelope<'a> {
     /// Splits the line `buffer[..len]`, or returns `None` if the line must be parsed as a whole.
     #[inline]
     pub(super) fn split(buffer: &'a mut [u8], len: usize) -> Option<Self> {
+        if len > MAX_SPLIT_LINE {
+            return None;
+        }
         let line = buffer[..len].strip_suffix(b"}")?;
         let from_src = skip_id(line.strip_prefix(b"{")?)?.strip_prefix(br#""src":""#)?;
         let src_len = name_length(from_src)?;
         let from_dest = from_src[src_len..].strip_prefix(br#"","dest":""#)?;
         let dest_len = name_length(from_dest)?;
         let body = from_dest[dest_len..].strip_prefix(br#"","body":"#)?;
-        if body.len() > MAX_BODY || memchr(b'\\', body).is_some() {
+        if memchr(b'\\', body).is_some() {
             return None;
         }
 
@@ -93,12 +96,12 @@ mod tests {
     }
 
     #[test]
-    fn maelstroms_lines_are_split_up_to_the_longest_body() {
-        let of_length = |length: usize| with_body(&format!("{{{}}}", " ".repeat(length - 2)));
+    fn maelstroms_lines_are_split_up_to_the_maximum_length() {
+        let of_length = |length: usize| with_body(&"1".repeat(length - with_body("").len()));
         assert!(is_split(LINE));
         assert!(is_split(&LINE.replace(r#""id":41,"#, "")));
-        assert!(is_split(&of_length(MAX_BODY)));
-        assert!(!is_split(&of_length(MAX_BODY + 1)));
+        assert!(is_split(&of_length(MAX_SPLIT_LINE)));
+        assert!(!is_split(&of_length(MAX_SPLIT_LINE + 1)));
     }
 
     #[test]
@@ -128,7 +131,7 @@ mod tests {
         for digits in 0..MAX_ID_DIGITS + 3 {
             assert_same_as_whole(LINE.replace("41", &"9".repeat(digits)).as_bytes());
         }
-        for depth in MAX_DEPTH - 8..MAX_DEPTH + 2 {
+        for depth in 1..MAX_DEPTH + 2 {
             let body = format!(r#"{{"":{}{}}}"#, "[".repeat(depth), "]".repeat(depth));
             assert_same_as_whole(with_body(&body).as_bytes());
         }
