@@ -126,16 +126,20 @@ fn compare_contenders(rounds: usize) {
     let contenders: Vec<_> = racers.iter().map(|racer| &racer.contender).collect();
     let mut same_core = same_core::turns(Load::Echo, &contenders, rounds);
     println!(
-        "| node | messages/s | ping-pong p50 / p99 µs | same core p50 µs | instructions | allocations | \
+        "| node | messages/s | ours / this | ping-pong p50 / p99 µs | same core p50 µs | instructions | allocations | \
          syscalls, full speed | syscalls, round trip | start ms |"
     );
-    println!("|---|--:|--:|--:|--:|--:|--:|--:|--:|");
+    println!("|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|");
+    let our_rates = racers[0].rates.clone();
     for (index, racer) in racers.iter_mut().enumerate() {
         let (contender, name) = (&racer.contender, racer.contender.name);
+        // The turns of one round see a similar load, so their ratio is steadier than the ratio of the medians.
+        let mut ratios: Vec<_> = our_rates.iter().zip(&racer.rates).map(|(ours, theirs)| ours / theirs).collect();
+        let ratio = quantile(&mut ratios, 0.5);
         let (rate, start) = (quantile(&mut racer.rates, 0.5), quantile(&mut racer.starts, 0.5));
         let (p50, p99) = (quantile(&mut racer.round_trips, 0.5), quantile(&mut racer.round_trips, 0.99));
         println!(
-            "| {name} | {rate:.0} | {:.1} / {:.1} | {} | {} | {} | {} | {} | {:.1} |",
+            "| {name} | {rate:.0} | {ratio:.2} | {:.1} / {:.1} | {} | {} | {} | {} | {} | {:.1} |",
             micros(p50),
             micros(p99),
             or_dash(same_core.as_mut().map(|turns| micros(quantile(&mut turns[index], 0.5))), 2),

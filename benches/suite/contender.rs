@@ -30,9 +30,9 @@ pub(crate) const INIT: &str = concat!(
     "\n"
 );
 
-/// The names of all contenders. Ours is the first and the floor is the second.
+/// The names of all contenders. Ours is the first, and its closest rivals take their turns right after it.
 pub(crate) const NAMES: [&str; 8] =
-    ["ours", "floor", "copier", "sonic-rs", "serde-json", "tape", "threads", "maelstrom-node"];
+    ["ours", "sonic-rs", "serde-json", "floor", "copier", "tape", "threads", "maelstrom-node"];
 
 /// A node to benchmark.
 pub(crate) struct Contender {
