@@ -109,8 +109,7 @@ impl<V: View> Replicated<V> {
     /// Creates a replica from the operations that the node has stored. `view` must be the empty initial state.
     pub fn new<O>(context: &NodeContext<'_, O>, settings: &Settings, mut view: V) -> Self {
         let records = || context.stored.records().filter_map(read);
-        let starts = records().filter(|(_, number, _)| *number == START).map(|(origin, ..)| origin);
-        let own = starts.filter(|origin| origin.node == u32::from(context.me));
+        let own = records().map(|(origin, ..)| origin).filter(|origin| origin.node == u32::from(context.me));
         // The incarnation must exceed all stored ones, even if the clock has been set back.
         let next = own.map(|origin| origin.incarnation + 1).max().unwrap_or_default();
         let mut replica = Replica::new(context, settings.max_staleness, context.incarnation.max(next));

@@ -6,7 +6,8 @@ use std::time::Duration;
 use gossip_gloomers::engine::{Engine, EngineConfig, SETTLE, StateMachine as _};
 use gossip_gloomers::gossip::Settings;
 use gossip_gloomers::node::Node;
-use gossip_gloomers::storage::Storage;
+use gossip_gloomers::nodes::Kafka;
+use gossip_gloomers::storage::{MemoryLog, Storage};
 use test_support::bare_node::{BareNode, EPOCH, init};
 use test_support::gossip_meta::{Label, Meta};
 use test_support::rng::Rng;
@@ -162,4 +163,25 @@ fn a_hub_whose_clock_was_set_back_is_followed_again() {
     cluster.schedule(Duration::ZERO, Action::Start(0));
     work(&mut cluster);
     assert_eq!([1, 2, 3].map(|node| cluster.follows(node)), [Some(0); 3]);
+}
+
+#[test]
+fn an_incarnation_that_stored_an_operation_but_never_settled_precedes_the_next() {
+    let mut disk = MemoryLog::default();
+    let mut last = 0;
+    for clock in [EPOCH, EPOCH - 5, EPOCH - 5] {
+        let config = EngineConfig { incarnation: clock, seed: 7, options: Settings::default() };
+        let mut node = BareNode::<Kafka>::of(Engine::durable(config, disk.stored()));
+        // A node that finds this commit on its disk stores its join at once.
+        node.feed(init(0, 2).as_bytes());
+        if last == 0 {
+            node.feed(br#"{"src":"c1","dest":"n0","body":{"type":"commit_offsets","offsets":{"k":1}}}"#);
+        }
+        disk.commit(node.engine.unsaved().expect("the engine is durable"));
+        let stored = disk.stored();
+        let record = String::from_utf8_lossy(stored.records().last().expect("a record"));
+        let incarnation: u64 = record.split(' ').nth(1).and_then(|field| field.parse().ok()).expect("an origin");
+        assert!(incarnation > last, "{incarnation} after {last}");
+        last = incarnation;
+    }
 }

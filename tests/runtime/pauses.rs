@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use gossip_gloomers::engine::SETTLE;
+use gossip_gloomers::engine::{SETTLE, StateMachine as _};
 use gossip_gloomers::node::Node;
 use gossip_gloomers::nodes::{Broadcast, GSet, Kafka, PnCounter, Txn};
 use serde_json::{Value, json};
@@ -91,4 +91,28 @@ fn kafka_publishes_a_backlog_over_several_wake_ups() {
         });
         assert_eq!(visible, MESSAGES);
     }
+}
+
+#[test]
+fn kafka_publishes_at_least_as_fast_as_messages_arrive() {
+    const KEYS: usize = 1_500;
+    let send_to_each_key = |node: &mut BareNode<Kafka>| {
+        for key in 0..KEYS {
+            request(node, &json!({"type": "send", "msg_id": 1, "key": key.to_string(), "msg": 1}));
+        }
+    };
+    let is_visible = |node: &mut BareNode<Kafka>, key: usize| {
+        let reply = request(node, &json!({"type": "poll", "msg_id": 1, "offsets": {key.to_string(): 0}}));
+        reply["msgs"] != json!({})
+    };
+    let wake_up = |node: &mut BareNode<Kafka>| node.jump_to(node.engine.next_deadline().expect("a timer is set"));
+    let mut node = start_alone::<Kafka>();
+    send_to_each_key(&mut node);
+    while !is_visible(&mut node, 0) {
+        wake_up(&mut node);
+    }
+    assert!(!is_visible(&mut node, KEYS - 1));
+    send_to_each_key(&mut node);
+    wake_up(&mut node);
+    assert!(is_visible(&mut node, KEYS - 1));
 }

@@ -486,7 +486,7 @@ mod tests {
     #[test]
     fn a_header_round_trips() {
         let header = Header {
-            uses_stability: false,
+            uses_stability: true,
             ack: Some(Ack {
                 incarnation: STARTED - 7,
                 age: 900,

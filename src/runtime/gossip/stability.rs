@@ -110,20 +110,24 @@ impl Stability {
     }
 
     /// Returns whether an operation from position `start` on belongs to an incarnation whose successor's join is
-    /// stable.
+    /// stable. The operations that an incarnation appended before its own join are not covered by stability.
     pub(super) fn has_late_operation(&self, log: &Log, start: Position) -> bool {
-        for (run, _) in log.runs(start..log.end()) {
-            let origin = log.origin(run.slot);
-            if let Some(&(joined, at)) = self.joined.get(origin.node as usize)
-                && origin.incarnation < joined
-            {
-                let (join, _) = log.runs(at..at + 1).next().expect("the join is in the log");
-                if self.number(join.slot) >= join.first {
-                    return true;
-                }
+        for (origin, number, _) in log.operations(start..log.end()) {
+            let is_earlier_join = |(by, at, text)| by == origin && at < number && text == JOIN;
+            if self.has_stable_successor(log, origin) && log.operations(0..log.end()).any(is_earlier_join) {
+                return true;
             }
         }
         false
+    }
+
+    fn has_stable_successor(&self, log: &Log, origin: Origin) -> bool {
+        let Some(&(latest, at)) = self.joined.get(origin.node as usize) else { return false };
+        if latest <= origin.incarnation {
+            return false;
+        }
+        let (join, _) = log.runs(at..at + 1).next().expect("the join is in the log");
+        self.number(join.slot) >= join.first
     }
 
     /// Records the join operations in a range of positions.
@@ -174,6 +178,20 @@ mod tests {
             log.insert((slot, number), None, std::iter::once(text));
             stability.on_operations(&log, end..log.end());
             assert_eq!(stability.joined, [joined]);
+        }
+    }
+
+    #[test]
+    fn an_operation_is_late_if_it_follows_its_own_join_and_the_successors_join_is_stable() {
+        let mut log = Log::default();
+        let [new, old] = [2, 1].map(|incarnation| log.slot(Origin { node: 0, incarnation }));
+        log.insert((new, 1), None, std::iter::once(JOIN));
+        let mut stability = Stability::default();
+        stability.start_tracking(&log, 1, 1);
+        stability.decide(&log, 1);
+        for (number, text, is_late) in [(1, &b"7"[..], false), (2, JOIN, false), (3, b"7", true)] {
+            log.insert((old, number), None, std::iter::once(text));
+            assert_eq!(stability.has_late_operation(&log, 1), is_late, "operation {number}");
         }
     }
 
