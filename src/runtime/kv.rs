@@ -61,6 +61,8 @@ pub use crate::outbox::{Policy, Repetition};
 /// The default retry policy. It retries after about 1 s and 2 s, and times out after 3.4 s so that a waiting client
 /// still receives the error. Reads and timestamp requests are retried whenever no response arrives. Writes and
 /// compare-and-sets are retried only after a "temporarily unavailable" error.
+///
+/// A client of the lin-kv workload may give up after 1 s, so that workload needs a shorter timeout.
 pub const DEFAULT_POLICY: Policy = Policy {
     // The client's request may have arrived up to `MAX_WAIT` before it was read, and timers fire late on a busy
     // machine.

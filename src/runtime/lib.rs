@@ -5,6 +5,7 @@
 
 #[doc(hidden)]
 pub mod logging;
+mod random;
 pub mod storage;
 pub mod time;
 pub mod wheel;

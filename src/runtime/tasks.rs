@@ -33,7 +33,7 @@
 //! }
 //!
 //! fn main() -> ExitCode {
-//!     tasks::main::<Ids>()
+//!     Ids::main()
 //! }
 //! ```
 //!
@@ -59,6 +59,7 @@ mod error;
 mod executor;
 mod pool;
 mod request;
+mod warnings;
 
 mod pending;
 mod quorum;
@@ -78,11 +79,8 @@ pub use handle::Context;
 pub use pending::Pending;
 pub use quorum::{Replies, quorum, quorum_where};
 
-/// Runs a node on stdin and stdout, until stdin is closed. Requests in progress then have
-/// [`EXIT_GRACE`](crate::event_loop::EXIT_GRACE) to get their replies, and the remaining tasks are dropped.
-///
-/// For a node with options, call `event_loop::main::<Async<MyNode, MyOptions>>()` instead.
+/// Calls [`AsyncNode::main`] for a node without options.
 #[must_use]
 pub fn main<A: AsyncNode>() -> ExitCode {
-    crate::event_loop::main::<Async<A>>()
+    A::main()
 }

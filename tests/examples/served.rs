@@ -43,7 +43,10 @@ fn a_handler_has_help_but_does_not_claim_the_version_of_the_runtime() {
 fn a_handler_rejects_command_line_arguments() {
     for (arguments, expected) in [
         (&["--fast"][..], "error: unexpected argument \"--fast\" (see --help)\n"),
-        (&["--data-dir", "/nowhere"], "error: --data-dir has no effect: this node stores nothing\n"),
+        (
+            &["--data-dir", "/nowhere"],
+            "error: --data-dir has no effect: this node stores nothing (its `STORES` is false)\n",
+        ),
     ] {
         let run = run(arguments, "");
         assert_eq!((run.status.code(), &*run.stdout), (Some(1), &b""[..]));

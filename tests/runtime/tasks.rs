@@ -1,5 +1,6 @@
 //! Tests of async nodes. Most of them run a closure as the handler of one request.
 
+mod background;
 mod calls;
 mod errors;
 mod forwarding;
@@ -8,6 +9,7 @@ mod resources;
 mod schedules;
 mod scheduling;
 mod startup;
+mod warnings;
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -105,10 +107,14 @@ fn run(script: impl AsyncFnOnce(&Context<Scripted>) -> Result + 'static) -> (Tes
     (host, sent)
 }
 
-/// Returns the messages that the runtime logs while `action` runs.
+/// Returns the warnings and errors that the runtime logs while `action` runs.
 fn logged(action: impl FnOnce()) -> Vec<String> {
     thread_local!(static LOG: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) });
-    let previous = listener::replace(Some(|_, text| LOG.with_borrow_mut(|log| log.push(text.to_string()))));
+    let previous = listener::replace(Some(|level, text| {
+        if level <= log::Level::Warn {
+            LOG.with_borrow_mut(|log| log.push(text.to_string()));
+        }
+    }));
     action();
     assert!(listener::replace(previous).is_some());
     LOG.take()

@@ -67,7 +67,9 @@ impl fmt::Display for StartError {
             Self::InvalidOptions { message, has_help: true } => write!(f, "{message} (see --help)"),
             Self::InvalidOptions { message, has_help: false } => f.write_str(message),
             Self::MissingDataDir => write!(f, "{DATA_DIR} needs a directory, which is created if it does not exist"),
-            Self::StorageUnsupported => write!(f, "{DATA_DIR} has no effect: this node stores nothing"),
+            Self::StorageUnsupported => {
+                write!(f, "{DATA_DIR} has no effect: this node stores nothing (its `STORES` is false)")
+            }
             Self::Storage(error) => error.fmt(f),
         }
     }

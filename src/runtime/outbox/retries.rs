@@ -6,6 +6,7 @@ use foldhash::fast::FixedState;
 
 use super::MAX_CALL_BYTES;
 use crate::node::Response;
+use crate::random::Random;
 use crate::time::Duration;
 use crate::wire::ErrorCode;
 
@@ -16,6 +17,9 @@ const MAX_SPARE_BYTES: usize = 4 << 20;
 /// The capacity of a new buffer in bytes. Most requests fit, so few buffers have to grow.
 const MIN_BUFFER: usize = 256;
 
+/// The shortest pause of [`Policy::within`]. Without a pause, a call would retry forever at one instant.
+const MIN_PAUSE: Duration = Duration::from_micros(1);
+
 /// The timeout and retry schedule of a call.
 ///
 /// The delay between attempts starts at `pause` and doubles up to `longest_pause`. Each delay has ±50% jitter, so that
@@ -23,7 +27,8 @@ const MIN_BUFFER: usize = 256;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Policy {
     /// The timeout for the whole call, including all retries. If a client is waiting for the result, keep this well
-    /// below [`REPLY_WITHIN`](super::REPLY_WITHIN), after which replies are withheld.
+    /// below [`REPLY_WITHIN`](super::REPLY_WITHIN), after which replies are withheld. A client of the lin-kv workload
+    /// may give up after 1 s (protocol §2.2).
     pub timeout: Duration,
     /// The mean delay before the first retry.
     pub pause: Duration,
@@ -54,6 +59,30 @@ impl Policy {
         longest_pause: Duration::from_secs(4),
         repetition: Repetition::Detected,
     };
+
+    /// Retries until `timeout` has passed. The pauses are those of [`FOREVER`](Self::FOREVER), but on average at most a
+    /// quarter of the timeout, which leaves time for three attempts or more. Like `FOREVER`, the policy is for requests
+    /// that can be executed twice.
+    #[must_use]
+    pub const fn within(timeout: Duration) -> Self {
+        let quarter = match timeout.checked_div(4) {
+            Some(quarter) if quarter.as_nanos() > MIN_PAUSE.as_nanos() => quarter,
+            Some(_) | None => MIN_PAUSE,
+        };
+        let mut policy = Self { timeout, ..Self::FOREVER };
+        if quarter.as_nanos() < policy.pause.as_nanos() {
+            policy.pause = quarter;
+        }
+        if quarter.as_nanos() < policy.longest_pause.as_nanos() {
+            policy.longest_pause = quarter;
+        }
+        policy
+    }
+
+    /// Returns whether the shortest possible pause ends before the timeout.
+    pub(crate) fn can_retry(&self) -> bool {
+        self.pause.min(self.longest_pause) / 2 < self.timeout
+    }
 
     /// Returns the delay after the given number of attempts. `random` must be uniformly distributed.
     fn pause_after(&self, attempts: u32, random: u64) -> Duration {
@@ -179,13 +208,9 @@ impl Retries {
         Some(retry)
     }
 
-    /// Derives a pseudorandom number from the call ID and the attempt, using `SplitMix64`.
+    /// Derives a pseudorandom number from the call ID and the attempt.
     fn random(&self, id: i64, attempt: u32) -> u64 {
-        let mut mixed = self.seed ^ id.cast_unsigned().rotate_left(8) ^ u64::from(attempt);
-        mixed = mixed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        Random::new(self.seed ^ id.cast_unsigned().rotate_left(8) ^ u64::from(attempt)).next()
     }
 }
 
@@ -222,6 +247,12 @@ mod tests {
         different.sort_unstable();
         different.dedup();
         assert!(different.len() > 60, "{different:?}");
+    }
+
+    #[test]
+    fn the_pauses_for_a_timeout_are_never_zero_and_never_longer_than_without_one() {
+        assert_eq!(Policy::within(Duration::from_nanos(3)).pause_after(1, 0), MIN_PAUSE / 2);
+        assert_eq!(Policy::within(Duration::MAX), Policy::FOREVER);
     }
 
     #[test]

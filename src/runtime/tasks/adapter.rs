@@ -2,12 +2,14 @@
 
 use std::fmt;
 use std::marker::PhantomData;
+use std::process::ExitCode;
 use std::rc::Rc;
 
 use super::commands::{Attempts, Command, Commands, Ticket};
 use super::error::{Result, TOO_MANY_TASKS};
 use super::executor::{Executor, MAX_TASKS};
 use super::handle::{Context, Shared};
+use super::request::Request;
 use super::startup::Startup;
 use crate::logging as log;
 use crate::node::{Node, NodeContext, Options, ReplyTo, Response};
@@ -24,8 +26,7 @@ const MIN_SWEEP: usize = 2048;
 
 /// A node whose handler can wait. The type that implements this trait is the node's state.
 ///
-/// `O` is the type of the node's command-line [`Options`], which [`start`](Self::start) receives. Run a node that has
-/// options with `event_loop::main::<Async<MyNode, MyOptions>>()`.
+/// `O` is the type of the node's command-line [`Options`], which [`start`](Self::start) receives.
 pub trait AsyncNode<O = ()>: Default + 'static {
     /// The requests from clients and peers, usually a serde enum with a variant for each `type`. Any other request gets
     /// an error reply.
@@ -38,7 +39,7 @@ pub trait AsyncNode<O = ()>: Default + 'static {
     /// The kind of node, such as `broadcast`. A node refuses to use a data directory written by a different kind.
     const KIND: &'static str = "";
 
-    /// Called when `init` arrives, before any request. Set up the state and spawn periodic tasks here. `init` has the
+    /// Called when `init` arrives, before any request. Set up the state and start periodic tasks here. `init` has the
     /// options, the stored data and a random seed. To wait for a call, use [`init`](Self::init).
     ///
     /// Messages to peers and services are [held back](crate::engine::SETTLE) until the first client request, or for
@@ -69,11 +70,24 @@ pub trait AsyncNode<O = ()>: Default + 'static {
 
     /// Handles a request. Implement this as an `async fn`. An [`Error`](super::Error) becomes an error reply.
     fn handle(node: &Context<Self>, request: Self::Request) -> impl Future<Output = Result>;
+
+    /// Runs the node on stdin and stdout with this process's command line, until stdin is closed. Requests in progress
+    /// then have [`EXIT_GRACE`](crate::event_loop::EXIT_GRACE) to get their replies, and the remaining tasks are
+    /// dropped.
+    #[must_use]
+    fn main() -> ExitCode
+    where
+        O: Options + 'static,
+    {
+        crate::event_loop::main::<Async<Self, O>>()
+    }
 }
 
 /// The [`Node`] that runs an [`AsyncNode`], as in `Simulation::of::<Async<MyNode>>()`.
 pub struct Async<A, O = ()> {
     shared: Rc<Shared<A>>,
+    /// The record for the next request. Most handlers finish in their first poll, and leave the record here.
+    next_request: Rc<Request>,
     startup: Option<Box<Startup>>,
     is_resume_armed: bool,
     is_heartbeat_armed: bool,
@@ -95,18 +109,18 @@ enum Event {
     Heartbeat,
 }
 
-/// A request that borrows nothing.
-pub struct Owned<T>(T);
+/// A request that borrows nothing, and the body from which it was decoded.
+pub struct Owned<'a, T>(T, Json<'a>);
 
-impl<T: DecodeOwned> Decode<'_> for Owned<T> {
+impl<'a, T: DecodeOwned> Decode<'a> for Owned<'a, T> {
     #[inline]
-    fn decode(kind: &str, body: Json<'_>) -> Result<Self, DecodeError> {
-        T::decode_owned(kind, body).map(Self)
+    fn decode(kind: &str, body: Json<'a>) -> Result<Self, DecodeError> {
+        T::decode_owned(kind, body).map(|request| Self(request, body))
     }
 }
 
 impl<A: AsyncNode<O>, O: Options + 'static> Node for Async<A, O> {
-    type Request<'a> = Owned<A::Request>;
+    type Request<'a> = Owned<'a, A::Request>;
     type Timer = Timer;
     type Call = Ticket;
     type Options = O;
@@ -118,9 +132,15 @@ impl<A: AsyncNode<O>, O: Options + 'static> Node for Async<A, O> {
         let executor = Executor::new(out.waker(Timer(Event::Interrupt)));
         let shared = Rc::new(Shared::new(init, out.now(), executor));
         let startup = Some(Box::new(Startup::begin(&shared, A::init)));
-        let mut node =
-            Self { shared, startup, is_resume_armed: false, is_heartbeat_armed: false, options: PhantomData };
-        let context = Context::open(&node.shared, None);
+        let mut node = Self {
+            next_request: shared.requests.unused(),
+            shared,
+            startup,
+            is_resume_armed: false,
+            is_heartbeat_armed: false,
+            options: PhantomData,
+        };
+        let context = Context::without_request(&node.shared);
         if let Err(error) = A::start(&context, init) {
             panic!("the node could not start: {error:?}");
         }
@@ -137,12 +157,13 @@ impl<A: AsyncNode<O>, O: Options + 'static> Node for Async<A, O> {
         }
     }
 
-    fn on_request(&mut self, from: ReplyTo, Owned(request): Owned<A::Request>, out: &mut Outbox<Self>) {
+    fn on_request(&mut self, from: ReplyTo, Owned(request, body): Owned<'_, A::Request>, out: &mut Outbox<Self>) {
+        let kind = move || body.get("type").and_then(Json::as_str).unwrap_or_default();
         match &mut self.startup {
-            None => self.serve(from, request, out),
+            None => self.serve(from, request, &kind, out),
             Some(startup) if startup.len() >= MAX_TASKS => Self::reject(from, out),
             Some(startup) => {
-                startup.push(from, Box::new(request));
+                startup.push(from, Box::new((request, kind().to_owned())));
                 self.continue_startup(out);
             }
         }
@@ -176,14 +197,15 @@ impl<A: AsyncNode<O>, O: Options + 'static> Node for Async<A, O> {
 }
 
 impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
-    /// Starts the task of a request.
+    /// Starts the task of a request. `kind` returns its `type`, which only a request without an immediate reply needs.
     #[inline]
-    fn serve(&mut self, from: ReplyTo, request: A::Request, out: &mut Outbox<Self>) {
+    fn serve<'a>(&mut self, from: ReplyTo, request: A::Request, kind: &dyn Fn() -> &'a str, out: &mut Outbox<Self>) {
         if self.shared.executor.len() >= MAX_TASKS {
             return Self::reject(from, out);
         }
         self.shared.now.set(out.now());
-        let context = Context::open(&self.shared, Some(from));
+        self.next_request.reset(Some(from));
+        let context = Context::new(&self.shared, Rc::clone(&self.next_request));
         self.shared.executor.next_round();
         self.shared.executor.start(|| async move {
             if let Err(error) = A::handle(&context, request).await {
@@ -191,6 +213,11 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
             }
             context.close();
         });
+        if Rc::strong_count(&self.next_request) > 1 || self.next_request.is_open() {
+            let unfinished = std::mem::replace(&mut self.next_request, self.shared.requests.unused());
+            unfinished.set_kind(kind());
+            self.shared.release(unfinished);
+        }
         self.run(out);
     }
 
@@ -218,7 +245,8 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
                 out.send_init_ok();
             }
             let Some((from, request)) = startup.pop() else { break };
-            self.serve(from, *request.downcast().expect("`on_request` has stored a request"), out);
+            let (request, kind): (_, String) = *request.downcast().expect("`on_request` has stored a request");
+            self.serve(from, request, &|| &kind, out);
         }
         self.startup.take_if(|startup| startup.is_done());
     }

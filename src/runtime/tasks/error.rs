@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::panic::Location;
 
+use super::warnings::Warned;
 use crate::kv::CallError;
 use crate::logging as log;
 use crate::wire::sites::Site;
@@ -31,6 +32,9 @@ pub type Result<T = (), E = Error> = std::result::Result<T, E>;
 /// record or started a task. Calls count too, except for reads of a key and calls that have failed with a definite
 /// error. [`read_state`](super::Context::read_state) does not count. Effects that bypass the
 /// [`Context`](super::Context), such as those on a `static`, are not seen.
+///
+/// After an effect, a definite code becomes `CRASH`, and the node logs one warning for each place at which that
+/// happens. [`keep_error_codes`](super::Context::keep_error_codes) turns this rule off for a request.
 pub struct Error {
     cause: Cause,
     pub(super) site: Site,
@@ -77,15 +81,21 @@ impl Error {
         Self { site, ..error.into() }
     }
 
-    /// Returns the code of the reply to a request that ends with this error, and warns if it is not the chosen one.
-    pub(super) fn code(&self, may_have_had_effect: bool) -> ErrorCode {
+    /// Returns the code of the reply to a request that ends with this error. The first time that a definite code from
+    /// one place has to be replaced, the node logs a warning.
+    pub(super) fn code(&self, may_have_had_effect: bool, warned: &Warned) -> ErrorCode {
         match self.cause {
-            Cause::Chosen(code, _) if may_have_had_effect && code.is_definite() => {
-                log::warn!(
-                    "the error {self:?} is sent with code 13 instead of {}, because its handler may have had an \
-                     effect; use `read_state` to read the state, or `Error::refusal` if nothing has changed",
-                    code.0
-                );
+            Cause::Chosen(code, _) | Cause::Call(CallError::Definite(code))
+                if may_have_had_effect && code.is_definite() =>
+            {
+                if warned.insert(self.site) {
+                    let cure = if matches!(self.cause, Cause::Call(_)) { "keep_error_codes" } else { "Error::refusal" };
+                    log::warn!(
+                        "the error {self:?} is sent with code 13 instead of {}, because its handler may have had an \
+                         effect; use `read_state` to read the state, or `{cure}` if no client can see the effect",
+                        code.0
+                    );
+                }
                 ErrorCode::CRASH
             }
             Cause::Chosen(code, _) | Cause::Refusal(code, _) => code,

@@ -19,8 +19,10 @@ use super::error::{Error, Result};
 use super::executor::{Executor, MAX_TASKS};
 use super::pending::{Pending, Slots};
 use super::request::{Request, Requests};
+use super::warnings::{Sleeps, Warned};
 use crate::logging as log;
-use crate::node::{ClientId, NodeContext, Peer, ReplyTo};
+use crate::node::{ClientId, NodeContext, Peer};
+use crate::random::Random;
 use crate::time::{Duration, Time};
 use crate::wire::sites::Site;
 use crate::wire::{Body, ErrorCode, ErrorText, Sending, Unwritable, record};
@@ -39,7 +41,9 @@ pub(super) struct Shared<A> {
     /// Whether [`AsyncNode::init`](super::AsyncNode::init) is known to be the default, which has nothing to wait for.
     pub(super) has_default_init: Cell<bool>,
     /// See [`Sending::warned`].
-    warned: Cell<Vec<Site>>,
+    warned_of_lost_ids: Cell<Vec<Site>>,
+    warned: Warned,
+    random: Random,
 }
 
 impl<A: Default> Shared<A> {
@@ -55,8 +59,23 @@ impl<A: Default> Shared<A> {
             slots: Rc::default(),
             commands: RefCell::default(),
             has_default_init: Cell::new(false),
-            warned: Cell::default(),
+            warned_of_lost_ids: Cell::default(),
+            warned: Warned::default(),
+            random: Random::new(init.seed),
         }
+    }
+}
+
+impl<A> Shared<A> {
+    /// Gives up a reference to a request's record, and warns if no task is left to reply. The warning needs the
+    /// request's type, so after a handler's first poll it is left to the node, which holds a reference too.
+    #[inline]
+    pub(super) fn release(&self, request: Rc<Request>) {
+        if request.has_kind.get() && request.tasks.get() == 0 && request.is_open() {
+            request.report("ended without a reply");
+            self.commands.borrow_mut().list.extend(request.from.get().map(Command::Abandon));
+        }
+        self.requests.recycle(request);
     }
 }
 
@@ -68,6 +87,7 @@ impl<A: Default> Shared<A> {
 pub struct Context<A> {
     pub(super) node: Rc<Shared<A>>,
     pub(super) request: Rc<Request>,
+    sleeps: Cell<Sleeps>,
 }
 
 impl<A: 'static> Context<A> {
@@ -110,6 +130,18 @@ impl<A: 'static> Context<A> {
     #[must_use]
     pub fn now(&self) -> Time {
         self.node.now.get()
+    }
+
+    /// Returns a random number in `range`. The node's [seed](NodeContext::seed) decides the numbers, so a test repeats.
+    /// Drawing one is no [effect](Error).
+    ///
+    /// # Panics
+    /// Panics if the range is empty.
+    #[must_use]
+    #[track_caller]
+    pub fn random(&self, range: Range<u64>) -> u64 {
+        assert!(!range.is_empty(), "cannot draw a number from the empty range {range:?}");
+        range.start + self.node.random.below(range.end - range.start)
     }
 
     /// Passes the node's state to a closure, and returns the closure's result. The closure cannot wait and cannot
@@ -164,6 +196,16 @@ impl<A: 'static> Context<A> {
         self.answer(Location::caller(), |bytes| Body::error(code, &ErrorText(text), bytes))
     }
 
+    /// Promises that no client can see the [effects](Error) of this request if it fails with a definite error, as when
+    /// the handler only counts requests or looks for the leader. `?` and [`forward`](Self::forward) then keep a
+    /// definite code, instead of replying with [`CRASH`](ErrorCode::CRASH).
+    ///
+    /// The promise covers earlier and later effects. Do not make it if the handler tries a write again after a timeout,
+    /// because the first attempt may still take effect.
+    pub fn keep_error_codes(&self) {
+        self.request.keeps_error_codes.set(true);
+    }
+
     /// Sends a message that expects no reply. It may be lost.
     #[track_caller]
     pub fn send(&self, to: Peer, body: impl Serialize) {
@@ -179,8 +221,13 @@ impl<A: 'static> Context<A> {
     /// Returns a future that is ready after `delay`.
     #[track_caller]
     pub fn sleep(&self, delay: Duration) -> Pending<()> {
-        self.request.last_step.set(Some(Location::caller()));
-        let (pending, ticket) = self.node.slots.open(|_, _| (), Location::caller(), None);
+        self.sleeps.set(self.sleeps.get().after(Location::caller()));
+        self.start_timer(delay, Location::caller())
+    }
+
+    fn start_timer(&self, delay: Duration, site: Site) -> Pending<()> {
+        self.request.last_step.set(Some(site));
+        let (pending, ticket) = self.node.slots.open(|_, _| (), site, None);
         self.node.commands.borrow_mut().list.push(Command::Sleep(delay, ticket));
         pending
     }
@@ -201,7 +248,8 @@ impl<A: 'static> Context<A> {
         limit: Duration,
         future: F,
     ) -> impl Future<Output = Result<F::Output>> + use<A, F> {
-        let (mut sleep, error) = (self.sleep(limit), Error::new(ErrorCode::TIMEOUT, "a wait timed out"));
+        let mut sleep = self.start_timer(limit, Location::caller());
+        let error = Error::new(ErrorCode::TIMEOUT, "a wait timed out");
         async move {
             let mut future = pin!(future.into_future());
             let output = poll_fn(|context| match future.as_mut().poll(context) {
@@ -215,27 +263,61 @@ impl<A: 'static> Context<A> {
     /// Starts a task, as in `node.spawn(async move |node| { … })`. The new task runs once this one waits or ends.
     ///
     /// Both tasks belong to the same request, so either may reply. If the new task ends with an error, the error is
-    /// logged. It becomes the reply instead if the request has neither a reply nor another task.
+    /// logged. It becomes the reply instead if the request has neither a reply nor another task. For periodic work,
+    /// use [`every`](Self::every), which goes on after an error.
     ///
     /// # Errors
     /// Fails with "temporarily unavailable" if the node has [`MAX_TASKS`] tasks.
     #[track_caller]
     pub fn spawn(&self, task: impl AsyncFnOnce(&Self) -> Result + 'static) -> Result {
-        if self.node.executor.len() >= MAX_TASKS {
-            return Err(Error::too_many_tasks());
-        }
-        self.request.add_effect(Location::caller());
+        self.admit_task()?;
         self.request.tasks.update(|count| count + 1);
-        let context = Self { node: Rc::clone(&self.node), request: Rc::clone(&self.request) };
+        let context = Self::new(&self.node, Rc::clone(&self.request));
         let site = Location::caller();
         self.node.executor.spawn(async move {
             match task(&context).await {
                 Err(error) if context.request.tasks.get() == 1 && context.request.is_open() => context.fail(&error),
+                Err(error) if context.sleeps.get().is_loop => warn_of_ended_loop(&error),
                 Err(error) => log::warn!("the task that was spawned at {site} ended with the error {error:?}"),
                 Ok(()) => {}
             }
             context.close();
         });
+        Ok(())
+    }
+
+    /// Starts a task that runs `work` again and again, with a pause of `period` before each run. The runs never
+    /// overlap, so a slow run delays the next one.
+    ///
+    /// An error ends only its run. A failed call or an [`Error::new`] is logged at the level `debug`, and any other
+    /// error as a warning.
+    ///
+    /// # Errors
+    /// Fails as [`spawn`](Self::spawn) does.
+    #[track_caller]
+    pub fn every(&self, period: Duration, mut work: impl AsyncFnMut(&Self) -> Result + 'static) -> Result {
+        let site = Location::caller();
+        self.spawn(async move |node| {
+            loop {
+                node.start_timer(period, site).await;
+                match work(node).await {
+                    Err(error) if error.is_routine() => {
+                        log::debug!("a periodic task goes on after the error {error:?}")
+                    }
+                    Err(error) => log::warn!("a periodic task goes on after the error {error:?}"),
+                    Ok(()) => {}
+                }
+            }
+        })
+    }
+
+    /// Checks that the node has room for another task, and counts that task as an effect.
+    #[track_caller]
+    fn admit_task(&self) -> Result {
+        if self.node.executor.len() >= MAX_TASKS {
+            return Err(Error::too_many_tasks());
+        }
+        self.request.add_effect(Location::caller());
         Ok(())
     }
 
@@ -298,10 +380,17 @@ impl<A: 'static> Context<A> {
         commands.list.push(Command::Fact(text, Location::caller()));
     }
 
-    /// Creates the context of a request's handler, or of the node's start if `from` is `None`.
+    /// Creates the context of a task that `request` already counts.
     #[inline]
-    pub(super) fn open(node: &Rc<Shared<A>>, from: Option<ReplyTo>) -> Self {
-        Self { node: Rc::clone(node), request: node.requests.open(from) }
+    pub(super) fn new(node: &Rc<Shared<A>>, request: Rc<Request>) -> Self {
+        Self { node: Rc::clone(node), request, sleeps: Cell::default() }
+    }
+
+    /// Creates a context for the node's start.
+    pub(super) fn without_request(node: &Rc<Shared<A>>) -> Self {
+        let request = node.requests.unused();
+        request.reset(None);
+        Self::new(node, request)
     }
 
     /// Replies with the error that ended a task, or logs it.
@@ -309,24 +398,27 @@ impl<A: 'static> Context<A> {
     pub(super) fn fail(&self, error: &Error) {
         let is_waiting = self.request.is_open();
         if is_waiting {
-            let code = error.code(self.request.effects.get() > 0);
+            let code = self.code_of(error);
             self.answer(error.site, |bytes| Body::error(code, error, bytes)).expect("the sender is waiting");
         }
-        if !is_waiting || !error.is_routine() {
+        if !is_waiting && self.sleeps.get().is_loop {
+            warn_of_ended_loop(error);
+        } else if !is_waiting || !error.is_routine() {
             log::warn!("a handler ended with the error {error:?}");
         }
+    }
+
+    /// Returns the code with which an error becomes the reply to this task's request.
+    fn code_of(&self, error: &Error) -> ErrorCode {
+        let may_have_had_effect = self.request.effects.get() > 0 && !self.request.keeps_error_codes.get();
+        error.code(may_have_had_effect, &self.node.warned)
     }
 
     /// Ends the task.
     #[inline]
     pub(super) fn close(self) {
-        let Self { node, request } = self;
-        request.tasks.update(|count| count - 1);
-        if request.tasks.get() == 0 && request.is_open() {
-            request.report("ended without a reply");
-            node.commands.borrow_mut().list.extend(request.from.get().map(Command::Abandon));
-        }
-        node.requests.recycle(request);
+        self.request.tasks.update(|count| count - 1);
+        self.node.release(self.request);
     }
 
     #[inline]
@@ -337,7 +429,7 @@ impl<A: 'static> Context<A> {
     #[track_caller]
     #[inline]
     fn sending(&self, is_for_peer: bool, in_reply_to: Option<i64>) -> Sending<'_> {
-        Sending { is_for_peer, in_reply_to, site: Location::caller(), warned: &self.node.warned }
+        Sending { is_for_peer, in_reply_to, site: Location::caller(), warned: &self.node.warned_of_lost_ids }
     }
 
     /// Panics at the user's line, because the outbox would panic later without naming it.
@@ -345,6 +437,12 @@ impl<A: 'static> Context<A> {
     fn assert_exists(&self, peer: Peer) {
         assert!(peer.index() < self.node.nodes.len(), "the cluster has no node with the index {}", peer.index());
     }
+}
+
+/// `gloomers` recognizes this warning by its first words, and shows it even if a fault has caused the error.
+#[cold]
+fn warn_of_ended_loop(error: &Error) {
+    log::warn!("a looping task ended with the error {error:?}; to go on, handle the error in the loop or use `every`");
 }
 
 impl<A> fmt::Debug for Context<A> {

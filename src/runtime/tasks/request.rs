@@ -3,6 +3,8 @@
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 
+use smallvec::SmallVec;
+
 use super::commands::{Command, Commands};
 use super::error::{Error, Result};
 use crate::logging as log;
@@ -10,7 +12,7 @@ use crate::node::ReplyTo;
 use crate::outbox::is_too_late;
 use crate::time::Time;
 use crate::wire::sites::Site;
-use crate::wire::{Body, Unwritable};
+use crate::wire::{Body, MAX_QUOTE, Quote, Unwritable};
 
 #[derive(Default)]
 pub(super) struct Request {
@@ -21,13 +23,41 @@ pub(super) struct Request {
     pub(super) tasks: Cell<usize>,
     /// The number of actions that may have had an effect. A call stops counting when it fails with a definite error.
     pub(super) effects: Cell<u64>,
+    /// See [`Context::keep_error_codes`](super::Context::keep_error_codes).
+    pub(super) keeps_error_codes: Cell<bool>,
     /// The place at which a task last used the state, sent something, or started a sleep or a task.
     pub(super) last_step: Cell<Option<Site>>,
     /// Whether the log says that the reply is missing.
     is_reported: Cell<bool>,
+    /// Whether `kind` is that of this request. It is set if the first poll of the handler leaves work undone.
+    pub(super) has_kind: Cell<bool>,
+    /// The first [`MAX_QUOTE`] bytes of the request's `type`. A usual type needs no allocation.
+    kind: RefCell<SmallVec<[u8; 32]>>,
 }
 
 impl Request {
+    /// Prepares the record for a request with one task.
+    #[inline]
+    pub(super) fn reset(&self, address: Option<ReplyTo>) {
+        let Self { from, is_answered, tasks, effects, keeps_error_codes, last_step, is_reported, has_kind, kind: _ } =
+            self;
+        from.set(address);
+        is_answered.set(false);
+        tasks.set(1);
+        effects.set(0);
+        keeps_error_codes.set(false);
+        last_step.set(None);
+        is_reported.set(false);
+        has_kind.set(false);
+    }
+
+    pub(super) fn set_kind(&self, kind: &str) {
+        let mut stored = self.kind.borrow_mut();
+        stored.clear();
+        stored.extend_from_slice(&kind.as_bytes()[..kind.len().min(MAX_QUOTE)]);
+        self.has_kind.set(true);
+    }
+
     /// Returns whether the sender still expects a reply.
     #[inline]
     pub(super) fn is_open(&self) -> bool {
@@ -64,7 +94,8 @@ impl Request {
     pub(super) fn report(&self, problem: &str) {
         if !self.is_reported.replace(true) {
             let place = self.last_step.get().map(|site| format!("; its last step was at {site}"));
-            log::warn!("a handler {problem}{}", place.unwrap_or_default());
+            let kind = self.kind.borrow();
+            log::warn!("a handler of {} {problem}{}", Quote::of(&*kind), place.unwrap_or_default());
         }
     }
 }
@@ -78,18 +109,10 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    /// Returns the record for a request with one task.
+    /// Returns an unused record, which needs a [`reset`](Request::reset).
     #[inline]
-    pub(super) fn open(&self, address: Option<ReplyTo>) -> Rc<Request> {
-        let request = self.spare.borrow_mut().pop().unwrap_or_else(|| self.allocate());
-        let Request { from, is_answered, tasks, effects, last_step, is_reported } = &*request;
-        from.set(address);
-        is_answered.set(false);
-        tasks.set(1);
-        effects.set(0);
-        last_step.set(None);
-        is_reported.set(false);
-        request
+    pub(super) fn unused(&self) -> Rc<Request> {
+        self.spare.borrow_mut().pop().unwrap_or_else(|| self.allocate())
     }
 
     #[cold]

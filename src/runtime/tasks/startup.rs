@@ -32,7 +32,7 @@ struct Progress {
     last_step: Cell<Option<Site>>,
 }
 
-/// A request that waits for `init`. Its type is that of the node's requests.
+/// A request that waits for `init`. The box holds the node's decoded request and its `type`.
 type Waiting = (ReplyTo, Box<dyn Any>);
 
 /// A node's state until `init` has finished and every request that came before then has a task.
@@ -53,7 +53,7 @@ impl Startup {
         node: &Rc<Shared<A>>,
         init: impl AsyncFnOnce(&Context<A>) -> Result + 'static,
     ) -> Self {
-        let context = Context::open(node, None);
+        let context = Context::without_request(node);
         let (settled, ticket) = node.slots.open(|_, _| (), Location::caller(), None);
         let progress = Rc::<Progress>::default();
         let shared = Rc::clone(&progress);

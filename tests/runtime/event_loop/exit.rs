@@ -211,7 +211,7 @@ fn periodic_work_does_not_delay_the_exit() {
     }
     let outcome = run::<Async<WithTasks>>(&input(&["tick", "ignore"]), false);
     assert!(outcome.messages.len() <= 2, "{outcome:?}");
-    assert_eq!(outcome.log, "a handler ended without a reply\n");
+    assert_eq!(outcome.log, "a handler of \"ignore\" ended without a reply\n");
 }
 
 #[test]

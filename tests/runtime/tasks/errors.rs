@@ -38,6 +38,7 @@ fn a_definite_error_is_not_passed_on_after_a_possible_effect() {
     assert_eq!(code_after(|node| node.persist_json(1)), Some(13));
     assert_eq!(code_after(|node| drop(node.forward(n1(), SECOND, Message::Ping))), Some(13));
     assert_eq!(code_after(|node| node.send(n1(), Message::Ping)), Some(13));
+    assert_eq!(code_after(|node| drop(node.send_with_retry(n1(), Message::Ping))), Some(13));
     assert_eq!(code_after(|node| node.persist(b"1")), Some(13));
     assert_eq!(code_after(|node| node.persist_snapshot(b"1")), Some(13));
     assert_eq!(code_after(|node| drop(node.spawn(async |_| Ok(())))), Some(13));

@@ -98,6 +98,46 @@ fn a_warm_node_allocates_nothing_to_forward_retry_vote_time_out_store_or_refuse(
     assert_eq!(allocations(|| (0..2000).for_each(request)), 0);
 }
 
+/// A node that sends a message for each request and in each period, until the message is acknowledged.
+#[derive(Default)]
+struct Sender;
+
+impl AsyncNode for Sender {
+    type Request = Message;
+
+    fn start(node: &Context<Self>, _: &NodeContext<'_, ()>) -> Result {
+        node.every(SECOND / 100, async |node| {
+            node.send_with_retry(n1(), Message::Ping)?;
+            Err(CallError::Indefinite)?
+        })
+    }
+
+    async fn handle(node: &Context<Self>, _: Message) -> Result {
+        node.send_with_retry(n1(), Message::Ping)?;
+        Err(ErrorCode(node.random(20..23)))?
+    }
+}
+
+#[test]
+fn a_warm_node_allocates_nothing_for_periodic_tasks_retried_sends_or_replaced_codes() {
+    let mut node = BareNode::<Async<Sender>>::with_options(());
+    node.feed(bare_node::init(0, 2).as_bytes());
+    let (mut lines, mut ids) = (Vec::new(), EPOCH..);
+    let mut request = |_| {
+        node.feed(br#"{"src":"c1","dest":"n0","body":{"type":"run","msg_id":1}}"#);
+        node.advance(SECOND / 100, |_| {});
+        for id in ids.by_ref().take(2) {
+            writeln!(lines, r#"{{"src":"n1","dest":"n0","body":{{"type":"ok","in_reply_to":{id}}}}}"#).expect("a Vec");
+        }
+        node.feed(&lines);
+        assert_eq!(memchr::memmem::find_iter(node.output(), b"ping").count(), 2);
+        node.output().clear();
+        lines.clear();
+    };
+    (0..3000).for_each(&mut request);
+    assert_eq!(allocations(|| (0..3000).for_each(request)), 0);
+}
+
 #[test]
 fn dropped_calls_and_sleeps_are_freed_long_before_their_deadlines() {
     let size_after = |seconds| {

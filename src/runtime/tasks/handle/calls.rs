@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use super::Context;
 use crate::kv::{self, CallError, IfMissing, KvClient, Policy, Repetition, Swap};
 use crate::logging as log;
-use crate::node::{Response, Target};
+use crate::node::{Peer, Response, Target};
 use crate::tasks::commands::{Attempts, Command};
 use crate::tasks::error::{Error, Result};
 use crate::tasks::pending::{Caller, Decoder, Pending};
@@ -26,7 +26,7 @@ enum Access {
 }
 
 impl<A: 'static> Context<A> {
-    /// Sends a request to a [`Peer`](crate::node::Peer) or a [`Service`](crate::node::Service) once, and returns the
+    /// Sends a request to a [`Peer`] or a [`Service`](crate::node::Service) once, and returns the
     /// future of its reply.
     ///
     /// `T` is a struct for the reply's fields, an enum whose variant the reply's `type` selects, or `()` to ignore the
@@ -42,7 +42,8 @@ impl<A: 'static> Context<A> {
     }
 
     /// Like [`call`](Self::call), but sends the request again with growing pauses until a reply comes, as `policy`
-    /// allows. The reply to any attempt completes the call. [`Policy::FOREVER`] has no timeout.
+    /// allows. The reply to any attempt completes the call. [`Policy::within`] retries for a given time, and
+    /// [`Policy::FOREVER`] has no timeout. The node warns of a policy whose timeout is too short for any retry.
     ///
     /// The error "temporarily unavailable" is retried too, but any other error reply ends the call. The error is
     /// [definite](CallError::Definite) only if no attempt can have taken effect.
@@ -53,12 +54,44 @@ impl<A: 'static> Context<A> {
         policy: Policy,
         body: impl Serialize,
     ) -> Pending<Result<T, CallError>> {
+        let site = Location::caller();
+        if !policy.can_retry() && self.node.warned.insert(site) {
+            log::warn!(
+                "the call at {site} cannot be retried, because its timeout of {:?} ends before its first pause; use \
+                 `Policy::within`",
+                policy.timeout
+            );
+        }
         self.call_with_body(to.into(), Attempts::Several(policy), decode_reply, &body)
+    }
+
+    /// Sends a request in the background until the peer replies, with the pauses of [`Policy::FOREVER`]. The peer may
+    /// handle the request several times, and after later ones. A restart of this node ends the retries.
+    ///
+    /// The error "temporarily unavailable" is retried too. After any other error reply, or if the request exceeds a
+    /// [limit of calls](crate::outbox::Outbox::call_with_retry), the node gives up and logs a warning.
+    ///
+    /// # Errors
+    /// Fails if the body cannot be serialized, or if the node has [`MAX_TASKS`](crate::tasks::MAX_TASKS) tasks. Each
+    /// unacknowledged request counts as a task. Nothing is sent after a failure.
+    #[track_caller]
+    pub fn send_with_retry(&self, to: Peer, body: impl Serialize) -> Result {
+        self.assert_exists(to);
+        self.admit_task()?;
+        let (commands, site) = (&mut *self.node.commands.borrow_mut(), Location::caller());
+        let body =
+            Body::write(&body, self.sending(true, None), &mut commands.bytes).map_err(|why| Error::at(site, why))?;
+        // The code of an error reply is only logged, so it need not be hidden after a lost attempt.
+        let attempts = Attempts::Several(Policy { repetition: Repetition::Harmless, ..Policy::FOREVER });
+        let (call, ticket) = self.node.slots.open(warn_of_error, site, None);
+        commands.list.push(Command::Call(to.into(), attempts, ticket, Some(body), site));
+        self.node.executor.spawn(call);
+        Ok(())
     }
 
     /// Sends a request once. Awaiting the result passes its reply on as the reply to this task's request. An error
     /// reply keeps its code and text, except that a definite code becomes [`CRASH`](ErrorCode::CRASH) if this handler
-    /// may have had another [effect](Error).
+    /// may have had another [effect](Error). [`keep_error_codes`](Self::keep_error_codes) prevents that.
     ///
     /// If the network duplicates the request, the receiver handles it twice. The receiver must then not refuse one
     /// copy with a definite error and execute the other.
@@ -79,9 +112,10 @@ impl<A: 'static> Context<A> {
             let (buffer, response) = call.await.ok_or_else(|| Error::at(site, CallError::Indefinite))?;
             let answered = self.request.answer(&self.node.commands, site, |bytes| match response {
                 Ok(body) => Ok(body.append_to(&buffer, bytes)),
-                Err(code) => {
-                    let has_effect = self.request.effects.get() > 0;
-                    let code = if code.is_definite() && has_effect { ErrorCode::CRASH } else { code };
+                Err(mut code) => {
+                    if code.is_definite() {
+                        code = self.code_of(&Error::at(site, CallError::Definite(code)));
+                    }
                     Body::error(code, &ErrorText(str::from_utf8(&buffer).expect("the text was a string")), bytes)
                 }
             });
@@ -205,6 +239,13 @@ fn cas_body(
     match missing {
         IfMissing::Create => body.field(r#","create_if_not_exists":true,"to":"#, to, bytes),
         IfMissing::Fail => body.field(r#","to":"#, to, bytes),
+    }
+}
+
+/// Logs that a request of [`Context::send_with_retry`] has failed.
+fn warn_of_error(response: Response<'_>, &Caller { site, .. }: &Caller<'_>) {
+    if let Response::Error { code, text } = response {
+        log::warn!("the message at {site} is not sent again after error {}: {}", code.0, Quote::of(text));
     }
 }
 
