@@ -183,6 +183,15 @@ impl<N: Node> Engine<N> {
         self.out.counters()
     }
 
+    /// Drops the node with its calls, timers and output, and waits for `init` again. Only the options stay. The new
+    /// node has storage if there is `stored` data.
+    pub(crate) fn restart(&mut self, incarnation: u64, seed: u64, stored: Option<Stored>) {
+        self.node = None;
+        (self.config.incarnation, self.config.seed) = (incarnation, seed);
+        self.out = Outbox::new(incarnation.cast_signed(), seed, stored.as_ref().map(|_| Batch::default()));
+        self.stored = stored.unwrap_or_default();
+    }
+
     /// Stops holding messages back, without waiting for [`SETTLE`].
     pub(crate) fn settle(&mut self) {
         self.node.iter_mut().for_each(|node| settle(node, &mut self.out));

@@ -119,6 +119,14 @@ impl Stored {
         self.snapshot.is_none() && self.records.is_empty()
     }
 
+    /// Adds the data of a batch, as a commit and a restart would.
+    pub(crate) fn append(&mut self, batch: Batch) {
+        if batch.snapshot.is_some() {
+            *self = Self { snapshot: batch.snapshot, records: Vec::new() };
+        }
+        self.records.extend(batch.records.0);
+    }
+
     /// Returns the records written since the [snapshot](Self::snapshot), in order. The snapshot is not among them.
     pub fn records(&self) -> impl Iterator<Item = &[u8]> {
         format::records(&self.records)

@@ -10,9 +10,14 @@ use serde_json::{Value, json};
 
 use crate::engine::{Engine, EngineConfig, StateMachine as _};
 use crate::node::{Node, Options};
+use crate::storage::Stored;
 use crate::tasks::{Async, AsyncNode};
 use crate::time::{Duration, Time};
 use crate::wire::{Body, PADDING, Sending};
+
+/// The time that a restart takes, in microseconds. The IDs of a node's calls count up from its start time, so after an
+/// hour they differ from those of all earlier calls.
+const DOWNTIME: u64 = 3_600_000_000;
 
 /// One node whose messages and clock a test controls. The test plays the clients, the peers and the services.
 ///
@@ -28,10 +33,17 @@ use crate::wire::{Body, PADDING, Sending};
 /// assert_eq!(sent[0]["body"]["echo"], "hi");
 /// ```
 ///
-/// For an async node, write `TestNode::<Async<MyNode>>`. The node has no storage, and its seed is always the same.
+/// For an async node, write `TestNode::<Async<MyNode>>`. The node's seeds are the same in every test. It has no storage
+/// unless you call [`with_storage`](Self::with_storage).
 pub struct TestNode<N: Node> {
     engine: Engine<N>,
     id: String,
+    /// The body of the `init` request.
+    init: Value,
+    /// The node's start time in microseconds, which is also its seed.
+    incarnation: u64,
+    /// The data that earlier incarnations have stored, or `None` without storage.
+    stored: Option<Stored>,
     now: Time,
     next_msg_id: i64,
 }
@@ -58,13 +70,49 @@ impl<N: Node> TestNode<N> {
     #[track_caller]
     pub fn with_options(id: &str, ids: &[&str], options: N::Options) -> Self {
         let engine = Engine::new(EngineConfig { incarnation: 1, seed: 1, options });
-        let mut node = Self { engine, id: id.to_owned(), now: Time::ZERO, next_msg_id: 1 };
-        // Without a `msg_id`, the request gets no `init_ok`, which every test would have to skip.
-        node.deliver("c0", "", &json!({"type": "init", "node_id": id, "node_ids": ids}));
+        let init = json!({"type": "init", "node_id": id, "node_ids": ids});
+        let mut node =
+            Self { engine, id: id.to_owned(), init, incarnation: 1, stored: None, now: Time::ZERO, next_msg_id: 1 };
+        node.start();
         assert!(node.engine.node().is_some(), "the node did not start: {id:?} must be one of {ids:?}");
-        node.engine.settle();
-        node.advance(Duration::ZERO);
         node
+    }
+
+    /// Starts the node afresh with empty storage, as `--data-dir` does. Call this method right after the constructor.
+    ///
+    /// # Panics
+    /// Panics if the node does not [store](Node::STORES) anything.
+    #[must_use]
+    #[track_caller]
+    pub fn with_storage(mut self) -> Self {
+        assert!(N::STORES, "this node stores nothing (its `STORES` is false)");
+        self.stored = Some(Stored::default());
+        self.engine.restart(self.incarnation, self.incarnation, self.stored.clone());
+        self.start();
+        self
+    }
+
+    /// Kills the node and starts it again, with the same options, a later incarnation, another seed and a clock at
+    /// zero. The node loses its state, timers and calls. [With storage](Self::with_storage), it gets back everything
+    /// that it has persisted. The messages that it has already [sent](Self::sent) are kept.
+    pub fn restart(&mut self) -> &mut Self {
+        if let (Some(stored), Some(unsaved)) = (&mut self.stored, self.engine.unsaved()) {
+            stored.append(std::mem::take(unsaved));
+        }
+        self.incarnation += self.now.as_nanos() / 1000 + DOWNTIME;
+        let sent = std::mem::take(self.engine.output());
+        self.engine.restart(self.incarnation, self.incarnation, self.stored.clone());
+        *self.engine.output() = sent;
+        self.start();
+        self
+    }
+
+    fn start(&mut self) {
+        self.now = Time::ZERO;
+        // Without a `msg_id`, the request gets no `init_ok`, which every test would have to skip.
+        self.deliver("c0", "", &self.init.clone());
+        self.engine.settle();
+        self.advance(Duration::ZERO);
     }
 
     /// Delivers a request from a client or a peer. The requests get the `msg_id` 1, 2, 3 and so on.

@@ -82,3 +82,74 @@ fn a_missing_option_is_explained() {
 fn a_node_outside_its_cluster_is_explained() {
     drop(TestNode::<Broadcast>::new("n7", &["n0"]));
 }
+
+/// A node that stores the `number` of each request, and draws a number when it starts.
+#[derive(Default)]
+struct Journal {
+    recovered: Vec<u64>,
+    drawn: u64,
+}
+
+impl AsyncNode for Journal {
+    type Request = Value;
+
+    const STORES: bool = true;
+
+    fn start(node: &Context<Self>, init: &NodeContext<'_, ()>) -> Result {
+        let recovered = init.stored.replay_json()?;
+        node.state(|state| *state = Self { recovered, drawn: node.random(0..u64::MAX) });
+        Ok(())
+    }
+
+    async fn handle(node: &Context<Self>, request: Value) -> Result {
+        if request["type"] == "snapshot" {
+            node.persist_snapshot_json(&request["number"]);
+        } else {
+            node.persist_json(&request["number"]);
+        }
+        node.reply(json!({"type": "done"}))
+    }
+}
+
+#[test]
+fn a_restarted_node_recovers_its_snapshot_and_records_only_with_storage() {
+    let mut volatile = TestNode::<Async<Journal>>::new("n0", &["n0"]);
+    let mut durable = TestNode::<Async<Journal>>::new("n0", &["n0"]).with_storage();
+    for (kind, number, expected) in
+        [("record", 1, &[1][..]), ("record", 2, &[1, 2]), ("snapshot", 3, &[3]), ("record", 4, &[3, 4])]
+    {
+        let request = json!({"type": kind, "number": number});
+        assert_eq!(durable.request("c1", &request).restart().state().recovered, expected);
+        assert!(volatile.request("c1", &request).restart().state().recovered.is_empty());
+    }
+}
+
+#[test]
+fn a_node_on_the_replicated_log_recovers_too() {
+    let mut node = TestNode::<Broadcast>::new("n0", &["n0"]).with_storage();
+    for message in [7, 8] {
+        node.request("c1", json!({"type": "broadcast", "message": message})).restart();
+    }
+    assert_eq!(node.request("c1", json!({"type": "read"})).sent()[2]["body"]["messages"], json!([7, 8]));
+}
+
+#[test]
+fn a_restarted_node_keeps_its_options_and_ignores_the_replies_to_its_old_calls() {
+    let mut node = TestNode::<Async<Loader, Key>>::with_options("a", &["a"], Key("k".to_owned()));
+    let reads = node.restart().sent();
+    assert_eq!(node.reply(&reads[0], json!({"type": "read_ok", "value": "old"})).state().0, "k");
+    assert_eq!(node.reply(&reads[1], json!({"type": "read_ok", "value": "new"})).state().0, "new");
+}
+
+#[test]
+fn random_numbers_repeat_in_each_test_and_differ_after_a_restart() {
+    let [mut first, second] = [(); 2].map(|()| TestNode::<Async<Journal>>::new("n0", &["n0"]));
+    assert_eq!(first.state().drawn, second.state().drawn);
+    assert_ne!(first.restart().state().drawn, second.state().drawn);
+}
+
+#[test]
+#[should_panic(expected = "its `STORES` is false")]
+fn storage_for_a_node_that_stores_nothing_is_explained() {
+    drop(TestNode::<Echo>::new("n0", &["n0"]).with_storage());
+}
