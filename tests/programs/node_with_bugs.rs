@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use gossip_gloomers::kv::CallError;
 use gossip_gloomers::node::{Node, NodeContext, ReplyTo};
 use gossip_gloomers::outbox::Outbox;
 use gossip_gloomers::tasks::{Async, AsyncNode, Context, Result};
@@ -21,6 +22,24 @@ struct Echo;
 
 impl AsyncNode for Echo {
     type Request = Request;
+
+    fn start(node: &Context<Self>, _: &NodeContext<'_, ()>) -> Result {
+        if !has("stops") {
+            return Ok(());
+        }
+        // This short task times out first, which is no bug.
+        node.spawn(async |node| {
+            node.sleep(Duration::from_millis(1)).await;
+            Err(CallError::Indefinite)?
+        })?;
+        node.spawn(async |node| {
+            for outcome in [Ok(()), Err(CallError::Indefinite)] {
+                node.sleep(Duration::from_millis(100)).await;
+                outcome?; // stops
+            }
+            Ok(())
+        })
+    }
 
     async fn handle(node: &Context<Self>, request: Request) -> Result {
         let Request::Echo { echo } = request else { return Ok(()) };

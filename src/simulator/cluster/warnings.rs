@@ -27,6 +27,9 @@ const ROUTINE: [&str; 8] = [
     "exiting after an I/O error",
 ];
 
+/// The start of the runtime's warning that a loop has stopped. The loop stays stopped when the fault is over.
+const ENDED_LOOP: &str = "a looping task ended";
+
 /// A node and a moment in its run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Occurrence {
@@ -98,8 +101,12 @@ pub fn noteworthy(journal: &Journal) -> impl Iterator<Item = Warning> + use<> {
     // A line such as `Error: timeout`, without a stack, is an ordinary log line.
     let is_stack = |lines: &[String]| race(lines).is_none() && !matches!(lines, [line] if line.starts_with("Error: "));
     traces.add_found(journal, trace_causes(journal, is_stack));
-    lines.add_found(journal, warning_lines(journal).filter(|(.., text)| !ROUTINE.iter().any(|it| text.contains(it))));
+    lines.add_found(journal, warning_lines(journal).filter(|(.., text)| !is_routine(text)));
     traces.kept.into_iter().take(MAX_QUOTED_TRACES).chain(lines.kept.into_iter().next())
+}
+
+fn is_routine(warning: &str) -> bool {
+    !warning.starts_with(ENDED_LOOP) && ROUTINE.iter().any(|part| warning.contains(part))
 }
 
 /// The time, the node and the text of a warning on stderr.

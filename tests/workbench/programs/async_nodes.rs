@@ -30,7 +30,7 @@ fn a_bug_leads_to_the_line_of_the_user_and_to_no_other() {
         return;
     }
     let program = built::example("node_with_bugs");
-    for bug in ["lies", "fails", "crashes", "nests", "callback"] {
+    for bug in ["lies", "fails", "crashes", "nests", "stops", "callback"] {
         let run = run_without_search(&program, 1, "-w echo --node-count 1 --time-limit 20", &[Path::new(bug)]);
         let place = place_of(bug);
         let places: Vec<_> = run.stdout.lines().filter(|it| it.contains(".rs:") && !it.contains("`note`")).collect();
