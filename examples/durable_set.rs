@@ -41,7 +41,7 @@ impl AsyncNode for Set {
         for record in init.stored.replay_json::<Record>()? {
             node.state(|set| set.elements.extend(record));
         }
-        node.spawn(gossip)
+        node.every(Duration::from_millis(500), gossip)
     }
 
     async fn handle(node: &Context<Self>, request: Request) -> Result {
@@ -65,15 +65,15 @@ impl AsyncNode for Set {
 }
 
 async fn gossip(node: &Context<Set>) -> Result {
-    loop {
-        node.sleep(Duration::from_millis(500)).await;
-        let merge = Request::Merge { elements: node.read_state(|set| set.elements.clone()) };
-        node.others().for_each(|peer| node.send(peer, &merge));
+    let merge = Request::Merge { elements: node.read_state(|set| set.elements.clone()) };
+    for peer in node.others() {
+        node.send(peer, &merge);
     }
+    Ok(())
 }
 
 fn main() -> ExitCode {
-    tasks::main::<Set>()
+    Set::main()
 }
 
 #[cfg(all(test, feature = "workbench"))]

@@ -4,14 +4,13 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use gossip_gloomers::kv::DEFAULT_POLICY;
 use gossip_gloomers::prelude::*;
 use tokio::sync::Mutex;
 
 const BLOCK: u64 = 20;
 
 /// A short timeout, because a lost compare-and-set only wastes a block.
-const QUICK: Policy = Policy { timeout: Duration::from_secs(1), ..DEFAULT_POLICY };
+const QUICK: Policy = Policy { repetition: Repetition::Forbidden, ..Policy::within(Duration::from_secs(1)) };
 
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -65,5 +64,5 @@ async fn reserve_block(node: &Context<Ids>) -> Result {
 }
 
 fn main() -> ExitCode {
-    tasks::main::<Ids>()
+    Ids::main()
 }

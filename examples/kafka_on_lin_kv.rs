@@ -61,5 +61,5 @@ impl AsyncNode for Kafka {
 }
 
 fn main() -> ExitCode {
-    tasks::main::<Kafka>()
+    Kafka::main()
 }

@@ -1,45 +1,22 @@
 //! Raft for lin-kv, with a write-ahead log, forwarding to the leader and client sessions. It takes no snapshots, so its
 //! log only grows.
+//!
+//! Read it from the top: the messages, the state, the clients' requests, elections, and replication. Log indices start
+//! at 0, so the code often uses the length of a part of the log where Raft's paper uses the index of its last entry.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
 
 use gossip_gloomers::prelude::*;
-use serde_json::{Value, json};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
-/// The pause between the answer to one `append_entries` and the next one.
+/// How long a leader without new entries waits before it contacts a follower again.
 const HEARTBEAT: Duration = Duration::from_millis(50);
-/// How long a node waits for a peer. An election timeout is longer, so that one lost heartbeat starts no election.
+/// How long a node waits for a peer or for a commit. A client gives up after 1 s, and must get its error before then.
 const TIMEOUT: Duration = Duration::from_millis(700);
-
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(tag = "type", rename_all = "snake_case")]
-enum Operation {
-    Read { key: u64 },
-    Write { key: u64, value: i64 },
-    Cas { key: u64, from: i64, to: i64 },
-}
-
-/// An operation with its client and its `msg_id`, by which a duplicate is recognized.
-type Command = (ClientId, u64, Operation);
-
-/// The term of an entry, and the length of the log up to that entry. A more recent log has a greater position.
-type Position = (u64, usize);
-
-#[derive(Clone, Serialize, Deserialize)]
-struct Entry {
-    term: u64,
-    /// `None` in the entry with which a leader commits the entries of earlier terms.
-    command: Option<Command>,
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(tag = "type", rename_all = "snake_case")]
-enum PeerRequest {
-    RequestVote { term: u64, last: Position },
-    AppendEntries { term: u64, previous: Position, entries: Vec<Entry>, committed: usize },
-    Propose { command: Command },
-}
+/// The election timeouts. They exceed `TIMEOUT`, so that one lost heartbeat starts no election.
+const ELECTION_TIMEOUT_MS: Range<u64> = 1000..2000;
 
 #[derive(Deserialize)]
 #[serde(untagged)]
@@ -52,6 +29,40 @@ enum Request {
     },
 }
 
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+enum Operation {
+    Read { key: u64 },
+    Write { key: u64, value: i64 },
+    Cas { key: u64, from: i64, to: i64 },
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+#[expect(clippy::enum_variant_names, reason = "the protocol names the replies")]
+enum Reply {
+    ReadOk { value: i64 },
+    WriteOk,
+    CasOk,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+enum PeerRequest {
+    RequestVote { term: u64, last: Position },
+    AppendEntries(AppendEntries),
+    Propose { command: Command },
+}
+
+#[derive(Serialize, Deserialize)]
+struct AppendEntries {
+    term: u64,
+    /// The position in the leader's log that `entries` follow.
+    previous: Position,
+    entries: Vec<Entry>,
+    committed: usize,
+}
+
 /// The reply to `request_vote` or `append_entries`.
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "type", rename = "answer")]
@@ -60,6 +71,72 @@ struct Answer {
     ok: bool,
 }
 
+/// The term of an entry, and the length of the log up to that entry. The derived order compares the terms first, so a
+/// more up-to-date log ends at a greater position.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Position {
+    term: u64,
+    length: usize,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Entry {
+    term: u64,
+    /// `None` in the first entry of a new leader.
+    command: Option<Command>,
+}
+
+/// An operation with its client and its `msg_id`, by which a duplicate is recognized.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Command {
+    client: ClientId,
+    msg_id: u64,
+    operation: Operation,
+}
+
+/// The state machine. Every node applies the same commands to it in the same order.
+#[derive(Default)]
+struct Registers {
+    values: BTreeMap<u64, i64>,
+    /// The `msg_id` of each client's latest applied command.
+    sessions: BTreeMap<ClientId, u64>,
+}
+
+impl Registers {
+    fn apply(&mut self, command: Command) -> Result<Reply> {
+        // The network can duplicate a forwarded command. The first copy may have succeeded, so the error is indefinite.
+        if let Some(&latest) = self.sessions.get(&command.client)
+            && command.msg_id <= latest
+        {
+            return Err(Error::new(ErrorCode::TIMEOUT, "the request is a duplicate, or its client has moved on"));
+        }
+        self.sessions.insert(command.client, command.msg_id);
+        match command.operation {
+            Operation::Read { key } => Ok(Reply::ReadOk { value: self.get(key)? }),
+            Operation::Write { key, value } => {
+                self.values.insert(key, value);
+                Ok(Reply::WriteOk)
+            }
+            Operation::Cas { key, from, to } => {
+                if self.get(key)? != from {
+                    // A refusal keeps its definite code: the log has grown, but no client can see that.
+                    return Err(Error::refusal(ErrorCode::PRECONDITION_FAILED, "the value differs"));
+                }
+                self.values.insert(key, to);
+                Ok(Reply::CasOk)
+            }
+        }
+    }
+
+    fn get(&self, key: u64) -> Result<i64> {
+        match self.values.get(&key) {
+            Some(&value) => Ok(value),
+            None => Err(Error::refusal(ErrorCode::KEY_DOES_NOT_EXIST, "no such key")),
+        }
+    }
+}
+
+/// A change to the part of the state that must survive a crash: the term, the vote and the log.
 #[derive(Serialize, Deserialize)]
 enum Record {
     Vote { term: u64, candidate: Option<Peer> },
@@ -71,91 +148,57 @@ struct Raft {
     term: u64,
     voted_for: Option<Peer>,
     log: Vec<Entry>,
-    /// The number of entries that are committed and applied.
+
+    /// The number of entries that are committed, and applied to `registers`.
     committed: usize,
+    registers: Registers,
     /// The leader of the current term, if it is known.
     leader: Option<Peer>,
+    /// The time at which this node starts an election, unless it hears from a leader first.
+    election_at: Time,
+
     /// On a leader, the number of entries that each follower is known to have.
     matched: BTreeMap<Peer, usize>,
     /// On a leader, the handlers that wait for the entry at each index.
-    waiting: BTreeMap<usize, oneshot::Sender<Result<Value>>>,
-    election_at: Time,
-    random: fastrand::Rng,
-    values: BTreeMap<u64, i64>,
-    /// The `msg_id` of each client's latest applied command.
-    sessions: BTreeMap<ClientId, u64>,
+    waiting: BTreeMap<usize, oneshot::Sender<Result<Reply>>>,
+    /// On a leader, wakes the tasks that replicate the log.
+    appended: Rc<Notify>,
 }
 
 impl Raft {
-    fn position(&self, length: usize) -> Position {
-        (self.log[..length].last().map_or(0, |entry| entry.term), length)
-    }
-
-    fn postpone_election(&mut self, now: Time) {
-        self.election_at = now + TIMEOUT.mul_f64(1.5 + 1.5 * self.random.f64());
-    }
-
-    fn load(&mut self, record: Record) {
-        match record {
-            Record::Vote { term, candidate } => (self.term, self.voted_for) = (term, candidate),
-            Record::Entry { index, entry } => drop(self.log.splice(index.., [entry])),
-        }
-    }
-
+    /// Changes the persistent state. The runtime syncs the record before any later message leaves.
     fn store(&mut self, node: &Context<Self>, record: Record) {
         node.persist_json(&record);
         self.load(record);
     }
 
-    /// Becomes a follower if `term` is new, and returns whether `term` is the current term.
-    fn observe(&mut self, node: &Context<Self>, term: u64) -> bool {
-        if term > self.term {
-            self.store(node, Record::Vote { term, candidate: None });
-            (self.leader, self.matched, self.waiting) = Default::default();
-        }
-        term == self.term
-    }
-
-    fn append(&mut self, node: &Context<Self>, command: Option<Command>) {
-        self.store(node, Record::Entry { index: self.log.len(), entry: Entry { term: self.term, command } });
-        self.commit_replicated(node);
-    }
-
-    /// Commits the entries that a majority has stored, if the last of them is from this leader's term.
-    fn commit_replicated(&mut self, node: &Context<Self>) {
-        let mut lengths: Vec<_> = node.others().map(|peer| self.matched.get(&peer).copied().unwrap_or(0)).collect();
-        lengths.push(self.log.len());
-        lengths.sort_unstable();
-        let (term, length) = self.position(lengths[(lengths.len() - 1) / 2]);
-        if term == self.term {
-            self.commit(length);
-        }
-    }
-
-    fn commit(&mut self, length: usize) {
-        for index in self.committed..length {
-            self.committed = index + 1;
-            let outcome = self.log[index].command.clone().map(|command| self.apply(command));
-            if let (Some(outcome), Some(handler)) = (outcome, self.waiting.remove(&index)) {
-                handler.send(outcome).ok(); // The handler may have timed out.
+    fn load(&mut self, record: Record) {
+        match record {
+            Record::Vote { term, candidate } => {
+                self.term = term;
+                self.voted_for = candidate;
+            }
+            Record::Entry { index, entry } => {
+                self.log.truncate(index);
+                self.log.push(entry);
             }
         }
     }
 
-    fn apply(&mut self, (client, msg_id, operation): Command) -> Result<Value> {
-        if self.sessions.get(&client).is_some_and(|&latest| msg_id <= latest) {
-            return Err(Error::new(ErrorCode::TIMEOUT, "the request is a duplicate, or its client has moved on"));
+    /// Returns the position after the first `length` entries.
+    fn position(&self, length: usize) -> Position {
+        let term = if length == 0 { 0 } else { self.log[length - 1].term };
+        Position { term, length }
+    }
+
+    /// Becomes a follower if a peer's term is newer than this node's.
+    fn observe_term(&mut self, node: &Context<Self>, term: u64) {
+        if term > self.term {
+            self.store(node, Record::Vote { term, candidate: None });
+            self.leader = None;
+            // The next leader may put other commands at these indices.
+            self.waiting.clear();
         }
-        self.sessions.insert(client, msg_id);
-        let get = |key| self.values.get(&key).ok_or(Error::refusal(ErrorCode::KEY_DOES_NOT_EXIST, "no such key"));
-        let (key, value, reply) = match operation {
-            Operation::Read { key } => return Ok(json!({"type": "read_ok", "value": get(key)?})),
-            Operation::Write { key, value } => (key, value, "write_ok"),
-            Operation::Cas { key, from, to } if *get(key)? == from => (key, to, "cas_ok"),
-            Operation::Cas { .. } => return Err(Error::refusal(ErrorCode::PRECONDITION_FAILED, "the value differs")),
-        };
-        self.values.insert(key, value);
-        Ok(json!({"type": reply}))
     }
 }
 
@@ -168,114 +211,253 @@ impl AsyncNode for Raft {
         for record in init.stored.replay_json()? {
             node.state(|raft| raft.load(record));
         }
-        node.state(|raft| raft.random.seed(init.seed));
-        node.state(|raft| raft.postpone_election(node.now()));
+        node.state(|raft| raft.postpone_election(node));
         node.spawn(hold_elections)
     }
 
     async fn handle(node: &Context<Self>, request: Request) -> Result {
         match request {
             Request::Client { msg_id, operation } => {
-                let command = (node.client().ok_or("only clients send operations")?, msg_id, operation);
-                let leader = node.read_state(|raft| raft.leader);
-                match leader.ok_or(Error::new(ErrorCode::TEMPORARILY_UNAVAILABLE, "no leader is known"))? {
-                    leader if leader == node.me() => propose(node, command).await,
-                    leader => node.forward(leader, 2 * TIMEOUT, PeerRequest::Propose { command }).await,
-                }
+                let client = node.client().ok_or("only clients send operations")?;
+                route(node, Command { client, msg_id, operation }).await
             }
             Request::Peer(PeerRequest::Propose { command }) => propose(node, command).await,
             Request::Peer(PeerRequest::RequestVote { term, last }) => node.state(|raft| {
-                let is_free = raft.observe(node, term) && raft.voted_for.is_none();
-                if is_free && last >= raft.position(raft.log.len()) {
-                    raft.store(node, Record::Vote { term, candidate: node.sender() });
-                    raft.postpone_election(node.now());
-                }
-                node.reply(Answer { term: raft.term, ok: raft.term == term && raft.voted_for == node.sender() })
+                let ok = raft.on_request_vote(node, term, last);
+                node.reply(Answer { term: raft.term, ok })
             }),
-            Request::Peer(PeerRequest::AppendEntries { term, previous, entries, committed }) => node.state(|raft| {
-                if raft.observe(node, term) {
-                    raft.leader = node.sender();
-                    raft.postpone_election(node.now());
-                }
-                let (start, end) = (previous.1, previous.1 + entries.len());
-                let ok = term == raft.term && start <= raft.log.len() && raft.position(start) == previous;
-                if ok {
-                    for (index, entry) in (start..).zip(entries) {
-                        if raft.log.get(index).is_none_or(|old| old.term != entry.term) {
-                            raft.store(node, Record::Entry { index, entry });
-                        }
-                    }
-                    raft.commit(committed.min(end));
-                }
+            Request::Peer(PeerRequest::AppendEntries(request)) => node.state(|raft| {
+                let ok = raft.on_append_entries(node, request);
                 node.reply(Answer { term: raft.term, ok })
             }),
         }
     }
 }
 
-/// Appends a command to the log, and replies with its outcome. The other errors are indefinite, because a forwarded
-/// command may have a duplicate that takes effect.
+// The clients' requests
+
+/// Takes a command to the leader. Reads go through the log too, because a leader may not know that it was replaced.
+async fn route(node: &Context<Raft>, command: Command) -> Result {
+    let Some(leader) = node.read_state(|raft| raft.leader) else {
+        return Err(Error::new(ErrorCode::TEMPORARILY_UNAVAILABLE, "no leader is known"));
+    };
+    if leader == node.me() {
+        propose(node, command).await
+    } else {
+        node.forward(leader, TIMEOUT, PeerRequest::Propose { command }).await
+    }
+}
+
+/// Appends a command to the log, and replies with its outcome. The other errors are indefinite, because the command or
+/// a duplicate of it may still take effect.
 async fn propose(node: &Context<Raft>, command: Command) -> Result {
     if node.read_state(|raft| raft.leader) != Some(node.me()) {
         return Err(Error::new(ErrorCode::TIMEOUT, "this node is not the leader"));
     }
     let (sender, applied) = oneshot::channel();
-    node.state(|raft| raft.waiting.insert(raft.log.len(), sender));
-    node.state(|raft| raft.append(node, Some(command)));
-    let outcome = node.timeout(2 * TIMEOUT, applied).await?;
-    node.reply(outcome.unwrap_or(Err(Error::new(ErrorCode::TIMEOUT, "the leader has changed")))?)
+    node.state(|raft| {
+        raft.waiting.insert(raft.log.len(), sender);
+        raft.append(node, Some(command));
+    });
+    match node.timeout(TIMEOUT, applied).await? {
+        Ok(outcome) => node.reply(outcome?),
+        Err(_) => Err(Error::new(ErrorCode::TIMEOUT, "this node is no longer the leader")),
+    }
 }
+
+// Elections
 
 async fn hold_elections(node: &Context<Raft>) -> Result {
     loop {
-        node.sleep_until(node.read_state(|raft| raft.election_at)).await;
-        if node.read_state(|raft| raft.election_at <= node.now()) {
-            node.state(|raft| raft.postpone_election(node.now()));
-            if node.read_state(|raft| raft.leader) != Some(node.me()) {
-                campaign(node).await?;
-            }
+        let deadline = node.read_state(|raft| raft.election_at);
+        if node.now() < deadline {
+            // A heartbeat may move the deadline during the sleep, so the loop reads it again.
+            node.sleep_until(deadline).await;
+            continue;
+        }
+        node.state(|raft| raft.postpone_election(node));
+        if node.read_state(|raft| raft.leader) != Some(node.me()) {
+            campaign(node).await?;
         }
     }
 }
 
 async fn campaign(node: &Context<Raft>) -> Result {
-    let (term, last) = node.state(|raft| {
-        raft.store(node, Record::Vote { term: raft.term + 1, candidate: Some(node.me()) });
-        raft.leader = None;
-        (raft.term, raft.position(raft.log.len()))
-    });
-    let calls = node.others().map(|peer| (peer, node.call(peer, TIMEOUT, PeerRequest::RequestVote { term, last })));
-    let is_vote = |_: &Peer, answer: &Answer| node.state(|raft| raft.observe(node, answer.term)) && answer.ok;
+    let term = node.state(|raft| raft.become_candidate(node));
+    let last = node.read_state(|raft| raft.position(raft.log.len()));
+
+    let mut calls = Vec::new();
+    for peer in node.others() {
+        let call = node.call::<Answer>(peer, TIMEOUT, PeerRequest::RequestVote { term, last });
+        calls.push((peer, call));
+    }
     // Half of the nodes, and this one, are a majority.
-    let has_won = quorum_where(node.nodes().len() / 2, calls, is_vote).await.is_ok();
+    let votes = quorum_where(node.nodes().len() / 2, calls, |_, answer| {
+        node.state(|raft| raft.observe_term(node, answer.term));
+        answer.ok
+    });
+    let has_won = votes.await.is_ok();
+
+    // A later term may have begun while the votes were on their way.
     if has_won && node.read_state(|raft| raft.term == term) {
-        node.state(|raft| raft.leader = Some(node.me()));
-        node.state(|raft| raft.append(node, None));
-        node.others().try_for_each(|peer| node.spawn(async move |node| replicate(node, peer, term, last.1).await))?;
+        node.state(|raft| raft.become_leader(node));
+        for peer in node.others() {
+            node.spawn(async move |node| replicate(node, peer, term, last.length).await)?;
+        }
     }
     Ok(())
 }
 
-/// Sends the log to a follower for as long as `term` lasts. `next` is the index of the first entry to try.
-async fn replicate(node: &Context<Raft>, peer: Peer, term: u64, mut next: usize) -> Result {
-    while node.read_state(|raft| raft.term == term) {
-        let (request, end) = node.read_state(|raft| {
-            let (previous, entries) = (raft.position(next), raft.log[next..].to_vec());
-            (PeerRequest::AppendEntries { term, previous, entries, committed: raft.committed }, raft.log.len())
-        });
-        let Ok(answer) = node.call::<Answer>(peer, TIMEOUT, request).await else { continue };
-        next = if answer.ok { end } else { next / 2 };
-        if node.state(|raft| raft.observe(node, answer.term) && raft.term == term) && answer.ok {
-            node.state(|raft| raft.matched.insert(peer, end));
-            node.state(|raft| raft.commit_replicated(node));
+impl Raft {
+    fn postpone_election(&mut self, node: &Context<Self>) {
+        // With equal timeouts, the nodes would split their votes again and again.
+        let timeout = Duration::from_millis(node.random(ELECTION_TIMEOUT_MS));
+        self.election_at = node.now() + timeout;
+    }
+
+    /// Votes for this node in a new term, and returns that term.
+    fn become_candidate(&mut self, node: &Context<Self>) -> u64 {
+        self.store(node, Record::Vote { term: self.term + 1, candidate: Some(node.me()) });
+        self.leader = None;
+        self.term
+    }
+
+    fn become_leader(&mut self, node: &Context<Self>) {
+        self.leader = Some(node.me());
+        for peer in node.others() {
+            self.matched.insert(peer, 0);
         }
-        node.sleep(HEARTBEAT).await;
+        // The entries of earlier terms can be committed only together with an entry of this term.
+        self.append(node, None);
+    }
+
+    /// Returns whether the sender, whose log ends at `last`, gets this node's vote.
+    fn on_request_vote(&mut self, node: &Context<Self>, term: u64, last: Position) -> bool {
+        self.observe_term(node, term);
+        if term < self.term {
+            return false;
+        }
+        // With one vote for each node, a term has at most one leader.
+        if self.voted_for.is_some() {
+            return self.voted_for == node.sender();
+        }
+        // A candidate with an older log may lack a committed entry.
+        if last < self.position(self.log.len()) {
+            return false;
+        }
+        self.store(node, Record::Vote { term, candidate: node.sender() });
+        self.postpone_election(node);
+        true
+    }
+}
+
+// Replication
+
+/// Sends the log to a follower for as long as `term` lasts. `next` is the index of the first entry to try.
+///
+/// One request is on its way at a time. The entries that are appended meanwhile form the next batch.
+async fn replicate(node: &Context<Raft>, peer: Peer, term: u64, mut next: usize) -> Result {
+    let appended = node.read_state(|raft| Rc::clone(&raft.appended));
+    while node.read_state(|raft| raft.term == term) {
+        let request = node.read_state(|raft| raft.entries_from(next));
+        let end = next + request.entries.len();
+        let Ok(answer) = node.call::<Answer>(peer, TIMEOUT, PeerRequest::AppendEntries(request)).await else {
+            // A `?` here would abandon the follower after one lost message.
+            continue;
+        };
+        node.state(|raft| raft.observe_term(node, answer.term));
+        if node.read_state(|raft| raft.term != term) {
+            break;
+        }
+        if !answer.ok {
+            // The logs differ before `next`. Halving finds a common prefix in a few round trips.
+            next /= 2;
+            continue;
+        }
+        next = end;
+        node.state(|raft| {
+            raft.matched.insert(peer, end);
+            raft.commit_replicated();
+        });
+        if node.read_state(|raft| raft.log.len() == next) {
+            // A new entry leaves at once. Without one, the next request is a heartbeat.
+            node.timeout(HEARTBEAT, appended.notified()).await.ok();
+        }
     }
     Ok(())
+}
+
+impl Raft {
+    /// Adds an entry to the leader's log.
+    fn append(&mut self, node: &Context<Self>, command: Option<Command>) {
+        let entry = Entry { term: self.term, command };
+        self.store(node, Record::Entry { index: self.log.len(), entry });
+        self.appended.notify_waiters();
+        // A single node is its own majority.
+        self.commit_replicated();
+    }
+
+    fn entries_from(&self, next: usize) -> AppendEntries {
+        let entries = self.log[next..].to_vec();
+        AppendEntries { term: self.term, previous: self.position(next), entries, committed: self.committed }
+    }
+
+    /// Returns whether this node's log now matches the sender's, up to the last entry of the request.
+    fn on_append_entries(&mut self, node: &Context<Self>, request: AppendEntries) -> bool {
+        self.observe_term(node, request.term);
+        if request.term < self.term {
+            return false;
+        }
+        self.leader = node.sender();
+        self.postpone_election(node);
+
+        // Two logs that share a position are equal up to that position.
+        let mut index = request.previous.length;
+        if index > self.log.len() || self.position(index) != request.previous {
+            return false;
+        }
+        for entry in request.entries {
+            // Storing an entry removes all later ones, which a delayed copy of an old request must not do.
+            let is_known = index < self.log.len() && self.log[index].term == entry.term;
+            if !is_known {
+                self.store(node, Record::Entry { index, entry });
+            }
+            index += 1;
+        }
+        // The entries from `index` on may still differ from the leader's.
+        self.commit(request.committed.min(index));
+        true
+    }
+
+    /// Commits the leader's entries that a majority has stored.
+    fn commit_replicated(&mut self) {
+        let mut lengths = vec![self.log.len()];
+        lengths.extend(self.matched.values());
+        lengths.sort_unstable();
+        let on_majority = lengths[(lengths.len() - 1) / 2];
+        // A later leader can still replace an entry of an earlier term, even if a majority has that entry.
+        if self.position(on_majority).term == self.term {
+            self.commit(on_majority);
+        }
+    }
+
+    /// Applies the log up to `length`, and passes each outcome to the handler that waits for it.
+    fn commit(&mut self, length: usize) {
+        while self.committed < length {
+            let index = self.committed;
+            self.committed += 1;
+            let Some(command) = self.log[index].command else { continue };
+            let outcome = self.registers.apply(command);
+            if let Some(handler) = self.waiting.remove(&index) {
+                // The handler may have timed out.
+                handler.send(outcome).ok();
+            }
+        }
+    }
 }
 
 fn main() -> ExitCode {
-    tasks::main::<Raft>()
+    Raft::main()
 }
 
 #[cfg(test)]
@@ -284,13 +466,51 @@ mod tests {
 
     use super::*;
 
+    const EMPTY_LOG: Position = Position { term: 0, length: 0 };
+    const WRITE: Operation = Operation::Write { key: 1, value: 2 };
+    const YES: Answer = Answer { term: 1, ok: true };
+
+    /// Returns a leader whose only follower has the whole log.
+    fn leader() -> TestNode<Async<Raft>> {
+        let mut node = TestNode::<Async<Raft>>::new("n0", &["n0", "n1"]);
+        let timeout = node.state().election_at.since(Time::ZERO);
+        let request_vote = node.advance(timeout).sent().remove(0);
+        let append_entries = node.reply(&request_vote, YES).sent().remove(0);
+        node.reply(&append_entries, YES);
+        node
+    }
+
+    fn follower() -> TestNode<Async<Raft>> {
+        let mut node = TestNode::new("n1", &["n0", "n1"]);
+        let heartbeat = AppendEntries { term: 1, previous: EMPTY_LOG, entries: Vec::new(), committed: 0 };
+        node.request("n0", PeerRequest::AppendEntries(heartbeat));
+        node
+    }
+
     #[test]
-    fn a_node_votes_once_in_a_term() {
-        let mut node = TestNode::<Async<Raft>>::new("n0", &["n0", "n1", "n2"]);
-        let request = PeerRequest::RequestVote { term: 1, last: (0, 0) };
+    fn a_node_votes_once_in_a_term_even_after_a_restart() {
+        let mut node = TestNode::<Async<Raft>>::new("n0", &["n0", "n1", "n2"]).with_storage();
+        let request = PeerRequest::RequestVote { term: 1, last: EMPTY_LOG };
         assert_eq!(node.request("n1", &request).sent()[0]["body"]["ok"], true);
+        node.restart();
         assert_eq!(node.request("n2", &request).sent()[0]["body"]["ok"], false);
-        assert_eq!(node.state().voted_for, Some(Peer::at(1)));
+    }
+
+    #[test]
+    fn a_write_does_not_wait_for_a_heartbeat() {
+        let mut node = leader();
+        let append_entries = node.request("c1", WRITE).sent().remove(0);
+        let sent = node.reply(&append_entries, YES).sent();
+        assert_eq!(sent[0]["body"]["type"], "write_ok");
+    }
+
+    #[test]
+    fn a_node_that_is_cut_off_replies_before_its_client_gives_up() {
+        for mut node in [leader(), follower()] {
+            let sent = node.request("c1", WRITE).advance(Duration::from_millis(800)).sent();
+            let reply = sent.iter().find(|message| message["dest"] == "c1").expect("a reply");
+            assert_eq!(reply["body"]["code"], ErrorCode::TIMEOUT.0);
+        }
     }
 
     #[cfg(feature = "simulation")]

@@ -2,6 +2,9 @@
 
 use gossip_gloomers::prelude::*;
 
+/// A client of this workload waits for only 1 s. A write is not sent again, because it could take effect twice.
+const POLICY: Policy = Policy { repetition: Repetition::Forbidden, ..Policy::within(Duration::from_millis(700)) };
+
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Request {
@@ -26,16 +29,17 @@ impl AsyncNode for Registers {
     type Request = Request;
 
     async fn handle(node: &Context<Self>, request: Request) -> Result {
+        let store = LIN_KV.with_policy(POLICY);
         match request {
             Request::Read { key } => {
-                let value = node.read(LIN_KV, key).await?.ok_or(ErrorCode::KEY_DOES_NOT_EXIST)?;
+                let value = node.read(store, key).await?.ok_or(ErrorCode::KEY_DOES_NOT_EXIST)?;
                 node.reply(Reply::ReadOk { value })
             }
             Request::Write { key, value } => {
-                node.write(LIN_KV, key, value).await?;
+                node.write(store, key, value).await?;
                 node.reply(Reply::WriteOk)
             }
-            Request::Cas { key, from, to } => match node.cas_with(LIN_KV, key, from, to, IfMissing::Fail).await? {
+            Request::Cas { key, from, to } => match node.cas_with(store, key, from, to, IfMissing::Fail).await? {
                 Swap::Done => node.reply(Reply::CasOk),
                 Swap::Differs => Err(Error::new(ErrorCode::PRECONDITION_FAILED, "the value differs")),
                 Swap::Absent => Err(Error::new(ErrorCode::KEY_DOES_NOT_EXIST, "no such key")),
@@ -45,5 +49,5 @@ impl AsyncNode for Registers {
 }
 
 fn main() -> ExitCode {
-    tasks::main::<Registers>()
+    Registers::main()
 }

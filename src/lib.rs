@@ -30,7 +30,7 @@
 //! }
 //!
 //! fn main() -> ExitCode {
-//!     tasks::main::<Echo>()
+//!     Echo::main()
 //! }
 //! ```
 //!

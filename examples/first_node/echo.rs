@@ -28,5 +28,5 @@ impl AsyncNode for Echo {
 }
 
 fn main() -> ExitCode {
-    tasks::main::<Echo>()
+    Echo::main()
 }

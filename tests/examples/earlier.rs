@@ -22,5 +22,7 @@ mod reliable_broadcast;
 mod batched_gossip;
 #[path = "../earlier/cd84c258/examples/ids_in_blocks.rs"]
 mod ids_in_blocks;
+#[path = "../earlier/cd84c258/examples/raft.rs"]
+mod raft;
 #[path = "../earlier/cd84c258/examples/registers_on_lin_kv.rs"]
 mod registers_on_lin_kv;
