@@ -198,7 +198,8 @@ impl<A: AsyncNode<O>, O: Options + 'static> Node for Async<A, O> {
 
 impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
     /// Starts the task of a request. `kind` returns its `type`, which only a request without an immediate reply needs.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a call would copy the request and its address")]
     fn serve<'a>(&mut self, from: ReplyTo, request: A::Request, kind: &dyn Fn() -> &'a str, out: &mut Outbox<Self>) {
         if self.shared.executor.len() >= MAX_TASKS {
             return Self::reject(from, out);

@@ -108,7 +108,8 @@ impl<F: Future<Output = ()> + 'static> AnyPlace for Place<F> {
 }
 
 /// See [`AnyPlace::poll`].
-#[inline]
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "the first poll of a handler then needs no call")]
 fn poll<F: Future<Output = ()>>(mut place: RefMut<'_, Pin<Box<Option<F>>>>, waker: &Waker) -> bool {
     let mut context = Context::from_waker(waker);
     let has_finished = place.as_mut().as_pin_mut().is_some_and(|future| future.poll(&mut context).is_ready());
@@ -162,7 +163,8 @@ impl Executor {
 
     /// Starts a task and polls it at once. Taking a function lets the compiler build the future in its place. Every
     /// call must pass the same type of future.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "see `poll`")]
     pub(super) fn start<F: Future<Output = ()> + 'static>(&self, future: impl FnOnce() -> F) {
         let task = self.spare.take().unwrap_or_else(|| self.acquire::<F>());
         let mut place = self.place(&task);
@@ -175,6 +177,7 @@ impl Executor {
     }
 
     /// Returns an unused task for a future of type `F`.
+    #[inline(never)]
     fn acquire<F: Future<Output = ()> + 'static>(&self) -> Rc<Task<dyn AnyPlace>> {
         self.tasks.borrow_mut().acquire::<F>(|index| {
             let signal = Arc::new(Signal { index, is_woken: AtomicBool::new(false), ready: Arc::clone(&self.ready) });

@@ -72,10 +72,15 @@ impl<A> Shared<A> {
     #[inline]
     pub(super) fn release(&self, request: Rc<Request>) {
         if request.has_kind.get() && request.tasks.get() == 0 && request.is_open() {
-            request.report("ended without a reply");
-            self.commands.borrow_mut().list.extend(request.from.get().map(Command::Abandon));
+            self.abandon(&request);
         }
         self.requests.recycle(request);
+    }
+
+    #[cold]
+    fn abandon(&self, request: &Request) {
+        request.report("ended without a reply");
+        self.commands.borrow_mut().list.extend(request.from.get().map(Command::Abandon));
     }
 }
 

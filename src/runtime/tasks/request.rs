@@ -3,8 +3,6 @@
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 
-use smallvec::SmallVec;
-
 use super::commands::{Command, Commands};
 use super::error::{Error, Result};
 use crate::logging as log;
@@ -31,8 +29,8 @@ pub(super) struct Request {
     is_reported: Cell<bool>,
     /// Whether `kind` is that of this request. It is set if the first poll of the handler leaves work undone.
     pub(super) has_kind: Cell<bool>,
-    /// The first [`MAX_QUOTE`] bytes of the request's `type`. A usual type needs no allocation.
-    kind: RefCell<SmallVec<[u8; 32]>>,
+    /// The first [`MAX_QUOTE`] bytes of the request's `type`.
+    kind: RefCell<Vec<u8>>,
 }
 
 impl Request {
@@ -51,9 +49,12 @@ impl Request {
         has_kind.set(false);
     }
 
+    #[inline]
     pub(super) fn set_kind(&self, kind: &str) {
         let mut stored = self.kind.borrow_mut();
         stored.clear();
+        // With room for any type, a record allocates only once.
+        stored.reserve(MAX_QUOTE);
         stored.extend_from_slice(&kind.as_bytes()[..kind.len().min(MAX_QUOTE)]);
         self.has_kind.set(true);
     }
