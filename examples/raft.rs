@@ -13,7 +13,7 @@ use tokio::sync::{Notify, oneshot};
 
 /// How long a leader without new entries waits before it contacts a follower again.
 const HEARTBEAT: Duration = Duration::from_millis(50);
-/// How long a node waits for a peer or for a commit. A client gives up after 1 s, and must get its error before then.
+/// How long a node waits for a peer's answer.
 const TIMEOUT: Duration = Duration::from_millis(700);
 /// The election timeouts. They exceed `TIMEOUT`, so that one lost heartbeat starts no election.
 const ELECTION_TIMEOUT_MS: Range<u64> = 1000..2000;
@@ -61,6 +61,8 @@ struct AppendEntries {
     previous: Position,
     entries: Vec<Entry>,
     committed: usize,
+    /// Followers make no regular calls, so they use the leader's measurement.
+    round_trip: Duration,
 }
 
 /// The reply to `request_vote` or `append_entries`.
@@ -156,6 +158,8 @@ struct Raft {
     leader: Option<Peer>,
     /// The time at which this node starts an election, unless it hears from a leader first.
     election_at: Time,
+    /// How long the leader's latest successful `append_entries` took.
+    round_trip: Duration,
 
     /// On a leader, the number of entries that each follower is known to have.
     matched: BTreeMap<Peer, usize>,
@@ -244,7 +248,7 @@ async fn route(node: &Context<Raft>, command: Command) -> Result {
     if leader == node.me() {
         propose(node, command).await
     } else {
-        node.forward(leader, TIMEOUT, PeerRequest::Propose { command }).await
+        node.forward(leader, request_timeout(node), PeerRequest::Propose { command }).await
     }
 }
 
@@ -259,10 +263,18 @@ async fn propose(node: &Context<Raft>, command: Command) -> Result {
         raft.waiting.insert(raft.log.len(), sender);
         raft.append(node, Some(command));
     });
-    match node.timeout(TIMEOUT, applied).await? {
+    match node.timeout(request_timeout(node), applied).await? {
         Ok(outcome) => node.reply(outcome?),
         Err(_) => Err(Error::new(ErrorCode::TIMEOUT, "this node is no longer the leader")),
     }
+}
+
+/// Returns how long a client's request may take. The client waits for 1 s, or for five round trips on a slow network,
+/// and must get its error before then. A command needs up to three: to the leader, for the batch before it, and for its
+/// own batch.
+fn request_timeout(node: &Context<Raft>) -> Duration {
+    let round_trip = node.read_state(|raft| raft.round_trip);
+    Duration::from_millis(700).max(3 * round_trip)
 }
 
 // Elections
@@ -361,6 +373,7 @@ async fn replicate(node: &Context<Raft>, peer: Peer, term: u64, mut next: usize)
     while node.read_state(|raft| raft.term == term) {
         let request = node.read_state(|raft| raft.entries_from(next));
         let end = next + request.entries.len();
+        let sent_at = node.now();
         let Ok(answer) = node.call::<Answer>(peer, TIMEOUT, PeerRequest::AppendEntries(request)).await else {
             // A `?` here would abandon the follower after one lost message.
             continue;
@@ -376,6 +389,7 @@ async fn replicate(node: &Context<Raft>, peer: Peer, term: u64, mut next: usize)
         }
         next = end;
         node.state(|raft| {
+            raft.round_trip = node.now().since(sent_at);
             raft.matched.insert(peer, end);
             raft.commit_replicated();
         });
@@ -398,8 +412,13 @@ impl Raft {
     }
 
     fn entries_from(&self, next: usize) -> AppendEntries {
-        let entries = self.log[next..].to_vec();
-        AppendEntries { term: self.term, previous: self.position(next), entries, committed: self.committed }
+        AppendEntries {
+            term: self.term,
+            previous: self.position(next),
+            entries: self.log[next..].to_vec(),
+            committed: self.committed,
+            round_trip: self.round_trip,
+        }
     }
 
     /// Returns whether this node's log now matches the sender's, up to the last entry of the request.
@@ -409,6 +428,7 @@ impl Raft {
             return false;
         }
         self.leader = node.sender();
+        self.round_trip = request.round_trip;
         self.postpone_election(node);
 
         // Two logs that share a position are equal up to that position.
@@ -480,9 +500,9 @@ mod tests {
         node
     }
 
-    fn follower() -> TestNode<Async<Raft>> {
+    fn follower(round_trip: Duration) -> TestNode<Async<Raft>> {
         let mut node = TestNode::new("n1", &["n0", "n1"]);
-        let heartbeat = AppendEntries { term: 1, previous: EMPTY_LOG, entries: Vec::new(), committed: 0 };
+        let heartbeat = AppendEntries { term: 1, previous: EMPTY_LOG, entries: Vec::new(), committed: 0, round_trip };
         node.request("n0", PeerRequest::AppendEntries(heartbeat));
         node
     }
@@ -506,11 +526,19 @@ mod tests {
 
     #[test]
     fn a_node_that_is_cut_off_replies_before_its_client_gives_up() {
-        for mut node in [leader(), follower()] {
+        for mut node in [leader(), follower(Duration::ZERO)] {
             let sent = node.request("c1", WRITE).advance(Duration::from_millis(800)).sent();
             let reply = sent.iter().find(|message| message["dest"] == "c1").expect("a reply");
             assert_eq!(reply["body"]["code"], ErrorCode::TIMEOUT.0);
         }
+    }
+
+    #[test]
+    fn a_follower_waits_longer_on_a_slow_network() {
+        let mut node = follower(Duration::from_millis(400));
+        let propose = node.request("c1", WRITE).sent().pop().expect("a forwarded command");
+        let sent = node.advance(Duration::from_millis(900)).reply(&propose, Reply::WriteOk).sent();
+        assert_eq!(sent[0]["body"]["type"], "write_ok");
     }
 
     #[cfg(feature = "simulation")]
