@@ -307,7 +307,7 @@ impl<A: 'static> Context<A> {
                 node.start_timer(period, site).await;
                 match work(node).await {
                     Err(error) if error.is_routine() => {
-                        log::debug!("a periodic task goes on after the error {error:?}")
+                        log::debug!("a periodic task goes on after the error {error:?}");
                     }
                     Err(error) => log::warn!("a periodic task goes on after the error {error:?}"),
                     Ok(()) => {}
