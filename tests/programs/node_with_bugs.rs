@@ -28,16 +28,10 @@ impl AsyncNode for Echo {
             return Ok(());
         }
         // This short task times out first, which is no bug.
+        node.spawn(async |_| Err(CallError::Indefinite)?)?;
         node.spawn(async |node| {
-            node.sleep(Duration::from_millis(1)).await;
-            Err(CallError::Indefinite)?
-        })?;
-        node.spawn(async |node| {
-            for outcome in [Ok(()), Err(CallError::Indefinite)] {
-                node.sleep(Duration::from_millis(100)).await;
-                outcome?; // stops
-            }
-            Ok(())
+            node.sleep(Duration::from_millis(100)).await;
+            Err(CallError::Indefinite)? // stops
         })
     }
 

@@ -19,7 +19,7 @@ use super::error::{Error, Result};
 use super::executor::{Executor, MAX_TASKS};
 use super::pending::{Pending, Slots};
 use super::request::{Request, Requests};
-use super::warnings::{Sleeps, Warned};
+use super::warnings::{Origin, Sleeps, Warned};
 use crate::logging as log;
 use crate::node::{ClientId, NodeContext, Peer};
 use crate::random::Random;
@@ -92,6 +92,7 @@ impl<A> Shared<A> {
 pub struct Context<A> {
     pub(super) node: Rc<Shared<A>>,
     pub(super) request: Rc<Request>,
+    origin: Origin,
     sleeps: Cell<Sleeps>,
 }
 
@@ -277,12 +278,15 @@ impl<A: 'static> Context<A> {
     pub fn spawn(&self, task: impl AsyncFnOnce(&Self) -> Result + 'static) -> Result {
         self.admit_task()?;
         self.request.tasks.update(|count| count + 1);
-        let context = Self::new(&self.node, Rc::clone(&self.request));
+        let mut context = Self::new(&self.node, Rc::clone(&self.request));
+        if self.origin == Origin::Startup {
+            context.origin = Origin::SpawnedAtStartup;
+        }
         let site = Location::caller();
         self.node.executor.spawn(async move {
             match task(&context).await {
                 Err(error) if context.request.tasks.get() == 1 && context.request.is_open() => context.fail(&error),
-                Err(error) if context.sleeps.get().is_loop => warn_of_ended_loop(&error),
+                Err(error) if context.sleeps.get().suggest_loop(context.origin) => warn_of_ended_loop(&error),
                 Err(error) => log::warn!("the task that was spawned at {site} ended with the error {error:?}"),
                 Ok(()) => {}
             }
@@ -388,14 +392,14 @@ impl<A: 'static> Context<A> {
     /// Creates the context of a task that `request` already counts.
     #[inline]
     pub(super) fn new(node: &Rc<Shared<A>>, request: Rc<Request>) -> Self {
-        Self { node: Rc::clone(node), request, sleeps: Cell::default() }
+        Self { node: Rc::clone(node), request, origin: Origin::Other, sleeps: Cell::default() }
     }
 
     /// Creates a context for the node's start.
     pub(super) fn without_request(node: &Rc<Shared<A>>) -> Self {
         let request = node.requests.unused();
         request.reset(None);
-        Self::new(node, request)
+        Self { origin: Origin::Startup, ..Self::new(node, request) }
     }
 
     /// Replies with the error that ended a task, or logs it.
@@ -406,7 +410,7 @@ impl<A: 'static> Context<A> {
             let code = self.code_of(error);
             self.answer(error.site, |bytes| Body::error(code, error, bytes)).expect("the sender is waiting");
         }
-        if !is_waiting && self.sleeps.get().is_loop {
+        if !is_waiting && self.sleeps.get().suggest_loop(self.origin) {
             warn_of_ended_loop(error);
         } else if !is_waiting || !error.is_routine() {
             log::warn!("a handler ended with the error {error:?}");
@@ -447,7 +451,7 @@ impl<A: 'static> Context<A> {
 /// `gloomers` recognizes this warning by its first words, and shows it even if a fault has caused the error.
 #[cold]
 fn warn_of_ended_loop(error: &Error) {
-    log::warn!("a looping task ended with the error {error:?}; to go on, handle the error in the loop or use `every`");
+    log::warn!("a task ended for good with the error {error:?}; if it should go on, handle the error or use `every`");
 }
 
 impl<A> fmt::Debug for Context<A> {

@@ -21,7 +21,17 @@ impl Warned {
     }
 }
 
-/// Tells whether a task is a loop, because it has come back to a place at which it has slept.
+/// Where a task comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// A request's handler, or any task that `start` or `init` has not spawned itself.
+    Other,
+    /// The node's `start` or `init`.
+    Startup,
+    SpawnedAtStartup,
+}
+
+/// Tells whether a task has slept, and whether it has come back to a place at which it has slept.
 ///
 /// A list of all places would allocate. As in Brent's cycle detection, each place is therefore compared to one earlier
 /// place, which is replaced at the first, second, fourth, eighth sleep and so on.
@@ -29,10 +39,16 @@ impl Warned {
 pub(super) struct Sleeps {
     count: u32,
     earlier: Option<Site>,
-    pub(super) is_loop: bool,
+    is_loop: bool,
 }
 
 impl Sleeps {
+    /// Returns whether the task looks like a periodic loop. A test's first partition often ends such a loop in its
+    /// first round, so one sleep is enough for a task that has started with the node.
+    pub(super) fn suggest_loop(self, origin: Origin) -> bool {
+        self.is_loop || (self.count > 0 && origin == Origin::SpawnedAtStartup)
+    }
+
     /// Returns the record after a further sleep at `site`.
     pub(super) fn after(mut self, site: Site) -> Self {
         if !self.is_loop {

@@ -28,7 +28,7 @@ const ROUTINE: [&str; 8] = [
 ];
 
 /// The start of the runtime's warning that a loop has stopped. The loop stays stopped when the fault is over.
-const ENDED_LOOP: &str = "a looping task ended";
+const ENDED_LOOP: &str = "a task ended for good";
 
 /// A node and a moment in its run.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -21,7 +21,7 @@ async fn sleep_and_fail(node: &Context<Scripted>, rounds: u32) -> Result {
 }
 
 #[test]
-fn a_failed_task_is_called_a_loop_only_if_it_has_slept_twice_at_one_place() {
+fn a_task_of_a_request_counts_as_a_loop_only_if_it_has_slept_twice_at_one_place() {
     for (is_spawned, rounds) in [(true, 1), (true, 2), (true, 5), (false, 1), (false, 2)] {
         let (mut host, _) = run(async move |node| {
             node.reply(done(1))?;
@@ -32,8 +32,42 @@ fn a_failed_task_is_called_a_loop_only_if_it_has_slept_twice_at_one_place() {
         });
         let log = logged(|| drop(host.advance(10 * SECOND)));
         assert!(log.len() == 1 && log[0].contains(file!()), "{log:?}");
-        assert_eq!(log[0].starts_with("a looping task ended"), rounds > 1, "{log:?}");
+        assert_eq!(log[0].starts_with("a task ended for good"), rounds > 1, "{log:?}");
     }
+}
+
+#[test]
+fn a_task_that_starts_with_the_node_counts_as_a_loop_after_one_sleep() {
+    #[derive(Default)]
+    struct Ticking;
+
+    async fn fail_later(node: &Context<Ticking>, text: &'static str) -> Result {
+        node.sleep(SECOND).await;
+        Err(text)?
+    }
+
+    impl AsyncNode for Ticking {
+        type Request = ();
+
+        fn start(node: &Context<Self>, _: &NodeContext<'_, ()>) -> Result {
+            node.spawn(async |node| Ok(node.call(n1(), SECOND, Message::Ping).await?))?;
+            node.spawn(async |node| node.spawn(async |node| fail_later(node, "a short task").await))?;
+            node.spawn(async |node| fail_later(node, "the first round").await)
+        }
+
+        async fn handle(_: &Context<Self>, (): ()) -> Result {
+            Ok(())
+        }
+    }
+
+    let mut log = logged(|| {
+        let mut host = Host::<Async<Ticking>>::new();
+        host.deliver(&init("c0", "n0", &["n0", "n1"]));
+        host.advance(2 * SECOND);
+    });
+    assert_eq!(log.len(), 3, "{log:?}");
+    log.retain(|line| line.starts_with("a task ended for good"));
+    assert!(log.len() == 1 && log[0].contains("the first round"), "{log:?}");
 }
 
 #[test]
