@@ -62,7 +62,7 @@ struct AppendEntries {
     entries: Vec<Entry>,
     committed: usize,
     /// Followers make no regular calls, so they use the leader's measurement.
-    round_trip: Duration,
+    round_trip: Option<Duration>,
 }
 
 /// The reply to `request_vote` or `append_entries`.
@@ -158,8 +158,8 @@ struct Raft {
     leader: Option<Peer>,
     /// The time at which this node starts an election, unless it hears from a leader first.
     election_at: Time,
-    /// How long the leader's latest successful `append_entries` took.
-    round_trip: Duration,
+    /// How long the fastest `append_entries` took. A slower one may have met a fault, for which clients do not wait.
+    round_trip: Option<Duration>,
 
     /// On a leader, the number of entries that each follower is known to have.
     matched: BTreeMap<Peer, usize>,
@@ -273,7 +273,7 @@ async fn propose(node: &Context<Raft>, command: Command) -> Result {
 /// and must get its error before then. A command needs up to three: to the leader, for the batch before it, and for its
 /// own batch.
 fn request_timeout(node: &Context<Raft>) -> Duration {
-    let round_trip = node.read_state(|raft| raft.round_trip);
+    let round_trip = node.read_state(|raft| raft.round_trip.unwrap_or_default());
     Duration::from_millis(700).max(3 * round_trip)
 }
 
@@ -303,7 +303,7 @@ async fn campaign(node: &Context<Raft>) -> Result {
         let call = node.call::<Answer>(peer, TIMEOUT, PeerRequest::RequestVote { term, last });
         calls.push((peer, call));
     }
-    // Half of the nodes, and this one, are a majority.
+    // Half of the nodes, rounded down, plus this one are a majority.
     let votes = quorum_where(node.nodes().len() / 2, calls, |_, answer| {
         node.state(|raft| raft.observe_term(node, answer.term));
         answer.ok
@@ -388,8 +388,11 @@ async fn replicate(node: &Context<Raft>, peer: Peer, term: u64, mut next: usize)
             continue;
         }
         next = end;
+        let round_trip = node.now().since(sent_at);
         node.state(|raft| {
-            raft.round_trip = node.now().since(sent_at);
+            if raft.round_trip.is_none_or(|fastest| round_trip < fastest) {
+                raft.round_trip = Some(round_trip);
+            }
             raft.matched.insert(peer, end);
             raft.commit_replicated();
         });
@@ -502,6 +505,7 @@ mod tests {
 
     fn follower(round_trip: Duration) -> TestNode<Async<Raft>> {
         let mut node = TestNode::new("n1", &["n0", "n1"]);
+        let round_trip = Some(round_trip);
         let heartbeat = AppendEntries { term: 1, previous: EMPTY_LOG, entries: Vec::new(), committed: 0, round_trip };
         node.request("n0", PeerRequest::AppendEntries(heartbeat));
         node

@@ -13,16 +13,12 @@ use super::request::Request;
 use super::startup::Startup;
 use crate::logging as log;
 use crate::node::{Node, NodeContext, Options, ReplyTo, Response};
-use crate::outbox::{MAX_WAIT, Outbox};
+use crate::outbox::{MAX_WAIT, MIN_SWEEP, Outbox};
 use crate::time::Duration;
 use crate::wire::{Decode, DecodeError, DecodeOwned, ErrorCode, Json};
 
 /// How long a task that keeps waking itself is paused. The pause is not zero, so that virtual time goes on.
 const PAUSE: Duration = Duration::from_millis(1);
-
-/// The timer wheel is swept when it has this many entries, plus four for each call and sleep. A call needs two entries,
-/// so a sweep removes more entries than it keeps.
-const MIN_SWEEP: usize = 2048;
 
 /// A node whose handler can wait. The type that implements this trait is the node's state.
 ///
@@ -269,6 +265,8 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
             }
             executor.run_next();
         }
+        // The outbox cannot know which sleeps were dropped. A call needs two entries, so this sweep removes more
+        // entries than it keeps.
         if out.deadline_count() >= MIN_SWEEP + 4 * slots.len() {
             out.sweep(|Timer(event)| !matches!(event, Event::Sleep(ticket) if !slots.is_open(ticket)));
         }

@@ -106,6 +106,11 @@ impl Error {
         }
     }
 
+    /// Returns whether the receiver of a call did not understand it, which no further attempt can change.
+    pub(super) const fn is_rejection(&self) -> bool {
+        matches!(self.cause, Cause::Call(CallError::Definite(ErrorCode::NOT_SUPPORTED | ErrorCode::MALFORMED_REQUEST)))
+    }
+
     /// Returns whether the error needs no warning: the user has chosen it, or a call has failed.
     pub(super) const fn is_routine(&self) -> bool {
         !matches!(self.cause, Cause::Call(CallError::Unexpected) | Cause::TooManyTasks | Cause::Other(_))

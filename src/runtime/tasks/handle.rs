@@ -68,7 +68,7 @@ impl<A: Default> Shared<A> {
 
 impl<A> Shared<A> {
     /// Gives up a reference to a request's record, and warns if no task is left to reply. The warning needs the
-    /// request's type, so after a handler's first poll it is left to the node, which holds a reference too.
+    /// request's type, which the node adds after a handler's first poll, before it gives up its own reference.
     #[inline]
     pub(super) fn release(&self, request: Rc<Request>) {
         if request.has_kind.get() && request.tasks.get() == 0 && request.is_open() {
@@ -298,8 +298,8 @@ impl<A: 'static> Context<A> {
     /// Starts a task that runs `work` again and again, with a pause of `period` before each run. The runs never
     /// overlap, so a slow run delays the next one.
     ///
-    /// An error ends only its run. A failed call or an [`Error::new`] is logged at the level `debug`, and any other
-    /// error as a warning.
+    /// An error ends only its run. A failed call or an [`Error::new`] is logged at the level `debug`. A call that
+    /// its receiver did not understand, and any other error, is logged as a warning.
     ///
     /// # Errors
     /// Fails as [`spawn`](Self::spawn) does.
@@ -310,7 +310,7 @@ impl<A: 'static> Context<A> {
             loop {
                 node.start_timer(period, site).await;
                 match work(node).await {
-                    Err(error) if error.is_routine() => {
+                    Err(error) if error.is_routine() && !error.is_rejection() => {
                         log::debug!("a periodic task goes on after the error {error:?}");
                     }
                     Err(error) => log::warn!("a periodic task goes on after the error {error:?}"),

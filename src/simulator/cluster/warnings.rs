@@ -27,8 +27,9 @@ const ROUTINE: [&str; 8] = [
     "exiting after an I/O error",
 ];
 
-/// The start of the runtime's warning that a loop has stopped. The loop stays stopped when the fault is over.
-const ENDED_LOOP: &str = "a task ended for good";
+/// Parts of the warnings that matter even if a fault caused their error. A loop stays stopped when the fault is over,
+/// and a place that replaces error codes warns only once.
+const LASTING: [&str; 2] = ["a task ended for good", "is sent with code 13"];
 
 /// A node and a moment in its run.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -106,7 +107,7 @@ pub fn noteworthy(journal: &Journal) -> impl Iterator<Item = Warning> + use<> {
 }
 
 fn is_routine(warning: &str) -> bool {
-    !warning.starts_with(ENDED_LOOP) && ROUTINE.iter().any(|part| warning.contains(part))
+    !LASTING.iter().any(|part| warning.contains(part)) && ROUTINE.iter().any(|part| warning.contains(part))
 }
 
 /// The time, the node and the text of a warning on stderr.
@@ -149,6 +150,12 @@ mod tests {
         let stderr =
             Stderr { text: lines.join("\n"), times: vec![Time::ZERO; lines.len()], traces, ..Stderr::default() };
         noteworthy(&Journal::default().with_stderr(vec![("n0".into(), stderr)])).map(|it| it.text).collect()
+    }
+
+    #[test]
+    fn a_summary_quotes_a_replaced_code_even_if_the_error_is_routine() {
+        let line = r#"warning: the error "a call was refused with error 11" is sent with code 13 instead of 11"#;
+        assert_eq!(quoted(&[line], &[]).len(), 1);
     }
 
     #[test]

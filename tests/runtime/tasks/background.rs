@@ -28,6 +28,19 @@ fn a_periodic_task_pauses_before_each_run_and_survives_its_errors() {
 }
 
 #[test]
+fn a_periodic_task_warns_of_a_call_that_its_receiver_does_not_understand() {
+    for (code, warnings) in [(10, 1), (11, 0), (12, 1)] {
+        let (mut host, _) = run(async |node| {
+            node.every(SECOND, async |node| Ok(node.call(n1(), SECOND, Message::Ping).await?))?;
+            node.reply(done(1))
+        });
+        let calls = host.advance(SECOND);
+        let log = logged(|| drop(host.respond(&calls[0], failure(code))));
+        assert_eq!(log.len(), warnings, "{log:?}");
+    }
+}
+
+#[test]
 fn a_message_is_sent_again_until_it_is_acknowledged_or_rejected() {
     for (response, warnings) in [(success(1), 0), (failure(10), 1)] {
         let log = logged(|| {
