@@ -45,6 +45,7 @@ enum Mode {
 
 /// The descriptor that lines are read from.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Input<'fd> {
     fd: BorrowedFd<'fd>,
     /// Reads `fd` while it is polled. mio still watches `fd` itself, because a FIFO that was opened again after its
