@@ -146,17 +146,17 @@ pub(crate) fn all() -> Vec<Case> {
         from_client(number, format_args!(r#""type":"send","key":"{}","msg":{number}"#, number % 10))
     });
     vec![
-        echo("echo", ECHO).with_limit(3_100),
-        echo("echo, async", "examples/first_node").with_limit(3_800),
-        counter("counter add, with callbacks", "examples/counter_with_callbacks").with_limit(12_000),
-        counter("counter add, async", "examples/counter_on_seq_kv").with_limit(14_000),
+        echo("echo", ECHO).with_limit(2_450),
+        echo("echo, async", "examples/first_node").with_limit(3_150),
+        counter("counter add, with callbacks", "examples/counter_with_callbacks").with_limit(10_200),
+        counter("counter add, async", "examples/counter_on_seq_kv").with_limit(12_600),
         Case::steady("generate", UNIQUE_IDS, &[init(3)], MESSAGES, |number| {
             from_client(number, r#""type":"generate""#)
         }),
         Case::steady("broadcast of a known value", BROADCAST, &filled(1_000), MESSAGES, |number| {
             broadcast(number, number % 1_000)
         })
-        .with_limit(3_200),
+        .with_limit(2_550),
         Case::steady("broadcast of a new value", BROADCAST, &[init(1)], MESSAGES, |number| broadcast(number, number)),
         Case::steady("topology of 3 nodes", BROADCAST, &[init(1)], MESSAGES, |number| from_client(number, topology)),
         Case::steady("read of 1,000 integers", BROADCAST, &filled(1_000), 500, |number| {
@@ -170,17 +170,17 @@ pub(crate) fn all() -> Vec<Case> {
             let txn = format!(r#"[["r",{a},null],["w",{a},{number}],["r",{b},null],["w",{b},{number}]]"#);
             from_client(number, format_args!(r#""type":"txn","txn":{txn}"#))
         })
-        .with_limit(8_400),
-        Case { feed: Feed::AfterCas, ..send }.with_limit(4_800),
+        .with_limit(7_700),
+        Case { feed: Feed::AfterCas, ..send }.with_limit(4_150),
         Case::steady("lin-kv write", LIN_KV, &[init(1)], MESSAGES, |number| {
             from_client(number, format_args!(r#""type":"write","key":{},"value":{number}"#, number % 10))
         })
-        .with_limit(4_200),
+        .with_limit(3_550),
         receiving,
         merging,
         gossip_in_3d("gossip from the hub in 3d", Role::Follower, 200).with_limit(13_500),
         // The input is short, so that it ends before the hub's first timer fires.
-        gossip_in_3d("gossip from a follower in 3d", Role::Hub, 20).with_limit(6_100),
+        gossip_in_3d("gossip from a follower in 3d", Role::Hub, 20).with_limit(5_400),
         start,
     ]
 }
