@@ -36,7 +36,7 @@ pub use json::{Entries, Items, Json};
 pub use malformed::Malformed;
 pub(crate) use quote::ErrorText;
 pub use quote::{MAX_ERROR_TEXT, MAX_QUOTE, Quote};
-pub use reader::{MAX_DEPTH, Message, Reader, Unreadable};
+pub use reader::{Message, Reader, Unreadable};
 #[doc(hidden)]
 pub use requests::Never;
 pub(crate) use scalars::{needs_escape, write_int, write_signed, write_str};
@@ -45,6 +45,10 @@ pub(crate) use to_body::{Body, Sending};
 pub(crate) use value::is_value;
 pub(crate) use writer::Unwritable;
 pub use writer::{Encode, Line, Raw};
+
+/// Maximum nesting depth of arrays and objects in a line. Deeper lines are rejected, which bounds the stack usage of
+/// code that recurses over a value.
+pub const MAX_DEPTH: usize = 128;
 
 /// Number of bytes that must follow the lines in a buffer that is parsed in place. The parser ignores their contents
 /// and leaves them unchanged.

@@ -6,7 +6,7 @@
 
 use memchr::memchr;
 
-use super::reader::MAX_DEPTH;
+use super::MAX_DEPTH;
 
 /// Maximum length of a line that is split. The parser then does not count the envelope's level of nesting, but such a
 /// line is too short to be nested more than [`MAX_DEPTH`] deep. A longer line would also gain little.

@@ -4,8 +4,8 @@ use std::io::{Error, Result, Write};
 
 use serde_json::ser::Formatter;
 
+use super::MAX_DEPTH;
 use super::one_line::OneLine;
-use super::reader::MAX_DEPTH;
 
 /// Maximum nesting depth of a field's value. The envelope and the body take two levels.
 const MAX_FIELD_DEPTH: usize = MAX_DEPTH - 2;

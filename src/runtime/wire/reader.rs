@@ -5,13 +5,9 @@ use std::mem;
 
 use simd_json::{Buffers, ErrorType, Node, Tape};
 
-use super::PADDING;
 use super::envelope::Envelope;
 use super::json::{Json, has_wide_integer};
-
-/// Maximum nesting depth of arrays and objects in a line. Deeper lines are rejected, which bounds the stack usage of
-/// code that recurses over a value.
-pub const MAX_DEPTH: usize = 128;
+use super::{MAX_DEPTH, PADDING};
 
 /// The parser's buffers are kept for reuse only after a line of at most this many bytes. The buffers take ten times as
 /// much memory as the line, and most nodes receive only one longer line: the `topology` message.
