@@ -30,6 +30,7 @@ mod logs;
 mod losses;
 mod muted;
 mod operations;
+mod priority;
 mod registers;
 mod remarks;
 mod reported;
@@ -77,6 +78,7 @@ use gossip_gloomers_checker::check::echo::EchoReport;
 use gossip_gloomers_checker::check::{CheckError, CheckReport, Paragraph, Verdict};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
+use gossip_gloomers_simulator::judge::AddedFindings;
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 use gossip_gloomers_simulator::workload::Data;
 
@@ -481,7 +483,7 @@ impl ExplainedAnomalies {
     /// Explains the problems visible in the journal and the anomalies in the checker's report. If a node crashed, the
     /// report is ignored, unless it has an anomaly that the crash cannot have caused.
     #[must_use]
-    pub fn of(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>) -> Self {
+    pub fn of(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>, added: AddedFindings) -> Self {
         let report =
             report.filter(|it| evidence.journal.crashes().is_empty() || Self::is_invalid_despite_crash(evidence, *it));
         let mut of_values =
@@ -498,43 +500,7 @@ impl ExplainedAnomalies {
                 hosts::mention_kill_without_disk(evidence, explanation);
             }
         }
-        let mut uncounted = cases.explanations.split_off(cases.decisive);
-        let [decisive, mut others, mut inconclusive] = requests::failures(evidence);
-        // A crashed node serves no requests and a correct follower refuses them, so an anomaly that only the strict
-        // rules count says more.
-        let is_expected = |it| !evidence.journal.crashes().is_empty() || requests::may_be_from_follower(evidence, it);
-        if !decisive.is_empty() && decisive.iter().all(is_expected) {
-            cases.explanations.append(&mut uncounted);
-        }
-        inconclusive.extend(cases.explanations.extract_if(.., |it| it.topic == Topic::EMPTY_GRAPH));
-        let (mut exceptions, stuck): (Vec<_>, Vec<_>) =
-            stuck::explain(evidence).into_iter().partition(|it| it.topic == Topic::Exception);
-        let of_nodes = crashes::explain(evidence)
-            .chain(clients::failure(evidence))
-            .chain(flood::explain(evidence))
-            .chain(muted::explain(evidence));
-        let mut explanations: Vec<_> = of_nodes.chain(stuck).chain(cases.explanations).chain(decisive).collect();
-        // A small test of a correct node can have these findings too, so they never come first if there is another.
-        if explanations.is_empty() && !inconclusive.is_empty() {
-            explanations.extend(uncounted.drain(..).chain(others.drain(..)));
-        }
-        explanations.extend(inconclusive);
-        // An exception without a visible effect may be harmless, so it never precedes what decides the verdict. The
-        // latest is the least likely to be part of a normal start.
-        let mut counts = [explanations.len(), uncounted.len()];
-        explanations.extend(uncounted);
-        for explanation in &mut explanations {
-            topology::add_hint(evidence, explanation);
-        }
-        if let Some(exception) = exceptions.pop() {
-            explanations.insert(explanations.len().min(1), exception);
-            counts[usize::from(counts[0] == 0)] += 1;
-        }
-        let [decisive, strict] = counts;
-        explanations.extend(others.into_iter().chain(exceptions));
-        let left = cases.omitted + explanations.len().saturating_sub(MAX_EXPLAINED);
-        explanations.truncate(MAX_EXPLAINED);
-        Self { explanations, omitted: left, decisive, strict, has_workload_anomalies: cases.has_workload_anomalies }
+        priority::combine(evidence, cases, added)
     }
 
     /// Returns whether a node has crashed, and the report has an anomaly that the crash cannot have caused.

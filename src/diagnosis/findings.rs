@@ -6,11 +6,11 @@ use std::path::Path;
 use gossip_gloomers_checker::check::CheckReport;
 use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_checker::quote::{one_line, shell_word};
-use gossip_gloomers_simulator::judge::{AddedFindings, Check, Results};
+use gossip_gloomers_simulator::judge::{AddedFindings, Check, Results, Subject};
 
 use crate::explain::{
     Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost, disagreement, failed_check,
-    may_be_from_follower, violated_assertions, violated_facts,
+    may_be_from_follower,
 };
 use crate::locate::Locations;
 use crate::trace::{MARK, TraceSubject};
@@ -51,7 +51,7 @@ impl Findings {
     pub fn of(evidence: &Evidence<'_>, results: Option<&Results>, is_strict: bool) -> Self {
         let added = AddedFindings::of(results.map_or(&[], |results| &results.added));
         let ExplainedAnomalies { explanations, omitted: left, decisive, strict, .. } =
-            explain_with_added(evidence, results.map(|results| &*results.workload), added);
+            ExplainedAnomalies::of(evidence, results.map(|results| &*results.workload), added);
         let decisive = explanations.len().min(if is_strict { decisive + strict } else { decisive });
         // After a crash or a flood that cut the test short, every other finding may be a consequence, but a violated
         // assertion or fact may be the cause.
@@ -67,7 +67,7 @@ impl Findings {
     /// Returns every available explanation, even for a valid run.
     pub fn all(evidence: &Evidence<'_>, report: Option<&dyn CheckReport>, added: AddedFindings) -> Self {
         let ExplainedAnomalies { mut explanations, omitted: left, has_workload_anomalies: have_values, .. } =
-            explain_with_added(evidence, report, added);
+            ExplainedAnomalies::of(evidence, report, added);
         if !have_values && evidence.journal.crashes().is_empty() {
             explanations.extend(cost(evidence));
         }
@@ -132,8 +132,9 @@ impl Findings {
         if is_unexplained || disagreements.iter().all(Option::is_some) {
             let added = checks.into_iter().zip(disagreements);
             let added = added.map(|((name, why), known)| match Check::named(name) {
-                // These are about the run as a whole, so no single operation illustrates them.
-                Some(Check::Limits | Check::Majority) => Explanation::new(Topic::FailedCheck, why, Vec::new()),
+                Some(check) if check.row().subject == Subject::Cluster => {
+                    Explanation::new(Topic::FailedCheck, why, Vec::new())
+                }
                 _ => known.unwrap_or_else(|| failed_check(evidence, why)),
             });
             self.explanations.splice(..0, added);
@@ -226,29 +227,6 @@ impl Findings {
         }
         lines
     }
-}
-
-/// Explains a run. The findings of the added checks decide the verdict, so they follow the workload's decisive
-/// anomalies and precede the operations that merely did not succeed. Violated assertions and facts show a bug closest
-/// to its source, so only crashes and floods precede them.
-fn explain_with_added(
-    evidence: &Evidence<'_>,
-    report: Option<&dyn CheckReport>,
-    AddedFindings { paragraphs, omitted }: AddedFindings,
-) -> ExplainedAnomalies {
-    let mut all = ExplainedAnomalies::of(evidence, report);
-    let position = all.explanations.iter().take(all.decisive).take_while(|it| !it.topic.is_unsuccessful()).count();
-    all.decisive += paragraphs.len();
-    all.omitted += omitted;
-    all.has_workload_anomalies |= !paragraphs.is_empty();
-    all.explanations
-        .splice(position..position, paragraphs.into_iter().map(|it| Explanation::with_operations(evidence, it)));
-    let violations = [violated_assertions(evidence), violated_facts(evidence)].concat();
-    let position = count_crashes(&all.explanations);
-    all.decisive += violations.len();
-    all.has_workload_anomalies |= !violations.is_empty();
-    all.explanations.splice(position..position, violations);
-    all
 }
 
 /// Returns the number of leading explanations that are about a crash, a broken client or a flood.

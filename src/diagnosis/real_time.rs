@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
 
 use gossip_gloomers_simulator::cluster::processes::raise_descriptor_limit;
-use gossip_gloomers_simulator::judge::{Check, FailureKind, KindSource};
+use gossip_gloomers_simulator::judge::{FailureKind, KindSource, Premise};
 use gossip_gloomers_simulator::runner::Outcome;
 
 use crate::workers::default_threads;
@@ -22,10 +22,6 @@ const USUAL_PROCESSES: usize = 5;
 /// A run is disturbed if the workbench was this late with 1% of its deliveries, or with any, in milliseconds.
 const MAX_P99_LATENESS: f64 = 25.0;
 const MAX_LATENESS: f64 = 250.0;
-
-/// The checks that a node can fail merely because it gets too little CPU time, which the workbench cannot measure.
-const OF_SPEED: [Check; 7] =
-    [Check::Progress, Check::Majority, Check::Availability, Check::Stats, Check::Evidence, Check::Muted, Check::Limits];
 
 static MAX_CAPACITY: LazyLock<usize> = LazyLock::new(|| {
     let by_descriptors = usize::try_from(raise_descriptor_limit() / DESCRIPTORS_PER_PROCESS).unwrap_or(usize::MAX);
@@ -117,7 +113,8 @@ impl MachineSlot {
         let (is_late, mut load) = (is_late(outcome), load());
         load.capacity =
             if is_late { load.capacity * 3 / 4 } else { (load.capacity + self.processes).min(*MAX_CAPACITY) };
-        let is_doubtful = |kind: &FailureKind| is_late || kind.is_of(&OF_SPEED) || kind.source() == KindSource::Start;
+        let is_doubtful =
+            |kind: &FailureKind| is_late || kind.needs(Premise::IdleMachine) || kind.source() == KindSource::Start;
         load.confirmed.extend(kinds.iter().filter(|kind| self.is_alone || !is_doubtful(kind)).cloned());
         !kinds.is_empty() && kinds.is_disjoint(&load.confirmed)
     }
@@ -135,6 +132,8 @@ impl Drop for MachineSlot {
 
 #[cfg(test)]
 mod tests {
+    use gossip_gloomers_simulator::judge::Check;
+
     use super::*;
 
     #[test]

@@ -9,6 +9,7 @@ mod assertions;
 mod assessment;
 mod catalog;
 mod challenge;
+mod check_row;
 #[cfg(feature = "command")]
 mod checker;
 mod checks;
@@ -24,6 +25,7 @@ mod kind;
 mod kinds;
 mod majority;
 pub mod metrics;
+mod mode;
 mod muting;
 mod need;
 mod outcomes;
@@ -36,14 +38,17 @@ pub mod testing;
 use std::borrow::Cow;
 
 use gossip_gloomers_checker::check::{CheckerOptions, SearchBudget, Verdict, sent_values};
+use gossip_gloomers_checker::history::History;
 
 use crate::runner::{Outcome, TestConfig, TestError};
 use excuses::Excuses;
+use mode::Mode;
 
 pub use added::{AddedFindings, AddedReport, anomaly_name};
 pub use assertions::AssertionsReport;
-pub use assessment::{Assessment, EarlyEnd, Standard};
+pub use assessment::{Assessment, EarlyEnd};
 pub use catalog::Check;
+pub use check_row::{Origin, Premise, Subject};
 pub use checks::{CheckOutcome, CheckResult, Excuse};
 pub use conclusion::{Conclusion, RunVerdict};
 pub use discount::Layout;
@@ -53,6 +58,7 @@ pub use facts::FactsReport;
 pub use failure::{Failure, Signature};
 pub use kind::{FailureKind, KindSource, KnownKinds};
 pub use kinds::failures_by_kind;
+pub use mode::Standard;
 pub use need::Need;
 pub use results::Results;
 pub use stored::{Note, RunFinding, StoredJudgement, StoredRules, judge_stored};
@@ -85,18 +91,22 @@ pub fn judge(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> Ju
 
 /// Checks the history after a crash if the test has a swarm's rules, so that a common crash cannot hide a lost write.
 fn invalid_history(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> Option<Box<Assessment>> {
+    if !config.rules.excuses_faults || !config.workload.descriptor().data.is_checkable_after_crash() {
+        return None;
+    }
     // The crashed node may have had the last copy of the data that killed nodes are allowed to lose.
-    let may_lose_data = config.excuses_kills() && discount::has_kills(&outcome.history);
-    let is_checked = config.rules.excuses_faults && config.workload.descriptor().data.is_checkable_after_crash();
-    let assessment = (is_checked && !may_lose_data).then(|| assess(outcome, config, budget))?;
-    let is_invalid =
-        assessment.not_passed().any(|it| Check::OF_HISTORY.contains(&it.check) && it.result == CheckResult::Failed);
-    is_invalid.then(|| Box::new(assessment))
+    if config.excuses_kills() && discount::has_kills(&outcome.history) {
+        return None;
+    }
+    let assessment = assess(outcome, config, budget);
+    let is_anomaly = |it: &CheckOutcome| it.check.row().subject == Subject::History && it.result == CheckResult::Failed;
+    if assessment.not_passed().any(is_anomaly) { Some(Box::new(assessment)) } else { None }
 }
 
 /// Checks the history of a test even if nodes crashed. The test kit needs this because its report always includes
 /// results.
 pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> Assessment {
+    let mode = Mode::of(config);
     let sent = sent_values(outcome.extended.sent.iter().map(String::as_str));
     let consistency_models = config.consistency_models.clone();
     let options = CheckerOptions {
@@ -107,9 +117,10 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         ..CheckerOptions::default()
     };
     let (history, layout) = (&outcome.history, Layout::of(config));
-    let checked = check_after_kills(config.workload, history, &options, config.excuses_kills().then_some(layout));
+    let excused_kills = if config.excuses_kills() { Some(layout) } else { None };
+    let checked = check_after_kills(config.workload, history, &options, excused_kills);
     let mut extended = outcome.extended.clone();
-    extended.remarks.extend(evidence::missing_overlap(outcome, config));
+    extended.remarks.extend(evidence::missing_overlap(outcome, config, mode));
     extended.remarks.extend(evidence::unchecked(&*checked.report, config));
     let mut added = Vec::new();
     added.extend(results::checker_report(config.checker.as_deref(), history, &options.budget));
@@ -122,50 +133,65 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         is_discounted: matches!(&checked.history, Cow::Owned(discounted) if discounted != history),
         ..Results::with_report(checked.report, history, &options, Some(&outcome.counts))
     };
-    let is_plan = config.scenario.plan().is_some();
-    let standard = match (config.rules.is_strict, is_plan) {
-        (false, true) => Standard::Plan,
-        (false, false) if config.has_challenge_rules => Standard::Challenge,
-        (is_strict, _) => Standard::of(is_strict),
-    };
+
     let mut checks = outcomes::of_results(&results);
     if let Some(counter) = results.workload_as() {
         let workload = checks.iter_mut().find(|it| it.check == Check::Workload).expect("every test has this check");
         workload.refined = sums::kinds(counter, &outcome.extended.stale_readers, layout);
     }
     let progress = progress::check(&outcome.requests, config);
-    let excuses = Excuses::of(outcome, config, &results, &progress);
-    let evidence = evidence::check(outcome, config, &results, progress.result == CheckResult::Failed);
+    let excuses = Excuses::of(outcome, config, mode, &results, &progress);
     let may_lack_majority = progress.result == CheckResult::Passed && excuses.lost_quorum().is_none();
-    let mut of_run = [evidence::completion(outcome), evidence, progress];
-    // Check the final reads only if these checks passed: a failure of any of them would already explain missing reads.
-    let has_final_reads = of_run.iter().all(|check| check.result == CheckResult::Passed);
-    if let Some(unserved) = evidence::main_phase(outcome, config).filter(|_| of_run[1].result == CheckResult::Passed) {
-        of_run[1] = unserved;
-    }
-    checks.extend(of_run);
-    checks.extend(majority::check(outcome, config));
-    checks.extend(challenge::checks(outcome, config, &results));
-    checks.extend(evidence::joined_messages(outcome, config));
-    if has_final_reads {
-        checks.extend(final_reads::check(&checked.history, config, &results));
-    }
+    checks.extend(check_run(outcome, config, mode, &results, &checked.history, progress));
     // A client that chooses its own operations may never perform those that give the checker something to check.
     if !config.guarantees().obeys_generator && results.verdict() == Verdict::True && outcome.aborted_by.is_none() {
         checks.extend(stored::coverage(config.workload.descriptor().data, history, &options, &results));
-    } else if standard != Standard::Maelstrom {
+    } else if mode.standard != Standard::Maelstrom {
         checks.extend(stored::model_coverage(&options, &results));
     }
-    checks.extend(evidence::plan_steps(outcome, config).filter(|_| is_plan));
-    let checks = checks.into_iter().map(|check| excuses.review(check)).collect();
-    let mut assessment = Assessment::new(results, checks, standard, outcome.aborted_by.as_ref().map(EarlyEnd::of));
-    if let (Verdict::True, Some(extended)) = (assessment.verdict, &mut assessment.results.extended) {
-        extended.remarks.extend(evidence::missing_preemption(outcome, config));
+    if mode.is_plan {
+        checks.extend(evidence::plan_steps(outcome, config));
     }
-    if let Some(extended) = assessment.results.extended.as_mut().filter(|_| may_lack_majority) {
-        extended.remarks.extend(majority::remark(outcome, config));
+
+    let checks = checks.into_iter().map(|check| excuses.review(check)).collect();
+    let mut assessment = Assessment::new(results, checks, mode.standard, outcome.aborted_by.as_ref().map(EarlyEnd::of));
+    let remarks = &mut assessment.results.extended.as_mut().expect("a run has extended results").remarks;
+    if assessment.verdict == Verdict::True {
+        remarks.extend(evidence::missing_preemption(outcome, config));
+    }
+    if may_lack_majority {
+        remarks.extend(majority::remark(outcome, config));
     }
     assessment
+}
+
+/// Returns the checks that need the run's records, including `progress`. `history` is the one that the checker got.
+fn check_run(
+    outcome: &Outcome,
+    config: &TestConfig,
+    mode: Mode,
+    results: &Results,
+    history: &History,
+    progress: CheckOutcome,
+) -> Vec<CheckOutcome> {
+    let completion = evidence::completion(outcome);
+    let mut evidence = evidence::check(outcome, config, results, progress.result == CheckResult::Failed);
+    // A failure of any of these checks would already explain missing final reads.
+    let has_final_reads = [&completion, &evidence, &progress].iter().all(|check| check.result == CheckResult::Passed);
+    if evidence.result == CheckResult::Passed
+        && let Some(unserved) = evidence::main_phase(outcome, mode)
+    {
+        evidence = unserved;
+    }
+
+    let mut checks = vec![completion, evidence, progress];
+    checks.extend(majority::check(outcome, config));
+    checks.extend(challenge::checks(outcome, config, mode, results));
+    checks.extend(evidence::joined_messages(outcome, config));
+    if has_final_reads {
+        checks.extend(final_reads::check(history, config, results));
+    }
+    checks
 }
 
 impl Judgement {

@@ -108,7 +108,7 @@ impl Run {
         let evidence = Evidence::new(&setting, &history, &journal);
         let report = gossip_gloomers_checker::check::set_full::check(&history).expect("a report");
         question.map_or_else(
-            || Ok(ExplainedAnomalies::of(&evidence, Some(&report)).explanations),
+            || Ok(ExplainedAnomalies::of(&evidence, Some(&report), AddedFindings::default()).explanations),
             |it| it.answer(&evidence),
         )
     }

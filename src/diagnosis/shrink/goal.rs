@@ -3,7 +3,7 @@
 use std::mem::{Discriminant, discriminant};
 
 use gossip_gloomers_checker::check::Verdict;
-use gossip_gloomers_simulator::judge::{Check, Failure, FailureKind, Judgement, KindSource, failures_by_kind};
+use gossip_gloomers_simulator::judge::{Check, Failure, FailureKind, Judgement, KindSource, Premise, failures_by_kind};
 use gossip_gloomers_simulator::runner::Outcome;
 
 use crate::diagnose::{FinishedTest, explain};
@@ -45,7 +45,7 @@ impl ShrinkGoal {
         let failed = wanted.cloned().or_else(shown);
         let is_doubt = failed.is_none();
         let kind = failed.or_else(|| doubt(first.as_ref()?, judgement))?;
-        if kind.needs_whole_run() {
+        if kind.needs(Premise::WholeRun) {
             return None;
         }
         // After a failed restart or a stall of the whole cluster, the first explanation may be about something else.
@@ -167,7 +167,7 @@ fn is_about(topic: Topic, kind: &FailureKind) -> bool {
         }
         Topic::Anomaly(_) => &[Check::Workload, Check::Gloomers, Check::Checker],
         Topic::WrongEcho | Topic::WrongSum | Topic::DuplicateId | Topic::NotLinearizable | Topic::Vanished => {
-            &Check::OF_HISTORY
+            return kind.is_of_history();
         }
         Topic::Exception
         | Topic::FailedCheck

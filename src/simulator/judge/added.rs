@@ -11,9 +11,9 @@ use gossip_gloomers_checker::edn::Value;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
-use super::Check;
+use super::{Check, Subject};
 
-/// The report of one of the [added checks](Check::ADDED).
+/// The report of a check that an option has added.
 #[derive(Debug)]
 pub struct AddedReport {
     pub check: Check,
@@ -41,7 +41,7 @@ struct StoredFinding {
 impl AddedReport {
     /// Returns the report's map in the results.
     pub(super) fn to_edn(&self) -> Value {
-        assert!(Check::ADDED.contains(&self.check), "`gloomers explain` would not read {:?}", self.check);
+        assert!(self.check.row().subject == Subject::Requested, "`gloomers explain` would not read {:?}", self.check);
         let AddedFindings { paragraphs, omitted } = AddedFindings::of(std::slice::from_ref(self));
         let finding = |Paragraph { anomaly, title, details, ops, .. }| {
             let ops = ops.into_iter().map(|index| Value::Int(i64::try_from(index).unwrap_or(i64::MAX)));
@@ -74,7 +74,8 @@ impl AddedFindings {
     /// Reads the findings from the contents of a run's `results.json`. Malformed findings are skipped.
     pub fn stored(results: &Json) -> Self {
         let mut all = Self::default();
-        for report in Check::ADDED.map(|check| &results[check.name()]) {
+        for check in Check::ALL.iter().filter(|check| check.row().subject == Subject::Requested) {
+            let report = &results[check.name()];
             let findings = report["findings"].as_array().into_iter().flatten();
             let findings = findings.filter_map(|finding| StoredFinding::deserialize(finding).ok());
             all.paragraphs.extend(findings.map(|StoredFinding { anomaly, message, details, ops }| Paragraph {

@@ -1,42 +1,13 @@
 //! Combines the outcomes of the checks into a verdict.
 
 use gossip_gloomers_checker::check::Verdict;
-use gossip_gloomers_checker::check::set_full::SetAnomaly;
 
 use super::checks::{Check, CheckOutcome, CheckResult, Excuse, NO_SUCCESS};
 use super::failure::Failure;
+use super::mode::Standard;
 use super::results::Results;
 use crate::cluster::Halt;
 use crate::runner::TestError;
-
-/// Selects the checks that count toward the verdict.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standard {
-    /// Maelstrom's checks, and those that options add.
-    Maelstrom,
-    /// The checks of [`Self::Maelstrom`], the [caveats](Check::is_caveat) and the check for values that a final read
-    /// lacks, because a plan must not pass on a node that does not work.
-    Plan,
-    /// The same checks as in a plan, under `--challenge-rules`.
-    Challenge,
-    /// All checks.
-    Strict,
-}
-
-impl Standard {
-    /// Returns the standard of a test without a plan.
-    pub const fn of(is_strict: bool) -> Self {
-        if is_strict { Self::Strict } else { Self::Maelstrom }
-    }
-
-    fn counts(self, &CheckOutcome { check, ref anomalies, .. }: &CheckOutcome) -> bool {
-        // Maelstrom calls such a value lost only if its node happens to be read last, which the seed decides.
-        let lacks_value = check == Check::Gloomers && anomalies.contains(&SetAnomaly::Missing.name());
-        // A test that was cut short has its own exit status.
-        let counts_in_plan = lacks_value || check.is_caveat() && check != Check::Completed;
-        !check.is_strict() || self == Self::Strict || self != Self::Maelstrom && counts_in_plan
-    }
-}
 
 /// The reason why a test did not run to completion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,17 +52,32 @@ pub struct Assessment {
 impl Assessment {
     /// Sorts the outcomes by whether they count.
     pub fn new(results: Results, mut all: Vec<CheckOutcome>, standard: Standard, early_end: Option<EarlyEnd>) -> Self {
-        if standard != Standard::Maelstrom && early_end.is_some_and(|end| end != EarlyEnd::Aborted) {
-            let failed = all.iter_mut().filter(|it| it.result == CheckResult::Failed && standard.counts(it));
-            failed.for_each(|outcome| outcome.result = CheckResult::Excused(Excuse::Stopped));
+        let was_stopped = matches!(early_end, Some(EarlyEnd::Interrupted | EarlyEnd::Stopped));
+        if was_stopped && standard != Standard::Maelstrom {
+            for outcome in &mut all {
+                if outcome.result == CheckResult::Failed && standard.counts(outcome) {
+                    outcome.result = CheckResult::Excused(Excuse::Stopped);
+                }
+            }
         }
         // If no operation succeeded, Maelstrom's stats check has usually reported that already.
         let fails_stats = all.iter().any(|it| it.check == Check::Stats && it.result == CheckResult::Failed);
-        all.retain(|it| standard == Standard::Strict || !(fails_stats && it.anomalies == [NO_SUCCESS]));
-        let (checks, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| standard.counts(it));
-        let others = others.into_iter().filter(|it| it.result != CheckResult::Passed);
-        let (warnings, unchecked) = others.partition(|it| it.result == CheckResult::Failed);
-        let verdict = checks.iter().map(CheckOutcome::verdict).fold(Verdict::True, Verdict::merge);
+        if fails_stats && standard != Standard::Strict {
+            all.retain(|it| it.anomalies != [NO_SUCCESS]);
+        }
+
+        let (mut checks, mut warnings, mut unchecked) = (Vec::new(), Vec::new(), Vec::new());
+        let mut verdict = Verdict::True;
+        for outcome in all {
+            if standard.counts(&outcome) {
+                verdict = verdict.merge(outcome.verdict());
+                checks.push(outcome);
+            } else if outcome.result == CheckResult::Failed {
+                warnings.push(outcome);
+            } else if outcome.result != CheckResult::Passed {
+                unchecked.push(outcome);
+            }
+        }
         Self { results, checks, warnings, unchecked, verdict, standard, early_end }
     }
 
@@ -121,22 +107,26 @@ impl Assessment {
     pub fn strict_findings(&self) -> Vec<&CheckOutcome> {
         let all = self.checks.iter().chain(&self.warnings).chain(&self.unchecked);
         let mut findings: Vec<_> = all.filter(|it| it.verdict() != Verdict::True).collect();
-        findings.sort_by_key(|it| (it.verdict() != Verdict::False, it.check.rank()));
+        findings.sort_by_key(|it| (it.verdict() != Verdict::False, it.check.row().rank));
         findings
     }
 
     /// Returns the finding that undermines a valid verdict, if any: the run was incomplete, exercised nothing,
     /// flooded the network or stalled permanently.
     pub fn caveat(&self) -> Option<&CheckOutcome> {
+        if self.verdict != Verdict::True {
+            return None;
+        }
         let caveats = self.warnings.iter().filter(|warning| warning.check.is_caveat());
-        caveats.min_by_key(|caveat| caveat.check.rank()).filter(|_| self.verdict == Verdict::True)
+        caveats.min_by_key(|caveat| caveat.check.row().rank)
     }
 
     /// If the verdict is invalid, returns the failed check that most likely caused the other failures. A check that
     /// counts only in a plan comes last, so that a test and its plan have the same signature.
     pub fn failure(&self) -> Option<Failure> {
         let failed = self.checks.iter().filter(|check| check.result == CheckResult::Failed);
-        let order = |it: &&CheckOutcome| (self.standard != Standard::Strict && it.check.is_strict(), it.check.rank());
+        let order =
+            |it: &&CheckOutcome| (self.standard != Standard::Strict && it.check.is_strict(), it.check.row().rank);
         failed.min_by_key(order).map(Failure::of_check)
     }
 }

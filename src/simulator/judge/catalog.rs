@@ -1,192 +1,431 @@
-//! The list of all checks, with their names and their order of cause and effect.
+//! The table of all checks. Verdicts, kinds of failure, reports and `docs/verdicts.md` follow from its rows.
 
-/// The checks of a run. Maelstrom's checks come first, in the order of its results map, followed by the
-/// [added checks](Self::ADDED), the other checks that options turn on, and three checks for stored histories. The rest
-/// are [strict](Self::is_strict).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Check {
-    /// Plots, which are always valid.
-    Perf,
-    /// The timeline, which is always valid.
-    Timeline,
-    /// [`Results::exceptions`](super::Results::exceptions)
-    Exceptions,
-    /// [`Results::stats`](super::Results::stats)
-    Stats,
-    /// [`Results::availability`](super::Results::availability)
-    Availability,
-    /// [`Results::net`](super::Results::net)
-    Net,
-    /// [`Results::workload`](super::Results::workload)
-    Workload,
-    /// The program that `--checker` names.
-    Checker,
-    /// [`Results::assertions`](super::Results::assertions)
-    Assertions,
-    /// [`Results::facts`](super::Results::facts)
-    Facts,
-    /// Whether the threads of a node kept their messages on separate lines, in a test with several processors.
-    Threads,
-    /// Whether a majority of the nodes served requests without the others, under `--availability majority`.
-    Majority,
-    /// Whether the run stayed within the numeric limits of its challenge.
-    Limits,
-    /// Whether the nodes stored and replicated the writes of transactions, under `--challenge-rules`.
-    Replication,
-    /// Whether every fault of a plan took effect.
-    Plan,
-    /// Whether a stored history is free of `CheckReport::requested_violations`.
-    Reads,
-    /// Whether a stored history, or that of client programs, gave the checker anything to check.
-    Coverage,
-    /// The findings of a stored run's strict checks that need more than its history.
-    Run,
-    /// The workload checks that Maelstrom does not have; see `CheckReport::extended_verdict`.
-    Gloomers,
-    /// Whether the replicas had converged at the end.
-    Converged,
-    /// Whether no node was muted for printing an invalid line.
-    Muted,
-    /// Whether no node printed anything after a message on the same line.
-    Unread,
-    /// Whether no node reported a data race.
-    Races,
-    /// Whether the test ran to completion.
-    Completed,
-    /// Whether the run gave the checker anything to check.
-    Evidence,
-    /// Whether the nodes' traffic died down once the clients were idle.
-    Flood,
-    /// Whether the nodes kept serving clients once all faults had healed.
-    Progress,
-    /// Whether all final reads succeeded and returned the same values.
-    FinalReads,
+use gossip_gloomers_checker::check::set_full::SetAnomaly;
+
+use super::check_row::Premise::{
+    CorrectData, IdleMachine, NoMuting, SeparateLines, Service, VirtualTime, WholeRun, WorkingNodes,
+};
+use super::check_row::{Caveat, CheckRow, Counts, Origin, Premise, Subject};
+
+const INCONCLUSIVE: Caveat = Caveat { word: "inconclusive", clause: "it is inconclusive" };
+const FLOODED: Caveat = Caveat { word: "flooded", clause: "the nodes flooded the network" };
+const STALLED: Caveat = Caveat { word: "stalled", clause: "it stalled" };
+
+/// The strict findings in a history that no solution of a challenge may have.
+const CERTAIN_ANOMALIES: &[&str] = &[
+    // Maelstrom calls such a value lost only if its node happens to be read last, which the seed decides.
+    SetAnomaly::Missing.name(),
+];
+
+/// Defines [`Check`] with one variant for each row.
+macro_rules! checks {
+    ($($variant:ident => $row:expr,)*) => {
+        /// The checks of a run. Maelstrom's checks come first, in the order of its results map.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Check {
+            $($variant,)*
+        }
+
+        impl Check {
+            pub const ALL: &[Self] = &[$(Self::$variant,)*];
+        }
+
+        const ROWS: &[CheckRow] = &[$($row,)*];
+    };
+}
+
+checks! {
+    Perf => CheckRow {
+        name: "perf",
+        fails_if: "Never. Maelstrom only draws plots.",
+        origin: Origin::Maelstrom,
+        subject: Subject::Run,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 12,
+        hides_failures: false,
+        needs: &[],
+        breaks: &[],
+    },
+    Timeline => CheckRow {
+        name: "timeline",
+        fails_if: "Never. Maelstrom only draws a timeline.",
+        origin: Origin::Maelstrom,
+        subject: Subject::Run,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 12,
+        hides_failures: false,
+        needs: &[],
+        breaks: &[],
+    },
+    Exceptions => CheckRow {
+        name: "exceptions",
+        fails_if: "Never. It lists the exceptions of the clients.",
+        origin: Origin::Maelstrom,
+        subject: Subject::Run,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 12,
+        hides_failures: false,
+        needs: &[],
+        breaks: &[],
+    },
+    Stats => CheckRow {
+        name: "stats",
+        fails_if: "A type of operation never succeeded.",
+        origin: Origin::Maelstrom,
+        subject: Subject::Successes,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 9,
+        hides_failures: false,
+        needs: &[Service, IdleMachine],
+        breaks: &[Service],
+    },
+    Availability => CheckRow {
+        name: "availability",
+        fails_if: "Fewer operations succeeded than `--availability` requires.",
+        origin: Origin::Maelstrom,
+        subject: Subject::Successes,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 10,
+        hides_failures: false,
+        needs: &[Service, IdleMachine],
+        breaks: &[],
+    },
+    Net => CheckRow {
+        name: "net",
+        fails_if: "Never. It counts the messages.",
+        origin: Origin::Maelstrom,
+        subject: Subject::Run,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 12,
+        hides_failures: false,
+        needs: &[],
+        breaks: &[],
+    },
+    Workload => CheckRow {
+        name: "workload",
+        fails_if: "The workload's checker finds an anomaly in the history.",
+        origin: Origin::Maelstrom,
+        subject: Subject::History,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 3,
+        hides_failures: false,
+        needs: &[],
+        breaks: &[CorrectData],
+    },
+    Checker => CheckRow {
+        name: "checker",
+        fails_if: "The program that `--checker` names rejects the history.",
+        origin: Origin::User,
+        subject: Subject::Requested,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 3,
+        hides_failures: false,
+        needs: &[NoMuting],
+        breaks: &[],
+    },
+    Assertions => CheckRow {
+        name: "assertions",
+        fails_if: "An assertion of a program is violated.",
+        origin: Origin::User,
+        subject: Subject::Run,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 0,
+        hides_failures: false,
+        needs: &[],
+        breaks: &[],
+    },
+    Facts => CheckRow {
+        name: "facts",
+        fails_if: "The facts that the programs report break their rule.",
+        origin: Origin::User,
+        subject: Subject::Run,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 0,
+        hides_failures: false,
+        needs: &[],
+        breaks: &[],
+    },
+    Threads => CheckRow {
+        name: "threads",
+        fails_if: "With several processors, a node with several threads wrote two messages on one line.",
+        origin: Origin::Workbench,
+        subject: Subject::Run,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 2,
+        hides_failures: false,
+        needs: &[],
+        breaks: &[SeparateLines],
+    },
+    Majority => CheckRow {
+        name: "majority",
+        fails_if: "With `--availability majority`, a majority [did not serve](#a-majority-must-serve).",
+        origin: Origin::Availability,
+        subject: Subject::Cluster,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 5,
+        hides_failures: false,
+        needs: &[Service, NoMuting, IdleMachine],
+        breaks: &[],
+    },
+    Limits => CheckRow {
+        name: "limits",
+        fails_if: "Under the [rules of a challenge](#challenges), the run misses a published limit of 3d or 3e.",
+        origin: Origin::Challenge,
+        subject: Subject::Cluster,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 11,
+        hides_failures: false,
+        needs: &[Service, CorrectData, IdleMachine, WholeRun],
+        breaks: &[],
+    },
+    Replication => CheckRow {
+        name: "replication",
+        fails_if: "Under the rules of a challenge, no transaction read another's write, or no write reached another \
+                   node.",
+        origin: Origin::Challenge,
+        subject: Subject::Run,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 6,
+        hides_failures: false,
+        needs: &[Service, WholeRun],
+        breaks: &[],
+    },
+    Plan => CheckRow {
+        name: "plan",
+        fails_if: "Never. It is undecided if a step of a plan had no effect.",
+        origin: Origin::User,
+        subject: Subject::Run,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 11,
+        hides_failures: false,
+        needs: &[],
+        breaks: &[],
+    },
+    Reads => CheckRow {
+        name: "reads",
+        fails_if: "A stored history violates the requested property in a way that Maelstrom does not detect.",
+        origin: Origin::Workbench,
+        subject: Subject::Requested,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 5,
+        hides_failures: false,
+        needs: &[],
+        breaks: &[],
+    },
+    Coverage => CheckRow {
+        name: "coverage",
+        fails_if: "Never. It is undecided if the history or the models gave the checker nothing to check.",
+        origin: Origin::Workbench,
+        subject: Subject::Run,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 7,
+        hides_failures: false,
+        needs: &[NoMuting],
+        breaks: &[],
+    },
+    Run => CheckRow {
+        name: "run",
+        fails_if: "A stored run has recorded a strict finding that needs more than its history.",
+        origin: Origin::Workbench,
+        subject: Subject::Run,
+        counts: Counts::Always,
+        caveat: None,
+        rank: 4,
+        hides_failures: false,
+        needs: &[],
+        breaks: &[],
+    },
+    Gloomers => CheckRow {
+        name: "gloomers",
+        fails_if: "The history contains an anomaly that [Maelstrom's checker does not look for](maelstrom.md#checks).",
+        origin: Origin::Workbench,
+        subject: Subject::History,
+        counts: Counts::StrictExcept(CERTAIN_ANOMALIES),
+        caveat: None,
+        rank: 5,
+        hides_failures: false,
+        needs: &[],
+        breaks: &[CorrectData],
+    },
+    Converged => CheckRow {
+        name: "converged",
+        fails_if: "The replicas differ after the test.",
+        origin: Origin::Workbench,
+        subject: Subject::Run,
+        counts: Counts::Strict,
+        caveat: None,
+        rank: 6,
+        hides_failures: false,
+        needs: &[Service, CorrectData, NoMuting, VirtualTime],
+        breaks: &[CorrectData],
+    },
+    Muted => CheckRow {
+        name: "muted",
+        fails_if: "A node printed an invalid message, after which \
+                   [all of its output is ignored](protocol.md#17-bad-output-mutes-a-node).",
+        origin: Origin::Workbench,
+        subject: Subject::Run,
+        counts: Counts::Strict,
+        caveat: None,
+        rank: 1,
+        hides_failures: true,
+        needs: &[IdleMachine],
+        breaks: &[WorkingNodes, Service],
+    },
+    Unread => CheckRow {
+        name: "unread",
+        fails_if: "A node printed extra text after a message, on the same line.",
+        origin: Origin::Workbench,
+        subject: Subject::Run,
+        counts: Counts::Strict,
+        caveat: None,
+        rank: 11,
+        hides_failures: false,
+        needs: &[SeparateLines],
+        breaks: &[],
+    },
+    Races => CheckRow {
+        name: "races",
+        fails_if: "A node's race detector reported a data race.",
+        origin: Origin::Workbench,
+        subject: Subject::Run,
+        counts: Counts::Strict,
+        caveat: None,
+        rank: 2,
+        hides_failures: false,
+        needs: &[],
+        breaks: &[],
+    },
+    Completed => CheckRow {
+        name: "completed",
+        fails_if: "The test was cut short.",
+        origin: Origin::Workbench,
+        subject: Subject::Run,
+        // A test that was cut short has its own exit status under every standard.
+        counts: Counts::Strict,
+        caveat: Some(INCONCLUSIVE),
+        rank: 0,
+        hides_failures: true,
+        needs: &[],
+        breaks: &[WorkingNodes, Service],
+    },
+    Evidence => CheckRow {
+        name: "evidence",
+        fails_if: "No operation succeeded, no final read succeeded, no operation succeeded after a fault healed, or \
+                   the replies are too contradictory for the checker to analyze.",
+        origin: Origin::Workbench,
+        subject: Subject::Successes,
+        counts: Counts::BeyondMaelstrom,
+        caveat: Some(INCONCLUSIVE),
+        rank: 7,
+        hides_failures: true,
+        needs: &[Service, NoMuting, IdleMachine],
+        breaks: &[Service],
+    },
+    Flood => CheckRow {
+        name: "flood",
+        fails_if: "The nodes [keep flooding the network](#floods) while no client is active.",
+        origin: Origin::Workbench,
+        subject: Subject::Run,
+        counts: Counts::BeyondMaelstrom,
+        caveat: Some(FLOODED),
+        rank: 4,
+        hides_failures: false,
+        needs: &[NoMuting, VirtualTime],
+        breaks: &[WorkingNodes, Service],
+    },
+    Progress => CheckRow {
+        name: "progress",
+        fails_if: "A node or the whole cluster [stalled permanently](#stalls).",
+        origin: Origin::Workbench,
+        subject: Subject::Run,
+        counts: Counts::BeyondMaelstrom,
+        caveat: Some(STALLED),
+        rank: 4,
+        hides_failures: true,
+        needs: &[WorkingNodes, IdleMachine],
+        breaks: &[Service],
+    },
+    FinalReads => CheckRow {
+        name: "final-reads",
+        fails_if: "In broadcast, g-set or pn-counter, a final read failed, two final reads differ, or an acknowledged \
+                   value is missing from all of them.",
+        origin: Origin::Workbench,
+        subject: Subject::Run,
+        counts: Counts::Strict,
+        caveat: None,
+        rank: 8,
+        hides_failures: false,
+        needs: &[Service, CorrectData, NoMuting],
+        breaks: &[],
+    },
 }
 
 impl Check {
-    /// The checks that options add to a test; see [`Results::added`](super::Results::added).
-    pub const ADDED: [Self; 1] = [Self::Checker];
-
-    const ALL: [Self; 28] = [
-        Self::Perf,
-        Self::Timeline,
-        Self::Exceptions,
-        Self::Stats,
-        Self::Availability,
-        Self::Net,
-        Self::Workload,
-        Self::Checker,
-        Self::Assertions,
-        Self::Facts,
-        Self::Threads,
-        Self::Plan,
-        Self::Reads,
-        Self::Coverage,
-        Self::Run,
-        Self::Gloomers,
-        Self::Converged,
-        Self::Muted,
-        Self::Unread,
-        Self::Races,
-        Self::Completed,
-        Self::Evidence,
-        Self::Flood,
-        Self::Progress,
-        Self::FinalReads,
-        Self::Majority,
-        Self::Limits,
-        Self::Replication,
-    ];
+    pub const fn row(self) -> &'static CheckRow {
+        &ROWS[self as usize]
+    }
 
     /// Returns the check with this [name](Self::name).
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|check| check.name() == name)
+        Self::ALL.iter().copied().find(|check| check.name() == name)
     }
 
     /// Returns the name used in results and reports.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Perf => "perf",
-            Self::Timeline => "timeline",
-            Self::Exceptions => "exceptions",
-            Self::Stats => "stats",
-            Self::Availability => "availability",
-            Self::Net => "net",
-            Self::Workload => "workload",
-            Self::Checker => "checker",
-            Self::Assertions => "assertions",
-            Self::Facts => "facts",
-            Self::Threads => "threads",
-            Self::Majority => "majority",
-            Self::Limits => "limits",
-            Self::Replication => "replication",
-            Self::Plan => "plan",
-            Self::Reads => "reads",
-            Self::Coverage => "coverage",
-            Self::Run => "run",
-            Self::Gloomers => "gloomers",
-            Self::Converged => "converged",
-            Self::Muted => "muted",
-            Self::Unread => "unread",
-            Self::Races => "races",
-            Self::Completed => "completed",
-            Self::Evidence => "evidence",
-            Self::Flood => "flood",
-            Self::Progress => "progress",
-            Self::FinalReads => "final-reads",
-        }
+        self.row().name
     }
 
-    /// Returns whether the check affects the verdict only with `--strict`.
-    pub const fn is_strict(self) -> bool {
-        use Check::{Completed, Converged, Evidence, FinalReads, Flood, Gloomers, Muted, Progress, Races, Unread};
-        matches!(
-            self,
-            Gloomers | Converged | Muted | Unread | Races | Completed | Evidence | Flood | Progress | FinalReads
-        )
+    /// Returns whether a plain test counts the check only with `--strict`.
+    pub fn is_strict(self) -> bool {
+        self.row().counts != Counts::Always
     }
 
-    /// Returns whether the check is a requirement of a challenge that Maelstrom leaves to the reader.
-    pub const fn is_of_challenge(self) -> bool {
-        matches!(self, Self::Limits | Self::Replication)
+    /// Returns whether the check counts only because a test has stricter rules than Maelstrom's.
+    pub fn exceeds_maelstrom(self) -> bool {
+        self.is_strict() || self.row().origin == Origin::Challenge
     }
-
-    /// The checks in which the workload's checker looks for anomalies in the history.
-    pub const OF_HISTORY: [Self; 2] = [Self::Workload, Self::Gloomers];
 
     /// Returns whether failing this check adds a caveat to a valid verdict, even without `--strict`.
     pub const fn is_caveat(self) -> bool {
-        matches!(self, Self::Completed | Self::Evidence | Self::Flood | Self::Progress)
+        self.row().caveat.is_some()
     }
 
-    /// Returns the word that replaces "valid" if this check is the [caveat](Self::is_caveat) of a run.
-    pub const fn caveat_word(self) -> &'static str {
-        if matches!(self, Self::Flood) {
-            "flooded"
-        } else if matches!(self, Self::Progress) {
-            "stalled"
-        } else {
-            "inconclusive"
-        }
+    /// Returns the wording of a pass that this check undermines.
+    pub fn caveat(self) -> Caveat {
+        self.row().caveat.unwrap_or(INCONCLUSIVE)
     }
 
-    /// Orders failed checks so that a cause comes before its effects: a muted node loses values, and lost values make
-    /// replicas differ.
-    pub(super) const fn rank(self) -> u8 {
-        match self {
-            Self::Assertions | Self::Facts | Self::Completed => 0,
-            Self::Muted => 1,
-            Self::Races | Self::Threads => 2,
-            Self::Workload | Self::Checker => 3,
-            Self::Flood | Self::Progress | Self::Run => 4,
-            Self::Reads | Self::Gloomers | Self::Majority => 5,
-            Self::Converged | Self::Replication => 6,
-            Self::Evidence | Self::Coverage => 7,
-            Self::FinalReads => 8,
-            Self::Stats => 9,
-            Self::Availability => 10,
-            Self::Unread | Self::Plan | Self::Limits => 11,
-            Self::Perf | Self::Timeline | Self::Exceptions | Self::Net => 12,
+    pub fn needs(self, premise: Premise) -> bool {
+        self.row().needs.contains(&premise)
+    }
+
+    /// Returns whether this check is expected to fail once `cause` has failed. No failure explains an anomaly in the
+    /// history, and a violated fact or assertion explains nothing, because it may be harmless.
+    pub(super) fn follows_from(self, cause: Self) -> bool {
+        if cause == self || cause.row().rank > self.row().rank {
+            return false;
         }
+        cause.row().breaks.iter().any(|premise| self.needs(*premise))
     }
 }
+
+#[cfg(test)]
+mod tests;

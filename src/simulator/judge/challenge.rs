@@ -9,7 +9,7 @@ use gossip_gloomers_runtime::time::Duration;
 
 use super::checks::violation;
 use super::metrics::Metrics;
-use super::{Check, CheckOutcome, CheckResult, Excuse, Layout, Results};
+use super::{Check, CheckOutcome, CheckResult, Excuse, Layout, Mode, Results};
 use crate::config::ChallengeLimits;
 use crate::runner::{Convergence, Divergence, Outcome, TestConfig};
 use crate::workload::Data;
@@ -24,14 +24,19 @@ const NOTHING_REPLICATED: (&str, &str) = ("nothing-replicated", "no value was re
 const MIN_TIME_TO_REPLICATE: Duration = Duration::from_secs(4);
 
 /// Returns the checks of a test with the rules of a challenge. A plan is too small for them.
-pub(super) fn checks(outcome: &Outcome, config: &TestConfig, results: &Results) -> Vec<CheckOutcome> {
-    if !config.has_challenge_rules || config.scenario.plan().is_some() || outcome.aborted_by.is_some() {
-        return Vec::new();
+pub(super) fn checks(outcome: &Outcome, config: &TestConfig, mode: Mode, results: &Results) -> Vec<CheckOutcome> {
+    let mut checks = Vec::new();
+    if !mode.is_challenge || mode.is_plan || outcome.aborted_by.is_some() {
+        return checks;
     }
-    let lateness = if config.virtual_time { [0.0; 3] } else { outcome.extended.lateness.in_ms() };
-    let limits = config.limits.map(|it| limits(&it, &Metrics::of(results), config.latency.mean_ms, lateness));
-    let has_registers = config.workload.descriptor().data == Data::Versions && config.guarantees().obeys_generator;
-    limits.into_iter().chain(has_registers.then(|| replication(outcome, config))).collect()
+    if let Some(published) = &config.limits {
+        let lateness = if mode.is_virtual { [0.0; 3] } else { outcome.extended.lateness.in_ms() };
+        checks.push(limits(published, &Metrics::of(results), config.latency.mean_ms, lateness));
+    }
+    if config.workload.descriptor().data == Data::Versions && config.guarantees().obeys_generator {
+        checks.push(replication(outcome, config));
+    }
+    checks
 }
 
 /// Compares the metrics with their limits. `lateness` is the mean, the 99th percentile and the maximum of the time by
@@ -104,7 +109,7 @@ fn reach(history: &History, layout: Layout<'_>) -> Option<Reach> {
             reach = reach.max(if is_local { Reach::Node } else { Reach::Cluster });
         }
     }
-    (count >= MIN_READS).then_some(reach)
+    if count >= MIN_READS { Some(reach) } else { None }
 }
 
 /// Returns the key and value of each micro-operation of kind `f` (`r` or `w`) in a transaction.

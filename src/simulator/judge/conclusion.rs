@@ -5,17 +5,14 @@ use gossip_gloomers_checker::check::{CheckError, Verdict};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::assessment::{Assessment, EarlyEnd, Standard};
+use super::assessment::{Assessment, EarlyEnd};
 use super::checks::{Check, CheckOutcome, CheckResult};
 use super::evidence::first_success;
 use super::exit_status::{status_of, status_of_early_end};
 use super::kinds::failures_by_kind;
-use super::{AssertionsReport, FactsReport, Failure, Judgement, KnownKinds, Need};
+use super::{AssertionsReport, FactsReport, Failure, Judgement, KnownKinds, Mode, Need, Origin, Standard};
 use crate::nemesis::{Fault, FaultSpans, SpanKind};
 use crate::runner::{Outcome, TestConfig};
-
-/// The checks whose failure may keep a run from showing any other failure.
-const HIDING: [Check; 4] = [Check::Completed, Check::Muted, Check::Progress, Check::Evidence];
 
 /// The verdict on one run of a swarm or a regression test. Unlike in a plain test, a [caveat](Assessment::caveat) fails
 /// the run, and a pass needs evidence.
@@ -50,35 +47,54 @@ impl RunVerdict {
         let failures = failures_by_kind(outcome, judgement).into_iter();
         let (set_aside, mut new): (Vec<_>, Vec<_>) =
             failures.partition(|(kind, failure)| known.contains(kind, failure.former_name.as_ref()));
-        // Nodes that refuse the writes of a plan have kept it from its bug, and have not shown another one.
-        let is_refused = config.scenario.plan().is_some() && new.iter().all(|(kind, _)| kind.is_lack_of_success());
-        let unserved = needs.iter().find(|need| is_refused && **need == Need::Write);
-        if let Some(reason) = unserved.and_then(|need| need.missing(config, outcome)).filter(|_| !new.is_empty()) {
-            return Self::Undecided { reason, is_broken: false };
-        }
+        let mode = Mode::of(config);
         if !new.is_empty() {
-            let own = judgement.failure().filter(|_| set_aside.is_empty());
-            return Self::Failed(own.unwrap_or_else(|| new.swap_remove(0).1));
+            // Nodes that refuse the writes of a plan have kept it from its bug, and have not shown another one.
+            if mode.is_plan
+                && new.iter().all(|(kind, _)| kind.is_lack_of_success())
+                && needs.contains(&Need::Write)
+                && let Some(reason) = Need::Write.missing(config, mode, outcome)
+            {
+                return Self::Undecided { reason, is_broken: false };
+            }
+            return match judgement.failure() {
+                Some(failure) if set_aside.is_empty() => Self::Failed(failure),
+                Some(_) | None => Self::Failed(new.swap_remove(0).1),
+            };
         }
+
         let hidden_by = |kind| format!("the known failure {kind} kept the run from being checked; fix that one first");
         let Some(assessment) = judgement.assessment() else {
             return Self::Undecided { reason: hidden_by(&set_aside[0].0), is_broken: false };
         };
-        let is_users =
-            |it: &&CheckOutcome| matches!(it.check, Check::Checker | Check::Assertions | Check::Facts | Check::Plan);
-        let undecided = assessment.not_passed().filter(|it| it.verdict() == Verdict::Unknown);
         let is_broken = assessment.has_broken_check();
-        let hiding = set_aside.iter().find(|(kind, _)| kind.is_of(&HIDING) || outcome.aborted_by.is_some());
-        let idle = idle_partitions(config, outcome);
-        let has_idle_partition = !idle.is_empty();
-        hiding
-            .map(|(kind, _)| hidden_by(kind))
-            .or_else(|| undecided.min_by_key(|it| !is_users(it)).map(CheckOutcome::reason))
-            .or_else(|| outcome.extended.facts.as_ref()?.describe_malformed())
-            .or_else(|| is_broken.then(|| "an assertion could not be read".to_owned()))
-            .or_else(|| untested_plan(config, outcome, idle).map(str::to_owned))
-            .or_else(|| needs.iter().find_map(|need| need.missing(config, outcome)))
-            .map_or(Self::Passed { has_idle_partition }, |reason| Self::Undecided { reason, is_broken })
+        let undecided = |reason| Self::Undecided { reason, is_broken };
+        for (kind, _) in &set_aside {
+            if outcome.aborted_by.is_some() || kind.row().is_some_and(|row| row.hides_failures) {
+                return undecided(hidden_by(kind));
+            }
+        }
+        let unknown = assessment.not_passed().filter(|it| it.verdict() == Verdict::Unknown);
+        if let Some(check) = unknown.min_by_key(|it| it.check.row().origin != Origin::User) {
+            return undecided(check.reason());
+        }
+        if let Some(facts) = &outcome.extended.facts
+            && let Some(reason) = facts.describe_malformed()
+        {
+            return undecided(reason);
+        }
+        if is_broken {
+            return undecided("an assertion could not be read".to_owned());
+        }
+        if mode.is_plan
+            && let Some(reason) = untested_plan(outcome)
+        {
+            return undecided(reason.to_owned());
+        }
+        if let Some(reason) = needs.iter().find_map(|need| need.missing(config, mode, outcome)) {
+            return undecided(reason);
+        }
+        Self::Passed { has_idle_partition: mode.is_plan && !idle_partitions(outcome).is_empty() }
     }
 
     pub const fn is_pass(&self) -> bool {
@@ -90,25 +106,27 @@ impl RunVerdict {
     }
 }
 
-/// Describes why the run of a plan has tested nothing, if that is so. `idle` has its [`idle_partitions`].
-fn untested_plan(config: &TestConfig, outcome: &Outcome, idle: Vec<Option<Duration>>) -> Option<&'static str> {
-    config.scenario.plan()?;
+/// Describes why the run of a plan has tested nothing, if that is so.
+fn untested_plan(outcome: &Outcome) -> Option<&'static str> {
     // A plan's own operations may all be declined, but the fault-free period then follows.
     if !outcome.requests.has_success() {
         return Some("no operation succeeded, not even after the plan");
     }
     // A partition may drop nothing, because a correct node may send nothing. But then it must have met a working node.
-    let healed = idle.into_iter().collect::<Option<Vec<_>>>()?.into_iter().max()?;
-    (first_success(outcome)? > healed).then_some(
+    let healed = idle_partitions(outcome).into_iter().collect::<Option<Vec<_>>>()?.into_iter().max()?;
+    if first_success(outcome)? <= healed {
+        return None;
+    }
+    Some(
         "the plan's partition was over before the nodes began to serve, and it dropped nothing; if they start \
          more slowly now, save a new test with a swarm",
     )
 }
 
 /// Returns when each partition of a plan healed, if it did, unless one of them dropped a message.
-fn idle_partitions(config: &TestConfig, outcome: &Outcome) -> Vec<Option<Duration>> {
+fn idle_partitions(outcome: &Outcome) -> Vec<Option<Duration>> {
     let has_dropped = outcome.extended.effective_faults.iter().any(|it| Fault::named(it.name).is_some_and(Fault::cuts));
-    if has_dropped || config.scenario.plan().is_none() {
+    if has_dropped {
         return Vec::new();
     }
     let spans = FaultSpans::of(&outcome.history);
@@ -135,58 +153,80 @@ pub struct Conclusion<'a> {
 impl Assessment {
     /// Returns what the reports say about the verdict.
     pub fn conclusion(&self) -> Conclusion<'_> {
-        let caveat = self.caveat().map(|caveat| caveat.check);
-        let maelstrom = self.results.maelstrom_verdict();
-        let under_maelstrom = maelstrom.map(|verdict| format!("{} under Maelstrom's rules", verdict.word()));
-        let is_ours = |it: &CheckOutcome| it.check.is_strict() || it.check.is_of_challenge();
-        let is_due_to_standard = self.verdict != Verdict::True && self.not_passed().all(is_ours);
-        let qualifier = match (caveat, under_maelstrom) {
-            _ if self.early_end.is_some() => " (the test was cut short)".to_owned(),
-            // If Maelstrom cannot run the test, its rules do not apply and the strict checks are always on.
-            _ if !self.results.clients().speaks_maelstrom => String::new(),
-            (Some(_), Some(rules)) if maelstrom == Some(Verdict::True) => {
-                format!(" ({rules}, but --strict would fail the test)")
-            }
-            (Some(_), _) => " (--strict would fail the test)".to_owned(),
-            (None, rules) if is_due_to_standard => {
-                let standard = match self.standard {
-                    _ if self.not_passed().any(|it| it.check.is_of_challenge()) => "by the rules of the challenge",
-                    Standard::Plan => "as a plan",
-                    Standard::Challenge => "by the rules of the challenge",
-                    Standard::Maelstrom | Standard::Strict => "with --strict",
-                };
-                format!(" {standard}{}", rules.map(|rules| format!(" ({rules})")).unwrap_or_default())
-            }
-            (None, _) => String::new(),
-        };
-        let but = |what: &str| match maelstrom {
-            Some(Verdict::True) => format!("Maelstrom's rules pass this run, but {what}."),
-            Some(_) | None => format!("This run passes once its faults are excused, but {what}."),
-        };
-        // Scripts rely on Maelstrom's three closing lines (protocol §14.4).
-        let closing_line = match (self.early_end, caveat, self.verdict) {
-            (Some(EarlyEnd::Interrupted), ..) => "Interrupted. All nodes have been stopped.".into(),
-            (Some(EarlyEnd::Stopped), ..) => "The test was stopped as requested.".into(),
-            (Some(EarlyEnd::Aborted), ..) => "The test did not run to completion.".into(),
-            (None, Some(Check::Progress), _) => but("it stalled"),
-            (None, Some(Check::Flood), _) => but("the nodes flooded the network"),
-            (None, Some(_), _) => but("it is inconclusive"),
-            (None, None, Verdict::True) => "Everything looks good! ヽ(‘ー`)ノ".into(),
-            (None, None, Verdict::False) => "Analysis invalid! (ﾉಥ益ಥ）ﾉ ┻━┻".into(),
-            (None, None, Verdict::Unknown) if self.has_anomaly() => {
-                "Errors occurred during analysis; see the findings above. ಠ~ಠ".into()
-            }
-            (None, None, Verdict::Unknown) => "Errors occurred during analysis, but no anomalies found. ಠ~ಠ".into(),
-        };
         let counted = self.checks.iter().filter(|it| it.result == CheckResult::Passed || it.verdict() != Verdict::True);
+        let (exit_status, valid) = match self.early_end {
+            Some(end) => (status_of_early_end(end), self.verdict.merge(Verdict::Unknown)),
+            None => (status_of(self.verdict), self.verdict),
+        };
         Conclusion {
-            word: caveat.map_or(self.verdict.word(), Check::caveat_word),
-            qualifier,
-            closing_line,
-            exit_status: self.early_end.map_or(status_of(self.verdict), status_of_early_end),
-            valid: self.early_end.map_or(self.verdict, |_| self.verdict.merge(Verdict::Unknown)),
+            word: self.word(),
+            qualifier: self.qualifier(),
+            closing_line: self.closing_line(),
+            exit_status,
+            valid,
             cases: counted.map(|it| (it, Some(it.verdict()))).chain(self.set_aside().map(|it| (it, None))).collect(),
         }
+    }
+
+    fn word(&self) -> &'static str {
+        match self.caveat() {
+            Some(outcome) => outcome.check.caveat().word,
+            None => self.verdict.word(),
+        }
+    }
+
+    fn qualifier(&self) -> String {
+        if self.early_end.is_some() {
+            return " (the test was cut short)".to_owned();
+        }
+        // If Maelstrom cannot run the test, its rules do not apply and the strict checks are always on.
+        if !self.results.clients().speaks_maelstrom {
+            return String::new();
+        }
+        let maelstrom = self.results.maelstrom_verdict();
+        if self.caveat().is_some() {
+            let but = if maelstrom == Some(Verdict::True) { "valid under Maelstrom's rules, but " } else { "" };
+            return format!(" ({but}--strict would fail the test)");
+        }
+        if self.verdict == Verdict::True || !self.not_passed().all(|it| it.check.exceeds_maelstrom()) {
+            return String::new();
+        }
+        let misses_challenge = self.not_passed().any(|it| it.check.row().origin == Origin::Challenge);
+        let standard = if misses_challenge || self.standard == Standard::Challenge {
+            "by the rules of the challenge"
+        } else if self.standard == Standard::Plan {
+            "as a plan"
+        } else {
+            "with --strict"
+        };
+        match maelstrom {
+            Some(verdict) => format!(" {standard} ({} under Maelstrom's rules)", verdict.word()),
+            None => format!(" {standard}"),
+        }
+    }
+
+    fn closing_line(&self) -> String {
+        match self.early_end {
+            Some(EarlyEnd::Interrupted) => return "Interrupted. All nodes have been stopped.".into(),
+            Some(EarlyEnd::Stopped) => return "The test was stopped as requested.".into(),
+            Some(EarlyEnd::Aborted) => return "The test did not run to completion.".into(),
+            None => {}
+        }
+        if let Some(outcome) = self.caveat() {
+            let clause = outcome.check.caveat().clause;
+            return match self.results.maelstrom_verdict() {
+                Some(Verdict::True) => format!("Maelstrom's rules pass this run, but {clause}."),
+                Some(_) | None => format!("This run passes once its faults are excused, but {clause}."),
+            };
+        }
+        // Scripts rely on Maelstrom's three closing lines (protocol §14.4).
+        let line = match self.verdict {
+            Verdict::True => "Everything looks good! ヽ(‘ー`)ノ",
+            Verdict::False => "Analysis invalid! (ﾉಥ益ಥ）ﾉ ┻━┻",
+            Verdict::Unknown if self.has_anomaly() => "Errors occurred during analysis; see the findings above. ಠ~ಠ",
+            Verdict::Unknown => "Errors occurred during analysis, but no anomalies found. ಠ~ಠ",
+        };
+        line.to_owned()
     }
 
     /// Returns whether the user's checker gave no usable answer, or an assertion or a fact could not be read.
@@ -204,14 +244,16 @@ impl Assessment {
 
     /// Returns the full results map, as written to `results.edn` and `results.json`.
     pub fn to_edn(&self) -> Value {
-        let is_ours = |check: Check| check.is_strict() || check.is_of_challenge() || check == Check::Majority;
-        let strict = self.not_passed().filter(|outcome| is_ours(outcome.check)).chain(&self.warnings);
+        let is_listed = |check: Check| check.exceeds_maelstrom() || check.row().origin == Origin::Availability;
+        let strict = self.not_passed().filter(|outcome| is_listed(outcome.check)).chain(&self.warnings);
         let mut judged = vec![
             ("maelstrom-valid?", self.results.maelstrom_verdict().unwrap_or(Verdict::Unknown).to_value()),
             ("strict-findings", Value::Vector(strict.map(CheckOutcome::to_edn).collect())),
         ];
         let set_aside: Vec<_> = self.set_aside().map(CheckOutcome::to_edn).collect();
-        judged.extend((!set_aside.is_empty()).then_some(("set-aside", Value::Vector(set_aside))));
+        if !set_aside.is_empty() {
+            judged.push(("set-aside", Value::Vector(set_aside)));
+        }
         judged.extend(self.failure().map(|failure| ("signature", failure.signature.to_edn())));
         self.results.to_edn(judged, self.conclusion().valid)
     }

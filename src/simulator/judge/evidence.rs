@@ -6,7 +6,7 @@ use gossip_gloomers_runtime::time::Duration;
 
 use super::checks::{NO_SUCCESS, UNREAD_WRITES, violation};
 use super::failure::describe;
-use super::{Check, CheckOutcome, FailureKind, KindSource, Results, progress};
+use super::{Check, CheckOutcome, FailureKind, KindSource, Mode, Results, progress};
 use crate::cluster::Threads;
 use crate::nemesis::FaultSpans;
 use crate::network::jitter::Jitter;
@@ -41,17 +41,17 @@ pub(super) fn completion(outcome: &Outcome) -> CheckOutcome {
 }
 
 /// Returns an undecided check if the test has a swarm's rules, and the nodes served nothing until its faults were over.
-pub(super) fn main_phase(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutcome> {
-    let has_operations = outcome.requests.main_phase > 0 && config.scenario.plan().is_none();
-    (config.rules.excuses_faults && has_operations && first_success(outcome).is_none()).then(|| {
-        let requests = &outcome.requests.requests[..outcome.requests.main_phase];
-        let what = if requests.iter().any(|it| it.result == RequestResult::Success) { "write" } else { "operation" };
-        let why = format!(
-            "no {what} succeeded in the main phase, so no fault met a working cluster; if the nodes need time to \
-             start, raise --time-limit or set --warm-up"
-        );
-        CheckOutcome::undecided(Check::Evidence, "no-success-in-main-phase", why)
-    })
+pub(super) fn main_phase(outcome: &Outcome, mode: Mode) -> Option<CheckOutcome> {
+    if !mode.excuses_faults || mode.is_plan || outcome.requests.main_phase == 0 || first_success(outcome).is_some() {
+        return None;
+    }
+    let requests = &outcome.requests.requests[..outcome.requests.main_phase];
+    let what = if requests.iter().any(|it| it.result == RequestResult::Success) { "write" } else { "operation" };
+    let why = format!(
+        "no {what} succeeded in the main phase, so no fault met a working cluster; if the nodes need time to \
+         start, raise --time-limit or set --warm-up"
+    );
+    Some(CheckOutcome::undecided(Check::Evidence, "no-success-in-main-phase", why))
 }
 
 /// Returns when the first write of the main phase succeeded, or the first operation if none is known to be a write. A
@@ -89,7 +89,7 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig, results: &Results, h
     } else if !final_phase.is_empty() && final_phase.iter().all(|request| request.result != RequestResult::Success) {
         let sentence = "no final read succeeded, so there is no evidence that acknowledged writes survived";
         Some(violation("no-final-read", sentence.to_owned()))
-    } else if let Some(since) = progress::unserved_after_heal(log, config).filter(|_| may_recover) {
+    } else if may_recover && let Some(since) = progress::unserved_after_heal(log, config) {
         let since = since.as_secs_f64();
         let sentence = format!(
             "no operation succeeded after {since:.2} s, even once the faults had healed; \
@@ -117,7 +117,7 @@ pub(super) fn unchecked(report: &dyn CheckReport, config: &TestConfig) -> impl I
 }
 
 /// Returns a remark if the workload looks for races but no two requests in the main phase overlapped.
-pub(super) fn missing_overlap(outcome: &Outcome, config: &TestConfig) -> Option<Remark> {
+pub(super) fn missing_overlap(outcome: &Outcome, config: &TestConfig, mode: Mode) -> Option<Remark> {
     let requests = &outcome.requests.requests[..outcome.requests.main_phase];
     // Requests are sorted by completion time, so a request that overlaps any earlier one also overlaps its predecessor.
     let overlaps = requests.windows(2).any(|pair| pair[1].sent < pair[0].ended);
@@ -130,7 +130,7 @@ pub(super) fn missing_overlap(outcome: &Outcome, config: &TestConfig) -> Option<
     }
     Some(Remark::NoOverlap(if config.concurrency == 1 {
         OverlapRemedy::Concurrency
-    } else if config.virtual_time && config.jitter == Jitter::None {
+    } else if mode.is_virtual && config.jitter == Jitter::None {
         OverlapRemedy::Jitter
     } else {
         OverlapRemedy::Rate
@@ -140,8 +140,10 @@ pub(super) fn missing_overlap(outcome: &Outcome, config: &TestConfig) -> Option<
 /// Fails if a node with several threads wrote two messages on one line, in a test with several processors. Such a test
 /// looks for races, and it depends on chance whether the ignored message also causes an anomaly in the history.
 pub(super) fn joined_messages(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutcome> {
-    let looks_for_races = config.processors > 1 && outcome.threads != Threads::Single;
-    let joined = outcome.extended.trailing_text.iter().find(|text| looks_for_races && text.first.starts_with('{'))?;
+    if config.processors == 1 || outcome.threads == Threads::Single {
+        return None;
+    }
+    let joined = outcome.extended.trailing_text.iter().find(|text| text.first.starts_with('{'))?;
     let sentence = format!("{} wrote two messages on one line, so the second one was ignored", joined.node);
     Some(CheckOutcome::of(Check::Threads, &[violation("joined-messages", sentence)], &["node-logs"]))
 }

@@ -14,7 +14,7 @@ use super::checks::{Check, CheckOutcome, CheckResult, Excuse, NO_SUCCESS, UNREAD
 use super::discount::{discounted, has_kills, loses_quorum, until_total_state_loss};
 use super::muting::Muting;
 use super::results::report;
-use super::{Layout, Results};
+use super::{Layout, Mode, Results};
 use crate::cluster::facts::Facts;
 use crate::nemesis::{FaultSpan, FaultSpans};
 use crate::runner::{Convergence, Outcome, RECOVERY, RequestRecord, RequestResult, TestConfig};
@@ -53,7 +53,8 @@ pub fn check_after_kills<'a>(
     options: &CheckerOptions,
     layout: Option<Layout<'_>>,
 ) -> Excused<'a> {
-    let (judged, strictly_judged) = match (layout.filter(|_| has_kills(history)), workload.descriptor().swarm.loss) {
+    let loss = if has_kills(history) { workload.descriptor().swarm.loss } else { LossOnKill::Nothing };
+    let (judged, strictly_judged) = match (layout, loss) {
         (None, _) | (_, LossOnKill::Nothing) => (Cow::Borrowed(history), None),
         (Some(layout), LossOnKill::Order) => (Cow::Borrowed(history), Some(discounted(history, layout))),
         (Some(layout), LossOnKill::Values) => (Cow::Owned(discounted(history, layout)), None),
@@ -68,7 +69,7 @@ pub(super) struct Excuses<'a> {
     outcome: &'a Outcome,
     config: &'a TestConfig,
     results: &'a Results,
-    is_plan: bool,
+    mode: Mode,
     /// Whether the nodes stalled without an excuse.
     has_stalled: bool,
     /// What a killed node may lose.
@@ -80,19 +81,19 @@ impl<'a> Excuses<'a> {
     pub(super) fn of(
         outcome: &'a Outcome,
         config: &'a TestConfig,
+        mode: Mode,
         results: &'a Results,
         progress: &CheckOutcome,
     ) -> Self {
         let loss = if config.excuses_kills() { config.workload.descriptor().swarm.loss } else { LossOnKill::Nothing };
-        let muting = config.rules.excuses_faults.then(|| Muting::of(outcome, config)).flatten();
-        let is_plan = config.scenario.plan().is_some();
-        let excuses = Self { outcome, config, results, is_plan, has_stalled: false, loss, muting };
+        let muting = Muting::of(outcome, config, mode);
+        let excuses = Self { outcome, config, results, mode, has_stalled: false, loss, muting };
         Self { has_stalled: excuses.review(progress.clone()).result == CheckResult::Failed, ..excuses }
     }
 
     /// Returns the outcome with its excuse, if it has one.
     pub(super) fn review(&self, mut check: CheckOutcome) -> CheckOutcome {
-        if check.result == CheckResult::Passed || !(self.config.rules.excuses_faults || self.is_plan) {
+        if check.result == CheckResult::Passed || !(self.mode.excuses_faults || self.mode.is_plan) {
             return check;
         }
         let excuse = match &self.muting {
@@ -114,7 +115,7 @@ impl<'a> Excuses<'a> {
         let lacks_writes = check.result == CheckResult::Undecided && self.results.check_error().is_none();
         let has_converged = extended.convergence == Some(Convergence::Equal);
         match (check.check, &*check.anomalies) {
-            (Check::Workload, _) if self.is_plan && (has_empty_graph || lacks_writes && has_only_reads()) => {
+            (Check::Workload, _) if self.mode.is_plan && (has_empty_graph || lacks_writes && has_only_reads()) => {
                 Some(Excuse::SmallPlan)
             }
             // Discounting may have left the checker no writes to check, but the replica comparison still covered them.
@@ -122,7 +123,7 @@ impl<'a> Excuses<'a> {
                 self.kills().map(Excuse::LostState)
             }
             (Check::Workload, _) if has_empty_graph => Some(Excuse::TooFewSuccesses),
-            (Check::Evidence, [NO_SUCCESS]) if !self.is_plan && !self.outcome.requests.has_success() => {
+            (Check::Evidence, [NO_SUCCESS]) if !self.mode.is_plan && !self.outcome.requests.has_success() => {
                 self.lost_quorum().map(Excuse::Disturbed)
             }
             (Check::Stats, _) | (Check::Evidence, [NO_SUCCESS]) => self.no_success(),
@@ -143,7 +144,7 @@ impl<'a> Excuses<'a> {
         }
         let excuses = self.results.stats.never_succeeded().map(|(f, counts)| self.no_success_of(f, counts.all()));
         let weakest = excuses.collect::<Option<Vec<_>>>()?.into_iter().max_by_key(|it| it.verdict() != Verdict::True);
-        let has_evidence = if self.is_plan { self.has_tested_plan() } else { self.results.stats.total.ok > 0 };
+        let has_evidence = if self.mode.is_plan { self.has_tested_plan() } else { self.results.stats.total.ok > 0 };
         Some(match weakest {
             _ if has_evidence => weakest.unwrap_or(Excuse::SmallPlan),
             Some(Excuse::Recovered(fault) | Excuse::Disturbed(fault)) => Excuse::Disturbed(fault),
@@ -172,12 +173,13 @@ impl<'a> Excuses<'a> {
 
     /// Returns the excuse for a type of operation that failed in all of its `attempts`.
     fn no_success_of(&self, f: &str, attempts: usize) -> Option<Excuse> {
-        let (log, is_lenient) = (&self.outcome.requests, self.config.rules.excuses_faults);
+        let (log, is_lenient) = (&self.outcome.requests, self.mode.excuses_faults);
         let limit = if is_lenient { MAX_DECLINED } else { MAX_DECLINED_IN_PLAN };
+        let fallback = if is_lenient { Some(Excuse::TooFewSuccesses) } else { None };
         if !self.config.guarantees().obeys_generator {
             // The requests of client programs have no type, and a client decides for itself what a failure means.
-            let is_small_plan = self.is_plan && attempts <= MAX_DECLINED_IN_PLAN;
-            return if is_small_plan { Some(Excuse::SmallPlan) } else { is_lenient.then_some(Excuse::TooFewSuccesses) };
+            let is_small_plan = self.mode.is_plan && attempts <= MAX_DECLINED_IN_PLAN;
+            return if is_small_plan { Some(Excuse::SmallPlan) } else { fallback };
         }
         let recorded = || self.recorded().filter(|request| request.f == Some(f));
         let declined = recorded().filter(|request| request.result == RequestResult::Declined).count();
@@ -193,21 +195,22 @@ impl<'a> Excuses<'a> {
         };
         let is_disturbed = |request: &RequestRecord| !log.fault_free.covers(request.sent..request.ended, RECOVERY);
         let is_explained = |request: &&RequestRecord| is_disturbed(request) || may_be_electing(request);
-        let Some(last) = failed.last().filter(|_| failed.iter().all(is_explained)) else {
-            return is_lenient.then_some(Excuse::TooFewSuccesses);
-        };
+        let Some(last) = failed.last() else { return fallback };
+        if !failed.iter().all(is_explained) {
+            return fallback;
+        }
         let has_recovered =
             log.requests.iter().any(|it| it.f == Some(f) && it.sent >= last.sent && it.result.is_served());
         let fault =
             if is_disturbed(failed[0]) { self.fault_of(failed[0]) } else { "the start of the nodes".to_owned() };
-        Some(if self.is_plan && has_recovered { Excuse::Recovered(fault) } else { Excuse::Disturbed(fault) })
+        Some(if self.mode.is_plan && has_recovered { Excuse::Recovered(fault) } else { Excuse::Disturbed(fault) })
     }
 
     /// Describes the kills if so many nodes lost their state that a strongly consistent cluster is right to stop.
     pub(super) fn lost_quorum(&self) -> Option<String> {
         let is_lost =
             self.loss == LossOnKill::Everything && loses_quorum(&self.outcome.history, Layout::of(self.config));
-        is_lost.then(|| self.kills()).flatten()
+        if is_lost { self.kills() } else { None }
     }
 
     /// Describes the kills, if there were any.

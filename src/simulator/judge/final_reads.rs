@@ -19,9 +19,10 @@ use crate::workload::Agreement;
 /// the checker has already rejected the history.
 pub(super) fn check(history: &History, config: &TestConfig, results: &Results) -> Option<CheckOutcome> {
     let expected = config.swarm_rules().final_reads;
-    (expected != Agreement::None && results.workload.verdict() != Verdict::False).then(|| {
-        CheckOutcome::of(Check::FinalReads, first_violation(history, config, expected).as_slice(), &["history.txt"])
-    })
+    if expected == Agreement::None || results.workload.verdict() == Verdict::False {
+        return None;
+    }
+    Some(CheckOutcome::of(Check::FinalReads, first_violation(history, config, expected).as_slice(), &["history.txt"]))
 }
 
 fn first_violation(history: &History, config: &TestConfig, expected: Agreement) -> Option<Violation> {
@@ -40,7 +41,10 @@ fn first_violation(history: &History, config: &TestConfig, expected: Agreement) 
             return Some(violation("disagree", sentence));
         }
     }
-    let (_, agreed) = first.filter(|_| expected == Agreement::Complete)?;
+    if expected != Agreement::Complete {
+        return None;
+    }
+    let (_, agreed) = first?;
     let mut writes = history.client_ops().map(|(_, op)| op).filter(|op| op.f != "read" && op.kind == OpKind::Ok);
     let lost = writes.find(|op| op.value.as_int().is_some_and(|value| !agreed.contains(&value)))?;
     Some(violation("lost", format!("{} acknowledged {}, but no final read returned it", node(lost), lost.value)))

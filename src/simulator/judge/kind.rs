@@ -8,6 +8,7 @@ use gossip_gloomers_checker::check::set_full::SetAnomaly;
 use serde::{Deserialize, Serialize};
 
 use super::catalog::Check;
+use super::check_row::{CheckRow, Premise, Subject};
 use crate::cluster::crash_output::CrashIdentity;
 use crate::runner::TestError;
 
@@ -101,6 +102,11 @@ impl FailureKind {
         self.source
     }
 
+    /// Returns the rules of the check that found the failure, if a check did.
+    pub const fn row(&self) -> Option<&'static CheckRow> {
+        if let KindSource::Check(check) = self.source { Some(check.row()) } else { None }
+    }
+
     /// Returns whether one of these checks found the failure.
     pub fn is_of(&self, checks: &[Check]) -> bool {
         matches!(self.source, KindSource::Check(check) if checks.contains(&check))
@@ -108,17 +114,17 @@ impl FailureKind {
 
     /// Returns whether the workload's checker found this kind in the history.
     pub fn is_of_history(&self) -> bool {
-        self.is_of(&Check::OF_HISTORY)
+        self.row().is_some_and(|row| row.subject == Subject::History)
     }
 
     /// Returns whether the failure is only that too few operations succeeded, as it is if a follower refuses them.
     pub fn is_lack_of_success(&self) -> bool {
-        self.is_of(&[Check::Stats, Check::Evidence, Check::Availability])
+        self.row().is_some_and(|row| row.subject == Subject::Successes)
     }
 
-    /// Returns whether only a whole run can have this kind, because it is a requirement of a challenge.
-    pub const fn needs_whole_run(&self) -> bool {
-        matches!(self.source, KindSource::Check(check) if check.is_of_challenge())
+    /// Returns whether the check that found the failure needs this premise.
+    pub fn needs(&self, premise: Premise) -> bool {
+        self.row().is_some_and(|row| row.needs.contains(&premise))
     }
 
     /// Returns whether `pattern` is this name, or its start followed by `*`.

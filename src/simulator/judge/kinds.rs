@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use gossip_gloomers_checker::check::{CheckReport, Violation};
+use gossip_gloomers_checker::check::Violation;
 
 use super::checks::violation;
 use super::kind::NONE_STABLE;
 use super::progress::NO_PROGRESS;
-use super::{Assessment, Check, CheckOutcome, CheckResult, Failure, FailureKind, Judgement, anomaly_name};
+use super::{Assessment, Check, CheckOutcome, CheckResult, Failure, FailureKind, Judgement, Results, anomaly_name};
 use crate::runner::Outcome;
 
 /// The anomalies of values that may only be delayed, if the test was cut short.
@@ -57,54 +57,53 @@ fn of_checks(outcome: &Outcome, assessment: &Assessment) -> Vec<Failure> {
     // A caveat fails a regression test even without `--strict`.
     let all = checks.iter().chain(warnings.iter().filter(|it| it.check.is_caveat()));
     let mut failed: Vec<_> = all.filter(|it| it.result == CheckResult::Failed).collect();
-    failed.sort_by_key(|it| it.check.rank());
-    let split = |it: &&CheckOutcome| {
-        let added = results.added.iter().find(|added| added.check == it.check).map(|added| &*added.report);
-        let report = added.or_else(|| (it.check == Check::Workload).then_some(&*results.workload));
-        let mut violations = report.map_or_else(|| reported(it.check, outcome), CheckReport::violations);
-        // An excuse may have removed some anomalies from the outcome.
-        violations.retain(|violation| report.is_none() || it.anomalies.contains(&violation.anomaly));
-        violations.retain(|violation| violation.anomaly != NONE_STABLE || !it.anomalies.contains(&"lost"));
-        if violations.len() > 1 { each(it.check, &violations) } else { vec![Failure::of_check(it)] }
+    failed.sort_by_key(|it| it.check.row().rank);
+    let mut failures = Vec::new();
+    for found in &failed {
+        if failed.iter().any(|cause| found.check.follows_from(cause.check)) {
+            continue;
+        }
+        let violations = violations(found, outcome, results);
+        if violations.len() > 1 {
+            failures.extend(each(found.check, &violations));
+        } else {
+            failures.push(Failure::of_check(found));
+        }
+    }
+    failures
+}
+
+/// Returns the single violations behind a failed check, if the check has a report.
+fn violations(found: &CheckOutcome, outcome: &Outcome, results: &Results) -> Vec<Violation> {
+    let mut violations = if found.check == Check::Workload {
+        results.workload.violations()
+    } else if let Some(added) = results.added.iter().find(|added| added.check == found.check) {
+        added.report.violations()
+    } else {
+        return reported(found.check, outcome);
     };
-    failed.iter().filter(|it| !failed.iter().any(|cause| follows_from(it.check, cause.check))).flat_map(split).collect()
+    // An excuse may have removed some anomalies from the outcome.
+    violations.retain(|violation| found.anomalies.contains(&violation.anomaly));
+    if found.anomalies.contains(&"lost") {
+        violations.retain(|violation| violation.anomaly != NONE_STABLE);
+    }
+    violations
 }
 
 /// Returns all violated assertions or facts, whereas the outcome of their check names only the first few.
 fn reported(check: Check, Outcome { extended, .. }: &Outcome) -> Vec<Violation> {
-    let assertions = extended.assertions.iter().filter(|_| check == Check::Assertions).flat_map(|it| &it.violations);
-    let facts = extended.facts.iter().filter(|_| check == Check::Facts).flat_map(|it| &it.violations);
-    let assertions = assertions.map(|it| violation(anomaly_name(&it.assertion.message), it.to_string()));
-    assertions.chain(facts.map(|it| violation(anomaly_name(&it.kind()), it.to_string()))).collect()
+    match (check, &extended.assertions, &extended.facts) {
+        (Check::Assertions, Some(all), _) => {
+            all.violations.iter().map(|it| violation(anomaly_name(&it.assertion.message), it.to_string())).collect()
+        }
+        (Check::Facts, _, Some(all)) => {
+            all.violations.iter().map(|it| violation(anomaly_name(&it.kind()), it.to_string())).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Returns a failure for each violation.
 fn each(check: Check, violations: &[Violation]) -> Vec<Failure> {
     violations.chunks(1).map(|one| Failure::of_check(&CheckOutcome::of(check, one, &[]))).collect()
-}
-
-/// Returns whether `effect` is expected to fail once `cause` has failed. No failure explains an anomaly in the history,
-/// and a violated fact or assertion explains nothing, because it may be harmless.
-fn follows_from(effect: Check, cause: Check) -> bool {
-    use Check::{Availability, Completed, Converged, Evidence, FinalReads, Flood, Gloomers, Muted, Progress, Stats};
-    let stops_nodes = matches!(cause, Completed | Muted | Flood);
-    let stops_service = stops_nodes || matches!(cause, Progress | Evidence | Stats);
-    let spoils_data = matches!(cause, Check::Workload | Gloomers | Converged);
-    let needs_service = matches!(effect, Converged | FinalReads | Evidence | Stats | Availability | Check::Majority);
-    let is_explained = stops_service && (needs_service || effect.is_of_challenge())
-        || spoils_data && matches!(effect, Converged | FinalReads | Check::Limits)
-        || (effect, cause) == (Check::Unread, Check::Threads);
-    is_explained && cause.rank() < effect.rank() || stops_nodes && effect == Progress
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_stall_explains_failed_reads_but_not_a_lost_write() {
-        assert!(follows_from(Check::FinalReads, Check::Progress) && follows_from(Check::Converged, Check::Workload));
-        assert!(!follows_from(Check::Workload, Check::Progress) && !follows_from(Check::Gloomers, Check::Progress));
-        assert!(!follows_from(Check::Progress, Check::Workload) && !follows_from(Check::Converged, Check::Facts));
-    }
 }

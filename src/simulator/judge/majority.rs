@@ -6,11 +6,14 @@ use crate::runner::{MajorityResult, MajorityTrial, Outcome, Remark, TestConfig};
 
 /// Returns the check of a test with `--availability majority`.
 pub(super) fn check(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutcome> {
+    if !config.needs_majority {
+        return None;
+    }
     let undecided = |why: &str| {
         let why = format!("it was not checked whether a majority serves requests, because {why}");
         CheckOutcome::undecided(Check::Majority, "not-checked", why)
     };
-    config.needs_majority.then(|| match &outcome.extended.majority {
+    Some(match &outcome.extended.majority {
         None => undecided("the test ended early"),
         Some(trial) => match trial.result {
             MajorityResult::Served => CheckOutcome::of(Check::Majority, &[], &[]),

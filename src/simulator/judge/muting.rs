@@ -6,7 +6,7 @@
 
 use gossip_gloomers_checker::check::Verdict;
 
-use super::{Check, CheckOutcome, progress};
+use super::{Check, CheckOutcome, Mode, Premise, Subject, progress};
 use crate::network::{Endpoint, Journal};
 use crate::runner::{Outcome, RequestLog, TestConfig};
 use crate::services::Services;
@@ -28,11 +28,14 @@ pub(super) struct Muting<'a> {
 
 impl<'a> Muting<'a> {
     /// Returns `None` unless a node was muted for a late reply that a fault or the network may have delayed.
-    pub(super) fn of(outcome: &'a Outcome, config: &'a TestConfig) -> Option<Self> {
+    pub(super) fn of(outcome: &'a Outcome, config: &'a TestConfig, mode: Mode) -> Option<Self> {
         // A challenge's only fault is a partition, which delays no reply to a client unless the node waits for a peer.
-        let may_reply_late = (config.has_programs() || config.durable) && !config.has_challenge_rules;
+        let may_reply_late = (config.has_programs() || config.durable) && !mode.is_challenge;
         let was_delayed = outcome.requests.fault_free.had_faults() || config.latency.mean_ms > 0;
-        let late = outcome.extended.muted.iter().filter(|muted| muted.late_reply && may_reply_late && was_delayed);
+        if !mode.excuses_faults || !may_reply_late || !was_delayed {
+            return None;
+        }
+        let late = outcome.extended.muted.iter().filter(|muted| muted.late_reply);
         let muted: Vec<_> =
             late.filter_map(|muted| config.nodes.iter().position(|node| **node == *muted.node)).collect();
         let node = &config.nodes[*muted.first()?];
@@ -45,9 +48,12 @@ impl<'a> Muting<'a> {
     /// Returns whether the muting explains all findings of a check that did not pass. If it explains only some stalls,
     /// the check is reduced to the others.
     pub(super) fn excuses(&self, check: &mut CheckOutcome) -> bool {
-        match check.check {
-            Check::Muted => self.outcome.extended.muted.iter().all(|muted| muted.late_reply),
-            Check::Progress => {
+        if check.check.needs(Premise::NoMuting) {
+            return true;
+        }
+        match (check.check, check.check.row().subject) {
+            (Check::Muted, _) => self.outcome.extended.muted.iter().all(|muted| muted.late_reply),
+            (Check::Progress, _) => {
                 let unexplained = progress::check(&self.independent, self.config);
                 let is_explained = unexplained.verdict() == Verdict::True;
                 if !is_explained {
@@ -55,33 +61,12 @@ impl<'a> Muting<'a> {
                 }
                 is_explained
             }
-            Check::Workload | Check::Gloomers => {
+            (_, Subject::History) => {
                 self.config.workload.descriptor().data.has_final_state()
                     && check.anomalies.iter().all(|anomaly| MISSING_WRITES.contains(anomaly))
             }
-            Check::Stats | Check::Availability => self.independent.requests.iter().all(|it| it.result.is_served()),
-            Check::Checker
-            | Check::Converged
-            | Check::Coverage
-            | Check::Evidence
-            | Check::FinalReads
-            | Check::Majority
-            | Check::Flood => true,
-            Check::Perf
-            | Check::Timeline
-            | Check::Exceptions
-            | Check::Net
-            | Check::Assertions
-            | Check::Facts
-            | Check::Limits
-            | Check::Replication
-            | Check::Plan
-            | Check::Reads
-            | Check::Unread
-            | Check::Races
-            | Check::Run
-            | Check::Threads
-            | Check::Completed => false,
+            (_, Subject::Successes) => self.independent.requests.iter().all(|it| it.result.is_served()),
+            (_, Subject::Requested | Subject::Cluster | Subject::Run) => false,
         }
     }
 }

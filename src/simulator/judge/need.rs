@@ -6,7 +6,7 @@ use gossip_gloomers_runtime::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::evidence::had_fault_while_serving;
-use super::{Check, FailureKind, anomaly_name};
+use super::{Check, FailureKind, Mode, Premise, anomaly_name};
 use crate::config::ChallengeLimits;
 use crate::runner::{NodeSource, Outcome, RequestRecord, RequestResult, TestConfig};
 
@@ -43,11 +43,18 @@ impl Need {
         needs.extend(assertion.map(|it| Self::Assertion(it.message.clone())));
         let mut facts = extended.facts.iter().flat_map(|all| &all.violations);
         needs.extend(facts.find(|it| is_of_kind(Check::Facts, &it.kind())).map(|it| Self::Fact(it.name().to_owned())));
-        needs.extend(writes(outcome).any(|write| write.result.is_served()).then_some(Self::Write));
-        needs.extend(config.limits.filter(|_| kind.is_of(&[Check::Limits])).map(Self::Limits));
-        needs.extend(config.has_faults().then_some(Self::Fault));
-        let is_virtual = config.virtual_time && kind.is_of(&[Check::Flood, Check::Converged]);
-        needs.extend(is_virtual.then_some(Self::VirtualTime));
+        if writes(outcome).any(|write| write.result.is_served()) {
+            needs.push(Self::Write);
+        }
+        if kind.is_of(&[Check::Limits]) {
+            needs.extend(config.limits.map(Self::Limits));
+        }
+        if config.has_faults() {
+            needs.push(Self::Fault);
+        }
+        if config.virtual_time && kind.needs(Premise::VirtualTime) {
+            needs.push(Self::VirtualTime);
+        }
         needs
     }
 
@@ -74,7 +81,29 @@ impl Need {
     }
 
     /// Describes what a run lacks, unless this is the need for a program.
-    pub(super) fn missing(&self, config: &TestConfig, outcome: &Outcome) -> Option<String> {
+    pub(super) fn missing(&self, config: &TestConfig, mode: Mode, outcome: &Outcome) -> Option<String> {
+        if self.is_met(config, mode, outcome) {
+            return None;
+        }
+        Some(match self {
+            Self::Write => {
+                "the nodes served none of the test's writes, so it could not reach its bug; if another node \
+                            is the leader now, or if the nodes start more slowly, save a new test with a swarm"
+                    .to_owned()
+            }
+            Self::Fault => "no fault was injected while the nodes were serving; if they start more slowly now, raise \
+                            the test's time-limit"
+                .to_owned(),
+            Self::VirtualTime => "the check that found this bug runs only in virtual time".to_owned(),
+            Self::Assertion(message) => {
+                format!("the test is about the assertion `{}`, which was not reached", quote(message))
+            }
+            Self::Fact(name) => format!("the test is about the fact `{}`, which no program reported", quote(name)),
+            Self::Program | Self::Client | Self::Checker | Self::Limits(_) => unreachable!("every run meets {self:?}"),
+        })
+    }
+
+    fn is_met(&self, config: &TestConfig, mode: Mode, outcome: &Outcome) -> bool {
         let Outcome { extended, requests: log, .. } = outcome;
         match self {
             Self::Write => {
@@ -85,29 +114,15 @@ impl Need {
                         || it.result == RequestResult::Conflict
                         || it.result != RequestResult::Refused && met_fault
                 };
-                let why = "the nodes served none of the test's writes, so it could not reach its bug; if another node \
-                           is the leader now, or if the nodes start more slowly, save a new test with a swarm";
-                (writes(outcome).next().is_some() && !writes(outcome).any(is_attempted)).then(|| why.to_owned())
+                writes(outcome).next().is_none() || writes(outcome).any(is_attempted)
             }
-            Self::Fault => {
-                let why = "no fault was injected while the nodes were serving; if they start more slowly now, raise \
-                           the test's time-limit";
-                let is_whole_test = config.scenario.plan().is_none() && config.has_faults();
-                (is_whole_test && !had_fault_while_serving(outcome, config)).then(|| why.to_owned())
-            }
-            Self::VirtualTime => {
-                (!config.virtual_time).then(|| "the check that found this bug runs only in virtual time".to_owned())
-            }
-            Self::Assertion(message) => {
-                let is_reached = extended.assertions.as_ref().is_some_and(|all| {
-                    all.is_truncated || all.known.iter().any(|(it, usage)| it.message == *message && usage.is_reached)
-                });
-                (!is_reached)
-                    .then(|| format!("the test is about the assertion `{}`, which was not reached", quote(message)))
-            }
-            Self::Fact(name) => (!extended.facts.as_ref().is_some_and(|facts| facts.may_have(name)))
-                .then(|| format!("the test is about the fact `{}`, which no program reported", quote(name))),
-            Self::Program | Self::Client | Self::Checker | Self::Limits(_) => None,
+            Self::Fault => mode.is_plan || !config.has_faults() || had_fault_while_serving(outcome, config),
+            Self::VirtualTime => mode.is_virtual,
+            Self::Assertion(message) => extended.assertions.as_ref().is_some_and(|all| {
+                all.is_truncated || all.known.iter().any(|(it, usage)| it.message == *message && usage.is_reached)
+            }),
+            Self::Fact(name) => extended.facts.as_ref().is_some_and(|facts| facts.may_have(name)),
+            Self::Program | Self::Client | Self::Checker | Self::Limits(_) => true,
         }
     }
 }

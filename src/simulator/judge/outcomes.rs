@@ -3,6 +3,7 @@
 use gossip_gloomers_checker::check::stats::StatsReport;
 use gossip_gloomers_checker::check::{CheckReport, Verdict};
 
+use super::check_row::Subject;
 use super::checks::{Check, CheckOutcome, NOT_COMPARED, violation};
 use super::results::Results;
 use crate::cluster::crash_output::DataRace;
@@ -22,7 +23,7 @@ pub(super) fn of_results(results: &Results) -> Vec<CheckOutcome> {
 
 /// Returns the outcome of one of Maelstrom's checks, or of an added check.
 fn of_report(check: Check, report: &dyn CheckReport, results: &Results) -> CheckOutcome {
-    let look_at = if matches!(check, Check::Stats | Check::Availability | Check::Exceptions) {
+    let look_at = if check.row().subject == Subject::Successes {
         ["history.txt", "report.html", "node-logs"]
     } else {
         ["report.html", "history.txt", "results.edn"]
@@ -86,12 +87,12 @@ fn of_run(extended: &ExtendedResults) -> Vec<CheckOutcome> {
     let muted = CheckOutcome { look_at, ..outcome(Check::Muted, muted.iter().map(Muted::in_words).collect(), &[]) };
     let unread = outcome(Check::Unread, unread.iter().map(TrailingText::describe).collect(), &[]);
     let races = outcome(Check::Races, races.iter().map(DataRace::describe).collect(), &["report.html", "node-logs"]);
-    let flood = extended
-        .slow_flood
-        .as_ref()
-        .map(|flood| CheckOutcome::of(Check::Flood, &[violation(flood.name(), flood.to_string())], &["report.html"]));
-    let why = "a flood that later died down ended the operations early";
-    let flood = flood
-        .or_else(|| extended.was_cut_by_flood.then(|| CheckOutcome::undecided(Check::Flood, "shortened", why.into())));
-    converged.into_iter().chain([muted, unread, races]).chain(flood).collect()
+    let mut outcomes: Vec<_> = converged.into_iter().chain([muted, unread, races]).collect();
+    if let Some(flood) = &extended.slow_flood {
+        outcomes.push(CheckOutcome::of(Check::Flood, &[violation(flood.name(), flood.to_string())], &["report.html"]));
+    } else if extended.was_cut_by_flood {
+        let why = "a flood that later died down ended the operations early";
+        outcomes.push(CheckOutcome::undecided(Check::Flood, "shortened", why.into()));
+    }
+    outcomes
 }

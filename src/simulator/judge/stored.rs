@@ -25,7 +25,7 @@ use gossip_gloomers_checker::history::{History, Op, OpKind, steps_back};
 use gossip_gloomers_checker::quote::{one_line, quote, shell_word};
 
 use super::checks::violation;
-use super::{Assessment, Check, CheckOutcome, Results, Standard, outcomes, results};
+use super::{Assessment, Check, CheckOutcome, Results, Standard, Subject, outcomes, results};
 use crate::workload::{Data, WorkloadKind, predicates, shape};
 
 /// The extra operation fields that are not reported as unused: a checker reads them, or Maelstrom records them without
@@ -199,18 +199,22 @@ fn require_coverage(
     is_strict: bool,
 ) -> bool {
     let is_vacuous = |it: &CheckOutcome| it.check == Check::Workload && it.anomalies == [Anomaly::EmptyGraph.name()];
-    let checks_reads = |check| {
-        matches!(check, Check::Workload | Check::Checker | Check::Reads) || is_strict && check == Check::Gloomers
-    };
-    let is_refuted =
-        checks.iter().any(|it| it.verdict() == Verdict::False && checks_reads(it.check) && !is_vacuous(it));
-    let has_checked_guarantees = results.workload_as::<TxnReport>().is_some_and(|it| it.has_checked_guarantees);
-    let coverage_gap = coverage_gap(data, history, options, results)
-        .or_else(|| (checks.iter().any(is_vacuous) && !has_checked_guarantees).then_some(CoverageGap::NoDependency))
-        .filter(|_| !is_refuted);
+    let was_vacuous = checks.iter().any(is_vacuous);
     checks.retain(|check| !is_vacuous(check));
-    checks.extend(coverage_gap.as_ref().map(undecided));
-    coverage_gap.is_some()
+    for outcome in &*checks {
+        let checks_reads = matches!(outcome.check.row().subject, Subject::History | Subject::Requested);
+        if checks_reads && outcome.verdict() == Verdict::False && Standard::of(is_strict).counts(outcome) {
+            return false;
+        }
+    }
+    let has_checked_guarantees = results.workload_as::<TxnReport>().is_some_and(|it| it.has_checked_guarantees);
+    let gap = match coverage_gap(data, history, options, results) {
+        Some(gap) => gap,
+        None if was_vacuous && !has_checked_guarantees => CoverageGap::NoDependency,
+        None => return false,
+    };
+    checks.push(undecided(&gap));
+    true
 }
 
 /// Returns an undecided check if the operations that a client program chose gave the checker nothing to check.
@@ -222,9 +226,11 @@ pub(super) fn coverage(
 ) -> Option<CheckOutcome> {
     // A stored history of a set need not mark its final reads, but the runner marks those of a client program.
     let lacks_final_read = data == Data::Set && !successes(history).any(|op| op.f == "read" && op.is_final());
-    let gap =
-        coverage_gap(data, history, options, results).or(lacks_final_read.then_some(CoverageGap::NoFinalRead(None)));
-    gap.as_ref().map(undecided)
+    match coverage_gap(data, history, options, results) {
+        Some(gap) => Some(undecided(&gap)),
+        None if lacks_final_read => Some(undecided(&CoverageGap::NoFinalRead(None))),
+        None => None,
+    }
 }
 
 fn undecided(gap: &CoverageGap) -> CheckOutcome {
@@ -237,7 +243,7 @@ pub(super) fn model_coverage(options: &CheckerOptions, results: &Results) -> Opt
     let is_unchecked = |name: &String| {
         caveats.iter().any(|it| matches!(it, Caveat::Model(model, ModelGap::Everything(_)) if model == name))
     };
-    (!models.is_empty() && models.iter().all(is_unchecked)).then(|| undecided(&CoverageGap::NoModel))
+    if !models.is_empty() && models.iter().all(is_unchecked) { Some(undecided(&CoverageGap::NoModel)) } else { None }
 }
 
 impl StoredJudgement {

@@ -78,7 +78,7 @@ impl Shortcoming {
             Self::Check(CheckOutcome { check: Check::Replication, why, .. }) => why,
             Self::Check(CheckOutcome { check: Check::Gloomers, .. }) => "a node lacks values",
             Self::Check(CheckOutcome { check: Check::Limits, .. }) => "the machine was too busy",
-            Self::Check(outcome) => outcome.check.caveat_word(),
+            Self::Check(outcome) => outcome.check.caveat().word,
             Self::TooFewOperations => "too few operations",
             Self::Preempted(_) => "fails when preempted",
         }
@@ -293,7 +293,7 @@ impl ChallengeResult {
     /// Derives the result from a run's assessment.
     pub fn of(challenge: &Challenge, assessment: &Assessment) -> Self {
         let results = &assessment.results;
-        let is_ours = |it: &&CheckOutcome| it.check.is_strict() || it.check.is_of_challenge();
+        let is_ours = |it: &&CheckOutcome| it.check.exceeds_maelstrom();
         let maelstroms = assessment.checks.iter().filter(|it| !is_ours(it)).map(CheckOutcome::verdict);
         // If the run was cut short, the checkers' findings may be an artifact of the early end.
         let cut_short = assessment.warnings.iter().find(|warning| warning.check == Check::Completed);

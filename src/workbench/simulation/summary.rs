@@ -7,7 +7,7 @@ use gossip_gloomers_checker::quote::{MAX_QUOTE, one_line, truncate_chars};
 use gossip_gloomers_checker::terminal::Filter;
 use gossip_gloomers_simulator::cluster::warnings::{Warning, Warnings};
 use gossip_gloomers_simulator::judge::metrics::{Metrics, stable_latency_ms};
-use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Failure};
+use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Failure, Subject};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::determinism::{Difference, MAX_STALL, OwnedMessage, SecondRun};
@@ -52,11 +52,11 @@ impl<'a> ShortReport<'a> {
             let is_first = self.lines.is_empty();
             let label = match outcome.verdict() {
                 _ if !is_first => "also",
-                Verdict::False if outcome.check.is_caveat() => outcome.check.caveat_word(),
+                Verdict::False if outcome.check.is_caveat() => outcome.check.caveat().word,
                 Verdict::False | Verdict::Unknown | Verdict::True => outcome.verdict().word(),
             };
             self.line(format_args!("{label}: {}", outcome.reason()));
-            if is_first && matches!(outcome.check, Check::Workload | Check::Gloomers) {
+            if is_first && outcome.check.row().subject == Subject::History {
                 self.explanation(outcome, &assessment.results.workload.paragraphs());
             }
         }

@@ -17,7 +17,7 @@ use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge, run_and_judge_
 use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::assertions::Assertions;
-use gossip_gloomers_simulator::judge::{FailureKind, KnownKinds};
+use gossip_gloomers_simulator::judge::{Premise, FailureKind, KnownKinds};
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -138,7 +138,7 @@ fn run_once(
     let plan = first.as_ref().map(|_| Box::new(run.to_plan(Messages::Seeded)));
     let failure = first.zip(plan.as_ref()).map(|(first, plan)| FailedCase::of(run, plan, &judgement, &first, replay));
     let failure = failure.map(|failed| FailedCase { is_unchecked: undecided_case.is_some(), ..failed });
-    let needs_whole_run = failure.iter().flat_map(FailedCase::findings).any(|it| it.kind.needs_whole_run());
+    let needs_whole_run = failure.iter().flat_map(FailedCase::findings).any(|it| it.kind.needs(Premise::WholeRun));
     let plan = if needs_whole_run { Some(Box::new(config.clone())) } else { plan };
     let findings = failure.iter().flat_map(FailedCase::findings);
     let needs = findings.map(|it| Need::of(config, &outcome, &it.kind)).collect();

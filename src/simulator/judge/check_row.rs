@@ -1,0 +1,94 @@
+//! The columns of the table of checks. No column has a default, so a new check must answer every question.
+
+/// The rules of one check.
+#[derive(Debug)]
+pub struct CheckRow {
+    /// The name in results, reports and kinds of failure.
+    pub name: &'static str,
+    /// The description in `docs/verdicts.md`.
+    pub fails_if: &'static str,
+    pub origin: Origin,
+    pub subject: Subject,
+    pub counts: Counts,
+    /// What a report says in place of "valid" if the check fails but does not count.
+    pub caveat: Option<Caveat>,
+    /// Orders failed checks so that a cause comes before its effects: a muted node loses values, and lost values make
+    /// replicas differ.
+    pub rank: u8,
+    /// Whether a failure may keep the run from showing any other. `--known` then cannot let the run pass.
+    pub hides_failures: bool,
+    /// What the check needs in order to mean something.
+    pub needs: &'static [Premise],
+    /// The premises that a failure takes away from the other checks of the same or a higher rank.
+    pub breaks: &'static [Premise],
+}
+
+/// Who asks for a check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    Maelstrom,
+    /// The user has written what is checked: a checker, an assertion, a fact or a plan.
+    User,
+    /// A challenge requires it, but Maelstrom leaves it to the reader.
+    Challenge,
+    /// A value of `--availability` that Maelstrom lacks.
+    Availability,
+    Workbench,
+}
+
+/// What a check looks at.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Subject {
+    /// The anomalies that the workload's checker finds in the history.
+    History,
+    /// A further property of the history that the user has requested.
+    Requested,
+    /// Whether enough operations succeeded.
+    Successes,
+    /// The performance of the cluster as a whole, which no single operation illustrates.
+    Cluster,
+    /// Any other record of the run.
+    Run,
+}
+
+/// The [standards](super::Standard) under which a check affects the verdict. Under the others, a failure is a warning.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Counts {
+    Always,
+    /// In a plan, in a challenge and with `--strict`.
+    BeyondMaelstrom,
+    /// Only with `--strict`.
+    Strict,
+    /// Only with `--strict`, except that these anomalies also count in a plan and in a challenge.
+    StrictExcept(&'static [&'static str]),
+}
+
+/// The wording of a pass that a failed check undermines.
+#[derive(Debug, Clone, Copy)]
+pub struct Caveat {
+    /// The verdict as one word.
+    pub word: &'static str,
+    /// The end of the closing line, after "but".
+    pub clause: &'static str,
+}
+
+/// Something that a check needs in order to mean something.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Premise {
+    /// The nodes ran to the end, and could communicate.
+    WorkingNodes,
+    /// The nodes served requests.
+    Service,
+    /// The nodes had the right data.
+    CorrectData,
+    /// The threads of each node kept their messages on separate lines.
+    SeparateLines,
+    /// No fault got a node muted. `muting.rs` has finer rules for the history, the successes and the progress.
+    NoMuting,
+    /// In real time, the nodes got enough CPU time, which the workbench cannot measure.
+    IdleMachine,
+    /// The test ran in virtual time.
+    VirtualTime,
+    /// The test has its full length, so a failure cannot be shrunk.
+    WholeRun,
+}

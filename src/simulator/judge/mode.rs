@@ -1,0 +1,65 @@
+//! The mode of a test, which selects the rules of its verdict.
+
+use super::check_row::Counts;
+use super::checks::CheckOutcome;
+use crate::runner::TestConfig;
+
+/// Selects the checks that count toward the verdict.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standard {
+    /// Maelstrom's checks, and those that options add.
+    Maelstrom,
+    /// Also some strict checks, because a plan must not pass on a node that does not work.
+    Plan,
+    /// The same checks as in a plan, under `--challenge-rules`.
+    Challenge,
+    /// All checks.
+    Strict,
+}
+
+impl Standard {
+    /// Returns the standard of a test without a plan.
+    pub const fn of(is_strict: bool) -> Self {
+        if is_strict { Self::Strict } else { Self::Maelstrom }
+    }
+
+    pub(super) fn counts(self, outcome: &CheckOutcome) -> bool {
+        match (outcome.check.row().counts, self) {
+            (Counts::Always, _) | (_, Self::Strict) | (Counts::BeyondMaelstrom, Self::Plan | Self::Challenge) => true,
+            (Counts::Strict, _) | (_, Self::Maelstrom) => false,
+            (Counts::StrictExcept(certain), _) => outcome.anomalies.iter().any(|anomaly| certain.contains(anomaly)),
+        }
+    }
+}
+
+/// What the options of a test say about how it is judged. The checks ask the mode, not the options.
+#[derive(Debug, Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "every combination is a valid test")]
+pub(super) struct Mode {
+    pub(super) standard: Standard,
+    /// Whether the test replays a plan, which has too few operations for the rules of a long test.
+    pub(super) is_plan: bool,
+    /// Whether the test has the rules of a challenge, even if its standard is another.
+    pub(super) is_challenge: bool,
+    /// Whether faults excuse findings, as they do in a swarm.
+    pub(super) excuses_faults: bool,
+    pub(super) is_virtual: bool,
+}
+
+impl Mode {
+    pub(super) fn of(config: &TestConfig) -> Self {
+        let is_plan = config.scenario.plan().is_some();
+        let is_challenge = config.has_challenge_rules;
+        let standard = if config.rules.is_strict {
+            Standard::Strict
+        } else if is_plan {
+            Standard::Plan
+        } else if is_challenge {
+            Standard::Challenge
+        } else {
+            Standard::Maelstrom
+        };
+        let excuses_faults = config.rules.excuses_faults;
+        Self { standard, is_plan, is_challenge, excuses_faults, is_virtual: config.virtual_time }
+    }
+}
