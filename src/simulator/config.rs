@@ -19,7 +19,7 @@ use gossip_gloomers_runtime::time::Duration;
 
 use crate::nemesis::Fault;
 use crate::network::jitter::Jitter;
-use crate::network::{Conditions, Delivery, Latency, Shape};
+use crate::network::{Conditions, DeliveryMode, Latency, Shape};
 use crate::scenario::{Scenario, ScenarioAction, ScenarioStep};
 use crate::services::Services;
 use crate::workload::client::{INIT_TIMEOUT, Request};
@@ -70,9 +70,7 @@ pub struct TestConfig {
     /// Latency between servers.
     pub latency: Latency,
     /// The delivery model of the network.
-    pub delivery: Delivery,
-    /// Whether every link keeps its messages in order, whatever their latencies and the faults: `--delivery ordered`.
-    pub keeps_order: bool,
+    pub delivery: DeliveryMode,
     /// The probability that a message between servers is dropped.
     pub loss: f64,
     /// The probability that a message between servers is duplicated.
@@ -182,8 +180,7 @@ impl Default for TestConfig {
             has_reliable_setup: false,
             client_timeout: None,
             latency: Latency { shape: Shape::Constant, mean_ms: 0 },
-            delivery: Delivery::Held,
-            keeps_order: false,
+            delivery: DeliveryMode::Held,
             loss: 0.0,
             duplication: 0.0,
             late: 0.0,
@@ -323,7 +320,7 @@ impl TestConfig {
     /// Returns the settings of the simulated network.
     pub(crate) const fn conditions(&self) -> Conditions {
         let Self { latency, delivery, loss, duplication, .. } = *self;
-        Conditions { latency, delivery, loss, duplication }
+        Conditions { latency, delivery: delivery.model(), loss, duplication }
     }
 
     /// Returns all problems with this configuration, except those that [`TestConfig::workload_problems`] reports.
@@ -371,7 +368,9 @@ impl TestConfig {
             let ScenarioAction::Message { message_fault, .. } = step.action else { return false };
             message_fault.name() == "repeat"
         };
-        if self.keeps_order && (self.duplication > 0.0 || self.scenario.steps().iter().any(repeats)) {
+        if self.delivery == DeliveryMode::Ordered
+            && (self.duplication > 0.0 || self.scenario.steps().iter().any(repeats))
+        {
             conflicts.push("--delivery ordered repeats no message; omit --duplication and `repeat` steps".to_owned());
         }
         if let Some(fault) = self.planned_faults().find(|fault| fault.is_of_disks())

@@ -43,7 +43,7 @@ pub use client_programs::MAX_CLIENT_PROGRAMS;
 pub use fault::{MessageFault, StepEffect};
 pub use gossip_gloomers_checker::check::net::{Counts, Traffic};
 pub use header::{Header, RequestId};
-pub use inbox::Delivery;
+pub use inbox::{Delivery, DeliveryMode};
 pub use journal::{CrashRecord, Endpoint, Fate, Journal, MessageRecord, MuteRecord, Stderr, Transfer};
 pub use late::log_uniform_ms;
 pub use latency::{Latency, Shape};

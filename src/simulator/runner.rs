@@ -43,6 +43,7 @@ use crate::faults::Injector;
 use crate::faults::ledger::FaultLedger;
 use crate::generator::{Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, ReadBack, Threads};
 use crate::nemesis::{AimedNemesis, Fault, INSTANT, Nemesis, NemesisAction};
+use crate::network::DeliveryMode;
 use crate::network::jitter::{Delays, stream};
 use crate::scenario::ScenarioAction;
 use crate::testbed::Testbed;
@@ -139,7 +140,7 @@ fn run_with_generator(
         is_shortened: false,
         throughput: Throughput::of(config),
     };
-    if config.keeps_order {
+    if config.delivery == DeliveryMode::Ordered {
         test.testbed.router.network.keep_order();
     }
     if config.scenario.has_delays() {

@@ -42,6 +42,7 @@ use gossip_gloomers_runtime::{Handle, Handler, Served};
 use gossip_gloomers_simulator::cluster::builtin::factory;
 use gossip_gloomers_simulator::cluster::runtime_log::{Captured, capture, requested_level};
 use gossip_gloomers_simulator::cluster::warnings::Warnings;
+use gossip_gloomers_simulator::network::DeliveryMode;
 use gossip_gloomers_simulator::runner::{
     ConfigProblem, HostResources, NodeSource, Outcome, TestConfig, execute, is_requested, run,
 };
@@ -264,7 +265,7 @@ impl Simulation {
     /// Sets whether a link delivers messages in order, as in Maelstrom, or delivers each message after its own latency.
     #[must_use]
     pub fn delivery(mut self, delivery: Delivery) -> Self {
-        (self.config.delivery, self.config.keeps_order) = (delivery, false);
+        self.config.delivery = DeliveryMode::of(delivery);
         self.with_call(format_args!("delivery(Delivery::{delivery:?})"))
     }
 

@@ -2,7 +2,7 @@
 
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::network::jitter::Jitter;
-use gossip_gloomers_simulator::network::{Delivery, MessageFault};
+use gossip_gloomers_simulator::network::{DeliveryMode, MessageFault};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
 
@@ -45,7 +45,8 @@ pub(super) fn with_less_jitter(test: &TestConfig, facts: &[OperationFacts]) -> V
 pub(super) fn with_pinned_order(test: &TestConfig, messages: &[([usize; 2], MessageChoice)]) -> Vec<TestConfig> {
     let test = steady(&hosts::with_own_clients(test));
     // With held delivery, nothing can overtake the message that a receiver is waiting for.
-    let spaced = TestConfig { delivery: Delivery::Free, ..times::evenly_spaced(&test, SPACING) };
+    let spaced =
+        TestConfig { delivery: test.delivery.replaced_by(DeliveryMode::Free), ..times::evenly_spaced(&test, SPACING) };
     let start = operations(&spaced).next().map_or(Duration::ZERO, |step| step.at);
     let mut variants = Vec::new();
     for overtaking in (1..=MAX_OVERTAKING).take(test.scenario.operations().max(2) - 1) {

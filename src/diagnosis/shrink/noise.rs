@@ -3,7 +3,7 @@
 
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::network::jitter::Jitter;
-use gossip_gloomers_simulator::network::{Delivery, Shape};
+use gossip_gloomers_simulator::network::{DeliveryMode, Shape};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::edits::{Class, SMALL, retain};
@@ -38,7 +38,8 @@ pub(super) fn quiet_tests(test: &TestConfig, min_nodes: usize) -> Vec<TestConfig
     }
     let mut quiet = TestConfig { jitter: Jitter::None, has_instant_logs: false, processors: 1, ..test.clone() };
     (quiet.rate, quiet.time_limit) = (test.rate.min(QUIET_RATE), test.time_limit.min(test.warm_up + QUIET_LENGTH));
-    (quiet.loss, quiet.latency.shape, quiet.delivery, quiet.limits) = (0.0, Shape::Constant, Delivery::Free, None);
+    (quiet.loss, quiet.latency.shape, quiet.limits) = (0.0, Shape::Constant, None);
+    quiet.delivery = test.delivery.replaced_by(DeliveryMode::Free);
     let count = test.nodes.len().min(QUIET_NODES.max(min_nodes));
     let mut small = TestConfig { nodes: test.nodes[..count].to_vec(), ..quiet.clone() };
     if test.guarantees().is_bound_to_node {

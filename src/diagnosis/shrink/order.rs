@@ -3,7 +3,7 @@
 
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::network::jitter::Jitter;
-use gossip_gloomers_simulator::network::{Delivery, Shape};
+use gossip_gloomers_simulator::network::{DeliveryMode, Shape};
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::scenario::ScenarioAction;
 
@@ -67,7 +67,7 @@ impl Complexity {
                 test.processors > 1,
                 test.reads_back,
                 test.finds_leader,
-                test.delivery != Delivery::Held,
+                test.delivery != DeliveryMode::Held,
             ]),
             latency_ms: test.latency.mean_ms,
             time_limit: test.time_limit,

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::network::jitter::Jitter;
-use gossip_gloomers_simulator::network::{Delivery, Latency, Shape};
+use gossip_gloomers_simulator::network::{DeliveryMode, Latency, Shape};
 use gossip_gloomers_simulator::runner::TestConfig;
 
 use super::edits::{
@@ -193,7 +193,7 @@ fn simplify_options(search: &mut Search<'_>) -> Searched<bool> {
         |test| test.loss = 0.0,
         |test| test.duplication = 0.0,
         |test| test.late = 0.0,
-        |test| test.delivery = Delivery::Held,
+        |test| test.delivery = test.delivery.replaced_by(DeliveryMode::Held),
         |test| test.power_loss = false,
         |test| {
             // A turn may be blocked until the time limit, but operations of built-in clients time out.

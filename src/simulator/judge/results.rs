@@ -16,7 +16,6 @@ use gossip_gloomers_runtime::time::Duration;
 
 use super::{AddedReport, AssertionsReport, Check, FactsReport};
 use crate::cluster::crash_output::DataRace;
-use crate::network::Delivery;
 use crate::runner::{Convergence, EffectiveFault, ExtendedResults, Guarantees, Throughput};
 use crate::workload::WorkloadKind;
 
@@ -178,11 +177,6 @@ impl CheckReport for Plots {
 
 impl ExtendedResults {
     fn to_edn(&self, judged: Vec<(&'static str, Value)>) -> Value {
-        let delivery = match self.delivery {
-            _ if self.keeps_order => "ordered",
-            Delivery::Held => "held",
-            Delivery::Free => "free",
-        };
         let muted = self.muted.iter().map(|muted| {
             Value::record([
                 ("node", Value::str(&*muted.node)),
@@ -217,7 +211,7 @@ impl ExtendedResults {
             ("seed", seed),
             ("clock", Value::keyword(clock)),
             ("main-phase", main_phase(&self.throughput)),
-            ("delivery", Value::keyword(delivery)),
+            ("delivery", Value::keyword(self.delivery.name())),
             ("delivery-error", Value::record([("mean", mean), ("p99", p99), ("max", max)])),
             ("muted", Value::Vector(muted.collect())),
             ("unread", Value::Vector(unread.collect())),

@@ -34,6 +34,47 @@ pub enum Delivery {
     Free,
 }
 
+/// The value of `--delivery`. The test kit has released [`Delivery`] with two variants, so the third needs this type.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum DeliveryMode {
+    #[default]
+    Held,
+    Free,
+    /// Like `Free`, but every link keeps its messages in order, whatever their latencies and the faults. Nodes may rely
+    /// on that order, so a smaller test must keep this mode.
+    Ordered,
+}
+
+impl DeliveryMode {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Held => "held",
+            Self::Free => "free",
+            Self::Ordered => "ordered",
+        }
+    }
+
+    pub const fn of(model: Delivery) -> Self {
+        match model {
+            Delivery::Held => Self::Held,
+            Delivery::Free => Self::Free,
+        }
+    }
+
+    pub const fn model(self) -> Delivery {
+        match self {
+            Self::Held => Delivery::Held,
+            Self::Free | Self::Ordered => Delivery::Free,
+        }
+    }
+
+    /// Returns `other`, unless the nodes may rely on this mode.
+    #[must_use]
+    pub const fn replaced_by(self, other: Self) -> Self {
+        if matches!(self, Self::Ordered) { self } else { other }
+    }
+}
+
 /// The time that Maelstrom's thread takes to wake up and read its clock. This delay turns a latency of exactly 100 ms
 /// into a sleep of 99 whole milliseconds, as observed in real runs (protocol §6.3).
 const WAKING: Duration = Duration::from_micros(50);

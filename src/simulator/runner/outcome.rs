@@ -13,7 +13,7 @@ use crate::cluster::assertions::Assertions;
 use crate::cluster::crash_output::DataRace;
 use crate::cluster::facts::Facts;
 use crate::flood::SlowFlood;
-use crate::network::{Counts, Delivery, Journal, Muted, TrailingText};
+use crate::network::{Counts, DeliveryMode, Journal, Muted, TrailingText};
 
 /// The data recorded by a test that ran to completion or was aborted midway.
 #[derive(Debug, Default)]
@@ -59,9 +59,7 @@ pub struct ExtendedResults {
     /// Whether running again with the same seed reproduces the test.
     pub is_reproducible: bool,
     /// The delivery model of the network.
-    pub delivery: Delivery,
-    /// Whether every link kept its messages in order.
-    pub keeps_order: bool,
+    pub delivery: DeliveryMode,
     /// The guarantees of the clients.
     pub clients: Guarantees,
     /// How many of the requested operations were invoked in the main phase.

@@ -72,7 +72,6 @@ impl Test<'_> {
             was_cut_by_flood: false,
             is_reproducible: is_exact && cut_short.as_ref().is_none_or(is_reproducible) && self.scenario.is_unchanged(),
             delivery: self.config.delivery,
-            keeps_order: self.config.keeps_order,
             clients: self.config.guarantees(),
             throughput: self.throughput.clone(),
             lateness: self.testbed.router.lateness.clone(),

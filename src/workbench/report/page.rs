@@ -20,7 +20,7 @@ use gossip_gloomers_diagnosis::trace::OpMessages;
 use gossip_gloomers_simulator::judge::Assessment;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
 use gossip_gloomers_simulator::nemesis::{Fault, FaultSpan, HistoryPoint};
-use gossip_gloomers_simulator::network::{CrashRecord, Delivery, Endpoint, Journal, Shape, Stderr};
+use gossip_gloomers_simulator::network::{CrashRecord, DeliveryMode, Endpoint, Journal, Shape, Stderr};
 use gossip_gloomers_simulator::services::Services;
 use messages::MessageColumns;
 use serde::Serialize;
@@ -405,8 +405,8 @@ fn setting(run: &Run<'_>) -> Vec<(&'static str, String)> {
             setting.push((name, probability.to_string()));
         }
     }
-    if config.delivery == Delivery::Free {
-        setting.push(("delivery", if config.keeps_order { "ordered" } else { "free" }.to_owned()));
+    if config.delivery != DeliveryMode::Held {
+        setting.push(("delivery", config.delivery.name().to_owned()));
     }
     if !config.arguments.is_empty() {
         setting.push(("node arguments", config.arguments.join(" ")));

@@ -17,7 +17,7 @@ use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge, run_and_judge_
 use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::assertions::Assertions;
-use gossip_gloomers_simulator::judge::{Premise, FailureKind, KnownKinds};
+use gossip_gloomers_simulator::judge::{FailureKind, KnownKinds, Premise};
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
 use gossip_gloomers_simulator::runner::TestConfig;

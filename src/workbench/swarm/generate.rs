@@ -12,7 +12,7 @@ use chacha20::ChaCha8Rng;
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::network::jitter::{Jitter, stream};
-use gossip_gloomers_simulator::network::{Delivery, Latency, Shape};
+use gossip_gloomers_simulator::network::{DeliveryMode, Latency, Shape};
 use gossip_gloomers_simulator::runner::{ConfigProblem, Rules, TestConfig};
 use gossip_gloomers_simulator::workload::SwarmRules;
 use rand::RngExt as _;
@@ -39,7 +39,7 @@ const SHAPES: [Shape; 4] = [Shape::Constant, Shape::Constant, Shape::Uniform, Sh
 const JITTERS: [Option<Jitter>; 4] = [None, None, Some(Jitter::Quiet), Some(Jitter::Busy)];
 /// The CPU counts to choose from. Most tests use one CPU, because tests with several CPUs take longer.
 const PROCESSORS: [u32; 4] = [1, 1, 1, 4];
-const DELIVERIES: [Delivery; 3] = [Delivery::Held, Delivery::Held, Delivery::Free];
+const DELIVERIES: [DeliveryMode; 3] = [DeliveryMode::Held, DeliveryMode::Held, DeliveryMode::Free];
 
 /// The rules by which a swarm judges every test.
 const RULES: Rules = Rules { is_strict: true, excuses_faults: true, checks_progress: true };
@@ -148,7 +148,7 @@ impl Swarm {
             (config.warm_up, config.aims_faults) = (Duration::ZERO, false);
         }
         config.chases_leaders &= config.aims_faults;
-        if config.keeps_order {
+        if config.delivery == DeliveryMode::Ordered {
             let given = &self.overrides.test;
             (config.duplication, config.late) = (given.duplication, given.late);
         }

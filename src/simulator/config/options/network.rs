@@ -3,15 +3,14 @@
 use super::definition::Command::Swarm;
 use super::definition::{Group, OPTION, TestOption};
 use super::values::{BareNumber, Refusal, choice, duration, name_in, names, one, set};
-use crate::network::{Delivery, Shape};
+use crate::network::{DeliveryMode, Shape};
 use crate::workload::topology::Topology;
 
 const SHAPES: [(&str, Shape); 3] =
     [("constant", Shape::Constant), ("uniform", Shape::Uniform), ("exponential", Shape::Exponential)];
 
-/// Each mode with its delivery model, and whether links keep their order.
-const DELIVERIES: [(&str, (Delivery, bool)); 3] =
-    [("held", (Delivery::Held, false)), ("free", (Delivery::Free, false)), ("ordered", (Delivery::Free, true))];
+const DELIVERIES: [(&str, DeliveryMode); 3] =
+    [("held", DeliveryMode::Held), ("free", DeliveryMode::Free), ("ordered", DeliveryMode::Ordered)];
 
 pub(super) const OPTIONS: &[TestOption] = &[
     TestOption {
@@ -53,9 +52,9 @@ pub(super) const OPTIONS: &[TestOption] = &[
         other_defaults: &[(Swarm, "held or free")],
         choices: || names(&DELIVERIES),
         example: "free",
-        read: |test, text| choice(&DELIVERIES, text).map(|mode| (test.delivery, test.keeps_order) = mode),
+        read: |test, text| set(&mut test.delivery, choice(&DELIVERIES, text)),
         must: || "be held, free, or ordered".to_owned(),
-        show: |test| name_in(&DELIVERIES, &(test.delivery, test.keeps_order)),
+        show: |test| name_in(&DELIVERIES, &test.delivery),
         ..OPTION
     },
     TestOption {

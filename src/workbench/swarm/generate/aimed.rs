@@ -7,7 +7,7 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::DiskFault;
 use gossip_gloomers_simulator::nemesis::Fault;
 use gossip_gloomers_simulator::network::jitter::stream;
-use gossip_gloomers_simulator::network::{Delivery, Latency, Shape};
+use gossip_gloomers_simulator::network::{DeliveryMode, Latency, Shape};
 use gossip_gloomers_simulator::runner::TestConfig;
 use rand::RngExt as _;
 
@@ -66,10 +66,10 @@ impl Swarm {
         if config.latency.mean_ms == 0 {
             config.latency.shape = Shape::Constant;
         }
-        config.delivery = if rng.random_ratio(1, 4) { Delivery::Held } else { Delivery::Free };
+        config.delivery = if rng.random_ratio(1, 4) { DeliveryMode::Held } else { DeliveryMode::Free };
         // Jitter keeps a link in order, so a fast network needs some random latency in order to reorder a burst.
         let is_steady = config.latency.shape == Shape::Constant && config.latency.mean_ms <= 1;
-        if is_steady && config.has_programs() && config.delivery == Delivery::Free {
+        if is_steady && config.has_programs() && config.delivery == DeliveryMode::Free {
             config.latency = Latency { mean_ms: 1, shape: Shape::Exponential };
         }
         config.nemesis_interval = Duration::from_millis(one_of(&INTERVALS_MS, rng));
