@@ -134,7 +134,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         ..Results::with_report(checked.report, history, &options, Some(&outcome.counts))
     };
 
-    let mut checks = outcomes::of_results(&results);
+    let mut checks = outcomes::of_results(&results, mode.standard);
     if let Some(counter) = results.workload_as() {
         let workload = checks.iter_mut().find(|it| it.check == Check::Workload).expect("every test has this check");
         workload.refined = sums::kinds(counter, &outcome.extended.stale_readers, layout);

@@ -87,7 +87,7 @@ fn check(
     workload: TxnWorkload,
     judge: fn(TxnHistory<'_>, &AnomalySet) -> Result<TxnReport, CheckError>,
 ) -> Result<TxnReport, CheckError> {
-    let prohibited = prohibited(models)?;
+    let mut prohibited = prohibited(models)?;
     let transactions = Transactions::new(history, workload)?;
     let input = TxnHistory { history, transactions: &transactions, workload, budget };
     let default = [DEFAULT_MODEL.to_owned()];
@@ -104,6 +104,13 @@ fn check(
         Err(problem) => TxnReport::undecided(workload, &problem),
     };
     report.has_checked_guarantees = examined.has_read && !additions.prohibited.is_empty();
+    if !checks_internal(&prohibited, &additions) && extended.contains_key(&Anomaly::Internal) {
+        // The extended order of versions assumes that a transaction sees its own writes, so its cycles mean nothing.
+        report.extended_found = report.found.clone();
+        // Maelstrom's cases include reads that the models allow.
+        report.extended_found.insert(Anomaly::Internal, Vec::new());
+        prohibited.insert(Anomaly::Internal);
+    }
     report.extend(extended, &prohibited, additions);
     Ok(report)
 }
@@ -172,11 +179,18 @@ fn extended_anomalies(
     let mut collector = Collector::new(input);
     steps::invented(input, &mut collector);
     steps::mismatched_replies(input, &mut collector);
-    if prohibited.contains(&Anomaly::Internal) || additions.implied.contains(&Anomaly::Internal) {
+    if checks_internal(prohibited, additions) {
         steps::reads_after_nil(input, &mut collector);
+    } else {
+        steps::missed_own_writes(input, &mut collector);
     }
     let examined = visibility::find(input, &additions.guarantees, &mut collector);
     (collector.found, examined)
+}
+
+/// Returns whether the models forbid every read that contradicts an earlier step of its transaction.
+fn checks_internal(prohibited: &AnomalySet, additions: &ExtraChecks) -> bool {
+    prohibited.contains(&Anomaly::Internal) || additions.implied.contains(&Anomaly::Internal)
 }
 
 /// A history and its parsed transactions.

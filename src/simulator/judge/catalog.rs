@@ -1,6 +1,8 @@
 //! The table of all checks. Verdicts, kinds of failure, reports and `docs/verdicts.md` follow from its rows.
 
+use gossip_gloomers_checker::check::kafka::commits::CommitAnomaly;
 use gossip_gloomers_checker::check::set_full::SetAnomaly;
+use gossip_gloomers_checker::check::txn::Anomaly;
 
 use super::check_row::Premise::{
     CorrectData, IdleMachine, NoMuting, SeparateLines, Service, VirtualTime, WholeRun, WorkingNodes,
@@ -11,10 +13,13 @@ const INCONCLUSIVE: Caveat = Caveat { word: "inconclusive", clause: "it is incon
 const FLOODED: Caveat = Caveat { word: "flooded", clause: "the nodes flooded the network" };
 const STALLED: Caveat = Caveat { word: "stalled", clause: "it stalled" };
 
-/// The strict findings in a history that no solution of a challenge may have.
+/// The strict findings in a history that no solution of a challenge may have. None of them assumes an order between a
+/// client's operations on different nodes, or between its transactions.
 const CERTAIN_ANOMALIES: &[&str] = &[
     // Maelstrom calls such a value lost only if its node happens to be read last, which the seed decides.
     SetAnomaly::Missing.name(),
+    CommitAnomaly::Forgotten.name(),
+    Anomaly::Internal.name(),
 ];
 
 /// Defines [`Check`] with one variant for each row.

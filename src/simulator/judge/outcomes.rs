@@ -1,22 +1,23 @@
 //! Derives the outcomes of the checks that depend only on the results of a run.
 
 use gossip_gloomers_checker::check::stats::StatsReport;
-use gossip_gloomers_checker::check::{CheckReport, Verdict};
+use gossip_gloomers_checker::check::{CheckReport, Verdict, Violation};
 
 use super::check_row::Subject;
 use super::checks::{Check, CheckOutcome, NOT_COMPARED, violation};
+use super::mode::Standard;
 use super::results::Results;
 use crate::cluster::crash_output::DataRace;
 use crate::network::{Muted, TrailingText};
 use crate::runner::{Convergence, Divergence, ExtendedResults};
 
 /// Returns the outcome of every check that depends only on the results, including the strict checks.
-pub(super) fn of_results(results: &Results) -> Vec<CheckOutcome> {
+pub(super) fn of_results(results: &Results, standard: Standard) -> Vec<CheckOutcome> {
     let mut outcomes: Vec<_> = results.reports().map(|(check, report)| of_report(check, report, results)).collect();
     outcomes.extend(results.added.iter().map(|added| of_report(added.check, &*added.report, results)));
     outcomes.extend(results.assertions.iter().map(|report| of_report(Check::Assertions, report, results)));
     outcomes.extend(results.facts.iter().map(|report| of_report(Check::Facts, report, results)));
-    outcomes.extend(of_workload(results.strict_workload.as_deref().unwrap_or(&*results.workload)));
+    outcomes.extend(of_workload(results.strict_workload.as_deref().unwrap_or(&*results.workload), standard));
     outcomes.extend(results.extended.iter().flat_map(of_run));
     outcomes
 }
@@ -53,16 +54,27 @@ fn with_reasons(stats: &StatsReport, extended: Option<&ExtendedResults>) -> Stri
     sentences.collect::<Vec<_>>().join("; ")
 }
 
-/// Returns the workload's strict check, which covers only violations that Maelstrom does not report.
-fn of_workload(report: &dyn CheckReport) -> Option<CheckOutcome> {
-    // If the workload's own check is undecided too, that outcome says why.
-    if (report.extended_verdict()?, report.verdict()) == (Verdict::Unknown, Verdict::True) {
-        let why = "the checks that go beyond Maelstrom's could not decide".to_owned();
-        return Some(CheckOutcome::undecided(Check::Gloomers, "undecided", why));
+/// Returns the workload's strict check, which covers only violations that Maelstrom does not report. If the standard
+/// counts only some of them, the others get their own outcome, which becomes a warning.
+fn of_workload(report: &dyn CheckReport, standard: Standard) -> Vec<CheckOutcome> {
+    let outcome =
+        |violations: &[Violation]| CheckOutcome::of(Check::Gloomers, violations, &["results.edn", "report.html"]);
+    let violations = match report.extended_verdict() {
+        None => return Vec::new(),
+        // If the workload's own check is undecided too, that outcome says why.
+        Some(Verdict::Unknown) if report.verdict() == Verdict::True => {
+            let why = "the checks that go beyond Maelstrom's could not decide".to_owned();
+            return vec![CheckOutcome::undecided(Check::Gloomers, "undecided", why)];
+        }
+        Some(Verdict::False) => report.extended_violations(),
+        Some(Verdict::True | Verdict::Unknown) => Vec::new(),
+    };
+    let (counted, others): (Vec<_>, Vec<_>) =
+        violations.iter().cloned().partition(|it| standard.counts(&outcome(std::slice::from_ref(it))));
+    if counted.is_empty() || others.is_empty() {
+        return vec![outcome(&violations)];
     }
-    let violations =
-        if report.extended_verdict()? == Verdict::False { report.extended_violations() } else { Vec::new() };
-    Some(CheckOutcome::of(Check::Gloomers, &violations, &["results.edn", "report.html"]))
+    vec![outcome(&counted), outcome(&others)]
 }
 
 /// Returns the strict checks that apply to every workload: convergence, muted nodes, unread output, data races and

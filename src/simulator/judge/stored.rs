@@ -168,7 +168,7 @@ pub fn judge_stored(
     let mut notes = notes(workload.descriptor().data, history, options, &results);
     // A checker program gets every field.
     notes.retain(|note| rules.checker.is_none() || !matches!(note, Note::UnusedFields(_)));
-    let mut checks = outcomes::of_results(&results);
+    let mut checks = outcomes::of_results(&results, Standard::of(rules.is_strict));
     count_requested_violations(&mut checks, &results);
     let data = workload.descriptor().data;
     let mut ignores_stats = rules.ignores_stats;

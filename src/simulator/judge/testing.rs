@@ -21,6 +21,6 @@ pub fn judge_history(
 
 /// Assesses `results` using only the checks that need no other data from the run.
 pub fn assess_results(results: Results, is_strict: bool) -> Assessment {
-    let checks = outcomes::of_results(&results);
+    let checks = outcomes::of_results(&results, Standard::of(is_strict));
     Assessment::new(results, checks, Standard::of(is_strict), None)
 }

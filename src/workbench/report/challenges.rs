@@ -76,7 +76,11 @@ impl Shortcoming {
     pub fn text(&self) -> &str {
         match self {
             Self::Check(CheckOutcome { check: Check::Replication, why, .. }) => why,
-            Self::Check(CheckOutcome { check: Check::Gloomers, .. }) => "a node lacks values",
+            Self::Check(CheckOutcome { check: Check::Gloomers, anomalies, .. }) => match anomalies[..] {
+                ["forgotten-commit"] => "a node forgets commits",
+                ["internal"] => "reads miss own writes",
+                _ => "a node lacks values",
+            },
             Self::Check(CheckOutcome { check: Check::Limits, .. }) => "the machine was too busy",
             Self::Check(outcome) => outcome.check.caveat().word,
             Self::TooFewOperations => "too few operations",
