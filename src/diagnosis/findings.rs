@@ -3,10 +3,10 @@
 
 use std::path::Path;
 
-use gossip_gloomers_checker::check::CheckReport;
+use gossip_gloomers_checker::check::{CheckReport, Paragraph};
 use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_checker::quote::{one_line, shell_word};
-use gossip_gloomers_simulator::judge::{AddedFindings, Check, Results, Subject};
+use gossip_gloomers_simulator::judge::{AddedFindings, Check, Origin, Results, Subject};
 
 use crate::explain::{
     Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost, disagreement, failed_check,
@@ -77,7 +77,10 @@ impl Findings {
     /// Explains a history for which no message journal is available.
     pub fn of_history(results: &Results) -> Self {
         let AddedFindings { paragraphs, omitted } = AddedFindings::of(&results.added);
-        let paragraphs = results.workload.paragraphs().into_iter().chain(paragraphs);
+        let violations = [results.workload.violations(), results.workload.requested_violations()].concat();
+        let is_decisive = |it: &Paragraph| violations.iter().any(|violation| violation.anomaly == it.anomaly);
+        let (decisive, others): (Vec<_>, Vec<_>) = results.workload.paragraphs().into_iter().partition(is_decisive);
+        let paragraphs = decisive.into_iter().chain(paragraphs).chain(others);
         Self { omitted, ..paragraphs.map(Explanation::from_paragraph).collect::<Vec<_>>().into() }
     }
 
@@ -111,9 +114,15 @@ impl Findings {
 
     /// Explains each failed check, given by its name and its reason, unless there already is an explanation of a
     /// failure. Operations that did not succeed do not explain why replicas or final reads differ, and a follower's
-    /// refusal does not explain a stall.
+    /// refusal does not explain a stall. An anomaly that is only a warning explains nothing.
     pub fn add_failed_checks(&mut self, evidence: &Evidence<'_>, checks: Vec<(&str, String)>) {
-        let is_incidental = |it: &Explanation| matches!(it.topic, Topic::Cost | Topic::Exception);
+        let rows: Vec<_> = checks.iter().filter_map(|(name, _)| Check::named(name)).map(Check::row).collect();
+        let is_history_invalid = rows.iter().any(|row| matches!(row.subject, Subject::History | Subject::Requested));
+        let misses_requirement = rows.iter().all(|row| matches!(row.origin, Origin::Challenge | Origin::Availability));
+        let is_incidental = |it: &Explanation| {
+            let is_warning = !is_history_invalid && matches!(it.topic, Topic::Anomaly(_) | Topic::Vanished);
+            is_warning || matches!(it.topic, Topic::Cost | Topic::Exception)
+        };
         if checks.is_empty() || !self.explanations.iter().all(|it| is_incidental(it) || it.topic.is_unsuccessful()) {
             return;
         }
@@ -127,7 +136,7 @@ impl Findings {
             self.important = 1;
             return;
         }
-        let is_unexplained = self.explanations.iter().all(is_incidental);
+        let is_unexplained = misses_requirement || self.explanations.iter().all(is_incidental);
         let disagreements: Vec<_> = checks.iter().map(|(name, why)| disagreement(evidence, name, why)).collect();
         if is_unexplained || disagreements.iter().all(Option::is_some) {
             let added = checks.into_iter().zip(disagreements);

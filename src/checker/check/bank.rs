@@ -294,7 +294,7 @@ impl CheckReport for BankReport {
             ("read-count", Value::count(self.read_count)),
             ("error-count", Value::count(self.errors.len())),
             ("errors", Value::record(counts)),
-            in_words(self),
+            in_words(&self.paragraphs()),
         ])
     }
 

@@ -69,7 +69,7 @@ impl CheckReport for EchoReport {
             let (expected, but) = ("Expected a message with :echo".into(), "But received".into());
             Value::Vector(vec![expected, sent.clone(), but, received.clone()])
         });
-        let words = (!self.0.is_empty()).then(|| ("gloomers", Value::record([in_words(self)])));
+        let words = (!self.0.is_empty()).then(|| ("gloomers", Value::record([in_words(&self.paragraphs())])));
         let result = [("valid?", self.verdict().to_value()), ("errors", Value::List(errors.collect()))];
         Value::record(result.into_iter().chain(words))
     }

@@ -170,10 +170,10 @@ impl CheckReport for KafkaReport {
         }
         if !self.wrong_offsets.is_empty() {
             let counts = self.extended_violations().into_iter().map(|it| (it.anomaly, Value::count(it.count)));
-            let extended = [("valid?", false.into()), ("counts", Value::record(counts)), in_words(self)];
+            let extended = [("valid?", false.into()), ("counts", Value::record(counts)), in_words(&self.paragraphs())];
             entries.push(("gloomers", Value::record(extended)));
         } else if self.anomalies().next().is_some() {
-            entries.push(("gloomers", Value::record([in_words(self)])));
+            entries.push(("gloomers", Value::record([in_words(&self.paragraphs())])));
         }
         Value::record(entries)
     }

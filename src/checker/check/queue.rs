@@ -283,7 +283,7 @@ impl CheckReport for QueueReport {
             ("duplicated", messages(&mut self.duplicated.iter().map(|(message, _)| message))),
         ];
         let overtaken = self.order.is_some().then_some(("out-of-order", overtaken));
-        Value::record(entries.into_iter().chain(overtaken).chain([in_words(self)]))
+        Value::record(entries.into_iter().chain(overtaken).chain([in_words(&self.paragraphs())]))
     }
 
     fn violations(&self) -> Vec<Violation> {

@@ -19,11 +19,11 @@ pub use extended::{SetAnomaly, SetCase, SetViolation};
 use tracks::{Track, Tracks};
 
 use super::interner::Interner;
-use super::{CheckError, Quantiles};
+use super::{CheckError, Paragraph, Quantiles, quoted};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
-/// The maximum number of stale elements that the results describe.
+/// The maximum number of stale elements, and of lost ones, that are described.
 const MAX_WORST: usize = 8;
 
 /// The outcome of each element of a set. Lists are sorted.
@@ -35,6 +35,8 @@ pub struct SetReport {
     pub stable: usize,
     /// The lost elements.
     pub lost: Vec<Value>,
+    /// A description of the first lost elements.
+    pub losses: Vec<Paragraph>,
     /// The elements that were never read.
     pub never_read: Vec<Value>,
     /// The stable elements that some read missed after they were known.
@@ -292,6 +294,23 @@ enum ElementOutcome {
     NeverRead,
 }
 
+/// Names the operation that made a lost element known, and the last read that lacks it.
+fn describe_loss(history: &History, elements: &Elements, id: usize) -> Paragraph {
+    let ElementState { known, last_absent, .. } = elements.all[id];
+    let known = &history.ops()[known - 1];
+    let read = &history.ops()[history.partner(last_absent - 1).expect("only a completed read lacks an element")];
+    let verb = if known.f == "read" { "read by" } else { "acknowledged to" };
+    let sentence = format!(
+        "{} was {verb} process {} at index {}, but is missing from the last read, by process {} at index {}",
+        quoted(&elements.ids[id]),
+        known.process,
+        known.index,
+        read.process,
+        read.index
+    );
+    Paragraph::labeled("lost", sentence).with_ops([known.index, read.index])
+}
+
 fn report(history: &History, elements: &Elements) -> Result<SetReport, CheckError> {
     let in_order = Value::sorted(elements.ids.values().to_vec())?;
     let in_order: Vec<usize> = in_order.iter().filter_map(|value| elements.ids.of(value)).collect();
@@ -321,6 +340,7 @@ fn report(history: &History, elements: &Elements) -> Result<SetReport, CheckErro
         attempts: elements.all.len(),
         stable: stable.len(),
         lost: values(&lost),
+        losses: lost.iter().take(MAX_WORST).map(|(_, id)| describe_loss(history, elements, *id)).collect(),
         never_read: with(ElementOutcome::NeverRead).map(value).collect(),
         stale: values(&late),
         worst_stale: worst.iter().take(MAX_WORST).map(described).collect(),

@@ -202,9 +202,9 @@ impl Violation {
 }
 
 /// Builds the `:in-words` entry, which maps each anomaly's name to the paragraphs that explain it.
-pub(super) fn in_words(report: &impl CheckReport) -> (&'static str, Value) {
+pub(super) fn in_words(paragraphs: &[Paragraph]) -> (&'static str, Value) {
     let of_one = |all: &[Paragraph]| (all[0].anomaly, all.iter().map(|it| Value::lines(it.lines())).collect());
-    ("in-words", Value::record(report.paragraphs().chunk_by(|one, next| one.anomaly == next.anomaly).map(of_one)))
+    ("in-words", Value::record(paragraphs.chunk_by(|one, next| one.anomaly == next.anomaly).map(of_one)))
 }
 
 /// Quantiles of latencies in milliseconds, at the levels that Maelstrom reports.

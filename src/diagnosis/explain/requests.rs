@@ -189,7 +189,7 @@ fn requests_between(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> 
         let Some(reply) = reply_to(evidence, &records[first..], record) else {
             let came = record.arrivals().next().is_some_and(|at| evidence.us(at) <= to);
             let is_ignored = came && evidence.truncated_at().is_none() && record.header.msg_id.is_some();
-            steps.push(message_step(evidence, record, if is_ignored { ". No reply arrived" } else { "" }));
+            steps.push(if is_ignored { unanswered_step(evidence, record) } else { message_step(evidence, record, "") });
             continue;
         };
         steps.push(message_step(evidence, record, ""));
@@ -204,6 +204,20 @@ fn requests_between(evidence: &Evidence<'_>, node: &str, from: i64, to: i64) -> 
         steps.push(StepFact::MoreMessages { node: node.to_owned(), count, until_us: to }.step());
     }
     steps
+}
+
+/// Returns the step for a call whose ID no reply has. The receiver may have answered without `in_reply_to`.
+pub(super) fn unanswered_step(evidence: &Evidence<'_>, call: &MessageRecord) -> ExplanationStep {
+    let arrived = call.arrivals().next();
+    let may_be_answer = |it: &MessageRecord| {
+        let is_later = arrived.is_some_and(|arrived| it.sent >= arrived);
+        let is_sent_back = it.src == call.dest && it.dest == call.src && it.has_arrived();
+        is_later && is_sent_back && it.header.in_reply_to.is_none() && it.header.kind != call.header.kind
+    };
+    if evidence.journal.records().iter().any(may_be_answer) {
+        return message_step(evidence, call, ". No message with its ID in `in_reply_to` arrived");
+    }
+    message_step(evidence, call, ". No reply arrived")
 }
 
 /// Formats an error reply, such as `code 20, "key does not exist"`.

@@ -13,7 +13,7 @@ use gossip_gloomers_simulator::workload::Data;
 use crate::evidence::Evidence;
 use crate::explain::crashes::{last_received, wrote};
 use crate::explain::operations::is_update;
-use crate::explain::requests::message_step;
+use crate::explain::requests::{message_step, unanswered_step};
 use crate::explain::{Explanation, OutageKind, StepFact, Topic};
 use crate::words::{after_time, at_time, counted, list, of_nodes, seconds};
 
@@ -195,7 +195,7 @@ fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
     // The messages do not show whether a node still waits for its reply: the call may have timed out.
     let calls = list(chain.iter().map(|call| format!("from {} to {}", call.src, call.dest)));
     let requests = if chain.len() == 1 { "a request" } else { "requests" };
-    let mut steps: Vec<_> = chain.iter().map(|call| message_step(evidence, call, ". No reply arrived")).collect();
+    let mut steps: Vec<_> = chain.iter().map(|call| unanswered_step(evidence, call)).collect();
     let names: Vec<&str> = chain.iter().map(|call| &*call.src).collect();
     let nodes = of_nodes(&names, &evidence.setting.nodes);
     let title =
@@ -259,7 +259,7 @@ fn hanging(evidence: &Evidence<'_>, node: &str) -> Option<Explanation> {
     let mut steps = last_received(evidence, node, last, "Its last input before it went silent was");
     steps.extend(last_received(evidence, node, next?, "Its next input was"));
     if steps.iter().all(|step| !step.messages.contains(&left[0].id)) {
-        steps.push(message_step(evidence, left[0], ". No reply arrived"));
+        steps.push(unanswered_step(evidence, left[0]));
     }
     Some(Explanation::new(Topic::Stopped, title, steps))
 }

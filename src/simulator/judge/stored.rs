@@ -118,6 +118,8 @@ pub enum Note {
     OnlyFailedCas,
     /// Transactions are shown with nil in place of this initial value.
     InitialValueAsNil(Value),
+    /// The history has partitions, and none of them cut a link.
+    EmptyPartitions,
     /// The kafka history does not record committed offsets.
     NoCommittedOffsets,
     /// The history's run had a checker program, which is not run again.
@@ -287,6 +289,25 @@ fn count_requested_violations(checks: &mut Vec<CheckOutcome>, results: &Results)
     checks.extend([CheckOutcome::of(Check::Reads, &requested, &[]), CheckOutcome::of(Check::Gloomers, &others, &[])]);
 }
 
+/// Returns whether a history has partitions, and none of them cut a link. Jepsen records each partition as
+/// `[:isolated GRUDGE]`, where the grudge maps every node to those that it cannot hear.
+fn has_only_empty_partitions(history: &History) -> bool {
+    let mut has_partition = false;
+    for op in history.ops().iter().filter(|op| !op.is_client()) {
+        let Value::Vector(parts) = &op.value else { continue };
+        let [tag, grudge] = &parts[..] else { continue };
+        if tag.as_keyword() != Some("isolated") && tag.as_str() != Some("isolated") {
+            continue;
+        }
+        let is_empty = |(_, unheard): &(Value, Value)| unheard.items().is_some_and(|mut all| all.next().is_none());
+        if !grudge.entries().is_some_and(|entries| entries.iter().all(is_empty)) {
+            return false;
+        }
+        has_partition = true;
+    }
+    has_partition
+}
+
 /// Returns whether a register history has a failed `cas` and at least one success, and all successes are writes.
 fn has_only_failed_cas(history: &History) -> bool {
     let has_failed_cas = history.client_ops().any(|(_, op)| op.f == "cas" && op.kind == OpKind::Fail);
@@ -367,6 +388,10 @@ fn notes(data: Data, history: &History, options: &CheckerOptions, results: &Resu
     notes.extend((steps_back > 0).then_some(Note::TimeStepsBack(steps_back)));
 
     notes.extend((data == Data::Registers && has_only_failed_cas(history)).then_some(Note::OnlyFailedCas));
+
+    if has_only_empty_partitions(history) {
+        notes.push(Note::EmptyPartitions);
+    }
 
     let initial = &options.initial_value;
     match data {
@@ -495,6 +520,9 @@ impl fmt::Display for Note {
                 let check = check.as_ref().map(|check| format!(" (failed check: {})", quote(check)));
                 write!(f, "this is not the run's verdict, which was {}{}", verdict.word(), check.unwrap_or_default())
             }
+            Self::EmptyPartitions => f.write_str(
+                "the history's partitions cut no link, so repeat the test to see whether the nodes survive a partition",
+            ),
             Self::NoCommittedOffsets => f.write_str(
                 "the history records no reply to list_committed_offsets, so committed offsets were not checked",
             ),

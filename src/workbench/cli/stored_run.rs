@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use gossip_gloomers_diagnosis::explain::RunInfo;
 use gossip_gloomers_diagnosis::explain::file::FILE_NAME;
+use gossip_gloomers_simulator::judge::Check;
 use gossip_gloomers_simulator::network::Journal;
 use gossip_gloomers_simulator::runner::TestConfig;
 use serde_json::Value as Json;
@@ -94,5 +95,12 @@ pub(super) fn failed_checks(results: &Json) -> Vec<(&str, String)> {
         let why = check["error"].as_str().map_or_else(|| format!("the {name} check did not pass"), str::to_owned);
         (name.as_str(), why)
     });
-    failed.chain(strict).collect()
+    let mut all: Vec<_> = failed.chain(strict).collect();
+    // The strict findings include warnings, which must not take the place of a check that decided the verdict.
+    if let Some(decisive) = results["gloomers"]["signature"]["check"].as_str().and_then(Check::named)
+        && !decisive.is_strict()
+    {
+        all.retain(|(name, _)| !Check::named(name).is_some_and(Check::is_strict));
+    }
+    all
 }

@@ -135,6 +135,7 @@ fn oracle(history: &History, add: &str) -> (Verdict, SetReport) {
         stable_latencies: quantiles(&stable),
         lost_latencies: quantiles(&lost),
         extended: Vec::new(),
+        losses: Vec::new(),
     };
     (verdict, report)
 }
@@ -151,7 +152,8 @@ fn the_set_checker_agrees_with_the_oracle() {
             let SetReport { stable, lost, never_read, stale, .. } = &expected.1;
             let counts =
                 [(*stable, "stable"), (lost.len(), "lost"), (never_read.len(), "unread"), (stale.len(), "stale")];
-            let found = set_full::check(history).map(|report| SetReport { extended: Vec::new(), ..report });
+            let found =
+                set_full::check(history).map(|report| SetReport { extended: Vec::new(), losses: Vec::new(), ..report });
             let named = counts.iter().filter(|(count, _)| *count > 0).map(|(_, name)| *name).collect();
             Ok([named, compare(found, Some(expected))?].concat())
         };

@@ -251,7 +251,7 @@ impl CheckReport for MutexReport {
             ("lock-count", Value::count(self.lock_count)),
             ("acquire-count", Value::count(self.acquire_count)),
             ("failures", Value::Vector(self.conflicts.iter().map(|conflict| conflict.lock.clone()).collect())),
-            in_words(self),
+            in_words(&self.paragraphs()),
         ])
     }
 

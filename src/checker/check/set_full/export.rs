@@ -64,10 +64,7 @@ impl CheckReport for SetReport {
     }
 
     fn paragraphs(&self) -> Vec<Paragraph> {
-        self.extended
-            .iter()
-            .flat_map(|of| of.sentences().map(|sentence| Paragraph::labeled(of.anomaly.name(), sentence)))
-            .collect()
+        [self.losses.clone(), self.extended_paragraphs()].concat()
     }
 
     fn stable_latencies(&self) -> Option<&Quantiles> {
@@ -76,9 +73,16 @@ impl CheckReport for SetReport {
 }
 
 impl SetReport {
+    fn extended_paragraphs(&self) -> Vec<Paragraph> {
+        self.extended
+            .iter()
+            .flat_map(|of| of.sentences().map(|sentence| Paragraph::labeled(of.anomaly.name(), sentence)))
+            .collect()
+    }
+
     fn extended_to_edn(&self) -> Value {
         let anomalies = self.extended.iter().map(|violation| (violation.anomaly.name(), violation.to_edn()));
-        let sentences = (!self.extended.is_empty()).then(|| in_words(self));
+        let sentences = (!self.extended.is_empty()).then(|| in_words(&self.extended_paragraphs()));
         let is_valid = ("valid?", self.extended.is_empty().into());
         Value::record(std::iter::once(is_valid).chain(anomalies).chain(sentences))
     }

@@ -164,7 +164,7 @@ impl TxnReport {
         let mut entries = vec![("valid?", verdict.to_value())];
         if !reported.is_empty() {
             let counts = ("counts", Value::record(counts));
-            entries.extend([("anomaly-types", keywords(reported)), counts, in_words(self)]);
+            entries.extend([("anomaly-types", keywords(reported)), counts, in_words(&self.paragraphs())]);
         }
         if !self.caveats.is_empty() {
             entries.push(("not-checked", Value::lines(self.caveats.iter().map(ToString::to_string).collect())));
