@@ -16,6 +16,7 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutco
     Some(match &outcome.extended.majority {
         None => undecided("the test ended early"),
         Some(trial) => match trial.result {
+            MajorityResult::Served if count_cut_off(trial) < config.nodes.len() => undecided("the test ended early"),
             MajorityResult::Served => CheckOutcome::of(Check::Majority, &[], &[]),
             MajorityResult::Stalled { .. } => {
                 CheckOutcome::of(Check::Majority, &[violation("not-served", describe(trial))], &["node-logs"])
@@ -30,14 +31,25 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutco
     })
 }
 
-/// Returns a remark if the majority stalled in a test that does not require it to serve.
+/// Returns a remark that names the minorities of a passed check, or a stall that the test allows.
 pub(super) fn remark(outcome: &Outcome, config: &TestConfig) -> Option<Remark> {
-    let has_stalled = |trial: &&MajorityTrial| matches!(trial.result, MajorityResult::Stalled { .. });
-    let trial = outcome.extended.majority.as_ref().filter(has_stalled).filter(|_| !config.needs_majority)?;
-    Some(Remark::MajorityStalled(describe(trial)))
+    let trial = outcome.extended.majority.as_ref()?;
+    if config.needs_majority && trial.result == MajorityResult::Served {
+        let minorities: Vec<_> = trial.earlier.iter().chain([&trial.minority]).map(|it| it.join(" and ")).collect();
+        let minorities = minorities.join(", then ");
+        return Some(Remark::Reported(format!("the majority served while these nodes were cut off: {minorities}")));
+    }
+    if !config.needs_majority && matches!(trial.result, MajorityResult::Stalled { .. }) {
+        return Some(Remark::MajorityStalled(describe(trial)));
+    }
+    None
 }
 
-fn describe(MajorityTrial { minority, result }: &MajorityTrial) -> String {
+fn count_cut_off(trial: &MajorityTrial) -> usize {
+    trial.earlier.iter().flatten().chain(&trial.minority).count()
+}
+
+fn describe(MajorityTrial { minority, result, .. }: &MajorityTrial) -> String {
     let MajorityResult::Stalled { requests, duration, has_written } = result else {
         unreachable!("only a stall is described")
     };

@@ -2,7 +2,8 @@
 //!
 //! The trial usually follows all other checks, where it cannot change the history. Under `--availability majority`,
 //! every other seed has it at the end of the main phase instead. Only the majority is healed at first then, so it must
-//! recover from the faults without any help from the other nodes.
+//! recover from the faults without any help from the other nodes. Under that option, further trials at the end cut off
+//! each of the remaining nodes, because a cluster without failover serves as long as its primary is in the majority.
 
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::time::Duration;
@@ -33,12 +34,14 @@ const MIN_READS: usize = 10;
 /// Without `--availability majority`, one in this many short tests has the trial, which keeps a swarm cheap.
 const SHORT_TESTS_ONE_IN: u64 = 4;
 
-/// The result of cutting a minority off.
+/// The result of cutting the last minority off.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MajorityTrial {
     /// The nodes that were cut off.
     pub minority: Vec<String>,
     pub result: MajorityResult,
+    /// The earlier minorities, without each of which the majority served.
+    pub earlier: Vec<Vec<String>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +74,7 @@ impl Test<'_> {
             && !self.config.planned_faults().any(erases)
             && self.config.seed.is_multiple_of(2)
         {
-            self.try_majority()?;
+            self.try_majority(&self.first_minority())?;
         }
         Ok(())
     }
@@ -81,19 +84,43 @@ impl Test<'_> {
         let config = self.config;
         let is_sampled = !config.has_short_recovery || config.seed.is_multiple_of(SHORT_TESTS_ONE_IN);
         let is_usual = config.rules.checks_progress && config.virtual_time && is_sampled && config.can_try_majority();
-        if self.majority.is_some() || !(config.needs_majority || is_usual) {
+        if !config.needs_majority && !is_usual {
             return Ok(());
         }
         let log = self.testbed.log.clone();
-        let result = self.try_majority();
+        let result = self.try_remaining_majorities();
         self.testbed.log = log;
         result
     }
 
-    fn try_majority(&mut self) -> Result<(), TestError> {
-        let (config, count) = (self.config, self.config.nodes.len());
-        let mut minority = index::sample(&mut stream(config.seed, STREAM), count, (count - 1) / 2).into_vec();
+    /// Runs the trials that have not run yet, until a majority does not serve.
+    fn try_remaining_majorities(&mut self) -> Result<(), TestError> {
+        let first = self.first_minority();
+        if self.majority.is_none() {
+            self.try_majority(&first)?;
+        }
+        if !self.config.needs_majority {
+            return Ok(());
+        }
+        let remaining: Vec<_> = (0..self.config.nodes.len()).filter(|node| !first.contains(node)).collect();
+        for minority in remaining.chunks(first.len()) {
+            if self.majority.as_ref().is_some_and(|trial| trial.result != MajorityResult::Served) {
+                break;
+            }
+            self.try_majority(minority)?;
+        }
+        Ok(())
+    }
+
+    fn first_minority(&self) -> Vec<usize> {
+        let count = self.config.nodes.len();
+        let mut minority = index::sample(&mut stream(self.config.seed, STREAM), count, (count - 1) / 2).into_vec();
         minority.sort_unstable();
+        minority
+    }
+
+    fn try_majority(&mut self, minority: &[usize]) -> Result<(), TestError> {
+        let (config, count) = (self.config, self.config.nodes.len());
         let is_member = |node: usize| !minority.contains(&node);
         let others =
             |node| (0..count).filter(|other| *other != node && !(is_member(node) && is_member(*other))).collect();
@@ -131,7 +158,12 @@ impl Test<'_> {
             _ => MajorityResult::Stalled { requests, duration: patience, has_written: has_written(self) },
         };
         let minority = minority.iter().map(|node| config.nodes[*node].clone()).collect();
-        self.majority = Some(MajorityTrial { minority, result });
+        let mut earlier = Vec::new();
+        if let Some(previous) = self.majority.take() {
+            earlier = previous.earlier;
+            earlier.push(previous.minority);
+        }
+        self.majority = Some(MajorityTrial { minority, result, earlier });
         self.healed_at = Some(self.testbed.elapsed());
         self.injector.inject(&mut self.testbed, Fault::Partition.end())
     }

@@ -73,3 +73,17 @@ fn a_majority_that_got_few_reads_and_served_none_is_undecided() {
     assert!(trials.iter().all(|(_, verdict)| *verdict != Verdict::True), "{trials:?}");
     assert!(trials.iter().any(|it| matches!(it, (MajorityResult::TooFewReads(1..=6), Verdict::Unknown))), "{trials:?}");
 }
+
+#[test]
+fn every_node_is_cut_off_once_whatever_the_seed() {
+    for (seed, nodes) in (0..6).zip([3, 4, 5].into_iter().cycle()) {
+        let nodes = TestConfig::numbered_nodes(nodes);
+        let mut config = TestConfig { seed, concurrency: 2 * nodes.len(), nodes, ..registers((None, 0)) };
+        config.rules.checks_progress = true;
+        let outcome = run_on_store(&config, |_, _, data, body| Some(execute_on(data, body)));
+        let trial = outcome.extended.majority.expect("a trial");
+        let mut cut_off = [trial.earlier.concat(), trial.minority].concat();
+        cut_off.sort();
+        assert_eq!((cut_off, trial.result), (config.nodes, MajorityResult::Served));
+    }
+}
