@@ -6,6 +6,7 @@
 //! the report depends only on the seeds, and each worker thread runs its own tracer.
 
 mod case;
+mod checksum;
 mod coverage;
 mod exposure;
 mod failed;

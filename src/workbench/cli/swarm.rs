@@ -8,7 +8,7 @@ mod slow;
 use std::fs;
 use std::io;
 use std::ops::RangeInclusive;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Arg, Args, Subcommand};
 use gossip_gloomers_diagnosis::real_time::default_jobs;
@@ -268,6 +268,14 @@ pub(super) fn swarm(arguments: &SwarmArguments, output: &mut Output<'_>) -> io::
     let nemesis = plan.swarm.faults.clone().unwrap_or_default();
     clock_note(&TestConfig { nemesis, ..plan.swarm.config(0) }).iter().for_each(warn);
     plan.swarm.notes().iter().for_each(warn);
+    // Replace the report of an earlier swarm, which `swarm merge` would take for this one's. A pipe keeps no report.
+    let at_start = SwarmReport::at_start(&plan.swarm);
+    if let Some(path) = &plan.report.json.json_file
+        && (path.is_file() || path.is_dir() || !path.exists())
+        && !write_json(&at_start, path, output)?
+    {
+        return Ok(BROKEN);
+    }
     if let Err(error) = plan.swarm.config(0).resolved() {
         output.print(error)?;
         return Ok(BROKEN);
@@ -281,7 +289,7 @@ pub(super) fn swarm(arguments: &SwarmArguments, output: &mut Output<'_>) -> io::
         output.print(error)?;
         return Ok(BROKEN);
     }
-    run(&plan, output)
+    run(&plan, at_start.build, output)
 }
 
 /// The reason why the program under test cannot be started.
@@ -306,7 +314,7 @@ fn try_program(swarm: &Swarm, handlers: &SignalHandlers) -> Result<(), StartErro
     started.map_err(|source| StartError::Spawn { program: config.describe_nodes(), source })
 }
 
-fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
+fn run(plan: &SwarmPlan, build: Option<String>, output: &mut Output<'_>) -> io::Result<u8> {
     let SwarmPlan { swarm, ends, .. } = plan;
     let seeds = swarm.test_count();
     let progress = SwarmProgress::new(swarm, plan.quiet);
@@ -317,6 +325,7 @@ fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
         SwarmPhase::Shrinking => is_late(ends.budget.map(|budget| (budget * 3 / 2).saturating_add(extra))),
     };
     let report = progress.during(|| swarm.run(&|event| progress.on_event(event), &ends, &interrupts::is_raised));
+    let report = SwarmReport { build, ..report };
     if let Some(path) = &plan.corpus
         && let Err(error) = corpus::add(path, swarm, &report)
     {
@@ -333,6 +342,15 @@ fn run(plan: &SwarmPlan, output: &mut Output<'_>) -> io::Result<u8> {
     Ok(status)
 }
 
+/// Writes a report as JSON, or else prints the error. Returns whether the report was written.
+fn write_json(report: &SwarmReport, path: &Path, output: &mut Output<'_>) -> io::Result<bool> {
+    if let Err(error) = fs::write(path, serde_json::to_vec_pretty(report)?) {
+        output.print(format_args!("Cannot write {}: {error}", path.display()))?;
+        return Ok(false);
+    }
+    Ok(true)
+}
+
 /// Prints a report, writes it to the requested files, and returns the exit status.
 fn finish(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) -> io::Result<u8> {
     for error in report.files().filter_map(|(name, text)| store::share(output.store, name, text).err()) {
@@ -340,11 +358,8 @@ fn finish(report: &SwarmReport, files: &ReportFiles, output: &mut Output<'_>) ->
     }
     write!(output.writer, "{report}")?;
     let mut is_written = true;
-    if let Some(path) = &files.json.json_file
-        && let Err(error) = fs::write(path, serde_json::to_vec_pretty(report)?)
-    {
-        output.print(format_args!("Cannot write {}: {error}", path.display()))?;
-        is_written = false;
+    if let Some(path) = &files.json.json_file {
+        is_written = write_json(report, path, output)?;
     }
     if let Some(path) = &files.markdown_file
         && let Err(error) = markdown::append(path, &report.to_markdown())

@@ -13,6 +13,7 @@ use gossip_gloomers_simulator::regression::RegressionTest;
 use serde::{Deserialize, Serialize};
 
 use super::case::CaseOutcome;
+use super::checksum::build_checksum;
 use super::coverage::Coverage;
 use super::exposure::Exposure;
 use super::failed::FailedCase;
@@ -53,6 +54,9 @@ pub struct SwarmReport {
     /// The program under test. Shards can have different paths to it, and reports from earlier releases name none.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub tested: BTreeSet<String>,
+    /// A checksum of the user's programs when the swarm started. Reports from earlier releases have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<String>,
     /// The workload's name.
     pub workload: String,
     /// The workload and the options that determine which test a seed generates.
@@ -117,9 +121,16 @@ pub enum MergeError {
     DifferentSwarm { expected: String, found: String },
     #[error("shard {0} also appears in another file")]
     DuplicateShard(u64),
+    #[error("it reports on another build of the program")]
+    DifferentBuild,
 }
 
 impl SwarmReport {
+    /// Returns the report of a swarm that has not run a test yet. Its shard counts as interrupted.
+    pub fn at_start(swarm: &Swarm) -> Self {
+        Self { build: build_checksum(&swarm.config(swarm.seeds.first)), ..Self::of(swarm, &[], false) }
+    }
+
     /// Builds the report for `outcomes`.
     pub(super) fn of(swarm: &Swarm, outcomes: &[(CaseSource, CaseOutcome)], is_complete: bool) -> Self {
         let Seeds { first, count, shard, .. } = swarm.seeds;
@@ -144,6 +155,7 @@ impl SwarmReport {
         let mut report = Self {
             version: Version,
             tested: BTreeSet::from([swarm.config(first).describe_nodes()]),
+            build: None,
             workload: swarm.workload.name().to_owned(),
             options: swarm.options(),
             first_seed: first,
@@ -207,7 +219,7 @@ impl SwarmReport {
     /// Adds the results of another shard of the same swarm.
     ///
     /// # Errors
-    /// Fails if `other` belongs to a different swarm, or if this report already contains one of its shards.
+    /// Fails if `other` belongs to a different swarm or build, or if this report already contains one of its shards.
     pub fn merge(&mut self, other: Self) -> Result<(), MergeError> {
         let swarm = |report: &Self| {
             let Self { options, first_seed, seeds, shards, .. } = report;
@@ -220,6 +232,11 @@ impl SwarmReport {
         let ours: Vec<_> = self.shards().collect();
         if let Some(duplicate) = other.shards().find(|shard| ours.contains(shard)) {
             return Err(MergeError::DuplicateShard(duplicate));
+        }
+        match (&self.build, other.build) {
+            (Some(ours), Some(theirs)) if *ours != theirs => return Err(MergeError::DifferentBuild),
+            (Some(_), _) => {}
+            (None, theirs) => self.build = theirs,
         }
         self.tested.extend(other.tested);
         self.done_shards.extend(other.done_shards);

@@ -44,9 +44,18 @@ pub(super) fn merge(arguments: &MergeArguments, output: &mut Output<'_>) -> io::
         supervisor::be_quiet();
     }
     let mut merged = None;
+    // The first file that has the checksum of a build.
+    let mut first_build: Option<&Path> = None;
     for file in &arguments.files {
         if let Err(error) = add(&mut merged, file) {
-            return reject(&Rejection::error(format_args!("{} cannot be merged: {error}", file.display())), output);
+            let mut why = error.to_string();
+            if let (ShardFileError::Conflict(MergeError::DifferentBuild), Some(other)) = (error, first_build) {
+                why = format!("{why} than {}; remove old reports, and give every shard one build", other.display());
+            }
+            return reject(&Rejection::error(format_args!("{} cannot be merged: {why}", file.display())), output);
+        }
+        if merged.as_ref().is_some_and(|report| report.build.is_some()) {
+            first_build.get_or_insert(file);
         }
     }
     let merged = merged.expect("clap requires at least one file");

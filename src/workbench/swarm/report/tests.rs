@@ -48,6 +48,7 @@ fn report(number: u64, total: u64, failing: impl IntoIterator<Item = u64>) -> Sw
     SwarmReport {
         version: Version,
         tested: BTreeSet::new(),
+        build: None,
         workload: "echo".into(),
         options: "echo".into(),
         first_seed: 1,
