@@ -26,6 +26,7 @@ mod operation_queue;
 mod outcome;
 mod redirects;
 mod scenario_player;
+mod second_cpu;
 mod staleness;
 mod subject;
 mod teardown;
@@ -82,6 +83,17 @@ pub fn run(config: &TestConfig, cluster: &mut dyn Cluster, watch: &mut dyn Watch
 
 /// Builds the cluster for a test and runs the test on it. A test that is aborted midway returns a partial outcome.
 pub fn execute(config: &TestConfig, host: &HostResources<'_>, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
+    let mut result = execute_once(config, host, watch);
+    // A replay with a probe only looks for the source lines of this very run.
+    if host.probe.is_none()
+        && let Err(error) = &mut result
+    {
+        second_cpu::explain(error, config, watch);
+    }
+    result
+}
+
+fn execute_once(config: &TestConfig, host: &HostResources<'_>, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
     let cluster = &mut *config.cluster(host)?;
     let result = assertions::add(run_until_aborted(config, cluster, watch), cluster);
     let zero = result.as_ref().map_or(0, |outcome| outcome.journal.zero_ns());

@@ -73,6 +73,7 @@ impl<'a> Testbed<'a> {
         network.delay(delays(4));
         if config.has_reliable_setup {
             network.lose(0.0);
+            network.spare_setups();
         } else {
             network.postpone_at_random(config.late);
         }

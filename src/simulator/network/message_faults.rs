@@ -38,11 +38,18 @@ pub(super) struct MessageFaults {
     combines: bool,
     /// The planned faults that have met their message.
     applied: HashSet<(MessagePosition, MessageFault)>,
+    /// Whether random loss and lateness spare the messages of a restarted node until it is set up.
+    spares_setup: bool,
     selections: Selections,
     counts: FaultCounts,
 }
 
 impl Network {
+    /// Lets random loss and lateness spare the messages of a restarted node until it is set up.
+    pub(crate) const fn spare_setups(&mut self) {
+        self.faults.spares_setup = true;
+    }
+
     /// Lets a message have several of the faults that [`Network::plan`] schedules.
     pub const fn combine_faults(&mut self) {
         self.faults.combines = true;
@@ -151,6 +158,7 @@ impl Network {
     }
 
     fn pick_faults(&mut self, ends: [Endpoint; 2], message: &Message, now: Time) -> Faults {
+        let is_spared = self.faults.spares_setup && ends.into_iter().any(|end| self.is_setting_up(end));
         let MessageFaults { planned, applied, selections, counts, .. } = &mut self.faults;
         let mut faults = Faults::new();
         if let [Endpoint::Receiver(from), Endpoint::Receiver(to)] = ends {
@@ -172,14 +180,16 @@ impl Network {
             return faults;
         }
         let mut happens = |probability: f64| probability > 0.0 && self.fault_rng.random_bool(probability);
-        if happens(loss) {
+        if !is_spared && happens(loss) {
             counts.lost += 1;
             faults.push(MessageFault::Dropped);
         } else if happens(duplication) {
             counts.duplicated += 1;
             faults.push(MessageFault::Duplicated);
         }
-        self.late.draw(&mut faults);
+        if !is_spared {
+            self.late.draw(&mut faults);
+        }
         faults
     }
 

@@ -13,6 +13,9 @@ use crate::workload::client::{ClientReply, Request, Schema, TimeoutHints};
 /// How often to check whether a node has exited while its reply to `init` is outstanding.
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The words that mark the error of a node that is alive and silent. The released [`TestError`] has no field for that.
+pub(crate) const FLUSH_ADVICE: &str = "flush stdout";
+
 /// The expected reply to `init`.
 const INIT_OK: Schema = Schema { kind: "init_ok", fields: &[] };
 
@@ -186,7 +189,7 @@ impl Testbed<'_> {
         let reply = format!(r#"{{"src":{src},"dest":"{dest}","body":{{"type":"init_ok","in_reply_to":1}}}}"#);
         let more_time =
             if is_idle || is_held_up { "" } else { ". If it needs more time to start, use --init-timeout SECONDS" };
-        format!("{state} must print the line {reply} and flush stdout{more_time}")
+        format!("{state} must print the line {reply} and {FLUSH_ADVICE}{more_time}")
     }
 
     /// Builds the error for a node that failed to initialize, adding its exit status if it has exited.

@@ -290,7 +290,7 @@ pub(super) const OPTIONS: &[TestOption] = &[
     TestOption {
         name: "reliable-setup",
         group: Group::Cluster,
-        help: "Start --loss and --late only once all nodes are set up, and send topology again after each restart",
+        help: "Spare nodes from --loss and --late until they are set up, and send topology again after each restart",
         other_defaults: &[(Test, "off"), (Swarm, "on, except with --generator classic")],
         read: |test, text| set(&mut test.has_reliable_setup, parsed(text)),
         show: |test| one(test.has_reliable_setup),
