@@ -5,6 +5,7 @@
 //! counts as a failure, so a configuration gets the same verdict whichever command runs it.
 
 mod added;
+mod advice;
 mod assertions;
 mod assessment;
 mod catalog;
@@ -191,6 +192,8 @@ fn check_run(
     if has_final_reads {
         checks.extend(final_reads::check(history, config, results));
     }
+    checks.extend(advice::timeouts(outcome, config, mode));
+    checks.extend(advice::init_replies(outcome));
     checks
 }
 

@@ -21,7 +21,7 @@ mod restart;
 mod selection;
 mod socket_links;
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::io::Write as _;
 use std::rc::Rc;
 
@@ -48,6 +48,7 @@ pub use journal::{CrashRecord, Endpoint, Fate, Journal, MessageRecord, MuteRecor
 pub use late::log_uniform_ms;
 pub use latency::{Latency, Shape};
 pub use line::MAX_LINE_BYTES;
+pub(crate) use line::SECOND_INIT_OK;
 pub use line::{BadLine, EmbeddedList, LineSplitter};
 pub use message_faults::{FaultCounts, MessagePosition};
 pub use selection::Selection;
@@ -234,6 +235,10 @@ pub struct Network {
     latest_body: Rc<str>,
     muted: Vec<Muted>,
     unread: Vec<TrailingText>,
+    /// The clients to which a node has sent `init_ok`.
+    init_clients: BTreeSet<Rc<str>>,
+    /// The first node whose second `init_ok` was accepted.
+    pub(crate) repeated_init_ok: Option<Rc<str>>,
     counts: Counts,
     /// The message journal, or `None` after [`Network::take_journal`].
     journal: Option<Journal>,
@@ -265,6 +270,8 @@ impl Network {
             latest_body: Rc::from(""),
             muted: Vec::new(),
             unread: Vec::new(),
+            init_clients: BTreeSet::new(),
+            repeated_init_ok: None,
             counts: Counts::default(),
             journal: Some(Journal::default()),
             lists: ListCache::default(),
@@ -338,13 +345,17 @@ impl Network {
             if spoofed_src.is_none() && sent.src != *name {
                 *spoofed_src = Some(Rc::clone(&sent.src));
             }
+            let is_init_ok = sent.client.is_some() && sent.header.kind_or_empty() == "init_ok";
+            if is_init_ok && !self.init_clients.insert(Rc::clone(&sent.dest)) {
+                self.repeated_init_ok.get_or_insert_with(|| Rc::clone(name));
+            }
             Ok(sent)
         });
         let reason = match sent {
             Ok(sent) => return Ok(Some(sent)),
             Err(reason) => reason,
         };
-        let late_reply = matches!(&reason, BadLine::UnknownDest(dest) if self.was_client(dest));
+        let late_reply = matches!(&reason, BadLine::UnknownDest(dest) if self.may_have_timed_out(dest));
         let receiver = &mut self.receivers[node];
         receiver.muted = Some(MutedOutput::default());
         let muted = Muted { node: Rc::clone(&receiver.name), line: quote(&line), reason, late_reply };
@@ -379,6 +390,9 @@ impl Network {
         now: Time,
     ) -> Result<Message, BadLine> {
         let Some((dest, to)) = self.participants.get_key_value(dest) else {
+            if self.init_clients.contains(dest) && Header::parse(body, None).kind_or_empty() == "init_ok" {
+                return Err(BadLine::SecondInitOk);
+            }
             return Err(BadLine::UnknownDest(quote(dest)));
         };
         let Some((src, from)) = self.participants.get_key_value(src) else {
@@ -559,7 +573,11 @@ impl Network {
         }
     }
 
-    fn was_client(&self, name: &str) -> bool {
+    /// Returns whether `name` belonged to a client that may have left without its reply.
+    fn may_have_timed_out(&self, name: &str) -> bool {
+        if self.init_clients.contains(name) {
+            return false;
+        }
         client_id(name).is_some_and(|number| number < self.mail.len() && name == client_name(number))
     }
 }

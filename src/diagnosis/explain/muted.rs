@@ -1,6 +1,6 @@
 //! Explains why a node was muted: the offending line, the rule that it broke, and how to fix it.
 
-use gossip_gloomers_simulator::network::{MessageRecord, MuteRecord};
+use gossip_gloomers_simulator::network::{BadLine, MessageRecord, MuteRecord};
 
 use crate::evidence::Evidence;
 use crate::explain::{Explanation, ExplanationStep, Hint, StepFact, Topic};
@@ -14,16 +14,19 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> impl Iterator<Item = Explanati
 fn of(evidence: &Evidence<'_>, mute: &MuteRecord) -> Explanation {
     let MuteRecord { at, node, line, reason, unknown } = mute;
     let at = evidence.us(*at);
-    let title = format!("{node} was muted at {}, so all of its later output was ignored", seconds(at));
+    let when = if at < 0 { "during its start".to_owned() } else { format!("at {}", seconds(at)) };
+    let title = format!("{node} was muted {when}, so all of its later output was ignored");
     let printed = StepFact::InvalidOutput { node: node.to_string(), reason: reason.clone(), line: line.clone() };
     let mut steps = vec![printed.step().at(at).on(node)];
     let mut hints = Vec::new();
     let requests = || evidence.journal.records().iter().filter(|record| Some(&*record.src) == unknown.as_deref());
     let last = requests().filter(|record| evidence.us(record.sent) <= at && record.dest == *node).last();
-    if let (Some(client), Some(last)) = (unknown, last) {
+    if let (Some(client), Some(last)) = (unknown, last)
+        && !was_answered(evidence, last)
+    {
         steps.push(late(evidence, client, last, at));
         hints.push(Hint::LateReply { node: node.to_string(), client: client.clone(), time_us: at });
-    } else {
+    } else if *reason != BadLine::SecondInitOk.to_string() {
         steps.push(StepFact::OutputRule.step());
     }
     let unheard = evidence.journal.ignored_messages().iter().filter(|record| record.src == *node);
@@ -33,6 +36,12 @@ fn of(evidence: &Evidence<'_>, mute: &MuteRecord) -> Explanation {
         steps.push(unheard.step().at(time_us).on(node));
     }
     Explanation { hints, symptom: line.clone(), ..Explanation::new(Topic::Muted, title, steps) }
+}
+
+/// Returns whether a client got the reply to its request, and so did not time out.
+fn was_answered(evidence: &Evidence<'_>, request: &MessageRecord) -> bool {
+    let is_reply = |it: &MessageRecord| it.dest == request.src && it.header.replies_to(&request.header);
+    evidence.journal.records().iter().any(|it| is_reply(it) && it.has_arrived())
 }
 
 fn late(evidence: &Evidence<'_>, client: &str, request: &MessageRecord, at: i64) -> ExplanationStep {

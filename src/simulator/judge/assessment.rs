@@ -2,6 +2,7 @@
 
 use gossip_gloomers_checker::check::Verdict;
 
+use super::check_row::Counts;
 use super::checks::{Check, CheckOutcome, CheckResult, Excuse, NO_SUCCESS};
 use super::failure::Failure;
 use super::mode::Standard;
@@ -43,6 +44,8 @@ pub struct Assessment {
     pub warnings: Vec<CheckOutcome>,
     /// The strict checks that do not affect the verdict, and were excused or undecided.
     pub(super) unchecked: Vec<CheckOutcome>,
+    /// The checks that failed and that no standard counts.
+    pub advice: Vec<CheckOutcome>,
     /// The worst verdict among `checks`.
     pub verdict: Verdict,
     pub standard: Standard,
@@ -52,8 +55,8 @@ pub struct Assessment {
 impl Assessment {
     /// Sorts the outcomes by whether they count.
     pub fn new(results: Results, mut all: Vec<CheckOutcome>, standard: Standard, early_end: Option<EarlyEnd>) -> Self {
-        let was_stopped = matches!(early_end, Some(EarlyEnd::Interrupted | EarlyEnd::Stopped));
-        if was_stopped && standard != Standard::Maelstrom {
+        let was_stopped = early_end == Some(EarlyEnd::Stopped) && standard != Standard::Maelstrom;
+        if was_stopped || early_end == Some(EarlyEnd::Interrupted) {
             for outcome in &mut all {
                 if outcome.result == CheckResult::Failed && standard.counts(outcome) {
                     outcome.result = CheckResult::Excused(Excuse::Stopped);
@@ -66,6 +69,7 @@ impl Assessment {
             all.retain(|it| it.anomalies != [NO_SUCCESS]);
         }
 
+        let advice = all.extract_if(.., |it| it.check.row().counts == Counts::Never).collect();
         let (mut checks, mut warnings, mut unchecked) = (Vec::new(), Vec::new(), Vec::new());
         let mut verdict = Verdict::True;
         for outcome in all {
@@ -78,7 +82,7 @@ impl Assessment {
                 unchecked.push(outcome);
             }
         }
-        Self { results, checks, warnings, unchecked, verdict, standard, early_end }
+        Self { results, checks, warnings, unchecked, advice, verdict, standard, early_end }
     }
 
     /// Returns whether the verdict is valid, without a [caveat](Self::caveat).

@@ -381,6 +381,30 @@ checks! {
         needs: &[Service, CorrectData, NoMuting],
         breaks: &[],
     },
+    Timeouts => CheckRow {
+        name: "timeouts",
+        fails_if: "Most requests of the main phase got no reply in time.",
+        origin: Origin::Workbench,
+        subject: Subject::Run,
+        counts: Counts::Never,
+        caveat: None,
+        rank: 12,
+        hides_failures: false,
+        needs: &[],
+        breaks: &[],
+    },
+    InitReplies => CheckRow {
+        name: "init-replies",
+        fails_if: "A node answered `init` twice, and was not muted for it.",
+        origin: Origin::Workbench,
+        subject: Subject::Run,
+        counts: Counts::Never,
+        caveat: None,
+        rank: 12,
+        hides_failures: false,
+        needs: &[],
+        breaks: &[],
+    },
 }
 
 impl Check {
@@ -400,7 +424,7 @@ impl Check {
 
     /// Returns whether a plain test counts the check only with `--strict`.
     pub fn is_strict(self) -> bool {
-        self.row().counts != Counts::Always
+        !matches!(self.row().counts, Counts::Always | Counts::Never)
     }
 
     /// Returns whether the check counts only because a test has stricter rules than Maelstrom's.

@@ -61,6 +61,8 @@ pub enum Counts {
     Strict,
     /// Only with `--strict`, except that these anomalies also count in a plan and in a challenge.
     StrictExcept(&'static [&'static str]),
+    /// A correct program can fail the check too, but a pass must not look better than it is.
+    Never,
 }
 
 /// The wording of a pass that a failed check undermines.

@@ -169,6 +169,9 @@ impl Assessment {
     }
 
     fn word(&self) -> &'static str {
+        if self.early_end == Some(EarlyEnd::Interrupted) {
+            return "none";
+        }
         match self.caveat() {
             Some(outcome) => outcome.check.caveat().word,
             None => self.verdict.word(),
@@ -253,6 +256,9 @@ impl Assessment {
         let set_aside: Vec<_> = self.set_aside().map(CheckOutcome::to_edn).collect();
         if !set_aside.is_empty() {
             judged.push(("set-aside", Value::Vector(set_aside)));
+        }
+        if !self.advice.is_empty() {
+            judged.push(("warnings", Value::Vector(self.advice.iter().map(CheckOutcome::to_edn).collect())));
         }
         judged.extend(self.failure().map(|failure| ("signature", failure.signature.to_edn())));
         self.results.to_edn(judged, self.conclusion().valid)

@@ -24,10 +24,14 @@ impl Standard {
     }
 
     pub(super) fn counts(self, outcome: &CheckOutcome) -> bool {
-        match (outcome.check.row().counts, self) {
-            (Counts::Always, _) | (_, Self::Strict) | (Counts::BeyondMaelstrom, Self::Plan | Self::Challenge) => true,
-            (Counts::Strict, _) | (_, Self::Maelstrom) => false,
-            (Counts::StrictExcept(certain), _) => outcome.anomalies.iter().any(|anomaly| certain.contains(anomaly)),
+        match outcome.check.row().counts {
+            Counts::Always => true,
+            Counts::BeyondMaelstrom => self != Self::Maelstrom,
+            Counts::StrictExcept(certain) if outcome.anomalies.iter().any(|it| certain.contains(it)) => {
+                self != Self::Maelstrom
+            }
+            Counts::Strict | Counts::StrictExcept(_) => self == Self::Strict,
+            Counts::Never => false,
         }
     }
 }

@@ -130,6 +130,9 @@ pub enum BadLine {
     /// No participant has the name in `dest`. It may be a typo, or a client that was replaced after a timeout.
     #[error("a message to {0:?}, which does not exist or no longer exists")]
     UnknownDest(String),
+    /// The client that sent `init` has left, because it got its reply.
+    #[error("{SECOND_INIT_OK}")]
+    SecondInitOk,
     /// No participant has the name in `src`.
     #[error("a message from {0:?}, which does not exist or no longer exists")]
     UnknownSrc(String),
@@ -137,6 +140,10 @@ pub enum BadLine {
     #[error("a message whose \"src\" is not its own name")]
     ForeignSrc,
 }
+
+/// Describes a second reply to `init`, in words that can follow "printed".
+pub(crate) const SECOND_INIT_OK: &str =
+    "a second init_ok (it answered init twice; Maelstrom's Go library sends init_ok itself, after the init handler)";
 
 impl BadLine {
     /// Returns the reason for a line that the JSON parser has rejected with `error`.

@@ -128,14 +128,21 @@ struct ReplicaReader {
 
 impl Test<'_> {
     /// Probes all running nodes and compares their state. Returns `None` if the workload defines no probes.
-    pub(super) fn compare(&mut self, history: &[Op]) -> Option<Convergence> {
+    ///
+    /// # Errors
+    /// Fails only if the user ends the test, which then has no verdict.
+    pub(super) fn compare(&mut self, history: &[Op]) -> Result<Option<Convergence>, TestError> {
         let probes = self.client.convergence_probes(history);
         if probes.is_empty() {
-            return None;
+            return Ok(None);
         }
-        let difference = self.await_agreement(&probes, history.len());
-        let difference = difference.unwrap_or_else(|failure| Some(Divergence::Aborted(failure.to_string())));
-        Some(difference.map_or(Convergence::Equal, Convergence::Different))
+        let convergence = match self.await_agreement(&probes, history.len()) {
+            Ok(None) => Convergence::Equal,
+            Ok(Some(difference)) => Convergence::Different(difference),
+            Err(error) if super::is_requested(&error) => return Err(error),
+            Err(error) => Convergence::Different(Divergence::Aborted(error.to_string())),
+        };
+        Ok(Some(convergence))
     }
 
     /// Lets the nodes recover and compares them. Under `--short-recovery`, replicas that agree at once need no time.

@@ -170,7 +170,13 @@ impl Test<'_> {
             self.testbed.router.watch.on_phase(Phase::Observing);
         }
         if compares {
-            outcome.extended.convergence = self.compare(outcome.history.ops());
+            match self.compare(outcome.history.ops()) {
+                Ok(convergence) => outcome.extended.convergence = convergence,
+                Err(error) => {
+                    outcome.aborted_by = Some(error);
+                    return;
+                }
+            }
         }
         let can_continue =
             !matches!(outcome.extended.convergence, Some(Convergence::Different(Divergence::Aborted(_))));

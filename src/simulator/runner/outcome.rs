@@ -87,6 +87,8 @@ pub struct ExtendedResults {
     pub no_verdict: Option<(String, bool)>,
     /// The result of cutting a minority off; `None` if the test did not try that.
     pub majority: Option<MajorityTrial>,
+    /// The first node that answered `init` twice without being muted for it.
+    pub repeated_init_ok: Option<String>,
     /// The flood that continued after the test, if there was one.
     pub slow_flood: Option<SlowFlood>,
     /// The kinds of fault that took effect. Those that did not are among the remarks.

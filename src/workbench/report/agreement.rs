@@ -69,8 +69,9 @@ fn assert_agreement(assessment: &Assessment, all: &[CheckOutcome], maelstrom: Op
         (0, None, "stalled") if standard == Standard::Maelstrom => (Verdict::True, ""),
         (1, None, "invalid") => (Verdict::False, "Analysis invalid!"),
         (2, None, "unknown") => (Verdict::Unknown, "Errors occurred"),
-        (2 | 130 | 255, Some(_), "invalid") => (Verdict::False, ""),
-        (2 | 130 | 255, Some(_), "unknown" | "inconclusive") => (Verdict::Unknown, ""),
+        (2 | 255, Some(_), "invalid") => (Verdict::False, ""),
+        (130, Some(_), "none") => (Verdict::Unknown, "Interrupted"),
+        (2 | 255, Some(_), "unknown" | "inconclusive") => (Verdict::Unknown, ""),
         _ => panic!("{}", context()),
     };
     assert!(last.starts_with(closing_start) && last.contains("looks good") == (word == "valid"), "{}", context());

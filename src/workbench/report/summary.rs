@@ -95,7 +95,7 @@ pub fn crash_summary(nodes: &str, facts: &SummaryContext, screen: Screen) -> Sum
     Summary { verdict: verdict.text, details: details.text }
 }
 
-/// Returns one sentence for each strict finding that does not affect the verdict, except for the caveat.
+/// Returns one sentence for each finding that does not affect the verdict, except for the caveat.
 pub fn warnings(assessment: &Assessment) -> Vec<String> {
     warnings_by_check(assessment).into_iter().map(|(_, sentence)| sentence).collect()
 }
@@ -111,7 +111,12 @@ fn warnings_by_check(assessment: &Assessment) -> Vec<(Check, String)> {
         let maelstrom = if is_reason { "" } else { "Maelstrom ignores this, but " };
         format!("{}; {maelstrom}--strict would fail the test", warning.brief())
     };
-    others.map(|warning| (warning.check, sentence(warning))).collect()
+    let mut warnings: Vec<_> = others.map(|warning| (warning.check, sentence(warning))).collect();
+    // Any other verdict already tells the reader that something is wrong.
+    if assessment.is_valid() {
+        warnings.extend(assessment.advice.iter().map(|advice| (advice.check, advice.why.clone())));
+    }
+    warnings
 }
 
 /// Formats the [`warnings`] as labeled lines, apart from a flood, which is printed with the verdict. An invalid test

@@ -1,7 +1,7 @@
 //! Records what the tests of a swarm were exposed to, and derives the notes on what a pass does not show. A swarm whose
 //! faults met no working cluster has shown nothing about them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_gloomers_simulator::judge::{Judgement, had_fault_while_serving};
 use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig};
@@ -31,6 +31,17 @@ pub struct Exposure {
     /// The seeds that passed although a strict check failed, as the rules of a challenge allow.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     warned: BTreeSet<u64>,
+    /// The warnings of the tests that passed, by the name of their check. Earlier releases stored only `warned`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    warnings: BTreeMap<String, Warning>,
+}
+
+/// The warnings of one check.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Warning {
+    tests: usize,
+    /// The lowest seed with such a warning, and the warning of that seed.
+    first: (u64, String),
 }
 
 impl Exposure {
@@ -38,7 +49,15 @@ impl Exposure {
         let has_faults = !config.nemesis.is_empty() && judgement.assessment().is_some() && outcome.aborted_by.is_none();
         let mut remarks = judgement.results().into_iter().flat_map(|it| &it.extended).flat_map(|it| &it.remarks);
         let has_warning = judgement.assessment().is_some_and(|it| it.is_valid() && !it.warnings.is_empty());
+        let mut warnings = BTreeMap::new();
+        if let Some(assessment) = judgement.assessment().filter(|it| it.is_valid()) {
+            for warning in assessment.warnings.iter().chain(&assessment.advice) {
+                let first = (config.seed, warning.brief());
+                warnings.insert(warning.check.name().to_owned(), Warning { tests: 1, first });
+            }
+        }
         Self {
+            warnings,
             warned: has_warning.then_some(config.seed).into_iter().collect(),
             with_faults: has_faults.into(),
             exposed: (has_faults && had_fault_while_serving(outcome, config)).into(),
@@ -63,6 +82,13 @@ impl Exposure {
         self.exposed += other.exposed;
         self.is_real_time |= other.is_real_time;
         self.warned.extend(other.warned);
+        for (check, theirs) in other.warnings {
+            let ours = self.warnings.entry(check).or_insert_with(|| Warning { tests: 0, ..theirs.clone() });
+            ours.tests += theirs.tests;
+            if theirs.first < ours.first {
+                ours.first = theirs.first;
+            }
+        }
         self.named.extend(other.named);
         self.effective.extend(other.effective);
         self.majority_trials += other.majority_trials;
@@ -99,6 +125,9 @@ impl Exposure {
                 "The strict checks, which a challenge ignores, warned in {count} of the tests, first in seed {seed}."
             )
         });
-        idle.chain(stalled).chain(warned).chain(unchecked)
+        let warnings = self.warnings.iter().map(|(check, Warning { tests, first: (seed, text) })| {
+            format!("The {check} check warned in {tests} of the tests that passed, first in seed {seed}: {text}.")
+        });
+        idle.chain(stalled).chain(warned).chain(warnings).chain(unchecked)
     }
 }

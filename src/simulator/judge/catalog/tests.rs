@@ -31,6 +31,7 @@ fn the_table_in_the_manual_is_current() {
             Counts::Always if row.origin == Origin::Maelstrom => "always, as in Maelstrom".to_owned(),
             Counts::Always => "always".to_owned(),
             Counts::BeyondMaelstrom => "`--strict`, plans, challenges".to_owned(),
+            Counts::Never => "never".to_owned(),
             Counts::Strict => "`--strict`".to_owned(),
             Counts::StrictExcept(names) => format!("`--strict`; plans and challenges for `{}`", names.join("`, `")),
         };
