@@ -29,7 +29,7 @@ use gossip_gloomers_checker::text_file;
 use gossip_gloomers_inspector::Stack;
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::cluster::Halt;
-use gossip_gloomers_simulator::cluster::crash_output::own_location;
+use gossip_gloomers_simulator::cluster::crash_output::{own_location, package_location};
 use gossip_gloomers_simulator::runner::{TestConfig, TestError, culprit};
 use recorder::StackRecorder;
 use serde::{Deserialize, Serialize};
@@ -243,8 +243,9 @@ fn failures(explanations: &[Explanation], sources: &mut Sources) -> Vec<Site> {
 
 /// Returns the place at which a node failed, according to the stack trace in its stderr. This needs no replay.
 fn failure(node: &str, stderr: &[String], sources: &mut Sources) -> Option<Site> {
-    let (file, line) = own_location(stderr)?;
-    Some(Site { event: SiteEvent::Failed { node: node.to_owned() }, places: vec![sources.place_at(&file, line)] })
+    let locations = package_location(stderr).into_iter().chain([own_location(stderr)?]);
+    let places = locations.map(|(file, line)| sources.place_at(&file, line)).collect();
+    Some(Site { event: SiteEvent::Failed { node: node.to_owned() }, places })
 }
 
 fn exited(node: &str, stack: &Stack, sources: &mut Sources) -> Site {

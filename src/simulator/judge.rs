@@ -57,7 +57,7 @@ pub use evidence::had_fault_while_serving;
 pub use excuses::check_after_kills;
 pub use facts::FactsReport;
 pub use failure::{Failure, Signature};
-pub use kind::{FailureKind, KindSource, KnownKinds};
+pub use kind::{Aliases, FailureKind, KindSource, KnownKinds};
 pub use kinds::failures_by_kind;
 pub use mode::Standard;
 pub use need::Need;

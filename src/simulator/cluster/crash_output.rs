@@ -24,11 +24,17 @@ const MAX_CHARS: usize = 200;
 /// trace, or its last line if there is no such trace.
 #[must_use]
 pub fn excerpt(lines: &[String]) -> Vec<String> {
-    let mut traces = TraceParser::default();
-    for line in lines {
-        traces.read(Time::ZERO, line);
+    let mut shown = own_excerpt(lines);
+    if let Some(trace) = TraceParser::last_in(lines).filter(Trace::is_last) {
+        trace.insert_package_frame(&mut shown, false);
     }
-    let shown = match traces.last().filter(|last| last.is_last()) {
+    shown
+}
+
+/// Like [`excerpt`], without the frame of an installed package that the user's code has called.
+fn own_excerpt(lines: &[String]) -> Vec<String> {
+    let last = TraceParser::last_in(lines).filter(Trace::is_last);
+    let shown = match &last {
         Some(trace) => &*trace.lines,
         None => lines.iter().rposition(|line| !line.trim().is_empty()).map_or(&[][..], |last| &lines[last..=last]),
     };
@@ -42,7 +48,7 @@ pub fn excerpt(lines: &[String]) -> Vec<String> {
 /// Returns the cause of a crash and its source location, given the program's stderr. Returns `None` if stderr is empty.
 #[must_use]
 pub fn cause(lines: &[String]) -> Option<String> {
-    let lines = excerpt(lines);
+    let lines = own_excerpt(lines);
     if let Some(race) = race(&lines) {
         return Some(format!("data race: {race}"));
     }
@@ -57,12 +63,31 @@ pub fn cause(lines: &[String]) -> Option<String> {
 /// Returns the file and the line in the user's own code at which the trace in a program's stderr ends.
 #[must_use]
 pub fn own_location(lines: &[String]) -> Option<(String, u32)> {
-    let frame = excerpt(lines).iter().rev().filter_map(|line| StackFrame::of(line)).find(|it| it.location.is_some())?;
+    let frame =
+        own_excerpt(lines).iter().rev().filter_map(|line| StackFrame::of(line)).find(|it| it.location.is_some())?;
+    if !frame.is_user_code {
+        return None;
+    }
+    file_and_line(&frame.location?)
+}
+
+/// Returns the file and the line in an installed package at which the trace in a program's stderr ends.
+#[must_use]
+pub fn package_location(lines: &[String]) -> Option<(String, u32)> {
+    let trace = TraceParser::last_in(lines)?;
+    if let Some(location) = identity::in_first_line(&trace) {
+        return file_and_line(location);
+    }
+    let [_, frame] = trace.package_frame()?;
+    file_and_line(&StackFrame::of(frame)?.location?)
+}
+
+fn file_and_line(location: &str) -> Option<(String, u32)> {
     let split = |location: &str| {
         let (before, number) = location.rsplit_once(':')?;
         Some((before.to_owned(), number.parse().ok()?))
     };
-    let last = split(&frame.location.filter(|_| frame.is_user_code)?)?;
+    let last = split(location)?;
     // If there are two numbers, the last one is the column.
     split(&last.0).or(Some(last))
 }

@@ -46,7 +46,7 @@ impl RunVerdict {
         }
         let failures = failures_by_kind(outcome, judgement).into_iter();
         let (set_aside, mut new): (Vec<_>, Vec<_>) =
-            failures.partition(|(kind, failure)| known.contains(kind, failure.former_name.as_ref()));
+            failures.partition(|(kind, failure)| known.contains(kind, &failure.aliases));
         let mode = Mode::of(config);
         if !new.is_empty() {
             // Nodes that refuse the writes of a plan have kept it from its bug, and have not shown another one.

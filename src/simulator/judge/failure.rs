@@ -8,7 +8,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::quote::truncate_chars;
 use serde::{Deserialize, Serialize};
 
-use super::kind::{FailureKind, KindSource};
+use super::kind::{Aliases, FailureKind, KindSource};
 use super::{Check, CheckOutcome};
 use crate::cluster::OutputTail;
 use crate::cluster::crash_output::{CrashIdentity, cause};
@@ -22,8 +22,8 @@ const MAX_QUOTE: usize = 160;
 pub struct Failure {
     /// The kinds of failure, of which there is at least one.
     pub kinds: Vec<FailureKind>,
-    /// The name that release `e22a2617` gave the first kind, if it was another. Only `--known` reads it.
-    pub former_name: Option<FailureKind>,
+    /// The other names of the first kind.
+    pub aliases: Aliases,
     pub signature: Signature,
     /// A one-line description.
     pub description: String,
@@ -61,10 +61,13 @@ impl Failure {
     pub fn of_check(outcome: &CheckOutcome) -> Self {
         let prefix = if outcome.check.is_strict() { "" } else { "invalid: " };
         let (check, anomalies) = (outcome.check, &outcome.anomalies);
-        let is_renamed = outcome.refined.iter().any(|kind| kind.is_of(&[check]));
+        let mut aliases = Aliases::default();
+        if outcome.refined.iter().any(|kind| kind.is_of(&[check])) {
+            aliases.former_name = Some(FailureKind::of_check(check, anomalies).swap_remove(0));
+        }
         Self {
             kinds: outcome.kinds(),
-            former_name: is_renamed.then(|| FailureKind::of_check(check, anomalies).swap_remove(0)),
+            aliases,
             signature: Signature::new(check.name(), anomalies.iter().copied()),
             description: format!("{prefix}{}", truncate_chars(&outcome.why, MAX_QUOTE)),
         }
@@ -78,13 +81,20 @@ impl Failure {
         let description = format!("{node} crashed after {seconds:.1} s ({status}){}", stderr(output_tail));
         let former_name = cause(&output_tail.stderr).unwrap_or_default().replace(|it: char| it.is_ascii_digit(), "");
         let former_name = Some(FailureKind::new(KindSource::Crash, &former_name));
-        Some(Self { former_name, ..Self::of_identities(&identities.collect::<Vec<_>>(), description) })
+        let failure = Self::of_identities(&identities.collect::<Vec<_>>(), description);
+        let caller_name = failure.kinds[0].in_own_code(&output_tail.stderr, status);
+        Some(Self { aliases: Aliases { former_name, caller_name }, ..failure })
     }
 
     /// Returns the failure of at least one crash.
     pub fn of_identities(crashes: &[CrashIdentity], description: String) -> Self {
         let signature = Signature::new(KindSource::Crash.name(), crashes.iter().map(ToString::to_string));
-        Self { kinds: crashes.iter().map(FailureKind::of_crash).collect(), former_name: None, signature, description }
+        Self {
+            kinds: crashes.iter().map(FailureKind::of_crash).collect(),
+            aliases: Aliases::default(),
+            signature,
+            description,
+        }
     }
 
     /// Returns the failure of a test that has this crash and this report on its assertions or its facts. A violation
@@ -99,10 +109,20 @@ impl Failure {
     pub fn of_error(error: &TestError) -> Self {
         let (anomaly, description) = describe(error);
         let signature = Signature::new(KindSource::Start.name(), [anomaly]);
-        let (general, crash) =
-            (FailureKind::new(KindSource::Start, anomaly), FailureKind::of_unready(KindSource::Start, error));
-        let former_name = crash.is_some().then(|| general.clone());
-        Self { kinds: vec![crash.unwrap_or(general)], former_name, signature, description }
+        let general = FailureKind::new(KindSource::Start, anomaly);
+        let Some(crash) = FailureKind::of_unready(KindSource::Start, error) else {
+            return Self { kinds: vec![general], aliases: Aliases::default(), signature, description };
+        };
+        let aliases = Aliases { former_name: Some(general), caller_name: None };
+        Self { kinds: vec![crash], aliases, signature, description }.with_caller_name(error)
+    }
+
+    /// Adds the alias of a node that crashed in an installed package before it was ready, if `error` describes one.
+    pub(super) fn with_caller_name(mut self, error: &TestError) -> Self {
+        if let TestError::Unready { output_tail, .. } = error {
+            self.aliases.caller_name = self.kinds[0].in_own_code(&output_tail.stderr, "");
+        }
+        self
     }
 }
 
@@ -124,8 +144,17 @@ pub(super) fn describe(error: &TestError) -> (&'static str, String) {
 
 /// Returns a clause that quotes the error in a node's stderr, or an empty string if there is none.
 fn stderr(output_tail: &OutputTail) -> String {
-    cause(&output_tail.stderr)
-        .map_or_else(String::new, |cause| format!("; it wrote to stderr: {}", truncate_chars(&cause, MAX_QUOTE)))
+    let Some(cause) = cause(&output_tail.stderr) else { return String::new() };
+    let words: Vec<_> = cause.split(' ').map(without_registry).collect();
+    format!("; it wrote to stderr: {}", truncate_chars(&words.join(" "), MAX_QUOTE))
+}
+
+/// Shortens a path in cargo's registry to the part that starts with the crate, which leaves room for the message.
+fn without_registry(word: &str) -> &str {
+    match word.split_once("/registry/src/").and_then(|(_, rest)| rest.split_once('/')) {
+        Some((_, from_crate)) if word.starts_with('/') => from_crate,
+        Some(_) | None => word,
+    }
 }
 
 #[cfg(test)]
@@ -151,7 +180,7 @@ mod tests {
         let output_tail = OutputTail { stderr, ..OutputTail::default() };
         let failure = Failure::of_error(&TestError::Unready { node: "n0".into(), what: String::new(), output_tail });
         assert_eq!(failure.kinds[0].to_string(), "start:KeyError@a.py:load");
-        assert_eq!(failure.former_name.map(String::from).as_deref(), Some("start:not-ready"));
+        assert_eq!(failure.aliases.former_name.map(String::from).as_deref(), Some("start:not-ready"));
     }
 
     #[test]

@@ -98,6 +98,15 @@ impl FailureKind {
         names.into_iter().filter(|name| !is_lost || *name != NONE_STABLE).map(|it| Self::new(source, it)).collect()
     }
 
+    /// Returns the name of this kind of crash without the places in installed packages, if that is another name.
+    pub(super) fn in_own_code(&self, stderr: &[String], status: &str) -> Option<Self> {
+        let identity = CrashIdentity::in_own_code(stderr, status);
+        if identity == CrashIdentity::of(stderr, status) {
+            return None;
+        }
+        Some(Self { source: self.source, anomaly: identity.to_string() })
+    }
+
     pub const fn source(&self) -> KindSource {
         self.source
     }
@@ -127,6 +136,11 @@ impl FailureKind {
         self.row().is_some_and(|row| row.needs.contains(&premise))
     }
 
+    /// Returns whether this is a crash without a place in the code, which unrelated errors can share.
+    pub fn is_crash_without_place(&self) -> bool {
+        self.source == KindSource::Crash && !self.anomaly.contains('@')
+    }
+
     /// Returns whether `pattern` is this name, or its start followed by `*`.
     pub fn matches(&self, pattern: &str) -> bool {
         let name = self.to_string();
@@ -154,6 +168,23 @@ impl From<FailureKind> for String {
     }
 }
 
+/// The names that earlier releases gave a kind of failure, if they were others. `--known` accepts them too.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Aliases {
+    /// The name in release `e22a2617`, which named a crash after its message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_name: Option<FailureKind>,
+    /// The name in release `cd84c258`, which named a crash in an installed package after the user's calling code.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caller_name: Option<FailureKind>,
+}
+
+impl Aliases {
+    pub fn matches(&self, pattern: &str) -> bool {
+        self.former_name.iter().chain(&self.caller_name).any(|name| name.matches(pattern))
+    }
+}
+
 /// The values of `--known`, each of which is a [pattern](FailureKind::matches).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownKinds(pub BTreeSet<String>);
@@ -163,9 +194,9 @@ impl KnownKinds {
         self.0.is_empty()
     }
 
-    /// Returns whether a pattern matches a failure, by its `kind` or by its [former name](super::Failure::former_name).
-    pub fn contains(&self, kind: &FailureKind, former_name: Option<&FailureKind>) -> bool {
-        self.0.iter().any(|pattern| kind.matches(pattern) || former_name.is_some_and(|name| name.matches(pattern)))
+    /// Returns whether a pattern matches a failure, by its `kind` or by one of its `aliases`.
+    pub fn contains(&self, kind: &FailureKind, aliases: &Aliases) -> bool {
+        self.0.iter().any(|pattern| kind.matches(pattern) || aliases.matches(pattern))
     }
 }
 

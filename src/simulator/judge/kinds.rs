@@ -66,6 +66,8 @@ fn of_checks(outcome: &Outcome, assessment: &Assessment) -> Vec<Failure> {
         let violations = violations(found, outcome, results);
         if violations.len() > 1 {
             failures.extend(each(found.check, &violations));
+        } else if let (Check::Completed, Some(error)) = (found.check, &outcome.aborted_by) {
+            failures.push(Failure::of_check(found).with_caller_name(error));
         } else {
             failures.push(Failure::of_check(found));
         }

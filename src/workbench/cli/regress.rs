@@ -156,7 +156,7 @@ fn run(test: &RegressionTest, options: &RegressOptions) -> (Option<RegressionRes
     let mut shown = BTreeSet::new();
     let judged = iter::repeat_with(batch).take_while(|verdicts| !verdicts.is_empty()).flatten();
     let result = test.decide(judged.map(|(verdict, failures)| {
-        let known = failures.into_iter().filter(|(kind, it)| options.known.contains(kind, it.former_name.as_ref()));
+        let known = failures.into_iter().filter(|(kind, it)| options.known.contains(kind, &it.aliases));
         shown.extend(known.map(|(kind, _)| kind));
         (verdict, ())
     }));

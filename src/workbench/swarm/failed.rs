@@ -3,7 +3,7 @@
 use std::fmt;
 
 use gossip_gloomers_simulator::judge::{
-    Failure, FailureKind, Judgement, KindSource, KnownKinds, Signature, failures_by_kind,
+    Aliases, Failure, FailureKind, Judgement, KindSource, KnownKinds, Signature, failures_by_kind,
 };
 use gossip_gloomers_simulator::plan::FinishedRun;
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -51,16 +51,15 @@ pub struct FailedCase {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KindFinding {
     pub kind: FailureKind,
-    /// See [`Failure::former_name`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub former_name: Option<FailureKind>,
+    #[serde(flatten)]
+    pub aliases: Aliases,
     /// A description of the test's first failure of this kind.
     pub failure: String,
 }
 
 impl KindFinding {
     pub fn is_known(&self, known: &KnownKinds) -> bool {
-        known.contains(&self.kind, self.former_name.as_ref())
+        known.contains(&self.kind, &self.aliases)
     }
 }
 
@@ -79,9 +78,7 @@ impl FailedCase {
             case: SwarmCase::of(config, replay),
             failure: failure.to_string(),
             signature: Some(failure.signature.clone()),
-            kinds: kinds
-                .map(|(kind, it)| KindFinding { kind, former_name: it.former_name, failure: it.description })
-                .collect(),
+            kinds: kinds.map(|(kind, it)| KindFinding { kind, aliases: it.aliases, failure: it.description }).collect(),
             is_unchecked: false,
             operations: Some(outcome.history.invocation_count()),
             extra_faults: may_be_solution.then(|| extra_faults(recorded).into_iter().map(|it| it.fault).collect()),
@@ -109,7 +106,10 @@ impl FailedCase {
         }
         let unclassified = || vec![FailureKind::new(KindSource::Unclassified, "")];
         let kinds = self.signature.as_ref().map_or_else(unclassified, Signature::stored_kinds);
-        kinds.into_iter().map(|kind| KindFinding { kind, former_name: None, failure: self.failure.clone() }).collect()
+        kinds
+            .into_iter()
+            .map(|kind| KindFinding { kind, aliases: Aliases::default(), failure: self.failure.clone() })
+            .collect()
     }
 
     pub(super) fn add_shrunk(&mut self, shrunk: ShrunkCase) {

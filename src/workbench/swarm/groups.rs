@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::quote::{one_line, shell_word};
 use gossip_gloomers_diagnosis::words::counted;
-use gossip_gloomers_simulator::judge::{FailureKind, KnownKinds};
+use gossip_gloomers_simulator::judge::{Aliases, FailureKind, KnownKinds};
 
 use super::failed::{FailedCase, KindFinding};
 use super::rows::{write_command, write_paragraph, write_row};
@@ -19,6 +19,8 @@ use crate::report::regression::RegressionOffer;
 pub(super) const MAX_DETAILED: usize = 10;
 /// The maximum number of seeds that are listed for a kind, so that they fit on its line.
 pub(super) const MAX_SEEDS: usize = 5;
+/// The maximum number of messages that are listed for a kind of crash. Messages that contain data may all differ.
+pub(super) const MAX_MESSAGES: usize = 10;
 
 /// The way in which a report treats a kind. Reports list the kinds in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,14 +52,15 @@ pub(super) struct GroupMember<'a> {
     pub(super) position: usize,
     failed: &'a FailedCase,
     description: String,
-    former_name: Option<FailureKind>,
+    aliases: Aliases,
+    is_known: bool,
 }
 
 impl GroupMember<'_> {
     /// Returns a key that is lowest for the best example of the group. `gloomers test` explains a test's first kind
     /// best, a bug within a challenge matters most to a student, and a short test shrinks fastest.
     pub(super) fn rank(&self) -> (impl Ord + use<>, Option<usize>) {
-        ((self.position, self.failed.extra_faults.as_ref().map(Vec::len)), self.failed.operations)
+        ((self.is_known, self.position, self.failed.extra_faults.as_ref().map(Vec::len)), self.failed.operations)
     }
 }
 
@@ -65,13 +68,15 @@ impl GroupMember<'_> {
 pub(super) fn by_kind<'a>(failures: &'a [FailedCase], known: &KnownKinds) -> Vec<KindGroup<'a>> {
     let mut members = BTreeMap::<_, Vec<_>>::new();
     for (index, failed) in failures.iter().enumerate() {
-        for (position, KindFinding { kind, former_name, failure }) in failed.findings().into_iter().enumerate() {
+        for (position, KindFinding { kind, aliases, failure }) in failed.findings().into_iter().enumerate() {
+            let is_known = known.contains(&kind, &aliases);
             members.entry(kind).or_default().push(GroupMember {
                 index,
                 position,
                 failed,
                 description: failure,
-                former_name,
+                aliases,
+                is_known,
             });
         }
     }
@@ -79,7 +84,7 @@ pub(super) fn by_kind<'a>(failures: &'a [FailedCase], known: &KnownKinds) -> Vec
     members.sort_by_key(|(_, all)| (Reverse(all.len()), all[0].index, all[0].position));
     let (mut groups, mut covered, mut turns) = (Vec::new(), BTreeSet::new(), BTreeMap::<_, usize>::new());
     for (kind, members) in members {
-        let is_known = members.iter().all(|it| known.contains(&kind, it.former_name.as_ref()));
+        let is_known = members.iter().all(|it| it.is_known);
         let mut standing = if is_known { Standing::Known } else { Standing::New };
         if standing == Standing::New && kind.is_of_history() {
             if members.iter().all(|it| covered.contains(&it.index)) {
@@ -124,8 +129,34 @@ impl KindGroup<'_> {
 
     /// Returns whether a value of `--known` matches any of the group's tests.
     pub(super) fn matches(&self, pattern: &str) -> bool {
-        let mut former_names = self.members.iter().filter_map(|it| it.former_name.as_ref());
-        self.kind.matches(pattern) || former_names.any(|name| name.matches(pattern))
+        self.kind.matches(pattern) || self.members.iter().any(|it| it.aliases.matches(pattern))
+    }
+
+    /// Lists the messages of crashes without a place, if they differ or if `--known` covers the whole kind.
+    pub(super) fn note_on_messages(&self, known: &KnownKinds) -> Option<String> {
+        if !self.kind.is_crash_without_place() {
+            return None;
+        }
+        let mut counts = BTreeMap::<_, usize>::new();
+        for name in self.members.iter().filter_map(|it| it.aliases.former_name.as_ref()) {
+            *counts.entry(name).or_default() += 1;
+        }
+        let covers_all = known.contains(&self.kind, &Aliases::default());
+        if counts.is_empty() || counts.len() == 1 && !covers_all {
+            return None;
+        }
+        let mut names = Vec::new();
+        for (name, count) in counts.iter().take(MAX_MESSAGES) {
+            names.push(format!("{} ({})", shell_word(&name.to_string()), counted(*count, "test")));
+        }
+        if counts.len() > MAX_MESSAGES {
+            names.push(format!("and {} more in --json", counts.len() - MAX_MESSAGES));
+        }
+        Some(format!(
+            "{} covers every such exit, whatever its message. To set one message aside, give --known its name: {}.",
+            self.kind,
+            names.join(", ")
+        ))
     }
 
     /// Returns the number of tests, as in `4 tests`.

@@ -358,12 +358,13 @@ impl SwarmReport {
         self.exposure.missing().filter(|_| self.failures.iter().all(|failed| failed.is_known(&self.known)))
     }
 
-    /// Returns the notes on the faults, and a note for each value of `--known` that matches no failure.
+    /// Returns the notes on the faults and the crashes, and a note for each value of `--known` that matches no failure.
     fn notes(&self, groups: &[KindGroup<'_>]) -> impl Iterator<Item = String> {
         let unused = self.known.0.iter().filter(|pattern| !groups.iter().any(|group| group.matches(pattern)));
         let note =
             |it| format!("--known {it} matches no failure. Check its spelling, or remove it if the bug is fixed.");
-        self.exposure.notes().chain(unused.map(note))
+        let messages = groups.iter().filter_map(|group| group.note_on_messages(&self.known));
+        self.exposure.notes().chain(messages).chain(unused.map(note))
     }
 
     fn printed_corpus(&self) -> impl Iterator<Item = &UndecidedCase> {

@@ -38,7 +38,7 @@ fn failure(config: &TestConfig) -> Option<Failure> {
     let failed = outcome.expect("the test is never canceled").failure?;
     let kinds = failed.kinds.into_iter().map(|it| it.kind).collect();
     let signature = failed.signature.expect("a new failure has a signature");
-    Some(Failure { kinds, former_name: None, signature, description: failed.failure })
+    Some(Failure { kinds, aliases: Aliases::default(), signature, description: failed.failure })
 }
 
 /// Generates the test for a seed with the given cluster size and no latency, loss or duplication.

@@ -1,20 +1,26 @@
 //! Parses the stack frames of many language runtimes, and distinguishes user code from library code.
 
-/// Path fragments that identify library code: standard libraries, third-party packages and system libraries.
-const LIBRARY_PATHS: [&str; 21] = [
+/// Path fragments that identify installed packages.
+const PACKAGE_PATHS: [&str; 9] = [
     "/go/pkg/mod/",
     "/vendor/",
+    "/site-packages/",
+    "/dist-packages/",
+    "/gems/",
+    "/node_modules/",
+    "/registry/src/",
+    "/git/checkouts/",
+    "@v",
+];
+
+/// Path fragments that identify standard libraries and system libraries.
+const LIBRARY_PATHS: [&str; 13] = [
     "/usr/lib/",
     "/usr/local/lib/",
     "/usr/include/",
     "/lib/python",
-    "/site-packages/",
-    "/gems/",
-    "/node_modules/",
     "/rustc/",
     "/rustlib/",
-    "/registry/src/",
-    "/git/checkouts/",
     "/libsanitizer/",
     "/compiler-rt/",
     "/sysdeps/",
@@ -22,7 +28,6 @@ const LIBRARY_PATHS: [&str; 21] = [
     "./nptl/",
     "<frozen ",
     "node:",
-    "@v",
 ];
 
 /// Prefixes of function names that belong to a standard library.
@@ -56,7 +61,8 @@ pub(super) struct StackFrame {
 
 impl StackFrame {
     fn at(location: &str, function: &str) -> Self {
-        let is_library = LIBRARY_PATHS.iter().any(|library| location.contains(library)) || is_go_stdlib(location);
+        let is_library = LIBRARY_PATHS.iter().chain(&PACKAGE_PATHS).any(|library| location.contains(library))
+            || is_go_stdlib(location);
         let function = function.split_once('/').map_or(function, |(_, function)| function);
         let is_standard = STDLIB_PREFIXES.iter().any(|package| function.starts_with(package));
         Self {
@@ -68,6 +74,11 @@ impl StackFrame {
     /// Returns whether a location is in the user's own code, judging by its path.
     pub(super) fn is_own(location: &str) -> bool {
         Self::at(location, "").is_user_code
+    }
+
+    /// Returns whether a location is in an installed package. Go downloads its own standard library like a package.
+    pub(super) fn is_in_package(location: &str) -> bool {
+        PACKAGE_PATHS.iter().any(|path| location.contains(path)) && !location.contains("/toolchain@v")
     }
 
     /// Parses a line as a stack frame.

@@ -1,13 +1,11 @@
-//! Identifies a crash by the type of its error and its place in the user's code. The error's message is never compared,
+//! Identifies a crash by the type of its error and its place in the code. The error's message is never compared,
 //! because it may contain any data.
 
 use std::fmt;
 
-use gossip_gloomers_runtime::time::Time;
-
 use super::frames::StackFrame;
 use super::traces::is_go_assertion;
-use super::{TraceParser, cause, excerpt, race};
+use super::{Trace, TraceParser, cause, own_excerpt, race};
 
 /// The starts of the messages with which Go's runtime panics. They are the only types that its errors have.
 const GO_PANICS: [&str; 6] = [
@@ -25,7 +23,8 @@ pub struct CrashIdentity {
     /// The type of the error, such as `KeyError`. Without a stack trace, it is the signal or the exit code.
     pub error: String,
     /// The name of the file and of the function, as in `node.py:on_add`. If the trace names no function, the line
-    /// number takes its place.
+    /// number takes its place. A place in an installed package is followed by the user's place that called it, as in
+    /// `raft.py:elect@node.py:main`, because the bug may be at either.
     pub place: Option<String>,
 }
 
@@ -33,12 +32,33 @@ impl CrashIdentity {
     /// Identifies the error at the end of a program's `stderr`. `status` describes how the program exited, and may be
     /// empty.
     pub fn of(stderr: &[String], status: &str) -> Self {
+        let own = Self::in_own_code(stderr, status);
+        let Some(trace) = TraceParser::last_in(stderr) else { return own };
+        let inner = if let Some(location) = in_first_line(&trace) {
+            // The backtrace of a Rust panic is optional, so it must not change the identity.
+            if own.error == "panic" {
+                return Self { place: Some(place(location, None)), ..own };
+            }
+            place(location, None)
+        } else if let Some([above, line]) = trace.package_frame() {
+            let location = StackFrame::of(line).and_then(|frame| frame.location).unwrap_or_default();
+            let function = if location.contains(".go:") { Some(go_function(above)) } else { function(line) };
+            let source = stderr.iter().rposition(|other| other.trim_end() == line).and_then(|at| stderr.get(at + 1));
+            with_assertion(place(&location, function), &own.error, source.map(|source| source.trim()))
+        } else {
+            return own;
+        };
+        Self { place: own.place.map(|caller| format!("{inner}@{caller}")), ..own }
+    }
+
+    /// Like [`Self::of`], but leaves installed packages out, as release `cd84c258` did.
+    pub fn in_own_code(stderr: &[String], status: &str) -> Self {
         // Python puts a bar before each line of the exceptions in a group.
         let is_group = stderr.iter().any(|line| line.trim_start().starts_with("+-----"));
         let ungrouped =
             |line: &String| line.trim_start().strip_prefix("| ").filter(|_| is_group).unwrap_or(line).to_owned();
         let stderr = &stderr.iter().map(ungrouped).collect::<Vec<_>>();
-        let mut trace = excerpt(stderr);
+        let mut trace = own_excerpt(stderr);
         // An uncaught exception ends a program with code 1, but its message or its clean-up may print further lines.
         if of_status(status) == "exit-1" && !trace.iter().any(|line| StackFrame::of(line).is_some()) {
             trace = last_trace(stderr).filter(|_| !was_caught(stderr)).unwrap_or(trace);
@@ -69,15 +89,11 @@ impl CrashIdentity {
         };
         let function = if location.contains(".go:") { neighbor(-1).map(go_function) } else { function(line) };
         let caller = neighbor(-1).filter(|it| location.contains(".go:") && is_go_assertion(it)).and(neighbor(2));
-        let mut place = match caller {
+        let place = match caller {
             Some(caller) => place(caller, neighbor(1).map(go_function)),
             None => place(&location, function),
         };
-        // A failed assertion has the same type as every other one, so its source text tells it from its neighbors.
-        if let Some(source) = neighbor(1).filter(|it| error == "AssertionError" && it.starts_with("assert")) {
-            place = format!("{place}:{:04x}", crc32fast::hash(source.as_bytes()) & 0xffff);
-        }
-        Self { error: word(error), place: Some(place) }
+        Self { error: word(error), place: Some(with_assertion(place, error, neighbor(1))) }
     }
 
     /// Returns a text that is equal for the crashes that a report may show as one. If a crash has no place, the reader
@@ -86,6 +102,23 @@ impl CrashIdentity {
         let identity = Self::of(stderr, status);
         let message = cause(stderr).filter(|_| identity.place.is_none()).unwrap_or_default();
         format!("{identity} {}", message.replace(|letter: char| letter.is_ascii_digit(), ""))
+    }
+}
+
+/// Returns the location in the first line of a trace of Rust or Ruby, if it is in an installed package.
+pub(super) fn in_first_line(trace: &Trace) -> Option<&str> {
+    let first = trace.lines.first()?;
+    let location = rust_location(first).or_else(|| Some(first.split_once(":in ")?.0))?;
+    if StackFrame::is_in_package(location) { Some(location) } else { None }
+}
+
+/// A failed assertion has the same type as every other one, so its `source` text tells it from its neighbors.
+fn with_assertion(place: String, error: &str, source: Option<&str>) -> String {
+    match source {
+        Some(source) if error == "AssertionError" && source.starts_with("assert") => {
+            format!("{place}:{:04x}", crc32fast::hash(source.as_bytes()) & 0xffff)
+        }
+        Some(_) | None => place,
     }
 }
 
@@ -111,11 +144,9 @@ fn was_caught(stderr: &[String]) -> bool {
 
 /// Returns the last trace with a frame, even if other lines follow it.
 fn last_trace(stderr: &[String]) -> Option<Vec<String>> {
-    let mut traces = TraceParser::default();
-    for line in stderr {
-        traces.read(Time::ZERO, line);
-    }
-    traces.last().map(|it| it.lines.clone()).filter(|lines| lines.iter().any(|line| StackFrame::of(line).is_some()))
+    TraceParser::last_in(stderr)
+        .map(|it| it.lines)
+        .filter(|lines| lines.iter().any(|line| StackFrame::of(line).is_some()))
 }
 
 /// Formats the identity as one word, such as `KeyError@node.py:on_add`.
@@ -270,6 +301,49 @@ mod tests {
             for [folder, line, data] in [["/home/me", "12", "3fa9-bc"], ["/ci/work 2", "140", "no such thing"]] {
                 let trace = trace.replace("DIR", folder).replace("LINE", line).replace("DATA", data);
                 assert_eq!(identity(&trace, "signal: 11 (SIGSEGV)"), expected, "{trace}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_crash_in_a_package_is_named_after_the_package_and_keeps_its_former_name() {
+        for (trace, expected, former) in [
+            (
+                "Traceback (most recent call last):\n  File \"/a.py\", line 1, in main\n  \
+                 File \"/site-packages/r.py\", line 2, in run\n  File \"/site-packages/r.py\", line 3, in elect\n  \
+                 File \"/usr/lib/python3/q.py\", line 4, in put\nFull: 7",
+                "Full@r.py:elect@a.py:main",
+                "Full@a.py:main",
+            ),
+            (
+                "Traceback (most recent call last):\n  File \"/site-packages/r.py\", line 2, in run\n  \
+                 File \"/a.py\", line 1, in callback\nKeyError: 7",
+                "KeyError@a.py:callback",
+                "KeyError@a.py:callback",
+            ),
+            (
+                "panic: 7\n\ngoroutine 1 [running]:\nx.org/raft.elect()\n\t/go/pkg/mod/x.org/raft@v1/r.go:3\n\
+                 x.org/raft.Run()\n\t/go/pkg/mod/x.org/raft@v1/r.go:2\nmain.main()\n\t/me/main.go:1",
+                "panic@r.go:raft.elect@main.go:main.main",
+                "panic@main.go:main.main",
+            ),
+            (
+                "TypeError: 7\n    at elect (/node_modules/r.js:3:4)\n    at handle (/a.js:1:2)",
+                "TypeError@r.js:elect@a.js:handle",
+                "TypeError@a.js:handle",
+            ),
+            ("thread 'main' panicked at /registry/src/x/r-1/r.rs:3:5:\n7", "panic@r.rs:3", "panic"),
+            (
+                "thread 'main' panicked at /registry/src/x/r-1/r.rs:3:5:\n7\nstack backtrace:\n  at ./main.rs:1:2",
+                "panic@r.rs:3",
+                "panic@main.rs:1",
+            ),
+        ] {
+            let whole: Vec<_> = trace.lines().map(str::to_owned).collect();
+            let shortened = TraceParser::last_in(&whole).expect("a trace").lines_with_function();
+            for lines in [whole, shortened] {
+                assert_eq!(CrashIdentity::of(&lines, "").to_string(), expected);
+                assert_eq!(CrashIdentity::in_own_code(&lines, "").to_string(), former);
             }
         }
     }

@@ -142,13 +142,23 @@ pub(in crate::cluster) struct Trace {
     function: Option<String>,
     /// The function and the location of the next frame, if `function` is an [assertion helper](is_go_assertion).
     caller: Option<[String; 2]>,
+    /// The innermost frame in an installed package that the user's code has called, and the line above it.
+    package: Option<[String; 2]>,
     layout: TraceLayout,
     state: ParseState,
 }
 
 impl Trace {
     fn new(at: Time, layout: TraceLayout) -> Self {
-        Self { at, lines: Vec::new(), function: None, caller: None, layout, state: ParseState::SeekingLocation }
+        Self {
+            at,
+            lines: Vec::new(),
+            function: None,
+            caller: None,
+            package: None,
+            layout,
+            state: ParseState::SeekingLocation,
+        }
     }
 
     /// Returns the kept lines, and with them the function of a Go frame and the caller of an assertion helper.
@@ -158,7 +168,30 @@ impl Trace {
             lines.insert(frame, function.clone());
             lines.extend(self.caller.iter().flatten().cloned());
         }
+        self.insert_package_frame(&mut lines, self.function.is_some());
         lines
+    }
+
+    /// Returns the line above the frame and the frame at which an installed package failed, if the user's code called
+    /// that package.
+    pub(super) fn package_frame(&self) -> Option<&[String; 2]> {
+        let package @ [_, frame] = self.package.as_ref()?;
+        let kept = self.lines.iter().rev().find_map(|line| StackFrame::of(line))?;
+        // The first line of a Rust panic has its place, and a race has two places.
+        let has_own_place = self.layout == TraceLayout::Race || frame.contains(".rs:");
+        if kept.is_user_code && !has_own_place { Some(package) } else { None }
+    }
+
+    /// Adds the [package's frame](Self::package_frame) to a copy of the kept lines, in the order of the original trace.
+    /// If the copy `has_functions`, each frame follows the line that names its function.
+    pub(super) fn insert_package_frame(&self, lines: &mut Vec<String>, has_functions: bool) {
+        let Some([function, frame]) = self.package_frame().cloned() else { return };
+        let own = self.lines.iter().rposition(|line| StackFrame::of(line).is_some()).expect("the user's frame is kept");
+        let position = if self.layout == TraceLayout::CauseLast { own + 1 } else { own };
+        lines.insert(position, frame);
+        if has_functions {
+            lines.insert(position, function);
+        }
     }
 
     /// Returns whether this trace would explain an exit of the process: it is the latest output, or it is always fatal.
@@ -191,11 +224,17 @@ impl Trace {
     }
 
     /// Keeps the innermost frame in the user's own code, or the innermost frame if all are in libraries.
-    fn take_frame(&mut self, line: &str, frame: &StackFrame) {
+    fn take_frame(&mut self, line: &str, frame: &StackFrame, above: &str) {
         if self.state != ParseState::SeekingLocation || frame.location.is_none() {
             return;
         }
         let is_last = self.layout == TraceLayout::CauseLast;
+        let is_in_package = !frame.is_user_code && frame.location.as_deref().is_some_and(StackFrame::is_in_package);
+        if is_in_package && (is_last || self.package.is_none()) {
+            self.package = Some([above.to_owned(), truncate_chars(line.trim_end(), MAX_CHARS)]);
+        } else if frame.is_user_code && is_last {
+            self.package = None;
+        }
         if let Some(kept) = self.lines.last().and_then(|last| StackFrame::of(last)) {
             if !frame.is_user_code && (kept.is_user_code || !is_last) {
                 return;
@@ -220,7 +259,7 @@ impl Trace {
             // Go prints the function name on the preceding line.
             frame.is_user_code |= above.trim_start().starts_with("main.");
             let was_seeking = self.state == ParseState::SeekingLocation;
-            self.take_frame(line, &frame);
+            self.take_frame(line, &frame, above);
             if was_seeking && line.contains(".go:") && self.lines.last().is_some_and(|kept| kept == line.trim_end()) {
                 self.function = Some(above.to_owned());
             } else if self.function.as_deref().is_some_and(is_go_assertion) {
@@ -263,6 +302,15 @@ pub(in crate::cluster) struct TraceParser {
 }
 
 impl TraceParser {
+    /// Returns the last trace in a program's stderr.
+    pub(super) fn last_in(lines: &[String]) -> Option<Trace> {
+        let mut parser = Self::default();
+        for line in lines {
+            parser.read(Time::ZERO, line);
+        }
+        parser.found.pop()
+    }
+
     /// Returns the distinct traces.
     pub(in crate::cluster) fn found(&self) -> Vec<Trace> {
         let mut found = self.found.clone();
@@ -300,7 +348,7 @@ impl TraceParser {
         } else if let Some(frame) = StackFrame::of(line).filter(|_| self.is_first_frame(line)) {
             let mut trace = Trace::new(at, TraceLayout::CauseFirst);
             trace.lines.extend(self.cause_above());
-            trace.take_frame(line, &frame);
+            trace.take_frame(line, &frame, "");
             self.found.push(trace);
             prune(&mut self.found);
         }

@@ -4,7 +4,7 @@ use gossip_gloomers_checker::terminal;
 use gossip_gloomers_runtime::time::Time;
 
 use super::recent_lines::{RecentLines, printable};
-use crate::cluster::crash_output::{Trace, TraceParser, cause};
+use crate::cluster::crash_output::{TraceParser, cause, package_location};
 use crate::network::Stderr;
 
 /// The maximum number of bytes kept per node, so that even 25 nodes that log every message use only 25 MiB.
@@ -70,8 +70,10 @@ impl StderrCapture {
     /// returns the trace's cause and location instead.
     pub(in crate::cluster) fn tail(&self, recent: &RecentLines) -> Vec<String> {
         let lines = recent.lines();
-        let last = self.traces.last().filter(|last| last.is_last() && cause(&last.lines) != cause(&lines));
-        last.map_or(lines, Trace::lines_with_function)
+        let Some(last) = self.traces.last().filter(|last| last.is_last()) else { return lines };
+        let kept = last.lines_with_function();
+        let is_complete = cause(&last.lines) == cause(&lines) && package_location(&kept) == package_location(&lines);
+        if is_complete { lines } else { kept }
     }
 
     pub(in crate::cluster) fn kept(&self) -> Stderr {

@@ -1,10 +1,10 @@
 //! Tests of a swarm's report: its formats, and the merging of shards.
 
-use gossip_gloomers_simulator::judge::{FailureKind, Signature};
+use gossip_gloomers_simulator::judge::{Aliases, FailureKind, Signature};
 
 use super::*;
 use crate::swarm::failed::KindFinding;
-use crate::swarm::groups::MAX_DETAILED;
+use crate::swarm::groups::{MAX_DETAILED, MAX_MESSAGES};
 
 fn case(seed: u64) -> SwarmCase {
     SwarmCase { seed, command: format!("gloomers test --seed {seed}") }
@@ -31,7 +31,7 @@ fn failed(seed: u64) -> FailedCase {
 fn with_kinds(tests: &[&str], known: &[&str]) -> SwarmReport {
     let finding = |name: &str| {
         let (_, anomaly) = name.split_once(':').expect("a check and an anomaly");
-        KindFinding { kind: FailureKind::from(name.to_owned()), former_name: None, failure: anomaly.into() }
+        KindFinding { kind: FailureKind::from(name.to_owned()), aliases: Aliases::default(), failure: anomaly.into() }
     };
     let test =
         |(seed, kinds): (u64, &&str)| FailedCase { kinds: kinds.split(' ').map(finding).collect(), ..failed(seed) };
@@ -211,4 +211,20 @@ fn a_swarm_passes_only_if_it_decided_half_of_its_tests() {
     let verdict =
         |tests, undecided| SwarmReport { tests, undecided, skipped_seeds: Some(1), ..report(1, 1, []) }.verdict();
     assert_eq!([verdict(10, 5), verdict(10, 6), verdict(0, 0)], [Verdict::True, Verdict::Unknown, Verdict::Unknown]);
+}
+
+#[test]
+fn crashes_without_a_place_list_their_messages_and_each_can_be_known_alone() {
+    let with_messages = |count: usize, known: &str| {
+        let mut report = with_kinds(&vec!["crashed:exit-1"; count], &[known]);
+        for (failed, letter) in report.failures.iter_mut().zip('a'..) {
+            failed.kinds[0].aliases.former_name = Some(format!("crashed:{letter}").into());
+        }
+        (report.verdict(), report.notes(&report.groups()).collect::<String>())
+    };
+    let (verdict, notes) = with_messages(2, "crashed:a");
+    assert!(verdict == Verdict::False && notes.contains("crashed:a (1 test), crashed:b (1 test)."), "{notes}");
+    assert_eq!(with_messages(1, "crashed:a"), (Verdict::True, String::new()));
+    assert!(with_messages(1, "crashed:exit-1").1.contains("covers every such exit"));
+    assert!(with_messages(MAX_MESSAGES + 1, "crashed:a").1.contains("and 1 more"));
 }
