@@ -318,3 +318,30 @@ fn a_test_that_a_passing_flood_has_shortened_is_not_strictly_valid() {
     outcome.extended.was_cut_by_flood = true;
     assert_eq!(assess(&outcome, &config, SearchBudget::Steps).verdict, Verdict::Unknown);
 }
+
+#[test]
+fn a_test_that_is_interrupted_in_any_phase_has_no_verdict() {
+    use crate::runner::{HostResources, Phase, Watch, execute};
+
+    struct Interrupter {
+        phase: Phase,
+        is_raised: bool,
+    }
+    impl Watch for Interrupter {
+        fn on_phase(&mut self, phase: Phase) {
+            self.is_raised |= phase == self.phase;
+        }
+
+        fn is_interrupted(&self) -> bool {
+            self.is_raised
+        }
+    }
+    let (workload, time_limit) = (WorkloadKind::Broadcast, Duration::from_secs(2));
+    let config = TestConfig { workload, time_limit, virtual_time: true, ..TestConfig::default() };
+    for phase in [Phase::Recovering, Phase::Final, Phase::Observing] {
+        let outcome = execute(&config, &HostResources::default(), &mut Interrupter { phase, is_raised: false });
+        let assessment = assess(&outcome.expect("the test has started"), &config, SearchBudget::default());
+        let Conclusion { word, exit_status, closing_line, .. } = assessment.conclusion();
+        assert!((word, exit_status) == ("none", 130) && closing_line.starts_with("Interrupted"), "{phase:?}");
+    }
+}

@@ -7,6 +7,7 @@ use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::judge::Aliases;
 use gossip_gloomers_simulator::judge::Failure;
 use gossip_gloomers_simulator::network::{DeliveryMode, Latency, Shape};
 use gossip_gloomers_simulator::runner::{HostResources, TestConfig, Unwatched, execute};

@@ -1,0 +1,240 @@
+//! Tests `gloomers` as it tests others. A seed draws a mix of options from the option table, runs a test or a swarm
+//! with them, and takes a user's next steps.
+
+use std::path::{Path, PathBuf};
+
+use gossip_gloomers_simulator::config::options::{self, Command, TestOption};
+use serde_json::Value;
+use test_support::binary::can_trace_python;
+use test_support::rng::Rng;
+
+use super::regressions::run;
+
+const BAD_ARGUMENTS: i32 = 254;
+/// The statuses of `docs/verdicts.md` that need neither Ctrl-C nor `--check-determinism`.
+const STATUSES: [i32; 5] = [0, 1, 2, BAD_ARGUMENTS, 255];
+
+/// The options that a mix does not draw: it has a seed, and runs in virtual time.
+const FIXED: [&str; 4] = ["seed", "virtual-time", "real", "workload"];
+
+/// The options on which nodes may rely. A smaller test must keep them.
+const PROMISES: [&str; 5] =
+    ["--delivery=ordered", "--durable=true", "--reliable-setup=true", "--client-timeout=", "--init-timeout="];
+
+/// Returns values for an option, or none if it needs a file or a program. Every value keeps a test small.
+fn values(option: &TestOption) -> Vec<&'static str> {
+    let choices = (option.choices)();
+    match option.value {
+        _ if !choices.is_empty() => choices,
+        None => vec!["true", "true", "false"],
+        Some("N" | "S") => vec!["1", "2", "3", "5"],
+        Some("P" | "FRACTION") => vec!["0", "0.05", "0.4"],
+        Some("MS") => vec!["0", "5", "100"],
+        Some("R") => vec!["2", "30"],
+        Some("C") => vec!["1", "2n", "4n"],
+        Some("ID" | "ID,...") => vec!["a", "a,b,n7"],
+        Some("FILE" | "PROGRAM" | "ARGUMENT" | "COMMAND" | "PORT|COMMAND" | "TEMPLATE") => Vec::new(),
+        Some(other) => panic!("add values for the placeholder {other} of --{}", option.name),
+    }
+}
+
+/// The options of one seed, and the folder in which its commands run.
+struct Mix {
+    seed: u64,
+    folder: tempfile::TempDir,
+    base: String,
+    drawn: Vec<String>,
+}
+
+impl Mix {
+    /// `program` has the options that select a workload and its node, unless the mix is for a built-in node.
+    fn draw(seed: u64, command: Command, program: Option<&str>) -> Self {
+        let mut rng = Rng::new(seed);
+        let workloads = (options::named("workload").expect("an option").choices)();
+        let workload = rng.one_of(&workloads[..10]);
+        let nodes = program.map_or_else(|| format!("-w {workload}"), str::to_owned);
+        let mut base =
+            format!("{nodes} --virtual-time --seed {seed} --node-count 3 --concurrency 2n --time-limit 3 --rate 10");
+        if rng.percent(50) {
+            // A killed node loses what it has not passed on, and serves nothing while it is down.
+            base.push_str(" --nemesis kill --nemesis-interval 0.5 --loss 0.3");
+            if command == Command::Swarm || rng.percent(50) {
+                base.push_str(" --availability total");
+            }
+        }
+        let mut drawn = Vec::new();
+        for option in options::all() {
+            let values = values(option);
+            let can_draw = option.commands.contains(&command) && !FIXED.contains(&option.name) && !values.is_empty();
+            // An option with named values selects between mechanisms, so it is drawn more often.
+            let percent = if (option.choices)().is_empty() { 12 } else { 40 };
+            if can_draw && rng.percent(percent) {
+                drawn.push(format!("--{}={}", option.name, rng.one_of(&values)));
+            }
+        }
+        rng.shuffle(&mut drawn);
+        Self { seed, folder: tempfile::tempdir().expect("a temporary folder"), base, drawn }
+    }
+
+    fn options(&self) -> String {
+        format!("{} {}", self.base, self.drawn.join(" "))
+    }
+
+    /// Runs a command, and asserts that it does not panic and has one of the `expected` statuses.
+    #[track_caller]
+    fn run(&self, line: &str, expected: &[i32]) -> (i32, String) {
+        let (status, text) = run(self.folder.path(), &format!("{line}; exit $?"));
+        let is_expected = expected.contains(&status) && !text.contains("panicked at");
+        assert!(is_expected, "mix {} ({}) has status {status}:\n{text}", self.seed, self.options());
+        (status, text)
+    }
+
+    /// Runs the first command. While it rejects the mix, drops an option, preferably one that the error names.
+    fn start(&mut self, command: &str) -> (i32, String) {
+        loop {
+            let (status, text) = self.run(&format!("gloomers {command} {}", self.options()), &STATUSES);
+            if status != BAD_ARGUMENTS {
+                return (status, text);
+            }
+            assert!(!self.drawn.is_empty(), "{text}");
+            let (_, error) = text.split_once('\n').expect("the command precedes its output");
+            let named = self.drawn.iter().position(|it| it.split('=').next().is_some_and(|name| error.contains(name)));
+            self.drawn.remove(named.unwrap_or(0));
+        }
+    }
+
+    fn latest_run(&self) -> PathBuf {
+        self.folder.path().join("store/latest").canonicalize().expect("a test has a folder")
+    }
+
+    /// Runs a printed `gloomers test`, which must fail one of the `checks` and keep the promises of the mix.
+    fn reproduce(&self, command: &str, checks: &[String]) {
+        for option in &self.drawn {
+            let printed = option.trim_end_matches("=true").replace('=', " ");
+            let is_promise = PROMISES.iter().any(|promise| option.starts_with(promise));
+            assert!(!is_promise || command.contains(&printed), "mix {} lost {option}: {command}", self.seed);
+        }
+        let (_, text) = self.run(&command.replacen(" test ", " test --experiments 0 ", 1), &[1, 255]);
+        let found = failed_checks(&self.latest_run());
+        let is_same = checks.iter().any(|check| found.contains(check));
+        assert!(is_same, "mix {} ({}) has {checks:?}, and then {found:?}:\n{text}", self.seed, self.options());
+    }
+
+    /// Runs a test and its next steps. Returns whether the test failed.
+    fn follow_test(&mut self) -> bool {
+        let (status, report) = self.start("test");
+        let run = self.latest_run();
+        if !run.join("history.edn").exists() {
+            return false;
+        }
+        self.run("gloomers check store/latest", &[0, 1, 2]);
+        self.run("gloomers explain store/latest", &[0]);
+        self.run("gloomers trace store/latest", &[0]);
+        for quoted in report.split('`').filter(|part| part.starts_with("gloomers ") && part.contains("store/")) {
+            self.run(&quoted.replace('\n', " "), &[0]);
+        }
+        for command in report.lines().map(str::trim).filter(|line| is_command(line)) {
+            if status != 1 {
+                self.run(command, &[0, 1, 2, 255]);
+            } else if command.starts_with("gloomers test") {
+                self.reproduce(command, &failed_checks(&run));
+            } else {
+                self.run(command, &[1]);
+            }
+        }
+        status == 1
+    }
+
+    /// Runs a swarm in two shards, and the next steps of its merged report. Returns whether the swarm failed.
+    fn follow_swarm(&mut self) -> bool {
+        let shard = |number| format!("swarm --quiet --jobs 1 --seeds 2 --shard {number}/2 --json {number}.json");
+        let (first, _) = self.start(&shard(1));
+        let (second, _) = self.run(&format!("gloomers {} {}", shard(2), self.options()), &[0, 1, 2]);
+        let has_failed = first == 1 || second == 1;
+        let (_, report) = self.run("gloomers swarm merge 1.json 2.json", if has_failed { &[1] } else { &[0, 2] });
+        for paragraph in report.split("\n\n") {
+            let kind = paragraph.lines().find_map(|line| line.strip_prefix("  kind ")?.trim().split(',').next());
+            for command in paragraph.lines().map(str::trim).filter(|line| is_command(line)) {
+                match kind {
+                    Some(kind) if command.starts_with("gloomers test") => self.reproduce(command, &[check_of(kind)]),
+                    Some(_) => drop(self.run(command, &[1])),
+                    None if paragraph.contains("valid tests with") => drop(self.run(command, &[0])),
+                    None => drop(self.run(command, &[2])),
+                }
+            }
+        }
+        has_failed
+    }
+}
+
+fn is_command(line: &str) -> bool {
+    line.starts_with("gloomers test -") || line.starts_with("gloomers regress ")
+}
+
+/// Returns the check in the name of a kind. The seed decides which of two checks reports a lost value.
+fn check_of(kind: &str) -> String {
+    kind.split(':').next().unwrap_or(kind).replace("gloomers", "workload")
+}
+
+/// Returns the checks that failed in a run.
+fn failed_checks(run: &Path) -> Vec<String> {
+    let Ok(text) = std::fs::read_to_string(run.join("results.json")) else { return vec!["start".to_owned()] };
+    let results: Value = serde_json::from_str(&text).expect("the results are JSON");
+    let mut checks = Vec::new();
+    for (name, report) in results.as_object().expect("the results are an object") {
+        if report["valid"] == false {
+            checks.push(check_of(name));
+        }
+    }
+    let strict = results["gloomers"]["strict-findings"].as_array().into_iter().flatten();
+    for finding in strict.chain([&results["gloomers"]["signature"]]) {
+        checks.extend(finding["check"].as_str().map(check_of));
+    }
+    checks
+}
+
+/// Follows `count` mixes, every third of them a swarm. The nightly run starts at another seed each time.
+fn follow_mixes(count: u64, program: Option<&str>) {
+    let first = std::env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().expect("a number"));
+    let mut failures = 0;
+    let mut broken_mixes = Vec::new();
+    for seed in first..first + count {
+        let followed = std::panic::catch_unwind(|| match seed % 3 {
+            0 => Mix::draw(seed, Command::Swarm, program).follow_swarm(),
+            _ => Mix::draw(seed, Command::Test, program).follow_test(),
+        });
+        match followed {
+            Ok(has_failed) => failures += u64::from(has_failed),
+            Err(_) => broken_mixes.push(seed),
+        }
+    }
+    assert_eq!(broken_mixes, [0_u64; 0], "to start at one of these mixes, set PROPTEST_RNG_SEED");
+    assert!(failures * 10 >= count, "only {failures} of {count} mixes had a failure to follow");
+}
+
+#[test]
+fn the_next_steps_work_after_a_sample_of_mixes() {
+    follow_mixes(60, None);
+}
+
+#[test]
+fn a_failure_under_ordered_delivery_is_shrunk_under_ordered_delivery() {
+    let base = "-w broadcast --virtual-time --seed 1 --node-count 3 --time-limit 5 --loss 1".to_owned();
+    let mut mix = Mix { base, drawn: vec!["--delivery=ordered".to_owned()], ..Mix::draw(1, Command::Test, None) };
+    mix.base.push_str(" --nemesis kill --nemesis-interval 0.2 --rate 50 --availability total");
+    assert!(mix.follow_test());
+}
+
+#[test]
+#[ignore = "slow; run by .ci/thorough"]
+fn the_next_steps_work_after_thousands_of_mixes() {
+    follow_mixes(3_000, None);
+}
+
+#[test]
+#[ignore = "slow; run by .ci/thorough"]
+fn the_next_steps_work_after_mixes_with_a_python_node() {
+    if can_trace_python("mixes of options") {
+        follow_mixes(60, Some("-w broadcast --bin \"$SOURCES/../../examples/challenges/broadcast_once.py\""));
+    }
+}
