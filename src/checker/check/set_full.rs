@@ -303,9 +303,9 @@ fn describe_loss(history: &History, elements: &Elements, id: usize) -> Paragraph
     let sentence = format!(
         "{} was {verb} process {} at index {}, but is missing from the last read, by process {} at index {}",
         quoted(&elements.ids[id]),
-        known.process,
+        known.process.to_value(),
         known.index,
-        read.process,
+        read.process.to_value(),
         read.index
     );
     Paragraph::labeled("lost", sentence).with_ops([known.index, read.index])
