@@ -9,6 +9,7 @@ mod counts;
 mod fault;
 mod header;
 mod inbox;
+mod init_replies;
 pub mod jitter;
 mod journal;
 mod late;
@@ -21,7 +22,7 @@ mod restart;
 mod selection;
 mod socket_links;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io::Write as _;
 use std::rc::Rc;
 
@@ -31,6 +32,7 @@ use gossip_gloomers_checker::edn::ListCache;
 use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::Time;
 use inbox::Inbox;
+use init_replies::InitReplies;
 use journal::Slot;
 use late::LateMessages;
 use latency::Latencies;
@@ -235,10 +237,7 @@ pub struct Network {
     latest_body: Rc<str>,
     muted: Vec<Muted>,
     unread: Vec<TrailingText>,
-    /// The clients to which a node has sent `init_ok`.
-    init_clients: BTreeSet<Rc<str>>,
-    /// The first node whose second `init_ok` was accepted.
-    pub(crate) repeated_init_ok: Option<Rc<str>>,
+    pub(crate) init_replies: InitReplies,
     counts: Counts,
     /// The message journal, or `None` after [`Network::take_journal`].
     journal: Option<Journal>,
@@ -270,8 +269,7 @@ impl Network {
             latest_body: Rc::from(""),
             muted: Vec::new(),
             unread: Vec::new(),
-            init_clients: BTreeSet::new(),
-            repeated_init_ok: None,
+            init_replies: InitReplies::default(),
             counts: Counts::default(),
             journal: Some(Journal::default()),
             lists: ListCache::default(),
@@ -345,10 +343,7 @@ impl Network {
             if spoofed_src.is_none() && sent.src != *name {
                 *spoofed_src = Some(Rc::clone(&sent.src));
             }
-            let is_init_ok = sent.client.is_some() && sent.header.kind_or_empty() == "init_ok";
-            if is_init_ok && !self.init_clients.insert(Rc::clone(&sent.dest)) {
-                self.repeated_init_ok.get_or_insert_with(|| Rc::clone(name));
-            }
+            self.init_replies.on_sent(name, &sent);
             Ok(sent)
         });
         let reason = match sent {
@@ -390,10 +385,7 @@ impl Network {
         now: Time,
     ) -> Result<Message, BadLine> {
         let Some((dest, to)) = self.participants.get_key_value(dest) else {
-            if self.init_clients.contains(dest) && Header::parse(body, None).kind_or_empty() == "init_ok" {
-                return Err(BadLine::SecondInitOk);
-            }
-            return Err(BadLine::UnknownDest(quote(dest)));
+            return Err(self.init_replies.unknown_dest(dest, body));
         };
         let Some((src, from)) = self.participants.get_key_value(src) else {
             return Err(BadLine::UnknownSrc(quote(src)));
@@ -571,14 +563,6 @@ impl Network {
         if self.log_recv {
             self.log.push(log_line(":recv", message));
         }
-    }
-
-    /// Returns whether `name` belonged to a client that may have left without its reply.
-    fn may_have_timed_out(&self, name: &str) -> bool {
-        if self.init_clients.contains(name) {
-            return false;
-        }
-        client_id(name).is_some_and(|number| number < self.mail.len() && name == client_name(number))
     }
 }
 

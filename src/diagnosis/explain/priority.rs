@@ -1,6 +1,6 @@
 //! Puts all explanations of a run into the order of a report. The shrinker preserves the first one.
 
-use gossip_gloomers_simulator::judge::AddedFindings;
+use gossip_gloomers_simulator::judge::{AddedFindings, Check};
 
 use super::{
     Evidence, ExplainedAnomalies, Explanation, MAX_EXPLAINED, Topic, assertions, clients, crashes, flood, muted,
@@ -66,7 +66,8 @@ impl Ranking {
 /// Combines the explained `cases` of the workload's checker with all other findings of the run.
 pub(super) fn combine(evidence: &Evidence<'_>, cases: ExplainedAnomalies, added: AddedFindings) -> ExplainedAnomalies {
     let mut anomalies = cases.explanations;
-    let strict = anomalies.split_off(cases.decisive);
+    let mut strict = anomalies.split_off(cases.decisive);
+    strict.sort_by_key(|it| !Check::Gloomers.is_certain(it.topic.name()));
     let [unserved, other_failures, refused] = requests::failures(evidence);
     let (exceptions, stuck): (Vec<_>, Vec<_>) =
         stuck::explain(evidence).into_iter().partition(|it| it.topic == Topic::Exception);

@@ -212,7 +212,7 @@ pub(super) fn unanswered_step(evidence: &Evidence<'_>, call: &MessageRecord) -> 
     let may_be_answer = |it: &MessageRecord| {
         let is_later = arrived.is_some_and(|arrived| it.sent >= arrived);
         let is_sent_back = it.src == call.dest && it.dest == call.src && it.has_arrived();
-        is_later && is_sent_back && it.header.in_reply_to.is_none() && it.header.kind != call.header.kind
+        is_later && is_sent_back && it.header.in_reply_to.is_none()
     };
     if evidence.journal.records().iter().any(may_be_answer) {
         return message_step(evidence, call, ". No message with its ID in `in_reply_to` arrived");

@@ -198,8 +198,10 @@ fn waiting(evidence: &Evidence<'_>) -> Option<Explanation> {
     let mut steps: Vec<_> = chain.iter().map(|call| unanswered_step(evidence, call)).collect();
     let names: Vec<&str> = chain.iter().map(|call| &*call.src).collect();
     let nodes = of_nodes(&names, &evidence.setting.nodes);
-    let title =
-        format!("{nodes} stopped replying by {}, after {requests} {calls} went unanswered", seconds(since.max(0)));
+    let title = format!(
+        "{nodes} stopped replying by {}, after {requests} {calls} got no matching reply",
+        seconds(since.max(0))
+    );
     steps.push(StepFact::AnsweredNobody { nodes }.step());
     Some(Explanation::new(Topic::Waiting, title, steps))
 }

@@ -126,11 +126,12 @@ impl Assessment {
     }
 
     /// If the verdict is invalid, returns the failed check that most likely caused the other failures. A check that
-    /// counts only in a plan comes last, so that a test and its plan have the same signature.
+    /// counts only in a plan or a challenge comes last, so that a test and its plan have the same signature.
     pub fn failure(&self) -> Option<Failure> {
         let failed = self.checks.iter().filter(|check| check.result == CheckResult::Failed);
-        let order =
-            |it: &&CheckOutcome| (self.standard != Standard::Strict && it.check.is_strict(), it.check.row().rank);
+        let order = |it: &&CheckOutcome| {
+            (self.standard != Standard::Strict && it.check.exceeds_maelstrom(), it.check.row().rank)
+        };
         failed.min_by_key(order).map(Failure::of_check)
     }
 }

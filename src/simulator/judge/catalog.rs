@@ -442,6 +442,11 @@ impl Check {
         self.row().caveat.unwrap_or(INCONCLUSIVE)
     }
 
+    /// Returns whether this anomaly of the check counts in a plan and in a challenge, although its others do not.
+    pub fn is_certain(self, anomaly: &str) -> bool {
+        matches!(self.row().counts, Counts::StrictExcept(certain) if certain.contains(&anomaly))
+    }
+
     pub fn needs(self, premise: Premise) -> bool {
         self.row().needs.contains(&premise)
     }

@@ -16,7 +16,9 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutco
     Some(match &outcome.extended.majority {
         None => undecided("the test ended early"),
         Some(trial) => match trial.result {
-            MajorityResult::Served if count_cut_off(trial) < config.nodes.len() => undecided("the test ended early"),
+            MajorityResult::Served if count_cut_off(trial) < config.nodes.len() => {
+                undecided("not every node was cut off")
+            }
             MajorityResult::Served => CheckOutcome::of(Check::Majority, &[], &[]),
             MajorityResult::Stalled { .. } => {
                 CheckOutcome::of(Check::Majority, &[violation("not-served", describe(trial))], &["node-logs"])

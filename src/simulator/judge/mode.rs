@@ -27,7 +27,7 @@ impl Standard {
         match outcome.check.row().counts {
             Counts::Always => true,
             Counts::BeyondMaelstrom => self != Self::Maelstrom,
-            Counts::StrictExcept(certain) if outcome.anomalies.iter().any(|it| certain.contains(it)) => {
+            Counts::StrictExcept(_) if outcome.anomalies.iter().any(|it| outcome.check.is_certain(it)) => {
                 self != Self::Maelstrom
             }
             Counts::Strict | Counts::StrictExcept(_) => self == Self::Strict,

@@ -83,7 +83,7 @@ impl Test<'_> {
             convergence: None,
             no_verdict: None,
             majority: None,
-            repeated_init_ok: self.testbed.router.network.repeated_init_ok.as_deref().map(str::to_owned),
+            repeated_init_ok: self.testbed.router.network.init_replies.repeated_by.clone(),
             slow_flood: None,
             effective_faults,
             abort_reason: cut_short.as_ref().map(ToString::to_string),

@@ -97,10 +97,8 @@ pub(super) fn failed_checks(results: &Json) -> Vec<(&str, String)> {
     });
     let mut all: Vec<_> = failed.chain(strict).collect();
     // The strict findings include warnings, which must not take the place of a check that decided the verdict.
-    if let Some(decisive) = results["gloomers"]["signature"]["check"].as_str().and_then(Check::named)
-        && !decisive.is_strict()
-    {
-        all.retain(|(name, _)| !Check::named(name).is_some_and(Check::is_strict));
+    if let Some(decisive) = results["gloomers"]["signature"]["check"].as_str().and_then(Check::named) {
+        all.retain(|(name, _)| Check::named(name).is_none_or(|check| check == decisive || !check.is_strict()));
     }
     all
 }

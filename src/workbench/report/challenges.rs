@@ -79,7 +79,8 @@ impl Shortcoming {
             Self::Check(CheckOutcome { check: Check::Gloomers, anomalies, .. }) => match anomalies[..] {
                 ["forgotten-commit"] => "a node forgets commits",
                 ["internal"] => "reads miss own writes",
-                _ => "a node lacks values",
+                ["missing"] => "a node lacks values",
+                _ => "invalid history",
             },
             Self::Check(CheckOutcome { check: Check::Limits, .. }) => "the machine was too busy",
             Self::Check(outcome) => outcome.check.caveat().word,

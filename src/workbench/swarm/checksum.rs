@@ -12,13 +12,18 @@ use gossip_gloomers_simulator::runner::{NodeSource, TestConfig};
 pub(super) fn build_checksum(config: &TestConfig) -> Option<String> {
     let resolved = config.resolved().ok()?;
     let mut files = Vec::new();
-    // If the program is an interpreter, its first argument is the user's code.
+    // If the program is an interpreter, the first file among its arguments is the user's code.
     match &resolved.subject {
         NodeSource::Program(path) => {
             files.push(path.clone());
-            files.extend(config.arguments.first().map(PathBuf::from));
+            files.extend(config.arguments.iter().map(PathBuf::from).find(|path| path.is_file()));
         }
-        NodeSource::Server(server) => files.extend(server.command.split_whitespace().take(2).map(PathBuf::from)),
+        NodeSource::Server(server) => {
+            let words = server.command.split_whitespace().take_while(|word| !word.contains('>'));
+            let mut paths = words.map(PathBuf::from);
+            files.extend(paths.next());
+            files.extend(paths.find(|path| path.is_file()));
+        }
         NodeSource::Builtin | NodeSource::Engines(_) => {}
     }
     files.extend(resolved.client.map(|client| client.path));

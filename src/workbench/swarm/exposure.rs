@@ -28,10 +28,10 @@ pub struct Exposure {
     majority_stalls: BTreeSet<u64>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_real_time: bool,
-    /// The seeds that passed although a strict check failed, as the rules of a challenge allow.
+    /// The seeds that passed although a strict check failed, in a report of release `cd84c258`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     warned: BTreeSet<u64>,
-    /// The warnings of the tests that passed, by the name of their check. Earlier releases stored only `warned`.
+    /// The warnings of the tests that passed, by the name of their check.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     warnings: BTreeMap<String, Warning>,
 }
@@ -48,7 +48,6 @@ impl Exposure {
     pub(super) fn of(config: &TestConfig, outcome: &Outcome, judgement: &Judgement) -> Self {
         let has_faults = !config.nemesis.is_empty() && judgement.assessment().is_some() && outcome.aborted_by.is_none();
         let mut remarks = judgement.results().into_iter().flat_map(|it| &it.extended).flat_map(|it| &it.remarks);
-        let has_warning = judgement.assessment().is_some_and(|it| it.is_valid() && !it.warnings.is_empty());
         let mut warnings = BTreeMap::new();
         if let Some(assessment) = judgement.assessment().filter(|it| it.is_valid()) {
             for warning in assessment.warnings.iter().chain(&assessment.advice) {
@@ -58,7 +57,7 @@ impl Exposure {
         }
         Self {
             warnings,
-            warned: has_warning.then_some(config.seed).into_iter().collect(),
+            warned: BTreeSet::new(),
             with_faults: has_faults.into(),
             exposed: (has_faults && had_fault_while_serving(outcome, config)).into(),
             is_real_time: !config.virtual_time,

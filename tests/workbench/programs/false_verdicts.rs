@@ -68,7 +68,7 @@ fn a_pass_in_which_most_requests_timed_out_has_a_warning() {
 #[test]
 fn a_second_init_ok_is_named_whether_or_not_it_mutes_the_node() {
     if can_trace_python("a second init_ok") {
-        for options in ["-w echo --jitter none", "-w echo --jitter busy", "-w broadcast"] {
+        for options in ["-w echo --jitter none", "-w echo --jitter busy", "-w kafka --concurrency 1"] {
             let line =
                 format!("gloomers test {options} --node-count 3 --time-limit 1 --experiments 0 {}", node("twice"));
             let (_, text) = run(folder().path(), &line);

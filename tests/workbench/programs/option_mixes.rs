@@ -4,6 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use gossip_gloomers_simulator::config::options::{self, Command, TestOption};
+use gossip_gloomers_simulator::judge::Check;
+use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde_json::Value;
 use test_support::binary::can_trace_python;
 use test_support::rng::Rng;
@@ -50,8 +52,8 @@ impl Mix {
     /// `program` has the options that select a workload and its node, unless the mix is for a built-in node.
     fn draw(seed: u64, command: Command, program: Option<&str>) -> Self {
         let mut rng = Rng::new(seed);
-        let workloads = (options::named("workload").expect("an option").choices)();
-        let workload = rng.one_of(&workloads[..10]);
+        let workloads = WorkloadKind::all().filter(|workload| workload.node().is_some());
+        let workload = rng.one_of(&workloads.collect::<Vec<_>>()).name();
         let nodes = program.map_or_else(|| format!("-w {workload}"), str::to_owned);
         let mut base =
             format!("{nodes} --virtual-time --seed {seed} --node-count 3 --concurrency 2n --time-limit 3 --rate 10");
@@ -107,17 +109,17 @@ impl Mix {
         self.folder.path().join("store/latest").canonicalize().expect("a test has a folder")
     }
 
-    /// Runs a printed `gloomers test`, which must fail one of the `checks` and keep the promises of the mix.
-    fn reproduce(&self, command: &str, checks: &[String]) {
+    /// Runs a printed `gloomers test`, which must fail with one of the `kinds` and keep the promises of the mix.
+    fn reproduce(&self, command: &str, kinds: &[String]) {
         for option in &self.drawn {
             let printed = option.trim_end_matches("=true").replace('=', " ");
             let is_promise = PROMISES.iter().any(|promise| option.starts_with(promise));
             assert!(!is_promise || command.contains(&printed), "mix {} lost {option}: {command}", self.seed);
         }
         let (_, text) = self.run(&command.replacen(" test ", " test --experiments 0 ", 1), &[1, 255]);
-        let found = failed_checks(&self.latest_run());
-        let is_same = checks.iter().any(|check| found.contains(check));
-        assert!(is_same, "mix {} ({}) has {checks:?}, and then {found:?}:\n{text}", self.seed, self.options());
+        let found = kinds_of(&self.latest_run(), command.contains("--strict"));
+        let is_same = kinds.iter().any(|kind| found.iter().any(|other| is_same_kind(kind, other)));
+        assert!(is_same, "mix {} ({}) has {kinds:?}, and then {found:?}:\n{text}", self.seed, self.options());
     }
 
     /// Runs a test and its next steps. Returns whether the test failed.
@@ -137,7 +139,7 @@ impl Mix {
             if status != 1 {
                 self.run(command, &[0, 1, 2, 255]);
             } else if command.starts_with("gloomers test") {
-                self.reproduce(command, &failed_checks(&run));
+                self.reproduce(command, &kinds_of(&run, command.contains("--strict")));
             } else {
                 self.run(command, &[1]);
             }
@@ -156,7 +158,7 @@ impl Mix {
             let kind = paragraph.lines().find_map(|line| line.strip_prefix("  kind ")?.trim().split(',').next());
             for command in paragraph.lines().map(str::trim).filter(|line| is_command(line)) {
                 match kind {
-                    Some(kind) if command.starts_with("gloomers test") => self.reproduce(command, &[check_of(kind)]),
+                    Some(kind) if command.starts_with("gloomers test") => self.reproduce(command, &[kind.to_owned()]),
                     Some(_) => drop(self.run(command, &[1])),
                     None if paragraph.contains("valid tests with") => drop(self.run(command, &[0])),
                     None => drop(self.run(command, &[2])),
@@ -171,26 +173,42 @@ fn is_command(line: &str) -> bool {
     line.starts_with("gloomers test -") || line.starts_with("gloomers regress ")
 }
 
-/// Returns the check in the name of a kind. The seed decides which of two checks reports a lost value.
-fn check_of(kind: &str) -> String {
-    kind.split(':').next().unwrap_or(kind).replace("gloomers", "workload")
+/// Compares two kinds, of which one may name only its check.
+fn is_same_kind(first: &str, second: &str) -> bool {
+    // The results name the anomalies of the checkers, which differ from these kinds.
+    let [first, second] = [first, second].map(|kind| match kind {
+        "gloomers:missing" => "workload:lost",
+        "workload:sum-too-low" | "workload:sum-too-high" | "workload:stale-read" => "workload:errors",
+        _ => kind,
+    });
+    first.split(':').zip(second.split(':')).all(|(one, other)| one == other)
 }
 
-/// Returns the checks that failed in a run.
-fn failed_checks(run: &Path) -> Vec<String> {
+/// Returns the kinds of failure that count in a run.
+fn kinds_of(run: &Path, is_strict: bool) -> Vec<String> {
     let Ok(text) = std::fs::read_to_string(run.join("results.json")) else { return vec!["start".to_owned()] };
     let results: Value = serde_json::from_str(&text).expect("the results are JSON");
-    let mut checks = Vec::new();
-    for (name, report) in results.as_object().expect("the results are an object") {
-        if report["valid"] == false {
-            checks.push(check_of(name));
+    let signature = &results["gloomers"]["signature"];
+    let mut kinds = Vec::new();
+    for (check, report) in results.as_object().expect("the results are an object") {
+        if report["valid"] == false && signature["check"] != **check {
+            kinds.push(check.clone());
         }
     }
-    let strict = results["gloomers"]["strict-findings"].as_array().into_iter().flatten();
-    for finding in strict.chain([&results["gloomers"]["signature"]]) {
-        checks.extend(finding["check"].as_str().map(check_of));
+    let mut findings = vec![signature];
+    for finding in results["gloomers"]["strict-findings"].as_array().into_iter().flatten() {
+        let check = finding["check"].as_str().and_then(Check::named).expect("the name of a check");
+        let is_certain = finding["anomalies"][0].as_str().is_some_and(|anomaly| check.is_certain(anomaly));
+        if is_strict || !check.is_strict() || check.is_caveat() || is_certain {
+            findings.push(finding);
+        }
     }
-    checks
+    for finding in findings {
+        for anomaly in finding["anomalies"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+            kinds.push(format!("{}:{anomaly}", finding["check"].as_str().unwrap_or_default()));
+        }
+    }
+    kinds
 }
 
 /// Follows `count` mixes, every third of them a swarm. The nightly run starts at another seed each time.

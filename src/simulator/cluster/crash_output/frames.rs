@@ -1,11 +1,10 @@
 //! Parses the stack frames of many language runtimes, and distinguishes user code from library code.
 
 /// Path fragments that identify installed packages.
-const PACKAGE_PATHS: [&str; 9] = [
+const PACKAGE_PATHS: [&str; 8] = [
     "/go/pkg/mod/",
     "/vendor/",
     "/site-packages/",
-    "/dist-packages/",
     "/gems/",
     "/node_modules/",
     "/registry/src/",
@@ -78,7 +77,8 @@ impl StackFrame {
 
     /// Returns whether a location is in an installed package. Go downloads its own standard library like a package.
     pub(super) fn is_in_package(location: &str) -> bool {
-        PACKAGE_PATHS.iter().any(|path| location.contains(path)) && !location.contains("/toolchain@v")
+        let is_of_debian = location.contains("/dist-packages/") && !Self::is_own(location);
+        is_of_debian || PACKAGE_PATHS.iter().any(|path| location.contains(path)) && !location.contains("/toolchain@v")
     }
 
     /// Parses a line as a stack frame.

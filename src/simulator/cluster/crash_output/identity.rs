@@ -33,13 +33,15 @@ impl CrashIdentity {
     /// empty.
     pub fn of(stderr: &[String], status: &str) -> Self {
         let own = Self::in_own_code(stderr, status);
+        let stderr = &ungrouped(stderr);
         let Some(trace) = TraceParser::last_in(stderr) else { return own };
         let inner = if let Some(location) = in_first_line(&trace) {
             // The backtrace of a Rust panic is optional, so it must not change the identity.
             if own.error == "panic" {
                 return Self { place: Some(place(location, None)), ..own };
             }
-            place(location, None)
+            let ruby_method = trace.lines[0].split_once(":in ").and_then(|(_, rest)| rest.split("': ").next());
+            place(location, ruby_method)
         } else if let Some([above, line]) = trace.package_frame() {
             let location = StackFrame::of(line).and_then(|frame| frame.location).unwrap_or_default();
             let function = if location.contains(".go:") { Some(go_function(above)) } else { function(line) };
@@ -53,11 +55,7 @@ impl CrashIdentity {
 
     /// Like [`Self::of`], but leaves installed packages out, as release `cd84c258` did.
     pub fn in_own_code(stderr: &[String], status: &str) -> Self {
-        // Python puts a bar before each line of the exceptions in a group.
-        let is_group = stderr.iter().any(|line| line.trim_start().starts_with("+-----"));
-        let ungrouped =
-            |line: &String| line.trim_start().strip_prefix("| ").filter(|_| is_group).unwrap_or(line).to_owned();
-        let stderr = &stderr.iter().map(ungrouped).collect::<Vec<_>>();
+        let stderr = &ungrouped(stderr);
         let mut trace = own_excerpt(stderr);
         // An uncaught exception ends a program with code 1, but its message or its clean-up may print further lines.
         if of_status(status) == "exit-1" && !trace.iter().any(|line| StackFrame::of(line).is_some()) {
@@ -103,6 +101,14 @@ impl CrashIdentity {
         let message = cause(stderr).filter(|_| identity.place.is_none()).unwrap_or_default();
         format!("{identity} {}", message.replace(|letter: char| letter.is_ascii_digit(), ""))
     }
+}
+
+/// Removes the bar that Python puts before each line of the exceptions in a group.
+fn ungrouped(stderr: &[String]) -> Vec<String> {
+    if !stderr.iter().any(|line| line.trim_start().starts_with("+-----")) {
+        return stderr.to_vec();
+    }
+    stderr.iter().map(|line| line.trim_start().strip_prefix("| ").unwrap_or(line).to_owned()).collect()
 }
 
 /// Returns the location in the first line of a trace of Rust or Ruby, if it is in an installed package.

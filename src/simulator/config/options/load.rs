@@ -83,7 +83,8 @@ pub(super) const OPTIONS: &[TestOption] = &[
         commands: &[Test],
         group: Group::Verdict,
         help: "The rules that --challenge turns on: also fail a run that is inconclusive, stalled or flooded, whose \
-               final read lacks a value, or whose transactions are not stored and replicated",
+               final read lacks a value, whose nodes forget committed offsets, or whose transactions miss their own \
+               writes or are not stored and replicated",
         read: |test, text| set(&mut test.has_challenge_rules, parsed(text)),
         show: |test| one(test.has_challenge_rules),
         ..OPTION

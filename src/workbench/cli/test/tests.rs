@@ -141,7 +141,8 @@ fn a_test_that_was_cut_short_is_judged_and_marked_everywhere() {
         assert_eq!(status, expected, "{text}");
         let warning = format!("!!! CUT SHORT: The test ended early ({why})");
         assert!(unwrapped(&text).starts_with(&warning), "{text}");
-        assert!(text.contains("\nverdict         inconclusive (the test was cut short)"), "{text}");
+        let word = if expected == INTERRUPTED { "none" } else { "inconclusive" };
+        assert!(text.contains(&format!("\nverdict         {word} (the test was cut short)")), "{text}");
         assert_eq!(text.lines().last(), Some(closing));
         let read = |name: &str| std::fs::read_to_string(root.path().join("latest").join(name)).expect("a file");
         let results = edn::read(&read("results.edn")).expect("EDN");
