@@ -6,7 +6,7 @@ use std::path::Path;
 use gossip_gloomers_checker::check::{CheckReport, Paragraph};
 use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_checker::quote::{one_line, shell_word};
-use gossip_gloomers_simulator::judge::{AddedFindings, Check, Origin, Results, Subject};
+use gossip_gloomers_simulator::judge::{AddedFindings, Check, RequiredBy, Results, Subject};
 
 use crate::explain::{
     Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost, disagreement, failed_check,
@@ -118,7 +118,8 @@ impl Findings {
     pub fn add_failed_checks(&mut self, evidence: &Evidence<'_>, checks: Vec<(&str, String)>) {
         let rows: Vec<_> = checks.iter().filter_map(|(name, _)| Check::named(name)).map(Check::row).collect();
         let is_history_invalid = rows.iter().any(|row| matches!(row.subject, Subject::History | Subject::Requested));
-        let misses_requirement = rows.iter().all(|row| matches!(row.origin, Origin::Challenge | Origin::Availability));
+        let misses_requirement =
+            rows.iter().all(|row| matches!(row.required_by, RequiredBy::Challenge | RequiredBy::Availability));
         let is_incidental = |it: &Explanation| {
             let is_warning = !is_history_invalid && matches!(it.topic, Topic::Anomaly(_) | Topic::Vanished);
             is_warning || matches!(it.topic, Topic::Cost | Topic::Exception)

@@ -49,7 +49,7 @@ pub use added::{AddedFindings, AddedReport, anomaly_name};
 pub use assertions::AssertionsReport;
 pub use assessment::{Assessment, EarlyEnd};
 pub use catalog::Check;
-pub use check_row::{Origin, Premise, Subject};
+pub use check_row::{Premise, RequiredBy, Subject};
 pub use checks::{CheckOutcome, CheckResult, Excuse};
 pub use conclusion::{Conclusion, RunVerdict};
 pub use discount::Layout;

@@ -34,9 +34,9 @@ enum Priority {
 }
 
 #[derive(Default)]
-struct Ranking(Vec<(Priority, Explanation)>);
+struct RankedExplanations(Vec<(Priority, Explanation)>);
 
-impl Ranking {
+impl RankedExplanations {
     fn add(&mut self, priority: Priority, explanations: impl IntoIterator<Item = Explanation>) {
         for explanation in explanations {
             let is_inconclusive = priority == Priority::Anomaly && explanation.topic == Topic::EMPTY_GRAPH;
@@ -75,7 +75,7 @@ pub(super) fn combine(evidence: &Evidence<'_>, cases: ExplainedAnomalies, added:
     let is_expected = |it| !evidence.journal.crashes().is_empty() || requests::may_be_from_follower(evidence, it);
     let are_failures_expected = !unserved.is_empty() && unserved.iter().all(is_expected);
 
-    let mut ranking = Ranking::default();
+    let mut ranking = RankedExplanations::default();
     ranking.add(Priority::Breakdown, crashes::explain(evidence));
     ranking.add(Priority::Breakdown, clients::failure(evidence));
     ranking.add(Priority::Breakdown, flood::explain(evidence));

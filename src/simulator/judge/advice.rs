@@ -17,7 +17,12 @@ pub(super) fn timeouts(outcome: &Outcome, config: &TestConfig, mode: Mode) -> Op
     }
     let unanswered: Vec<_> = log.requests.iter().take(log.recorded).filter(has_timed_out).collect();
     let dropped = describe_dropped(unanswered.first()?, outcome, config).unwrap_or_default();
-    let sentence = format!("{} of {} requests got no reply in time{dropped}", unanswered.len(), log.recorded);
+    let requests = if 2 * unanswered.len() > log.recorded {
+        format!("{} of {} requests", unanswered.len(), log.recorded)
+    } else {
+        format!("in the main phase, {in_main_phase} of {} requests", log.main_phase)
+    };
+    let sentence = format!("{requests} got no reply in time{dropped}");
     Some(CheckOutcome::of(Check::Timeouts, &[violation("timeouts", sentence)], &[]))
 }
 

@@ -2,7 +2,7 @@
 
 use gossip_gloomers_checker::check::Verdict;
 
-use super::check_row::Counts;
+use super::check_row::Counted;
 use super::checks::{Check, CheckOutcome, CheckResult, Excuse, NO_SUCCESS};
 use super::failure::Failure;
 use super::mode::Standard;
@@ -69,7 +69,7 @@ impl Assessment {
             all.retain(|it| it.anomalies != [NO_SUCCESS]);
         }
 
-        let advice = all.extract_if(.., |it| it.check.row().counts == Counts::Never).collect();
+        let advice = all.extract_if(.., |it| it.check.row().counts == Counted::Never).collect();
         let (mut checks, mut warnings, mut unchecked) = (Vec::new(), Vec::new(), Vec::new());
         let mut verdict = Verdict::True;
         for outcome in all {

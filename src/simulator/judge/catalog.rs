@@ -7,7 +7,7 @@ use gossip_gloomers_checker::check::txn::Anomaly;
 use super::check_row::Premise::{
     CorrectData, IdleMachine, NoMuting, SeparateLines, Service, VirtualTime, WholeRun, WorkingNodes,
 };
-use super::check_row::{Caveat, CheckRow, Counts, Origin, Premise, Subject};
+use super::check_row::{Caveat, CheckRow, Counted, Premise, RequiredBy, Subject};
 
 const INCONCLUSIVE: Caveat = Caveat { word: "inconclusive", clause: "it is inconclusive" };
 const FLOODED: Caveat = Caveat { word: "flooded", clause: "the nodes flooded the network" };
@@ -43,9 +43,9 @@ checks! {
     Perf => CheckRow {
         name: "perf",
         fails_if: "Never. Maelstrom only draws plots.",
-        origin: Origin::Maelstrom,
+        required_by: RequiredBy::Maelstrom,
         subject: Subject::Run,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 12,
         hides_failures: false,
@@ -55,9 +55,9 @@ checks! {
     Timeline => CheckRow {
         name: "timeline",
         fails_if: "Never. Maelstrom only draws a timeline.",
-        origin: Origin::Maelstrom,
+        required_by: RequiredBy::Maelstrom,
         subject: Subject::Run,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 12,
         hides_failures: false,
@@ -67,9 +67,9 @@ checks! {
     Exceptions => CheckRow {
         name: "exceptions",
         fails_if: "Never. It lists the exceptions of the clients.",
-        origin: Origin::Maelstrom,
+        required_by: RequiredBy::Maelstrom,
         subject: Subject::Run,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 12,
         hides_failures: false,
@@ -79,9 +79,9 @@ checks! {
     Stats => CheckRow {
         name: "stats",
         fails_if: "A type of operation never succeeded.",
-        origin: Origin::Maelstrom,
+        required_by: RequiredBy::Maelstrom,
         subject: Subject::Successes,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 9,
         hides_failures: false,
@@ -91,9 +91,9 @@ checks! {
     Availability => CheckRow {
         name: "availability",
         fails_if: "Fewer operations succeeded than `--availability` requires.",
-        origin: Origin::Maelstrom,
+        required_by: RequiredBy::Maelstrom,
         subject: Subject::Successes,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 10,
         hides_failures: false,
@@ -103,9 +103,9 @@ checks! {
     Net => CheckRow {
         name: "net",
         fails_if: "Never. It counts the messages.",
-        origin: Origin::Maelstrom,
+        required_by: RequiredBy::Maelstrom,
         subject: Subject::Run,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 12,
         hides_failures: false,
@@ -115,9 +115,9 @@ checks! {
     Workload => CheckRow {
         name: "workload",
         fails_if: "The workload's checker finds an anomaly in the history.",
-        origin: Origin::Maelstrom,
+        required_by: RequiredBy::Maelstrom,
         subject: Subject::History,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 3,
         hides_failures: false,
@@ -127,9 +127,9 @@ checks! {
     Checker => CheckRow {
         name: "checker",
         fails_if: "The program that `--checker` names rejects the history.",
-        origin: Origin::User,
+        required_by: RequiredBy::User,
         subject: Subject::Requested,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 3,
         hides_failures: false,
@@ -139,9 +139,9 @@ checks! {
     Assertions => CheckRow {
         name: "assertions",
         fails_if: "An assertion of a program is violated.",
-        origin: Origin::User,
+        required_by: RequiredBy::User,
         subject: Subject::Run,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 0,
         hides_failures: false,
@@ -151,9 +151,9 @@ checks! {
     Facts => CheckRow {
         name: "facts",
         fails_if: "The facts that the programs report break their rule.",
-        origin: Origin::User,
+        required_by: RequiredBy::User,
         subject: Subject::Run,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 0,
         hides_failures: false,
@@ -163,9 +163,9 @@ checks! {
     Threads => CheckRow {
         name: "threads",
         fails_if: "With several processors, a node with several threads wrote two messages on one line.",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::Run,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 2,
         hides_failures: false,
@@ -175,9 +175,9 @@ checks! {
     Majority => CheckRow {
         name: "majority",
         fails_if: "With `--availability majority`, a majority [did not serve](#a-majority-must-serve).",
-        origin: Origin::Availability,
+        required_by: RequiredBy::Availability,
         subject: Subject::Cluster,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 5,
         hides_failures: false,
@@ -187,9 +187,9 @@ checks! {
     Limits => CheckRow {
         name: "limits",
         fails_if: "Under the [rules of a challenge](#challenges), the run misses a published limit of 3d or 3e.",
-        origin: Origin::Challenge,
+        required_by: RequiredBy::Challenge,
         subject: Subject::Cluster,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 11,
         hides_failures: false,
@@ -200,9 +200,9 @@ checks! {
         name: "replication",
         fails_if: "Under the rules of a challenge, no transaction read another's write, or no write reached another \
                    node.",
-        origin: Origin::Challenge,
+        required_by: RequiredBy::Challenge,
         subject: Subject::Run,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 6,
         hides_failures: false,
@@ -212,9 +212,9 @@ checks! {
     Plan => CheckRow {
         name: "plan",
         fails_if: "Never. It is undecided if a step of a plan had no effect.",
-        origin: Origin::User,
+        required_by: RequiredBy::User,
         subject: Subject::Run,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 11,
         hides_failures: false,
@@ -224,9 +224,9 @@ checks! {
     Reads => CheckRow {
         name: "reads",
         fails_if: "A stored history violates the requested property in a way that Maelstrom does not detect.",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::Requested,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 5,
         hides_failures: false,
@@ -236,9 +236,9 @@ checks! {
     Coverage => CheckRow {
         name: "coverage",
         fails_if: "Never. It is undecided if the history or the models gave the checker nothing to check.",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::Run,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 7,
         hides_failures: false,
@@ -248,9 +248,9 @@ checks! {
     Run => CheckRow {
         name: "run",
         fails_if: "A stored run has recorded a strict finding that needs more than its history.",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::Run,
-        counts: Counts::Always,
+        counts: Counted::Always,
         caveat: None,
         rank: 4,
         hides_failures: false,
@@ -260,9 +260,9 @@ checks! {
     Gloomers => CheckRow {
         name: "gloomers",
         fails_if: "The history contains an anomaly that [Maelstrom's checker does not look for](maelstrom.md#checks).",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::History,
-        counts: Counts::StrictExcept(CERTAIN_ANOMALIES),
+        counts: Counted::StrictExcept(CERTAIN_ANOMALIES),
         caveat: None,
         rank: 5,
         hides_failures: false,
@@ -272,9 +272,9 @@ checks! {
     Converged => CheckRow {
         name: "converged",
         fails_if: "The replicas differ after the test.",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::Run,
-        counts: Counts::Strict,
+        counts: Counted::Strict,
         caveat: None,
         rank: 6,
         hides_failures: false,
@@ -285,9 +285,9 @@ checks! {
         name: "muted",
         fails_if: "A node printed an invalid message, after which \
                    [all of its output is ignored](protocol.md#17-bad-output-mutes-a-node).",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::Run,
-        counts: Counts::Strict,
+        counts: Counted::Strict,
         caveat: None,
         rank: 1,
         hides_failures: true,
@@ -297,9 +297,9 @@ checks! {
     Unread => CheckRow {
         name: "unread",
         fails_if: "A node printed extra text after a message, on the same line.",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::Run,
-        counts: Counts::Strict,
+        counts: Counted::Strict,
         caveat: None,
         rank: 11,
         hides_failures: false,
@@ -309,9 +309,9 @@ checks! {
     Races => CheckRow {
         name: "races",
         fails_if: "A node's race detector reported a data race.",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::Run,
-        counts: Counts::Strict,
+        counts: Counted::Strict,
         caveat: None,
         rank: 2,
         hides_failures: false,
@@ -321,10 +321,10 @@ checks! {
     Completed => CheckRow {
         name: "completed",
         fails_if: "The test was cut short.",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::Run,
         // A test that was cut short has its own exit status under every standard.
-        counts: Counts::Strict,
+        counts: Counted::Strict,
         caveat: Some(INCONCLUSIVE),
         rank: 0,
         hides_failures: true,
@@ -335,9 +335,9 @@ checks! {
         name: "evidence",
         fails_if: "No operation succeeded, no final read succeeded, no operation succeeded after a fault healed, or \
                    the replies are too contradictory for the checker to analyze.",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::Successes,
-        counts: Counts::BeyondMaelstrom,
+        counts: Counted::BeyondMaelstrom,
         caveat: Some(INCONCLUSIVE),
         rank: 7,
         hides_failures: true,
@@ -347,9 +347,9 @@ checks! {
     Flood => CheckRow {
         name: "flood",
         fails_if: "The nodes [keep flooding the network](#floods) while no client is active.",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::Run,
-        counts: Counts::BeyondMaelstrom,
+        counts: Counted::BeyondMaelstrom,
         caveat: Some(FLOODED),
         rank: 4,
         hides_failures: false,
@@ -359,9 +359,9 @@ checks! {
     Progress => CheckRow {
         name: "progress",
         fails_if: "A node or the whole cluster [stalled permanently](#stalls).",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::Run,
-        counts: Counts::BeyondMaelstrom,
+        counts: Counted::BeyondMaelstrom,
         caveat: Some(STALLED),
         rank: 4,
         hides_failures: true,
@@ -372,9 +372,9 @@ checks! {
         name: "final-reads",
         fails_if: "In broadcast, g-set or pn-counter, a final read failed, two final reads differ, or an acknowledged \
                    value is missing from all of them.",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::Run,
-        counts: Counts::Strict,
+        counts: Counted::Strict,
         caveat: None,
         rank: 8,
         hides_failures: false,
@@ -384,9 +384,9 @@ checks! {
     Timeouts => CheckRow {
         name: "timeouts",
         fails_if: "Most requests of the main phase got no reply in time.",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::Run,
-        counts: Counts::Never,
+        counts: Counted::Never,
         caveat: None,
         rank: 12,
         hides_failures: false,
@@ -396,9 +396,9 @@ checks! {
     InitReplies => CheckRow {
         name: "init-replies",
         fails_if: "A node answered `init` twice, and was not muted for it.",
-        origin: Origin::Workbench,
+        required_by: RequiredBy::Workbench,
         subject: Subject::Run,
-        counts: Counts::Never,
+        counts: Counted::Never,
         caveat: None,
         rank: 12,
         hides_failures: false,
@@ -424,12 +424,12 @@ impl Check {
 
     /// Returns whether a plain test counts the check only with `--strict`.
     pub fn is_strict(self) -> bool {
-        !matches!(self.row().counts, Counts::Always | Counts::Never)
+        !matches!(self.row().counts, Counted::Always | Counted::Never)
     }
 
     /// Returns whether the check counts only because a test has stricter rules than Maelstrom's.
     pub fn exceeds_maelstrom(self) -> bool {
-        self.is_strict() || self.row().origin == Origin::Challenge
+        self.is_strict() || self.row().required_by == RequiredBy::Challenge
     }
 
     /// Returns whether failing this check adds a caveat to a valid verdict, even without `--strict`.
@@ -444,7 +444,7 @@ impl Check {
 
     /// Returns whether this anomaly of the check counts in a plan and in a challenge, although its others do not.
     pub fn is_certain(self, anomaly: &str) -> bool {
-        matches!(self.row().counts, Counts::StrictExcept(certain) if certain.contains(&anomaly))
+        matches!(self.row().counts, Counted::StrictExcept(certain) if certain.contains(&anomaly))
     }
 
     pub fn needs(self, premise: Premise) -> bool {

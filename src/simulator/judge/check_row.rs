@@ -7,9 +7,9 @@ pub struct CheckRow {
     pub name: &'static str,
     /// The description in `docs/verdicts.md`.
     pub fails_if: &'static str,
-    pub origin: Origin,
+    pub required_by: RequiredBy,
     pub subject: Subject,
-    pub counts: Counts,
+    pub counts: Counted,
     /// What a report says in place of "valid" if the check fails but does not count.
     pub caveat: Option<Caveat>,
     /// Orders failed checks so that a cause comes before its effects: a muted node loses values, and lost values make
@@ -25,7 +25,7 @@ pub struct CheckRow {
 
 /// Who asks for a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Origin {
+pub enum RequiredBy {
     Maelstrom,
     /// The user has written what is checked: a checker, an assertion, a fact or a plan.
     User,
@@ -53,7 +53,7 @@ pub enum Subject {
 
 /// The [standards](super::Standard) under which a check affects the verdict. Under the others, a failure is a warning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Counts {
+pub enum Counted {
     Always,
     /// In a plan, in a challenge and with `--strict`.
     BeyondMaelstrom,

@@ -10,7 +10,7 @@ use super::checks::{Check, CheckOutcome, CheckResult};
 use super::evidence::first_success;
 use super::exit_status::{status_of, status_of_early_end};
 use super::kinds::failures_by_kind;
-use super::{AssertionsReport, FactsReport, Failure, Judgement, KnownKinds, Mode, Need, Origin, Standard};
+use super::{AssertionsReport, FactsReport, Failure, Judgement, KnownKinds, Mode, Need, RequiredBy, Standard};
 use crate::nemesis::{Fault, FaultSpans, SpanKind};
 use crate::runner::{Outcome, TestConfig};
 
@@ -75,7 +75,7 @@ impl RunVerdict {
             }
         }
         let unknown = assessment.not_passed().filter(|it| it.verdict() == Verdict::Unknown);
-        if let Some(check) = unknown.min_by_key(|it| it.check.row().origin != Origin::User) {
+        if let Some(check) = unknown.min_by_key(|it| it.check.row().required_by != RequiredBy::User) {
             return undecided(check.reason());
         }
         if let Some(facts) = &outcome.extended.facts
@@ -194,7 +194,7 @@ impl Assessment {
         if self.verdict == Verdict::True || !self.not_passed().all(|it| it.check.exceeds_maelstrom()) {
             return String::new();
         }
-        let misses_challenge = self.not_passed().any(|it| it.check.row().origin == Origin::Challenge);
+        let misses_challenge = self.not_passed().any(|it| it.check.row().required_by == RequiredBy::Challenge);
         let standard = if misses_challenge || self.standard == Standard::Challenge {
             "by the rules of the challenge"
         } else if self.standard == Standard::Plan {
@@ -247,7 +247,7 @@ impl Assessment {
 
     /// Returns the full results map, as written to `results.edn` and `results.json`.
     pub fn to_edn(&self) -> Value {
-        let is_listed = |check: Check| check.exceeds_maelstrom() || check.row().origin == Origin::Availability;
+        let is_listed = |check: Check| check.exceeds_maelstrom() || check.row().required_by == RequiredBy::Availability;
         let strict = self.not_passed().filter(|outcome| is_listed(outcome.check)).chain(&self.warnings);
         let mut judged = vec![
             ("maelstrom-valid?", self.results.maelstrom_verdict().unwrap_or(Verdict::Unknown).to_value()),

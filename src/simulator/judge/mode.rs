@@ -1,6 +1,6 @@
 //! The mode of a test, which selects the rules of its verdict.
 
-use super::check_row::Counts;
+use super::check_row::Counted;
 use super::checks::CheckOutcome;
 use crate::runner::TestConfig;
 
@@ -25,13 +25,13 @@ impl Standard {
 
     pub(super) fn counts(self, outcome: &CheckOutcome) -> bool {
         match outcome.check.row().counts {
-            Counts::Always => true,
-            Counts::BeyondMaelstrom => self != Self::Maelstrom,
-            Counts::StrictExcept(_) if outcome.anomalies.iter().any(|it| outcome.check.is_certain(it)) => {
+            Counted::Always => true,
+            Counted::BeyondMaelstrom => self != Self::Maelstrom,
+            Counted::StrictExcept(_) if outcome.anomalies.iter().any(|it| outcome.check.is_certain(it)) => {
                 self != Self::Maelstrom
             }
-            Counts::Strict | Counts::StrictExcept(_) => self == Self::Strict,
-            Counts::Never => false,
+            Counted::Strict | Counted::StrictExcept(_) => self == Self::Strict,
+            Counted::Never => false,
         }
     }
 }

@@ -98,7 +98,9 @@ pub(super) fn failed_checks(results: &Json) -> Vec<(&str, String)> {
     let mut all: Vec<_> = failed.chain(strict).collect();
     // The strict findings include warnings, which must not take the place of a check that decided the verdict.
     if let Some(decisive) = results["gloomers"]["signature"]["check"].as_str().and_then(Check::named) {
-        all.retain(|(name, _)| Check::named(name).is_none_or(|check| check == decisive || !check.is_strict()));
+        // If a strict check decided, the others may count too, but an anomaly in the history must not precede it.
+        let may_be_warning = |check: Check| check == Check::Gloomers || check.is_strict() && !decisive.is_strict();
+        all.retain(|(name, _)| Check::named(name).is_none_or(|check| check == decisive || !may_be_warning(check)));
     }
     all
 }

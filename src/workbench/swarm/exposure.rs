@@ -33,12 +33,12 @@ pub struct Exposure {
     warned: BTreeSet<u64>,
     /// The warnings of the tests that passed, by the name of their check.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    warnings: BTreeMap<String, Warning>,
+    warnings: BTreeMap<String, WarningCount>,
 }
 
 /// The warnings of one check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Warning {
+struct WarningCount {
     tests: usize,
     /// The lowest seed with such a warning, and the warning of that seed.
     first: (u64, String),
@@ -52,7 +52,7 @@ impl Exposure {
         if let Some(assessment) = judgement.assessment().filter(|it| it.is_valid()) {
             for warning in assessment.warnings.iter().chain(&assessment.advice) {
                 let first = (config.seed, warning.brief());
-                warnings.insert(warning.check.name().to_owned(), Warning { tests: 1, first });
+                warnings.insert(warning.check.name().to_owned(), WarningCount { tests: 1, first });
             }
         }
         Self {
@@ -82,7 +82,7 @@ impl Exposure {
         self.is_real_time |= other.is_real_time;
         self.warned.extend(other.warned);
         for (check, theirs) in other.warnings {
-            let ours = self.warnings.entry(check).or_insert_with(|| Warning { tests: 0, ..theirs.clone() });
+            let ours = self.warnings.entry(check).or_insert_with(|| WarningCount { tests: 0, ..theirs.clone() });
             ours.tests += theirs.tests;
             if theirs.first < ours.first {
                 ours.first = theirs.first;
@@ -124,7 +124,7 @@ impl Exposure {
                 "The strict checks, which a challenge ignores, warned in {count} of the tests, first in seed {seed}."
             )
         });
-        let warnings = self.warnings.iter().map(|(check, Warning { tests, first: (seed, text) })| {
+        let warnings = self.warnings.iter().map(|(check, WarningCount { tests, first: (seed, text) })| {
             format!("The {check} check warned in {tests} of the tests that passed, first in seed {seed}: {text}.")
         });
         idle.chain(stalled).chain(warned).chain(warnings).chain(unchecked)

@@ -112,11 +112,13 @@ fn a_merge_accepts_neither_another_build_nor_the_old_report_of_a_shard_that_coul
     }
     let folder = folder();
     let source = include_str!("../../programs/false_verdicts.py");
-    executables::write(&folder.path().join("old"), source);
-    executables::write(&folder.path().join("new"), format!("{source}# another build\n"));
-    let shard = |number: u32, program: &str, report: &str| {
+    for build in ["old", "new"] {
+        std::fs::create_dir(folder.path().join(build)).expect("create a folder");
+        executables::write(&folder.path().join(build).join("node"), format!("{source}# the {build} build\n"));
+    }
+    let shard = |number: u32, build: &str, report: &str| {
         let swarm = "swarm --challenge 1 --time-limit 1 --seeds 2";
-        format!("{swarm} --shard {number}/2 --json {report} --bin ./{program} -- correct")
+        format!("{swarm} --shard {number}/2 --json {report} --bin {build}/node -- correct")
     };
     let merge = "swarm merge 1.json 2.json";
     assert_ends(&folder, &shard(1, "old", "1.json"), 0, "failures 0");

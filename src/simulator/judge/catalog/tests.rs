@@ -28,12 +28,12 @@ fn the_table_in_the_manual_is_current() {
     let mut table = HEAD.to_owned();
     for row in ROWS {
         let counts = match row.counts {
-            Counts::Always if row.origin == Origin::Maelstrom => "always, as in Maelstrom".to_owned(),
-            Counts::Always => "always".to_owned(),
-            Counts::BeyondMaelstrom => "`--strict`, plans, challenges".to_owned(),
-            Counts::Never => "never".to_owned(),
-            Counts::Strict => "`--strict`".to_owned(),
-            Counts::StrictExcept(names) => format!("`--strict`; plans and challenges for `{}`", names.join("`, `")),
+            Counted::Always if row.required_by == RequiredBy::Maelstrom => "always, as in Maelstrom".to_owned(),
+            Counted::Always => "always".to_owned(),
+            Counted::BeyondMaelstrom => "`--strict`, plans, challenges".to_owned(),
+            Counted::Never => "never".to_owned(),
+            Counted::Strict => "`--strict`".to_owned(),
+            Counted::StrictExcept(names) => format!("`--strict`; plans and challenges for `{}`", names.join("`, `")),
         };
         let hides = if row.hides_failures { "yes" } else { "no" };
         write!(table, "\n| `{}` | {} | {counts} | {hides} |", row.name, row.fails_if).expect("a string can grow");
