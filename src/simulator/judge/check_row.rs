@@ -10,20 +10,20 @@ pub struct CheckRow {
     pub required_by: RequiredBy,
     pub subject: Subject,
     pub counts: Counted,
-    /// What a report says in place of "valid" if the check fails but does not count.
+    /// The wording that replaces "valid" in a report if the check fails but does not count.
     pub caveat: Option<Caveat>,
     /// Orders failed checks so that a cause comes before its effects: a muted node loses values, and lost values make
     /// replicas differ.
     pub rank: u8,
     /// Whether a failure may keep the run from showing any other. `--known` then cannot let the run pass.
     pub hides_failures: bool,
-    /// What the check needs in order to mean something.
+    /// The premises without which the result of the check means nothing.
     pub needs: &'static [Premise],
     /// The premises that a failure takes away from the other checks of the same or a higher rank.
     pub breaks: &'static [Premise],
 }
 
-/// Who asks for a check.
+/// The party that requires a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RequiredBy {
     Maelstrom,
@@ -36,7 +36,7 @@ pub enum RequiredBy {
     Workbench,
 }
 
-/// What a check looks at.
+/// The part of a run that a check examines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Subject {
     /// The anomalies that the workload's checker finds in the history.

@@ -36,7 +36,7 @@ impl Standard {
     }
 }
 
-/// What the options of a test say about how it is judged. The checks ask the mode, not the options.
+/// The options that decide how a test is judged. The checks read them here instead of in the configuration.
 #[derive(Debug, Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "every combination is a valid test")]
 pub(super) struct Mode {
