@@ -93,6 +93,8 @@ pub struct CheckerOptions {
     pub sent: Vec<Value>,
     /// The value that every lin-kv register holds before its first write, or the total of a bank.
     pub initial_value: Value,
+    /// Whether the history is only the start of a test, so that only its final anomalies count.
+    pub is_partial: bool,
 }
 
 /// Returns the top-level field values of the given JSON request bodies.

@@ -130,6 +130,8 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         has_no_disks: !(config.has_disks() || config.has_disk_faults()),
         is_flooded: outcome.aborted_by.as_ref().is_some_and(is_flood),
         has_slow_flood: outcome.extended.slow_flood.is_some(),
+        endless_poll: outcome.endless_poll().map(str::to_owned),
+        settled_at_ns: outcome.extended.settled_at.and_then(|at| at.as_nanos().try_into().ok()),
         has_power_loss: config.power_loss,
         tested: config.describe_nodes(),
         client_programs: Some(config.client_hosts()).filter(|hosts| !hosts.is_empty()).map(|hosts| ClientProgramInfo {

@@ -93,7 +93,7 @@ impl Locations {
             let first_op = evidence.history.ops().first().map_or(u64::MAX, |op| op.time.unsigned_abs());
             recorder.borrow_mut().end_early(Time::from_nanos(evidence.journal.zero_ns().saturating_add(first_op)));
         }
-        if let Err(diverged) = replay::repeat(config, evidence.journal, &recorder) {
+        if let Err(diverged) = replay::repeat(config, evidence, &recorder) {
             return Self { sites, missing: Some(diverged.to_string()), ..Self::default() };
         }
         let recorder = recorder.borrow();

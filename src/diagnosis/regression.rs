@@ -6,7 +6,7 @@
 mod candidates;
 mod sampling;
 
-use gossip_gloomers_simulator::judge::FailureKind;
+use gossip_gloomers_simulator::judge::{EndsRun, FailureKind};
 use gossip_gloomers_simulator::regression::RegressionTest;
 use gossip_gloomers_simulator::runner::TestConfig;
 
@@ -42,7 +42,9 @@ pub fn make(
     runs: usize,
     is_canceled: &IsCanceled<'_>,
 ) -> Regression {
-    let run = |config: &TestConfig| if is_canceled() { None } else { run_and_judge(config, None, is_canceled).ok() };
+    let run = |config: &TestConfig, ends_run: EndsRun<'_>| {
+        if is_canceled() { None } else { run_and_judge(config, None, ends_run, is_canceled).ok() }
+    };
     try_to_make(original, shrunk, kind, runs.div_ceil(MAX_RUNS).max(1) as u64, run).unwrap_or(Regression::Unchecked)
 }
 
@@ -52,12 +54,13 @@ fn try_to_make(
     shrunk: &Shrunk,
     kind: Option<&FailureKind>,
     effort: u64,
-    run: impl Fn(&TestConfig) -> Option<JudgedRun> + Sync,
+    run: impl Fn(&TestConfig, EndsRun<'_>) -> Option<JudgedRun> + Sync,
 ) -> Option<Regression> {
     let minimal = &shrunk.minimal.config;
     let mut target = shrunk.minimal.target.clone();
     if target.is_none() {
-        let JudgedRun { outcome, judgement } = run(minimal)?;
+        let JudgedRun { outcome, judgement } =
+            run(minimal, &|found, _| minimal.ends_at_first_failure() && kind.is_none_or(|kind| kind == found))?;
         target = RegressionTarget::of(&FinishedTest::new(minimal, outcome), &judgement, kind);
     }
     let Some(RegressionTarget { goal, kind, failure, needs, needs_strict, expects_flood, work }) = target else {
@@ -65,7 +68,8 @@ fn try_to_make(
     };
     let is_hit = |config: &TestConfig, JudgedRun { outcome, judgement }| {
         // After the fix, a run that misses a step would be undecided.
-        if outcome.extended.missed_step.is_some() || kind.find(&outcome, &judgement).is_none() {
+        let has_missed_step = outcome.extended.missed_step.is_some() && outcome.extended.settled_at.is_none();
+        if has_missed_step || kind.find(&outcome, &judgement).is_none() {
             return false;
         }
         let test = FinishedTest::new(config, outcome);
@@ -86,7 +90,8 @@ fn try_to_make(
     let trial = |index: usize, number: u32| {
         let seed = minimal.seed.wrapping_add((index as u64 + 1) * SEED_STRIDE + u64::from(number));
         let config = TestConfig { seed, expects_flood, ..configs[index].clone() };
-        let judged = run(&config)?;
+        // Only a whole run shows whether each step finds its message.
+        let judged = run(&config, &|found, _| *found == kind && !candidates::needs_message(&config))?;
         let cost = Cost { work: judged.outcome.work, startup_work: judged.outcome.startup_work };
         Some((is_hit(&config, judged), cost))
     };

@@ -24,14 +24,14 @@ mod summaries;
 mod target;
 mod times;
 
-use gossip_gloomers_simulator::judge::{Assessment, Check, FailureKind, Judgement};
+use gossip_gloomers_simulator::judge::{Assessment, Check, Failure, FailureKind, Judgement, KindSource};
 use gossip_gloomers_simulator::plan::FinishedRun;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig, is_requested};
 
 use crate::diagnose::FinishedTest;
 use crate::explain::{Explanation, Topic};
 use crate::limits::{Cost, EarlyStop, Limits};
-use crate::trials::{JudgedRun, Trial, Trials, Unfinished, run_and_judge, run_until_crash};
+use crate::trials::{JudgedRun, Trial, Trials, Unfinished, run_and_judge};
 use crate::workers::IsCanceled;
 use goal::ShrinkGoal;
 pub use guesses::MAX_GUESSES;
@@ -114,7 +114,7 @@ impl ShrinkStart {
             is_statistical: goal.is_statistical(),
             has_reference: is_declined && test.config.guarantees().obeys_generator,
             is_flood: goal.is_flood(),
-            expects_flood: test.setting.is_flooded,
+            expects_flood: test.outcome.has_costly_flood(),
             allows_late_violation: is_late_violation(&first, test),
         };
         let is_reproducible = test.outcome.extended.is_reproducible;
@@ -161,12 +161,15 @@ fn try_variant(
     settings: Settings<'_>,
 ) -> Result<(Trial<Reproduction>, Cost), Unfinished> {
     (settings.before_run)(config);
-    let run = if goal.has_crash || !config.virtual_time { run_and_judge } else { run_until_crash };
-    let JudgedRun { outcome, judgement } = run(
-        &TestConfig { expects_flood: rules.expects_flood, ..config.clone() },
-        Some(max_work),
-        settings.is_canceled,
-    )?;
+    // The report quotes the run of a small plan, so that run must be the one that the printed command gives.
+    let is_small = config.scenario.plan().is_some() && config.scenario.operations() <= edits::SMALL;
+    let may_end_early = !is_small || config.ends_at_first_failure() || !config.virtual_time;
+    let ends_run = |kind: &FailureKind, _: &Failure| {
+        let is_disqualified = kind.source() == KindSource::Crash && !goal.has_crash;
+        is_disqualified || may_end_early && *kind == goal.kind
+    };
+    let variant = TestConfig { expects_flood: rules.expects_flood, ..config.clone() };
+    let JudgedRun { outcome, judgement } = run_and_judge(&variant, Some(max_work), &ends_run, settings.is_canceled)?;
     let cost = Cost { work: outcome.work, startup_work: outcome.startup_work };
     (settings.after_run)(cost);
     if !goal.fits(&outcome, &judgement) || config.virtual_time && !outcome.extended.is_reproducible {
@@ -174,7 +177,7 @@ fn try_variant(
         return Ok((if is_valid { Trial::Valid } else { Trial::Other }, cost));
     }
     if rules.has_reference {
-        let reference = run_and_judge(&with_built_in_nodes(config), None, settings.is_canceled)?;
+        let reference = run_and_judge(&with_built_in_nodes(config), None, &ends_run, settings.is_canceled)?;
         if goal.fits(&reference.outcome, &reference.judgement) {
             return Ok((Trial::Other, cost));
         }

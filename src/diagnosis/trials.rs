@@ -10,12 +10,10 @@ use std::path::Path;
 use std::rc::Rc;
 
 use gossip_gloomers_checker::check::SearchBudget;
+use gossip_gloomers_simulator::cluster::Halt;
 use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
-use gossip_gloomers_simulator::cluster::{Halt, OutputTail};
-use gossip_gloomers_simulator::judge::{Judgement, failures_by_kind, judge};
-use gossip_gloomers_simulator::runner::{
-    ConfigProblem, HostResources, Outcome, Phase, TestConfig, TestError, Watch, execute,
-};
+use gossip_gloomers_simulator::judge::{EndsRun, Judgement, execute_until, failures_by_kind, judge};
+use gossip_gloomers_simulator::runner::{ConfigProblem, HostResources, Outcome, Phase, TestConfig, TestError, Watch};
 
 use crate::limits::{Cost, EarlyStop, Limits, MAX_RUNS};
 use crate::real_time::{MachineSlot, is_late};
@@ -49,7 +47,7 @@ pub enum Unfinished {
 struct Limited<'a> {
     is_canceled: &'a IsCanceled<'a>,
     max_work: Option<u64>,
-    ends_at_crash: bool,
+    ends_run: EndsRun<'a>,
     /// The slot of a test in real time.
     slot: Option<MachineSlot>,
 }
@@ -63,14 +61,6 @@ impl Watch for Limited<'_> {
         if let Some(slot) = self.slot.as_mut().filter(|_| phase != Phase::Starting) {
             slot.on_started();
         }
-        // A crash after the end of the history does not replace the history's findings.
-        self.ends_at_crash &= phase != Phase::Observing;
-    }
-
-    fn on_death(&mut self, _node: &str, _status: &str, _output: &OutputTail) {
-        if self.ends_at_crash {
-            self.max_work = Some(0);
-        }
     }
 
     fn work_limit(&self) -> Option<u64> {
@@ -78,14 +68,15 @@ impl Watch for Limited<'_> {
     }
 }
 
-/// Runs and judges a test. If `max_work` is set, the outcome's work includes the checkers' work. Starting the programs
-/// does not count toward `max_work`.
+/// Runs a test until a final failure `ends_run`, and judges it. If `max_work` is set, the outcome's work includes the
+/// checkers' work. Starting the programs does not count toward `max_work`.
 pub fn run_and_judge(
     config: &TestConfig,
     max_work: Option<u64>,
+    ends_run: EndsRun<'_>,
     is_canceled: &IsCanceled<'_>,
 ) -> Result<JudgedRun, Unfinished> {
-    run_and_judge_within(config, max_work, || SearchBudget::Steps, is_canceled)
+    run_and_judge_within(config, max_work, || SearchBudget::Steps, ends_run, is_canceled)
 }
 
 /// Like [`run_and_judge`]. If `max_work` is not set, `budget` creates the checkers' budget once the test has run.
@@ -93,18 +84,20 @@ pub fn run_and_judge_within(
     config: &TestConfig,
     max_work: Option<u64>,
     budget: impl Fn() -> SearchBudget,
+    ends_run: EndsRun<'_>,
     is_canceled: &IsCanceled<'_>,
 ) -> Result<JudgedRun, Unfinished> {
     if !config.virtual_time {
-        return run_in_real_time(config, budget, is_canceled);
+        return run_in_real_time(config, budget, ends_run, is_canceled);
     }
-    run_limited(config, &mut Limited { is_canceled, max_work, ends_at_crash: false, slot: None }, budget)
+    run_limited(config, &mut Limited { is_canceled, max_work, ends_run, slot: None }, budget)
 }
 
 /// Runs a test beside others, and again alone if their load may have caused its failure.
 fn run_in_real_time(
     config: &TestConfig,
     budget: impl Fn() -> SearchBudget,
+    ends_run: EndsRun<'_>,
     is_canceled: &IsCanceled<'_>,
 ) -> Result<JudgedRun, Unfinished> {
     if let Some(ConfigProblem::Conflict(why)) = config.problems().into_iter().next() {
@@ -113,7 +106,7 @@ fn run_in_real_time(
         return Ok(JudgedRun { outcome, judgement: Judgement::of_error(&TestError::InvalidConfig(why)) });
     }
     let run = |slot| {
-        let mut watch = Limited { is_canceled, max_work: None, ends_at_crash: false, slot: Some(slot) };
+        let mut watch = Limited { is_canceled, max_work: None, ends_run, slot: Some(slot) };
         let run = if is_canceled() { Err(Unfinished::Canceled) } else { run_limited(config, &mut watch, &budget) }?;
         let kinds: BTreeSet<_> =
             failures_by_kind(&run.outcome, &run.judgement).into_iter().map(|(kind, _)| kind).collect();
@@ -136,28 +129,20 @@ fn run_in_real_time(
     Ok(first)
 }
 
-/// Like [`run_and_judge`], but ends the test at the first crash, which decides its verdict.
-pub(crate) fn run_until_crash(
-    config: &TestConfig,
-    max_work: Option<u64>,
-    is_canceled: &IsCanceled<'_>,
-) -> Result<JudgedRun, Unfinished> {
-    run_limited(config, &mut Limited { is_canceled, max_work, ends_at_crash: true, slot: None }, || SearchBudget::Steps)
-}
-
 fn run_limited(
     config: &TestConfig,
     watch: &mut Limited<'_>,
     budget: impl FnOnce() -> SearchBudget,
 ) -> Result<JudgedRun, Unfinished> {
-    let Limited { is_canceled, max_work, .. } = *watch;
+    let Limited { is_canceled, max_work, ends_run, .. } = *watch;
     let signals = (!config.virtual_time).then(SignalHandlers::of_one_test).transpose();
     let result = signals.map_err(|error| Halt::Io(error).into()).and_then(|signals| {
-        execute(config, &HostResources { interrupts: signals.as_ref(), ..HostResources::default() }, watch)
+        let host = HostResources { interrupts: signals.as_ref(), ..HostResources::default() };
+        execute_until(config, &host, watch, ends_run)
     });
     let mut outcome = match result {
         _ if is_canceled() => return Err(Unfinished::Canceled),
-        Err(TestError::Halt(Halt::Stopped)) if watch.max_work == max_work => return Err(Unfinished::OverBudget),
+        Err(TestError::Halt(Halt::Stopped)) => return Err(Unfinished::OverBudget),
         Err(error) => {
             let outcome = Outcome { work: FAILED_START_WORK, ..Outcome::default() };
             return Ok(JudgedRun { outcome, judgement: Judgement::of_error(&error) });

@@ -279,6 +279,12 @@ pub trait Cluster {
         None
     }
 
+    /// Returns the assertions that the programs have violated so far. `zero` is the start of the history.
+    #[doc(hidden)]
+    fn violated_assertions(&self, _zero: Time) -> Vec<assertions::Violation> {
+        Vec::new()
+    }
+
     /// Returns the next node that has exited without being killed. Each exit is reported once.
     fn take_dead(&mut self) -> Option<usize> {
         None

@@ -120,8 +120,8 @@ pub struct TestConfig {
     pub jitter: Jitter,
     /// Whether the jitter spares the programs' writes to stderr, so that more logging does not shift the run.
     pub has_instant_logs: bool,
-    /// Whether the test is a variant of one that a flood cut short, so that less traffic suffices to end it. No option
-    /// sets this, and no reported verdict comes from such a run.
+    /// Whether the test is a variant of one with a costly flood, so that less traffic suffices to end or slow it. No
+    /// option sets this, and no reported verdict comes from such a run.
     pub expects_flood: bool,
     /// The number of CPUs that programs see in virtual time. With more than one, threads are also preempted while they
     /// compute.

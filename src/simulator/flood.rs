@@ -6,22 +6,26 @@
 //! * `limit` cuts a test short whose traffic grows too quickly to be simulated.
 //! * `traffic` measures all other traffic in windows of time.
 //! * `replies` tells acknowledgments from replies that answer other replies.
+//! * `polls` slows a loop that reads an unchanged value from a service.
 //! * `experiment` decides whether steady traffic is a flood. It runs after the test, and also earlier if the traffic is
 //!   expensive, so that the runner can stop feeding it.
 
 mod experiment;
 mod limit;
+mod polls;
 mod replies;
 mod traffic;
 
 use experiment::Experiment;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use limit::WorkLimit;
+use polls::PollWatch;
 use replies::{LONG_CHAIN, ReplyChains};
 use traffic::Meter;
 
 use crate::config::TestConfig;
 use crate::network::{Message, Network};
+use crate::workload::client::TIMEOUT;
 pub use experiment::SlowFlood;
 pub use limit::Flooded;
 pub(crate) use traffic::{WINDOW, WINDOWS};
@@ -43,6 +47,7 @@ pub(crate) struct FloodWatch {
     limit: WorkLimit,
     meter: Meter,
     replies: ReplyChains,
+    pub(crate) polls: PollWatch,
     /// The work per window that starts an early experiment. `None` after the test.
     expensive_work: Option<u64>,
     experiment: Option<Experiment>,
@@ -57,12 +62,14 @@ impl FloodWatch {
     pub(crate) fn new(nodes: usize, latency: Duration, config: &TestConfig) -> Self {
         let mut limit = WorkLimit::new(nodes, config.rate, config.has_programs());
         limit.expects_flood = config.expects_flood;
+        let patience = if config.expects_flood { WINDOW } else { config.client_timeout.unwrap_or(TIMEOUT) };
         Self {
             nodes,
             latency,
             limit,
             meter: Meter::new(nodes),
             replies: ReplyChains::default(),
+            polls: PollWatch::new(patience),
             expensive_work: Some(EXPENSIVE_WORK),
             experiment: None,
             found: None,
@@ -79,6 +86,7 @@ impl FloodWatch {
     pub(crate) const fn on_request(&mut self) {
         self.limit.on_request();
         self.meter.on_request();
+        self.polls.on_request();
     }
 
     /// Allows one answer to each of the messages that a held link has just released.
@@ -100,6 +108,7 @@ impl FloodWatch {
         }
         let content = message.header.fingerprint;
         if link[1] >= self.nodes {
+            self.polls.on_call(message, now);
             return self.meter.on_call(link, content, now);
         }
         self.limit.on_message(link, content, is_disturbed, now);
@@ -110,6 +119,7 @@ impl FloodWatch {
 
     /// Counts a service's reply to a request.
     pub(crate) fn on_served(&mut self, request: &Message, reply: &Message, now: Time) {
+        self.polls.on_served(request, reply, now);
         if let Some(refusal) = self.meter.on_served(request, reply, now) {
             self.limit.on_refusal(refusal, now);
         }
@@ -119,6 +129,7 @@ impl FloodWatch {
     pub(crate) fn on_delivery(&mut self, message: &Message, now: Time) {
         self.replies.on_delivery(message, now);
         self.meter.on_delivery(message, now);
+        self.polls.on_delivery(message, now);
     }
 
     /// Enforces the limit, and advances the measurement or the experiment. `work` is the test's total.
@@ -192,7 +203,7 @@ impl FloodWatch {
     pub(crate) fn endless_replies(&self, now: Time, has_recovered: bool) -> Option<SlowFlood> {
         let (last, length, first) = self.replies.last_of_results.as_ref()?;
         let is_recent = now.since(*last) <= (WINDOW * WINDOWS).max(MAX_LATENCIES * self.latency);
-        (is_recent && (*length >= LONG_CHAIN || !has_recovered)).then(|| SlowFlood::of_replies(first))
+        (is_recent && (*length >= LONG_CHAIN || !has_recovered)).then(|| SlowFlood::Replies(first.clone()))
     }
 
     /// Describes the first reply that started a long chain of replies, if there was one.

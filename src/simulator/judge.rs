@@ -22,6 +22,7 @@ pub mod exit_status;
 mod facts;
 mod failure;
 mod final_reads;
+mod finality;
 mod kind;
 mod kinds;
 mod majority;
@@ -30,6 +31,7 @@ mod mode;
 mod muting;
 mod need;
 mod outcomes;
+mod partial;
 mod progress;
 mod results;
 mod stored;
@@ -57,6 +59,7 @@ pub use evidence::had_fault_while_serving;
 pub use excuses::check_after_kills;
 pub use facts::FactsReport;
 pub use failure::{Failure, Signature};
+pub use finality::{EndsRun, execute_until};
 pub use kind::{Aliases, FailureKind, KindSource, KnownKinds};
 pub use kinds::failures_by_kind;
 pub use mode::Standard;
@@ -90,9 +93,14 @@ pub fn judge(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> Ju
     }
 }
 
-/// Checks the history after a crash if the test has a swarm's rules, so that a common crash cannot hide a lost write.
+/// Returns whether the history is checked despite a crash. Under a swarm's rules, a crash must not hide a lost write.
+fn judges_history_after_crash(config: &TestConfig) -> bool {
+    config.rules.excuses_faults && config.workload.descriptor().data.is_checkable_after_crash()
+}
+
+/// Returns the assessment of a test with a crash, if its history has an anomaly that the crash cannot have caused.
 fn invalid_history(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> Option<Box<Assessment>> {
-    if !config.rules.excuses_faults || !config.workload.descriptor().data.is_checkable_after_crash() {
+    if !judges_history_after_crash(config) {
         return None;
     }
     // The crashed node may have had the last copy of the data that killed nodes are allowed to lose.
@@ -115,16 +123,19 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         consistency_models,
         budget,
         sent,
+        is_partial: outcome.extended.settled_at.is_some(),
         ..CheckerOptions::default()
     };
     let (history, layout) = (&outcome.history, Layout::of(config));
     let excused_kills = if config.excuses_kills() { Some(layout) } else { None };
     let checked = check_after_kills(config.workload, history, &options, excused_kills);
     let mut extended = outcome.extended.clone();
-    extended.remarks.extend(evidence::missing_overlap(outcome, config, mode));
-    extended.remarks.extend(evidence::unchecked(&*checked.report, config));
     let mut added = Vec::new();
-    added.extend(results::checker_report(config.checker.as_deref(), history, &options.budget));
+    if !options.is_partial {
+        extended.remarks.extend(evidence::missing_overlap(outcome, config, mode));
+        extended.remarks.extend(evidence::unchecked(&*checked.report, config));
+        added.extend(results::checker_report(config.checker.as_deref(), history, &options.budget));
+    }
     let results = Results {
         added,
         assertions: AssertionsReport::of(outcome, config),
@@ -136,6 +147,12 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     };
 
     let mut checks = outcomes::of_results(&results, mode.standard);
+    if options.is_partial {
+        checks.extend(evidence::joined_messages(outcome, config));
+        checks.retain(|it| !finality::may_be_excused(it.check, outcome, config, mode));
+        finality::keep_final(&mut checks, mode.standard);
+        return Assessment::new(results, checks, mode.standard, None);
+    }
     if let Some(counter) = results.workload_as() {
         let workload = checks.iter_mut().find(|it| it.check == Check::Workload).expect("every test has this check");
         workload.refined = sums::kinds(counter, &outcome.extended.stale_readers, layout);

@@ -138,7 +138,7 @@ impl FinishedRun<'_> {
         let mut steps: Vec<_> = performed.chain(invoked).collect();
         steps.sort_by_key(|(order, _)| *order);
         // Without operations, only the time limit ends the main phase, and an aimed nemesis may prolong it without
-        // injecting a fault. A run whose nodes all crashed must last until they do.
+        // injecting a fault. A run that ended early must last until its failure.
         let end = if let Some((end, entries)) = outcome.recording.main_phase_end {
             let last = outcome.history.ops()[..entries].last();
             let is_prolonged = last.is_none_or(|op| Duration::from_nanos(op.time.unsigned_abs()) < end);
@@ -147,7 +147,9 @@ impl FinishedRun<'_> {
         } else {
             let crashes = outcome.journal.crashes().iter().map(|crash| crash.at.since(outcome.journal.zero()));
             let last_step = config.scenario.plan().and(config.scenario.steps().last());
-            crashes.max().filter(|crash| last_step.is_none_or(|step| step.at > *crash))
+            let last_entry = outcome.history.ops().last().map(|op| Duration::from_nanos(op.time.unsigned_abs()));
+            let settled = outcome.extended.settled_at.filter(|at| last_entry < Some(*at));
+            crashes.max().or(settled).filter(|end| last_step.is_none_or(|step| step.at > *end))
         };
         let wait = end.map(|end| ScenarioStep::of(end, ScenarioAction::Wait, &config.nodes));
         steps.into_iter().map(|(_, step)| step).chain(wait).collect()

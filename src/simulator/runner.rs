@@ -10,12 +10,13 @@
 //! | client | `Client` | performs an operation |
 //! | nemesis | [`Nemesis`] and `Injector` | chooses faults, and injects them |
 //!
-//! The fifth role, the checker, runs afterwards in [`judge`](crate::judge).
+//! The fifth role, the checker, runs afterwards in [`judge`](crate::judge), and at the `checkpoints` of the run.
 
 pub mod activity;
 mod aimed_faults;
 mod assertions;
 mod breakpoint;
+mod checkpoints;
 mod client;
 mod convergence;
 mod facts;
@@ -34,6 +35,7 @@ mod throughput;
 
 use breakpoint::Breakpoint;
 use chacha20::ChaCha8Rng;
+use checkpoints::Checkpoints;
 use client::{Client, Completion};
 use gossip_gloomers_runtime::time::{Duration, Time};
 use redirects::{Redirects, RetryScope};
@@ -59,6 +61,7 @@ pub use crate::testbed::operation_errors::OperationErrors;
 pub use crate::testbed::recording::{PerformedStep, Recording};
 pub use crate::testbed::remark::{OverlapRemedy, Remark};
 pub use crate::testbed::request_log::{RequestLog, RequestRecord, RequestResult};
+pub(crate) use checkpoints::{Referee, Ruling};
 pub use convergence::{Convergence, Divergence};
 pub use majority::{MajorityResult, MajorityTrial};
 pub use outcome::{ExtendedResults, Outcome};
@@ -77,13 +80,23 @@ const GENERATOR_POLL_INTERVAL: Duration = Duration::from_millis(1);
 ///
 /// After an error, the owner of the cluster must kill any nodes that are still running.
 pub fn run(config: &TestConfig, cluster: &mut dyn Cluster, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
-    let mut outcome = run_until_aborted(config, cluster, watch)?;
+    let mut outcome = run_until_aborted(config, cluster, watch, None)?;
     outcome.aborted_by.take().map_or(Ok(outcome), Err)
 }
 
 /// Builds the cluster for a test and runs the test on it. A test that is aborted midway returns a partial outcome.
 pub fn execute(config: &TestConfig, host: &HostResources<'_>, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
-    let mut result = execute_once(config, host, watch);
+    execute_with_referee(config, host, watch, None)
+}
+
+/// Like [`execute`], for a test that a `referee` may end early.
+pub(crate) fn execute_with_referee(
+    config: &TestConfig,
+    host: &HostResources<'_>,
+    watch: &mut dyn Watch,
+    referee: Option<Referee<'_>>,
+) -> Result<Outcome, TestError> {
+    let mut result = execute_once(config, host, watch, referee);
     // A replay with a probe only looks for the source lines of this very run.
     if host.probe.is_none()
         && let Err(error) = &mut result
@@ -93,9 +106,14 @@ pub fn execute(config: &TestConfig, host: &HostResources<'_>, watch: &mut dyn Wa
     result
 }
 
-fn execute_once(config: &TestConfig, host: &HostResources<'_>, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
+fn execute_once(
+    config: &TestConfig,
+    host: &HostResources<'_>,
+    watch: &mut dyn Watch,
+    referee: Option<Referee<'_>>,
+) -> Result<Outcome, TestError> {
     let cluster = &mut *config.cluster(host)?;
-    let result = assertions::add(run_until_aborted(config, cluster, watch), cluster);
+    let result = assertions::add(run_until_aborted(config, cluster, watch, referee), cluster);
     let zero = result.as_ref().map_or(0, |outcome| outcome.journal.zero_ns());
     let incomplete = cluster.finish_call_logs(Time::from_nanos(zero));
     let mut outcome = result?;
@@ -113,15 +131,16 @@ fn run_until_aborted(
     config: &TestConfig,
     cluster: &mut dyn Cluster,
     watch: &mut dyn Watch,
+    referee: Option<Referee<'_>>,
 ) -> Result<Outcome, TestError> {
     let mix = (config.client_kind().operations)(config, &config.workload_options());
     let mix = mix.map_err(|error| TestError::InvalidConfig(error.to_string()))?;
     let mut random = RandomGenerator::new(mix, config.rate, stream(config.seed, 1));
     if config.reads_back && config.guarantees().obeys_generator {
         let mut generator = ReadBack::new(random, config.nodes.len(), stream(config.seed, READ_BACK_STREAM));
-        return run_with_generator(config, &mut generator, cluster, watch);
+        return run_with_generator(config, &mut generator, cluster, watch, referee);
     }
-    run_with_generator(config, &mut random, cluster, watch)
+    run_with_generator(config, &mut random, cluster, watch, referee)
 }
 
 /// Runs a test whose operations come from `generator`.
@@ -130,12 +149,14 @@ fn run_with_generator(
     generator: &mut dyn Generator,
     cluster: &mut dyn Cluster,
     watch: &mut dyn Watch,
+    referee: Option<Referee<'_>>,
 ) -> Result<Outcome, TestError> {
     let testbed = Testbed::new(config, cluster, watch);
     let scope = if config.finds_leader { RetryScope::MainPhase } else { RetryScope::Nothing };
     let mut test = Test {
         config,
         breakpoint: Breakpoint::new(testbed.router.watch.first_stop()),
+        checkpoints: Checkpoints::new(referee),
         ledger: FaultLedger::new(&testbed),
         testbed,
         generator,
@@ -197,6 +218,7 @@ struct Test<'a> {
     ledger: FaultLedger,
     scenario: ScenarioPlayer,
     breakpoint: Breakpoint,
+    checkpoints: Checkpoints<'a>,
     /// Whether a flood ended the main phase before the time limit.
     is_shortened: bool,
     throughput: Throughput,
@@ -217,13 +239,14 @@ impl Test<'_> {
             self.testbed.router.watch.on_phase(Phase::Final);
             ended = self.run_fault_free_period();
         }
-        let mut cut_short = ended.err().filter(|failure| !matches!(failure, TestError::Deserted));
+        let is_settled = matches!(ended, Err(TestError::Settled));
+        let mut cut_short = ended.err().filter(|failure| !matches!(failure, TestError::Deserted | TestError::Settled));
         if let Some(failure) = cut_short.take_if(|_| self.testbed.recorder.history.ops().is_empty()) {
             return Err(failure);
         }
-        let mut outcome = self.close(cut_short);
+        let mut outcome = self.close(cut_short, is_settled);
         self.testbed.log.recorded = self.testbed.log.requests.len();
-        if outcome.crashes.is_empty() && outcome.aborted_by.is_none() {
+        if outcome.crashes.is_empty() && outcome.aborted_by.is_none() && !is_settled {
             self.run_post_checks(&mut outcome, config.rules.checks_progress && has_final_state);
         }
         outcome.extended.majority = self.majority.take();
@@ -452,6 +475,7 @@ impl Test<'_> {
     /// numbers with and without them.
     fn turn(&mut self, until: Option<Time>) -> Result<(), TestError> {
         loop {
+            self.pass_checkpoint()?;
             self.injector.restart_stopped_nodes(&mut self.testbed)?;
             if self.run_due_steps()? && self.generator.has_unscheduled(&self.threads) {
                 return Ok(());

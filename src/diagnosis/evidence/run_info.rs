@@ -39,6 +39,12 @@ pub struct RunInfo {
     /// Whether the test ran to completion, but the nodes still flooded the network after it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_slow_flood: bool,
+    /// A description of that flood, if a node kept polling a service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub endless_poll: Option<String>,
+    /// The time at which a final failure ended the test early, in nanoseconds since the start of the history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settled_at_ns: Option<u64>,
     /// Whether each kill simulated a power failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_power_loss: bool,

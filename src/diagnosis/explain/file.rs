@@ -392,6 +392,8 @@ mod tests {
             has_no_disks: false,
             is_flooded: false,
             has_slow_flood: false,
+            endless_poll: None,
+            settled_at_ns: None,
             has_power_loss: false,
             workload,
             nodes,

@@ -59,7 +59,8 @@ pub(super) fn explain(evidence: &Evidence<'_>) -> Option<Explanation> {
         message_step(evidence, copy, &refusal.unwrap_or_default())
     };
     let steps = on_one_link.take(2).map(step).collect();
-    Some(Explanation::new(Topic::Flood, format!("{at_least}the nodes sent {what}"), steps))
+    let title = evidence.setting.endless_poll.clone().unwrap_or_else(|| format!("{at_least}the nodes sent {what}"));
+    Some(Explanation::new(Topic::Flood, title, steps))
 }
 
 /// Returns the index of the first message to show, given the times of all. The first ones may be legitimate.

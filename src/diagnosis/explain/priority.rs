@@ -68,7 +68,13 @@ pub(super) fn combine(evidence: &Evidence<'_>, cases: ExplainedAnomalies, added:
     let mut anomalies = cases.explanations;
     let mut strict = anomalies.split_off(cases.decisive);
     strict.sort_by_key(|it| !Check::Gloomers.is_certain(it.topic.name()));
-    let [unserved, other_failures, refused] = requests::failures(evidence);
+    let [mut unserved, other_failures, mut refused] = requests::failures(evidence);
+    if evidence.setting.settled_at_ns.is_some() {
+        // The rest of the test might have had the missing successes.
+        unserved.clear();
+        refused.clear();
+        anomalies.retain(|it| it.topic != Topic::EMPTY_GRAPH);
+    }
     let (exceptions, stuck): (Vec<_>, Vec<_>) =
         stuck::explain(evidence).into_iter().partition(|it| it.topic == Topic::Exception);
     // A crashed node serves no requests and a correct follower refuses them, so a strict anomaly says more.

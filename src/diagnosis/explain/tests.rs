@@ -91,6 +91,8 @@ impl Run {
         let setting = RunInfo {
             is_flooded: false,
             has_slow_flood: false,
+            endless_poll: None,
+            settled_at_ns: None,
             has_power_loss: false,
             workload: WorkloadKind::Broadcast,
             nodes,

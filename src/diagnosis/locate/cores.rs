@@ -77,7 +77,7 @@ pub fn write(
 ) -> Result<Vec<CoreFile>, CoreError> {
     let writing = if let Instant::Sending(record) = instant { sends::moment(evidence, record) } else { None };
     let recorder = Rc::new(RefCell::new(StackRecorder::new(writing.into_iter().collect(), BTreeSet::new())));
-    replay::repeat(config, evidence.journal, &recorder)?;
+    replay::repeat(config, evidence, &recorder)?;
     let trigger = match instant {
         Instant::Before(time) => CoreTrigger::Before(time),
         Instant::Sending(record) => {

@@ -3,10 +3,15 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::probe::{Probe, SharedProbe};
 use gossip_gloomers_simulator::cluster::processes::interrupts;
-use gossip_gloomers_simulator::network::{Journal, MessageRecord};
-use gossip_gloomers_simulator::runner::{HostResources, Outcome, TestConfig, TestError, Watch, execute};
+use gossip_gloomers_simulator::network::MessageRecord;
+use gossip_gloomers_simulator::runner::{
+    HostResources, Outcome, Resume, TestConfig, TestError, TestSnapshot, Watch, execute,
+};
+
+use crate::evidence::Evidence;
 
 /// The error for a replay that did not repeat its test.
 #[derive(Debug, thiserror::Error)]
@@ -16,31 +21,48 @@ use gossip_gloomers_simulator::runner::{HostResources, Outcome, TestConfig, Test
 )]
 pub struct Diverged;
 
-/// Ends a replay when its probe is done, or after Ctrl-C in a command that goes on to report.
-struct UntilDone(SharedProbe);
+/// Ends a replay at its `end`, when its probe is done, or after Ctrl-C in a command that goes on to report.
+struct UntilDone {
+    probe: SharedProbe,
+    end: Option<Duration>,
+}
 
 impl Watch for UntilDone {
     fn is_interrupted(&self) -> bool {
-        self.0.borrow().is_done() || interrupts::is_raised() && interrupts::is_caught()
+        self.probe.borrow().is_done() || interrupts::is_raised() && interrupts::is_caught()
+    }
+
+    fn first_stop(&self) -> Option<Duration> {
+        self.end
+    }
+
+    fn on_stop(&mut self, _: &TestSnapshot) -> Resume {
+        Resume::End
     }
 }
 
 /// Runs a test with a probe, without writing a run folder.
 pub(super) fn run(config: &TestConfig, probe: SharedProbe) -> Result<Outcome, TestError> {
-    let files = probe.borrow().kept_files();
-    let host = HostResources { files, probe: Some(Rc::clone(&probe)), ..HostResources::default() };
-    execute(config, &host, &mut UntilDone(probe))
+    run_until(config, probe, None)
 }
 
-/// Like [`run`], but fails unless the replay sends every message and all socket data in `journal`, at the same time.
+fn run_until(config: &TestConfig, probe: SharedProbe, end: Option<Duration>) -> Result<Outcome, TestError> {
+    let files = probe.borrow().kept_files();
+    let host = HostResources { files, probe: Some(Rc::clone(&probe)), ..HostResources::default() };
+    execute(config, &host, &mut UntilDone { probe, end })
+}
+
+/// Like [`run`], but fails unless the replay sends every message and all socket data of the run, at the same time.
 /// The journal has the clients' traffic too. The replay may be longer if the user stopped the test, and shorter if
 /// the probe is done.
 pub(super) fn repeat(
     config: &TestConfig,
-    journal: &Journal,
+    evidence: &Evidence<'_>,
     probe: &Rc<RefCell<impl Probe + 'static>>,
 ) -> Result<(), Diverged> {
-    let replay = run(config, probe.clone()).map_err(|_| Diverged)?;
+    let journal = evidence.journal;
+    let end = evidence.setting.settled_at_ns.map(|last| Duration::from_nanos(last.saturating_add(1)));
+    let replay = run_until(config, probe.clone(), end).map_err(|_| Diverged)?;
     let is_done = probe.borrow().is_done();
     let is_same = |(one, other): (&MessageRecord, &MessageRecord)| {
         (one.sent, &one.src, &one.dest) == (other.sent, &other.src, &other.dest)

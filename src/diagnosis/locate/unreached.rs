@@ -86,7 +86,7 @@ fn lines_of(
     hook: Option<PathBuf>,
 ) -> Result<BTreeMap<Rc<str>, Lines>, UnreachedError> {
     let watcher = Rc::new(RefCell::new(Watcher { inspector: Inspector::default(), lines: Vec::new(), hook }));
-    replay::repeat(config, evidence.journal, &watcher)?;
+    replay::repeat(config, evidence, &watcher)?;
     Ok(watcher.borrow().files()?)
 }
 

@@ -45,7 +45,7 @@ pub(super) fn has_drawback(test: &TestConfig) -> bool {
     test.scenario.plan().is_none() || needs_message(test)
 }
 
-fn needs_message(test: &TestConfig) -> bool {
+pub(super) fn needs_message(test: &TestConfig) -> bool {
     test.scenario.steps().iter().any(|it| matches!(it.action, ScenarioAction::Message { .. }) && !it.is_optional)
 }
 

@@ -50,6 +50,8 @@ impl ShrinkGoal {
         }
         // After a failed restart or a stall of the whole cluster, the first explanation may be about something else.
         let is_alone = !kind.is_of(&[Check::Completed]) && !kind.is_cluster_stall() && failures.len() <= 1;
+        // A run that ended early does not show which other failures its variants will have.
+        let is_alone = is_alone && test.outcome.extended.settled_at.is_none();
         let is_first = is_alone || wanted.is_none() && !kind.is_of(&[Check::Majority]);
         let has_crash = judgement.assessment().is_none();
         let goal = Self { kind, is_doubt, is_first, has_crash, topic: Topic::Cost, error: None, faulty_write: None };

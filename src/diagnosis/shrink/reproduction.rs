@@ -82,7 +82,9 @@ impl Reproduction {
         let FinishedRun { config, outcome } = run;
         let recorded = run.to_plan(Messages::Seeded);
         let plan = normalized(&recorded);
-        let test = if is_variant { config.clone() } else { recorded };
+        let has_needless_end =
+            outcome.extended.settled_at.is_some() && recorded.scenario.operations() < config.scenario.operations();
+        let test = if is_variant && !has_needless_end { config.clone() } else { recorded };
         let in_periods = run.to_plan(Messages::InPeriods);
         let message_steps = in_periods.scenario.steps().iter().filter(|it| !it.action.is_timed()).count();
         let is_short = message_steps <= MAX_OPEN_STEPS;

@@ -2,7 +2,6 @@
 
 use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_simulator::judge::{Assessment, Failure, FailureKind, Judgement, KnownKinds, Need, RunVerdict};
-use gossip_gloomers_simulator::runner::is_flood;
 
 use super::goal::ShrinkGoal;
 use crate::diagnose::FinishedTest;
@@ -32,7 +31,7 @@ impl RegressionTarget {
         Some(Self {
             needs: Need::of(config, outcome, &kind),
             needs_strict: RunVerdict::of(config, outcome, judgement, &[], &KnownKinds::default()).failure().is_none(),
-            expects_flood: outcome.aborted_by.as_ref().is_some_and(is_flood),
+            expects_flood: outcome.has_costly_flood(),
             work: outcome.work,
             goal,
             kind,

@@ -217,10 +217,18 @@ impl Collector {
     /// Returns the assertions. `zero` is the start of the history.
     pub(super) fn take(&mut self, zero: Time) -> Assertions {
         (0..self.hosts.len()).for_each(|host| self.end(host));
-        let mut assertions = std::mem::take(&mut self.assertions);
-        assertions.violations.sort_by_key(|violation| violation.time_us);
-        assertions.violations.iter_mut().for_each(|violation| violation.time_us -= micros(zero));
-        assertions
+        let violations = self.violations(zero);
+        Assertions { violations, ..std::mem::take(&mut self.assertions) }
+    }
+
+    /// Returns the violations so far, in order. `zero` is the start of the history.
+    pub(super) fn violations(&self, zero: Time) -> Vec<Violation> {
+        let mut violations = self.assertions.violations.clone();
+        violations.sort_by_key(|violation| violation.time_us);
+        for violation in &mut violations {
+            violation.time_us -= micros(zero);
+        }
+        violations
     }
 
     fn read(&mut self, host: usize, now: Time, line: &[u8]) {

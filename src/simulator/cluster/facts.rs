@@ -197,17 +197,29 @@ impl FactChecker {
         self.0.borrow().hosts[node].role.clone()
     }
 
+    pub(crate) fn violation_count(&self) -> usize {
+        self.0.borrow().facts.violations.len()
+    }
+
+    /// Returns the violations so far. `zero` is the start of the history.
+    pub(crate) fn violations(&self, zero: Time) -> Vec<FactViolation> {
+        let mut violations = self.0.borrow().facts.violations.clone();
+        for report in violations.iter_mut().flat_map(|violation| &mut violation.reports) {
+            report.time_us -= micros(zero);
+        }
+        violations
+    }
+
     /// Returns the results, or `None` if at most roles were reported. `zero` is the start of the history.
     pub(super) fn take(&self, zero: Time) -> Option<Facts> {
+        let violations = self.violations(zero);
         let state = &mut *self.0.borrow_mut();
         (0..state.hosts.len()).for_each(|host| state.drop_unfinished(host));
-        let mut facts = Facts { has_forgotten: state.kept.has_forgotten(), ..std::mem::take(&mut state.facts) };
+        let mut facts =
+            Facts { violations, has_forgotten: state.kept.has_forgotten(), ..std::mem::take(&mut state.facts) };
         // A kill may cut off a line, but a test in which no fact was complete has checked none.
         if facts.count == 0 && facts.malformed.is_none() {
             facts.malformed = facts.unfinished.take();
-        }
-        for report in facts.violations.iter_mut().flat_map(|violation| &mut violation.reports) {
-            report.time_us -= micros(zero);
         }
         (facts != Facts::default()).then_some(facts)
     }

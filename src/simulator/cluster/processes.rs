@@ -300,6 +300,10 @@ impl Cluster for Processes<'_> {
         Some(&self.facts)
     }
 
+    fn violated_assertions(&self, zero: Time) -> Vec<super::assertions::Violation> {
+        self.assertions.as_ref().map(|files| files.violations(zero)).unwrap_or_default()
+    }
+
     fn take_dead(&mut self) -> Option<usize> {
         self.dead.pop_front()
     }

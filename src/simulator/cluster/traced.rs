@@ -544,6 +544,10 @@ impl Cluster for TracedCluster {
         Some(&self.facts)
     }
 
+    fn violated_assertions(&self, zero: Time) -> Vec<super::assertions::Violation> {
+        self.assertions.as_ref().map(|it| it.borrow().violations(zero)).unwrap_or_default()
+    }
+
     fn take_dead(&mut self) -> Option<usize> {
         self.dead.pop_front()
     }

@@ -21,36 +21,39 @@ const LONG_SILENCE: Duration = Duration::from_secs(2);
 
 /// Traffic that does not end although no client is active and no fault is in effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SlowFlood {
-    /// The number of messages per second.
-    rate: u32,
-    /// One of the refused requests, or `None` if messages circulate between the nodes.
-    refusal: Option<RefusedCall>,
-    /// The start of an endless exchange of replies. Its rate is not measured.
-    answered: Option<AnsweredReply>,
+pub enum SlowFlood {
+    /// This many messages per second circulate between the nodes.
+    Messages(u32),
+    /// A service refuses this many requests per second, such as this one.
+    Refusals(u32, RefusedCall),
+    /// This reply started an endless exchange of replies.
+    Replies(AnsweredReply),
+    /// A node polls an unchanged value, as the text describes.
+    Polls(String),
 }
 
 impl SlowFlood {
-    pub(super) fn of_replies(first: &AnsweredReply) -> Self {
-        Self { rate: 0, refusal: None, answered: Some(first.clone()) }
-    }
-
     /// Returns the name of the anomaly.
     pub const fn name(&self) -> &'static str {
-        if self.refusal.is_some() { "refused-requests" } else { "circulating-messages" }
+        match self {
+            Self::Messages(_) | Self::Replies(_) => "circulating-messages",
+            Self::Refusals(..) => "refused-requests",
+            Self::Polls(_) => "endless-polling",
+        }
     }
 }
 
 impl fmt::Display for SlowFlood {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rate = self.rate;
-        if let Some(first) = &self.answered {
-            return write!(f, "the nodes flood the network: {first}, while no client was active");
-        }
-        f.write_str("the nodes flood the network: while no client was active, ")?;
-        match &self.refusal {
-            None => write!(f, "messages kept circulating between them, {rate} per second"),
-            Some(it) => write!(f, "{} kept sending requests that a service refused, {rate} per second; {it}", it.node),
+        const IDLE: &str = "while no client was active";
+        f.write_str("the nodes flood the network: ")?;
+        match self {
+            Self::Messages(rate) => write!(f, "{IDLE}, messages kept circulating between them, {rate} per second"),
+            Self::Refusals(rate, it) => {
+                write!(f, "{IDLE}, {} kept sending requests that a service refused, {rate} per second; {it}", it.node)
+            }
+            Self::Replies(first) => write!(f, "{first}, {IDLE}"),
+            Self::Polls(description) => f.write_str(description),
         }
     }
 }
@@ -62,6 +65,8 @@ pub(super) struct Experiment {
     pub(super) began: Time,
     pub(super) end: Time,
     suspected: SlowFlood,
+    /// The number of watched messages per second before the experiment.
+    rate: u32,
     /// The node whose requests to services are watched, or `None` if the messages between nodes are.
     caller: Option<usize>,
     /// Whether the links pass on more different messages than tokens explain, however few are in flight at once.
@@ -82,6 +87,7 @@ impl Experiment {
         })?;
         let length: Duration = windows.iter().map(|it| it.length).sum();
         let rate = u128::from(counts.iter().sum::<u32>()) * 1_000 / length.as_millis();
+        let rate = rate.try_into().unwrap_or(u32::MAX);
         let refusal = caller.and_then(|node| last.heavy_refusals(node)).map(|(_, refusal)| refusal.clone());
         let recurs = caller.is_some() || 2 * last.known > last.messages;
         let (silence, max_sent) = if recurs { (WINDOW, counts.iter().min()? / MIN_DECLINE) } else { (LONG_SILENCE, 0) };
@@ -89,7 +95,8 @@ impl Experiment {
             nodes,
             began: now,
             end: now + SETTLING + silence,
-            suspected: SlowFlood { rate: rate.try_into().unwrap_or(u32::MAX), refusal, answered: None },
+            suspected: refusal.map_or(SlowFlood::Messages(rate), |refusal| SlowFlood::Refusals(rate, refusal)),
+            rate,
             caller,
             // A node that makes its calls one after the other also has many contents, but only one in flight.
             has_many_contents: last.is_cycling() && !last.is_answered(),
@@ -125,6 +132,6 @@ impl Experiment {
         let links = held.iter().map(|it| (&it.src, &it.dest)).collect::<BTreeSet<_>>().len();
         let messages = held.len().saturating_sub(self.sent as usize);
         let max_tokens = TOKENS_PER_LINK * if self.has_many_contents { 1 } else { links };
-        messages > max_tokens && messages as u64 <= ((latency * 3 / 2 + MIN_PAUSE) * self.suspected.rate).as_secs()
+        messages > max_tokens && messages as u64 <= ((latency * 3 / 2 + MIN_PAUSE) * self.rate).as_secs()
     }
 }

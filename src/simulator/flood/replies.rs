@@ -17,7 +17,7 @@ const ANSWER_DELAY: Duration = Duration::from_millis(50);
 
 /// The reply that started a chain, by being answered.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct AnsweredReply {
+pub struct AnsweredReply {
     src: Rc<str>,
     dest: Rc<str>,
     kind: Option<Rc<str>>,

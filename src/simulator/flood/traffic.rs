@@ -24,7 +24,7 @@ pub(super) const MAX_RETRIES: u32 = 10;
 /// cluster, and at least once on one link.
 pub(super) const DENSE_INTERVAL: Duration = Duration::from_millis(10);
 /// The number of calls to each server that one client request explains, such as one for each key of a poll.
-const CALLS_PER_REQUEST: usize = 10;
+pub(super) const CALLS_PER_REQUEST: usize = 10;
 /// The maximum number of entries in a table of messages, which then takes about 25 MB.
 const MAX_TRACKED: usize = 1 << 18;
 
@@ -42,7 +42,7 @@ pub(super) fn with_room<K, V>(table: &mut FastMap<K, V>) -> &mut FastMap<K, V> {
 
 /// A node's request, and the error with which a service answered it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct RefusedCall {
+pub struct RefusedCall {
     pub(super) node: Rc<str>,
     service: Rc<str>,
     request: Rc<str>,

@@ -1,5 +1,6 @@
 //! The table of all checks. Verdicts, kinds of failure, reports and `docs/verdicts.md` follow from its rows.
 
+use gossip_gloomers_checker::check::kafka::LogAnomaly;
 use gossip_gloomers_checker::check::kafka::commits::CommitAnomaly;
 use gossip_gloomers_checker::check::set_full::SetAnomaly;
 use gossip_gloomers_checker::check::txn::Anomaly;
@@ -7,7 +8,7 @@ use gossip_gloomers_checker::check::txn::Anomaly;
 use super::check_row::Premise::{
     CorrectData, IdleMachine, NoMuting, SeparateLines, Service, VirtualTime, WholeRun, WorkingNodes,
 };
-use super::check_row::{Caveat, CheckRow, Counted, Premise, RequiredBy, Subject};
+use super::check_row::{Caveat, CheckRow, Counted, Finality, Premise, RequiredBy, Subject};
 
 const INCONCLUSIVE: Caveat = Caveat { word: "inconclusive", clause: "it is inconclusive" };
 const FLOODED: Caveat = Caveat { word: "flooded", clause: "the nodes flooded the network" };
@@ -20,6 +21,17 @@ const CERTAIN_ANOMALIES: &[&str] = &[
     SetAnomaly::Missing.name(),
     CommitAnomaly::Forgotten.name(),
     Anomaly::Internal.name(),
+];
+
+/// The anomalies in an unfinished history that later operations can undo.
+const PROVISIONAL_ANOMALIES: &[&str] = &[
+    LogAnomaly::LostWrite.name(),
+    LogAnomaly::Unseen.name(),
+    // The history has the commit of a poll only once that poll has completed.
+    CommitAnomaly::Forgotten.name(),
+    CommitAnomaly::Invented.name(),
+    Anomaly::EmptyGraph.name(),
+    Anomaly::Timeout.name(),
 ];
 
 /// Defines [`Check`] with one variant for each row.
@@ -49,6 +61,7 @@ checks! {
         caveat: None,
         rank: 12,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[],
         breaks: &[],
     },
@@ -61,6 +74,7 @@ checks! {
         caveat: None,
         rank: 12,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[],
         breaks: &[],
     },
@@ -73,6 +87,7 @@ checks! {
         caveat: None,
         rank: 12,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[],
         breaks: &[],
     },
@@ -85,6 +100,7 @@ checks! {
         caveat: None,
         rank: 9,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[Service, IdleMachine],
         breaks: &[Service],
     },
@@ -97,6 +113,7 @@ checks! {
         caveat: None,
         rank: 10,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[Service, IdleMachine],
         breaks: &[],
     },
@@ -109,6 +126,7 @@ checks! {
         caveat: None,
         rank: 12,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[],
         breaks: &[],
     },
@@ -121,6 +139,7 @@ checks! {
         caveat: None,
         rank: 3,
         hides_failures: false,
+        finality: Finality::FinalExcept(PROVISIONAL_ANOMALIES),
         needs: &[],
         breaks: &[CorrectData],
     },
@@ -133,6 +152,7 @@ checks! {
         caveat: None,
         rank: 3,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[NoMuting],
         breaks: &[],
     },
@@ -145,6 +165,7 @@ checks! {
         caveat: None,
         rank: 0,
         hides_failures: false,
+        finality: Finality::Final,
         needs: &[],
         breaks: &[],
     },
@@ -157,6 +178,7 @@ checks! {
         caveat: None,
         rank: 0,
         hides_failures: false,
+        finality: Finality::Final,
         needs: &[],
         breaks: &[],
     },
@@ -169,6 +191,7 @@ checks! {
         caveat: None,
         rank: 2,
         hides_failures: false,
+        finality: Finality::Unwatched,
         needs: &[],
         breaks: &[SeparateLines],
     },
@@ -181,6 +204,7 @@ checks! {
         caveat: None,
         rank: 5,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[Service, NoMuting, IdleMachine],
         breaks: &[],
     },
@@ -193,6 +217,7 @@ checks! {
         caveat: None,
         rank: 11,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[Service, CorrectData, IdleMachine, WholeRun],
         breaks: &[],
     },
@@ -206,6 +231,7 @@ checks! {
         caveat: None,
         rank: 6,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[Service, WholeRun],
         breaks: &[],
     },
@@ -218,6 +244,7 @@ checks! {
         caveat: None,
         rank: 11,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[],
         breaks: &[],
     },
@@ -230,6 +257,7 @@ checks! {
         caveat: None,
         rank: 5,
         hides_failures: false,
+        finality: Finality::Unwatched,
         needs: &[],
         breaks: &[],
     },
@@ -242,6 +270,7 @@ checks! {
         caveat: None,
         rank: 7,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[NoMuting],
         breaks: &[],
     },
@@ -254,6 +283,7 @@ checks! {
         caveat: None,
         rank: 4,
         hides_failures: false,
+        finality: Finality::Unwatched,
         needs: &[],
         breaks: &[],
     },
@@ -266,6 +296,7 @@ checks! {
         caveat: None,
         rank: 5,
         hides_failures: false,
+        finality: Finality::FinalExcept(PROVISIONAL_ANOMALIES),
         needs: &[],
         breaks: &[CorrectData],
     },
@@ -278,6 +309,7 @@ checks! {
         caveat: None,
         rank: 6,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[Service, CorrectData, NoMuting, VirtualTime],
         breaks: &[CorrectData],
     },
@@ -287,10 +319,12 @@ checks! {
                    [all of its output is ignored](protocol.md#17-bad-output-mutes-a-node).",
         required_by: RequiredBy::Workbench,
         subject: Subject::Run,
-        counts: Counted::Strict,
+        // No challenge restarts a node, so a muted node never answers again.
+        counts: Counted::InChallenge,
         caveat: None,
         rank: 1,
         hides_failures: true,
+        finality: Finality::Final,
         needs: &[IdleMachine],
         breaks: &[WorkingNodes, Service],
     },
@@ -303,6 +337,7 @@ checks! {
         caveat: None,
         rank: 11,
         hides_failures: false,
+        finality: Finality::Unwatched,
         needs: &[SeparateLines],
         breaks: &[],
     },
@@ -315,6 +350,7 @@ checks! {
         caveat: None,
         rank: 2,
         hides_failures: false,
+        finality: Finality::Unwatched,
         needs: &[],
         breaks: &[],
     },
@@ -328,6 +364,7 @@ checks! {
         caveat: Some(INCONCLUSIVE),
         rank: 0,
         hides_failures: true,
+        finality: Finality::Provisional,
         needs: &[],
         breaks: &[WorkingNodes, Service],
     },
@@ -341,6 +378,7 @@ checks! {
         caveat: Some(INCONCLUSIVE),
         rank: 7,
         hides_failures: true,
+        finality: Finality::Provisional,
         needs: &[Service, NoMuting, IdleMachine],
         breaks: &[Service],
     },
@@ -353,6 +391,7 @@ checks! {
         caveat: Some(FLOODED),
         rank: 4,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[NoMuting, VirtualTime],
         breaks: &[WorkingNodes, Service],
     },
@@ -365,6 +404,7 @@ checks! {
         caveat: Some(STALLED),
         rank: 4,
         hides_failures: true,
+        finality: Finality::Provisional,
         needs: &[WorkingNodes, IdleMachine],
         breaks: &[Service],
     },
@@ -378,6 +418,7 @@ checks! {
         caveat: None,
         rank: 8,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[Service, CorrectData, NoMuting],
         breaks: &[],
     },
@@ -390,6 +431,7 @@ checks! {
         caveat: None,
         rank: 12,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[],
         breaks: &[],
     },
@@ -402,6 +444,7 @@ checks! {
         caveat: None,
         rank: 12,
         hides_failures: false,
+        finality: Finality::Provisional,
         needs: &[],
         breaks: &[],
     },
@@ -445,6 +488,15 @@ impl Check {
     /// Returns whether this anomaly of the check counts in a plan and in a challenge, although its others do not.
     pub fn is_certain(self, anomaly: &str) -> bool {
         matches!(self.row().counts, Counted::StrictExcept(certain) if certain.contains(&anomaly))
+    }
+
+    /// Returns whether no later event can undo this anomaly of the check.
+    pub fn is_final(self, anomaly: &str) -> bool {
+        match self.row().finality {
+            Finality::Provisional => false,
+            Finality::Final | Finality::Unwatched => true,
+            Finality::FinalExcept(provisional) => !provisional.contains(&anomaly),
+        }
     }
 
     pub fn needs(self, premise: Premise) -> bool {

@@ -17,6 +17,7 @@ pub struct CheckRow {
     pub rank: u8,
     /// Whether a failure may keep the run from showing any other. `--known` then cannot let the run pass.
     pub hides_failures: bool,
+    pub finality: Finality,
     /// The premises without which the result of the check means nothing.
     pub needs: &'static [Premise],
     /// The premises that a failure takes away from the other checks of the same or a higher rank.
@@ -57,12 +58,27 @@ pub enum Counted {
     Always,
     /// In a plan, in a challenge and with `--strict`.
     BeyondMaelstrom,
+    /// In a challenge and with `--strict`.
+    InChallenge,
     /// Only with `--strict`.
     Strict,
     /// Only with `--strict`, except that these anomalies also count in a plan and in a challenge.
     StrictExcept(&'static [&'static str]),
     /// A correct program can fail the check too, but a pass must not look better than it is.
     Never,
+}
+
+/// Whether a failure of a check in an unfinished run is certain to stay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Finality {
+    /// The check needs the rest of the run, so a run that ends early skips it.
+    Provisional,
+    /// No later event can undo a failure, which may therefore end the run.
+    Final,
+    /// Like `Final`, apart from these anomalies.
+    FinalExcept(&'static [&'static str]),
+    /// A failure stays, but the check is made only once the run has ended.
+    Unwatched,
 }
 
 /// The wording of a pass that a failed check undermines.

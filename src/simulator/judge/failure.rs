@@ -138,7 +138,9 @@ pub(super) fn describe(error: &TestError) -> (&'static str, String) {
         TestError::Unready { output_tail, .. } => ("not-ready", format!("{error}{}", stderr(output_tail))),
         TestError::Client(_, output_tail) => ("client-failed", format!("{error}{}", stderr(output_tail))),
         TestError::Start { .. } => ("not-started", error.to_string()),
-        TestError::Deserted | TestError::InvalidConfig(_) | TestError::Halt(_) => ("aborted", error.to_string()),
+        TestError::Deserted | TestError::Settled | TestError::InvalidConfig(_) | TestError::Halt(_) => {
+            ("aborted", error.to_string())
+        }
     }
 }
 

@@ -11,7 +11,7 @@ pub enum Standard {
     Maelstrom,
     /// Also some strict checks, because a plan must not pass on a node that does not work.
     Plan,
-    /// The same checks as in a plan, under `--challenge-rules`.
+    /// The checks of a plan and those that only a challenge counts, under `--challenge-rules`.
     Challenge,
     /// All checks.
     Strict,
@@ -27,6 +27,7 @@ impl Standard {
         match outcome.check.row().counts {
             Counted::Always => true,
             Counted::BeyondMaelstrom => self != Self::Maelstrom,
+            Counted::InChallenge => matches!(self, Self::Challenge | Self::Strict),
             Counted::StrictExcept(_) if outcome.anomalies.iter().any(|it| outcome.check.is_certain(it)) => {
                 self != Self::Maelstrom
             }
@@ -56,10 +57,10 @@ impl Mode {
         let is_challenge = config.has_challenge_rules;
         let standard = if config.rules.is_strict {
             Standard::Strict
-        } else if is_plan {
-            Standard::Plan
         } else if is_challenge {
             Standard::Challenge
+        } else if is_plan {
+            Standard::Plan
         } else {
             Standard::Maelstrom
         };

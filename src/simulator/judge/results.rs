@@ -14,7 +14,8 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::{AddedReport, AssertionsReport, Check, FactsReport};
+use super::partial::{self, SkippedReport};
+use super::{AddedReport, AssertionsReport, Check, FactsReport, Subject};
 use crate::cluster::crash_output::DataRace;
 use crate::runner::{Convergence, EffectiveFault, ExtendedResults, Guarantees, Throughput};
 use crate::workload::WorkloadKind;
@@ -34,6 +35,8 @@ pub struct Results {
     pub workload: Box<dyn CheckReport>,
     /// Whether that checker got a history without what killed nodes may have lost.
     pub is_discounted: bool,
+    /// Whether a final failure ended the test early.
+    pub is_partial: bool,
     /// The report to use for the strict checks, if it differs from [`Results::workload`].
     pub strict_workload: Option<Box<dyn CheckReport>>,
     /// The reports of the checks that options added to the test.
@@ -48,6 +51,9 @@ pub struct Results {
 
 /// Runs the workload's checker. If the checker cannot reach a verdict, its error serves as the report.
 pub(super) fn report(workload: WorkloadKind, history: &History, options: &CheckerOptions) -> Box<dyn CheckReport> {
+    if options.is_partial {
+        return partial::report(workload, history, options).unwrap_or_else(|| Box::new(SkippedReport));
+    }
     workload.check(history, options).unwrap_or_else(|problem| Box::new(problem))
 }
 
@@ -77,6 +83,7 @@ impl Results {
             net: counts.map(|counts| net::check(counts, history.invocation_count())),
             workload,
             is_discounted: false,
+            is_partial: options.is_partial,
             strict_workload: None,
             added: Vec::new(),
             assertions: None,
@@ -127,7 +134,8 @@ impl Results {
 
     /// Returns the verdict that Maelstrom would give, unless its checkers did not get the whole history.
     pub fn maelstrom_verdict(&self) -> Option<Verdict> {
-        (!self.is_discounted).then(|| self.verdict())
+        let is_open = self.is_partial && !partial::is_refuted(&*self.workload);
+        if self.is_discounted || is_open { None } else { Some(self.verdict()) }
     }
 
     /// Returns the worst verdict of Maelstrom's checks.
@@ -141,10 +149,25 @@ impl Results {
         let assertions = self.assertions.iter().map(|report| (Check::Assertions.name(), report.to_edn()));
         let facts = self.facts.iter().map(|report| (Check::Facts.name(), report.to_edn()));
         self.reports()
-            .map(|(check, report)| (check.name(), report.to_edn()))
+            .map(|(check, report)| (check.name(), self.entry(check, report)))
             .chain(added)
             .chain(assertions)
             .chain(facts)
+    }
+
+    /// Returns the map of one of Maelstrom's checks. The counts of an unfinished test decide nothing.
+    fn entry(&self, check: Check, report: &dyn CheckReport) -> Value {
+        let map = report.to_edn();
+        if !self.is_partial || check.row().subject != Subject::Successes {
+            return map;
+        }
+        let mut entries = map.entries().expect("a report is a map").to_vec();
+        for (key, value) in &mut entries {
+            if key.as_keyword() == Some("valid?") {
+                *value = Verdict::Unknown.to_value();
+            }
+        }
+        Value::Map(entries)
     }
 
     /// Returns the full results map, with the `judged` entries under `:gloomers` and `verdict` as `:valid?`.
@@ -219,6 +242,7 @@ impl ExtendedResults {
             ("stale-reads", Value::Vector(outdated.collect())),
         ];
         let cut_short = self.abort_reason.as_ref().map(|failure| ("cut-short", Value::str(failure.as_str())));
+        let settled = self.settled_at.map(|at| ("settled-at", Value::Float(at.as_secs_f64())));
         let remarks = [("remarks", Value::lines(self.remarks.iter().map(ToString::to_string).collect()))];
         let cause = self.cause.clone().map(|cause| ("cause", cause));
         let races = self.races.iter().map(|DataRace { race, nodes, .. }| {
@@ -232,7 +256,7 @@ impl ExtendedResults {
         });
         let faults = (!self.effective_faults.is_empty()).then(|| ("faults", Value::Vector(faults.collect())));
         let entries = entries.into_iter().chain(faults).chain(converged).chain(races).chain(cut_short).chain(cause);
-        Value::record(entries.chain(remarks).chain(judged))
+        Value::record(entries.chain(settled).chain(remarks).chain(judged))
     }
 }
 

@@ -25,7 +25,7 @@ use gossip_gloomers_checker::history::{History, Op, OpKind, steps_back};
 use gossip_gloomers_checker::quote::{one_line, quote, shell_word};
 
 use super::checks::violation;
-use super::{Assessment, Check, CheckOutcome, Results, Standard, Subject, outcomes, results};
+use super::{Assessment, Check, CheckOutcome, Results, Standard, Subject, finality, outcomes, results};
 use crate::workload::{Data, WorkloadKind, predicates, shape};
 
 /// The extra operation fields that are not reported as unused: a checker reads them, or Maelstrom records them without
@@ -172,6 +172,12 @@ pub fn judge_stored(
     notes.retain(|note| rules.checker.is_none() || !matches!(note, Note::UnusedFields(_)));
     let mut checks = outcomes::of_results(&results, Standard::of(rules.is_strict));
     count_requested_violations(&mut checks, &results);
+    if options.is_partial {
+        checks.extend(rules.run_findings.iter().map(RunFinding::outcome));
+        let standard = Standard::of(rules.is_strict);
+        finality::keep_final(&mut checks, standard);
+        return StoredJudgement { assessment: Assessment::new(results, checks, standard, None), notes };
+    }
     let data = workload.descriptor().data;
     let mut ignores_stats = rules.ignores_stats;
     if !rules.has_client_programs {

@@ -244,12 +244,15 @@ impl Test<'_> {
     /// clients' last writes were followed by a recovery period.
     fn find_slow_flood(&mut self, has_recovered: bool) -> Result<Option<SlowFlood>, TestError> {
         let (now, work) = (self.testbed.router.cluster.now(), self.testbed.router.work());
-        if let Some(flood) = self.flood_watch().endless_replies(now, has_recovered) {
-            return if has_recovered {
-                Ok(Some(flood))
-            } else {
-                self.recover().and_then(|()| self.find_slow_flood(true))
-            };
+        let zero = self.testbed.recorder.zero;
+        let watch = self.flood_watch();
+        let replies = watch.endless_replies(now, has_recovered);
+        if !has_recovered && (replies.is_some() || watch.polls.has_loop(now)) {
+            self.recover()?;
+            return self.find_slow_flood(true);
+        }
+        if let Some(flood) = replies.or_else(|| watch.polls.endless_loop(now, zero).map(SlowFlood::Polls)) {
+            return Ok(Some(flood));
         }
         if !self.flood_watch().has_sign(now) {
             return Ok(None);

@@ -46,6 +46,18 @@ pub struct Outcome {
     pub extended: ExtendedResults,
 }
 
+impl Outcome {
+    /// Returns whether the test had a flood that its variants may [expect](super::TestConfig::expects_flood).
+    pub fn has_costly_flood(&self) -> bool {
+        self.aborted_by.as_ref().is_some_and(super::is_flood) || self.endless_poll().is_some()
+    }
+
+    /// Describes the read that a node still repeated without a pause after the test, if there is one.
+    pub fn endless_poll(&self) -> Option<&str> {
+        if let Some(SlowFlood::Polls(description)) = &self.extended.slow_flood { Some(description) } else { None }
+    }
+}
+
 /// The results that a test records in addition to Maelstrom's. They are stored under the `:gloomers` key.
 #[derive(Debug, Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts about a run")]
@@ -97,6 +109,8 @@ pub struct ExtendedResults {
     pub was_cut_by_flood: bool,
     /// The first step that a plan requires and that had no effect.
     pub missed_step: Option<String>,
+    /// The time at which a final failure ended the test early, if one did.
+    pub settled_at: Option<Duration>,
     /// The reason why the test was aborted, if it was.
     pub abort_reason: Option<String>,
     /// Notes about the run that do not affect the verdict.

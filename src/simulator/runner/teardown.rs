@@ -13,7 +13,7 @@ use crate::testbed::router::Router;
 impl Test<'_> {
     /// Collects the outcome and closes the history. Later events do not appear in the history, the journal or the
     /// message counts.
-    pub(super) fn close(&mut self, cut_short: Option<TestError>) -> Outcome {
+    pub(super) fn close(&mut self, cut_short: Option<TestError>, is_settled: bool) -> Outcome {
         let crashes = self.testbed.crashes();
         let is_exact = self.config.virtual_time && self.testbed.router.cluster.is_exact();
         let mut remarks = Vec::from_iter((is_exact && self.config.has_programs()).then_some(Remark::Exact));
@@ -59,16 +59,25 @@ impl Test<'_> {
         let (effective_faults, ineffective_faults) =
             std::mem::take(&mut self.ledger).close(&self.testbed, &ending, &mut recording);
         let missed_step = ineffective_faults.iter().find(|fault| fault.is_required).map(|fault| fault.request.clone());
-        remarks.extend(Remark::of_ineffective(ineffective_faults));
+        if is_settled {
+            self.throughput.is_settled = true;
+            if recording.main_phase_end.is_none() {
+                self.testbed.log.main_phase = self.testbed.log.requests.len();
+            }
+        } else {
+            remarks.extend(Remark::of_ineffective(ineffective_faults));
+        }
         let held_for = self.testbed.router.flood.as_ref().map(FloodWatch::held_for);
         remarks.extend(held_for.filter(|time| !time.is_zero()).map(Remark::DeliveriesHeld));
         remarks.extend(self.testbed.router.flood.as_ref().and_then(FloodWatch::answered_reply).map(Remark::Reported));
+        remarks.extend(self.testbed.router.flood.as_ref().and_then(|it| it.polls.remark()).map(Remark::Reported));
         remarks.extend(self.is_shortened.then_some(Remark::Shortened));
         let extended = ExtendedResults {
             seed: self.config.seed,
             virtual_time: self.config.virtual_time,
             is_exact,
             missed_step,
+            settled_at: if is_settled { Some(recording.closed_at) } else { None },
             was_cut_by_flood: false,
             is_reproducible: is_exact && cut_short.as_ref().is_none_or(is_reproducible) && self.scenario.is_unchanged(),
             delivery: self.config.delivery,

@@ -36,6 +36,8 @@ pub struct Throughput {
     pub counts_turns: bool,
     /// Whether a plan lists the operations, so that `requested` is exact.
     pub is_planned: bool,
+    /// Whether a final failure ended the test, so that it needed no further operations.
+    pub is_settled: bool,
 }
 
 impl Throughput {
@@ -95,6 +97,7 @@ impl Throughput {
     pub fn shortfall(&self) -> Option<String> {
         let begun = self.invoked as f64;
         if self.is_planned
+            || self.is_settled
             || begun
                 >= (self.requested * MIN_FRACTION)
                     .min(self.requested - TOLERATED_DEVIATIONS * GAP_DEVIATION * self.requested.sqrt())

@@ -44,6 +44,10 @@ pub enum TestError {
     /// Every node has crashed. The test still has an outcome, which describes each crash.
     #[error("every node has crashed")]
     Deserted,
+    /// The test has a failure that no later event can undo. It still has an outcome.
+    #[error("the result of the test is settled")]
+    #[doc(hidden)]
+    Settled,
     /// The configuration is invalid, or the program cannot be run.
     #[error("{0}")]
     InvalidConfig(String),
@@ -59,7 +63,11 @@ pub fn culprit(error: &TestError) -> Option<(&str, &OutputTail)> {
     match error {
         TestError::Unready { node: name, output_tail, .. }
         | TestError::Client(ClientFailure { name, .. }, output_tail) => Some((name, output_tail)),
-        TestError::Start { .. } | TestError::Deserted | TestError::InvalidConfig(_) | TestError::Halt(_) => None,
+        TestError::Start { .. }
+        | TestError::Deserted
+        | TestError::Settled
+        | TestError::InvalidConfig(_)
+        | TestError::Halt(_) => None,
     }
 }
 

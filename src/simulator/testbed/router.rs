@@ -291,6 +291,7 @@ impl<'a> Router<'a> {
             .chain(self.waiting.iter().filter_map(|&id| self.clients[id].deadline()))
             .chain(self.network.next_output())
             .chain(self.holds_until())
+            .chain(self.flood.as_ref().and_then(|flood| flood.polls.due()))
             .chain(until)
             .min();
         if !self.has_replies() {
@@ -381,6 +382,9 @@ impl<'a> Router<'a> {
         for service in 0..Services::NAMES.len() {
             self.serve(service);
         }
+        while let Some(poll) = self.flood.as_mut().and_then(|flood| flood.polls.take(now)) {
+            self.answer(&poll);
+        }
         for node in 0..self.nodes() {
             let is_due = |router: &Self| router.network.due(node).is_some_and(|due| due <= router.cluster.now());
             while is_due(self) && self.can_deliver_to(node) {
@@ -410,24 +414,31 @@ impl<'a> Router<'a> {
     }
 
     fn serve(&mut self, service: usize) {
-        let receiver = self.nodes() + service;
-        loop {
-            let now = self.cluster.now();
-            let Some((_, message)) = self.network.take(receiver, now) else { return };
-            let mut staleness = message.staleness.or(self.default_staleness);
-            if let Some(body) = self.services.handle_with(service, &message.src, &message.body, now, &mut staleness) {
-                if let Some(writes @ 1..) = staleness.filter(|_| Services::NAMES[service] == Services::SEQUENTIAL) {
-                    self.network.record_choice(&message, MessageFault::Stale(writes));
-                }
-                // Sending fails if a node used a client's ID as `src` and that client has since been closed.
-                let reply = self.network.send(&message.dest, &message.src, &body, now).ok();
-                if let (Some(reply), Some(_), Some(1..)) = (&reply, message.staleness, staleness) {
-                    self.network.record_step_effect(reply, StepEffect::StaleReply);
-                }
-                if let Some((flood, reply)) = self.flood.as_mut().zip(reply) {
-                    flood.on_served(&message, &reply, now);
-                }
+        while let Some((_, message)) = self.network.take(self.nodes() + service, self.cluster.now()) {
+            match &mut self.flood {
+                Some(flood) if flood.polls.is_slowed(&message) => flood.polls.postpone(message),
+                Some(_) | None => self.answer(&message),
             }
+        }
+    }
+
+    /// Has a service handle a message that it has received.
+    fn answer(&mut self, message: &Message) {
+        let service = message.receiver.expect("a service is a receiver") - self.nodes();
+        let (now, mut staleness) = (self.cluster.now(), message.staleness.or(self.default_staleness));
+        let Some(body) = self.services.handle_with(service, &message.src, &message.body, now, &mut staleness) else {
+            return;
+        };
+        if let (Some(writes @ 1..), Services::SEQUENTIAL) = (staleness, Services::NAMES[service]) {
+            self.network.record_choice(message, MessageFault::Stale(writes));
+        }
+        // Sending fails if a node used a client's ID as `src` and that client has since been closed.
+        let Ok(reply) = self.network.send(&message.dest, &message.src, &body, now) else { return };
+        if let (Some(_), Some(1..)) = (message.staleness, staleness) {
+            self.network.record_step_effect(&reply, StepEffect::StaleReply);
+        }
+        if let Some(flood) = &mut self.flood {
+            flood.on_served(message, &reply, now);
         }
     }
 

@@ -92,6 +92,18 @@ impl Data {
         matches!(self, Self::Ids | Self::Registers | Self::Lists | Self::Versions)
     }
 
+    /// Returns the cost of checking one entry of an unfinished history, in approximate microseconds. Returns `None` if
+    /// the checker needs the final operations.
+    pub const fn prefix_check_cost(self) -> Option<u64> {
+        match self {
+            Self::Nothing | Self::Ids => Some(1),
+            Self::Registers => Some(2),
+            Self::Logs => Some(6),
+            Self::Lists | Self::Versions => Some(10),
+            Self::Set | Self::Counter | Self::Opaque => None,
+        }
+    }
+
     /// Returns whether a correct cluster may serve clients only from its leader, while the other nodes refuse every
     /// request.
     pub const fn may_have_leader(self) -> bool {

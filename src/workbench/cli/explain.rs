@@ -207,8 +207,14 @@ fn explained(arguments: &ExplainArguments, run: &Path) -> Result<(String, Findin
 fn all_findings(evidence: &Evidence<'_>, folder: &Path) -> Findings {
     let Evidence { setting, history, .. } = evidence;
     let (consistency_models, sent) = (setting.models.clone(), evidence.scenario_values());
-    let options =
-        CheckerOptions { consistency_models, budget: time_limit(CHECK_TIMEOUT), sent, ..CheckerOptions::default() };
+    let is_partial = setting.settled_at_ns.is_some();
+    let options = CheckerOptions {
+        consistency_models,
+        is_partial,
+        budget: time_limit(CHECK_TIMEOUT),
+        sent,
+        ..CheckerOptions::default()
+    };
     let layout = setting.excuses_kills.then_some(Layout { nodes: &setting.nodes, concurrency: setting.concurrency });
     let report = check_after_kills(setting.workload, history, &options, layout).report;
     let results = stored_run::results(folder);

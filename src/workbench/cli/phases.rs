@@ -6,7 +6,7 @@ use gossip_gloomers_diagnosis::{explain, locate};
 use gossip_gloomers_simulator::cluster::processes::SignalHandlers;
 use gossip_gloomers_simulator::judge::{self, Judgement};
 use gossip_gloomers_simulator::runner::activity::Activity;
-use gossip_gloomers_simulator::runner::{HostResources, Outcome, Remark, TestConfig, TestError, execute};
+use gossip_gloomers_simulator::runner::{HostResources, Outcome, Remark, TestConfig, TestError};
 
 use super::Output;
 use super::options::TestOptions;
@@ -35,7 +35,15 @@ pub(super) fn run(options: &TestOptions, store: &RunFolder, interrupts: &SignalH
     if options.config.virtual_time {
         progress = progress.in_virtual_time();
     }
-    let ran = execute(&options.config, &host, &mut progress);
+    let ends_early = options.config.ends_at_first_failure() && options.until.is_none();
+    let announce = progress.announcer();
+    let ran = judge::execute_until(&options.config, &host, &mut progress, &|_, failure| {
+        // A plan is over in a moment.
+        if !ends_early && options.config.scenario.plan().is_none() {
+            announce(failure);
+        }
+        ends_early
+    });
     progress.note_slow_start(&options.config);
     save_scenario(&progress, store);
     ran

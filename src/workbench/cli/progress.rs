@@ -3,6 +3,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "progress updates use the real clock, even in virtual time")]
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::io::{self, BufReader, IsTerminal as _, Read};
 use std::sync::Once;
@@ -16,6 +17,7 @@ use gossip_gloomers_simulator::cluster::OutputTail;
 use gossip_gloomers_simulator::cluster::crash_output::{CrashIdentity, cause};
 use gossip_gloomers_simulator::cluster::processes::{SignalGuard, interrupts};
 use gossip_gloomers_simulator::cluster::shutdown::{self, HistoryState};
+use gossip_gloomers_simulator::judge::{Check, Failure, KindSource};
 use gossip_gloomers_simulator::nemesis::FaultSpans;
 use gossip_gloomers_simulator::network::Muted;
 use gossip_gloomers_simulator::runner::activity::Activity;
@@ -133,6 +135,23 @@ impl<'a> TestProgress<'a> {
         self.stop.as_ref().map(|(_, prompt)| prompt.scenario()).filter(|scenario| !scenario.is_empty())
     }
 
+    /// Returns a function that announces the first final failure of a test that goes on.
+    pub fn announcer(&self) -> impl Fn(&Failure) + use<> {
+        let (bar, is_done) = (self.bar.clone(), Cell::new(self.quiet));
+        let reports_nodes = self.reports_immediately();
+        move |failure| {
+            let is_of_node = matches!(failure.kinds[0].source(), KindSource::Crash | KindSource::Check(Check::Muted));
+            if is_done.replace(true) || is_of_node && reports_nodes {
+                return;
+            }
+            let print = || warn(format_args!("The test goes on, but it has already failed: {failure}"));
+            match &bar {
+                Some(bar) => bar.suspend(print),
+                None => print(),
+            }
+        }
+    }
+
     /// Prints a note if starting the nodes took most of the test's time. Only the first such test gets one.
     pub fn note_slow_start(&self, config: &TestConfig) {
         static NOTED: Once = Once::new();
@@ -164,8 +183,7 @@ impl<'a> TestProgress<'a> {
         }
     }
 
-    /// Returns whether problems are printed as they happen. In virtual time they are not, because the test ends before
-    /// anyone could read them.
+    /// Returns whether each crash and each muted node is printed at once, and not only the first failure.
     const fn reports_immediately(&self) -> bool {
         !self.quiet && self.is_in_real_time()
     }

@@ -16,7 +16,7 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::config::options::{Command, Group, with_store};
-use gossip_gloomers_simulator::judge::{FailureKind, KnownKinds, failures_by_kind};
+use gossip_gloomers_simulator::judge::{Failure, FailureKind, KnownKinds, failures_by_kind};
 use gossip_gloomers_simulator::regression::{RegressionResult, RegressionTest, RunVerdict, read_all};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{TestConfig, virtual_time_obstacle};
@@ -146,8 +146,9 @@ fn run(test: &RegressionTest, options: &RegressOptions) -> (Option<RegressionRes
     let _activity = Activity::begin("running a regression test");
     let judge = |config: TestConfig| {
         let budget = || options.check_timeout.map_or(SearchBudget::Steps, time_limit);
+        let is_new = |kind: &FailureKind, failure: &Failure| !options.known.contains(kind, &failure.aliases);
         let JudgedRun { outcome, judgement } =
-            run_and_judge_within(&config, None, budget, &interrupts::is_raised).ok()?;
+            run_and_judge_within(&config, None, budget, &is_new, &interrupts::is_raised).ok()?;
         let verdict = RunVerdict::of(&config, &outcome, &judgement, &test.needs, &options.known);
         Some((verdict, failures_by_kind(&outcome, &judgement)))
     };

@@ -298,7 +298,8 @@ impl ChallengeResult {
     /// Derives the result from a run's assessment.
     pub fn of(challenge: &Challenge, assessment: &Assessment) -> Self {
         let results = &assessment.results;
-        let is_ours = |it: &&CheckOutcome| it.check.exceeds_maelstrom();
+        // Maelstrom's verdict on a run that ended early may be unknown, so the table shows the run's own.
+        let is_ours = |it: &&CheckOutcome| it.check.exceeds_maelstrom() && !results.is_partial;
         let maelstroms = assessment.checks.iter().filter(|it| !is_ours(it)).map(CheckOutcome::verdict);
         // If the run was cut short, the checkers' findings may be an artifact of the early end.
         let cut_short = assessment.warnings.iter().find(|warning| warning.check == Check::Completed);

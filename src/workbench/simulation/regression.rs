@@ -7,9 +7,9 @@ use gossip_gloomers_checker::check::SearchBudget;
 use gossip_gloomers_simulator::cluster::crash_output::CrashIdentity;
 use gossip_gloomers_simulator::cluster::runtime_log::{Captured, capture, requested_level};
 use gossip_gloomers_simulator::cluster::warnings::Warnings;
-use gossip_gloomers_simulator::judge::{Failure, KnownKinds, judge};
+use gossip_gloomers_simulator::judge::{Failure, KnownKinds, execute_until, judge};
 use gossip_gloomers_simulator::regression::{Need, RunVerdict, read_all};
-use gossip_gloomers_simulator::runner::{HostResources, TestConfig, TestError, Unwatched, execute};
+use gossip_gloomers_simulator::runner::{HostResources, TestConfig, TestError, Unwatched};
 
 use super::Simulation;
 use super::summary::ShortReport;
@@ -76,7 +76,7 @@ impl Simulation {
 fn run(config: &TestConfig, needs: &[Need]) -> (RunVerdict, Warnings) {
     let host = HostResources { log_stderr: requested_level().is_some(), ..HostResources::default() };
     let Captured { result, panicked, mut warnings } =
-        capture(&config.nodes, requested_level(), || execute(config, &host, &mut Unwatched));
+        capture(&config.nodes, requested_level(), || execute_until(config, &host, &mut Unwatched, &|_, _| true));
     let verdict = match result {
         Ok(Ok(outcome)) => {
             warnings.add_stderr(&outcome.journal);

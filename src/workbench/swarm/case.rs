@@ -17,7 +17,7 @@ use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge, run_and_judge_
 use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::assertions::Assertions;
-use gossip_gloomers_simulator::judge::{FailureKind, KnownKinds, Premise};
+use gossip_gloomers_simulator::judge::{Failure, FailureKind, KnownKinds, Premise};
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
 use gossip_gloomers_simulator::runner::TestConfig;
@@ -129,7 +129,8 @@ fn run_once(
 ) -> Option<(RunVerdict, CaseOutcome)> {
     COMMAND.replace(replay.command(config));
     let budget = || check_timeout.map_or(SearchBudget::Steps, time_limit);
-    let JudgedRun { outcome, judgement } = run_and_judge_within(config, None, budget, is_canceled).ok()?;
+    let is_new = |kind: &FailureKind, failure: &Failure| !known.contains(kind, &failure.aliases);
+    let JudgedRun { outcome, judgement } = run_and_judge_within(config, None, budget, &is_new, is_canceled).ok()?;
     let measured = judgement.results().filter(|_| judgement.verdict() == Verdict::True);
     let verdict = RunVerdict::of(config, &outcome, &judgement, needs, known);
     let undecided_case = UndecidedCase::of(config, replay, &verdict);
@@ -184,7 +185,10 @@ pub(super) fn shrink_kind(
     for (index, (config, replay)) in tests.iter().enumerate() {
         let command = replay.command(config);
         COMMAND.replace(command.clone());
-        let Ok(JudgedRun { outcome, judgement }) = run_and_judge(config, None, is_canceled) else { break };
+        let Ok(JudgedRun { outcome, judgement }) = run_and_judge(config, None, &|found, _| found == kind, is_canceled)
+        else {
+            break;
+        };
         work.fetch_add(outcome.work, Ordering::Relaxed);
         let settings = Settings {
             // Use one thread, because the swarm already shrinks several failures in parallel.

@@ -46,7 +46,8 @@ struct WarningCount {
 
 impl Exposure {
     pub(super) fn of(config: &TestConfig, outcome: &Outcome, judgement: &Judgement) -> Self {
-        let has_faults = !config.nemesis.is_empty() && judgement.assessment().is_some() && outcome.aborted_by.is_none();
+        let is_whole = outcome.aborted_by.is_none() && outcome.extended.settled_at.is_none();
+        let has_faults = !config.nemesis.is_empty() && judgement.assessment().is_some() && is_whole;
         let mut remarks = judgement.results().into_iter().flat_map(|it| &it.extended).flat_map(|it| &it.remarks);
         let mut warnings = BTreeMap::new();
         if let Some(assessment) = judgement.assessment().filter(|it| it.is_valid()) {

@@ -84,6 +84,11 @@ impl OutputFiles {
         self.collector.end(host);
     }
 
+    /// Returns the violations that have been read so far.
+    pub(in crate::cluster) fn violations(&self, zero: Time) -> Vec<super::Violation> {
+        self.collector.violations(zero)
+    }
+
     /// Returns the assertions. `zero` is the start of the history.
     pub(in crate::cluster) fn take(&mut self, zero: Time) -> Assertions {
         self.collector.take(zero)

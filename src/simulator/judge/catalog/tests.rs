@@ -24,19 +24,27 @@ fn names_are_unique_and_no_two_checks_explain_each_other() {
 
 #[test]
 fn the_table_in_the_manual_is_current() {
-    const HEAD: &str = "| Check | When it fails | Counts | Hides others |\n|---|---|---|---|";
+    const HEAD: &str = "| Check | When it fails | Counts | Hides others | Ends a run |\n|---|---|---|---|---|";
     let mut table = HEAD.to_owned();
     for row in ROWS {
         let counts = match row.counts {
             Counted::Always if row.required_by == RequiredBy::Maelstrom => "always, as in Maelstrom".to_owned(),
             Counted::Always => "always".to_owned(),
             Counted::BeyondMaelstrom => "`--strict`, plans, challenges".to_owned(),
+            Counted::InChallenge => "`--strict`, challenges".to_owned(),
             Counted::Never => "never".to_owned(),
             Counted::Strict => "`--strict`".to_owned(),
             Counted::StrictExcept(names) => format!("`--strict`; plans and challenges for `{}`", names.join("`, `")),
         };
         let hides = if row.hides_failures { "yes" } else { "no" };
-        write!(table, "\n| `{}` | {} | {counts} | {hides} |", row.name, row.fails_if).expect("a string can grow");
+        let ends = match row.finality {
+            Finality::Provisional => "no".to_owned(),
+            Finality::Unwatched => "no, but is never skipped".to_owned(),
+            Finality::Final => "yes".to_owned(),
+            Finality::FinalExcept(names) => format!("yes, except for `{}`", names.join("`, `")),
+        };
+        write!(table, "\n| `{}` | {} | {counts} | {hides} | {ends} |", row.name, row.fails_if)
+            .expect("a string can grow");
     }
 
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/verdicts.md");

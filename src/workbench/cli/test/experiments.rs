@@ -13,9 +13,9 @@ use gossip_gloomers_diagnosis::shrink::{Settings, Shrunk, can_shrink, shrink};
 use gossip_gloomers_diagnosis::workers::default_threads;
 use gossip_gloomers_simulator::cluster::processes::interrupts;
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
-use gossip_gloomers_simulator::judge::Judgement;
+use gossip_gloomers_simulator::judge::{Judgement, execute_until};
 use gossip_gloomers_simulator::runner::activity::Activity;
-use gossip_gloomers_simulator::runner::{HostResources, TestConfig, Watch, execute};
+use gossip_gloomers_simulator::runner::{HostResources, TestConfig, Watch};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use crate::cli::options::TestOptions;
@@ -83,7 +83,7 @@ fn run_minimal_test(
     let mut folder = store.nested(MINIMAL_TEST);
     let activity = Activity::begin("running the minimal test");
     let host = HostResources { logs: Some(folder.node_logs()), ..HostResources::default() };
-    let outcome = execute(config, &host, &mut UntilInterrupted).ok();
+    let outcome = execute_until(config, &host, &mut UntilInterrupted, &|_, _| config.ends_at_first_failure()).ok();
     drop(activity);
     let explained = outcome.and_then(|outcome| {
         let test = phases::record(config, outcome, &mut folder);

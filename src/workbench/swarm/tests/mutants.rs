@@ -57,7 +57,7 @@ pub(super) fn assert_found(workload: WorkloadKind, mutant: NodeSource, seeds: u6
         "{printed:?}"
     );
     assert_eq!(failure(&minimal.config), minimal.failure, "{found}");
-    let replayed = run_and_judge(&minimal.config, None, &|| false).expect("the test is never canceled");
+    let replayed = run_and_judge(&minimal.config, None, &|_, _| false, &|| false).expect("the test is never canceled");
     assert!(kind.find(&replayed.outcome, &replayed.judgement).is_some(), "{found}");
     let passed = report(&correct);
     assert!(passed.failures.is_empty(), "{passed}");

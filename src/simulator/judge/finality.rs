@@ -1,0 +1,95 @@
+//! Ends a run once its result is settled. One judge sees the run at its checkpoints and after its end, and keeps only
+//! the findings that the table of checks calls final.
+
+use std::cell::Cell;
+
+use gossip_gloomers_checker::check::SearchBudget;
+
+use super::partial::SKIPPED;
+use super::{
+    Check, CheckOutcome, CheckResult, Failure, FailureKind, Mode, Standard, Subject, failures_by_kind, judge,
+    judges_history_after_crash,
+};
+use crate::nemesis::Family;
+use crate::runner::{HostResources, Outcome, Ruling, TestConfig, TestError, Watch, execute_with_referee};
+use crate::workload::{Data, LossOnKill};
+
+/// The search for a linearization polls its budget about every 200 µs. At a checkpoint it may do so once for this much
+/// work of the run, and once for this many entries of the history.
+const WORK_PER_POLL: u64 = 400_000;
+const ENTRIES_PER_POLL: u64 = 64;
+
+/// Decides whether a final failure ends its run. It may be asked about the same failure several times.
+pub type EndsRun<'a> = &'a dyn Fn(&FailureKind, &Failure) -> bool;
+
+impl TestConfig {
+    /// Returns whether `gloomers test` ends this test at its first final failure. A swarm's test runs to its end there,
+    /// because the swarm may have passed over a known failure in it.
+    pub const fn ends_at_first_failure(&self) -> bool {
+        self.has_challenge_rules && !self.rules.excuses_faults
+    }
+}
+
+/// Runs a test until it has a final failure that `ends_run`. After any crash, the test skips the phases that follow the
+/// main phase, unless their history would be judged.
+pub fn execute_until(
+    config: &TestConfig,
+    host: &HostResources<'_>,
+    watch: &mut dyn Watch,
+    ends_run: EndsRun<'_>,
+) -> Result<Outcome, TestError> {
+    let referee = |so_far: &Outcome| {
+        let is_past_main_phase = so_far.recording.main_phase_end.is_some();
+        if !so_far.crashes.is_empty() && is_past_main_phase && !judges_history_after_crash(config) {
+            return Ruling::End;
+        }
+        let failures = failures_by_kind(so_far, &judge(so_far, config, budget(so_far, config)));
+        if failures.is_empty() {
+            Ruling::NoFailure
+        } else if failures.iter().any(|(kind, failure)| ends_run(kind, failure)) {
+            Ruling::End
+        } else {
+            Ruling::Continue
+        }
+    };
+    execute_with_referee(config, host, watch, Some(&referee))
+}
+
+/// Returns the budget of the checker at a checkpoint. Only registers need a search that can take exponential time.
+fn budget(so_far: &Outcome, config: &TestConfig) -> SearchBudget {
+    if config.workload.descriptor().data != Data::Registers {
+        return SearchBudget::Steps;
+    }
+    let max_polls = so_far.work / WORK_PER_POLL + so_far.history.ops().len() as u64 / ENTRIES_PER_POLL;
+    let polls = Cell::new(0);
+    SearchBudget::until(move || polls.replace(polls.get() + 1) > max_polls)
+}
+
+/// Returns whether a fault, even a later one, could excuse a failure of this check.
+pub(super) fn may_be_excused(check: Check, outcome: &Outcome, config: &TestConfig, mode: Mode) -> bool {
+    if check == Check::Muted {
+        return mode.excuses_faults && !mode.is_challenge && outcome.extended.muted.iter().all(|it| it.late_reply);
+    }
+    // A node may exit after a disk error, which counts as a kill.
+    let may_kill = config.planned_faults().any(|it| matches!(it.family(), Family::Kill | Family::Disk(_)));
+    if check.row().subject != Subject::History || !config.excuses_kills() || !may_kill {
+        return false;
+    }
+    match config.workload.descriptor().swarm.loss {
+        // The loss of all state excuses only the operations after it.
+        LossOnKill::Nothing | LossOnKill::Everything => false,
+        LossOnKill::Order => check == Check::Gloomers,
+        LossOnKill::Values => true,
+    }
+}
+
+/// Keeps the final failures among the checks of an unfinished run. Such a run is undecided if none of them counts.
+pub(super) fn keep_final(checks: &mut Vec<CheckOutcome>, standard: Standard) {
+    for outcome in checks.iter_mut() {
+        outcome.anomalies.retain(|anomaly| outcome.check.is_final(anomaly));
+    }
+    checks.retain(|it| it.result == CheckResult::Failed && !it.anomalies.is_empty());
+    if !checks.iter().any(|it| standard.counts(it)) {
+        checks.push(CheckOutcome::undecided(Check::Workload, "skipped", SKIPPED.to_owned()));
+    }
+}

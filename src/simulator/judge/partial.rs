@@ -1,0 +1,66 @@
+//! Runs the workload's checker on the start of a history.
+
+use std::any::Any;
+
+use gossip_gloomers_checker::check::kafka::KafkaReport;
+use gossip_gloomers_checker::check::{CheckReport, CheckerOptions, Verdict};
+use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::{History, Op, OpKind};
+
+use super::catalog::Check;
+use crate::workload::{Data, WorkloadKind};
+
+/// The report of a checker that needs the rest of the test.
+#[derive(Debug)]
+pub(super) struct SkippedReport;
+
+pub(super) const SKIPPED: &str = "the test ended early, and this check needs the rest of it";
+
+impl CheckReport for SkippedReport {
+    fn verdict(&self) -> Verdict {
+        Verdict::Unknown
+    }
+
+    fn to_edn(&self) -> Value {
+        Value::record([("valid?", Verdict::Unknown.to_value()), ("error", Value::str(SKIPPED))])
+    }
+}
+
+/// Returns the checker's report if the history has a final anomaly.
+pub(super) fn report(
+    workload: WorkloadKind,
+    history: &History,
+    options: &CheckerOptions,
+) -> Option<Box<dyn CheckReport>> {
+    let data = workload.descriptor().data;
+    data.prefix_check_cost()?;
+    let report = if data == Data::Logs {
+        log_report(workload, history, options)?
+    } else {
+        workload.check(history, options).ok()?
+    };
+    let has_strict_anomaly = report.extended_verdict() == Some(Verdict::False)
+        && report.extended_violations().iter().any(|it| Check::Gloomers.is_final(it.anomaly));
+    if is_refuted(&*report) || has_strict_anomaly { Some(report) } else { None }
+}
+
+/// Returns whether Maelstrom's checker has found a final anomaly.
+pub(super) fn is_refuted(report: &dyn CheckReport) -> bool {
+    report.verdict() == Verdict::False && report.violations().iter().any(|it| Check::Workload.is_final(it.anomaly))
+}
+
+/// Checks logs, and removes the provisional anomalies. Unlike the other checkers, this one ignores open operations, so
+/// they are completed as indeterminate first.
+fn log_report(workload: WorkloadKind, history: &History, options: &CheckerOptions) -> Option<Box<dyn CheckReport>> {
+    let mut completed = history.clone();
+    for (invocation, completion) in history.pairs() {
+        if completion.is_none() {
+            completed.push(Op { kind: OpKind::Info, ..invocation.clone() });
+        }
+    }
+    let mut report = workload.check(&completed, options).ok()?;
+    let logs: &mut KafkaReport = (&mut *report as &mut dyn Any).downcast_mut()?;
+    logs.errors.retain(|anomaly, _| Check::Workload.is_final(anomaly.name()));
+    logs.wrong_offsets.retain(|wrong| Check::Gloomers.is_final(wrong.anomaly().name()));
+    Some(report)
+}
