@@ -107,6 +107,9 @@ pub struct Explanation {
     /// The most telling facts.
     #[serde(serialize_with = "hints::serialize")]
     pub hints: Vec<Hint>,
+    /// The hint for the same finding in the full test, if the explanation is about a minimal test and has none.
+    #[serde(skip)]
+    pub hint_of_full_test: Option<Hint>,
     /// The places in the program at which threads wait or failed.
     #[serde(serialize_with = "sites::serialize", skip_serializing_if = "Vec::is_empty")]
     pub sites: Vec<Site>,
@@ -205,6 +208,7 @@ impl Explanation {
             value: None,
             steps,
             hints: Vec::new(),
+            hint_of_full_test: None,
             sites: Vec::new(),
             missing_sites: None,
             listing: Vec::new(),

@@ -46,6 +46,22 @@ pub struct Findings {
     important: usize,
 }
 
+/// The part of the findings that a report on a test has room for.
+#[derive(Debug, Clone, Default)]
+pub struct ShortReport {
+    /// The most important finding.
+    pub finding: Option<Explanation>,
+    /// The other paragraphs, each after a blank line.
+    pub context: Vec<ReportLine>,
+}
+
+impl ShortReport {
+    /// Formats the report for a file, which is read from its start. A terminal shows the finding last.
+    pub fn lines(&self) -> Vec<ReportLine> {
+        self.finding.iter().flat_map(|it| paragraph(it, MAX_LINES)).chain(self.context.iter().cloned()).collect()
+    }
+}
+
 impl Findings {
     /// Explains a history and its messages. `results` are the checkers' reports, if the history was checked.
     pub fn of(evidence: &Evidence<'_>, results: Option<&Results>, is_strict: bool) -> Self {
@@ -168,56 +184,68 @@ impl Findings {
         important.iter().enumerate().filter(move |it| is_first(it)).map(|(_, it)| it).filter(|it| !it.topic.is_cause())
     }
 
-    /// Formats the most important explanations, each after a blank line, followed by the command that shows the rest.
-    /// The caller prints the command that reproduces the failure.
+    /// Selects the most important explanations. The caller adds the command that reproduces the failure.
     ///
-    /// With a cause or a `trace`, these are the first finding, the plan, the trace and the titles of other findings.
-    /// Otherwise they are up to three explanations of different kinds.
-    pub fn short_report(&self, trace: &[ReportLine], run: &Path) -> Vec<ReportLine> {
-        let mut shown: Vec<_> = self.distinct().take(MAX_SHOWN).collect();
-        shown.sort_by_key(|it| !it.topic.is_node_failure());
-        let paragraph = |it: &Explanation, max_lines| std::iter::once(ReportLine::Blank).chain(it.lines(max_lines));
-        let folder = if self.of_minimal_test.is_some() { run.join(MINIMAL_TEST) } else { run.to_owned() };
-        let command = format!("gloomers trace {}", shell_word(&folder.display().to_string()));
-        let heading =
-            format!("trace (`{command}` prints all of it; {MARK} marks what the finding or a fault refers to):");
-        let heading = [ReportLine::Blank, ReportLine::Title(heading)];
-        let trace: Vec<_> = heading.into_iter().filter(|_| !trace.is_empty()).chain(trace.iter().cloned()).collect();
+    /// With a cause or a `trace`, the context of the first finding is the plan, the trace and the titles of other
+    /// findings. Otherwise it is up to two more explanations of different kinds.
+    pub fn short_report(&self, trace: &[ReportLine], run: &Path) -> ShortReport {
+        let mut others: Vec<_> = self.distinct().take(MAX_SHOWN).collect();
+        others.retain(|other| Some(*other) != self.first());
+        others.truncate(MAX_SHOWN - 1);
         let cause = self.explanations.iter().find(|it| it.topic.is_cause());
-        let minimal = self.of_minimal_test.as_ref().map(|it| prefixed(IN_MINIMAL_TEST, it));
-        let mut lines = Vec::new();
-        if let Some(first) = minimal.as_ref().or(self.first()).filter(|_| cause.is_some() || !trace.is_empty()) {
-            let first = if trace.is_empty() { first.clone() } else { first.beside_trace() };
-            lines.extend(paragraph(&first, MAX_LINES));
-            if let Some(cause) = cause {
-                lines.extend(paragraph(&Explanation { command: None, ..cause.clone() }, MAX_CAUSE_LINES));
-            }
-            lines.extend(trace);
-            shown.retain(|other| {
-                other.topic != first.topic && !matches!(other.topic, Topic::NoSuccess | Topic::Refused)
-            });
-            shown.dedup_by_key(|other| other.topic);
-            let scope = if cause.is_some() { "in the full test, " } else { "" };
-            let others = shown.iter().map(|it| format!("{}: {scope}{}", it.topic.label(), it.title));
-            lines
-                .extend(others.flat_map(|title| [ReportLine::Blank, ReportLine::Title(one_line(&title).into_owned())]));
-            shown.clear();
-            shown.extend(self.first().filter(|_| minimal.is_none()));
-        } else {
-            lines.extend(shown.iter().flat_map(|it| paragraph(it, MAX_LINES)).chain(trace));
+        let mut finding = self.main_finding();
+        let mut context = Vec::new();
+        let mut shown = usize::from(finding.is_some() && self.of_minimal_test.is_none());
+        if let Some(cause) = cause {
+            context.extend(paragraph(&Explanation { command: None, ..cause.clone() }, MAX_CAUSE_LINES));
+            shown += 1;
         }
-        let left = self.explanations.len() + self.omitted - shown.len() - usize::from(cause.is_some());
+        if !trace.is_empty() {
+            finding = finding.as_ref().map(Explanation::beside_trace);
+            let folder = if self.of_minimal_test.is_some() { run.join(MINIMAL_TEST) } else { run.to_owned() };
+            let command = format!("gloomers trace {}", shell_word(&folder.display().to_string()));
+            let heading =
+                format!("trace (`{command}` prints all of it; {MARK} marks what the finding or a fault refers to):");
+            context.extend([ReportLine::Blank, ReportLine::Title(heading)]);
+            context.extend_from_slice(trace);
+        }
+        if context.is_empty() {
+            context.extend(others.iter().flat_map(|it| paragraph(it, MAX_LINES)));
+            shown += others.len();
+        } else {
+            let topic = finding.as_ref().map(|it| it.topic);
+            others.retain(|it| Some(it.topic) != topic && !matches!(it.topic, Topic::NoSuccess | Topic::Refused));
+            others.dedup_by_key(|other| other.topic);
+            let scope = if cause.is_some() { "in the full test, " } else { "" };
+            for other in others {
+                let title = format!("{}: {scope}{}", other.topic.label(), other.title);
+                context.extend([ReportLine::Blank, ReportLine::Title(one_line(&title).into_owned())]);
+            }
+        }
+
+        let left = self.explanations.len() + self.omitted - shown;
         if left > 0 {
-            let run = run.display().to_string();
-            let more = if minimal.is_some() {
+            let more = if self.of_minimal_test.is_some() {
                 counted(left, "finding") + " of the full test"
             } else {
                 counted(left, "more finding")
             };
-            let hint = format!("Run `gloomers explain {}` to see {more}.", shell_word(&run));
-            lines.extend([ReportLine::Blank, ReportLine::Title(hint)]);
+            let hint = format!("Run `gloomers explain {}` to see {more}.", shell_word(&run.display().to_string()));
+            context.extend([ReportLine::Blank, ReportLine::Title(hint)]);
         }
-        lines
+        ShortReport { finding, context }
+    }
+
+    /// Returns the first finding, preferably in the minimal test. A hint may need more operations than that test has.
+    fn main_finding(&self) -> Option<Explanation> {
+        let Some(minimal) = &self.of_minimal_test else { return self.first().cloned() };
+        let mut finding = prefixed(IN_MINIMAL_TEST, minimal);
+        if finding.hints.is_empty()
+            && let Some(full) = self.first().filter(|full| full.topic == finding.topic)
+        {
+            finding.hint_of_full_test = full.hints.first().cloned();
+        }
+        Some(finding)
     }
 
     /// Formats every explanation in full, each after a blank line. The explanations of the minimal test follow the
@@ -225,10 +253,11 @@ impl Findings {
     pub fn full_report(&self) -> Vec<ReportLine> {
         let mut lines = Vec::new();
         for explanation in &self.explanations {
-            let minimal = self.of_minimal_test.iter().filter(|_| explanation.topic.is_cause());
-            for paragraph in std::iter::once(explanation.clone()).chain(minimal.map(|it| prefixed(IN_MINIMAL_TEST, it)))
+            lines.extend(paragraph(explanation, usize::MAX));
+            if explanation.topic.is_cause()
+                && let Some(minimal) = &self.of_minimal_test
             {
-                lines.extend(std::iter::once(ReportLine::Blank).chain(paragraph.lines(usize::MAX)));
+                lines.extend(paragraph(&prefixed(IN_MINIMAL_TEST, minimal), usize::MAX));
             }
         }
         if self.omitted > 0 {
@@ -242,6 +271,13 @@ impl Findings {
 /// Returns the number of leading explanations that are about a crash, a broken client or a flood.
 fn count_crashes(explanations: &[Explanation]) -> usize {
     explanations.iter().take_while(|it| matches!(it.topic, Topic::Crashed | Topic::Client | Topic::Flood)).count()
+}
+
+/// Formats an explanation after a blank line.
+pub fn paragraph(explanation: &Explanation, max_lines: usize) -> Vec<ReportLine> {
+    let mut lines = vec![ReportLine::Blank];
+    lines.extend(explanation.lines(max_lines));
+    lines
 }
 
 fn prefixed(prefix: &str, explanation: &Explanation) -> Explanation {
@@ -269,7 +305,7 @@ mod tests {
             Findings::from(vec![explanation(Topic::WrongSum, "large"), explanation(Topic::Vanished, "key")]);
         let minimal = Findings::from(vec![explanation(Topic::WrongSum, "small"), explanation(Topic::NoSuccess, "cas")]);
         findings.add_cause(explanation(Topic::Cause { needs_no_fault: true }, "plan"), Some(&minimal));
-        let lines = findings.short_report(&[ReportLine::Step("row".to_owned())], Path::new("run"));
+        let lines = findings.short_report(&[ReportLine::Step("row".to_owned())], Path::new("run")).lines();
         let titles: Vec<_> =
             lines.iter().filter(|line| matches!(line, ReportLine::Title(_))).map(ReportLine::text).collect();
         let expected = [

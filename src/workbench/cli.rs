@@ -179,12 +179,9 @@ pub fn main() -> ExitCode {
         }
         Ok(Subcommands::Reporting(command)) => {
             withhold_descriptors();
-            // `explain` and `trace` can be rerun at any time, so their remaining output may be discarded if the reader
-            // closes the pipe, as `head` does.
-            let survives_closed_pipe = !matches!(command, ReportingCommand::Explain(_) | ReportingCommand::Trace(_));
-            with_report_output(survives_closed_pipe, |output| run_supervised(command, output))
+            with_report_output(|output| run_supervised(command, output))
         }
-        Err(rejection) => with_report_output(false, |output| reject(&rejection, output)),
+        Err(rejection) => with_report_output(|output| reject(&rejection, output)),
     }
 }
 
@@ -218,11 +215,11 @@ fn command(words: &[OsString]) -> Result<Subcommands, Rejection> {
 }
 
 /// Runs a command that prints its report to stdout, falling back to stderr if stdout fails.
-fn with_report_output(survives_closed_pipe: bool, command: impl FnOnce(&mut Output<'_>) -> io::Result<u8>) -> ExitCode {
+fn with_report_output(command: impl FnOnce(&mut Output<'_>) -> io::Result<u8>) -> ExitCode {
     // Catching SIGXFSZ turns an exceeded file size limit into a write error, like a full disk. By default the signal
     // would kill this process.
     signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::new(AtomicBool::new(false))).ok();
-    let mut out = ReportWriter::new(io::stdout().lock(), io::stderr(), survives_closed_pipe).on(output::screen());
+    let mut out = ReportWriter::new(io::stdout().lock(), io::stderr()).on(output::screen());
     let mut output = Output { writer: &mut out, screen: output::screen(), store: ROOT.as_ref() };
     let status = command(&mut output).unwrap_or_else(|error| {
         warn(error);

@@ -1,6 +1,7 @@
 //! Formats explanations for the terminal.
 
 use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_simulator::cluster::crash_output::cause;
 
 use crate::excerpt::both_ends;
 use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Site, StepFact, Topic};
@@ -61,7 +62,46 @@ impl Explanation {
             Claim::Remark { .. } => matches!(step.fact(), Some(StepFact::AnsweredNobody { .. })),
             Claim::NotSent | Claim::Outage => false,
         };
-        Self { steps: self.steps.iter().filter(|step| !is_in_trace(step)).cloned().collect(), ..self.clone() }
+        let steps = self.steps.iter().filter(|step| !is_in_trace(step)).cloned().collect();
+        let mut shortened = Self { steps, ..self.clone() };
+        if shortened.main_site().is_none() {
+            shortened.sites.extend(self.main_site().cloned());
+        }
+        shortened
+    }
+
+    /// Returns the place in the program to look at first. A message that a hint names is closer to the bug than others.
+    fn main_site(&self) -> Option<&Site> {
+        let hinted: Vec<_> = self.hints.iter().flat_map(Hint::messages).collect();
+        let all = self.sites.iter().chain(self.steps.iter().flat_map(|step| &step.sites));
+        all.filter(|site| !site.places.is_empty())
+            .min_by_key(|site| site.message().is_some_and(|id| !hinted.contains(&id)))
+    }
+
+    /// Splits an explanation that is too long for the end of a report. Returns the lines of its details, and its gist:
+    /// the title, the first hint, the node's error and one place in the program.
+    #[must_use]
+    pub fn split(&self, max_lines: usize) -> (Vec<ReportLine>, Self) {
+        let mut details = self.without_repetitions();
+        let mut gist = Self::new(self.topic, self.title.clone(), Vec::new());
+        gist.hint_of_full_test = details.hint_of_full_test.take();
+        if !details.hints.is_empty() {
+            gist.hints.push(details.hints.remove(0));
+        }
+        if let Some(site) = self.main_site() {
+            details.sites.retain(|other| other != site);
+            gist.sites.push(site.clone());
+        }
+        if let Some(position) = details.steps.iter().position(ExplanationStep::quotes_invalid_line) {
+            gist.steps.push(details.steps.remove(position));
+        } else if let Some((node, stderr)) = self.quoted_stderr()
+            && let Some(error) = cause(&stderr)
+        {
+            gist.steps.push(ExplanationStep::remark(format!("The error on {node} was: {error}")));
+        }
+        let mut lines = details.lines(max_lines);
+        lines[0] = ReportLine::Title("details of the finding below:".to_owned());
+        (lines, gist)
     }
 
     /// Returns the explanation without the steps that a hint already states.
@@ -100,10 +140,13 @@ impl Explanation {
             let at = time_us.map_or_else(String::new, seconds);
             shortened(format!("{at:>WIDTH$}  {}", step.sentence))
         };
-        let hint = |hint: &Hint| shortened(format!("{:>WIDTH$}  {}: {}", "hint:", hint.pattern(), hint.sentence()));
+        let hint = |hint: &Hint, scope: &str| {
+            ReportLine::Step(shortened(format!("{:>WIDTH$}  {}{scope}: {}", "hint:", hint.pattern(), hint.sentence())))
+        };
         let title = ReportLine::Title(shortened(format!("{}: {}", self.topic.label(), self.title)));
         let mut entries: Vec<(ReportLine, &[Site])> = vec![(title, &self.sites)];
-        entries.extend(self.hints.iter().map(|it| (ReportLine::Step(hint(it)), &[][..])));
+        entries.extend(self.hints.iter().map(|it| (hint(it, ""), &[][..])));
+        entries.extend(self.hint_of_full_test.iter().map(|it| (hint(it, " (in the full test)"), &[][..])));
         let steps = self.steps.iter().filter(|step| !self.is_in_hint(step));
         entries.extend(steps.map(|step| (ReportLine::Step(line(step)), &step.sites[..])));
         if entries.len() > max_lines {

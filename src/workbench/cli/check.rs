@@ -14,7 +14,7 @@ use gossip_gloomers_checker::history::{self, History, decoded, open};
 use gossip_gloomers_checker::quote::{one_line, quote};
 use gossip_gloomers_checker::text_file;
 use gossip_gloomers_diagnosis::explain::{Evidence, ReportLine, RunInfo};
-use gossip_gloomers_diagnosis::findings::Findings;
+use gossip_gloomers_diagnosis::findings::{Findings, ShortReport};
 use gossip_gloomers_diagnosis::locate::Locations;
 use gossip_gloomers_simulator::cluster::program::executable;
 use gossip_gloomers_simulator::config::options::{Command, Group};
@@ -35,7 +35,7 @@ use crate::exit_status::{BAD_ARGUMENTS, BROKEN, status_of};
 use crate::report::junit::{self, Suite};
 use crate::report::no_verdict::json_error;
 use crate::report::options::ReportOptions;
-use crate::report::print::print_report;
+use crate::report::print::{print_ending, print_results};
 use crate::report::screen::Screen;
 use crate::report::summary::{SummaryContext, closing, summary, warning_lines};
 use crate::report::{json_lines, markdown};
@@ -264,7 +264,7 @@ impl<'a> CheckPlan<'a> {
         let is_explained = !self.report.json || self.report.junit.is_some() || self.report.markdown.is_some();
         let results = &assessment.results;
         let explained = match evidence.zip(file.as_deref()) {
-            _ if assessment.verdict == Verdict::True || !is_explained => Vec::new(),
+            _ if assessment.verdict == Verdict::True || !is_explained => ShortReport::default(),
             Some((evidence, file)) => {
                 let folder = folder_of(file);
                 let counts_extended = rules.is_strict || !results.workload.requested_violations().is_empty();
@@ -272,10 +272,10 @@ impl<'a> CheckPlan<'a> {
                 findings.add_locations(&evidence, &Locations::stored(folder));
                 findings.short_report(&[], folder)
             }
-            None => Findings::of_history(results).full_report(),
+            None => ShortReport { finding: None, context: Findings::of_history(results).full_report() },
         };
         drop(activity);
-        self.write_files(&name, || edn.to_json(), Ok(assessment), &ReportLine::texts(&explained));
+        self.write_files(&name, || edn.to_json(), Ok(assessment), &ReportLine::texts(&explained.lines()));
         if self.report.json {
             writeln!(output.writer, "{}", edn.to_json())?;
             return Ok(Some(assessment.verdict));
@@ -289,14 +289,11 @@ impl<'a> CheckPlan<'a> {
         };
         let summary = summary(assessment, &facts, output.screen);
         let closing = self.closing(workload, &judged, output.screen);
-        print_report(
-            output.writer,
-            output.screen,
-            self.report.verbose.then_some(&edn),
-            &explained,
-            &summary,
-            &closing,
-        )?;
+        if self.report.verbose {
+            print_results(output.writer, &edn)?;
+        }
+        write!(output.writer, "{}", summary.header)?;
+        print_ending(output.writer, output.screen, &explained, &[], &summary.footer, &closing)?;
         Ok(Some(assessment.verdict))
     }
 

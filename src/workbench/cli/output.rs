@@ -1,6 +1,6 @@
 //! Human-readable output: line wrapping, and a report writer that falls back from stdout to stderr.
 //!
-//! A full disk or a closed pipe must not lose the verdict of a test, so the report writer never returns an error.
+//! A full disk or a closed pipe must not cost a test its files or its exit status, so the report writer never fails.
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
@@ -61,8 +61,6 @@ pub struct ReportWriter<O: Write, E: Write> {
     buffer: Vec<u8>,
     filter: Filter,
     destination: Destination,
-    /// Whether output continues on stderr after the reader of stdout closes the pipe.
-    survives_closed_pipe: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -74,17 +72,10 @@ enum Destination {
 }
 
 impl<O: Write, E: Write> ReportWriter<O, E> {
-    /// Creates a writer. If the reader of stdout closes the pipe, as `head` does, the remaining output goes to stderr
-    /// only if `survives_closed_pipe` is set. After any other error it always goes to stderr.
-    pub fn new(stdout: O, stderr: E, survives_closed_pipe: bool) -> Self {
-        Self {
-            stdout,
-            stderr,
-            buffer: Vec::new(),
-            filter: Filter::default(),
-            destination: Destination::Stdout,
-            survives_closed_pipe,
-        }
+    /// Creates a writer. If the reader of stdout closes the pipe, as `head` does, the remaining output is discarded.
+    /// After any other error it goes to stderr.
+    pub fn new(stdout: O, stderr: E) -> Self {
+        Self { stdout, stderr, buffer: Vec::new(), filter: Filter::default(), destination: Destination::Stdout }
     }
 
     /// Lets colors and links through if the screen supports them.
@@ -107,7 +98,7 @@ impl<O: Write, E: Write> Write for ReportWriter<O, E> {
         if let Destination::Stdout = self.destination
             && let Err(error) = self.stdout.write_all(text.as_bytes()).and_then(|()| self.stdout.flush())
         {
-            if error.kind() == io::ErrorKind::BrokenPipe && !self.survives_closed_pipe {
+            if error.kind() == io::ErrorKind::BrokenPipe {
                 self.destination = Destination::Nowhere;
             } else {
                 self.destination = Destination::Stderr;
@@ -165,7 +156,7 @@ mod tests {
 
     #[test]
     fn output_continues_on_stderr_from_the_line_that_stdout_rejected() {
-        let mut writer = ReportWriter::new(Disk::of(10), Disk::of(1_000), false);
+        let mut writer = ReportWriter::new(Disk::of(10), Disk::of(1_000));
         for line in ["seed\n", "verdict\n", "results\n"] {
             writer.write_all(line.as_bytes()).expect("the writer never fails");
         }
@@ -190,19 +181,15 @@ mod tests {
     }
 
     #[test]
-    fn output_continues_after_a_closed_pipe_only_if_requested() {
-        for (survives_closed_pipe, expected) in
-            [(false, ""), (true, "Cannot write to stdout (broken pipe); continuing on stderr:\nverdict\n")]
-        {
-            let mut writer = ReportWriter::new(ClosedPipe, Disk::of(1_000), survives_closed_pipe);
-            writeln!(writer, "verdict").expect("the writer never fails");
-            assert_eq!(writer.stderr.text(), expected);
-        }
+    fn nothing_is_printed_after_a_closed_pipe() {
+        let mut writer = ReportWriter::new(ClosedPipe, Disk::of(1_000));
+        writeln!(writer, "verdict").expect("the writer never fails");
+        assert_eq!(writer.stderr.text(), "");
     }
 
     #[test]
     fn while_stdout_works_nothing_goes_to_stderr() {
-        let mut writer = ReportWriter::new(Disk::of(1_000), Disk::of(1_000), false);
+        let mut writer = ReportWriter::new(Disk::of(1_000), Disk::of(1_000));
         write!(writer, "the beginning and ").expect("the writer never fails");
         assert_eq!(writer.stdout.text(), "", "an incomplete line stays in the buffer");
         writeln!(writer, "a line").expect("the writer never fails");
@@ -211,7 +198,7 @@ mod tests {
 
     #[test]
     fn writing_does_not_fail_if_both_are_full() {
-        let mut writer = ReportWriter::new(Disk::of(0), Disk::of(0), false);
+        let mut writer = ReportWriter::new(Disk::of(0), Disk::of(0));
         writer.write_all(b"verdict\n").and_then(|()| writer.write_all(b"results\n")).expect("the writer never fails");
     }
 }

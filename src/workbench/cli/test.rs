@@ -74,7 +74,7 @@ fn run_test(
     let mut judgement = phases::judge(&test, &options.report);
     let _caught = supervisor::protect_results(interrupts);
     if !options.report.json {
-        write!(output.writer, "{}", render::verdict(test.config, &test.outcome, &judgement, output.screen))?;
+        write!(output.writer, "{}", render::header(&test, &judgement, &options.report, output.screen))?;
         output.writer.flush()?;
     }
     computing::warning(test.config, &test.outcome, &judgement, "omit --virtual-time").into_iter().for_each(warn);

@@ -4,31 +4,53 @@ use std::io::{self, Write};
 
 use gossip_gloomers_checker::edn::{self, Value};
 use gossip_gloomers_checker::terminal::Filter;
-use gossip_gloomers_diagnosis::explain::{self, ReportLine, SOURCE_SEPARATOR};
+use gossip_gloomers_diagnosis::explain::{self, Explanation, ReportLine, SOURCE_SEPARATOR};
+use gossip_gloomers_diagnosis::findings::{MAX_LINES, ShortReport, paragraph};
 
 use super::screen::Screen;
-use super::summary::Summary;
 
-/// Prints a report in this order: the full `results` map if given, the verdict, the explanations, the figures and
-/// files, and the closing line that scripts rely on.
-pub fn print_report(
+/// The number of lines of a small terminal. The end of a report, from its finding on, must fit into them.
+const SCREEN_LINES: usize = 24;
+
+/// Prints the full results map.
+pub fn print_results(out: &mut dyn Write, results: &Value) -> io::Result<()> {
+    // Strings in the results may contain color codes, which a color terminal's own filter would let through.
+    writeln!(out, "\n{}\n", Filter::default().apply(&edn::pretty(&edn::abridged(results))))
+}
+
+/// Prints the part of a report that follows its verdict, with the most useful lines last: the context, the finding, the
+/// `next_step`, the `footer` and the closing line that scripts rely on.
+pub fn print_ending(
     out: &mut dyn Write,
     screen: Screen,
-    results: Option<&Value>,
-    explained: &[ReportLine],
-    summary: &Summary,
+    ShortReport { finding, context }: &ShortReport,
+    next_step: &[ReportLine],
+    footer: &str,
     closing: &str,
 ) -> io::Result<()> {
-    if let Some(results) = results {
-        // Strings in the results may contain color codes, which a color terminal's own filter would let through.
-        writeln!(out, "\n{}\n", Filter::default().apply(&edn::pretty(&edn::abridged(results))))?;
+    let last_lines = |finding: Option<&Explanation>| -> io::Result<String> {
+        let mut lines = finding.map(|it| paragraph(it, MAX_LINES)).unwrap_or_default();
+        lines.extend_from_slice(next_step);
+        if !footer.is_empty() && lines.len() + context.len() > 0 {
+            lines.push(ReportLine::Blank);
+        }
+        let mut text = Vec::new();
+        print_lines(&mut text, screen, &lines)?;
+        Ok(format!("{}{footer}\n{closing}\n", String::from_utf8_lossy(&text)))
+    };
+    print_lines(out, screen, context)?;
+    let mut text = last_lines(finding.as_ref())?;
+    if screen.rows(text.trim_start()) > SCREEN_LINES
+        && let Some(finding) = finding
+    {
+        let (details, gist) = finding.split(MAX_LINES);
+        if details.len() > 1 {
+            writeln!(out)?;
+            print_lines(out, screen, &details)?;
+        }
+        text = last_lines(Some(&gist))?;
     }
-    write!(out, "{}", summary.verdict)?;
-    print_lines(out, screen, explained)?;
-    if !explained.is_empty() {
-        writeln!(out)?;
-    }
-    writeln!(out, "{}\n{closing}", summary.details)
+    write!(out, "{text}")
 }
 
 /// Prints explanations. Commands are never wrapped, so that they can be copied.

@@ -4,8 +4,6 @@ use std::io::Write as _;
 use std::path::Path;
 
 use gossip_gloomers_checker::edn::Value;
-use gossip_gloomers_checker::quote::one_line;
-use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::regression::{Regression, SeedTally};
 use gossip_gloomers_simulator::judge::KnownKinds;
 use serde::{Deserialize, Serialize};
@@ -63,12 +61,6 @@ impl RegressionOffer {
             store.write(REGRESSION_TEST, |file| file.write_all(text.as_bytes()));
         }
         offer
-    }
-
-    /// Returns the lines of a run's report.
-    pub fn lines(&self) -> impl Iterator<Item = ReportLine> {
-        let command = self.command.as_ref().map(|command| ReportLine::Command(one_line(command).into_owned()));
-        [ReportLine::Blank, ReportLine::Title(self.summary.clone())].into_iter().chain(command)
     }
 
     /// Returns the entry of the results map.

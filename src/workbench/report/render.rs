@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_diagnosis::diagnose::FinishedTest;
 use gossip_gloomers_diagnosis::explain::ReportLine;
 use gossip_gloomers_diagnosis::explain::words::counted;
 use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Conclusion, Judgement};
@@ -12,18 +13,18 @@ use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::virtual_time_obstacle;
 use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig};
 
-use super::Run;
 use super::challenges::Challenge;
 use super::entries::is_rewritable;
 use super::json_lines;
 use super::junit::{self, Suite};
 use super::markdown::RunSummary;
 use super::options::ReportOptions;
-use super::print::print_report;
+use super::print::{print_ending, print_results};
 use super::run_report::{RunReport, cut_short, seconds};
 use super::screen::Screen;
 use super::store::RunFolder;
 use super::summary::{Summary, SummaryContext, closing, crash_summary, summary, warnings};
+use super::{NextStep, Run};
 
 /// A subset of the paths that `--json-file`, `--junit` and `--markdown-file` name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +43,7 @@ pub struct Drafts {
 }
 
 impl RunReport<'_> {
-    /// Prints the results as JSON, or the part of the report that follows the [`verdict`]. A file that could not be
+    /// Prints the results as JSON, or the part of the report that follows the [`header`]. A file that could not be
     /// written is listed in the latter.
     pub fn render(
         &self,
@@ -72,6 +73,7 @@ impl RunReport<'_> {
             remarks: &self.html_remarks(),
             findings,
             op_messages,
+            next_step: self.next_step.as_ref(),
         });
     }
 
@@ -82,7 +84,9 @@ impl RunReport<'_> {
             .map(|path| path.as_deref().filter(|path| is_rewritable(path) == (to == Destinations::Files)));
         let Self { outcome, config, .. } = self;
         let (assessment, broken) = (self.judgement.assessment(), self.broken.as_deref());
-        let explained = &ReportLine::texts(&self.explained);
+        let mut lines = self.explained.lines();
+        lines.extend(self.next_step.iter().flat_map(NextStep::lines));
+        let explained = &ReportLine::texts(&lines);
         let mut suite = Suite::of_run(config, assessment.map(|_| seconds(outcome)), assessment, broken, explained);
         suite.output.extend(assessment.into_iter().flat_map(|it| self.errors().chain(advisory_findings(it))));
         let markdown = RunSummary { config, assessment, broken, explained };
@@ -101,27 +105,23 @@ impl RunReport<'_> {
         errors.filter(move |error| !is_valid || !error.is_expected).map(ToString::to_string)
     }
 
-    /// Returns the remarks on a test in which nodes crashed.
-    fn remarks_without_verdict(&self) -> impl Iterator<Item = String> {
-        let cut_short = self.outcome.aborted_by.iter().map(|error| format!("the test was cut short: {error}"));
-        cut_short.chain(visible_remarks(&self.outcome.extended.remarks))
-    }
-
     /// Returns the lines that the HTML report shows next to the verdict.
     fn html_remarks(&self) -> Vec<String> {
+        let early_end = early_end(self.outcome).map(|when| format!("The test ended early {when}."));
         let Some(assessment) = self.judgement.assessment() else {
             return self
                 .broken
                 .iter()
                 .map(|crashes| format!("{crashes}."))
-                .chain(self.remarks_without_verdict())
+                .chain(early_end)
+                .chain(remarks_without_verdict(self.outcome))
                 .collect();
         };
         let extended = assessment.results.extended.as_ref().expect("a run has extended results");
         let short = extended.throughput.shortfall().map(|why| format!("The test was shorter than requested: {why}."));
         let is_listed_separately = |outcome: &&CheckOutcome| matches!(outcome.check, Check::Muted | Check::Unread);
         let failed = assessment.not_passed().filter(|outcome| !is_listed_separately(outcome));
-        (self.broken.iter().cloned().chain(short))
+        (self.broken.iter().cloned().chain(short).chain(early_end))
             .chain(extended.muted.iter().map(Muted::in_words))
             .chain(extended.trailing_text.iter().map(TrailingText::describe))
             .chain(failed.map(|it| format!("{} check ({}): {}", it.check.name(), it.verdict().word(), it.reason())))
@@ -131,49 +131,78 @@ impl RunReport<'_> {
             .collect()
     }
 
-    /// Prints the human-readable report.
+    /// Prints the human-readable report, without its [`header`].
     fn print(&self, options: &ReportOptions, store: &RunFolder, out: &mut dyn Write, screen: Screen) -> io::Result<()> {
-        let Self { outcome, config, has_command, .. } = *self;
-        let facts = SummaryContext {
-            needs_seed: options.is_seed_random && !has_command,
-            faults: outcome.extended.effective_faults.clone(),
-            // Under the rules of a challenge, a report shows only the limits that count.
-            is_measured: Challenge::measures(config) && (!config.has_challenge_rules || config.limits.is_some()),
+        let Self { outcome, config, judgement, .. } = *self;
+        let files = SummaryContext {
             folder: Some(store.folder().to_owned()),
             html_report: Some(store.path("report.html")).filter(|path| path.is_file()),
             write_errors: store.write_errors().to_vec(),
             ..SummaryContext::default()
         };
-        let remaining = |all: Summary| Summary { verdict: String::new(), ..all };
-        let Some(assessment) = self.judgement.assessment() else {
-            let facts = SummaryContext { notes: self.remarks_without_verdict().collect(), ..facts };
-            let summary = remaining(crash_summary(&crashed_nodes(config, outcome), &facts, screen));
-            let closing = if self.judgement.results().is_some() {
+        let footer = summarize(config, outcome, judgement, &files, screen).footer;
+        let mut next_step: Vec<_> = self.next_step.iter().flat_map(NextStep::lines).collect();
+        let Some(assessment) = judgement.assessment() else {
+            let closing = if judgement.results().is_some() {
                 "There is no verdict, but the history has an anomaly that the crash cannot have caused."
             } else {
                 "There is no verdict: the history is not judged after a crash."
             };
-            return print_report(out, screen, None, &self.explained, &summary, closing);
+            return print_ending(out, screen, &self.explained, &next_step, &footer, closing);
         };
-        let mut explained = self.explained.clone();
         let may_need_fault = assessment.verdict == Verdict::False && !config.virtual_time && config.has_faults();
         if may_need_fault && (!config.has_programs() || virtual_time_obstacle().is_none()) {
             let hint = "Run the test with --virtual-time to find out which fault or message causes the failure.";
-            explained.extend([ReportLine::Blank, ReportLine::Title(hint.to_owned())]);
+            next_step.extend([ReportLine::Blank, ReportLine::Title(hint.to_owned())]);
         }
-        let summary =
-            remaining(summary(assessment, &SummaryContext { cut_short: self.broken.clone(), ..facts }, screen));
+        if options.verbose {
+            print_results(out, &self.edn)?;
+        }
         let is_challenge = Challenge::measures(config) && !config.has_faults();
-        let closing = closing(assessment, is_challenge, screen);
-        print_report(out, screen, options.verbose.then_some(&self.edn), &explained, &summary, &closing)
+        print_ending(out, screen, &self.explained, &next_step, &footer, &closing(assessment, is_challenge, screen))
     }
 }
 
-/// Returns the first part of a test's report, which has the verdict and needs no diagnosis.
-pub fn verdict(config: &TestConfig, outcome: &Outcome, judgement: &Judgement, screen: Screen) -> String {
-    let facts = SummaryContext { cut_short: cut_short(outcome), ..SummaryContext::default() };
-    let crashed = || crash_summary(&crashed_nodes(config, outcome), &facts, screen);
-    judgement.assessment().map_or_else(crashed, |assessment| summary(assessment, &facts, screen)).verdict
+/// Returns the first part of a test's report, which has the figures and the verdict, and needs no diagnosis.
+pub fn header(test: &FinishedTest<'_>, judgement: &Judgement, options: &ReportOptions, screen: Screen) -> String {
+    let FinishedTest { config, outcome, .. } = test;
+    let facts = SummaryContext {
+        cut_short: cut_short(outcome),
+        early_end: early_end(outcome),
+        // The report of any other test has a command with the seed.
+        needs_seed: options.is_seed_random && judgement.assessment().is_some_and(Assessment::is_valid),
+        faults: outcome.extended.effective_faults.clone(),
+        // Under the rules of a challenge, a report shows only the limits that count.
+        is_measured: Challenge::measures(config) && (!config.has_challenge_rules || config.limits.is_some()),
+        notes: if judgement.assessment().is_some() { Vec::new() } else { remarks_without_verdict(outcome).collect() },
+        ..SummaryContext::default()
+    };
+    summarize(config, outcome, judgement, &facts, screen).header
+}
+
+fn summarize(
+    config: &TestConfig,
+    outcome: &Outcome,
+    judgement: &Judgement,
+    facts: &SummaryContext,
+    screen: Screen,
+) -> Summary {
+    match judgement.assessment() {
+        Some(assessment) => summary(assessment, facts, screen),
+        None => crash_summary(&crashed_nodes(config, outcome), facts, screen),
+    }
+}
+
+/// Says when a final failure ended the test, if one did. The text follows the words "ended early".
+fn early_end(outcome: &Outcome) -> Option<String> {
+    let seconds = outcome.extended.settled_at?.as_secs_f64();
+    Some(format!("at {seconds:.2} s, because nothing can undo the failure; checks that need the rest were skipped"))
+}
+
+/// Returns the remarks on a test in which nodes crashed.
+fn remarks_without_verdict(outcome: &Outcome) -> impl Iterator<Item = String> {
+    let cut_short = outcome.aborted_by.iter().map(|error| format!("the test was cut short: {error}"));
+    cut_short.chain(visible_remarks(&outcome.extended.remarks))
 }
 
 /// Describes the crashed nodes in a few words: "n2", "3 nodes" or "every node".

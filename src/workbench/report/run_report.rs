@@ -7,7 +7,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_diagnosis::diagnose::{Diagnosis, FinishedTest};
 use gossip_gloomers_diagnosis::explain::{ReportLine, summarize_crashes};
-use gossip_gloomers_diagnosis::findings::Findings;
+use gossip_gloomers_diagnosis::findings::{Findings, ShortReport};
 use gossip_gloomers_diagnosis::regression::Regression;
 use gossip_gloomers_diagnosis::shrink::Shrunk;
 use gossip_gloomers_diagnosis::trace::OpMessages;
@@ -16,12 +16,12 @@ use gossip_gloomers_simulator::config::options::with_store;
 use gossip_gloomers_simulator::judge::{AssertionsReport, FactsReport, Failure, Judgement};
 use gossip_gloomers_simulator::runner::{ClientFailure, Outcome, TestConfig, client_failure};
 
-use super::cause;
 use super::no_verdict::error_to_edn;
 use super::operations::MAX_DRAWN;
 use super::options::{ReportOptions, RunPath};
 use super::regression::RegressionOffer;
 use super::store::RunFolder;
+use super::{NextStep, cause};
 use crate::exit_status::{BROKEN, status_of_error};
 
 /// The line that introduces a command that reproduces a failure exactly.
@@ -60,12 +60,19 @@ pub struct RunReport<'a> {
     pub findings: Findings,
     /// The messages of each operation, by the index of the invocation. It is empty unless the test has a plan.
     pub op_messages: BTreeMap<u64, OpMessages>,
-    /// The most important explanations, followed by the command that reproduces the failure.
-    pub explained: Vec<ReportLine>,
-    /// Whether `explained` ends with a command that reproduces the run.
-    pub has_command: bool,
+    /// The most important explanations, and the commands other than that of the next step.
+    pub explained: ShortReport,
+    /// The regression test, or else the command that reproduces the failure.
+    pub next_step: Option<NextStep>,
     /// The results map, or an error map if a node crashed.
     pub edn: Value,
+}
+
+impl NextStep {
+    pub(super) fn lines(&self) -> [ReportLine; 3] {
+        let command = one_line(&self.command).into_owned();
+        [ReportLine::Blank, ReportLine::Title(self.introduction.clone()), ReportLine::Command(command)]
+    }
 }
 
 impl<'a> RunReport<'a> {
@@ -120,18 +127,22 @@ impl<'a> RunReport<'a> {
             }
         };
         let run = if options.run_path == RunPath::Folder { store.folder().to_owned() } else { store.latest() };
-        let (mut explained, has_command) = (findings.short_report(&trace, &run), reproduction.is_some());
-        if let Some((title, command)) = reproduction {
-            explained.extend([
-                ReportLine::Blank,
-                ReportLine::Title(title.to_owned()),
-                ReportLine::Command(one_line(&with_store(command, options.store.as_deref())).into_owned()),
-            ]);
-            explained.extend(offer.iter().flat_map(RegressionOffer::lines));
+        let mut explained = findings.short_report(&trace, &run);
+        let mut next_step = reproduction.map(|(title, command)| NextStep {
+            introduction: title.to_owned(),
+            command: with_store(command, options.store.as_deref()),
+        });
+        match offer {
+            Some(RegressionOffer { summary, command: Some(command), .. }) => {
+                explained.context.extend(next_step.iter().flat_map(NextStep::lines));
+                next_step = Some(NextStep { introduction: summary, command });
+            }
+            Some(offer) => explained.context.extend([ReportLine::Blank, ReportLine::Title(offer.summary)]),
+            None => {}
         }
         let op_messages = config.scenario.plan().map(|_| OpMessages::of(&test.evidence()).take(MAX_DRAWN).collect());
         let op_messages = op_messages.unwrap_or_default();
-        Self { config, outcome, judgement, broken, findings, op_messages, explained, has_command, edn }
+        Self { config, outcome, judgement, broken, findings, op_messages, explained, next_step, edn }
     }
 
     /// Returns the exit status for this test alone.

@@ -88,6 +88,13 @@ impl Screen {
         wrapped
     }
 
+    /// Returns the number of rows that `text` takes at most. A terminal folds a long line, such as a command.
+    #[must_use]
+    pub fn rows(self, text: &str) -> usize {
+        let Self::Terminal { width, .. } = self else { return text.lines().count() };
+        text.lines().map(|line| line.chars().count().div_ceil(width).max(1)).sum()
+    }
+
     /// Formats a path as a clickable hyperlink on a color terminal, and as plain text elsewhere.
     #[must_use]
     pub fn link(self, path: &Path) -> String {

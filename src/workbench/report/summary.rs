@@ -18,6 +18,8 @@ use crate::report::screen::{Color, Screen};
 pub struct SummaryContext {
     /// The warning to print if the test was cut short.
     pub cut_short: Option<String>,
+    /// The time at which a final failure ended the test and the consequences, if one did.
+    pub early_end: Option<String>,
     /// Whether the user needs the printed seed to replay the run: it is random, and no printed command has it.
     pub needs_seed: bool,
     /// Whether the limits of the efficiency challenges apply to the run.
@@ -37,10 +39,10 @@ pub struct SummaryContext {
 /// The two parts of a summary, which a report prints before and after the explanations. Every line ends in a newline.
 #[derive(Debug)]
 pub struct Summary {
-    /// The verdict and the findings behind it.
-    pub verdict: String,
-    /// The figures, notes and files.
-    pub details: String,
+    /// The figures and notes, and the verdict with the findings behind it. The verdict comes first only in a pass.
+    pub header: String,
+    /// The run's files.
+    pub footer: String,
 }
 
 /// The width of the label column.
@@ -67,12 +69,12 @@ pub fn summary(assessment: &Assessment, facts: &SummaryContext, screen: Screen) 
             details.line("set aside", &format!("{} check: {}", outcome.check.name(), outcome.brief()));
         }
     } else if assessment.early_end.is_none() {
-        // A flood and the replicas have their own lines.
-        for warning in assessment.warnings.iter().filter(|it| !matches!(it.check, Check::Flood | Check::Converged)) {
+        let has_own_lines = |check| matches!(check, Check::Flood | Check::Converged | Check::Muted | Check::Unread);
+        for warning in assessment.warnings.iter().filter(|it| !has_own_lines(it.check)) {
             details.line("also found", &warning.brief());
         }
     }
-    details.notes_and_files(facts);
+    details.notes(facts);
     let mut look_at: Vec<&str> = Vec::new();
     for file in assessment.not_passed().chain(assessment.caveat()).flat_map(|outcome| &outcome.look_at) {
         // The HTML report has its own line.
@@ -80,19 +82,20 @@ pub fn summary(assessment: &Assessment, facts: &SummaryContext, screen: Screen) 
             look_at.push(file);
         }
     }
-    if facts.folder.is_some() && !look_at.is_empty() {
-        details.line("see also", &look_at.join(", "));
-    }
-    Summary { verdict: verdict.text, details: details.text }
+    let mut files = SummaryText::new(screen);
+    files.files(facts, &look_at);
+    let header = if assessment.is_valid() { verdict.text + &details.text } else { details.text + &verdict.text };
+    Summary { header, footer: files.text }
 }
 
 /// Summarizes a run that has no verdict because nodes crashed. `nodes` describes them, as in "n2" or "3 nodes".
 pub fn crash_summary(nodes: &str, facts: &SummaryContext, screen: Screen) -> Summary {
-    let (mut verdict, mut details) = (SummaryText::new(screen), SummaryText::new(screen));
-    verdict.painted("verdict", &format!("{}, because {} crashed", screen.paint(Color::Red, "none"), one_line(nodes)));
-    details.faults(facts);
-    details.notes_and_files(facts);
-    Summary { verdict: verdict.text, details: details.text }
+    let (mut header, mut files) = (SummaryText::new(screen), SummaryText::new(screen));
+    header.faults(facts);
+    header.notes(facts);
+    header.painted("verdict", &format!("{}, because {} crashed", screen.paint(Color::Red, "none"), one_line(nodes)));
+    files.files(facts, &[]);
+    Summary { header: header.text, footer: files.text }
 }
 
 /// Returns one sentence for each finding that does not affect the verdict, except for the caveat.
@@ -135,7 +138,7 @@ pub fn warning_lines(assessment: &Assessment, screen: Screen) -> String {
 pub fn closing(assessment: &Assessment, is_challenge: bool, screen: Screen) -> String {
     // The report of a run that was cut short already starts with a warning that its findings are unreliable.
     let mut above = SummaryText::new(screen);
-    if assessment.early_end.is_none() {
+    if assessment.early_end.is_none() && !assessment.results.is_partial {
         above.text = warning_lines(assessment, screen);
         let metrics = Metrics::of(&assessment.results);
         // The challenges share their options, so a solution to one of them may miss the other.
@@ -227,7 +230,7 @@ impl SummaryText {
         }
         self.faults(facts);
         let OutcomeCounts { ok, fail, info } = results.stats.total;
-        self.line("operations", &format!("{ok} ok, {fail} fail, {info} info"));
+        self.line("operations", &format!("{ok} ok, {fail} fail, {info} info (outcome unknown)"));
         for error in extended.into_iter().flat_map(|extended| extended.errors.iter()) {
             // The finding of the stats check already lists the errors of operations that never succeeded.
             if results.stats.never_succeeded().all(|(f, _)| f != error.f) {
@@ -252,7 +255,7 @@ impl SummaryText {
         {
             self.line("server messages", &format!("{msgs_per_op} per operation"));
         }
-        if facts.is_measured {
+        if facts.is_measured && !results.is_partial {
             for challenge in Challenge::efficiency() {
                 self.challenge(challenge, &metrics, assessment);
             }
@@ -277,13 +280,22 @@ impl SummaryText {
         }
     }
 
-    fn notes_and_files(&mut self, facts: &SummaryContext) {
+    fn notes(&mut self, facts: &SummaryContext) {
         for note in &facts.notes {
             self.line("note", note);
         }
+        if let Some(early_end) = &facts.early_end {
+            self.line("ended early", early_end);
+        }
+    }
+
+    fn files(&mut self, facts: &SummaryContext, look_at: &[&str]) {
         // Paths are not wrapped, because they may contain spaces.
         if let Some(folder) = &facts.folder {
             self.push(&format!("{:<LABEL_WIDTH$}{}", "results", one_line(&folder.to_string_lossy())));
+            if !look_at.is_empty() {
+                self.line("see also", &look_at.join(", "));
+            }
         }
         if let Some(path) = &facts.html_report {
             self.push(&format!("{:<LABEL_WIDTH$}{}", "report", self.screen.link(path)));
@@ -348,8 +360,8 @@ mod tests {
     }
 
     fn summarized(results: Results, facts: &SummaryContext) -> String {
-        let Summary { verdict, details } = summary(&assess_results(results, false), facts, Screen::Redirected);
-        verdict + &details
+        let Summary { header, footer } = summary(&assess_results(results, false), facts, Screen::Redirected);
+        header + &footer
     }
 
     #[test]
@@ -436,6 +448,6 @@ results         store/here
         assert!(!summarized(results(FixedReport::default()), &facts()).contains('\x1b'));
         let terminal = Screen::Terminal { colors: true, width: 80 };
         let colored = summary(&assess_results(results(FixedReport::default()), false), &facts(), terminal);
-        assert!(colored.verdict.contains("\x1b[32mvalid\x1b[0m"));
+        assert!(colored.header.contains("\x1b[32mvalid\x1b[0m"));
     }
 }

@@ -283,7 +283,7 @@ fn run_as_test(
     {
         warn(format_args!("Challenge {}: {warning}", attempt.challenge.name));
     }
-    let mut printed = render::verdict(test.config, &test.outcome, &judgement, Screen::Redirected).into_bytes();
+    let mut printed = render::header(&test, &judgement, &options.report, Screen::Redirected).into_bytes();
     let report = complete(&test, &mut judgement, &options, &mut store, &|_, _| {});
     report.render(&options.report, &store, &mut printed, Screen::Redirected)?;
     attempt.printed = String::from_utf8_lossy(&printed).into_owned();

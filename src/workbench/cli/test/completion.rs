@@ -50,7 +50,7 @@ pub(in crate::cli) fn complete<'a>(
     let mut report = RunReport::new(test, judgement, diagnosis, cause, &options.report, store);
     if lacks_plan {
         let sentence = "No regression test could be made, because no plan was found for this failure.";
-        report.explained.extend([ReportLine::Blank, ReportLine::Title(sentence.to_owned())]);
+        report.explained.context.extend([ReportLine::Blank, ReportLine::Title(sentence.to_owned())]);
     }
     save(&report, store);
     report.export(&options.report, Destinations::Streams, &mut drafts, store);

@@ -31,7 +31,7 @@ fn reported(outcome: Outcome, line: &str, store: &mut RunFolder) -> (u8, String,
     let options = options(line);
     let test = phases::record(&options.config, outcome, store);
     let mut judgement = phases::judge(&test, &options.report);
-    let verdict = render::verdict(test.config, &test.outcome, &judgement, Screen::Redirected);
+    let verdict = render::header(&test, &judgement, &options.report, Screen::Redirected);
     let mut printed = if options.report.json { Vec::new() } else { verdict.into_bytes() };
     let report = completion::complete(&test, &mut judgement, &options, store, &|_, _| {});
     report.render(&options.report, store, &mut printed, Screen::Redirected).expect("written");
