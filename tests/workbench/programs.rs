@@ -14,6 +14,7 @@ mod clients;
 mod clock_back;
 mod disks;
 mod durability;
+mod early_ends;
 mod evidence;
 mod facts;
 mod false_verdicts;

@@ -1,6 +1,7 @@
 //! Runs complete tests in virtual time, on nodes implemented as closures.
 
 mod calibration;
+mod checkpoints;
 mod fault_ledger;
 mod floods;
 mod generators;

@@ -54,6 +54,35 @@ fn every_workload_has_a_recorded_run_and_six_have_an_invalid_one() {
     }
 }
 
+#[test]
+fn the_start_of_a_recorded_history_fails_only_if_the_whole_history_does() {
+    let mut settled = 0;
+    for Recorded { run, history, .. } in &*RECORDED {
+        for is_strict in [false, true] {
+            let verdict = |history: &History, is_partial| {
+                let options = CheckerOptions { is_partial, ..options(run) };
+                let rules = StoredRules { is_strict, ..StoredRules::default() };
+                judge_stored(kind(run), history, &options, None, &rules).assessment.verdict
+            };
+            let (mut length, mut has_failed) = (1, false);
+            while length < history.ops().len().min(2_000) {
+                let early = verdict(&history.ops()[..length].iter().cloned().collect(), true);
+                has_failed |= early == Verdict::False;
+                assert_eq!(
+                    early,
+                    if has_failed { Verdict::False } else { Verdict::Unknown },
+                    "{} {length}",
+                    run.name()
+                );
+                length += 1 + length / 4;
+            }
+            assert!(!has_failed || verdict(history, false) == Verdict::False, "{}", run.name());
+            settled += usize::from(has_failed);
+        }
+    }
+    assert!(settled >= 6, "only {settled} verdicts were settled early");
+}
+
 /// No lin-kv recording is invalid, so this test derives invalid histories from those that Knossos accepted. Two
 /// consecutive reads of a key must return the same value if no write can have taken effect between the start of the
 /// first and the end of the second. Changing the second read to an older value makes that read the violation.

@@ -1,5 +1,7 @@
 //! Runs a table of bugs through every command that gives a verdict, before and after edits that keep the bug. No
 //! command may pass a bug or change its kind, and every command must pass the fix. `bug_and_fix.py` has the programs.
+//!
+//! A plain `test` runs to its end and the other commands end at a final failure, so their verdicts are compared too.
 
 mod test_kit;
 

@@ -9,13 +9,15 @@ use super::regressions::run;
 /// The arguments of a built-in node that meets challenge 3e, but not 3d.
 const SLOW_GOSSIP: &str = "-- --max-staleness 1700ms";
 
-fn folder() -> TempDir {
+pub(super) fn folder() -> TempDir {
     tempfile::tempdir().expect("a temporary folder")
 }
 
-fn assert_ends(folder: &TempDir, line: &str, expected: i32, words: &str) {
+#[track_caller]
+pub(super) fn assert_ends(folder: &TempDir, line: &str, expected: i32, words: &str) -> String {
     let (status, text) = run(folder.path(), &format!("gloomers {line}"));
-    assert!(status == expected && mentions(&text, words), "{text}");
+    assert!(status == expected && mentions(&text, words), "status {status}: {text}");
+    text
 }
 
 fn python(arguments: &str) -> String {

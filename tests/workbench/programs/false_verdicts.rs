@@ -1,22 +1,11 @@
 //! Tests that a report neither passes a wrong program nor says something false about a program.
 
-use tempfile::TempDir;
 use test_support::binary::can_trace_python;
 use test_support::executables;
 use test_support::prose::mentions;
 
+use super::evidence::{assert_ends, folder};
 use super::regressions::run;
-
-fn folder() -> TempDir {
-    tempfile::tempdir().expect("a temporary folder")
-}
-
-#[track_caller]
-fn assert_ends(folder: &TempDir, line: &str, expected: i32, words: &str) -> String {
-    let (status, text) = run(folder.path(), &format!("gloomers {line}"));
-    assert!(status == expected && mentions(&text, words), "status {status}: {text}");
-    text
-}
 
 /// Returns the end of a command that tests `false_verdicts.py` in the given mode.
 fn node(mode: &str) -> String {
