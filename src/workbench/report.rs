@@ -50,6 +50,17 @@ pub struct Run<'a> {
     pub findings: &'a Findings,
     /// The messages of a plan's operations, by the index of the invocation.
     pub op_messages: &'a BTreeMap<u64, OpMessages>,
+    /// The command that the report of a failed test recommends.
+    pub next_step: Option<&'a NextStep>,
+}
+
+/// The one command to run after a failed test.
+#[derive(Debug, Clone)]
+pub struct NextStep {
+    /// The words that precede the command and say what it does.
+    pub introduction: String,
+    /// The command line, quoted for a shell.
+    pub command: String,
 }
 
 impl<'a> Run<'a> {

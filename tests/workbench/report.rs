@@ -4,6 +4,7 @@ mod browser;
 mod index;
 mod journey;
 mod large;
+mod opening;
 mod page;
 mod runs;
 mod stderr;

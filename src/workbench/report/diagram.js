@@ -350,9 +350,9 @@ function startDiagram() {
   if (scale.isOrdered) showPlan();
   else diagram.show(...firstView());
   // What went wrong is in the picture from the beginning, if it is one.
-  const first = report.explanations.find(({ anomaly }, index) => anomaly !== "cause" && !report.routine.includes(index));
-  if (first?.steps.some(({ time_us: time }) => time !== undefined)) showJourney(first);
-  if (scale.isOrdered && diagram.last - start <= READABLE_SLOTS * SLOT) showPlan();
+  if (firstFinding?.steps.some(({ time_us: time }) => time !== undefined)) showJourney(firstFinding);
+  const hasEarlierStep = diagram.journey?.steps.some(({ place }) => place?.position < start);
+  if (scale.isOrdered && !hasEarlierStep && diagram.last - start <= READABLE_SLOTS * SLOT) showPlan();
   redraws.push(() => {
     if (recording) {
       if (recording.canvas === find("diagram")) diagram.paint(0);

@@ -50,10 +50,9 @@ function showJourney({ title, steps: given, hints = [], sites = [], missing_site
   panel.hidden = false;
   panel.querySelector("h3").textContent = title;
   panel.querySelector("ol").replaceChildren(...steps.map(stepItem));
-  const hint = ({ pattern, sentence }) => make("li", {}, make("strong", {}, pattern), `: ${sentence}`);
   const places = sites.map((site) => make("li", {}, ...siteLines([site])));
   if (missing) places.push(make("li", {}, `No source lines: ${missing}.`));
-  panel.querySelector("ul").replaceChildren(...places, ...hints.map(hint));
+  panel.querySelector("ul").replaceChildren(...places, ...hints.map((hint) => make("li", {}, ...hintParts(hint))));
   panel.querySelector("pre").textContent = listing.join("\n");
   diagram.filter();
   showTimes(steps, [...found]);
@@ -66,8 +65,17 @@ function goToJourney(journey) {
   find("journey").querySelector("h3").focus({ preventScroll: true });
 }
 
+const hintParts = ({ pattern, sentence }) => [make("strong", {}, pattern), `: ${sentence}`];
+
+/** Returns one line of a site. If the line ends with source code, the code is set below the sentence. */
+function siteLine({ places, woken_at: waker }, line) {
+  const source = [...places, waker].map((place) => place?.source).find((code) => code && line.endsWith(` ${code}`));
+  if (!source) return make("span", { class: "site" }, line);
+  return make("span", { class: "site" }, `${line.slice(0, -source.length).trimEnd()}:`, make("code", {}, source));
+}
+
 /** Returns the lines that describe places in the program's source code. */
-const siteLines = (sites = []) => sites.flatMap((site) => site.lines).map((line) => make("code", { class: "site" }, line));
+const siteLines = (sites = []) => sites.flatMap((site) => site.lines.map((line) => siteLine(site, line)));
 
 /** A step: the number of its mark, its time, and its sentence, which leads to its messages. */
 function stepItem(step) {
@@ -77,6 +85,7 @@ function stepItem(step) {
     const own = messagesOf(step);
     showTimes([step], own);
     if (own.length > 0) diagram.select(place.message ?? own[0]);
+    find("diagram").scrollIntoView({ block: "nearest" });
   };
   const parts = [make("span", { class: "time" }, seconds(time)), linkTo("diagram", sentence, go), ...siteLines(step.sites)];
   return make("li", number ? { value: number } : {}, ...parts);

@@ -83,7 +83,11 @@ function marksInView() {
     const isCovering = (mark) => marks.some((other) => Math.hypot(other.x - mark.x, other.y - mark.y) < 2 * MARK_RADIUS);
     let along = 0;
     while (along < length && isCovering(at(along))) along = Math.min(along + pitch, length);
-    marks.push(at(along));
+    // In a view of many seconds, more marks can fall on one spot than a message has room for.
+    const mark = at(along);
+    mark.x = Math.min(mark.x, diagram.width - MARK_RADIUS - 1);
+    while (isCovering(mark)) mark.x += x < diagram.width / 2 ? pitch : -pitch;
+    marks.push(mark);
   }
   return marks;
 }
@@ -96,6 +100,6 @@ function drawMarks(context, marks) {
     context.arc(x, y, MARK_RADIUS, 0, 7);
     context.fill();
     context.fillStyle = colour("card");
-    context.fillText(String(number), x, y);
+    context.fillText(String(number), x, y, 2 * MARK_RADIUS - 4);
   }
 }

@@ -9,6 +9,7 @@ function header() {
   find("verdict").className = report.verdict;
   find("setting").replaceChildren(...define(report.setting));
   offerRuns();
+  showOpening();
   listExplanations();
   find("remarks").hidden = report.remarks.length + find("explanations").childElementCount === 0;
   if (report.verdict === "valid") {
@@ -22,7 +23,10 @@ function header() {
   find("files").replaceChildren(...report.files.map(link));
   if (logs >= 0) find("files").children[logs].before("node logs (stderr):");
   // Whoever passed wants to know how well.
-  if (report.verdict === "valid") find("diagram-section").before(find("figures"), find("limits"));
+  if (report.verdict === "valid") {
+    find("diagram-section").before(find("about"), find("remarks"), find("routine"), find("figures"), find("limits"));
+    find("overview").before(...document.querySelectorAll("fieldset"));
+  }
   find("results").hidden = report.results === null;
   find("results").querySelector("pre").textContent = JSON.stringify(results, null, 2);
 }

@@ -40,7 +40,7 @@ const MAX_LATENCIES: usize = 20_000;
 
 const TEMPLATE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
-const SCRIPTS: [&str; 27] = [
+const SCRIPTS: [&str; 28] = [
     include_str!("runs.js"),
     include_str!("basics.js"),
     include_str!("unpack.js"),
@@ -63,6 +63,7 @@ const SCRIPTS: [&str; 27] = [
     include_str!("navigate.js"),
     include_str!("marks.js"),
     include_str!("journey.js"),
+    include_str!("opening.js"),
     include_str!("search.js"),
     include_str!("timeline.js"),
     include_str!("svg.js"),
@@ -84,6 +85,8 @@ struct Page<'a> {
     /// The indices of the explanations that are about routine exceptions.
     routine: Vec<usize>,
     unexplained: usize,
+    /// The introduction and the command of the next step.
+    next_step: Option<[&'a str; 2]>,
     /// The other files in the run's folder.
     files: &'a [String],
     setting: Vec<(&'static str, String)>,
@@ -210,7 +213,7 @@ pub(super) fn write(
     minimal: Option<&str>,
     mut file: impl Write,
 ) -> io::Result<()> {
-    let Run { outcome, assessment, config, remarks, findings, op_messages } = *run;
+    let Run { outcome, assessment, config, remarks, findings, op_messages, next_step } = *run;
     let operations = Operations::of(&outcome.history);
     let lanes = lanes(run);
     let faults_by_node = Faults::of(&outcome.history);
@@ -229,6 +232,7 @@ pub(super) fn write(
         causes: findings.groups(),
         routine: routine_exceptions(run),
         unexplained: findings.omitted,
+        next_step: next_step.map(|step| [step.introduction.as_str(), step.command.as_str()]),
         files,
         setting: setting(run),
         planned: config.scenario.plan().map(|_| counted(config.scenario.operations(), unit)),

@@ -222,6 +222,7 @@ fn written(mut network: Network, history: &str, remarks: &[String]) -> impl Fn(&
         remarks,
         findings: &Findings::default(),
         op_messages: &BTreeMap::new(),
+        next_step: None,
     };
     store.write_html_report(&run);
     assert!(store.write_errors().is_empty(), "{:?}", store.write_errors());

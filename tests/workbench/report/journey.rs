@@ -17,7 +17,7 @@ const FAILURE: &str = "-w broadcast --bin 'PROGRAM' --seed 1 --jitter none \
                        --nemesis partition --nemesis-interval 3";
 
 /// Returns the store of [`FAILURE`], which all tests share.
-fn failed_run() -> Option<&'static Store> {
+pub(super) fn failed_run() -> Option<&'static Store> {
     // A static is never dropped, so the folder has a fixed name, and the next run of the tests replaces it. The lock
     // keeps that run waiting until this process exits.
     static SHARED: LazyLock<(Store, File)> = LazyLock::new(|| {
@@ -91,7 +91,7 @@ fn a_report_opens_on_the_first_anomaly_and_lists_each_cause_once() {
     let first = browser.evaluate("report.explanations[0].title");
     assert_eq!((json!(browser.text("#explanations a")), json!(browser.text("#journey h3"))), (first.clone(), first));
     assert!(count_pixels(&mut browser, "bad") > 50, "the diagram should highlight the cause");
-    let next = "find('routine').nextElementSibling.id";
+    let next = "find('opening').nextElementSibling.id";
     assert_eq!(browser.evaluate(next), "diagram-section");
     let causes = browser.evaluate("document.querySelectorAll('#explanations > li').length").as_u64().expect("a count");
     let all = browser.evaluate("document.querySelectorAll('#explanations a').length").as_u64().expect("a count");
