@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use gossip_gloomers_checker::history::OpKind;
 use serde::Serialize;
 
 /// The maximum number of items shown in a list.
@@ -102,6 +103,16 @@ pub fn subject_and_verb(count: usize) -> String {
     }
 }
 
+/// Formats the outcome of an operation and its error, such as `fail (no leader)`, and says what `info` means.
+pub(crate) fn outcome_in_words(kind: OpKind, error: Option<&str>) -> String {
+    match (kind, error) {
+        (OpKind::Info, Some(error)) => format!("info (outcome unknown: {error})"),
+        (OpKind::Info, None) => "info (outcome unknown)".to_owned(),
+        (_, Some(error)) => format!("{} ({error})", kind.name()),
+        (_, None) => kind.name().to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -110,6 +121,12 @@ mod tests {
     fn times_are_rounded_to_hundredths_of_a_second() {
         assert_eq!([seconds(1_314_999), seconds(0), seconds(-12_000)], ["1.31 s", "0.00 s", "-0.01 s"]);
         assert_eq!([duration(430_400), duration(240), duration(1_500_000)], ["430 ms", "0.2 ms", "1.50 s"]);
+    }
+
+    #[test]
+    fn info_is_explained() {
+        assert_eq!(outcome_in_words(OpKind::Info, Some("timeout")), "info (outcome unknown: timeout)");
+        assert_eq!(outcome_in_words(OpKind::Fail, Some("no leader")), "fail (no leader)");
     }
 
     #[test]

@@ -137,7 +137,7 @@ impl Muted {
     /// Describes the event in one sentence.
     #[must_use]
     pub fn in_words(&self) -> String {
-        format!("Node {} was muted because it printed {}: {}", self.node, self.reason, self.line)
+        format!("Node {} was muted (ignored from then on) because it printed {}: {}", self.node, self.reason, self.line)
     }
 }
 

@@ -10,6 +10,7 @@ use crate::evidence::{Evidence, OpPair};
 use crate::excerpt::excerpt;
 use crate::explain::operations::error_of;
 use crate::explain::{Explanation, ExplanationStep, Topic, sort_by_time};
+use crate::words::outcome_in_words;
 
 /// The maximum number of operations that are listed for one anomaly.
 const MAX_OPERATIONS: usize = 8;
@@ -50,7 +51,7 @@ pub(super) fn operations(evidence: &Evidence<'_>, indices: impl IntoIterator<Ite
 /// Describes an entry of the history, such as `c2 invoked enqueue 5 on n0` or `c2's read completed as ok with [3]`.
 fn describe(evidence: &Evidence<'_>, op: &Op, node: &str) -> String {
     let client = evidence.client_of(op).map_or_else(|| process_name(op), Clone::clone);
-    let (f, kind) = (&op.f, op.kind.name());
+    let (f, kind) = (&op.f, outcome_in_words(op.kind, None));
     let value = excerpt(&op.value.to_json(), MAX_VALUE, &[]);
     if op.kind == OpKind::Invoke {
         let argument = if op.value.is_nil() { String::new() } else { format!(" {value}") };

@@ -16,7 +16,8 @@ facts! {
         NoCommunication => "no node sent a message to another node or to a service.",
         /// A node replied to a client after the client's timeout, and was muted as a result.
         LateReply { node: String, client: String, time_us: i64 } => format!(
-            "{node} replied to {client} at {}, but {client} had already timed out. Maelstrom mutes a node for that.",
+            "{node} replied to {client} at {}, but {client} had already timed out. Maelstrom mutes (ignores) a node \
+             for that.",
             seconds(*time_us)
         ),
 

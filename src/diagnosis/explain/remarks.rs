@@ -103,7 +103,7 @@ facts! {
         /// A partition, possibly one-way, affected the node.
         CutOff { cut: PartitionSpan } => format!("It was affected by {}.", cut.describe()),
         /// The node was muted.
-        Muted { time_us: i64, reason: String } => format!("It was muted because it printed {reason}."),
+        Muted { time_us: i64, reason: String } => format!("It was muted (ignored from then on) because it printed {reason}."),
         /// The messages of one type sent by or to the node.
         Traffic { node: String, is_sender: bool, message_type: String, count: usize, arrived: usize } => format!(
             "Messages of type `{message_type}` {} {node}: {count} sent, {arrived} delivered.",
@@ -111,8 +111,10 @@ facts! {
         ),
         /// The operations of the node's clients.
         Outcomes { node: String, counts: Vec<OutcomeCount> } => {
+            let has_info = counts.iter().any(|it| it.outcome == "info");
+            let meaning = if has_info { " (info: outcome unknown)" } else { "" };
             let counts = counts.iter().map(|OutcomeCount { f, outcome, count }| format!("{count} × {f} {outcome}"));
-            format!("Client operations on {node}: {}.", counts.collect::<Vec<_>>().join(", "))
+            format!("Client operations on {node}: {}{meaning}.", counts.collect::<Vec<_>>().join(", "))
         },
 
         // The path of a value.

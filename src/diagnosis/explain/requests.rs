@@ -17,7 +17,7 @@ use crate::explain::{
     Claim, Explanation, ExplanationStep, LocalReply, MAX_EXPLAINED, OutcomeCount, StepFact, Topic, hosts, sockets,
     sort_by_time,
 };
-use crate::words::{duration, seconds};
+use crate::words::{duration, outcome_in_words, seconds};
 
 /// The maximum number of a node's messages that the explanation of an operation lists.
 const MAX_LISTED: usize = 5;
@@ -151,12 +151,11 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
     let outcome = match end {
         None => format!("{what} never completed"),
         Some(end) => {
-            let error = error_of(end).map_or(String::new(), |error| format!(" ({error})"));
             let took = duration(until - from);
-            let kind = end.kind.name();
-            let sentence = format!("The operation completed as {kind}{error} after {took} (operation {}).", end.index);
+            let outcome = outcome_in_words(end.kind, error_of(end).as_deref());
+            let sentence = format!("The operation completed as {outcome} after {took} (operation {}).", end.index);
             steps.push(ExplanationStep::operation(end, node, sentence));
-            format!("{what}{on_node} completed as {kind}{error} after {took}")
+            format!("{what}{on_node} completed as {outcome} after {took}")
         }
     };
     sort_by_time(&mut steps);

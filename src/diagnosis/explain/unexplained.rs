@@ -14,6 +14,7 @@ use crate::explain::clients::on_node;
 use crate::explain::operations::error_of;
 use crate::explain::requests::{is_ordinary, message_step};
 use crate::explain::{Explanation, ExplanationStep, Topic, sort_by_time};
+use crate::words::outcome_in_words;
 
 /// The maximum number of operations that are quoted for a failed check.
 const MAX_OPERATIONS: usize = 3;
@@ -113,13 +114,7 @@ pub(super) fn quoted(evidence: &Evidence<'_>, mut pairs: Vec<OpPair<'_>>, focus:
         messages.sort_by_key(|record| record.id);
         let outcome = end.map_or_else(
             || "never completed".to_owned(),
-            |end| {
-                format!(
-                    "completed as {}{}",
-                    end.kind.name(),
-                    error_of(end).map(|it| format!(" ({it})")).unwrap_or_default()
-                )
-            },
+            |end| format!("completed as {}", outcome_in_words(end.kind, error_of(end).as_deref())),
         );
         let outcome = ExplanationStep::from_op(evidence, end.unwrap_or(begin), |node| {
             format!("The {}{} {outcome}", begin.f, on_node(evidence, node))

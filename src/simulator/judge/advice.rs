@@ -47,6 +47,6 @@ fn describe_dropped(request: &RequestRecord, outcome: &Outcome, config: &TestCon
 /// Warns of a second `init_ok` that happened to arrive before its client left.
 pub(super) fn init_replies(outcome: &Outcome) -> Option<CheckOutcome> {
     let node = outcome.extended.repeated_init_ok.as_ref()?;
-    let sentence = format!("{node} may be muted in another run, because it printed {SECOND_INIT_OK}");
+    let sentence = format!("{node} may be muted (ignored) in another run, because it printed {SECOND_INIT_OK}");
     Some(CheckOutcome::of(Check::InitReplies, &[violation("second-init-ok", sentence)], &[]))
 }

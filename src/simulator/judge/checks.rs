@@ -144,7 +144,7 @@ impl CheckOutcome {
     /// Like [`reason`](Self::reason), but shortened to a few words if the summary prints the details elsewhere.
     pub fn brief(&self) -> String {
         self.with_excuse(match (self.check, &*self.anomalies) {
-            (Check::Muted, _) => "a node was muted",
+            (Check::Muted, _) => "a node was muted (its later output was ignored)",
             (Check::Unread, _) => "a node printed extra output after a message",
             (Check::Converged, [NOT_COMPARED]) => "the replicas could not be compared",
             (Check::Converged, _) => "the replicas differ",

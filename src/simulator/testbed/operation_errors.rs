@@ -43,7 +43,8 @@ impl OperationErrors {
         }
         let error =
             op.error.as_ref().map(|error| quote(&history::name(error).map_or_else(|| error.to_json(), str::to_owned)));
-        let example = error.map_or_else(|| op.kind.name().to_owned(), |error| format!("{} ({error})", op.kind.name()));
+        let outcome = if op.kind == OpKind::Info { "info, outcome unknown" } else { op.kind.name() };
+        let example = error.map_or_else(|| outcome.to_owned(), |error| format!("{outcome} ({error})"));
         let kind = example.replace(|letter: char| letter.is_ascii_digit(), "");
         self.add(op.f.clone(), kind, || (example, op.kind == OpKind::Fail));
     }

@@ -198,7 +198,8 @@ impl Conflict {
         lines.extend(holder_release.map(|release| match release.kind {
             OpKind::Fail => format!(
                 "The first holder's release (operation {}) is reported as failed, so it did not free the lock. A \
-                 client that stops using a lock must report its release as ok or info, even if its lease has expired.",
+                 client that stops using a lock must report its release as ok or info (outcome unknown), even if its \
+                 lease has expired.",
                 release.index
             ),
             OpKind::Invoke | OpKind::Ok | OpKind::Info => {
