@@ -56,10 +56,10 @@ impl CheckReport for AvailabilityReport {
         }
         let percent = Value::single(self.ok_fraction).as_float().unwrap_or_default() * 100.0;
         let required = match self.required {
-            Some(Availability::AtLeast(fraction)) => fraction.to_string(),
-            Some(Availability::Total) | None => "total".to_owned(),
+            Some(Availability::AtLeast(fraction)) => format!("a fraction of {fraction}"),
+            Some(Availability::Total) | None => "all of them".to_owned(),
         };
-        let sentence = format!("{percent:.1}% of the operations succeeded, too few for --availability {required}");
+        let sentence = format!("{percent:.1}% of the operations succeeded, but the test requires {required}");
         vec![Violation { anomaly: "unavailable", count: 1, sentence }]
     }
 }

@@ -60,7 +60,7 @@ struct LedgerEntry {
 /// The origin of a request for a fault.
 #[derive(Debug)]
 enum Source {
-    /// An option, in the user's words.
+    /// An option, in plain words, because a challenge or a swarm may have set it.
     Option(String),
     /// One action of the nemesis. Its effects also count for the option that named the fault.
     Nemesis,
@@ -139,10 +139,10 @@ impl FaultLedger {
     pub(crate) fn new(testbed: &Testbed<'_>) -> Self {
         let (config, mut ledger) = (testbed.config, Self::default());
         for fault in &config.nemesis {
-            ledger.add(RequestedFault::Nemesis(*fault), Source::Option(format!("--nemesis {}", fault.name())), None);
+            ledger.add(RequestedFault::Nemesis(*fault), Source::Option(format!("the {} fault", fault.name())), None);
         }
         if config.loss > 0.0 {
-            let entry = ledger.add_injected(RequestedFault::Loss, Source::Option("--loss".to_owned()), None);
+            let entry = ledger.add_injected(RequestedFault::Loss, Source::Option("message loss".to_owned()), None);
             ledger.hand_over(Counter::Lost, entry, testbed);
             ledger.is_losing = true;
         }
@@ -358,9 +358,14 @@ impl FaultLedger {
             });
         }
         for (is_requested, kind, option, effects) in [
-            (config.duplication > 0.0, RequestedFault::Duplication, "--duplication", network.fault_counts().duplicated),
-            (config.late > 0.0, RequestedFault::Late, "--late", network.fault_counts().postponed),
-            (config.power_loss, RequestedFault::PowerLoss, "--power-loss", ending.power_failures),
+            (
+                config.duplication > 0.0,
+                RequestedFault::Duplication,
+                "message duplication",
+                network.fault_counts().duplicated,
+            ),
+            (config.late > 0.0, RequestedFault::Late, "late delivery", network.fault_counts().postponed),
+            (config.power_loss, RequestedFault::PowerLoss, "power loss", ending.power_failures),
         ] {
             let entry = LedgerEntry {
                 kind,
@@ -395,7 +400,7 @@ fn reason(entry: &LedgerEntry, testbed: &Testbed<'_>, ending: &Ending<'_>, has_k
             let detail = if fault.cuts() && config.hosts().len() == 1 {
                 ", because there is only one node and the built-in clients are never cut off"
             } else if fault.is_of_files() && has_no_minority {
-                ", because --damage-minority needs at least three nodes"
+                ", because damaging only a minority needs at least three nodes"
             } else if fault.is_of_files() {
                 "; it applies only to data in $GLOOMERS_NODE_DIR"
             } else {

@@ -84,17 +84,14 @@ fn random_faults(config: &TestConfig) -> Vec<String> {
     let TestConfig { jitter, processors, loss, duplication, late, latency, power_loss, .. } = *config;
     let has_switches = config.scenario.steps().iter().any(|it| matches!(it.action, ScenarioAction::Preempt { .. }));
     let all = [
-        (jitter != Jitter::None, format!("messages and system calls take a random time (--jitter {})", jitter.name())),
-        (
-            processors > 1 && !has_switches,
-            format!("threads are switched in the middle of their code (--processors {processors})"),
-        ),
-        (config.needs_majority, "a minority is cut off after the plan (--availability majority)".to_owned()),
-        (power_loss, "each kill is a power failure, which can undo unsynced writes (--power-loss)".to_owned()),
-        (loss > 0.0, format!("traffic between servers is dropped at random (--loss {loss})")),
-        (duplication > 0.0, format!("messages between servers are duplicated at random (--duplication {duplication})")),
-        (late > 0.0, format!("messages between servers are postponed at random (--late {late})")),
-        (latency.shape != Shape::Constant, "the latency varies at random (--latency-dist)".to_owned()),
+        (jitter != Jitter::None, "messages and system calls take a random time".to_owned()),
+        (processors > 1 && !has_switches, "threads are switched in the middle of their code".to_owned()),
+        (config.needs_majority, "a minority is cut off after the plan".to_owned()),
+        (power_loss, "each kill is a power failure, which can undo unsynced writes".to_owned()),
+        (loss > 0.0, format!("traffic between servers is dropped with probability {loss}")),
+        (duplication > 0.0, format!("messages between servers are duplicated with probability {duplication}")),
+        (late > 0.0, format!("messages between servers are postponed with probability {late}")),
+        (latency.shape != Shape::Constant, "the latency varies at random".to_owned()),
     ];
     all.into_iter().filter_map(|(applies, description)| applies.then_some(description)).collect()
 }

@@ -40,7 +40,7 @@ fn the_printed_command_of_a_test_or_a_swarm_fails_again_without_the_file() {
         let report = run(folder.path(), &format!("{command} --config project/test.toml"), 1);
         fs::remove_file(folder.path().join("project/test.toml")).expect("the file exists");
         let replayed = run(folder.path(), printed_test(&report), 1);
-        assert!(mentions(&replayed, "too few for --availability total"), "{report}\n{replayed}");
+        assert!(mentions(&replayed, "but the test requires all of them"), "{report}\n{replayed}");
         assert!(!folder.path().join("store").exists(), "the replay ignores the chosen store: {report}");
         assert!(folder.path().join("project/runs/latest/history.edn").is_file(), "{report}");
     }

@@ -176,7 +176,7 @@ fn check_takes_the_requirements_from_the_run() {
         "test -w unique-ids --virtual-time --seed 1 --node-count 2 --time-limit 2 --rate 20 --scenario kill.toml";
     for options in ["--availability total --experiments 0", "--availability 0.999"] {
         run(folder.path(), &format!("{test} {options}"), 1);
-        assert!(mentions(&run(folder.path(), "check store/latest", 1), "too few for --availability"));
+        assert!(mentions(&run(folder.path(), "check store/latest", 1), "succeeded, but the test requires"));
         run(folder.path(), "check store/latest --availability 0", 0);
         let named = run(folder.path(), "check store/latest -w unique-ids", 0);
         assert!(mentions(&named, "the run was judged with --availability, which this check did not apply"), "{named}");

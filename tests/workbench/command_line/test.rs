@@ -154,7 +154,7 @@ fn a_failed_test_reports_which_check_failed_why_and_what_to_look_at() {
     let result = run(UNAVAILABLE);
     assert_eq!(result.status, 1, "{}", result.output);
     assert!(mentions(&result.output, "verdict invalid availability check: "), "{}", result.output);
-    let reason = "% of the operations succeeded, too few for --availability total";
+    let reason = "% of the operations succeeded, but the test requires all of them";
     assert!(mentions(&result.output, reason), "{}", result.output);
     let files = result.output.lines().find_map(|line| line.strip_prefix("see also        ")).expect("files to look at");
     for file in files.split(", ") {

@@ -34,7 +34,7 @@ fn cause_with_jitter(latency: u32, experiments: u32) -> Value {
 fn jitter_counts_as_a_fault_until_simultaneous_requests_replace_it() {
     if is_possible() {
         let cause = cause_with_jitter(0, 1);
-        assert!(cause["needs_no_fault"] == false && cause.to_string().contains("(--jitter busy)"), "{cause}");
+        assert!(cause["needs_no_fault"] == false && cause.to_string().contains("take a random time"), "{cause}");
         let cause = cause_with_jitter(0, 200);
         assert!(cause["needs_no_fault"] == true && cause.to_string().contains(" --jitter none "), "{cause}");
         assert_eq!(cause["steps"][0]["time_us"], cause["steps"][1]["time_us"], "{cause}");

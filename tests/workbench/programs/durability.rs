@@ -165,7 +165,7 @@ fn a_power_failure_has_an_effect_only_if_it_loses_something() {
     for (function, has_effect) in [("share", true), ("nothing", false)] {
         let steps = [(500, "kill n0".into()), (600, "start".into())];
         let Some(run) = run([function, "-"], "--time-limit 1 --power-loss", steps) else { return };
-        assert_eq!(run.reports("--power-loss had no effect"), !has_effect, "{}", run.stdout);
+        assert_eq!(run.reports("power loss had no effect"), !has_effect, "{}", run.stdout);
     }
 }
 

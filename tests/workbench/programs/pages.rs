@@ -30,7 +30,7 @@ const PAGES: [(&str, &str); 7] = [
 const ELLIPSIS: &str = "[...]";
 
 /// Part of the note that a test prints if its partitions had no effect. Such a test would be a misleading example.
-const INEFFECTIVE_PARTITIONS: &str = "partition had no effect";
+const INEFFECTIVE_PARTITIONS: &str = "partition fault had no effect";
 
 /// Returns the page's code blocks in the given language.
 fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {

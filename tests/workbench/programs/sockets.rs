@@ -120,6 +120,6 @@ fn packet_loss_is_reported_as_the_cause_of_a_failure() {
     let Some((_folder, peers)) = program("peers.py") else { return };
     let run =
         run(&peers, 2, "-w echo --node-count 2 --time-limit 30 --loss 0.05 --experiments 4", &["insists".as_ref()]);
-    let expected = "traffic between servers is dropped at random (--loss 0.05)";
+    let expected = "traffic between servers is dropped with probability 0.05";
     assert!(run.reports("cause: this plan reproduces the failure") && run.reports(expected), "{}", run.stdout);
 }

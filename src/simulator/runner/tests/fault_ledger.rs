@@ -72,7 +72,7 @@ fn options_that_meet_no_message_and_no_disk_are_named() {
     let config = TestConfig { nemesis, loss: 0.5, duplication: 0.5, ..config(WorkloadKind::Echo, 1, &[]) };
     let (effective, notes) = ledger(&config);
     let options: Vec<_> = notes.iter().filter_map(|note| Some(note.split_once(" had no effect: ")?.0)).collect();
-    assert_eq!(options, ["--nemesis partition", "--nemesis disk-error", "--loss", "--duplication"]);
+    assert_eq!(options, ["the partition fault", "the disk-error fault", "message loss", "message duplication"]);
     assert!(effective.is_empty() && notes[0].contains("there is only one node"), "{notes:?}");
 }
 
@@ -106,7 +106,7 @@ fn steps_that_change_nothing_and_a_power_loss_without_programs_are_named() {
     let config = TestConfig { power_loss: true, ..config(WorkloadKind::Echo, 2, &steps) };
     let (effective, notes) = ledger(&config);
     assert!(effective == ["kill"] && notes.len() == 3, "{notes:?}");
-    assert!(notes[2].starts_with("--power-loss had no effect: it applies only to programs"), "{notes:?}");
+    assert!(notes[2].starts_with("power loss had no effect: it applies only to programs"), "{notes:?}");
 }
 
 #[test]
