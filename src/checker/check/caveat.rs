@@ -62,10 +62,10 @@ impl fmt::Display for Caveat {
         match self {
             Self::Model(model, gap) => gap.describe(model, f),
             Self::UnusedModels(workload) => {
-                write!(f, "--consistency-models has no effect: the {workload} workload has no transactions")
+                write!(f, "the consistency model has no effect: the {workload} workload has no transactions")
             }
             Self::OnlyLinearizability => {
-                f.write_str("--consistency-models has no effect: lin-kv is always checked for linearizability")
+                f.write_str("the consistency model has no effect: lin-kv is always checked for linearizability")
             }
             Self::AmbiguousKeys(keys) => write!(
                 f,
@@ -74,7 +74,7 @@ impl fmt::Display for Caveat {
                 brief_list(keys, ", ")
             ),
             Self::OtherModels(workload, models) => {
-                write!(f, "the {workload} workload ignores all --consistency-models except {}", models.join(", "))
+                write!(f, "the {workload} workload ignores all consistency models except {}", models.join(", "))
             }
             Self::LockNames(naming) => write!(f, "the check assumed that {naming}"),
             Self::OwnersAreThreads(count) => write!(

@@ -210,7 +210,7 @@ mod tests {
     fn a_bank_notes_that_it_ignores_the_models_of_transactions() {
         let note = |name: &str| WorkloadKind::Bank.unused_models(&[name.to_owned()]).map(|it| it.to_string());
         assert_eq!(note("negative-balances"), None);
-        let expected = "the bank workload ignores all --consistency-models except negative-balances";
+        let expected = "the bank workload ignores all consistency models except negative-balances";
         assert_eq!(note("serializable").as_deref(), Some(expected));
     }
 }

@@ -198,7 +198,7 @@ fn an_add_that_never_completed_may_or_may_not_count() {
 fn a_test_reports_which_models_it_does_not_check() {
     let store = tempfile::tempdir().expect("a temporary folder");
     for (workload, note) in
-        [("txn-list-append", "causal is only partially checked"), ("echo", "--consistency-models has no effect")]
+        [("txn-list-append", "causal is only partially checked"), ("echo", "the consistency model has no effect")]
     {
         let line = format!("test -w {workload} --virtual-time --seed 1 --time-limit 3 --consistency-models causal");
         let (status, output) = gloomers(store.path(), &line.split(' ').collect::<Vec<_>>());
