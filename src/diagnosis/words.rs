@@ -103,6 +103,14 @@ pub fn subject_and_verb(count: usize) -> String {
     }
 }
 
+/// Returns the sentence that ends a list of `total` items, if only the first `shown` of them are listed.
+pub(crate) fn not_shown(total: usize, shown: usize, what: &str) -> Option<String> {
+    if total <= shown {
+        return None;
+    }
+    Some(format!("Not shown: {}.", counted(total - shown, &format!("more {what}"))))
+}
+
 /// Formats the outcome of an operation and its error, such as `fail (no leader)`, and says what `info` means.
 pub(crate) fn outcome_in_words(kind: OpKind, error: Option<&str>) -> String {
     match (kind, error) {
@@ -132,6 +140,10 @@ mod tests {
     #[test]
     fn a_long_list_is_truncated() {
         assert_eq!(list(["a", "b", "c"]), "a, b and c");
+        assert_eq!(
+            [not_shown(4, 4, "fault"), not_shown(6, 4, "fault")],
+            [None, Some("Not shown: 2 more faults.".to_owned())]
+        );
         assert_eq!(list(1..=9), "1, 2, 3, 4, 5 and 4 more");
         assert_eq!([list(1..=6), list([7])], ["1, 2, 3, 4, 5 and 6", "7"]);
     }

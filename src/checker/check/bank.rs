@@ -247,11 +247,15 @@ impl<'a> Bank<'a> {
         }
         let mut recent = self.recent_transfers(read);
         recent.sort_by_key(|(_, (.., amount))| i128::from(*amount).abs() != (found - expected).abs());
+        let omitted = recent.len().saturating_sub(MAX_EXAMPLES);
         for (end, (from, to, amount)) in recent.into_iter().take(MAX_EXAMPLES) {
             let (other, from, to) = (self.history.ops()[end].index, quoted(from), quoted(to));
             let when = if end > read.invocation { "overlaps" } else { "precedes" };
             lines.push(format!("Operation {other} {when} the read, and moved {amount} from account {from} to {to}."));
             ops.push(other);
+        }
+        if omitted > 0 {
+            lines.push(format!("Not shown: {omitted} more of the recent transfers."));
         }
         lines
     }

@@ -103,8 +103,9 @@ fn kinds(evidence: &Evidence<'_>, until: Option<i64>) -> ExplanationStep {
     counts.sort_unstable_by(|one, other| other.cmp(one));
     let invocations = evidence.history.ops().iter().filter(|op| op.is_invocation());
     let operations = invocations.filter(|op| until.is_none_or(|until| op.time / 1_000 <= until)).count();
+    let omitted = counts.len().saturating_sub(MAX_KINDS);
     let counts = counts.into_iter().take(MAX_KINDS).map(|(count, message_type)| TypeCount { message_type, count });
-    StepFact::MessagesPerOperation { operations, until_us: until, counts: counts.collect() }.step()
+    StepFact::MessagesPerOperation { operations, until_us: until, counts: counts.collect(), omitted }.step()
 }
 
 /// Counts how often the values were sent, and how many of those copies were redundant.

@@ -16,7 +16,7 @@ use crate::explain::{
     ExplainedAnomalies, Explanation, ExplanationStep, Hint, MAX_EXPLAINED, NodeAdds, StepFact, Topic, calls,
     outcome_step,
 };
-use crate::words::counted;
+use crate::words::{counted, not_shown};
 
 /// Explains one wrong final read for each distinct value.
 pub(super) fn cases(evidence: &Evidence<'_>, report: &CounterReport) -> ExplainedAnomalies {
@@ -69,6 +69,8 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], all: &[CallProblem], r
         steps.extend(first_dropped(evidence));
     }
     steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
+    steps
+        .extend(not_shown(findings.len(), calls::MAX_FINDINGS, "suspicious service call").map(ExplanationStep::remark));
     let is =
         |op: &Op| ExplanationStep::from_op(evidence, op, |node| format!("{node}'s final read returned {}", op.value));
     steps.extend(evidence.successes().filter(|op| op.f == "read" && op.is_final()).map(is));

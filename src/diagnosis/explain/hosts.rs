@@ -7,7 +7,7 @@ use gossip_gloomers_simulator::nemesis::{Family, FaultSpan, HistoryPoint};
 use crate::evidence::Evidence;
 use crate::explain::{Explanation, OutageKind, Topic};
 use crate::explain::{ExplanationStep, StepFact};
-use crate::words::at_time;
+use crate::words::{at_time, not_shown};
 
 /// The maximum number of faults that are added to one explanation, so that they do not bury its other steps.
 const MAX_FAULTS: usize = 4;
@@ -43,10 +43,12 @@ pub(super) fn add_context(evidence: &Evidence<'_>, explained: &mut Vec<Explanati
     let is_involved = |node: &str| has_unknown_paths || explained.iter().any(|step| step.node.as_deref() == Some(node));
     let mut added = steps(evidence, is_involved, from..=to);
     added.retain(|step| !explained.contains(step));
+    let omitted = not_shown(added.len(), MAX_FAULTS, "disk or clock fault");
     for step in added.into_iter().take(MAX_FAULTS) {
         let later = explained.iter().position(|other| other.time_us >= step.time_us);
         explained.insert(later.unwrap_or(explained.len()), step);
     }
+    explained.extend(omitted.map(ExplanationStep::remark));
 }
 
 /// Returns whether a forgotten write can cause every finding with this topic.

@@ -10,7 +10,7 @@ use crate::evidence::faults::Outage;
 use crate::evidence::{Evidence, OpPair};
 use crate::explain::calls::{self, CallKind, CallProblem, KvCall};
 use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, Topic};
-use crate::words::{list, times};
+use crate::words::{list, not_shown, times};
 
 /// The maximum number of requests listed.
 const MAX_REQUESTS: usize = 4;
@@ -53,6 +53,7 @@ fn explain(evidence: &Evidence<'_>, calls: &[KvCall<'_>], findings: &[CallProble
         ExplanationStep::from_op(evidence, end, |node| format!("{node} generated {name} {before}"))
     };
     let mut steps: Vec<_> = generated.iter().take(MAX_REQUESTS).map(step).collect();
+    steps.extend(not_shown(generated.len(), MAX_REQUESTS, "duplicate").map(ExplanationStep::remark));
     let mut hints: Vec<Hint> = Vec::new();
     if let [first, second, ..] = generated[..] {
         let kill = evidence.faults().kill_of(evidence.node_of(first), first.time / 1_000, second.time / 1_000);

@@ -12,7 +12,7 @@ use crate::explain::calls::{self, CallKind, CallProblem, KvCall};
 use crate::explain::operations::error_of;
 use crate::explain::requests::{local_reply, message_step};
 use crate::explain::{ExplainedAnomalies, Explanation, ExplanationStep, Hint, StepFact, Topic, sockets};
-use crate::words::{counted, duration, seconds};
+use crate::words::{counted, duration, not_shown, seconds};
 
 /// This many cas operations are unlikely to all succeed by chance. Clients use five different values, so each
 /// cas succeeds about one time in five.
@@ -172,6 +172,8 @@ fn explain(
     let mut findings = calls::about(evidence, calls, findings, &pairs);
     findings.retain(|finding| calls::is_for(&finding.key, &name));
     steps.extend(findings.iter().take(calls::MAX_FINDINGS).map(|finding| finding.step.clone()));
+    steps
+        .extend(not_shown(findings.len(), calls::MAX_FINDINGS, "suspicious service call").map(ExplanationStep::remark));
     let stale = stale.map(|answer| Hint::StaleReplica { answer });
     let early = early.map(|answer| Hint::UnconfirmedWrite { answer });
     let of_cas = |cas: &OpPair<'_>| created(evidence, calls, &name, values, *cas).or_else(|| unchecked(evidence));

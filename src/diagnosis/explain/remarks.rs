@@ -103,7 +103,8 @@ facts! {
         /// A partition, possibly one-way, affected the node.
         CutOff { cut: PartitionSpan } => format!("It was affected by {}.", cut.describe()),
         /// The node was muted.
-        Muted { time_us: i64, reason: String } => format!("It was muted (ignored from then on) because it printed {reason}."),
+        Muted { time_us: i64, reason: String } =>
+            format!("It was muted (ignored from then on) because it printed {reason}."),
         /// The messages of one type sent by or to the node.
         Traffic { node: String, is_sender: bool, message_type: String, count: usize, arrived: usize } => format!(
             "Messages of type `{message_type}` {} {node}: {count} sent, {arrived} delivered.",
@@ -184,6 +185,8 @@ facts! {
             counted(*count, "message"),
             match &failed[..] {
                 [] => String::new(),
+                some if some.len() + *arrived < *count =>
+                    format!(" The first messages that did not arrive were {}.", list(some)),
                 [only] => format!(" Message {only} did not arrive."),
                 all => format!(" Messages {} did not arrive.", list(all)),
             }
@@ -220,10 +223,16 @@ facts! {
             }
         ),
         /// The most frequent message types between servers. In a long run, only messages up to `until_us` are counted.
-        MessagesPerOperation { operations: usize, until_us: Option<i64>, counts: Vec<TypeCount> } => {
+        MessagesPerOperation {
+            operations: usize,
+            until_us: Option<i64>,
+            counts: Vec<TypeCount>,
+            #[serde(skip)] omitted: usize,
+        } => {
+            let more = if *omitted > 0 { format!(" and {}", counted(*omitted, "more type")) } else { String::new() };
             let each = counts.iter().map(|it| format!("{} `{}`", quotient(it.count, *operations), it.message_type));
             let until = until_us.map_or_else(String::new, |until| format!(" (up to {})", seconds(until)));
-            format!("Messages between servers per operation{until}: {}.", each.collect::<Vec<_>>().join(", "))
+            format!("Messages between servers per operation{until}: {}{more}.", each.collect::<Vec<_>>().join(", "))
         },
         /// The total number of `copies` sent for a sample of `values`, and how many of those copies were `redundant`.
         Copies { values: usize, copies: usize, redundant: usize, needed_per_value: usize } => format!(

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::evidence::{Evidence, span};
 use crate::explain::{Claim, ExplanationStep, StepFact, sort_by_time};
+use crate::words::not_shown;
 
 /// The maximum number of faults that are added to one explanation.
 const MAX_FAULTS: usize = 4;
@@ -40,9 +41,14 @@ pub(super) fn add_faults(evidence: &Evidence<'_>, steps: &mut Vec<ExplanationSte
         at.is_some_and(|(node, us)| faults.kill_of(node, us, us).is_some())
     };
     added.sort_by_key(|step| (!is_kill(step), step.order()));
+    // An earlier call may have counted the same faults as omitted.
+    let outdated = not_shown(added.len(), 0, "fault").map(ExplanationStep::remark);
+    steps.retain(|step| Some(step) != outdated.as_ref());
+    let omitted = not_shown(added.len(), MAX_FAULTS, "fault");
     added.truncate(MAX_FAULTS);
     steps.extend(added);
     sort_by_time(steps);
+    steps.extend(omitted.map(ExplanationStep::remark));
 }
 
 /// Returns a step that lists the nodes to which a node sent data during the first acknowledged operation.

@@ -315,7 +315,13 @@ impl UnseenMessages {
     fn sentences(&self) -> impl Iterator<Item = String> + '_ {
         self.by_key.iter().map(|(key, count, first)| {
             let noun = if *count == 1 { "message" } else { "messages" };
-            format!("key {}: no poll returned the acknowledged {noun} {}", plain(key), list(first))
+            let messages = if *count > first.len() {
+                let shown: Vec<_> = first.iter().take(MAX_LISTED).map(plain).collect();
+                format!("{} and {} more", shown.join(", "), *count - shown.len())
+            } else {
+                list(first)
+            };
+            format!("key {}: no poll returned the acknowledged {noun} {messages}", plain(key))
         })
     }
 }
