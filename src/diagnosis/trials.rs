@@ -363,7 +363,9 @@ mod tests {
     #[test]
     fn a_test_is_stopped_exactly_when_it_exceeds_its_work_budget() {
         let config = TestConfig { workload: WorkloadKind::Broadcast, virtual_time: true, ..TestConfig::default() };
-        let work = |max_work| run_and_judge(&config, Some(max_work), &|| false).map(|judged| judged.outcome.work);
+        let work = |max_work| {
+            run_and_judge(&config, Some(max_work), &|_, _| false, &|| false).map(|judged| judged.outcome.work)
+        };
         let needed = work(u64::MAX).expect("there is no limit");
         assert_eq!(work(needed), Ok(needed));
         for too_little in [0, needed / 2, needed - 1] {

@@ -70,12 +70,12 @@ impl Explanation {
         shortened
     }
 
-    /// Returns the place in the program to look at first. A message that a hint names is closer to the bug than others.
+    /// Returns the place in the program to look at first, as `opening.js` does for the page. A reply to a client is
+    /// usually further from the bug than other messages are.
     fn main_site(&self) -> Option<&Site> {
-        let hinted: Vec<_> = self.hints.iter().flat_map(Hint::messages).collect();
-        let all = self.sites.iter().chain(self.steps.iter().flat_map(|step| &step.sites));
-        all.filter(|site| !site.places.is_empty())
-            .min_by_key(|site| site.message().is_some_and(|id| !hinted.contains(&id)))
+        let mut steps: Vec<_> = self.steps.iter().collect();
+        steps.sort_by_key(|step| step.op.is_some());
+        self.sites.iter().chain(steps.into_iter().flat_map(|step| &step.sites)).find(|site| !site.places.is_empty())
     }
 
     /// Splits an explanation that is too long for the end of a report. Returns the lines of its details, and its gist:

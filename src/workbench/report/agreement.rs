@@ -56,7 +56,7 @@ fn the_words_the_status_the_json_and_junit_never_contradict_each_other() {
 /// `maelstrom` is the verdict that Maelstrom would give, if that is known.
 fn assert_agreement(assessment: &Assessment, all: &[CheckOutcome], maelstrom: Option<Verdict>) {
     let heading = summary(assessment, &SummaryContext::default(), Screen::Redirected).header;
-    let heading = &heading[heading.find("verdict  ").expect("a summary has a verdict")..];
+    let heading = heading[heading.find("verdict  ").expect("a summary has a verdict")..].to_owned();
     let text = heading + &closing(assessment, false, Screen::Redirected);
     let word = text.split_whitespace().nth(1).expect("the verdict");
     let last = text.lines().last().expect("the closing line");
