@@ -396,7 +396,7 @@ impl<N: Node> Outbox<N> {
     /// Replies with an indefinite error because the node's storage has failed.
     #[cold]
     pub(crate) fn reply_storage_failed(&mut self, to: ReplyTo) {
-        self.reply_error(to, ErrorCode::CRASH, "the node cannot store anything any more, and ends");
+        self.reply_error(to, ErrorCode::CRASH, "the node is exiting because its storage has failed");
     }
 
     /// Sends a message that expects no reply.

@@ -41,7 +41,7 @@ impl TooLarge {
     pub const fn message(self) -> &'static str {
         match self {
             Self::Long => "too large: what a request stores may have 16 MiB (16777216 bytes) in all",
-            Self::Deep => "nested too deep: what a request stores may nest 100 deep",
+            Self::Deep => "nested too deeply: a stored value may have at most 100 levels",
         }
     }
 }
