@@ -6,11 +6,16 @@ use gossip_gloomers_simulator::cluster::warnings::noteworthy;
 use gossip_gloomers_simulator::judge::{Assessment, Judgement};
 use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig, client_failure, is_flood, is_requested};
+use gossip_gloomers_simulator::workload::Data;
 
-use crate::explain::{ClientProgramInfo, DivergedRegister, Evidence, ReportLine, RunInfo, silent_nodes};
+use crate::explain::{ClientProgramInfo, DivergedRegister, Evidence, ReportLine, RunInfo, Topic, silent_nodes};
 use crate::findings::Findings;
 use crate::locate::{self, Locations};
-use crate::trace::ShortTrace;
+use crate::trace::{ShortTrace, Story};
+
+/// A plan with more operations than this gets a story in place of its trace, and so does a crash with a longer trace.
+const MAX_TRACED_OPERATIONS: usize = 12;
+const MAX_TRACE_OF_CRASH: usize = 16;
 
 /// A test that has run, with everything that it recorded.
 #[derive(Debug)]
@@ -96,12 +101,31 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
     let _activity = Activity::begin("explaining the result");
     let (evidence, assessment) = (test.evidence(), judgement.assessment());
     let has_passed = assessment.is_some_and(Assessment::is_valid);
-    let findings = if has_passed { Findings::default() } else { explain(test, &evidence, judgement) };
+    let mut findings = if has_passed { Findings::default() } else { explain(test, &evidence, judgement) };
     if has_passed || test.was_stopped() {
         return Diagnosis { has_failed: judgement.verdict() == Verdict::False, findings, ..Diagnosis::default() };
     }
     let trace = ShortTrace::of(&evidence, findings.trace_subject());
-    Diagnosis { has_failed: true, trace: rows(&trace, &evidence, &Locations::default()), findings }
+    let trace = rows(&trace, &evidence, &Locations::default());
+    if findings.first().is_some_and(|first| needs_story(test.config, first.topic, trace.len())) {
+        findings.story = Story::of(&evidence, &findings.trace_subject());
+    }
+    Diagnosis { has_failed: true, findings, trace }
+}
+
+/// Returns whether a finding needs a story. The explanations of sets, counters and logs follow their values themselves.
+fn needs_story(config: &TestConfig, topic: Topic, trace_length: usize) -> bool {
+    let is_of_node = matches!(
+        topic,
+        Topic::Crashed | Topic::Exception | Topic::Silent | Topic::Stopped | Topic::Fact | Topic::Assertion
+    );
+    let is_of_order = matches!(topic, Topic::NotLinearizable | Topic::Vanished | Topic::Anomaly(_))
+        && matches!(config.workload.descriptor().data, Data::Registers | Data::Lists);
+    let is_large = config.scenario.plan().is_none()
+        || config.scenario.operations() > MAX_TRACED_OPERATIONS
+        || trace_length == 0
+        || topic == Topic::Crashed && trace_length > MAX_TRACE_OF_CRASH;
+    (is_of_node || is_of_order) && is_large
 }
 
 fn rows<'a>(trace: &ShortTrace<'a>, evidence: &Evidence<'a>, locations: &Locations) -> Vec<ReportLine> {

@@ -13,7 +13,7 @@ use crate::explain::{
     may_be_from_follower,
 };
 use crate::locate::Locations;
-use crate::trace::{MARK, TraceSubject};
+use crate::trace::{MARK, Story, TraceSubject};
 use crate::words::counted;
 
 /// The maximum number of explanations in a short report, not counting the cause.
@@ -24,6 +24,9 @@ pub const MAX_LINES: usize = 12;
 
 /// The maximum number of lines for the cause in a short report.
 pub const MAX_CAUSE_LINES: usize = 16;
+
+/// The same limit beside a story, which has the faults that matter.
+const MAX_CAUSE_LINES_BESIDE_STORY: usize = 4;
 
 /// The folder within a run's folder that holds the run of its minimal test.
 pub const MINIMAL_TEST: &str = "minimal";
@@ -41,6 +44,9 @@ pub struct Findings {
     /// The first explanation of the minimal test, if that is another run. Its operations and messages are those that
     /// the cause describes.
     pub of_minimal_test: Option<Explanation>,
+    /// The events that lead up to the first finding, if the run is too large for a trace.
+    pub story: Option<Story>,
+    story_of_minimal_test: Option<Story>,
     /// The number of leading explanations that a short report may show. If any explanations decide the verdict, only
     /// those are counted.
     important: usize,
@@ -172,6 +178,7 @@ impl Findings {
     /// Inserts the cause that the shrinker found. `minimal` are the findings of the minimal test, if it is another run.
     pub fn add_cause(&mut self, cause: Explanation, minimal: Option<&Self>) {
         self.of_minimal_test = minimal.and_then(Self::first).cloned();
+        self.story_of_minimal_test = minimal.and_then(|it| it.story.clone());
         self.explanations.insert(0, cause);
         self.important += 1;
     }
@@ -186,8 +193,8 @@ impl Findings {
 
     /// Selects the most important explanations. The caller adds the command that reproduces the failure.
     ///
-    /// With a cause or a `trace`, the context of the first finding is the plan, the trace and the titles of other
-    /// findings. Otherwise it is up to two more explanations of different kinds.
+    /// The context of the first finding is the plan, the story or else the `trace`, and the titles of other findings.
+    /// Without any of the former, it is up to two more explanations of different kinds.
     pub fn short_report(&self, trace: &[ReportLine], run: &Path) -> ShortReport {
         let mut others: Vec<_> = self.distinct().take(MAX_SHOWN).collect();
         others.retain(|other| Some(*other) != self.first());
@@ -196,14 +203,23 @@ impl Findings {
         let mut finding = self.main_finding();
         let mut context = Vec::new();
         let mut shown = usize::from(finding.is_some() && self.of_minimal_test.is_none());
+        let (story, folder) = match self.of_minimal_test {
+            Some(_) => (&self.story_of_minimal_test, run.join(MINIMAL_TEST)),
+            None => (&self.story, run.to_owned()),
+        };
         if let Some(cause) = cause {
-            context.extend(paragraph(&Explanation { command: None, ..cause.clone() }, MAX_CAUSE_LINES));
+            let max_lines = if story.is_some() { MAX_CAUSE_LINES_BESIDE_STORY } else { MAX_CAUSE_LINES };
+            context.extend(paragraph(&Explanation { command: None, ..cause.clone() }, max_lines));
             shown += 1;
         }
-        if !trace.is_empty() {
+        let command = format!("gloomers trace {}", shell_word(&folder.display().to_string()));
+        if let Some(story) = story {
+            finding = finding.map(|it| it.beside_story(story));
+            let heading = format!("story: {} (`{command}` has all):", story.title());
+            context.extend([ReportLine::Blank, ReportLine::Title(heading)]);
+            context.extend(story.lines().map(ReportLine::Row));
+        } else if !trace.is_empty() {
             finding = finding.as_ref().map(Explanation::beside_trace);
-            let folder = if self.of_minimal_test.is_some() { run.join(MINIMAL_TEST) } else { run.to_owned() };
-            let command = format!("gloomers trace {}", shell_word(&folder.display().to_string()));
             let heading =
                 format!("trace (`{command}` prints all of it; {MARK} marks what the finding or a fault refers to):");
             context.extend([ReportLine::Blank, ReportLine::Title(heading)]);
@@ -246,6 +262,21 @@ impl Findings {
             finding.hint_of_full_test = full.hints.first().cloned();
         }
         Some(finding)
+    }
+
+    /// Returns the explanations for the page, whose diagram opens on the steps of the first finding and its story.
+    pub fn for_page(&self) -> Vec<Explanation> {
+        let mut explanations = Vec::new();
+        for explanation in &self.explanations {
+            let mut shown = explanation.without_repetitions();
+            if let Some(story) = &self.story
+                && self.first() == Some(explanation)
+            {
+                shown.add_story(story);
+            }
+            explanations.push(shown);
+        }
+        explanations
     }
 
     /// Formats every explanation in full, each after a blank line. The explanations of the minimal test follow the

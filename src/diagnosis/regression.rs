@@ -89,7 +89,12 @@ fn try_to_make(
     }
     let trial = |index: usize, number: u32| {
         let seed = minimal.seed.wrapping_add((index as u64 + 1) * SEED_STRIDE + u64::from(number));
-        let config = TestConfig { seed, expects_flood, ..configs[index].clone() };
+        let config = TestConfig {
+            seed,
+            expects_flood,
+            skips_post_checks: kind.precedes_post_checks(),
+            ..configs[index].clone()
+        };
         // Only a whole run shows whether each step finds its message.
         let judged = run(&config, &|found, _| *found == kind && !candidates::needs_message(&config))?;
         let cost = Cost { work: judged.outcome.work, startup_work: judged.outcome.startup_work };

@@ -168,12 +168,14 @@ fn try_variant(
         let is_disqualified = kind.source() == KindSource::Crash && !goal.has_crash;
         is_disqualified || may_end_early && *kind == goal.kind
     };
-    let variant = TestConfig { expects_flood: rules.expects_flood, ..config.clone() };
+    let is_early_violation = goal.kind.is_of(&[Check::Facts, Check::Assertions]) && !rules.allows_late_violation;
+    let skips_post_checks = !is_small && (goal.kind.precedes_post_checks() || is_early_violation);
+    let variant = TestConfig { expects_flood: rules.expects_flood, skips_post_checks, ..config.clone() };
     let JudgedRun { outcome, judgement } = run_and_judge(&variant, Some(max_work), &ends_run, settings.is_canceled)?;
     let cost = Cost { work: outcome.work, startup_work: outcome.startup_work };
     (settings.after_run)(cost);
     if !goal.fits(&outcome, &judgement) || config.virtual_time && !outcome.extended.is_reproducible {
-        let is_valid = judgement.assessment().is_some_and(Assessment::is_valid);
+        let is_valid = judgement.assessment().is_some_and(Assessment::is_valid) && !skips_post_checks;
         return Ok((if is_valid { Trial::Valid } else { Trial::Other }, cost));
     }
     if rules.has_reference {

@@ -2,22 +2,27 @@
 //!
 //! `events` puts everything into that order. [`whole`] prints all of it, and [`ShortTrace`] picks the rows that fit
 //! into a report. An explanation refers to an event by a [`Citation`], and the short trace then contains and marks it.
+//! A large run gets a [`Story`] instead.
 
 mod echoes;
+mod entry;
 mod event;
 mod events;
 mod faults;
 mod folding;
 mod marks;
+mod notable;
 mod ranks;
 mod rows;
 mod short;
+mod story;
 
 use std::ops::RangeInclusive;
 
 pub use marks::{Citation, OpMessages, TraceSubject};
 pub use rows::{INDENT, SendPlaces};
 pub use short::{MARK, ShortTrace};
+pub use story::Story;
 
 use crate::evidence::Evidence;
 use event::Event;

@@ -123,6 +123,9 @@ pub struct TestConfig {
     /// Whether the test is a variant of one with a costly flood, so that less traffic suffices to end or slow it. No
     /// option sets this, and no reported verdict comes from such a run.
     pub expects_flood: bool,
+    /// Whether the test ends with its history, because a search seeks a failure that later checks cannot show. No
+    /// option sets this.
+    pub skips_post_checks: bool,
     /// The number of CPUs that programs see in virtual time. With more than one, threads are also preempted while they
     /// compute.
     pub processors: u32,
@@ -207,6 +210,7 @@ impl Default for TestConfig {
             jitter: Jitter::None,
             has_instant_logs: false,
             expects_flood: false,
+            skips_post_checks: false,
             processors: 1,
             power_loss: false,
             damages_minority: false,

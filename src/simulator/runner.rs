@@ -42,6 +42,7 @@ use redirects::{Redirects, RetryScope};
 use scenario_player::ScenarioPlayer;
 
 use crate::cluster::Cluster;
+use crate::cluster::facts::FactChecker;
 use crate::faults::Injector;
 use crate::faults::ledger::FaultLedger;
 use crate::generator::{Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, ReadBack, Threads};
@@ -234,6 +235,7 @@ impl Test<'_> {
         self.idle_for(pause)?;
         let has_final_state = self.has_final_state();
         let main_phase = if config.scenario.plan().is_some() { self.run_plan() } else { self.run_main_phase() };
+        self.testbed.recorder.recording.leaders = self.testbed.router.cluster.facts().map_or(0, FactChecker::leaders);
         let mut ended = main_phase.and_then(|()| self.run_final_phase());
         if ended.is_ok() && config.rules.checks_progress && !has_final_state {
             self.testbed.router.watch.on_phase(Phase::Final);
@@ -246,7 +248,7 @@ impl Test<'_> {
         }
         let mut outcome = self.close(cut_short, is_settled);
         self.testbed.log.recorded = self.testbed.log.requests.len();
-        if outcome.crashes.is_empty() && outcome.aborted_by.is_none() && !is_settled {
+        if outcome.crashes.is_empty() && outcome.aborted_by.is_none() && !is_settled && !config.skips_post_checks {
             self.run_post_checks(&mut outcome, config.rules.checks_progress && has_final_state);
         }
         outcome.extended.majority = self.majority.take();

@@ -18,8 +18,16 @@ impl Explanation {
             citations.extend(lines.into_iter().map(|quote| Citation::Log { host: host.to_owned(), quote }));
         }
         let [key, value] = [&self.key, &self.value].map(|json| Some(json.as_ref()?.trim_matches('"').to_owned()));
-        let focus = self.focus.iter().cloned().chain([Focus::Item { key, value }]).collect();
-        TraceSubject { citations, focus, is_flood: self.topic == Topic::Flood }
+        let focus = self.focus.iter().cloned().chain([Focus::Item { key: key.clone(), value }]).collect();
+        TraceSubject {
+            citations,
+            focus,
+            is_flood: self.topic == Topic::Flood,
+            is_crash: self.topic == Topic::Crashed,
+            nodes: self.steps.iter().filter_map(|step| step.node.clone()).collect(),
+            key,
+            last_us: self.steps.iter().filter_map(|step| step.time_us).max(),
+        }
     }
 }
 

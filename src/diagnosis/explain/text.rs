@@ -6,6 +6,7 @@ use gossip_gloomers_simulator::cluster::crash_output::cause;
 use crate::excerpt::both_ends;
 use crate::explain::{Claim, Explanation, ExplanationStep, Hint, Site, StepFact, Topic};
 pub use crate::trace::INDENT;
+use crate::trace::Story;
 use crate::words::seconds;
 
 /// The maximum line length in characters. It is generous because explanations are short and long lines wrap.
@@ -62,7 +63,27 @@ impl Explanation {
             Claim::Remark { .. } => matches!(step.fact(), Some(StepFact::AnsweredNobody { .. })),
             Claim::NotSent | Claim::Outage => false,
         };
-        let steps = self.steps.iter().filter(|step| !is_in_trace(step)).cloned().collect();
+        self.without_steps(is_in_trace)
+    }
+
+    /// Returns the explanation without the last input of a node, if the story has that.
+    #[must_use]
+    pub fn beside_story(&self, story: &Story) -> Self {
+        let is_in_story = |id: &u64| story.rows.iter().any(|row| row.message == Some(*id));
+        self.without_steps(|step| step.claim == Claim::Had && step.messages.iter().all(is_in_story))
+    }
+
+    /// Adds a step for each row of a story that the explanation does not cite.
+    pub fn add_story(&mut self, story: &Story) {
+        for row in story.rows.iter().filter(|row| !row.is_cited) {
+            self.steps.push(ExplanationStep::remark(row.text.clone()).at(row.time_us).with(row.message));
+        }
+        super::sort_by_time(&mut self.steps);
+    }
+
+    /// Removes steps, but keeps a place in the program.
+    fn without_steps(&self, is_removed: impl Fn(&ExplanationStep) -> bool) -> Self {
+        let steps = self.steps.iter().filter(|step| !is_removed(step)).cloned().collect();
         let mut shortened = Self { steps, ..self.clone() };
         if shortened.main_site().is_none() {
             shortened.sites.extend(self.main_site().cloned());

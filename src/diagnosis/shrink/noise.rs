@@ -14,6 +14,8 @@ use super::search::{Search, Searched};
 const QUIET_NODES: usize = 3;
 const QUIET_LENGTH: Duration = Duration::from_secs(8);
 const QUIET_RATE: f64 = 10.0;
+/// A slow system has long faults, and its quiet tests last for this many intervals of the nemesis.
+const QUIET_INTERVALS: u32 = 6;
 
 /// The number of quiet tests that are tried, and the distance of their seeds from that of the failed test.
 const QUIET_TESTS: usize = 240;
@@ -24,6 +26,9 @@ const QUIET_FAILURES: usize = 2;
 
 /// The work that such a failure may spend in addition to the budget of the search: about a minute.
 const EXTRA_WORK: u64 = 70_000_000;
+
+/// The further runs for the sweeps. Those runs end early, so many fit into that work.
+const SWEEP_RUNS: usize = 600;
 
 /// The classes of steps in the order in which they are swept, each with the number that is removed at a time.
 const SWEEPS: [(Class, usize); 4] =
@@ -36,8 +41,9 @@ pub(super) fn quiet_tests(test: &TestConfig, min_nodes: usize) -> Vec<TestConfig
     if test.nemesis.is_empty() || !test.scenario.is_empty() {
         return Vec::new();
     }
+    let length = QUIET_LENGTH.max(test.nemesis_interval * QUIET_INTERVALS);
     let mut quiet = TestConfig { jitter: Jitter::None, has_instant_logs: false, processors: 1, ..test.clone() };
-    (quiet.rate, quiet.time_limit) = (test.rate.min(QUIET_RATE), test.time_limit.min(test.warm_up + QUIET_LENGTH));
+    (quiet.rate, quiet.time_limit) = (test.rate.min(QUIET_RATE), test.time_limit.min(test.warm_up + length));
     (quiet.loss, quiet.latency.shape, quiet.limits) = (0.0, Shape::Constant, None);
     quiet.delivery = test.delivery.replaced_by(DeliveryMode::Free);
     let count = test.nodes.len().min(QUIET_NODES.max(min_nodes));
@@ -62,7 +68,7 @@ impl Search<'_> {
 
     /// Looks for the failure in quiet tests, sweeps the plans, and keeps the smallest.
     pub(super) fn reduce_noise(&mut self) -> Searched {
-        self.trials.extend(QUIET_TESTS, EXTRA_WORK);
+        self.trials.extend(QUIET_TESTS + SWEEP_RUNS, EXTRA_WORK);
         (self.seeds, self.max_parts) = (1, usize::MAX);
         let (noisy, mut smallest) = (self.best.clone(), self.best.clone());
         let mut improve = |search: &mut Self| {

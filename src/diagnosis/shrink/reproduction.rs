@@ -33,6 +33,7 @@ const MAX_DELAYED: usize = 10;
 
 /// A run that has the finding.
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts about a run")]
 pub struct Reproduction {
     /// The test as it was run, with a plan.
     pub config: TestConfig,
@@ -73,6 +74,8 @@ pub struct Reproduction {
     /// Whether an operation failed with an error that a correct node does not return in normal operation.
     pub(super) has_unexpected_errors: bool,
     pub(super) work: u64,
+    /// Whether a final failure ended the run early.
+    pub(super) is_settled: bool,
 }
 
 impl Reproduction {
@@ -126,6 +129,7 @@ impl Reproduction {
             has_indeterminate: outcome.history.client_ops().any(|(_, op)| op.kind == OpKind::Info),
             has_unexpected_errors: outcome.extended.errors.iter().any(|error| !error.is_expected),
             work: outcome.work,
+            is_settled: outcome.extended.settled_at.is_some(),
         }
     }
 }

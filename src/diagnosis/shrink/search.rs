@@ -14,6 +14,9 @@ use crate::trials::{SearchAborted, Trials};
 const WORK_FACTOR: u64 = 3;
 const EXTRA_WORK: u64 = 1_000_000;
 
+/// The factor if the best run ended early, since a variant may run to its end.
+const SETTLED_WORK_FACTOR: u64 = 10;
+
 /// The same limits for a flood. A flood ends its test after about the same work every time, so a variant that goes on
 /// for much longer has only slower traffic.
 const FLOOD_WORK_FACTOR: u64 = 2;
@@ -127,8 +130,13 @@ impl<'a> Search<'a> {
         let with_seeds = |test: TestConfig| {
             (0..seeds).map(move |more| TestConfig { seed: test.seed.wrapping_add(more), ..test.clone() })
         };
-        let (factor, extra) =
-            if self.rules.is_flood { (FLOOD_WORK_FACTOR, FLOOD_EXTRA_WORK) } else { (WORK_FACTOR, EXTRA_WORK) };
+        let (factor, extra) = if self.rules.is_flood {
+            (FLOOD_WORK_FACTOR, FLOOD_EXTRA_WORK)
+        } else if self.best.is_settled {
+            (SETTLED_WORK_FACTOR, EXTRA_WORK)
+        } else {
+            (WORK_FACTOR, EXTRA_WORK)
+        };
         self.trials.max_run_work = self.best.work.saturating_mul(factor).saturating_add(extra);
         self.trials.first_failing(tests.into_iter().filter(is_valid).flat_map(with_seeds))
     }

@@ -213,7 +213,7 @@ fn incidents<'a>(evidence: &Evidence<'a>, wire: &Wire<'a>) -> Vec<Slotted<'a>> {
     };
     let mut events = Vec::new();
     for mute in journal.mutes() {
-        let text = format!("{} is muted for an invalid line ({}): {}", mute.node, mute.reason, mute.line);
+        let text = format!("{} is muted (ignored) for an invalid line ({}): {}", mute.node, mute.reason, mute.line);
         let (end, event) = last(mute.at, Some(&mute.node), text);
         let is_ignored = |it: &MessageRecord| it.src == mute.node && it.fates.iter().any(|it| it.1 == Fate::Ignored);
         events.push((wire.find(mute.at, is_ignored).next().unwrap_or(end), event));

@@ -38,6 +38,13 @@ pub struct TraceSubject {
     pub(crate) focus: Vec<Focus>,
     /// Whether the cited messages are part of a flood.
     pub(crate) is_flood: bool,
+    pub(crate) is_crash: bool,
+    /// The nodes that the explanation names.
+    pub(crate) nodes: BTreeSet<String>,
+    /// The key that the explanation is about, without quotes.
+    pub(crate) key: Option<String>,
+    /// The time of the explanation's last step.
+    pub(crate) last_us: Option<i64>,
 }
 
 /// The messages of one operation, on which a diagram marks its invocation and its completion.
@@ -101,9 +108,7 @@ fn message_of(evidence: &Evidence<'_>, index: u64) -> Option<u64> {
     Some(reply.or_else(|| evidence.exchange(begin, end).requests.first().copied())?.id)
 }
 
-/// Marks the cited events, and the first [`MAX_SELECTED`] messages that steps selected. Returns the number of further
-/// selected messages.
-pub(super) fn mark(evidence: &Evidence<'_>, events: &mut [Event<'_>], citations: &[Citation]) -> usize {
+pub(super) fn mark_cited(evidence: &Evidence<'_>, events: &mut [Event<'_>], citations: &[Citation]) {
     for citation in citations {
         let Some(position) = citation.find(evidence, events) else { continue };
         events[position].is_marked = true;
@@ -111,6 +116,12 @@ pub(super) fn mark(evidence: &Evidence<'_>, events: &mut [Event<'_>], citations:
             events[position].cited_ops.insert(*index);
         }
     }
+}
+
+/// Marks the cited events, and the first [`MAX_SELECTED`] messages that steps selected. Returns the number of further
+/// selected messages.
+pub(super) fn mark(evidence: &Evidence<'_>, events: &mut [Event<'_>], citations: &[Citation]) -> usize {
+    mark_cited(evidence, events, citations);
     let selected: BTreeSet<u64> = evidence.journal.step_effects.iter().map(|(id, _)| *id).collect();
     let first: HashSet<_> = selected.iter().take(MAX_SELECTED).collect();
     for event in events {

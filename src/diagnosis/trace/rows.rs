@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_checker::quote::{one_line, truncate_chars};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::{Fate, MessageRecord, StepEffect};
+use serde_json::Value as Json;
 
 use super::event::{Event, EventKind, MIN_NOTABLE_DELAY};
 use super::folding::{FoldRole, Row};
@@ -40,8 +41,32 @@ impl<'a> RowWriter<'a> {
     /// Returns a row as one line: the time, the event, notes in parentheses, and the place of the send.
     pub(super) fn text(&self, row: &Row) -> String {
         let event = &self.events[row.shown];
+        let what = self.describe(event);
+        let notes: Vec<_> = self.labels(event).chain(self.fate(row.shown)).chain(self.repeats(row)).collect();
+        let notes = if notes.is_empty() { String::new() } else { format!("  ({})", notes.join("; ")) };
+        let place = event.id().and_then(|id| self.places.get(&id));
+        let place = place.map(|it| format!("  {}:{}", it.file.rsplit('/').next().unwrap_or_default(), it.line));
+        self.timed(event.at, &format!("{what}{notes}{}", place.unwrap_or_default()))
+    }
+
+    /// Puts a time in front of a text.
+    pub(super) fn timed(&self, at: Time, text: &str) -> String {
+        let (at, width) = (self.time(at), INDENT - 2);
+        one_line(format!("{at:>width$}  {text}").trim_end()).into_owned()
+    }
+
+    /// Describes an event for a story, in which a message is summarized and not quoted.
+    pub(super) fn brief(&self, index: usize, note: Option<String>) -> String {
+        let event = &self.events[index];
+        let summary = event.message().and_then(|it| Some(format!("{} -> {} {}", it.src, it.dest, summarize(it)?)));
+        let what = summary.unwrap_or_else(|| self.describe(event));
+        let notes: Vec<_> = note.into_iter().chain(self.labels(event)).chain(self.fate(index)).collect();
+        if notes.is_empty() { what } else { format!("{what}  ({})", notes.join("; ")) }
+    }
+
+    fn describe(&self, event: &Event<'_>) -> String {
         let cut = |text: &str| self.focus.map_or_else(|| text.to_owned(), |focus| excerpt(text, MAX_CHARS, focus));
-        let what = match &event.kind {
+        match &event.kind {
             EventKind::Message(it) => format!("{} -> {} {}", it.src, it.dest, cut(&it.body_prefix(usize::MAX).0)),
             EventKind::Transfer(record) => {
                 let number = |name| record.member(name).unwrap_or_default();
@@ -60,13 +85,7 @@ impl<'a> RowWriter<'a> {
             }
             EventKind::Operation { parts, .. } => parts.iter().map(String::as_str).map(cut).collect(),
             EventKind::Incident { text, .. } => text.clone(),
-        };
-        let notes: Vec<_> = self.labels(event).chain(self.fate(row.shown)).chain(self.repeats(row)).collect();
-        let notes = if notes.is_empty() { String::new() } else { format!("  ({})", notes.join("; ")) };
-        let place = event.id().and_then(|id| self.places.get(&id));
-        let place = place.map(|it| format!("  {}:{}", it.file.rsplit('/').next().unwrap_or_default(), it.line));
-        let (at, width) = (self.time(event.at), INDENT - 2);
-        one_line(format!("{at:>width$}  {what}{notes}{}", place.unwrap_or_default()).trim_end()).into_owned()
+        }
     }
 
     /// Returns the numbers by which an explanation refers to an event, and the effects of steps that its fate omits.
@@ -111,7 +130,7 @@ impl<'a> RowWriter<'a> {
                 Fate::Partitioned => format!("DROPPED by the partition{when}"),
                 Fate::Lost => "DROPPED by message loss".to_owned(),
                 Fate::Discarded => format!("DROPPED because {} was down", record.dest),
-                Fate::Ignored => format!("DROPPED because {} is muted", record.src),
+                Fate::Ignored => format!("DROPPED because {} is muted (ignored)", record.src),
             }
         };
         Some(if record.is_duplicated {
@@ -159,5 +178,29 @@ impl<'a> RowWriter<'a> {
             format!("{count} more like it")
         };
         Some(format!("{amount}{spread} until {}", self.time(last.at)))
+    }
+}
+
+/// Formats a body as its type and its fields, such as `snapshot index=26`. Long fields come last, where the text is
+/// cut. Returns `None` if the journal has only a part of the body.
+fn summarize(record: &MessageRecord) -> Option<String> {
+    let body: Json = serde_json::from_str(&record.body_prefix(usize::MAX).0).ok()?;
+    let mut fields = body.as_object()?.clone();
+    fields.retain(|name, _| !["type", "msg_id", "in_reply_to"].contains(&name.as_str()));
+    let text = format!("{} {}", record.header.kind_or_empty(), summarize_fields(&fields));
+    Some(truncate_chars(text.trim(), MAX_CHARS))
+}
+
+fn summarize_fields(fields: &serde_json::Map<String, Json>) -> String {
+    let mut texts: Vec<_> = fields.iter().map(|(name, value)| format!("{name}={}", summarize_value(value))).collect();
+    texts.sort_by_key(String::len);
+    texts.join(" ")
+}
+
+fn summarize_value(value: &Json) -> String {
+    match value {
+        Json::Object(fields) => format!("{{{}}}", summarize_fields(fields)),
+        Json::Array(items) if items.iter().any(Json::is_object) => format!("[{}]", counted(items.len(), "item")),
+        Json::Array(_) | Json::Null | Json::Bool(_) | Json::Number(_) | Json::String(_) => value.to_string(),
     }
 }

@@ -25,6 +25,9 @@ use super::location::Location;
 pub use line::is_role_name;
 pub use violation::{FactReport, FactViolation, Rule};
 
+/// The usual names for the role of the node that serves.
+const LEADING_ROLES: [&str; 3] = ["leader", "primary", "master"];
+
 /// The word that starts a fact on stderr, and the name of the SDK's event.
 pub const MARK: &str = "@fact";
 /// The maximum length of a fact's line on stderr, in bytes. A larger value can be reported as a hash.
@@ -115,6 +118,8 @@ struct Host {
     starts: u32,
     is_up: bool,
     role: Option<Rc<str>>,
+    /// Whether the host has ever had one of the [`LEADING_ROLES`].
+    has_led: bool,
     /// The bytes on stderr since the last newline.
     unfinished: Vec<u8>,
 }
@@ -197,6 +202,11 @@ impl FactChecker {
         self.0.borrow().hosts[node].role.clone()
     }
 
+    /// Returns the number of nodes that have reported a leading role so far.
+    pub(crate) fn leaders(&self) -> usize {
+        self.0.borrow().hosts.iter().filter(|host| host.has_led).count()
+    }
+
     pub(crate) fn violation_count(&self) -> usize {
         self.0.borrow().facts.violations.len()
     }
@@ -257,12 +267,15 @@ impl State {
             index.ok_or_else(|| format!("there is no node {}", quote(&name)))
         };
         let subject = node.map_or(Ok(host), find)?;
-        let Host { starts, is_up, role, .. } = &mut self.hosts[subject];
+        let Host { starts, is_up, role, has_led, .. } = &mut self.hosts[subject];
         match claim {
             FactClaim::Role(_) if subject >= self.nodes => {
                 return Err(format!("only a node has a role; name one, as in `{MARK} for n0 role leader`"));
             }
-            FactClaim::Role(name) => *role = is_up.then(|| name.into()),
+            FactClaim::Role(name) => {
+                *has_led |= LEADING_ROLES.iter().any(|leading| name.eq_ignore_ascii_case(leading));
+                *role = if *is_up { Some(name.into()) } else { None };
+            }
             FactClaim::Value { rule: Rule::Converge, .. } if subject >= self.nodes => {
                 return Err(format!("only nodes converge; name one, as in `{MARK} for n0 converge applied = 1`"));
             }
@@ -333,6 +346,14 @@ impl State {
             silent,
         });
     }
+}
+
+/// Returns the node and its role, if this line of a `host`'s stderr reports a role.
+pub fn reported_role(host: &str, line: &str) -> Option<(String, String)> {
+    let Fact { node, claim: FactClaim::Role(role), .. } = logged::of_stderr(line.as_bytes())?.ok()? else {
+        return None;
+    };
+    Some((node.unwrap_or_else(|| host.to_owned()), role))
 }
 
 fn micros(time: Time) -> i64 {

@@ -126,6 +126,11 @@ impl FailureKind {
         self.row().is_some_and(|row| row.subject == Subject::History)
     }
 
+    /// Returns whether a run has this kind by the end of its history or not at all.
+    pub fn precedes_post_checks(&self) -> bool {
+        self.is_of_history() || self.source == KindSource::Crash
+    }
+
     /// Returns whether the failure is only that too few operations succeeded, as it is if a follower refuses them.
     pub fn is_lack_of_success(&self) -> bool {
         self.row().is_some_and(|row| row.subject == Subject::Successes)

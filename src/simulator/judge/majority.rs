@@ -27,7 +27,7 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig) -> Option<CheckOutco
             MajorityResult::TooFewReads(reads) => {
                 undecided(&format!("its nodes served no read, but the clients sent them only {reads}"))
             }
-            MajorityResult::Muted => undecided("a node was muted"),
+            MajorityResult::Muted => undecided("a node was muted (ignored from then on)"),
             MajorityResult::NotAsked => undecided("none of its nodes had a client; raise --concurrency"),
         },
     })

@@ -27,6 +27,8 @@ pub struct Recording {
     pub first_timed_message: u64,
     /// The time and the length of the history at the end of the main phase, if that phase was completed.
     pub main_phase_end: Option<(Duration, usize)>,
+    /// The number of nodes that reported a leading role until the end of the main phase.
+    pub leaders: usize,
     /// The time at which the history and the journal were closed.
     pub closed_at: Duration,
     /// Whether the check for progress had to heal the faults and wait, because no final phase had done so.

@@ -228,7 +228,7 @@ pub(super) fn write(
         workload: config.workload.name(),
         verdict: assessment.map_or("none", |it| it.conclusion().word),
         remarks,
-        explanations: findings.explanations.iter().map(Explanation::without_repetitions).collect(),
+        explanations: findings.for_page(),
         causes: findings.groups(),
         routine: routine_exceptions(run),
         unexplained: findings.omitted,

@@ -123,6 +123,7 @@ prop_compose! {
             jitter: if virtual_time { jitter } else { Jitter::None },
             has_instant_logs,
             expects_flood: false,
+            skips_post_checks: false,
             processors: if virtual_time { processors } else { 1 },
             ..cluster
         }
