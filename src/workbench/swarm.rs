@@ -10,6 +10,7 @@ mod checksum;
 mod coverage;
 mod exposure;
 mod failed;
+mod failover;
 mod generate;
 mod groups;
 mod replay;
@@ -17,6 +18,7 @@ mod report;
 mod rows;
 mod seeds;
 mod shrunk;
+mod takeovers;
 mod undecided;
 
 use std::ops::RangeInclusive;
@@ -33,9 +35,10 @@ use gossip_gloomers_simulator::workload::WorkloadKind;
 
 use crate::report::challenges::Challenge;
 pub(crate) use case::print_command_on_panic;
-use case::{CaseOutcome, corpus_entry, run_case, shrink_in_real_time, shrink_kind};
+use case::{CaseOutcome, corpus_entry, run_case, shrink_in_real_time, shrink_kind, story};
 use coverage::Coverage;
 pub use failed::FailedCase;
+use failover::Failover;
 pub use generate::SwarmGenerator;
 use groups::Standing;
 pub use replay::Replay;
@@ -120,6 +123,8 @@ pub struct Swarm {
     /// The real time that the checkers may spend on each test. With `None`, they stop after a fixed number of steps.
     pub check_timeout: Option<Duration>,
     pub replay: Replay,
+    /// The [measured](Self::measure_failover) failover, to which the tests of the aimed generator are scaled.
+    pub failover: Failover,
 }
 
 impl Swarm {
@@ -144,6 +149,7 @@ impl Swarm {
             overrides: Overrides::default(),
             check_timeout: None,
             replay: Replay::default(),
+            failover: Failover::default(),
         }
     }
 
@@ -260,7 +266,7 @@ impl Swarm {
         outcomes.sort_by_key(|(_, outcome)| outcome.seed);
         let is_complete = !is_canceled();
         let is_over = || should_stop(SwarmPhase::Shrinking) || is_canceled();
-        let entries = self.shrink_each_kind(&mut outcomes, on_event, &is_over);
+        let entries = self.shrink_each_kind(&mut outcomes, on_event, &is_over, is_canceled);
         let assertions = self.overrides.test.assertions.then(|| coverage.into_inner().expect("merging does not panic"));
         SwarmReport { entries, assertions, ..SwarmReport::of(self, &outcomes, is_complete) }
     }
@@ -271,6 +277,7 @@ impl Swarm {
         outcomes: &mut [(CaseSource, CaseOutcome)],
         on_event: &(dyn Fn(SwarmEvent<'_>) + Sync),
         is_over: &IsCanceled<'_>,
+        is_canceled: &IsCanceled<'_>,
     ) -> Vec<(u64, RegressionTest)> {
         let failures: Vec<_> = outcomes.iter().filter_map(|(_, outcome)| outcome.failure.clone()).collect();
         let mut failing: Vec<_> = outcomes.iter_mut().filter(|(_, outcome)| outcome.failure.is_some()).collect();
@@ -301,7 +308,14 @@ impl Swarm {
             let is_in_corpus = group.members.iter().any(|it| corpus.contains(&failing[it.index].0));
             let (index, shrunk) = shrunk.next().flatten().unzip();
             let member = members[index.unwrap_or(0)];
-            let (_, outcome) = &mut *failing[member.index];
+            let (case, outcome) = &mut *failing[member.index];
+            let shown = shrunk
+                .as_ref()
+                .map_or_else(|| self.deciding_run(*case, outcome).0, |(it, _)| it.minimal.config.clone());
+            let findings = &mut outcome.failure.as_mut().expect("the test has failed").kinds;
+            if let Some(finding) = findings.get_mut(member.position) {
+                finding.story = story(&shown, &group.kind, is_canceled);
+            }
             if self.keeps_plans && !is_in_corpus {
                 entries.push((outcome.seed, corpus_entry(outcome, member.position, shrunk.as_ref())));
             }

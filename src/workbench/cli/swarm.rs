@@ -17,6 +17,7 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::traced::block_sigchld;
 use gossip_gloomers_simulator::config::options::{self, BareNumber, Command, Group, Overrides};
+use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{HostResources, MAX_NODES, NodeSource, TestConfig, TestError};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 use progress::SwarmProgress;
@@ -261,7 +262,7 @@ pub(super) fn swarm(arguments: &SwarmArguments, output: &mut Output<'_>) -> io::
     if let Some(SwarmCommand::Merge(arguments)) = &arguments.command {
         return merge::merge(arguments, output);
     }
-    let plan = match read(arguments) {
+    let mut plan = match read(arguments) {
         Ok(plan) => plan,
         Err(rejection) => return reject(&rejection, output),
     };
@@ -289,6 +290,9 @@ pub(super) fn swarm(arguments: &SwarmArguments, output: &mut Output<'_>) -> io::
         output.print(error)?;
         return Ok(BROKEN);
     }
+    let activity = Activity::begin("measuring how long a failover takes");
+    plan.swarm.failover = plan.swarm.measure_failover(&interrupts::is_raised);
+    drop(activity);
     run(&plan, at_start.build, output)
 }
 

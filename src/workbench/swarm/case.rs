@@ -8,7 +8,7 @@ use gossip_gloomers_checker::check::{SearchBudget, Verdict};
 use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::terminal;
-use gossip_gloomers_diagnosis::diagnose::FinishedTest;
+use gossip_gloomers_diagnosis::diagnose::{FinishedTest, diagnose};
 use gossip_gloomers_diagnosis::limits::{Limits, MAX_RUNS};
 use gossip_gloomers_diagnosis::real_time::default_jobs;
 use gossip_gloomers_diagnosis::regression::{self, Regression};
@@ -17,14 +17,18 @@ use gossip_gloomers_diagnosis::trials::{JudgedRun, run_and_judge, run_and_judge_
 use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::cluster::assertions::Assertions;
-use gossip_gloomers_simulator::judge::{Failure, FailureKind, KnownKinds, Premise};
+use gossip_gloomers_simulator::judge::{
+    Check, Failure, FailureKind, KindSource, KnownKinds, Premise, failures_by_kind,
+};
 use gossip_gloomers_simulator::plan::{FinishedRun, Messages};
 use gossip_gloomers_simulator::regression::{Need, RegressionTest, RunVerdict};
 use gossip_gloomers_simulator::runner::TestConfig;
+use gossip_gloomers_simulator::workload::Data;
 
 use super::exposure::Exposure;
 use super::failed::{FailedCase, KindFinding};
 use super::replay::Replay;
+use super::takeovers::LeaderCounts;
 use super::undecided::UndecidedCase;
 use crate::time_limit::time_limit;
 
@@ -57,6 +61,7 @@ pub struct CaseOutcome {
     pub undecided_case: Option<UndecidedCase>,
     /// The faults that the run has met.
     pub exposure: Exposure,
+    pub leaders: LeaderCounts,
     /// Whether the run depended on the real clock, so that the same seed may produce a different run.
     pub is_inexact: bool,
     /// The number of operations that clients invoked.
@@ -151,6 +156,7 @@ fn run_once(
         shrink_starts: Vec::new(),
         undecided_case,
         exposure: Exposure::of(config, &outcome, &judgement),
+        leaders: LeaderCounts::of(config, &outcome),
         is_inexact: if config.virtual_time {
             outcome.extended.virtual_time && !outcome.extended.is_exact
         } else {
@@ -236,6 +242,34 @@ pub(super) fn shrink_in_real_time(
     let (index, shrunk) = starts.find_map(|(index, start)| Some((index, start.shrink(settings)?)))?;
     let regression = regression::make((&shrunk.minimal.config, 0), &shrunk, Some(kind), MAX_RUNS, is_canceled);
     Some((index, (shrunk, regression)))
+}
+
+/// Returns the title and the rows of the story, if the report on this test starts with the `kind` and has a story. The
+/// swarm keeps no journals, so the test runs again.
+pub(super) fn story(config: &TestConfig, kind: &FailureKind, is_canceled: &IsCanceled<'_>) -> Vec<String> {
+    let may_have_story = kind.source() == KindSource::Crash
+        || kind.is_of(&[Check::Facts, Check::Assertions, Check::Progress])
+        || matches!(config.workload.descriptor().data, Data::Registers | Data::Lists);
+    if !config.virtual_time || !may_have_story || is_canceled() {
+        return Vec::new();
+    }
+    let Ok(JudgedRun { outcome, judgement }) = run_and_judge(config, None, &|found, _| found == kind, is_canceled)
+    else {
+        return Vec::new();
+    };
+    let failures = failures_by_kind(&outcome, &judgement);
+    let is_first = if outcome.crashes.is_empty() {
+        failures.first().is_some_and(|(first, _)| first == kind)
+    } else {
+        failures.len() == 1
+    };
+    if !is_first {
+        return Vec::new();
+    }
+    let Some(story) = diagnose(&FinishedTest::new(config, outcome), &judgement).findings.story else {
+        return Vec::new();
+    };
+    std::iter::once(format!("story: {}:", story.title())).chain(story.lines()).collect()
 }
 
 /// Returns the best test that a corpus can keep of a failed run, for its kind of failure at this `position`.

@@ -7,6 +7,8 @@ use gossip_gloomers_simulator::judge::{Judgement, had_fault_while_serving};
 use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig};
 use serde::{Deserialize, Serialize};
 
+use super::takeovers::Takeovers;
+
 /// At least one in this many tests with faults must have had one while the nodes were serving. Short tests often end
 /// before their first fault.
 const MAX_TESTS_PER_EXPOSED: usize = 10;
@@ -34,6 +36,8 @@ pub struct Exposure {
     /// The warnings of the tests that passed, by the name of their check.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     warnings: BTreeMap<String, WarningCount>,
+    #[serde(default, skip_serializing_if = "Takeovers::is_empty")]
+    pub(super) takeovers: Takeovers,
 }
 
 /// The warnings of one check.
@@ -59,6 +63,7 @@ impl Exposure {
         Self {
             warnings,
             warned: BTreeSet::new(),
+            takeovers: Takeovers::default(),
             with_faults: has_faults.into(),
             exposed: (has_faults && had_fault_while_serving(outcome, config)).into(),
             is_real_time: !config.virtual_time,
@@ -89,6 +94,7 @@ impl Exposure {
                 ours.first = theirs.first;
             }
         }
+        self.takeovers.merge(other.takeovers);
         self.named.extend(other.named);
         self.effective.extend(other.effective);
         self.majority_trials += other.majority_trials;
@@ -128,6 +134,6 @@ impl Exposure {
         let warnings = self.warnings.iter().map(|(check, WarningCount { tests, first: (seed, text) })| {
             format!("The {check} check warned in {tests} of the tests that passed, first in seed {seed}: {text}.")
         });
-        idle.chain(stalled).chain(warned).chain(warnings).chain(unchecked)
+        self.takeovers.notes().into_iter().chain(idle).chain(stalled).chain(warned).chain(warnings).chain(unchecked)
     }
 }

@@ -55,6 +55,9 @@ pub struct KindFinding {
     pub aliases: Aliases,
     /// A description of the test's first failure of this kind.
     pub failure: String,
+    /// The lines of the story, if the report shows this test or its plan for the kind.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub story: Vec<String>,
 }
 
 impl KindFinding {
@@ -78,7 +81,9 @@ impl FailedCase {
             case: SwarmCase::of(config, replay),
             failure: failure.to_string(),
             signature: Some(failure.signature.clone()),
-            kinds: kinds.map(|(kind, it)| KindFinding { kind, aliases: it.aliases, failure: it.description }).collect(),
+            kinds: kinds
+                .map(|(kind, it)| KindFinding { kind, aliases: it.aliases, failure: it.description, story: Vec::new() })
+                .collect(),
             is_unchecked: false,
             operations: Some(outcome.history.invocation_count()),
             extra_faults: may_be_solution.then(|| extra_faults(recorded).into_iter().map(|it| it.fault).collect()),
@@ -108,8 +113,17 @@ impl FailedCase {
         let kinds = self.signature.as_ref().map_or_else(unclassified, Signature::stored_kinds);
         kinds
             .into_iter()
-            .map(|kind| KindFinding { kind, aliases: Aliases::default(), failure: self.failure.clone() })
+            .map(|kind| KindFinding {
+                kind,
+                aliases: Aliases::default(),
+                failure: self.failure.clone(),
+                story: Vec::new(),
+            })
             .collect()
+    }
+
+    pub(super) fn story_of(&self, kind: &FailureKind) -> &[String] {
+        self.kinds.iter().find(|it| it.kind == *kind).map_or(&[], |it| &it.story)
     }
 
     pub(super) fn add_shrunk(&mut self, shrunk: ShrunkCase) {

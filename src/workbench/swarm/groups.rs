@@ -68,7 +68,7 @@ impl GroupMember<'_> {
 pub(super) fn by_kind<'a>(failures: &'a [FailedCase], known: &KnownKinds) -> Vec<KindGroup<'a>> {
     let mut members = BTreeMap::<_, Vec<_>>::new();
     for (index, failed) in failures.iter().enumerate() {
-        for (position, KindFinding { kind, aliases, failure }) in failed.findings().into_iter().enumerate() {
+        for (position, KindFinding { kind, aliases, failure, .. }) in failed.findings().into_iter().enumerate() {
             let is_known = known.contains(&kind, &aliases);
             members.entry(kind).or_default().push(GroupMember {
                 index,
@@ -196,6 +196,9 @@ impl KindGroup<'_> {
         let code = |language, text: &str| format!("\n{}", markdown::code(language, text));
         let mut text = format!("\n#### {}\n", markdown::escape(&self.title()));
         text += &sentence(&format!("Seed {}: {}", failed.case.seed, self.headline()));
+        if let story @ [_, ..] = failed.story_of(&self.kind) {
+            text += &code("text", &story.join("\n"));
+        }
         let Some(shrunk) = shrunk else { return text + &code("console", &failed.case.command) };
         let paragraphs = [&shrunk.finding, &shrunk.cause].into_iter().filter(|lines| !lines.is_empty());
         text.extend(paragraphs.map(|lines| code("text", &lines.join("\n"))));
@@ -230,7 +233,10 @@ impl fmt::Display for KindGroup<'_> {
         let (GroupMember { failed, description, .. }, shrunk) = self.example();
         write_row(f, &format!("seed {}", failed.case.seed), self.headline())?;
         write_row(f, "  kind", format_args!("{}, in {}", self.title(), self.size()))?;
-        let Some(shrunk) = shrunk else { return write_command(f, &failed.case.command) };
+        let Some(shrunk) = shrunk else {
+            write_command(f, &failed.case.command)?;
+            return write_paragraph(f, failed.story_of(&self.kind));
+        };
         let outcome = if shrunk.failure == *description { "the same failure" } else { &shrunk.failure };
         let is_mixed = failed.kinds.len() > 1 && shrunk.first_kinds().iter().any(|kind| *kind != self.kind);
         let others = if is_mixed { ", to a test with several kinds, which starts with" } else { "" };
@@ -238,6 +244,7 @@ impl fmt::Display for KindGroup<'_> {
         write_command(f, &shrunk.case.command)?;
         write_paragraph(f, &shrunk.finding)?;
         write_paragraph(f, &shrunk.cause)?;
+        write_paragraph(f, failed.story_of(&self.kind))?;
         if let Some(RegressionOffer { summary, command, .. }) = &shrunk.regression {
             write_row(f, "  regression", summary)?;
             command.iter().try_for_each(|command| write_command(f, command))?;

@@ -20,6 +20,7 @@ use super::failed::FailedCase;
 use super::groups::{self, KindGroup, Standing};
 use super::rows::{write_command, write_row};
 use super::seeds::{SwarmCase, UNLIMITED};
+use super::takeovers::Takeovers;
 use super::undecided::UndecidedCase;
 use super::{CaseSource, Seeds, Swarm};
 use crate::report::cause::PLAN;
@@ -150,6 +151,7 @@ impl SwarmReport {
         };
         let mut exposure = Exposure::default();
         generated.clone().for_each(|(_, outcome)| exposure.merge(outcome.exposure.clone()));
+        exposure.takeovers = Takeovers::of(swarm.failover, generated.clone().map(|(_, outcome)| outcome.leaders));
         let named = swarm.faults.iter().flatten().filter(|_| generated.clone().next().is_some());
         exposure.named.extend(named.map(|fault| fault.name().to_owned()));
         let mut report = Self {

@@ -31,7 +31,12 @@ fn failed(seed: u64) -> FailedCase {
 fn with_kinds(tests: &[&str], known: &[&str]) -> SwarmReport {
     let finding = |name: &str| {
         let (_, anomaly) = name.split_once(':').expect("a check and an anomaly");
-        KindFinding { kind: FailureKind::from(name.to_owned()), aliases: Aliases::default(), failure: anomaly.into() }
+        KindFinding {
+            kind: FailureKind::from(name.to_owned()),
+            aliases: Aliases::default(),
+            failure: anomaly.into(),
+            story: Vec::new(),
+        }
     };
     let test =
         |(seed, kinds): (u64, &&str)| FailedCase { kinds: kinds.split(' ').map(finding).collect(), ..failed(seed) };

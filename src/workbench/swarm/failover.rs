@@ -1,0 +1,189 @@
+//! Measures how long a cluster takes to serve again after it has lost the node that served.
+//!
+//! The measurement needs no knowledge of the leader: it pauses each node of a small cluster in a run of its own, and
+//! takes the longest outage that ended. It has a fixed seed, so every shard of a swarm gets the same result.
+
+use std::collections::BTreeSet;
+
+use gossip_gloomers_checker::history::{Op, OpKind, Process};
+use gossip_gloomers_diagnosis::workers::{IsCanceled, parallel_map};
+use gossip_gloomers_runtime::time::Duration;
+use gossip_gloomers_simulator::runner::{
+    HostResources, Outcome, RequestResult, Resume, TestConfig, TestSnapshot, Watch, execute,
+};
+use gossip_gloomers_simulator::scenario::{ScenarioAction, ScenarioStep};
+
+use super::{Swarm, SwarmGenerator};
+
+const SEED: u64 = 1;
+/// The size of the cluster, if the swarm allows it.
+const NODES: usize = 3;
+/// The maximum number of nodes that are paused, one in each run.
+const MAX_VICTIMS: usize = 7;
+/// The longest wait for the first writes, and for a failover.
+const MAX_WAIT: Duration = Duration::from_secs(60);
+/// A run is given up after this much work, which is about ten seconds of CPU time.
+const MAX_WORK: u64 = 10_000_000;
+
+/// The load keeps asking every node about several keys, even while requests are lost in an election.
+const RATE: f64 = 30.0;
+const CLIENTS_PER_NODE: usize = 8;
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The number of writes that must succeed before the node is paused.
+const WARM_UP_WRITES: usize = 8;
+/// The interval at which a run looks at its progress.
+const STEP: Duration = Duration::from_millis(100);
+
+/// The measured failover of the node on which the generator's lengths of faults and tests were tuned.
+const TUNED_FAILOVER: Duration = Duration::from_millis(750);
+
+/// The result of the measurement. The default leaves the tests as they are.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Failover {
+    /// The longest outage that ended.
+    pub time: Duration,
+    /// Whether only one node serves and the others refuse, so that the replies show which node leads.
+    pub has_single_server: bool,
+}
+
+impl Failover {
+    /// Returns the whole factor by which faults and tests are lengthened.
+    pub(super) fn scale(self) -> u32 {
+        u32::try_from(self.time.as_millis() / TUNED_FAILOVER.as_millis()).unwrap_or(u32::MAX).max(1)
+    }
+}
+
+impl Swarm {
+    /// Measures the failover, unless the swarm's tests are not to be scaled.
+    pub fn measure_failover(&self, is_canceled: &IsCanceled<'_>) -> Failover {
+        let config = self.failover_test();
+        let is_fixed = self.is_real || self.challenge.is_some() || self.generator == SwarmGenerator::Classic;
+        let has_faults = self.seeds.count > 0 && self.faults.as_ref().is_none_or(|faults| !faults.is_empty());
+        let may_fail_over = self.workload.descriptor().data.may_have_leader() && config.nodes.len() > 1;
+        if is_fixed || !has_faults || !may_fail_over || !config.problems().is_empty() {
+            return Failover::default();
+        }
+        let victims = config.nodes.iter().take(MAX_VICTIMS);
+        let results = parallel_map(self.jobs, victims, is_canceled, |victim| Some(lose(victim, &config, is_canceled)));
+        Failover {
+            time: results.iter().map(|it| it.time).max().unwrap_or_default(),
+            has_single_server: results.first().is_some_and(|it| it.has_single_server),
+        }
+    }
+
+    /// Returns a test of the swarm's programs with a steady load and no fault.
+    fn failover_test(&self) -> TestConfig {
+        let given = self.config_by(SwarmGenerator::Classic, SEED);
+        let nodes = self.nodes.as_ref().map_or(NODES, |range| NODES.clamp(*range.start(), *range.end()));
+        let config = TestConfig {
+            workload: self.workload,
+            nodes: TestConfig::numbered_nodes(nodes),
+            concurrency: if given.client.is_some() { nodes } else { nodes * CLIENTS_PER_NODE },
+            subject: given.subject,
+            arguments: given.arguments,
+            client: given.client,
+            durable: given.durable,
+            init_timeout: given.init_timeout,
+            processors: self.overrides.test.processors,
+            rate: RATE,
+            time_limit: 3 * MAX_WAIT,
+            client_timeout: Some(CLIENT_TIMEOUT),
+            virtual_time: true,
+            seed: SEED,
+            ..TestConfig::default()
+        };
+        TestConfig { jitter: config.default_jitter(), ..config }
+    }
+}
+
+/// Runs the test in which one node is paused.
+fn lose(victim: &str, config: &TestConfig, is_canceled: &IsCanceled<'_>) -> Failover {
+    let mut trial = FailoverTrial {
+        victim,
+        config,
+        is_canceled,
+        writes: 0,
+        paused_at: None,
+        later_clients: BTreeSet::new(),
+        outage: None,
+    };
+    let Ok(outcome) = execute(config, &HostResources::default(), &mut trial) else { return Failover::default() };
+    Failover {
+        time: trial.outage.unwrap_or_default(),
+        has_single_server: trial.paused_at.is_some_and(|pause| has_single_server(&outcome, pause)),
+    }
+}
+
+/// Returns whether one node served all writes before the pause, while others refused theirs.
+fn has_single_server(outcome: &Outcome, paused_at: Duration) -> bool {
+    let writes = outcome.requests.requests.iter().filter(|it| it.is_write && it.ended < paused_at);
+    let mut since_first = writes.skip_while(|it| !it.result.is_served());
+    let servers: BTreeSet<_> =
+        since_first.clone().filter(|it| it.result.is_served()).filter_map(|it| it.node).collect();
+    servers.len() == 1 && since_first.any(|it| it.result == RequestResult::Refused)
+}
+
+/// Pauses a node once the cluster serves, and ends the test once it serves again.
+struct FailoverTrial<'a> {
+    victim: &'a str,
+    config: &'a TestConfig,
+    is_canceled: &'a IsCanceled<'a>,
+    /// The number of writes that have succeeded.
+    writes: usize,
+    paused_at: Option<Duration>,
+    /// The processes that have invoked an operation since the pause.
+    later_clients: BTreeSet<u64>,
+    outage: Option<Duration>,
+}
+
+impl Watch for FailoverTrial<'_> {
+    fn on_op(&mut self, op: &Op) {
+        let Process::Client(client) = op.process else { return };
+        if op.kind == OpKind::Invoke && self.paused_at.is_some() {
+            self.later_clients.insert(client);
+        }
+        // A follower may answer reads without a leader.
+        if op.kind != OpKind::Ok || !is_write(op) {
+            return;
+        }
+        self.writes += 1;
+        if let Some(pause) = self.paused_at
+            && self.later_clients.contains(&client)
+        {
+            self.outage.get_or_insert(Duration::from_nanos(op.time.unsigned_abs()).saturating_sub(pause));
+        }
+    }
+
+    fn first_stop(&self) -> Option<Duration> {
+        Some(STEP)
+    }
+
+    fn on_stop(&mut self, &TestSnapshot { at, .. }: &TestSnapshot) -> Resume {
+        if self.outage.is_some() || at >= self.paused_at.unwrap_or_default() + MAX_WAIT {
+            return Resume::End;
+        }
+        if self.paused_at.is_some() || self.writes < WARM_UP_WRITES {
+            return Resume::Until(Some(at + STEP));
+        }
+        self.paused_at = Some(at);
+        let pause = ScenarioAction::parse(&format!("pause {}", self.victim), &self.config.nodes);
+        Resume::Do(ScenarioStep::of(at, pause.expect("the victim is a node"), &self.config.nodes))
+    }
+
+    fn is_interrupted(&self) -> bool {
+        (self.is_canceled)()
+    }
+
+    fn work_limit(&self) -> Option<u64> {
+        Some(MAX_WORK)
+    }
+}
+
+fn is_write(op: &Op) -> bool {
+    if op.f != "txn" {
+        return matches!(&*op.f, "write" | "cas" | "send");
+    }
+    let mut steps = op.value.items().into_iter().flatten();
+    steps.any(|step| step.items().into_iter().flatten().next().is_some_and(|f| f.as_keyword() != Some("r")))
+}

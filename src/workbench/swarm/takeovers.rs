@@ -1,0 +1,95 @@
+//! Counts the tests in which another node took over. A swarm without takeovers has tested no election.
+
+use std::collections::BTreeSet;
+
+use gossip_gloomers_diagnosis::words::counted;
+use gossip_gloomers_simulator::runner::{Outcome, RequestResult, TestConfig};
+use serde::{Deserialize, Serialize};
+
+use super::failover::Failover;
+
+/// The report gives advice if fewer than one in this many tests had a takeover.
+const MAX_TESTS_PER_TAKEOVER: usize = 5;
+
+/// The number of nodes that led during the main phase of one test with faults. It is 0 if that is unknown.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct LeaderCounts {
+    by_roles: usize,
+    /// The number of nodes that acknowledged a write.
+    by_replies: usize,
+}
+
+impl LeaderCounts {
+    pub(super) fn of(config: &TestConfig, outcome: &Outcome) -> Self {
+        if config.nemesis.is_empty() || config.nodes.len() == 1 {
+            return Self::default();
+        }
+        let requests = &outcome.requests.requests[..outcome.requests.main_phase];
+        let writes = requests.iter().filter(|it| it.is_write && it.result == RequestResult::Success);
+        let servers: BTreeSet<_> = writes.filter_map(|it| it.node).collect();
+        // A test that failed early might still have had a takeover.
+        let known = |count| if count > 1 || outcome.recording.main_phase_end.is_some() { count } else { 0 };
+        Self { by_roles: known(outcome.recording.leaders), by_replies: known(servers.len()) }
+    }
+}
+
+/// The measured failover of a swarm, and the takeovers in its tests.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Takeovers {
+    /// The measured time in milliseconds, and the factor by which the generator lengthened its tests, if it did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    scaled: Option<(u32, u32)>,
+    /// The number of tests with faults whose leaders are known.
+    tests: usize,
+    /// The number of those with more than one leader.
+    taken_over: usize,
+}
+
+impl Takeovers {
+    pub(super) fn of(failover: Failover, tests: impl Iterator<Item = LeaderCounts>) -> Self {
+        let mut all = Self::default();
+        if failover.scale() > 1 {
+            all.scaled = Some((failover.time.as_millis().try_into().unwrap_or(u32::MAX), failover.scale()));
+        }
+        for LeaderCounts { by_roles, by_replies } in tests {
+            let leaders = if by_roles == 0 && failover.has_single_server { by_replies } else { by_roles };
+            all.tests += usize::from(leaders > 0);
+            all.taken_over += usize::from(leaders > 1);
+        }
+        all
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub(super) fn merge(&mut self, other: Self) {
+        self.scaled = self.scaled.max(other.scaled);
+        self.tests += other.tests;
+        self.taken_over += other.taken_over;
+    }
+
+    /// Returns the sentences for the summary.
+    pub(super) fn notes(self) -> Vec<String> {
+        let Self { scaled, tests, taken_over } = self;
+        let mut notes = Vec::new();
+        if let Some((ms, scale)) = scaled {
+            let seconds = f64::from(ms) / 1e3;
+            notes.push(format!(
+                "A failover takes {seconds:.1} s, so faults and tests last {scale} times as long as usual, as far as \
+                 your options allow."
+            ));
+        }
+        if tests > 0 {
+            notes.push(format!("Another node took over in {taken_over} of {} with faults.", counted(tests, "test")));
+        }
+        if tests >= MAX_TESTS_PER_TAKEOVER && taken_over * MAX_TESTS_PER_TAKEOVER < tests {
+            notes.push(
+                "If the nodes should fail over, shorten their election timeouts, or raise --nemesis-interval and \
+                 --time-limit."
+                    .to_owned(),
+            );
+        }
+        notes
+    }
+}
