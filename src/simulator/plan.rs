@@ -149,7 +149,7 @@ impl FinishedRun<'_> {
             let last_step = config.scenario.plan().and(config.scenario.steps().last());
             let last_entry = outcome.history.ops().last().map(|op| Duration::from_nanos(op.time.unsigned_abs()));
             let settled = outcome.extended.settled_at.filter(|at| last_entry < Some(*at));
-            crashes.max().or(settled).filter(|end| last_step.is_none_or(|step| step.at > *end))
+            crashes.chain(settled).max().filter(|end| last_step.is_none_or(|step| step.at > *end))
         };
         let wait = end.map(|end| ScenarioStep::of(end, ScenarioAction::Wait, &config.nodes));
         steps.into_iter().map(|(_, step)| step).chain(wait).collect()

@@ -232,9 +232,9 @@ impl Test<'_> {
         self.testbed.set_message_loss(config.loss);
         self.testbed.router.network.postpone_at_random(config.late);
         let pause = self.testbed.delays.beginning();
-        self.idle_for(pause)?;
         let has_final_state = self.has_final_state();
-        let main_phase = if config.scenario.plan().is_some() { self.run_plan() } else { self.run_main_phase() };
+        let run_main_phase = if config.scenario.plan().is_some() { Self::run_plan } else { Self::run_main_phase };
+        let main_phase = self.idle_for(pause).and_then(|()| run_main_phase(self));
         self.testbed.recorder.recording.leaders = self.testbed.router.cluster.facts().map_or(0, FactChecker::leaders);
         let mut ended = main_phase.and_then(|()| self.run_final_phase());
         if ended.is_ok() && config.rules.checks_progress && !has_final_state {

@@ -21,11 +21,11 @@ const MIN_POLLS: u32 = 50;
 const MAX_PAUSES: u32 = 10;
 /// Without jitter and latency, a loop stops the clock. It is slowed after this many polls at one instant.
 const MAX_POLLS_AT_ONCE: u32 = 1_000;
-/// The time between two answers to slowed polls, in the whole cluster.
-const SLOW_INTERVAL: Duration = Duration::from_millis(20);
-/// The number of loops that the nodes may have besides one for each client request. If more polls wait than that, a
-/// timer sends them.
-const MAX_BACKGROUND_LOOPS: usize = 200;
+/// A slowed poll waits for 1/100 of the time for which its loop has run, within these bounds. A wait for a lock then
+/// hardly gets longer, and a read stays below the usual timeout of a second.
+const AGE_PER_DELAY: u32 = 100;
+const MIN_DELAY: Duration = Duration::from_millis(10);
+const MAX_DELAY: Duration = Duration::from_millis(800);
 
 /// The sender, the receiver and the fingerprint of a read.
 type ReadKey = (Rc<str>, Option<usize>, u64);
@@ -75,7 +75,6 @@ struct SlowedRead {
     read: Message,
     answer: Message,
     unchanged_since: Time,
-    answered_at: Time,
 }
 
 /// Watches the reads of one test.
@@ -86,14 +85,10 @@ pub(crate) struct PollWatch {
     reads: FastMap<ReadKey, RepeatedRead>,
     /// The read of each answer that is in flight, by the answer's message ID.
     answers: FastMap<u64, ReadKey>,
-    requests: usize,
     /// The number of client requests, and of calls to services other than repeated reads.
     progress: usize,
-    /// The polls that a service has received and not answered yet.
-    waiting: VecDeque<Message>,
-    next_answer: Time,
-    /// Whether slowing has shown that a timer sends the reads, so that none is slowed again.
-    has_timer: bool,
+    /// The polls that a service has received and not answered yet, in the order of their due times.
+    waiting: VecDeque<(Time, Message)>,
     last_heavy_poll: Option<Time>,
     last_slowed: Option<SlowedRead>,
 }
@@ -104,7 +99,6 @@ impl PollWatch {
     }
 
     pub(super) const fn on_request(&mut self) {
-        self.requests += 1;
         self.progress += 1;
     }
 
@@ -114,7 +108,7 @@ impl PollWatch {
             return;
         };
         if now.since(*answered_at) >= MAX_GAP {
-            // Handlers that take turns to sleep look like one loop, until the slow answers show their pauses.
+            // A fast timer, or handlers that take turns to sleep, look like a loop until the answers are slow.
             polling.pauses += 1;
             if polling.pauses > MAX_PAUSES {
                 *polling = PollLoop::default();
@@ -144,7 +138,7 @@ impl PollWatch {
             self.progress += 1;
             return;
         }
-        let is_slowed = self.is_slowed(request);
+        let is_slowed = self.slowed_loop(request).is_some();
         let read = with_room(&mut self.reads).entry(key_of(request)).or_default();
         if read.answer != answer.header.fingerprint {
             *read = RepeatedRead { answer: answer.header.fingerprint, unchanged_since: now, ..RepeatedRead::default() };
@@ -154,8 +148,7 @@ impl PollWatch {
         with_room(&mut self.answers).insert(answer.id, key_of(request));
         if is_slowed {
             let unchanged_since = read.unchanged_since;
-            self.last_slowed =
-                Some(SlowedRead { read: request.clone(), answer: answer.clone(), unchanged_since, answered_at: now });
+            self.last_slowed = Some(SlowedRead { read: request.clone(), answer: answer.clone(), unchanged_since });
         }
     }
 
@@ -165,43 +158,42 @@ impl PollWatch {
         }
     }
 
-    /// Returns whether the service must [postpone](Self::postpone) this request.
-    pub(crate) fn is_slowed(&self, request: &Message) -> bool {
-        self.last_heavy_poll.is_some()
-            && !self.has_timer
-            && self.reads.get(&key_of(request)).is_some_and(|it| it.current_loop.is_slowed)
+    /// Returns the loop of this request, if the loop is slowed.
+    fn slowed_loop(&self, request: &Message) -> Option<&PollLoop> {
+        self.last_heavy_poll?;
+        self.reads.get(&key_of(request)).map(|it| &it.current_loop).filter(|it| it.is_slowed)
     }
 
-    pub(crate) fn postpone(&mut self, poll: Message) {
-        self.waiting.push_back(poll);
-        self.has_timer |= self.waiting.len() > self.requests + MAX_BACKGROUND_LOOPS;
+    /// Keeps a request for later if it belongs to a slowed loop. Returns whether it did.
+    pub(crate) fn postpone(&mut self, request: &Message, now: Time) -> bool {
+        let Some(polling) = self.slowed_loop(request) else { return false };
+        let due = now + (now.since(polling.first) / AGE_PER_DELAY).clamp(MIN_DELAY, MAX_DELAY);
+        self.waiting.insert(self.waiting.partition_point(|(other, _)| *other <= due), (due, request.clone()));
+        true
     }
 
     /// Returns when the next postponed poll is due.
     pub(crate) fn due(&self) -> Option<Time> {
-        if self.waiting.is_empty() { None } else { Some(self.next_answer) }
+        self.waiting.front().map(|(due, _)| *due)
     }
 
-    /// Returns the next postponed poll if it is due, or if its loop has ended.
+    /// Removes and returns a postponed poll that is due.
     pub(crate) fn take(&mut self, now: Time) -> Option<Message> {
-        if self.is_slowed(self.waiting.front()?) {
-            if now < self.next_answer {
-                return None;
-            }
-            self.next_answer = now + SLOW_INTERVAL;
+        if self.due()? > now {
+            return None;
         }
-        self.waiting.pop_front()
+        self.waiting.pop_front().map(|(_, poll)| poll)
     }
 
     /// Returns whether a loop is running, however short it is so far.
     pub(crate) fn has_loop(&self, now: Time) -> bool {
-        self.last_heavy_poll.is_some_and(|last| now.since(last) <= WINDOW)
+        self.last_heavy_poll.is_some_and(|last| now.since(last) <= MAX_DELAY + WINDOW)
     }
 
     /// Describes a loop that has been slowed and still runs. `zero` is the start of the history.
     pub(crate) fn endless_loop(&self, now: Time, zero: Time) -> Option<String> {
-        let SlowedRead { read, answer, unchanged_since, answered_at } = self.last_slowed.as_ref()?;
-        if now.since(*answered_at) > WINDOW || !self.has_loop(now) {
+        let SlowedRead { read, answer, unchanged_since } = self.last_slowed.as_ref()?;
+        if now.since(self.slowed_loop(read)?.last) > MAX_DELAY + WINDOW {
             return None;
         }
         let Message { src: node, dest: service, .. } = read;

@@ -24,15 +24,12 @@ const CERTAIN_ANOMALIES: &[&str] = &[
 ];
 
 /// The anomalies in an unfinished history that later operations can undo.
-const PROVISIONAL_ANOMALIES: &[&str] = &[
-    LogAnomaly::LostWrite.name(),
-    LogAnomaly::Unseen.name(),
-    // The history has the commit of a poll only once that poll has completed.
-    CommitAnomaly::Forgotten.name(),
-    CommitAnomaly::Invented.name(),
-    Anomaly::EmptyGraph.name(),
-    Anomaly::Timeout.name(),
-];
+const PROVISIONAL_ANOMALIES: &[&str] =
+    &[LogAnomaly::LostWrite.name(), LogAnomaly::Unseen.name(), Anomaly::EmptyGraph.name(), Anomaly::Timeout.name()];
+
+/// The strict anomalies that later operations cannot undo. A later read can withdraw the order of versions on which a
+/// strict cycle rests, and the history has the commit of a poll only once that poll has completed.
+const FINAL_STRICT_ANOMALIES: &[&str] = &["vanished", Anomaly::Internal.name(), Anomaly::MismatchedReply.name()];
 
 /// Defines [`Check`] with one variant for each row.
 macro_rules! checks {
@@ -296,7 +293,7 @@ checks! {
         caveat: None,
         rank: 5,
         hides_failures: false,
-        finality: Finality::FinalExcept(PROVISIONAL_ANOMALIES),
+        finality: Finality::FinalOnly(FINAL_STRICT_ANOMALIES),
         needs: &[],
         breaks: &[CorrectData],
     },
@@ -495,6 +492,7 @@ impl Check {
         match self.row().finality {
             Finality::Provisional => false,
             Finality::Final | Finality::Unwatched => true,
+            Finality::FinalOnly(anomalies) => anomalies.contains(&anomaly),
             Finality::FinalExcept(provisional) => !provisional.contains(&anomaly),
         }
     }

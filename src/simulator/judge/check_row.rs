@@ -77,6 +77,8 @@ pub enum Finality {
     Final,
     /// Like `Final`, apart from these anomalies.
     FinalExcept(&'static [&'static str]),
+    /// Like `Final`, but only for these anomalies.
+    FinalOnly(&'static [&'static str]),
     /// A failure stays, but the check is made only once the run has ended.
     Unwatched,
 }

@@ -175,7 +175,10 @@ pub fn judge_stored(
     if options.is_partial {
         checks.extend(rules.run_findings.iter().map(RunFinding::outcome));
         let standard = Standard::of(rules.is_strict);
+        // The user has asked for this checker, although the history is unfinished.
+        let requested: Vec<_> = checks.extract_if(.., |it| it.check == Check::Checker).collect();
         finality::keep_final(&mut checks, standard);
+        checks.extend(requested);
         return StoredJudgement { assessment: Assessment::new(results, checks, standard, None), notes };
     }
     let data = workload.descriptor().data;

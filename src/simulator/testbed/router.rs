@@ -415,9 +415,8 @@ impl<'a> Router<'a> {
 
     fn serve(&mut self, service: usize) {
         while let Some((_, message)) = self.network.take(self.nodes() + service, self.cluster.now()) {
-            match &mut self.flood {
-                Some(flood) if flood.polls.is_slowed(&message) => flood.polls.postpone(message),
-                Some(_) | None => self.answer(&message),
+            if !self.flood.as_mut().is_some_and(|flood| flood.polls.postpone(&message, self.cluster.now())) {
+                self.answer(&message);
             }
         }
     }

@@ -41,6 +41,7 @@ fn the_table_in_the_manual_is_current() {
             Finality::Provisional => "no".to_owned(),
             Finality::Unwatched => "no, but is never skipped".to_owned(),
             Finality::Final => "yes".to_owned(),
+            Finality::FinalOnly(names) => format!("only for `{}`", names.join("`, `")),
             Finality::FinalExcept(names) => format!("yes, except for `{}`", names.join("`, `")),
         };
         write!(table, "\n| `{}` | {} | {counts} | {hides} | {ends} |", row.name, row.fails_if)
