@@ -149,6 +149,13 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
     let mut checks = outcomes::of_results(&results, mode.standard);
     if options.is_partial {
         checks.extend(evidence::joined_messages(outcome, config));
+        if mode.standard != Standard::Maelstrom {
+            checks.push(CheckOutcome::of(
+                Check::Evidence,
+                evidence::contradiction(&results).as_slice(),
+                &["history.txt"],
+            ));
+        }
         checks.retain(|it| !finality::may_be_excused(it.check, outcome, config, mode));
         finality::keep_final(&mut checks, mode.standard);
         return Assessment::new(results, checks, mode.standard, None);

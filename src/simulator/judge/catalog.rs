@@ -23,6 +23,9 @@ const CERTAIN_ANOMALIES: &[&str] = &[
     Anomaly::Internal.name(),
 ];
 
+/// The anomaly of replies that are too contradictory for the checker.
+pub(super) const UNCHECKABLE_REPLIES: &str = "uncheckable-replies";
+
 /// The anomalies in an unfinished history that later operations can undo.
 const PROVISIONAL_ANOMALIES: &[&str] =
     &[LogAnomaly::LostWrite.name(), LogAnomaly::Unseen.name(), Anomaly::EmptyGraph.name(), Anomaly::Timeout.name()];
@@ -375,7 +378,7 @@ checks! {
         caveat: Some(INCONCLUSIVE),
         rank: 7,
         hides_failures: true,
-        finality: Finality::Provisional,
+        finality: Finality::FinalOnly(&[UNCHECKABLE_REPLIES]),
         needs: &[Service, NoMuting, IdleMachine],
         breaks: &[Service],
     },

@@ -1,9 +1,10 @@
 //! Checks that a run exercised the nodes enough to reveal the bugs that its workload looks for.
 
-use gossip_gloomers_checker::check::{CheckReport, txn};
+use gossip_gloomers_checker::check::{CheckReport, Violation, txn};
 use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_runtime::time::Duration;
 
+use super::catalog::UNCHECKABLE_REPLIES;
 use super::checks::{NO_SUCCESS, UNREAD_WRITES, violation};
 use super::failure::describe;
 use super::{Check, CheckOutcome, FailureKind, KindSource, Mode, Results, progress};
@@ -97,8 +98,7 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig, results: &Results, h
         );
         Some(violation("no-success-after-heal", sentence))
     } else {
-        let error = results.check_error().filter(|error| error.is_contradiction());
-        error.map(|error| violation("uncheckable-replies", format!("the replies cannot be checked: {error}")))
+        contradiction(results)
     };
     if let (None, [first, others @ ..]) = (&missing, &log.unserved_reads[..]) {
         let keys = if others.is_empty() { "1 key".to_owned() } else { format!("{} keys", others.len() + 1) };
@@ -106,6 +106,12 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig, results: &Results, h
         return CheckOutcome::undecided(Check::Evidence, UNREAD_WRITES, why);
     }
     CheckOutcome::of(Check::Evidence, missing.as_slice(), &["history.txt", "report.html", "node-logs"])
+}
+
+/// Describes the replies that kept the checker from reaching a verdict, if any did.
+pub(super) fn contradiction(results: &Results) -> Option<Violation> {
+    let error = results.check_error().filter(|error| error.is_contradiction())?;
+    Some(violation(UNCHECKABLE_REPLIES, format!("the replies cannot be checked: {error}")))
 }
 
 /// Returns a remark for each part of the requested property that was not checked.

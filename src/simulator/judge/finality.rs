@@ -7,7 +7,7 @@ use gossip_gloomers_checker::check::SearchBudget;
 
 use super::partial::SKIPPED;
 use super::{
-    Check, CheckOutcome, CheckResult, Failure, FailureKind, Mode, Standard, Subject, failures_by_kind, judge,
+    Check, CheckOutcome, CheckResult, Failure, FailureKind, Mode, Premise, Standard, Subject, failures_by_kind, judge,
     judges_history_after_crash,
 };
 use crate::nemesis::Family;
@@ -67,12 +67,17 @@ fn budget(so_far: &Outcome, config: &TestConfig) -> SearchBudget {
 
 /// Returns whether a fault, even a later one, could excuse a failure of this check.
 pub(super) fn may_be_excused(check: Check, outcome: &Outcome, config: &TestConfig, mode: Mode) -> bool {
+    let excuses_late_replies = mode.excuses_faults && !mode.is_challenge;
     if check == Check::Muted {
-        return mode.excuses_faults && !mode.is_challenge && outcome.extended.muted.iter().all(|it| it.late_reply);
+        return excuses_late_replies && outcome.extended.muted.iter().all(|it| it.late_reply);
+    }
+    if excuses_late_replies && check.needs(Premise::NoMuting) {
+        return true;
     }
     // A node may exit after a disk error, which counts as a kill.
     let may_kill = config.planned_faults().any(|it| matches!(it.family(), Family::Kill | Family::Disk(_)));
-    if check.row().subject != Subject::History || !config.excuses_kills() || !may_kill {
+    let is_of_history = check.row().subject == Subject::History || check == Check::Evidence;
+    if !is_of_history || !config.excuses_kills() || !may_kill {
         return false;
     }
     match config.workload.descriptor().swarm.loss {

@@ -3,7 +3,7 @@
 use std::any::Any;
 
 use gossip_gloomers_checker::check::kafka::KafkaReport;
-use gossip_gloomers_checker::check::{CheckReport, CheckerOptions, Verdict};
+use gossip_gloomers_checker::check::{CheckError, CheckReport, CheckerOptions, Verdict};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, Op, OpKind};
 
@@ -34,11 +34,10 @@ pub(super) fn report(
 ) -> Option<Box<dyn CheckReport>> {
     let data = workload.descriptor().data;
     data.prefix_check_cost()?;
-    let report = if data == Data::Logs {
-        log_report(workload, history, options)?
-    } else {
-        workload.check(history, options).ok()?
-    };
+    if data == Data::Logs {
+        return log_report(workload, history, options);
+    }
+    let report = workload.check(history, options).ok()?;
     let has_strict_anomaly = report.extended_verdict() == Some(Verdict::False)
         && report.extended_violations().iter().any(|it| Check::Gloomers.is_final(it.anomaly));
     if is_refuted(&*report) || has_strict_anomaly { Some(report) } else { None }
@@ -58,9 +57,14 @@ fn log_report(workload: WorkloadKind, history: &History, options: &CheckerOption
             completed.push(Op { kind: OpKind::Info, ..invocation.clone() });
         }
     }
-    let mut report = workload.check(&completed, options).ok()?;
+    let mut report = match workload.check(&completed, options) {
+        Ok(report) => report,
+        // If a polled message is sent later, the history has a cycle instead.
+        Err(error @ CheckError::Impossible { .. }) => return Some(Box::new(error)),
+        Err(_) => return None,
+    };
     let logs: &mut KafkaReport = (&mut *report as &mut dyn Any).downcast_mut()?;
     logs.errors.retain(|anomaly, _| Check::Workload.is_final(anomaly.name()));
     logs.wrong_offsets.retain(|wrong| Check::Gloomers.is_final(wrong.anomaly().name()));
-    Some(report)
+    if is_refuted(&*report) { Some(report) } else { None }
 }

@@ -39,7 +39,8 @@ pub struct SummaryContext {
 /// The two parts of a summary, which a report prints before and after the explanations. Every line ends in a newline.
 #[derive(Debug)]
 pub struct Summary {
-    /// The figures and notes, and the verdict with the findings behind it. The verdict comes first only in a pass.
+    /// The figures and notes, and the verdict with the findings behind it. The verdict comes first only in a pass, and
+    /// in a test that was cut short.
     pub header: String,
     /// The run's files.
     pub footer: String,
@@ -84,7 +85,8 @@ pub fn summary(assessment: &Assessment, facts: &SummaryContext, screen: Screen) 
     }
     let mut files = SummaryText::new(screen);
     files.files(facts, &look_at);
-    let header = if assessment.is_valid() { verdict.text + &details.text } else { details.text + &verdict.text };
+    let is_verdict_first = assessment.is_valid() || facts.cut_short.is_some();
+    let header = if is_verdict_first { verdict.text + &details.text } else { details.text + &verdict.text };
     Summary { header, footer: files.text }
 }
 
@@ -369,7 +371,7 @@ mod tests {
         let expected = "\
 verdict         valid
 main phase      0 of about 0 operations in 0.0 s
-operations      1979 ok, 0 fail, 2 info
+operations      1979 ok, 0 fail, 2 info (outcome unknown)
 stable latency  232 ms median, 429 ms p95, 447 ms p99, 459 ms max
 server messages 1.138 per operation
 challenge 3d    met: 1.138 < 30 msgs/op, 232 < 400 ms median, 459 < 600 ms max
