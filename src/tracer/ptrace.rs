@@ -70,6 +70,7 @@ mod stalls;
 mod switches;
 mod syscalls;
 mod system;
+mod ticks;
 mod timerfds;
 mod timers;
 mod unsealed;
@@ -112,11 +113,12 @@ use random_device::Device;
 use sandbox::Sandbox;
 use stalls::Nondeterminism;
 use switches::Switches;
-use system::{IpcNamespace, Ticks, Until};
+use system::{IpcNamespace, Until};
+use ticks::Ticks;
 use work::Work;
 
 /// How often the tracer checks on a running thread that has not stopped, in milliseconds of real time.
-const TICK_MS: i64 = 20;
+const TICK_MS: u64 = 20;
 
 /// After a node's threads have yielded this many times at one instant, blocked threads are rechecked so that they do
 /// not starve.
@@ -309,7 +311,7 @@ impl Tracer {
     ///
     /// # Errors
     ///
-    /// Fails if the system cannot create the tracer's timer, sockets or folder.
+    /// Fails if the system cannot create the tracer's helper thread, sockets or folder.
     pub fn new(names: Vec<String>, seed: u64, folder: &Path, program: &Path) -> io::Result<Self> {
         let mut rng = stream(seed, Purpose::Order, 0);
         let first_slot = rng.random_range(0..PID_SLOTS);

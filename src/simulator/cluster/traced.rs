@@ -122,7 +122,7 @@ impl TracedCluster {
     ///
     /// # Errors
     ///
-    /// Fails if the operating system cannot create a timer or a temporary folder.
+    /// Fails if the operating system cannot create a thread or a temporary folder.
     pub fn new(launch: Launch, names: Vec<String>, seed: u64) -> io::Result<Self> {
         let zero = Duration::ZERO;
         let host = || NodeIo {

@@ -173,7 +173,7 @@ impl Tracer {
         let Thread { tid, process, .. } = self.threads[thread];
         let (mut since, mut asleep, mut device, mut next_examination) = (None, 0, None, SPIN_CPU);
         loop {
-            match system::wait(tid, true)? {
+            match self.ticks.wait(tid, true)? {
                 Waited::Changed(_, status) if self.absorb_stop(thread, status)? => {
                     // The thread may stop so often that no tick interrupts a wait.
                     asleep = 0;
@@ -335,7 +335,7 @@ impl Tracer {
     /// Returns the wait status of `running` if it has stopped.
     fn collect(&mut self, block: bool, running: pid_t) -> io::Result<Option<i32>> {
         let mut block = block;
-        while let Waited::Changed(tid, status) = system::wait(-1, block)? {
+        while let Waited::Changed(tid, status) = self.ticks.wait(-1, block)? {
             block = false;
             let Some(&thread) = self.by_tid.get(&tid) else {
                 // This is a new thread. Its parent's clone event will follow, and the handler for that event looks the

@@ -12,7 +12,6 @@ use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use libc::{c_int, c_long, c_ulong, iovec, pid_t, sock_filter, sock_fprog};
 
@@ -93,7 +92,7 @@ pub(super) fn trace_on_spawn(command: &mut Command, filter: &'static [sock_filte
 fn set_up_tracee(filter: &'static [sock_filter]) -> io::Result<()> {
     let length = u16::try_from(filter.len()).map_err(|_| io::Error::from_raw_os_error(libc::EINVAL))?;
     let program = sock_fprog { len: length, filter: filter.as_ptr().cast_mut() };
-    unblock_tracer_signals();
+    block_signal(libc::SIGCHLD, false);
     // SAFETY: only the last call takes a pointer. It points to `program`, which outlives the call and is only read.
     unsafe {
         check(libc::ptrace(libc::PTRACE_TRACEME))?;
@@ -223,14 +222,12 @@ pub(super) fn event_message(tid: pid_t) -> io::Result<c_ulong> {
     Ok(message)
 }
 
-/// Waits for one of this thread's tracees, or for any of them if `tid` is -1. A signal from [`Ticks`] interrupts the
-/// wait.
+/// Waits for one of this thread's tracees, or for any of them if `tid` is -1.
 pub(super) fn wait(tid: pid_t, block: bool) -> io::Result<Waited> {
     let mut status = 0;
     let flags = libc::__WALL | libc::__WNOTHREAD | if block { 0 } else { libc::WNOHANG };
-    let were_ticks_blocked = block && block_signal(tick_signal(), false);
     // SAFETY: the kernel writes one integer.
-    let waited = match unsafe { libc::waitpid(tid, &raw mut status, flags) } {
+    match unsafe { libc::waitpid(tid, &raw mut status, flags) } {
         0 => Ok(Waited::Nothing),
         changed @ 1.. => Ok(Waited::Changed(changed, status)),
         _ => match io::Error::last_os_error() {
@@ -238,11 +235,7 @@ pub(super) fn wait(tid: pid_t, block: bool) -> io::Result<Waited> {
             error if error.raw_os_error() == Some(libc::ECHILD) => Ok(Waited::NoChild),
             error => Err(error),
         },
-    };
-    if were_ticks_blocked {
-        block_signal(tick_signal(), true);
     }
-    waited
 }
 
 /// Sends a signal to one thread.
@@ -257,71 +250,17 @@ pub(super) fn signal_process(pid: pid_t, signal: c_int) -> io::Result<()> {
     check(unsafe { libc::kill(pid, signal) }.into()).map(drop)
 }
 
-/// A timer that signals the current thread periodically, only to interrupt [`wait`].
-///
-/// The signal is blocked at all other times, because it would make slow calls on files fail with `EINTR`. For example,
-/// a rename in an overlay may have to copy the whole file.
-pub(super) struct Ticks {
-    timer: libc::timer_t,
-    interval: Duration,
-    /// The last time at which [`Ticks::take`] returned true.
-    taken: Instant,
-    was_blocked: bool,
-}
-
-/// Returns the signal used by [`Ticks`]. Nothing else in this process uses it.
-fn tick_signal() -> c_int {
-    libc::SIGRTMIN() + 9
-}
-
-const extern "C" fn on_tick(_: c_int) {}
-
-#[expect(clippy::disallowed_methods, reason = "the tracer watches its threads in real time")]
-impl Ticks {
-    /// Starts sending ticks to the current thread.
-    pub(super) fn every_ms(interval_ms: i64) -> io::Result<Self> {
-        // SAFETY: these structs are valid when zeroed, and all pointers refer to locals. The handler does nothing. The
-        // event specifies a TID, as `SIGEV_THREAD_ID` requires.
-        unsafe {
-            let mut action: libc::sigaction = std::mem::zeroed();
-            action.sa_sigaction = on_tick as extern "C" fn(c_int) as usize;
-            check(libc::sigaction(tick_signal(), &raw const action, std::ptr::null_mut()).into())?;
-            let mut event: libc::sigevent = std::mem::zeroed();
-            event.sigev_notify = libc::SIGEV_THREAD_ID;
-            event.sigev_signo = tick_signal();
-            // The releases support versions of glibc before 2.30, which have no `gettid`.
-            event.sigev_notify_thread_id = rustix::thread::gettid().as_raw_pid();
-            let mut timer: libc::timer_t = std::ptr::null_mut();
-            check(libc::timer_create(libc::CLOCK_MONOTONIC, &raw mut event, &raw mut timer).into())?;
-            let ticks = Self {
-                timer,
-                interval: Duration::from_millis(interval_ms.cast_unsigned()),
-                taken: Instant::now(),
-                was_blocked: block_signal(tick_signal(), true),
-            };
-            let interval = libc::timespec { tv_sec: 0, tv_nsec: interval_ms * 1_000_000 };
-            let period = libc::itimerspec { it_interval: interval, it_value: interval };
-            check(libc::timer_settime(timer, 0, &raw const period, std::ptr::null_mut()).into())?;
-            Ok(ticks)
-        }
+/// Makes a signal interrupt the current thread's blocking system calls, and have no other effect.
+pub(super) fn interrupt_calls_on(signal: c_int) -> io::Result<()> {
+    const extern "C" fn do_nothing(_: c_int) {}
+    // SAFETY: the struct is valid when zeroed, and the kernel only reads it. The handler does nothing.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        action.sa_sigaction = do_nothing as extern "C" fn(c_int) as usize;
+        check(libc::sigaction(signal, &raw const action, std::ptr::null_mut()).into())?;
     }
-
-    /// Returns true at most once per interval.
-    pub(super) fn take(&mut self) -> bool {
-        let is_due = self.taken.elapsed() >= self.interval;
-        if is_due {
-            self.taken = Instant::now();
-        }
-        is_due
-    }
-}
-
-impl Drop for Ticks {
-    fn drop(&mut self) {
-        // SAFETY: the timer still exists, because it is deleted only here.
-        unsafe { libc::timer_delete(self.timer) };
-        block_signal(tick_signal(), self.was_blocked);
-    }
+    block_signal(signal, false);
+    Ok(())
 }
 
 /// Blocks or unblocks a signal for the current thread, and returns whether it was blocked before.
@@ -364,17 +303,11 @@ pub fn block_sigchld() {
     block_signal(libc::SIGCHLD, true);
 }
 
-/// Unblocks the signals that the thread of a tracer blocks. A child process would otherwise inherit that mask.
-fn unblock_tracer_signals() {
-    block_signal(libc::SIGCHLD, false);
-    block_signal(tick_signal(), false);
-}
-
 /// Keeps an untraced command from inheriting the effect of [`block_sigchld`] or of a tracer. With `SIGCHLD` blocked,
 /// some programs wait forever for their own children.
 pub fn unblock_sigchld_on_spawn(command: &mut Command) {
     let unblock = || {
-        unblock_tracer_signals();
+        block_signal(libc::SIGCHLD, false);
         Ok(())
     };
     // SAFETY: between fork and exec the closure makes system calls only; it neither allocates nor locks.
@@ -423,22 +356,4 @@ pub(super) fn peer_pid(socket: &OwnedFd) -> io::Result<pid_t> {
     // SAFETY: the kernel writes at most `length` bytes to `peer`.
     check(unsafe { libc::getsockopt(fd, libc::SOL_SOCKET, libc::SO_PEERCRED, value, &raw mut length) }.into())?;
     Ok(peer.pid)
-}
-
-#[cfg(test)]
-mod tests {
-    use rustix::event::{Timespec, poll};
-
-    use super::*;
-
-    #[test]
-    fn ticks_interrupt_a_wait_for_a_child_and_no_other_call() {
-        let _ticks = Ticks::every_ms(1).expect("start the timer");
-        let mut shell = Command::new("/bin/sh").stdin(std::process::Stdio::piped()).spawn().expect("start a shell");
-        for _ in 0..2 {
-            assert_eq!(poll(&mut [], Some(&Timespec { tv_sec: 0, tv_nsec: 10_000_000 })), Ok(0));
-            assert!(wait(shell.id().cast_signed(), true).is_ok_and(|waited| waited == Waited::Nothing));
-        }
-        shell.wait().expect("the shell exits at the end of its input");
-    }
 }
