@@ -45,6 +45,7 @@ mod mount_table;
 mod names;
 mod nodes;
 mod operations;
+mod outputs;
 mod pace;
 mod path_calls;
 mod paths;
@@ -93,6 +94,7 @@ use std::rc::Rc;
 use chacha20::ChaCha8Rng;
 use libc::pid_t;
 use rand::{RngExt as _, SeedableRng as _};
+use smallvec::SmallVec;
 
 use crate::kernel::clocks::Clocks;
 use crate::kernel::descriptors::WakeReason;
@@ -104,7 +106,7 @@ use crate::observer::Observer;
 use cores::Core;
 use disk::Disk;
 use elf::FileCache;
-use gossip_gloomers_runtime::time::{Duration, Time};
+use gossip_gloomers_runtime::time::Time;
 use inodes::Inodes;
 use pace::CallPace;
 use process::{Deadline, Parked, Process, ProcessId, ProcessState, Resume, Thread, ThreadId, ThreadState, Waiting};
@@ -133,7 +135,12 @@ struct NodeState {
     /// The events since the node's blocked threads were last rechecked.
     wake_reason: WakeReason,
     /// Whether the node has run since its output was last read.
-    wrote: bool,
+    has_run: bool,
+    /// Whether the node may have written to or closed its stdout and its stderr since then.
+    unread: [bool; 2],
+    /// The filter with which the node's program was started.
+    base: filter::Base,
+    user_time: cpu_time::Sample,
     /// Whether a signal may have become pending since the last recheck.
     signaled: bool,
     /// Whether the node has used `F_SETOWN`, so that the kernel may signal it when a file descriptor becomes ready.
@@ -169,11 +176,6 @@ struct NodeState {
     netlink: Option<HashMap<u64, interfaces::Request>>,
 }
 
-/// The upper bound of each node's random wall-clock offset, in nanoseconds. Without an offset, programs that seed a
-/// random generator from the time of day, such as `etcd`, would generate the same numbers on every node. The offset is
-/// too small to show at microsecond resolution.
-const MAX_CLOCK_ERROR_NS: u64 = 1_000;
-
 /// The lowest virtual PID. The seed adds an offset because some programs, such as Java, name files after their PID, and
 /// those names must not collide across nodes or concurrent runs.
 const FIRST_PID: pid_t = 1_000;
@@ -189,7 +191,10 @@ impl NodeState {
             paused: false,
             is_starting: true,
             wake_reason: WakeReason::Nothing,
-            wrote: false,
+            has_run: false,
+            unread: [false; 2],
+            base: filter::Base::Plain,
+            user_time: cpu_time::Sample::default(),
             signaled: false,
             owns_descriptors: false,
             missed: None,
@@ -287,16 +292,6 @@ fn stream(seed: u64, purpose: Purpose, node: usize) -> ChaCha8Rng {
     rng
 }
 
-/// Creates the nodes' clocks, each with a small random wall-clock offset.
-fn clocks(nodes: usize, seed: u64) -> Clocks {
-    let mut clocks = Clocks::new(nodes);
-    for node in 0..nodes {
-        let error = stream(seed, Purpose::Clocks, node).random_range(0..MAX_CLOCK_ERROR_NS);
-        clocks.skew(node, Time::ZERO, 0, Duration::from_nanos(error));
-    }
-    clocks
-}
-
 impl Tracer {
     /// Makes the random bytes that a node's programs get from now on depend only on `seed`.
     pub fn reseed(&mut self, node: usize, seed: u64) {
@@ -324,7 +319,7 @@ impl Tracer {
             threads: Vec::new(),
             by_tid: HashMap::new(),
             schedule: Schedule::new(rng),
-            clocks: clocks(names.len(), seed),
+            clocks: clocks::create(names.len(), seed),
             timers: Timers::default(),
             futexes: Futexes::default(),
             untracked: BTreeSet::new(),
@@ -430,10 +425,13 @@ impl Tracer {
         }
         let state = &mut self.nodes[self.threads[thread].node];
         state.wake_reason.add(WakeReason::Activity);
-        state.wrote = true;
+        state.has_run = true;
         self.count_work(self.threads[thread].node, Work::Turn);
-        self.update_time_table(self.threads[thread].process)?;
         self.before_turn(thread)?;
+        if self.hold_skipped_call(thread, resume) {
+            return Ok(());
+        }
+        self.update_time_table(self.threads[thread].process)?;
         loop {
             self.nodes[self.threads[thread].node].disk.on_return(thread);
             self.resume(thread, resume)?;
@@ -564,10 +562,14 @@ impl Tracer {
     }
 
     /// Returns a node's live threads, grouped by process and in order of creation.
-    fn threads_of(&self, node: usize) -> Vec<ThreadId> {
-        let living =
-            self.nodes[node].processes.iter().filter(|process| self.processes[**process].state == ProcessState::Alive);
-        living.flat_map(|process| self.processes[*process].threads.iter().copied()).collect()
+    fn threads_of(&self, node: usize) -> SmallVec<[ThreadId; 16]> {
+        let mut threads = SmallVec::new();
+        for process in &self.nodes[node].processes {
+            if self.processes[*process].state == ProcessState::Alive {
+                threads.extend_from_slice(&self.processes[*process].threads);
+            }
+        }
+        threads
     }
 }
 

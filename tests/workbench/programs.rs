@@ -26,6 +26,7 @@ mod late_packets;
 mod logging;
 mod named_faults;
 mod option_mixes;
+mod outputs;
 mod overlap;
 mod own_messages;
 mod pages;

@@ -228,11 +228,9 @@ impl TracedCluster {
     fn drain(&mut self, on_line: &mut dyn FnMut(usize, Time, &[u8])) -> Drained {
         let (mut drained, now) = (Drained::default(), self.tracer.now());
         for node in 0..self.hosts.len() {
-            if !self.tracer.has_run(node) {
-                continue;
-            }
+            let Some(unread) = self.tracer.take_unread(node) else { continue };
             let (lines, mut bytes) = (&mut drained.lines, 0);
-            drained.bytes += self.read(node, &mut |line| {
+            drained.bytes += self.read(node, unread, &mut |line| {
                 *lines += 1;
                 bytes += line.len() as u64;
                 on_line(node, now, line);
@@ -251,12 +249,13 @@ impl TracedCluster {
         drained
     }
 
-    /// Reads one node's output. Returns the number of bytes read.
-    fn read(&mut self, node: usize, on_line: &mut dyn FnMut(&[u8])) -> usize {
+    /// Reads one node's stdout and stderr, as `unread` selects them. Returns the number of bytes read.
+    fn read(&mut self, node: usize, unread: [bool; 2], on_line: &mut dyn FnMut(&[u8])) -> usize {
         let NodeIo { pipes: Some(pipes), log: Some(log), .. } = &mut self.hosts[node] else { return 0 };
         // One read empties a pipe. If the node has exited, a second read detects the end of the stream.
         let reads = if self.tracer.status(node) == tracer::Status::Alive { 1 } else { 2 };
-        let mut bytes = pipes.stderr.read_stderr(reads, &mut self.chunk, log, self.tracer.now());
+        let [stdout_reads, stderr_reads] = unread.map(|is_unread| if is_unread { reads } else { 0 });
+        let mut bytes = pipes.stderr.read_stderr(stderr_reads, &mut self.chunk, log, self.tracer.now());
         let on_bytes = |read: &[u8]| {
             bytes += read.len();
             log.capture.count_stdout(self.tracer.now(), read);
@@ -264,7 +263,7 @@ impl TracedCluster {
                 probe.borrow_mut().on_output(node, self.tracer.now(), read);
             }
         };
-        pipes.stdout.read(reads, &mut self.chunk, on_bytes, on_line);
+        pipes.stdout.read(stdout_reads, &mut self.chunk, on_bytes, on_line);
         bytes
     }
 
@@ -391,7 +390,7 @@ impl Cluster for TracedCluster {
 
     fn kill(&mut self, node: usize) {
         self.tracer.kill(node);
-        self.read(node, &mut |_| {});
+        self.read(node, [true; 2], &mut |_| {});
         if let Some(collector) = &self.assertions {
             collector.borrow_mut().end(node);
         }

@@ -2,18 +2,32 @@
 
 use std::io;
 
-use rand::Rng as _;
-use smallvec::SmallVec;
+use rand::{Rng as _, RngExt as _};
 
-use super::Tracer;
 use super::pids::owner_of_clock;
 use super::process::{Decision, OnTimeout, Parked, ProcessId, Thread, ThreadId, ThreadState, Waiting};
 use super::registers::{Call, calls, start_at_prologue};
 use super::vdso::{AT_ENTRY, AT_RANDOM, AT_SYSINFO_EHDR, ClockTable, PATCHES, auxiliary_entry};
-use super::waits;
+use super::{Purpose, Tracer, stream, waits};
+use crate::kernel::clocks::Clocks;
 use crate::kernel::futexes;
 use crate::kernel::polling::FREE_READS;
 use gossip_gloomers_runtime::time::{Duration, Time};
+
+/// The upper bound of each node's random wall-clock offset, in nanoseconds. Without an offset, programs that seed a
+/// random generator from the time of day, such as `etcd`, would generate the same numbers on every node. The offset is
+/// too small to show at microsecond resolution.
+const MAX_CLOCK_ERROR_NS: u64 = 1_000;
+
+/// Creates the nodes' clocks, each with a small random wall-clock offset.
+pub(super) fn create(nodes: usize, seed: u64) -> Clocks {
+    let mut clocks = Clocks::new(nodes);
+    for node in 0..nodes {
+        let error = stream(seed, Purpose::Clocks, node).random_range(0..MAX_CLOCK_ERROR_NS);
+        clocks.skew(node, Time::ZERO, 0, Duration::from_nanos(error));
+    }
+    clocks
+}
 
 impl Tracer {
     /// Returns the node's `CLOCK_MONOTONIC` in nanoseconds.
@@ -219,9 +233,9 @@ impl Tracer {
             return Ok(());
         }
         self.processes[process].table = table;
-        let words = budget.map(i64::cast_unsigned).into_iter().chain(table);
-        let bytes: SmallVec<[u8; 64]> = words.flat_map(u64::to_ne_bytes).collect();
-        match self.processes[process].memory.write(address, &bytes) {
+        let words = [budget.unwrap_or(0).cast_unsigned(), table[0], table[1], table[2], table[3]].map(u64::to_ne_bytes);
+        let words = if budget.is_some() { &words[..] } else { &words[1..] };
+        match self.processes[process].memory.write(address, words.as_flattened()) {
             // The process has been killed. A later wait reports its exit.
             Err(error) if error.kind() == io::ErrorKind::WriteZero || error.raw_os_error() == Some(libc::EIO) => Ok(()),
             written => written,

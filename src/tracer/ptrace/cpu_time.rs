@@ -6,12 +6,26 @@ use super::Tracer;
 use super::process::ProcessState;
 use super::system::user_time;
 
+/// The latest measurement of a node's user time.
+#[derive(Default)]
+pub(super) struct Sample {
+    /// The number of [ticks](super::ticks) before the measurement.
+    tick: u64,
+    time: Duration,
+}
+
 impl Tracer {
     /// Returns the total user time of a node's running processes. The system time is left out, because most of it is
     /// the cost of being traced.
-    #[must_use]
-    pub fn user_time(&self, node: usize) -> Duration {
-        let processes = self.nodes[node].processes.iter().map(|process| &self.processes[*process]);
-        processes.filter(|it| it.state == ProcessState::Alive).filter_map(|it| user_time(it.pid)).sum()
+    ///
+    /// After the node's startup, the time is measured once per tick, so it may lack the last 20 ms of real time.
+    pub fn user_time(&mut self, node: usize) -> Duration {
+        let (state, tick) = (&mut self.nodes[node], self.ticks.count());
+        if state.is_starting || state.user_time.tick != tick {
+            let processes = state.processes.iter().map(|process| &self.processes[*process]);
+            let time = processes.filter(|it| it.state == ProcessState::Alive).filter_map(|it| user_time(it.pid)).sum();
+            state.user_time = Sample { tick, time };
+        }
+        state.user_time.time
     }
 }

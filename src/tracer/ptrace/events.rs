@@ -29,6 +29,7 @@ const SET_USER_ID: u32 = 0o4000;
 impl Tracer {
     /// Handles a thread's wait status. Returns how to resume the thread, or `None` if it must not be resumed now.
     pub(super) fn on_stop(&mut self, thread: ThreadId, status: c_int) -> io::Result<Option<Resume>> {
+        self.mark_unread(thread);
         if !libc::WIFSTOPPED(status) {
             self.on_gone(thread, status)?;
             return Ok(None);
@@ -83,6 +84,8 @@ impl Tracer {
         }
         self.threads[thread].last_call = call.number;
         self.threads[thread].entered = Some(call);
+        // The tracer may carry out the call itself, long before the next stop.
+        self.mark_unread(thread);
         self.threads[thread].sweeping = Polling::default();
         let preparation = match self.guard_standard_streams(thread, &call)? {
             None => self.pace_call(thread, &call)?,
@@ -140,7 +143,7 @@ impl Tracer {
             (process.clock_table, process.table) = (parent.clock_table, parent.table);
             (process.points, process.breakpoints) = (parent.points.clone(), parent.breakpoints.clone());
             process.sweeper = parent.sweeper;
-            process.traps_stdout = parent.traps_stdout;
+            (process.traps_stdout, process.traps_all_writes) = (parent.traps_stdout, parent.traps_all_writes);
             process.watched.clone_from(&parent.watched);
             process.random_instructions.clone_from(&parent.random_instructions);
         }
@@ -389,6 +392,7 @@ impl Tracer {
         let state = &mut self.nodes[node];
         state.wake_reason.add(WakeReason::Activity);
         state.signaled = true;
+        state.unread = [true; 2];
         if state.root == Some(process) {
             self.ended.push(node);
         }

@@ -42,7 +42,7 @@ pub(super) enum Base {
 
 impl Base {
     /// Returns the file descriptors to which `write` is not trapped.
-    const fn outputs(self) -> &'static [u32] {
+    pub(super) const fn outputs(self) -> &'static [u32] {
         match self {
             Self::Disk | Self::Pace => &[1],
             Self::Plain => &[1, 2],
@@ -77,11 +77,14 @@ pub(super) fn of(settings: Settings) -> &'static [sock_filter] {
     })
 }
 
-/// Returns a filter that traps `write` to stdout and stderr, to be installed on top of the first filter.
+/// Returns a filter that traps the remaining ways to write to stdout and stderr, to be installed on top of the first
+/// filter.
 pub(super) fn for_stdout() -> Vec<sock_filter> {
     let rule = end_if(TRAP, &[Test::Is(0, &[1, 2])], Base::Plain);
-    let write = u32::try_from(libc::SYS_write).expect("system call numbers are small");
-    [vec![load(NUMBER), is(write, 0, distance(rule.len()))], rule, vec![end(ALLOW)]].concat()
+    let [tee, vmsplice, write] = [libc::SYS_tee, libc::SYS_vmsplice, libc::SYS_write]
+        .map(|number| u32::try_from(number).expect("system call numbers are small"));
+    let head = vec![load(NUMBER), is(tee, 1, 0), is(vmsplice, 0, 1), end(TRAP), is(write, 0, distance(rule.len()))];
+    [head, rule, vec![end(ALLOW)]].concat()
 }
 
 /// Builds the instructions that decide about one system call.
@@ -130,7 +133,6 @@ fn check(test: Test, rest: u8, base: Base) -> Vec<sock_filter> {
     };
     match test {
         Test::Is(index, values) => is_among(index, values, true),
-        Test::IsOutput(index) => is_among(index, base.outputs(), true),
         Test::IsNotOutput(index) => is_among(index, base.outputs(), false),
         Test::Within(index, first, last) => {
             vec![load(argument(index)), is_at_least(first, 0, rest + 1), is_at_least(last + 1, rest, 0)]

@@ -75,7 +75,7 @@ impl Tracer {
         Ok(Decision::Pass)
     }
 
-    /// Handles a call that may close stdin or stdout, for which [`Tracer::guard_standard_streams`] has prepared.
+    /// Handles a call that may close a standard stream, for which [`Tracer::guard_standard_streams`] has prepared.
     #[expect(clippy::unused_self, reason = "all handlers in the table of system calls have one type")]
     pub(super) fn on_close(&mut self, _: ThreadId, _: &Call) -> io::Result<Decision> {
         Ok(Decision::Pass)

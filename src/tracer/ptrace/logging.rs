@@ -32,6 +32,9 @@ impl Tracer {
     /// Returns whether one of a thread's file descriptors refers to the pipe that is its node's stderr.
     pub(super) fn is_stderr(&self, thread: ThreadId, fd: i32) -> bool {
         let Thread { process, node, .. } = self.threads[thread];
+        if let Some(output) = self.processes[process].known_output(fd) {
+            return output == 1;
+        }
         let file = self.processes[process].descriptor(fd).ok().flatten().and_then(|it| rustix::fs::fstat(it).ok());
         file.is_some_and(|file| self.nodes[node].outputs.get(1) == Some(&(file.st_dev, file.st_ino)))
     }
@@ -39,24 +42,34 @@ impl Tracer {
     /// Returns whether another thread of the same node may run if `thread` is held until `end`.
     pub(super) fn may_be_overtaken(&self, thread: ThreadId, end: Time) -> bool {
         let node = self.threads[thread].node;
+        let others = || self.threads_of(node).into_iter().filter(|other| *other != thread);
         self.nodes[node].signaled
             || self.nodes[node].owns_descriptors
             || self.timers.next(|other| other == node).is_some_and(|due| due <= end)
-            || self.threads_of(node).into_iter().any(|other| other != thread && self.may_run_by(other, end))
+            || others().any(|other| self.may_run_by(other, end))
+            // This check comes last, because it takes many system calls.
+            || others().any(|other| self.may_get_event(other))
     }
 
     /// Returns whether a thread may run by `end` without being woken by a thread, a timer or a signal of its node.
+    /// Waits for files other than stdin are left to [`Tracer::may_get_event`].
     fn may_run_by(&self, thread: ThreadId, end: Time) -> bool {
         let ThreadState::Parked(Parked { waiting, due, .. }) = &self.threads[thread].state else { return true };
         due.is_some_and(|due| due.at <= end)
             || match waiting {
                 Waiting::Time | Waiting::Futex(_) | Waiting::Child(_) | Waiting::Signals(_) => false,
                 Waiting::Operation(_) | Waiting::AioEvents(_) | Waiting::Connection(_) => true,
-                Waiting::Descriptors(wanted, _) => {
-                    wanted.iter().any(|(file, _)| self.receives_input(thread, file))
-                        || waits::is_ready(wanted).unwrap_or(true)
-                }
+                Waiting::Descriptors(_, kind) => *kind == DescriptorKind::Input,
             }
+    }
+
+    /// Returns whether a thread waits for a file that is ready, or that may get input from outside its node.
+    fn may_get_event(&self, thread: ThreadId) -> bool {
+        let ThreadState::Parked(Parked { waiting: Waiting::Descriptors(wanted, _), .. }) = &self.threads[thread].state
+        else {
+            return false;
+        };
+        wanted.iter().any(|(file, _)| self.receives_input(thread, file)) || waits::is_ready(wanted).unwrap_or(true)
     }
 
     /// Returns whether a file is the node's stdin or a socket, or an epoll that may watch one of them.

@@ -40,13 +40,8 @@ impl Tracer {
     ///
     /// Fails if the node's folders cannot be created.
     pub fn prepare(&self, node: usize) -> io::Result<impl Fn(&mut Command) + use<>> {
-        let base = match (self.nodes[node].disk.cache.is_some(), self.pace.is_some()) {
-            (true, _) => Base::Disk,
-            (false, true) => Base::Pace,
-            (false, false) => Base::Plain,
-        };
         let filter = filter::of(Settings {
-            base,
+            base: self.base(node),
             is_observed: self.observer.is_some(),
             is_logged: self.log.is_some(),
             shares_host: !self.sandbox.has_namespaces(),
@@ -60,6 +55,15 @@ impl Tracer {
         })
     }
 
+    /// Returns the filter that a node's program needs if it starts now.
+    fn base(&self, node: usize) -> Base {
+        match (self.nodes[node].disk.cache.is_some(), self.pace.is_some()) {
+            (true, _) => Base::Disk,
+            (false, true) => Base::Pace,
+            (false, false) => Base::Plain,
+        }
+    }
+
     /// Starts tracing a node's program. The current thread must have just spawned it from a [prepared](Tracer::prepare)
     /// command.
     ///
@@ -71,6 +75,7 @@ impl Tracer {
         let outputs = [program.stdout.as_ref().map(AsFd::as_fd), program.stderr.as_ref().map(AsFd::as_fd)];
         self.nodes[node].outputs = outputs.into_iter().flatten().filter_map(file).collect();
         self.nodes[node].input = program.stdin.as_ref().map(AsFd::as_fd).and_then(file);
+        self.nodes[node].base = self.base(node);
         let pid = i32::try_from(program.id()).map_err(io::Error::other)?;
         while system::wait(pid, true)? == Waited::Nothing {}
         system::set_options(pid)?;
@@ -91,11 +96,6 @@ impl Tracer {
     /// Notifies the tracer of new data on a node's stdin. Threads blocked on stdin are rechecked only after this call.
     pub fn notify_input(&mut self, node: usize) {
         self.nodes[node].wake_reason.add(WakeReason::Input);
-    }
-
-    /// Returns whether a node has run, and so may have produced output, since the previous call.
-    pub fn has_run(&mut self, node: usize) -> bool {
-        std::mem::take(&mut self.nodes[node].wrote)
     }
 
     /// Kills all of a node's processes.

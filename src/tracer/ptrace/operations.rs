@@ -29,6 +29,9 @@ impl Tracer {
     /// Handles `write`, `sendmsg` and related calls.
     pub(super) fn send_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
+        if self.processes[process].known_output(call.arguments[0] as i32).is_some() {
+            return Ok(Decision::Pass);
+        }
         let Some(file) = self.processes[process].descriptor(call.arguments[0] as i32)? else {
             return Ok(Decision::Pass);
         };

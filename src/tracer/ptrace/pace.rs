@@ -120,6 +120,16 @@ impl Tracer {
         self.threads[thread].delay = self.pace.as_mut().map(|pace| (pace.sync)());
     }
 
+    /// Begins the delay of a call that the kernel is going to skip, if nothing else needs a stop at the call's exit.
+    /// Returns whether the thread is now held.
+    pub(super) fn hold_skipped_call(&mut self, thread: ThreadId, resume: Resume) -> bool {
+        let Thread { at_exit, file_call, .. } = &self.threads[thread];
+        if !matches!(resume, Resume::Return(_)) || at_exit.is_some() || file_call.is_some() || self.log.is_some() {
+            return false;
+        }
+        self.hold_for_delay(thread, resume).is_none()
+    }
+
     /// Holds a thread at the exit of its system call if the call has a delay. Otherwise returns `resume`.
     pub(super) fn hold_for_delay(&mut self, thread: ThreadId, resume: Resume) -> Option<Resume> {
         let Some(delay) = self.threads[thread].delay.take() else { return Some(resume) };

@@ -48,8 +48,12 @@ pub(super) struct Process {
     pub(super) reads_over_budget: u32,
     /// The pending signals that an edge-triggered `epoll` has reported since the process last read its `signalfd`.
     pub(super) reported: u64,
-    /// Whether the process has the filter that traps `write` to stdout.
+    /// Whether the process has been made to install the filter that traps `write` to stdout.
     pub(super) traps_stdout: bool,
+    /// Whether the kernel has accepted that filter.
+    pub(super) traps_all_writes: bool,
+    /// Whether file descriptor 1 is known to be the node's stdout, and 2 its stderr.
+    pub(super) has_outputs: [bool; 2],
     /// Whether the program started without a stdout, so that any file that it opens may become its stdout.
     pub(super) lacks_stdout: bool,
     /// A duplicate of file descriptor 0, for as long as that is known to be the node's stdin.
@@ -105,6 +109,8 @@ impl Process {
             reads_over_budget: 0,
             reported: 0,
             traps_stdout: false,
+            traps_all_writes: false,
+            has_outputs: [false; 2],
             lacks_stdout: false,
             stdin: None,
             last_file: RefCell::default(),
@@ -147,6 +153,15 @@ impl Process {
     /// Returns whether a file descriptor is known to be the node's stdin.
     pub(super) const fn is_stdin(&self, fd: i32) -> bool {
         fd == libc::STDIN_FILENO && self.stdin.is_some()
+    }
+
+    /// Returns 0 for a file descriptor that is known to be the node's stdout, and 1 for its stderr.
+    pub(super) const fn known_output(&self, fd: i32) -> Option<usize> {
+        match (fd, self.has_outputs) {
+            (libc::STDOUT_FILENO, [true, _]) => Some(0),
+            (libc::STDERR_FILENO, [_, true]) => Some(1),
+            _ => None,
+        }
     }
 
     /// Duplicates one of the process's file descriptors. Returns `None` if it is not open.
@@ -264,8 +279,8 @@ pub(super) enum AtExit {
     Interrupted { restarts: bool },
     /// Finish the `mmap` that the tracer injected in place of another call.
     Mapped,
-    /// Make the thread repeat the call in whose place it has run another one.
-    Repeat,
+    /// Make the thread repeat the call in whose place it has installed the filter for stdout.
+    Filtered,
     /// Only restore the changed argument.
     Nothing,
     /// Correct the signal information that the call wrote to `address`.

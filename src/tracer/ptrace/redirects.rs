@@ -2,7 +2,8 @@
 //! do. The usual filter lets `write` to stdout pass, so such a write could block in real time. A write to
 //! a private file must be trapped too, and so must a write after which another thread may run.
 //!
-//! The calls that close or replace stdin are trapped too, so the tracer can keep a duplicate of it until then.
+//! The calls that close or replace stdin, stdout or stderr are trapped too. Until such a call, the tracer knows these
+//! files without examining them, and keeps a duplicate of stdin.
 
 use std::io;
 use std::rc::Rc;
@@ -26,23 +27,31 @@ fn closes(call: &Call, fd: u32) -> bool {
 }
 
 impl Tracer {
-    /// Examines the stdin and the stdout of a process that has just called `execve`.
+    /// Examines the standard streams of a process that has just called `execve`.
     pub(super) fn find_standard_streams(&mut self, process: ProcessId) {
         let state = &self.processes[process];
-        let [stdin, stdout] = [0, 1].map(|fd| state.descriptor(fd).ok().flatten());
+        let [stdin, stdout, stderr] = [0, 1, 2].map(|fd| state.descriptor(fd).ok().flatten());
+        let has_outputs = [(0, &stdout), (1, &stderr)].map(|(output, file)| {
+            let file = file.as_ref().and_then(|file| fstat(file).ok());
+            file.is_some_and(|file| self.nodes[state.node].outputs.get(output) == Some(&(file.st_dev, file.st_ino)))
+        });
         self.processes[process].stdin =
             stdin.filter(|file| self.kind_of(state.node, file) == DescriptorKind::Input).map(Rc::new);
         self.processes[process].lacks_stdout = stdout.is_none();
+        self.processes[process].has_outputs = has_outputs;
     }
 
-    /// Prepares for a call that may close or replace stdin or stdout. Returns a decision if the thread must first
+    /// Prepares for a call that may close or replace a standard stream. Returns a decision if the thread must first
     /// install the filter for stdout. With power failures, only a lone thread with its original stdout goes without it.
     pub(super) fn guard_standard_streams(&mut self, thread: ThreadId, call: &Call) -> io::Result<Option<Decision>> {
         let Thread { process, node, .. } = self.threads[thread];
-        if closes(call, 0) {
+        for fd in (0..=2).filter(|fd| closes(call, *fd)) {
             // Processes can share their table of file descriptors.
             for process in &self.nodes[node].processes {
-                self.processes[*process].stdin = None;
+                match fd {
+                    0 => self.processes[*process].stdin = None,
+                    _ => self.processes[*process].has_outputs[fd as usize - 1] = false,
+                }
             }
         }
         let needs_filter = self.nodes[node].disk.cache.is_some()
@@ -50,11 +59,11 @@ impl Tracer {
         if needs_filter { self.trap_stdout(thread, call) } else { Ok(None) }
     }
 
-    /// Handles `dup2` or `dup3` onto stdout or stderr. If needed, the process first installs another filter, which its
+    /// Handles `dup2` or `dup3` onto a standard stream. If needed, the process first installs another filter, which its
     /// children inherit, and then repeats the call.
     pub(super) fn redirect_call(&mut self, thread: ThreadId, call: &Call) -> io::Result<Decision> {
         let Thread { process, node, .. } = self.threads[thread];
-        if closes(call, 0) {
+        if !self.nodes[node].base.outputs().iter().any(|fd| closes(call, *fd)) {
             return Ok(Decision::Pass);
         }
         let is_private = self.open_file(thread, call.arguments[0])?.is_some_and(|open| open.private.is_some());
@@ -83,6 +92,6 @@ impl Tracer {
         process.traps_stdout = true;
         let flags = libc::SECCOMP_FILTER_FLAG_TSYNC | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
         call.replace(tid, libc::SYS_seccomp, [libc::SECCOMP_SET_MODE_FILTER.into(), flags, program, 0, 0, 0])?;
-        Ok(Some(Decision::PassUntilExit(AtExit::Repeat, None)))
+        Ok(Some(Decision::PassUntilExit(AtExit::Filtered, None)))
     }
 }

@@ -127,7 +127,12 @@ impl Tracer {
                 result = -i64::from(if restarts { ERESTARTSYS } else { libc::EINTR });
             }
             // If another thread has accepted the signal, an interrupted thread goes on waiting.
-            AtExit::Interrupted { .. } | AtExit::Repeat => {
+            AtExit::Interrupted { .. } => {
+                self.threads[thread].entered.expect("the thread is in a call").restart(tid)?;
+                return Ok(Some(Resume::Continue));
+            }
+            AtExit::Filtered => {
+                self.processes[process].traps_all_writes = result == 0;
                 self.threads[thread].entered.expect("the thread is in a call").restart(tid)?;
                 return Ok(Some(Resume::Continue));
             }

@@ -372,7 +372,7 @@ impl Tracer {
             // The thread may have run and blocked again since the node's output was last read.
             let state = &mut self.nodes[node];
             state.wake_reason.add(WakeReason::Activity);
-            state.wrote = true;
+            (state.has_run, state.unread) = (true, [true; 2]);
             if state_and_cpu_time(self.processes[process].pid, tid).is_some_and(|(state, _)| state == 'S') {
                 self.untracked.insert(thread);
                 continue;

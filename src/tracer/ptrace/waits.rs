@@ -183,6 +183,14 @@ impl Tracer {
         for thread in &ready {
             self.run_readable(*thread)?;
         }
+        // The data on stdin stays there until a thread runs, however many threads the node has.
+        if let [thread] = ready[..]
+            && let Some(Parked { waiting: Waiting::Descriptors(_, DescriptorKind::Input), .. }) =
+                self.threads[thread].woken
+            && self.untracked.is_empty()
+        {
+            self.last_polled = Some(thread);
+        }
         Ok(any || !ready.is_empty())
     }
 

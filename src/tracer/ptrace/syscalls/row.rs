@@ -88,8 +88,7 @@ pub(in crate::ptrace) enum Test {
     /// The argument has none of these bits.
     Lacks(u32, i32),
     IsNotNull(u32),
-    /// The argument is stdout or stderr, and the run does not need to see the writes to it.
-    IsOutput(u32),
+    /// The argument is neither stdout nor stderr, or the run needs to see the writes to it.
     IsNotOutput(u32),
 }
 

@@ -26,7 +26,7 @@ const AIO_EVENTS: &str = "It waits in real time, with a note, only after a reque
 const PROTECTS: &str = "It is trapped if it allows writing, which may change a mapped file.";
 const MOUNTS: &str = "The tracer does not follow changes to the mounts, so files may escape the simulated disk.";
 const SPAWNS: &str = "The tracer follows it through ptrace events. With `--power-loss`, it is trapped.";
-const CLOSES: &str = "The simulated network notices when a socket has been closed. Closing stdin or stdout is trapped.";
+const CLOSES: &str = "The simulated network notices a closed socket. Closing stdin, stdout or stderr is trapped.";
 const REDIRECTS: &str = "It is trapped if it replaces stdin, stdout or stderr.";
 const ATTRIBUTES: &str = "The change is durable at once, and disk faults do not apply to it.";
 const UNPRIVILEGED: &str = "It fails with `EPERM`, as it does for an ordinary user.";
@@ -39,8 +39,8 @@ const OBSOLETE: &str = "It fails with `ENOSYS`, as it does on current kernels.";
 /// Interpreters open a file for each module that they load, so this work includes the loading.
 const OPEN_WORK: u32 = 700;
 
-const ONTO_STREAM: Trap = Trap::If(&[&[Test::IsOutput(1)], &[Test::Is(1, &[0])]]);
-const STDIN_OR_STDOUT: Trap = Trap::If(&[&[Test::Is(0, &[0, 1])]]);
+const ONTO_STREAM: Trap = Trap::If(&[&[Test::Is(1, &[0, 1, 2])]]);
+const STANDARD_STREAM: Trap = Trap::If(&[&[Test::Is(0, &[0, 1, 2])]]);
 const UNLESS_OUTPUT: Trap = Trap::If(&[&[Test::IsNotOutput(0)]]);
 const FCNTL_WITH_PID: Trap = Trap::If(&[&[Test::Is(1, &pids::COMMANDS)]]);
 const SIMULATED_IOCTL: Trap = Trap::If(&[
@@ -94,8 +94,8 @@ pub(super) static TABLE: &[(&str, &[Syscall])] = &[
         call("open_by_handle_at", 304, 265, &[Fd, Hex, OpenFlags]).noted(HOST_FILES),
     ]),
     ("File descriptors", &[
-        call("close", 3, 57, &[Fd]).handled(Tracer::on_close).trap(STDIN_OR_STDOUT).remark(CLOSES),
-        call("close_range", 436, 436, &[Fd, Fd, Hex]).handled(Tracer::on_close).trap(STDIN_OR_STDOUT).remark(CLOSES),
+        call("close", 3, 57, &[Fd]).handled(Tracer::on_close).trap(STANDARD_STREAM).remark(CLOSES),
+        call("close_range", 436, 436, &[Fd, Fd, Hex]).handled(Tracer::on_close).trap(STANDARD_STREAM).remark(CLOSES),
         call("dup", 32, 23, &[Fd]).harmless(),
         call("dup2", 33, NONE, &[Fd, Fd]).handled(Tracer::redirect_call).trap(ONTO_STREAM).remark(REDIRECTS),
         call("dup3", 292, 24, &[Fd, Fd, Hex]).handled(Tracer::redirect_call).trap(ONTO_STREAM).remark(REDIRECTS),
