@@ -25,7 +25,7 @@ pub const MAX_LINES: usize = 12;
 /// The maximum number of lines for the cause in a short report.
 pub const MAX_CAUSE_LINES: usize = 16;
 
-/// The same limit beside a story, which has the faults that matter.
+/// The same limit beside the story of a crash, whose whole report must fit into 60 lines.
 const MAX_CAUSE_LINES_BESIDE_STORY: usize = 4;
 
 /// The folder within a run's folder that holds the run of its minimal test.
@@ -208,7 +208,8 @@ impl Findings {
             None => (&self.story, run.to_owned()),
         };
         if let Some(cause) = cause {
-            let max_lines = if story.is_some() { MAX_CAUSE_LINES_BESIDE_STORY } else { MAX_CAUSE_LINES };
+            let is_crash = finding.as_ref().is_some_and(|it| it.topic == Topic::Crashed);
+            let max_lines = if story.is_some() && is_crash { MAX_CAUSE_LINES_BESIDE_STORY } else { MAX_CAUSE_LINES };
             context.extend(paragraph(&Explanation { command: None, ..cause.clone() }, max_lines));
             shown += 1;
         }

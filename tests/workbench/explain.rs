@@ -4,7 +4,7 @@
 //! The tests are skipped with a notice if Python is missing or the system forbids ptrace.
 #![cfg(all(target_os = "linux", any(target_arch = "aarch64", target_arch = "x86_64")))]
 
-mod citations;
+pub(crate) mod citations;
 mod expected;
 mod lookalikes;
 mod minimal_test;

@@ -17,6 +17,7 @@ mod durability;
 mod early_ends;
 mod evidence;
 mod facts;
+mod failover;
 mod false_verdicts;
 mod file_sequences;
 mod floods;

@@ -144,7 +144,7 @@ impl<'a> TestProgress<'a> {
             if is_done.replace(true) || is_of_node && reports_nodes {
                 return;
             }
-            let print = || warn(format_args!("The test goes on, but it has already failed: {failure}"));
+            let print = || warn(format_args!("The test has already failed, and goes on ({failure})."));
             match &bar {
                 Some(bar) => bar.suspend(print),
                 None => print(),

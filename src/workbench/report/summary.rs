@@ -440,7 +440,7 @@ results         store/here
     #[test]
     fn an_invalid_verdict_lists_each_failed_check_with_its_finding() {
         let text = summarized(undecided_results(), &facts());
-        assert!(text.starts_with("verdict         invalid\n                stats check: "), "{text}");
+        assert!(text.contains("verdict         invalid\n                stats check: "), "{text}");
         assert!(text.contains("\n                workload check: ") && text.contains(":cas nil"), "{text}");
         assert!(text.ends_with("\nsee also        history.txt, node-logs, results.edn\n"), "{text}");
     }

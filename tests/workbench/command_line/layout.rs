@@ -54,9 +54,9 @@ fn write_crashing_node(path: &Path) {
 }
 
 #[test]
-fn a_failed_test_prints_the_finding_then_the_command_then_the_figures() {
+fn a_failed_test_prints_the_figures_then_the_verdict_then_the_command() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let figures = ["main phase ", "operations ", "server messages ", "results ", "Analysis invalid!"];
+    let figures = ["main phase ", "operations ", "server messages "];
     for (line, finding) in [
         (INVALID, "stats check: "),
         (&format!("{INVALID} --experiments 0"), "stats check: "),
@@ -67,8 +67,8 @@ fn a_failed_test_prints_the_finding_then_the_command_then_the_figures() {
         ),
     ] {
         let output = run(folder.path(), line, 1);
-        let start = ["verdict ", finding, "To reproduce the failure", "gloomers test "];
-        assert_order(&output, &[&start[..], &figures].concat());
+        let rest = ["verdict ", finding, "To reproduce the failure", "gloomers test ", "results ", "Analysis invalid!"];
+        assert_order(&output, &[&figures[..], &rest].concat());
         if !line.contains("--experiments 0") {
             assert_order(&output, &[finding, "cause: ", "gloomers test "]);
         }
@@ -93,7 +93,7 @@ fn check_and_explain_wrap_their_prose() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     run(folder.path(), &format!("{INVALID} --experiments 0"), 1);
     let output = run(folder.path(), "check store/latest -w lin-kv", 1);
-    assert_order(&output, &["verdict ", "stats check: ", "unsuccessful: ", "operations "]);
+    assert_order(&output, &["operations ", "verdict ", "stats check: ", "unsuccessful: "]);
     run(folder.path(), "check store/latest -w lin-kv --strict --no-stats --consistency-models causal", 1);
     run(folder.path(), "check store/latest -w kafka", 254);
     for line in ["explain", "explain --op 69", "explain --node n1"] {
@@ -116,7 +116,7 @@ fn a_crash_report_is_wrapped() {
 }
 
 #[test]
-fn a_crash_is_printed_before_the_command_that_reproduces_it() {
+fn a_crash_is_printed_before_the_command_that_checks_its_fix() {
     if !binary::can_trace("a crash in virtual time") {
         return;
     }
@@ -124,7 +124,7 @@ fn a_crash_is_printed_before_the_command_that_reproduces_it() {
     write_crashing_node(&folder.path().join("echo"));
     let line = "test -w echo --quiet --virtual-time --seed 1 --node-count 2 --time-limit 2 --bin ./echo";
     let output = run(folder.path(), line, 255);
-    assert_order(&output, &["verdict ", "crashed: ", "To reproduce the failure", "gloomers test ", "results "]);
+    assert_order(&output, &["verdict ", "gloomers test ", "crashed: ", "gloomers regress ", "results "]);
     let replay = run(folder.path(), &format!("{} --quiet --experiments 0", commands(&output)[0]), 255);
     assert!(mentions(&replay, "the index is out of range"), "{replay}");
 }

@@ -90,8 +90,8 @@ fn the_summary_precedes_maelstroms_closing_line_and_full_results_need_verbose() 
     assert!(path == format!("{folder}/report.html") && result.folder.path().join(path).is_file(), "{path}");
     assert!(!result.output.contains(":valid?"), "{}", result.output);
     let result = run(&format!("{line} --verbose"));
-    assert!(result.output.starts_with(&format!("{first}verdict         valid\n\n{{:perf")), "{}", result.output);
-    assert!(result.output.contains(" :valid? true}\n\nmain phase      "), "{}", result.output);
+    assert!(result.output.starts_with(&format!("{first}verdict         valid\nmain phase")), "{}", result.output);
+    assert!(result.output.contains(" :valid? true}\n\nresults      "), "{}", result.output);
     let results = result.file("results.edn");
     assert!(result.output.contains(&results), "the output should contain results.edn verbatim");
     let expected = ":gloomers {:seed 3,\n            :clock :virtual,\n            :main-phase {:lasted ";

@@ -1,4 +1,4 @@
-//! Checks that a printed trace contains and marks whatever the finding above it and the plan's faults refer to.
+//! Checks that a printed trace contains and marks whatever the finding below it and the plan's faults refer to.
 
 use test_support::prose::collapse_whitespace;
 
@@ -31,11 +31,20 @@ fn numbers(text: &str, noun: &str) -> Vec<u64> {
     text.to_lowercase().split(noun).skip(1).flat_map(after).collect()
 }
 
+/// Returns the finding at the end of a report, after its details if they have their own paragraph.
+pub(crate) fn finding(report: &str) -> String {
+    let (above, _) = report.rsplit_once("\n\nTo ").expect(report);
+    let (_, finding) = above.split_once("\n\ndetails of the").or_else(|| above.rsplit_once("\n\n")).expect(report);
+    finding.to_owned()
+}
+
 /// Checks a report, and returns the marked rows of its trace. A report without a trace has none.
 pub(crate) fn checked_marks(report: &str) -> Vec<&str> {
     let Some((above, trace)) = report.split_once("\n\ntrace (") else { return Vec::new() };
-    let (above, plan) = above.split_once("\n\ncause: ").unwrap_or((above, ""));
-    let finding = collapse_whitespace(above.rsplit("\n\n").next().expect("a paragraph"));
+    let plan = above.split_once("\n\ncause: ").map_or("", |(_, plan)| plan);
+    let finding = collapse_whitespace(&finding(report));
+    // A hint about the full test cites the events of that test.
+    let finding = finding.split("(in the full test)").next().expect("a text").to_owned();
     let marked: Vec<_> = trace.lines().take_while(|row| !row.is_empty()).filter(|row| row.starts_with('>')).collect();
     for noun in ["message", "operation"] {
         let shown: Vec<_> = marked.iter().flat_map(|row| numbers(row, noun)).collect();
@@ -57,5 +66,6 @@ pub(crate) fn checked_marks(report: &str) -> Vec<&str> {
 #[test]
 #[should_panic(expected = "message 7 is not marked")]
 fn a_cited_message_without_a_mark_is_noticed() {
-    checked_marks("lost: (messages 4, 5 and\n 7).\n\ntrace (…):\n> (message 4)\n> (message 5; STALE)\n  (message 7)");
+    let trace = "trace (…):\n> (message 4)\n> (message 5; STALE)\n  (message 7)";
+    checked_marks(&format!("\n\n{trace}\n\nlost: (messages 4, 5 and\n 7).\n\nTo reproduce"));
 }

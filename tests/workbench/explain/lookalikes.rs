@@ -155,11 +155,11 @@ fn an_entry_polled_at_another_offset_counts_as_polled() {
 }
 
 #[test]
-fn an_exception_is_printed_after_the_anomaly_in_the_minimal_test() {
+fn an_exception_is_printed_beside_the_anomaly_in_the_minimal_test() {
     if is_possible() {
         let run = Run::with_experiments("lookalikes.py", &format!("{SET} --virtual-time -- misspelt"), 1, 20);
-        let (_, after) = run.printed.split_once("lost: in the minimal test").expect(&run.printed);
-        assert!(after.contains("KeyError: 'elemnet'"), "{after}");
+        let (before, _) = run.printed.split_once("lost: in the minimal test").expect(&run.printed);
+        assert!(before.contains("KeyError: 'elemnet'"), "{before}");
     }
 }
 

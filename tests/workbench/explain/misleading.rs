@@ -261,8 +261,7 @@ fn the_refusal_of_a_follower_precedes_neither_a_lost_write_nor_a_stall() {
     let lost = Run::of_plan("kv_leader.py", &format!("{LEADER_ONLY} --read-back"), &restart);
     let stalled = Run::of("kv_leader.py", &format!("{LEADER_ONLY} --rate 100 --time-limit 2"), 1);
     for (Run { printed, .. }, title) in [(lost, "\nvanished: "), (stalled, "\nunsuccessful: no operation succeeded")] {
-        let (before, _) = printed.split_once(title).expect(&printed);
-        assert!(!before.contains("\nunsuccessful: "), "{printed}");
+        assert!(format!("\n{}", super::citations::finding(&printed)).contains(title), "{printed}");
     }
 }
 

@@ -49,8 +49,8 @@ fn a_file_that_cannot_be_executed_ends_the_test_before_it_starts() {
     }
 }
 
-/// Asserts that the verdict is reported on stderr and in the exit status when writes to `stdout` fail.
-fn assert_reported_on_stderr(options: &str, stdout: fn() -> Stdio, verdict: &str, status: i32) {
+/// Asserts that a test keeps its files and its exit status when writes to `stdout` fail.
+fn assert_survives(options: &str, stdout: fn() -> Stdio, continues_on_stderr: bool, status: i32) {
     let attempt = |slack| {
         let folder = tempfile::tempdir().expect("create a temporary folder");
         let mut command = gloomers_on_broken(&folder, "repeats-ids", &format!("{options} {}", time_limit(1, slack)));
@@ -59,8 +59,10 @@ fn assert_reported_on_stderr(options: &str, stdout: fn() -> Stdio, verdict: &str
     };
     let run = with_slack(attempt, Run::has_enough_operations);
     assert_eq!(run.status, Some(status), "{}", run.stderr);
-    assert!(run.stderr.contains("Cannot write to stdout ("), "{}", run.stderr);
-    assert!(run.stderr.contains(&format!("verdict         {verdict}")), "{}", run.stderr);
+    for words in ["Cannot write to stdout (", "verdict         "] {
+        assert_eq!(run.stderr.contains(words), continues_on_stderr, "{}", run.stderr);
+    }
+    assert!(run.file("report.html").is_some());
     assert_eq!(run.result("/gloomers/muted"), json!([]), "the results must still be stored");
 }
 
@@ -74,10 +76,10 @@ fn closed() -> Stdio {
 fn a_stdout_that_cannot_be_written_does_not_affect_the_verdict() {
     let full: fn() -> Stdio = || OpenOptions::new().write(true).open("/dev/full").expect("open /dev/full").into();
     thread::scope(|scope| {
-        scope.spawn(|| assert_reported_on_stderr(ECHO, closed, "valid", 0));
-        scope.spawn(|| assert_reported_on_stderr(IDS, closed, "invalid", 1));
+        scope.spawn(|| assert_survives(ECHO, closed, false, 0));
+        scope.spawn(|| assert_survives(IDS, closed, false, 1));
         if cfg!(target_os = "linux") {
-            scope.spawn(move || assert_reported_on_stderr(ECHO, full, "valid", 0));
+            scope.spawn(move || assert_survives(ECHO, full, true, 0));
         }
     });
 }

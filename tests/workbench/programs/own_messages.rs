@@ -21,7 +21,8 @@ fn assert_finding(bug: &str, options: &str, steps: &[&str], present: &[&str], ab
     let (status, printed) =
         run(folder.path(), &format!("{test} {options} --bin \"$SOURCES/own_messages.py\" -- {bug}"));
     let (_, explained) = run(folder.path(), "gloomers explain store/latest");
-    let paragraphs = [&printed, &explained].map(|text| text.split("\n\n").nth(1).expect("a report has paragraphs"));
+    let last = crate::explain::citations::finding(&printed);
+    let paragraphs = [&*last, explained.split("\n\n").nth(1).expect("a report has paragraphs")];
     let marked = printed.lines().filter(|line| line.starts_with('>'));
     let finding = &marked.chain(paragraphs).collect::<Vec<_>>().join("\n");
     assert!(status == 1 && present.iter().all(|words| mentions(finding, words)), "{printed}{explained}");

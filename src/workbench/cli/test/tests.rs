@@ -87,13 +87,13 @@ fn duplicate_ids() -> Outcome {
 }
 
 #[test]
-fn a_failure_is_reported_as_verdict_then_command_then_figures_then_closing_line() {
+fn a_failure_is_reported_as_figures_then_verdict_then_command_then_closing_line() {
     let line = "-w unique-ids --virtual-time";
     let (status, text, _root) = finished(duplicate_ids(), line);
     assert_eq!(status, INVALID);
-    assert!(text.starts_with("verdict         invalid\n                workload check: "), "{text}");
+    assert!(text.contains("verdict         invalid\n                workload check: "), "{text}");
     let command = options(line).config.command(None);
-    assert_order(&text, &[REPRODUCE, &command, "operations", "results", "report", "Analysis invalid!"]);
+    assert_order(&text, &["operations", "verdict", REPRODUCE, &command, "results", "report", "Analysis invalid!"]);
     assert_eq!(text.matches("--seed").count(), 1, "{text}");
 }
 

@@ -209,7 +209,7 @@ fn a_test_reports_which_models_it_does_not_check() {
 #[test]
 fn an_unused_option_or_field_gets_a_note() {
     for option in ["--consistency-models serializable", "--initial-value 0", "--check-timeout 5", "--strict"] {
-        let name = option.split(' ').next().expect("a name");
+        let name = option.split(' ').next().expect("a name").replace("--consistency-models", "the consistency model");
         assert_check(&["0 ok generate 1"], &format!("unique-ids {option}"), 0, &format!("{name} has no effect"));
     }
     let stale = ["0 ok write 1", "0 ok write 2", "1 ok read 1"];
