@@ -7,49 +7,51 @@ use gossip_gloomers_checker::history::{Op, OpKind};
 use gossip_gloomers_runtime::time::Time;
 use gossip_gloomers_simulator::network::MessageRecord;
 
-use super::marks::Citation;
+use super::marks::{Citation, TraceSubject};
 use crate::evidence::Evidence;
 use crate::evidence::bodies::TracedItem;
 
-/// Returns the messages on the path of the last acknowledged write among the `citations`, up to the time `end`. Each
-/// has a note for its row, which may be empty. The most telling come first.
-pub(super) fn path<'a>(
-    evidence: &Evidence<'a>,
-    citations: &[Citation],
-    focus_key: Option<&str>,
-    end: Time,
-) -> Vec<(&'a MessageRecord, String)> {
-    let Some((invocation, item)) = cited_write(evidence, citations, focus_key) else { return Vec::new() };
-    let note = format!("has the value {} of key {}", item.value, item.key.as_deref().unwrap_or_default());
-    let mut carriers = evidence.carriers(evidence.paths(written), &[item]).swap_remove(0);
-    carriers.retain(|it| evidence.us(it.sent) >= invocation.time / 1_000 && it.sent <= end);
+/// The messages on the path of a write. In each list, the most telling come first.
+#[derive(Debug, Default)]
+pub(super) struct WritePath<'a> {
+    /// The first message that carried the write to each node, or else the first that failed to.
+    pub(super) copies: Vec<&'a MessageRecord>,
+    /// The note for the rows of those copies.
+    pub(super) note: String,
+    /// The older messages that a copy overtook, and the last answers before the write was acknowledged.
+    pub(super) context: Vec<&'a MessageRecord>,
+}
 
-    let (mut copies, mut reactions) = (Vec::new(), Vec::new());
-    let mut receivers = BTreeSet::new();
-    for &carrier in &carriers {
-        let Some(arrival) = carrier.arrivals().find(|at| *at <= end) else { continue };
-        if !receivers.insert(&carrier.dest) {
-            continue;
+impl<'a> WritePath<'a> {
+    /// Follows the last acknowledged write that a finding cites, up to the time `end`.
+    pub(super) fn of(evidence: &Evidence<'a>, subject: &TraceSubject, end: Time) -> Option<Self> {
+        let ([invocation, completion], item) = cited_write(evidence, &subject.citations, subject.key.as_deref())?;
+        let note = format!("mentions value {} of key {}", item.value, item.key.as_deref().unwrap_or_default());
+        let [invoked, acknowledged] = [invocation, completion].map(|op| evidence.time(op.time / 1_000));
+        let mut carriers = evidence.carriers(evidence.paths(written), &[item]).swap_remove(0);
+        carriers.retain(|it| (invoked..=end).contains(&it.sent));
+        let arrival = |record: &MessageRecord| record.arrivals().find(|at| *at <= end);
+        // A later operation can mention the value too.
+        carriers.sort_by_key(|it| (it.sent > acknowledged, arrival(it).is_none(), arrival(it)));
+        let mut receivers = BTreeSet::new();
+        carriers.retain(|it| receivers.insert(&it.dest));
+
+        let (mut overtaken, mut answers) = (Vec::new(), Vec::new());
+        for copy in carriers.iter().rev() {
+            let is_overtaken = |it: &&MessageRecord| {
+                (&it.src, &it.dest, &it.header.kind) == (&copy.src, &copy.dest, &copy.header.kind)
+                    && it.id < copy.id
+                    && arrival(copy).is_some_and(|first| it.arrivals().any(|at| first < at && at <= end))
+            };
+            let is_answer = |it: &&MessageRecord| {
+                (&it.src, &it.dest) == (&copy.dest, &copy.src)
+                    && arrival(it).is_some_and(|at| (copy.sent..=acknowledged).contains(&at))
+            };
+            overtaken.extend(evidence.server_messages().filter(is_overtaken).last());
+            answers.extend(evidence.server_messages().filter(is_answer).last());
         }
-        copies.push((carrier, note.clone()));
-        let is_overtaken = |it: &&MessageRecord| {
-            (&it.src, &it.dest, &it.header.kind) == (&carrier.src, &carrier.dest, &carrier.header.kind)
-                && it.id < carrier.id
-                && it.arrivals().any(|at| arrival < at && at <= end)
-        };
-        let is_answer = |it: &&MessageRecord| {
-            it.src == carrier.dest && it.dest == carrier.src && it.sent >= arrival && it.id > carrier.id
-        };
-        reactions.extend(evidence.server_messages().filter(is_overtaken).last());
-        reactions.extend(evidence.server_messages().find(is_answer));
+        Some(Self { copies: carriers, note, context: [overtaken, answers].concat() })
     }
-    for &carrier in &carriers {
-        if receivers.insert(&carrier.dest) {
-            copies.push((carrier, note.clone()));
-        }
-    }
-    copies.extend(reactions.into_iter().map(|record| (record, String::new())));
-    copies
 }
 
 /// Returns the last cited write that was acknowledged. The last cited operation shows the anomaly, and is skipped.
@@ -57,7 +59,7 @@ fn cited_write<'a>(
     evidence: &Evidence<'a>,
     citations: &[Citation],
     focus_key: Option<&str>,
-) -> Option<(&'a Op, TracedItem)> {
+) -> Option<([&'a Op; 2], TracedItem)> {
     let mut cited = Vec::new();
     for citation in citations {
         if let Citation::Operation(index) = citation
@@ -70,9 +72,9 @@ fn cited_write<'a>(
     cited.dedup_by_key(|(_, completion)| completion.index);
     cited.pop();
     cited.retain(|(_, completion)| completion.kind == OpKind::Ok);
-    cited.into_iter().rev().find_map(|(invocation, _)| {
+    cited.into_iter().rev().find_map(|(invocation, completion)| {
         let item = written(invocation).into_iter().find(|it| focus_key.is_none() || it.key.as_deref() == focus_key)?;
-        Some((invocation, item))
+        Some(([invocation, completion], item))
     })
 }
 

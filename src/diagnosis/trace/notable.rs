@@ -31,8 +31,9 @@ pub(super) fn role_changes(events: &[Event<'_>]) -> Vec<usize> {
     changes
 }
 
-/// Returns the unusual messages between servers that had arrived by the `end`, each with whether its type is rare.
-pub(super) fn unusual_messages(evidence: &Evidence<'_>, events: &[Event<'_>], end: Time) -> Vec<(usize, bool)> {
+/// Returns the unusual messages between servers that had arrived by the `end`, each with the number of messages of
+/// its type on its link.
+pub(super) fn unusual_messages(evidence: &Evidence<'_>, events: &[Event<'_>], end: Time) -> Vec<(usize, usize)> {
     let mut series: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (position, event) in events.iter().enumerate() {
         if let Some(it) = event.message()
@@ -52,10 +53,10 @@ pub(super) fn unusual_messages(evidence: &Evidence<'_>, events: &[Event<'_>], en
         let is_periodic = gaps.len() > MIN_GAPS as usize;
         let silence = if is_periodic { MIN_SILENCE.max(usual * MIN_GAPS) } else { MIN_SILENCE };
         let is_rare = positions.len() <= MAX_RARE;
-        unusual.push((positions[0], is_rare));
+        unusual.push((positions[0], positions.len()));
         for pair in positions.windows(2) {
             if is_rare || gap(pair) >= silence {
-                unusual.push((pair[1], is_rare));
+                unusual.push((pair[1], positions.len()));
             }
         }
     }

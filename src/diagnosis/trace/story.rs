@@ -6,12 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_gloomers_runtime::time::{Duration, Time};
+use gossip_gloomers_simulator::nemesis::Family;
 
+use super::entry::WritePath;
 use super::event::{Event, EventKind};
 use super::marks::{Citation, TraceSubject, mark_cited};
 use super::rows::{RowWriter, SendPlaces};
 use super::short::MARK;
-use super::{entry, events, notable};
+use super::{events, notable};
 use crate::evidence::Evidence;
 use crate::words::counted;
 
@@ -70,20 +72,18 @@ impl Story {
             let state = if may_answer_later { "not answered by the end" } else { "never answered" };
             notes.insert(*first, format!("{state}{others}"));
         }
-        let mut path = Vec::new();
-        for (record, note) in entry::path(evidence, &subject.citations, subject.key.as_deref(), end) {
-            if let Some(position) = events.iter().position(|event| event.id() == Some(record.id)) {
-                path.push(position);
-                notes.entry(position).or_insert(note);
-            }
-        }
+        let WritePath { copies, note, context } = WritePath::of(evidence, subject, end).unwrap_or_default();
+        let [path, context] = [copies, context].map(|records| -> Vec<usize> {
+            records.iter().filter_map(|record| events.iter().position(|it| it.id() == Some(record.id))).collect()
+        });
+        notes.extend(path.iter().map(|position| (*position, note.clone())));
         // The path of a write says more about its loss than an unrelated request does.
         let landmarks = chosen.iter().chain(path.first().or(unanswered.first())).map(|it| events[*it].at).collect();
         chosen.extend(unanswered.first());
         let ranking = StoryRanking { events: &events, nodes: &subject.nodes, landmarks };
-        let (faults, unusual) = (ranking.faults(), ranking.unusual_messages(evidence, end));
+        let (faults, unusual) = (ranking.faults(evidence), ranking.unusual_messages(evidence, end));
         let max_rows = if is_crash { MAX_ROWS_OF_CRASH } else { MAX_ROWS };
-        take_turns(&mut chosen, &[&faults, &path, &unusual, &ranking.role_changes()], max_rows);
+        take_turns(&mut chosen, &[&faults, &path, &context, &unusual, &ranking.role_changes()], max_rows);
         if chosen.len() == cited {
             return None;
         }
@@ -92,7 +92,7 @@ impl Story {
         let mut rows = Vec::new();
         for &position in &chosen {
             let event = &events[position];
-            let text = writer.brief(position, notes.remove(&position).filter(|note| !note.is_empty()));
+            let text = writer.brief(position, notes.remove(&position));
             let line = format!("{} {}", if event.is_marked { MARK } else { ' ' }, writer.timed(event.at, &text));
             rows.push(StoryRow {
                 time_us: evidence.us(event.at),
@@ -166,22 +166,36 @@ struct StoryRanking<'a> {
 }
 
 impl StoryRanking<'_> {
-    /// Returns the time between an event and the nearest landmark. It counts more if no named node took part.
+    /// Returns the time between an event and the nearest landmark. It counts more before the first landmark, and if no
+    /// named node took part.
     fn distance(&self, position: usize) -> Duration {
         let event = &self.events[position];
         let distances = self.landmarks.iter().map(|at| at.since(event.at).max(event.at.since(*at)));
-        let distance = distances.min().unwrap_or_default() + MIN_DISTANCE;
+        let mut distance = distances.min().unwrap_or_default();
+        if self.landmarks.iter().all(|at| event.at < *at) {
+            distance *= PENALTY;
+        }
+        distance += MIN_DISTANCE;
         if self.nodes.iter().any(|node| event.concerns(node)) { distance } else { distance * PENALTY }
     }
 
-    /// The last change of the network before a landmark comes first, because it still holds there.
-    fn faults(&self) -> Vec<usize> {
+    /// The last change of the network before a landmark comes first, because it still holds there. The
+    /// return of a node's clock or speed to normal comes last.
+    fn faults(&self, evidence: &Evidence<'_>) -> Vec<usize> {
         let mut faults: Vec<_> =
             (0..self.events.len()).filter(|it| is_incident(&self.events[*it]) && !self.events[*it].is_marked).collect();
         let is_of_network = |it: &Event<'_>| matches!(&it.kind, EventKind::Incident { hosts, .. } if hosts.is_empty());
         let last_before = |at: &Time| self.events.iter().rposition(|it| it.at <= *at && is_of_network(it));
         let in_effect: Vec<_> = self.landmarks.iter().filter_map(last_before).collect();
-        faults.sort_by_cached_key(|it| (!in_effect.contains(it), self.distance(*it)));
+        let mut minor_ends = BTreeSet::new();
+        for (span, end) in evidence.faults().spans.ended() {
+            if matches!(span.kind.family(), Family::Skew | Family::Slow) && !end.is_implicit {
+                minor_ends.insert(evidence.journal.zero() + end.invoked.at);
+            }
+        }
+        faults.sort_by_cached_key(|it| {
+            (!in_effect.contains(it), minor_ends.contains(&self.events[*it].at), self.distance(*it))
+        });
         faults
     }
 
@@ -191,11 +205,12 @@ impl StoryRanking<'_> {
         changes
     }
 
-    /// Each further message of a type counts less, so that one election cannot fill the story.
+    /// A frequent type counts less, and so does each further message of a type, so
+    /// that one election cannot fill the story.
     fn unusual_messages(&self, evidence: &Evidence<'_>, end: Time) -> Vec<usize> {
         let mut ranked = Vec::new();
-        for (position, is_rare) in notable::unusual_messages(evidence, self.events, end) {
-            ranked.push((self.distance(position) * if is_rare { 1 } else { PENALTY }, position));
+        for (position, frequency) in notable::unusual_messages(evidence, self.events, end) {
+            ranked.push((self.distance(position) * frequency.ilog2().max(1).pow(2), position));
         }
         ranked.sort_unstable();
         let mut counts = BTreeMap::new();
