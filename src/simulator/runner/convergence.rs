@@ -92,7 +92,12 @@ impl Display for Divergence {
                 // Two single values may be the sums of a counter, which "only" would misdescribe.
                 let only = if unique_values.iter().all(|(_, values)| values.len() == 1) { "" } else { "only " };
                 let lists = unique_values.iter().filter(|(_, values)| !values.is_empty()).map(|(node, values)| {
-                    let values = values.iter().map(brief).collect::<Vec<_>>().join(", ");
+                    let mut values: Vec<_> = values.iter().map(brief).collect();
+                    // A full list may have been cut, so a mark stands for its last value and any others.
+                    if let Some(last) = values.get_mut(MAX_LISTED - 1) {
+                        "…".clone_into(last);
+                    }
+                    let values = values.join(", ");
                     format!("{only}{node} has {}", truncate_chars(&values, MAX_LIST_CHARS))
                 });
                 let lists: Vec<_> = lists.collect();
