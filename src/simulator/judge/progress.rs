@@ -21,8 +21,8 @@ const MIN_TIMEOUTS: usize = 2;
 /// requests on a slow network.
 const MIN_FAILURES: usize = 6;
 
-/// A node's stall must have more than this many times the requests of any series of failures that the nodes recovered
-/// from. On a network that is too slow for a protocol's timeouts, such series come and go without any fault.
+/// The stall of one node or one operation must have more than this many times the requests of any series of failures
+/// that ended. On a network that is too slow for a protocol's timeouts, such series come and go without any fault.
 const RECOVERED_FACTOR: usize = 2;
 
 /// The minimum duration of a stall, equal to the longest default client timeout.
@@ -101,8 +101,8 @@ fn node_stalls(log: &RequestLog, config: &TestConfig) -> Vec<Violation> {
     by_symptom.into_iter().map(finding).collect()
 }
 
-/// Given one node's requests, returns the length of the longest series of failed requests that had a fair chance and
-/// after which the node worked again.
+/// Given the requests of one node or one operation, returns the length of the longest series of failed requests that
+/// had a fair chance and after which such requests worked again.
 fn longest_recovered_series(requests: &[&RequestRecord], log: &RequestLog, config: &TestConfig) -> usize {
     let works = |request: &&RequestRecord| request.result.is_healthy(config.workload.descriptor().data);
     let is_fair = |request: &&&RequestRecord| log.fault_free.covers(request.sent..request.ended, RECOVERY);
@@ -145,6 +145,11 @@ fn cluster_violation(log: &RequestLog, config: &TestConfig) -> Option<Violation>
     let by_f = by_operation(&operations);
     std::iter::once(("operation", operations)).chain(by_f).find_map(|(what, requests)| {
         let stall = cluster_stall(&requests, log, config, RECOVERY)?;
+        let serves_others =
+            log.requests.iter().any(|it| it.f.is_some() && it.sent > stall.since && it.result.is_served());
+        if serves_others && stall.requests <= RECOVERED_FACTOR * longest_recovered_series(&requests, log, config) {
+            return None;
+        }
         let since = requests.iter().rfind(|it| it.result.is_served()).map_or(stall.since, |it| it.ended).as_secs_f64();
         let sentence =
             format!("no {what} succeeded after {since:.2} s: {}", count_clause(stall.requests, "failed", log));

@@ -67,6 +67,16 @@ fn a_stall_needs_enough_errors_over_at_least_five_seconds() {
 }
 
 #[test]
+fn an_operation_that_has_recovered_from_a_similar_series_of_errors_has_not_stalled() {
+    let errors = |first: u64| [0, 1, 0, 1, 0, 1].into_iter().zip(first..).map(|(node, at)| (node, "cas", at, Error));
+    let mut requests = vec![(0, "cas", 10, Success), (1, "cas", 10, Success), (0, "read", 23, Success)];
+    requests.extend(errors(20));
+    assert_eq!(anomalies(WorkloadKind::LinKv, None, &requests), [NO_PROGRESS]);
+    requests.extend(errors(1));
+    assert_eq!(anomalies(WorkloadKind::LinKv, None, &requests), NONE);
+}
+
+#[test]
 fn a_follower_may_refuse_everything_as_long_as_a_leader_might_serve() {
     let of = |follower, leader: &[Request]| {
         anomalies(WorkloadKind::LinKv, None, &[&repeated(0, "write", 3, follower), leader].concat())
