@@ -54,14 +54,14 @@ pub struct Findings {
 
 /// The part of the findings that a report on a test has room for.
 #[derive(Debug, Clone, Default)]
-pub struct ShortReport {
+pub struct SelectedFindings {
     /// The most important finding.
     pub finding: Option<Explanation>,
     /// The other paragraphs, each after a blank line.
     pub context: Vec<ReportLine>,
 }
 
-impl ShortReport {
+impl SelectedFindings {
     /// Formats the report for a file, which is read from its start. A terminal shows the finding last.
     pub fn lines(&self) -> Vec<ReportLine> {
         self.finding.iter().flat_map(|it| paragraph(it, MAX_LINES)).chain(self.context.iter().cloned()).collect()
@@ -195,7 +195,7 @@ impl Findings {
     ///
     /// The context of the first finding is the plan, the story or else the `trace`, and the titles of other findings.
     /// Without any of the former, it is up to two more explanations of different kinds.
-    pub fn short_report(&self, trace: &[ReportLine], run: &Path) -> ShortReport {
+    pub fn short_report(&self, trace: &[ReportLine], run: &Path) -> SelectedFindings {
         let mut others: Vec<_> = self.distinct().take(MAX_SHOWN).collect();
         others.retain(|other| Some(*other) != self.first());
         others.truncate(MAX_SHOWN - 1);
@@ -250,7 +250,7 @@ impl Findings {
             let hint = format!("Run `gloomers explain {}` to see {more}.", shell_word(&run.display().to_string()));
             context.extend([ReportLine::Blank, ReportLine::Title(hint)]);
         }
-        ShortReport { finding, context }
+        SelectedFindings { finding, context }
     }
 
     /// Returns the first finding, preferably in the minimal test. A hint may need more operations than that test has.

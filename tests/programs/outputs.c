@@ -23,6 +23,7 @@ static int output = 1, ends[2];
 
 static void *idle(void *unused) {
     for (;;) pause();
+    return NULL;
 }
 
 static int replace_stderr(void *unused) { return dup2(1, 2) != 2; }

@@ -14,7 +14,7 @@ use gossip_gloomers_checker::history::{self, History, decoded, open};
 use gossip_gloomers_checker::quote::{one_line, quote};
 use gossip_gloomers_checker::text_file;
 use gossip_gloomers_diagnosis::explain::{Evidence, ReportLine, RunInfo};
-use gossip_gloomers_diagnosis::findings::{Findings, ShortReport};
+use gossip_gloomers_diagnosis::findings::{Findings, SelectedFindings};
 use gossip_gloomers_diagnosis::locate::Locations;
 use gossip_gloomers_simulator::cluster::program::executable;
 use gossip_gloomers_simulator::config::options::{Command, Group};
@@ -263,7 +263,7 @@ impl<'a> CheckPlan<'a> {
         let is_explained = !self.report.json || self.report.junit.is_some() || self.report.markdown.is_some();
         let results = &assessment.results;
         let explained = match evidence.zip(file.as_deref()) {
-            _ if assessment.verdict == Verdict::True || !is_explained => ShortReport::default(),
+            _ if assessment.verdict == Verdict::True || !is_explained => SelectedFindings::default(),
             Some((evidence, file)) => {
                 let folder = folder_of(file);
                 let counts_extended = rules.is_strict || !results.workload.requested_violations().is_empty();
@@ -271,7 +271,7 @@ impl<'a> CheckPlan<'a> {
                 findings.add_locations(&evidence, &Locations::stored(folder));
                 findings.short_report(&[], folder)
             }
-            None => ShortReport { finding: None, context: Findings::of_history(results).full_report() },
+            None => SelectedFindings { finding: None, context: Findings::of_history(results).full_report() },
         };
         drop(activity);
         self.write_files(&name, || edn.to_json(), Ok(assessment), &ReportLine::texts(&explained.lines()));

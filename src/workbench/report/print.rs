@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use gossip_gloomers_checker::edn::{self, Value};
 use gossip_gloomers_checker::terminal::Filter;
 use gossip_gloomers_diagnosis::explain::{self, Explanation, ReportLine, SOURCE_SEPARATOR};
-use gossip_gloomers_diagnosis::findings::{MAX_LINES, ShortReport, paragraph};
+use gossip_gloomers_diagnosis::findings::{MAX_LINES, SelectedFindings, paragraph};
 
 use super::screen::Screen;
 
@@ -23,7 +23,7 @@ pub fn print_results(out: &mut dyn Write, results: &Value) -> io::Result<()> {
 pub fn print_ending(
     out: &mut dyn Write,
     screen: Screen,
-    ShortReport { finding, context }: &ShortReport,
+    SelectedFindings { finding, context }: &SelectedFindings,
     next_step: &[ReportLine],
     footer: &str,
     closing: &str,

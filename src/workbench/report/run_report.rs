@@ -7,7 +7,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_diagnosis::diagnose::{Diagnosis, FinishedTest};
 use gossip_gloomers_diagnosis::explain::{ReportLine, summarize_crashes};
-use gossip_gloomers_diagnosis::findings::{Findings, ShortReport};
+use gossip_gloomers_diagnosis::findings::{Findings, SelectedFindings};
 use gossip_gloomers_diagnosis::regression::Regression;
 use gossip_gloomers_diagnosis::shrink::Shrunk;
 use gossip_gloomers_diagnosis::trace::OpMessages;
@@ -61,7 +61,7 @@ pub struct RunReport<'a> {
     /// The messages of each operation, by the index of the invocation. It is empty unless the test has a plan.
     pub op_messages: BTreeMap<u64, OpMessages>,
     /// The most important explanations, and the commands other than that of the next step.
-    pub explained: ShortReport,
+    pub explained: SelectedFindings,
     /// The regression test, or else the command that reproduces the failure.
     pub next_step: Option<NextStep>,
     /// The results map, or an error map if a node crashed.
