@@ -69,7 +69,7 @@ fn check<N: Node<Options: Default>>(value: &Value, write: impl Fn(&str) -> Strin
     pair.advance(Duration::from_secs(3));
     if is_rejection(&kind, &body) {
         assert!(
-            find(&body, b"16 MiB").or_else(|| find(&body, b"100 deep")).is_some(),
+            find(&body, b"16 MiB").or_else(|| find(&body, b"100 levels")).is_some(),
             "the error does not mention the limit: {kind}"
         );
         for node in [0, 1] {
