@@ -95,7 +95,7 @@ mod tests {
         assert!(TooLarge::Long.message().contains(&format!("({} bytes)", REQUEST.bytes)));
         assert!(TooLarge::Long.message().contains(&format!(" {} MiB", REQUEST.bytes >> 20)));
         assert!(REPLY_TOO_LARGE.contains(&format!(" {} MiB ({MAX_LINE} bytes)", MAX_LINE >> 20)));
-        assert!(TooLarge::Deep.message().contains(&format!(" {} deep", REQUEST.depth)));
+        assert!(TooLarge::Deep.message().contains(&format!(" {} levels", REQUEST.depth)));
     }
 
     #[test]
