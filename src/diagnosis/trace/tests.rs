@@ -255,7 +255,7 @@ fn drops_duplicates_timeouts_faults_mutes_and_crashes_are_named() {
         r#"c2 -> n2 {"type":"read"}  (not delivered by the end)"#,
         "c2 times out: no reply to its `read` from n2",
         "fault: n2 is resumed",
-        r"n1 is muted for an invalid line (no JSON): \u{1b}[1m",
+        r"n1 is muted (ignored) for an invalid line (no JSON): \u{1b}[1m",
         "n0 stderr: bye",
         "n0 crashes (exit status: 1)",
     ];
