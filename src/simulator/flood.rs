@@ -203,7 +203,8 @@ impl FloodWatch {
     pub(crate) fn endless_replies(&self, now: Time, has_recovered: bool) -> Option<SlowFlood> {
         let (last, length, first) = self.replies.last_of_results.as_ref()?;
         let is_recent = now.since(*last) <= (WINDOW * WINDOWS).max(MAX_LATENCIES * self.latency);
-        (is_recent && (*length >= LONG_CHAIN || !has_recovered)).then(|| SlowFlood::Replies(first.clone()))
+        let is_long_enough = *length >= LONG_CHAIN || !has_recovered;
+        if is_recent && is_long_enough { Some(SlowFlood::Replies(first.clone())) } else { None }
     }
 
     /// Describes the first reply that started a long chain of replies, if there was one.
