@@ -7,11 +7,13 @@
 //! The outbox also maintains these invariants:
 //!
 //! - Call IDs are never reused, and each call completes exactly once unless it is canceled.
-//! - Every pending call has an entry in the timer wheel that will complete it if no response arrives.
+//! - Every pending call has an entry in the timer wheel that will complete it if no response arrives. A
+//!   completed call has no entry.
 //! - Only pending calls are retransmitted.
 //! - No messages are held back once the cluster has settled.
 
 mod bodies;
+mod calls;
 mod exit;
 mod facts;
 mod init_ok;
@@ -20,7 +22,6 @@ mod names;
 mod output;
 mod peer_ids;
 mod retries;
-mod sweep;
 mod unanswered;
 
 use std::collections::HashMap;
@@ -28,13 +29,13 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 
-use crate::logging as log;
-use crate::node::{Node, Peer, ReplyTo, Response, Target};
+use crate::node::{Node, Peer, ReplyTo};
 use crate::storage::Batch;
 use crate::time::{Duration, Time};
-use crate::wheel::Wheel;
+use crate::wheel::{EntryKey, Wheel};
 use crate::wire::sites::Site;
-use crate::wire::{ErrorCode, Line, REQUEST, TooLarge};
+use crate::wire::{ErrorCode, Line};
+use calls::{PendingCall, Unsent};
 use exit::Checkpoint;
 use init_ok::OpenInit;
 use interrupt::Interrupt;
@@ -43,7 +44,6 @@ use retries::Retries;
 pub(crate) use names::{Names, escaped};
 pub(crate) use output::Output;
 pub use retries::{Policy, Repetition};
-pub(crate) use sweep::MIN_SWEEP;
 pub(crate) use unanswered::is_too_late;
 
 /// Maximum age of a client request that still gets a reply. Clients time out 5 s after sending a request and may then
@@ -54,7 +54,8 @@ pub const REPLY_WITHIN: Duration = Duration::from_secs(4);
 ///
 /// The regular wake-ups let the node detect that its process was suspended. Input is assumed to have arrived right
 /// after the previous wake-up, because a client may have timed out during a suspension, and replying to that client
-/// would make Maelstrom stop reading the node's output. A node without timers cannot detect a suspension.
+/// would make Maelstrom stop reading the node's output. A node without timers and pending calls can detect a
+/// suspension only for this long after its last call has started.
 pub const MAX_WAIT: Duration = Duration::from_millis(500);
 
 /// For this long after a suspension ends, incoming lines are assumed to have been sent during the suspension. A pipe
@@ -95,32 +96,6 @@ pub(crate) enum Due<T> {
     Settled,
 }
 
-/// The reason a call was not sent.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Unsent {
-    /// [`MAX_CALLS`] or [`MAX_CALL_BYTES`] was reached.
-    Full,
-    /// The request exceeds [`REQUEST`].
-    TooLarge(TooLarge),
-    /// The request could not be serialized: it contains a value that JSON cannot represent, or it is longer than
-    /// [`MAX_LINE`](crate::wire::MAX_LINE).
-    Unwritable,
-}
-
-impl Unsent {
-    /// Returns the error to report to the node. The error is definite, because the call was never sent.
-    const fn response(self) -> Response<'static> {
-        let (code, text) = match self {
-            Self::Full => (ErrorCode::TEMPORARILY_UNAVAILABLE, "too many calls are pending"),
-            Self::TooLarge(limit) => (ErrorCode::MALFORMED_REQUEST, limit.message()),
-            Self::Unwritable => {
-                (ErrorCode::MALFORMED_REQUEST, "not JSON, or too large: a request stores at most 16 MiB")
-            }
-        };
-        Response::Error { code, text }
-    }
-}
-
 /// The component that is allowed to compact the write-ahead log by taking a snapshot.
 #[derive(Debug)]
 enum SnapshotOwner {
@@ -144,10 +119,11 @@ pub struct Outbox<N: Node> {
     /// The earliest time at which a message in the current input batch may have arrived.
     received: Time,
     wheel: Wheel<Due<N::Timer>>,
-    /// The number of entries in the wheel at which the next call sweeps it.
-    sweep_at: usize,
+    /// Until this time, the node watches for a suspension even if the wheel is empty. A node that makes calls all the
+    /// time thus also detects a suspension between two of them.
+    watch_until: Time,
     /// The pending calls by `msg_id`. The node chooses these keys itself, so they need no random hash function.
-    calls: HashMap<i64, N::Call, FixedState>,
+    calls: HashMap<i64, PendingCall<N::Call>, FixedState>,
     retries: Retries,
     next_call: i64,
     /// Data that must be durable before the output is written. `None` if the node has no storage.
@@ -174,7 +150,7 @@ impl<N: Node> Outbox<N> {
             suspended: None,
             received: Time::ZERO,
             wheel: Wheel::new(),
-            sweep_at: MIN_SWEEP,
+            watch_until: Time::ZERO,
             calls: HashMap::default(),
             retries: Retries::new(seed),
             next_call: first_call,
@@ -266,7 +242,7 @@ impl<N: Node> Outbox<N> {
         peer_ids::select(&self.output.names);
         if now != self.batch {
             self.batch = now;
-            let latest = if self.wheel.is_empty() { now } else { self.output.now };
+            let latest = if self.wakes_regularly() { self.output.now } else { now };
             self.wake(now);
             let suspended = self.suspended.filter(|(_, until)| now <= *until);
             self.received = suspended.map_or(latest, |(since, _)| since);
@@ -274,10 +250,15 @@ impl<N: Node> Outbox<N> {
         self.output.now = now;
     }
 
+    /// Returns whether the node's next wake-up is due within [`MAX_WAIT`].
+    fn wakes_regularly(&self) -> bool {
+        !self.wheel.is_empty() || self.output.now < self.watch_until
+    }
+
     /// Advances the clock. A node with timers wakes up at least every [`MAX_WAIT`], so a much longer gap indicates a
     /// suspension.
     fn wake(&mut self, now: Time) {
-        if !self.wheel.is_empty() && now > self.output.now + 2 * MAX_WAIT {
+        if self.wakes_regularly() && now > self.output.now + 2 * MAX_WAIT {
             self.suspended = Some((self.output.now, now + BACKLOG_WINDOW));
         }
         self.output.now = now;
@@ -304,10 +285,14 @@ impl<N: Node> Outbox<N> {
         self.wheel.pop(self.output.now).map(|(_, due)| due)
     }
 
-    /// Returns the next wake-up time, which is at most [`MAX_WAIT`] from now, or `None` if the wheel is empty.
+    /// Returns the next wake-up time, which is at most [`MAX_WAIT`] from now, or `None` if the node needs none.
     pub(crate) fn next_deadline(&self) -> Option<Time> {
+        if !self.wakes_regularly() {
+            return None;
+        }
+        let deadline = self.wheel.deadline().unwrap_or(self.watch_until);
         let max_wait = if self.interrupt.is_raised() { Duration::ZERO } else { MAX_WAIT };
-        self.wheel.deadline().map(|deadline| deadline.min(self.output.now + max_wait))
+        Some(deadline.min(self.output.now + max_wait))
     }
 
     /// Returns the part of the outbox that does not depend on the node type.
@@ -405,170 +390,19 @@ impl<N: Node> Outbox<N> {
         self.output.send(to.into(), kind)
     }
 
-    /// Sends a request. [`Node::on_response`] receives exactly one [`Response`] for it, no later than `timeout` from
-    /// now.
-    #[track_caller]
-    pub fn call(&mut self, to: impl Into<Target>, timeout: Duration, call: N::Call, kind: &str) -> Line<'_> {
-        if self.wheel.len() >= self.sweep_at {
-            self.sweep(|_| true);
-        }
-        let full = self.calls.len() >= MAX_CALLS;
-        let id = self.register(call);
-        if full {
-            self.output.counters.rejected_calls += 1;
-            log::error!("a call failed without being sent: {MAX_CALLS} calls are already pending");
-            self.wheel.arm(self.output.now, Due::Unsent(id, Unsent::Full));
-        } else {
-            // A response leaves this entry in the wheel, until its deadline or the next sweep.
-            self.wheel.arm(self.output.now + timeout, Due::Call(id));
-        }
-        self.output.send(to.into(), kind).integer(b",\"msg_id\":", id).discard_if(full)
-    }
-
-    /// Adds a pending call, and returns its ID.
-    fn register(&mut self, call: N::Call) -> i64 {
-        let id = self.next_call;
-        self.next_call += 1;
-        let previous = self.calls.insert(id, call);
-        assert!(previous.is_none(), "call IDs must be unique");
-        id
-    }
-
-    /// Returns the ID of the call that was started last.
-    pub(crate) const fn last_call(&self) -> i64 {
-        self.next_call - 1
-    }
-
-    /// Forgets a pending call. It is not retransmitted, and its response is ignored.
-    pub(crate) fn cancel(&mut self, id: i64) {
-        assert!(self.expire(id).is_some(), "only a pending call can be canceled");
-    }
-
-    /// Like [`Self::call`], but retransmits the request with the same `msg_id` according to `policy`.
-    ///
-    /// The first response completes the call, except that after a "temporarily unavailable" error the request is
-    /// retried until the deadline. A definite error is reported only if no attempt can have taken effect; otherwise the
-    /// call [expires](Response::Expired). A request whose fields exceed [`REQUEST`] is not sent, and fails with
-    /// [`MALFORMED_REQUEST`](ErrorCode::MALFORMED_REQUEST).
-    #[track_caller]
-    pub fn call_with_retry(
-        &mut self,
-        to: impl Into<Target>,
-        policy: Policy,
-        call: N::Call,
-        kind: &str,
-        fields: impl FnOnce(Line<'_>),
-    ) {
-        let (id, start) = (self.next_call, self.output.server_buffer().len());
-        let is_full = self.calls.len() >= MAX_CALLS;
-        let line = self.call(to, policy.timeout, call, kind);
-        let fields_at = line.end_offset();
-        fields(line);
-        if is_full {
-            return;
-        }
-        let out = self.output.server_buffer();
-        let unsent = match out.get(fields_at..) {
-            None => Some(Unsent::Unwritable),
-            Some(fields) => REQUEST.admit(fields).err().map(Unsent::TooLarge),
-        };
-        let line = &out[start..];
-        let unsent = unsent.or_else(|| (!self.retries.has_capacity(line.len())).then_some(Unsent::Full));
-        if let Some(why) = unsent {
-            out.truncate(start);
-            self.output.counters.rejected_calls += 1;
-            self.wheel.arm(self.output.now, Due::Unsent(id, why));
-        } else {
-            let pause = self.retries.insert(id, line, policy);
-            self.wheel.arm(self.output.now + pause, Due::Retry(id));
-        }
-    }
-
-    /// The former name of [`call_with_retry`](Self::call_with_retry).
-    #[deprecated(note = "renamed to `call_with_retry`")]
-    #[track_caller]
-    pub fn insist(
-        &mut self,
-        to: impl Into<Target>,
-        policy: Policy,
-        call: N::Call,
-        kind: &str,
-        fields: impl FnOnce(Line<'_>),
-    ) {
-        self.call_with_retry(to, policy, call, kind, fields);
-    }
-
-    /// Completes a call that was not sent. Returns the call and its error, or `None` if it has already completed.
-    pub(crate) fn unsent(&mut self, id: i64, why: Unsent) -> Option<(N::Call, Response<'static>)> {
-        Some((self.calls.remove(&id)?, why.response()))
-    }
-
-    /// Retransmits a request that is still pending.
-    pub(crate) fn retry(&mut self, id: i64) {
-        if let Some((line, pause)) = self.retries.retry(id) {
-            assert!(self.calls.contains_key(&id), "only pending calls may be retransmitted");
-            self.output.server_buffer().extend_from_slice(line);
-            self.wheel.arm(self.output.now + pause, Due::Retry(id));
-        }
-    }
-
-    /// Handles a response and returns the call it completes, or `None` if the call is not pending or will be retried.
-    pub(crate) fn on_response<'a>(&mut self, id: i64, response: Response<'a>) -> Option<(N::Call, Response<'a>)> {
-        if !self.calls.contains_key(&id) {
-            self.output.counters.late_responses += 1;
-            return None;
-        }
-        let response = self.retries.on_response(id, response)?;
-        Some((self.calls.remove(&id).expect("the call was found above"), response))
-    }
-
-    /// Handles a call's timeout. Returns the call and its outcome, or `None` if it has already completed.
-    pub(crate) fn expire(&mut self, id: i64) -> Option<(N::Call, Response<'static>)> {
-        let call = self.calls.remove(&id)?;
-        Some((call, self.retries.expire(id)))
-    }
-
     /// Sets a one-shot timer that calls [`Node::on_timer`] after `delay`. Timers with equal deadlines fire in the order
     /// they were set.
     pub fn arm(&mut self, delay: Duration, timer: N::Timer) {
-        self.wheel.arm(self.output.now + delay, Due::Timer(timer));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::kv::SEQ_KV;
-    use crate::nodes::g_counter::{Call, GCounter};
-
-    fn outbox_with_pending_call() -> Outbox<GCounter> {
-        let mut out = Outbox::new(1, 7, None);
-        SEQ_KV.read("key", Call::Commit, &mut out);
-        out.assert_invariants();
-        out
+        self.arm_with_key(delay, timer);
     }
 
-    #[test]
-    #[should_panic(expected = "every pending call must have a deadline")]
-    fn a_call_without_a_deadline_fails_an_assertion() {
-        let mut out = outbox_with_pending_call();
-        out.wheel = Wheel::new();
-        out.on_deadline(Time::ZERO);
+    /// Like [`arm`](Self::arm), but returns the key with which the timer can be canceled.
+    pub(crate) fn arm_with_key(&mut self, delay: Duration, timer: N::Timer) -> EntryKey {
+        self.wheel.arm_with_key(self.output.now + delay, Due::Timer(timer))
     }
 
-    #[test]
-    #[should_panic(expected = "only pending calls may be retransmitted")]
-    fn retransmitting_a_completed_call_fails_an_assertion() {
-        let mut out = outbox_with_pending_call();
-        out.calls.clear();
-        out.retry(1);
-    }
-
-    #[test]
-    #[should_panic(expected = "call IDs must be unique")]
-    fn reusing_a_call_id_fails_an_assertion() {
-        let mut out = outbox_with_pending_call();
-        out.next_call = 1;
-        SEQ_KV.read("key", Call::Commit, &mut out);
+    /// Cancels a timer that has not fired.
+    pub(crate) fn cancel_timer(&mut self, key: EntryKey) {
+        self.wheel.cancel(key);
     }
 }

@@ -15,12 +15,14 @@
 //! deadline's slot over the lower levels. Arming costs a few instructions. An entry moves at most once per level, and
 //! in practice about twice in total. Deadlines before the cursor go into a separate heap; a host with a monotonic clock
 //! never arms such deadlines.
+//!
+//! The lists are doubly linked, so the runtime can cancel an entry in constant time.
 
 #[cfg(test)]
 mod tests;
 
 use crate::time::Time;
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
 /// Number of deadline bits that each level covers.
@@ -34,7 +36,7 @@ const NIL: u32 = u32::MAX;
 
 /// A queue of values ordered by deadline. Values with equal deadlines are popped in the order they were armed.
 ///
-/// Entries cannot be canceled; the caller should ignore obsolete entries when it pops them. Memory is reused, so the
+/// There is no public way to cancel an entry, so ignore obsolete entries when you pop them. Memory is reused, so the
 /// wheel allocates only when it holds more entries than ever before.
 ///
 /// ```
@@ -70,9 +72,14 @@ pub struct Wheel<T> {
     overdue_sequence: u64,
 }
 
+/// Identifies an entry until it is popped or canceled.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct EntryKey(u32);
+
 #[derive(Debug)]
 struct Entry<T> {
     at: u64,
+    previous: u32,
     next: u32,
     payload: T,
 }
@@ -86,12 +93,43 @@ struct List {
 #[derive(Debug, Clone, Copy)]
 struct Slot {
     list: List,
-    /// The earliest deadline in the list. It stays exact because entries are never removed from a slot individually.
+    /// The earliest deadline that the list has held since it was last empty. That entry may have been canceled.
     earliest: u64,
 }
 
 impl List {
     const EMPTY: Self = Self { head: NIL, tail: NIL };
+
+    /// Makes the entry at `index` the tail of this list.
+    #[inline]
+    fn append<T>(&mut self, index: u32, entries: &mut [Entry<T>]) {
+        let entry = &mut entries[index as usize];
+        entry.previous = self.tail;
+        entry.next = NIL;
+
+        if self.tail == NIL {
+            self.head = index;
+        } else {
+            entries[self.tail as usize].next = index;
+        }
+        self.tail = index;
+    }
+
+    /// Removes the entry at `index`, which must be in this list.
+    #[inline]
+    fn unlink<T>(&mut self, index: u32, entries: &mut [Entry<T>]) {
+        let Entry { previous, next, .. } = entries[index as usize];
+
+        let link_to_entry = if previous == NIL { &mut self.head } else { &mut entries[previous as usize].next };
+        assert!(*link_to_entry == index, "the entry must be in the list");
+        *link_to_entry = next;
+
+        if next == NIL {
+            self.tail = previous;
+        } else {
+            entries[next as usize].previous = previous;
+        }
+    }
 }
 
 impl Slot {
@@ -142,8 +180,13 @@ impl<T: Copy> Wheel<T> {
     ///
     /// Panics if the wheel would hold more than `u32::MAX` entries.
     pub fn arm(&mut self, at: Time, payload: T) {
+        self.arm_with_key(at, payload);
+    }
+
+    /// Like [`arm`](Self::arm), but returns the key with which the entry can be canceled.
+    pub(crate) fn arm_with_key(&mut self, at: Time, payload: T) -> EntryKey {
         let at = at.as_nanos();
-        let index = self.allocate(Entry { at, next: NIL, payload });
+        let index = self.allocate(Entry { at, previous: NIL, next: NIL, payload });
         self.len += 1;
         if at < self.cursor {
             self.overdue.push(Reverse((at, self.overdue_sequence, index)));
@@ -151,6 +194,7 @@ impl<T: Copy> Wheel<T> {
         } else {
             self.place(index, at);
         }
+        EntryKey(index)
     }
 
     /// Returns the earliest deadline, or `None` if the wheel is empty.
@@ -170,73 +214,48 @@ impl<T: Copy> Wheel<T> {
     #[expect(clippy::missing_panics_doc, reason = "only a broken internal invariant can panic")]
     pub fn pop(&mut self, now: Time) -> Option<(Time, T)> {
         let now = now.as_nanos();
-        let index = if let Some(&Reverse((at, _, index))) = self.overdue.peek() {
-            if at > now {
-                return None;
-            }
-            self.overdue.pop();
-            index
-        } else {
-            if self.due.head == NIL {
-                self.advance(now)?;
-            } else if self.cursor > now {
-                return None;
-            }
-            self.pop_due()
-        };
-        let entry = &mut self.entries[index as usize];
-        assert!(entry.at <= now, "a timer must not fire before its deadline");
-        let popped = (Time::from_nanos(entry.at), entry.payload);
-        entry.next = self.free;
-        self.free = index;
-        self.len -= 1;
-        if self.len == 0 {
-            let is_drained = self.levels == 0 && self.due.head == NIL && self.overdue.is_empty();
-            assert!(is_drained, "the wheel holds more entries than its length indicates");
-        }
-        Some(popped)
+        let index = if self.overdue.is_empty() { self.pop_due(now)? } else { self.pop_overdue(now)? };
+        let Entry { at, payload, .. } = self.entries[index as usize];
+        assert!(at <= now, "a timer must not fire before its deadline");
+        self.release(index);
+        Some((Time::from_nanos(at), payload))
     }
 
-    /// Removes the entries that `keep` rejects, in O(n) time. Entries that are due at the cursor or before it stay.
-    pub(crate) fn retain(&mut self, keep: impl Fn(T) -> bool) {
-        self.levels = 0;
-        for level in 0..LEVELS {
-            let mut digits = std::mem::take(&mut self.occupied[level]);
-            while digits != 0 {
-                let slot = &mut self.slots[level][digits.trailing_zeros() as usize];
-                digits &= digits - 1;
-                let mut index = std::mem::replace(slot, Slot::EMPTY).list.head;
-                while index != NIL {
-                    let Entry { at, next, payload } = self.entries[index as usize];
-                    if keep(payload) {
-                        self.place(index, at);
-                    } else {
-                        self.entries[index as usize].next = std::mem::replace(&mut self.free, index);
-                        self.len -= 1;
-                    }
-                    index = next;
+    /// Removes an entry that is still in the wheel.
+    ///
+    /// If the entry was the earliest of several in its slot, [`deadline`](Self::deadline) can still return its time,
+    /// and a `pop` at that time finds nothing. Avoiding that would take a scan of the slot.
+    pub(crate) fn cancel(&mut self, EntryKey(index): EntryKey) {
+        let at = self.entries[index as usize].at;
+        match at.cmp(&self.cursor) {
+            Ordering::Less => self.overdue.retain(|&Reverse((_, _, other))| other != index),
+            Ordering::Equal => self.due.unlink(index, &mut self.entries),
+            Ordering::Greater => {
+                let (level, digit) = self.slot_of(at);
+                let list = &mut self.slots[level][digit].list;
+                list.unlink(index, &mut self.entries);
+                if list.head == NIL {
+                    self.clear_slot(level, digit);
                 }
             }
         }
-        debug_assert!(self.bitmaps_agree(), "`levels` must mark exactly the levels that have an occupied slot");
+        self.release(index);
     }
 
     /// Moves the cursor to the earliest deadline and redistributes the slot that contains it. Returns `None` if nothing
     /// is due by `now`.
     fn advance(&mut self, now: u64) -> Option<()> {
         let (level, digit) = self.first_slot()?;
-        let slot = &mut self.slots[level][digit];
+        let slot = self.slots[level][digit];
         if slot.earliest > now {
             return None;
         }
+
         assert!(slot.earliest > self.cursor, "the cursor must move forward");
         self.cursor = slot.earliest;
+        self.clear_slot(level, digit);
+
         let mut index = slot.list.head;
-        *slot = Slot::EMPTY;
-        self.occupied[level] &= !(1 << digit);
-        if self.occupied[level] == 0 {
-            self.levels &= !(1 << level);
-        }
         while index != NIL {
             let Entry { at, next, .. } = self.entries[index as usize];
             self.place(index, at);
@@ -244,6 +263,15 @@ impl<T: Copy> Wheel<T> {
         }
         debug_assert!(self.bitmaps_agree(), "`levels` must mark exactly the levels that have an occupied slot");
         Some(())
+    }
+
+    /// Makes a slot empty, without touching the entries of its list.
+    fn clear_slot(&mut self, level: usize, digit: usize) {
+        self.slots[level][digit] = Slot::EMPTY;
+        self.occupied[level] &= !(1 << digit);
+        if self.occupied[level] == 0 {
+            self.levels &= !(1 << level);
+        }
     }
 
     fn bitmaps_agree(&self) -> bool {
@@ -259,39 +287,63 @@ impl<T: Copy> Wheel<T> {
         Some((level, self.occupied[level].trailing_zeros() as usize))
     }
 
+    /// Returns the level and digit of the slot for a deadline after the cursor.
+    #[expect(clippy::cast_possible_truncation, reason = "the digit is in the lowest bits")]
+    fn slot_of(&self, at: u64) -> (usize, usize) {
+        let level = (at ^ self.cursor).ilog2() / DIGIT_BITS;
+        let digit = (at >> (level * DIGIT_BITS)) as usize % SLOTS;
+        (level as usize, digit)
+    }
+
     /// Appends an entry to the list that its deadline belongs in.
     fn place(&mut self, index: u32, at: u64) {
         assert!(at >= self.cursor, "an entry before the cursor belongs in the overdue heap");
-        let difference = at ^ self.cursor;
-        let list = if difference == 0 {
+        let list = if at == self.cursor {
             &mut self.due
         } else {
-            let level = (difference.ilog2() / DIGIT_BITS) as usize;
-            let digit = usize::from((at >> (level * DIGIT_BITS as usize)).to_le_bytes()[0]) % SLOTS;
+            let (level, digit) = self.slot_of(at);
             self.occupied[level] |= 1 << digit;
             self.levels |= 1 << level;
             let slot = &mut self.slots[level][digit];
             slot.earliest = slot.earliest.min(at);
             &mut slot.list
         };
-        let before = std::mem::replace(&mut list.tail, index);
-        if before == NIL {
-            list.head = index;
-        } else {
-            self.entries[before as usize].next = index;
-        }
-        self.entries[index as usize].next = NIL;
+        list.append(index, &mut self.entries);
     }
 
-    /// Unlinks the first entry of the `due` list and returns its index.
-    fn pop_due(&mut self) -> u32 {
-        let index = self.due.head;
-        assert!(index != NIL, "advancing the cursor must make an entry due");
-        self.due.head = self.entries[index as usize].next;
-        if self.due.head == NIL {
-            self.due.tail = NIL;
+    /// Unlinks the earliest entry of the lists and returns its index, if it is due by `now`.
+    fn pop_due(&mut self, now: u64) -> Option<u32> {
+        // One step is enough, unless the cursor stops at the deadline of a canceled entry.
+        while self.due.head == NIL {
+            self.advance(now)?;
         }
-        index
+        if self.cursor > now {
+            return None;
+        }
+        let index = self.due.head;
+        self.due.unlink(index, &mut self.entries);
+        Some(index)
+    }
+
+    /// Removes the earliest entry of the `overdue` heap and returns its index, if it is due by `now`.
+    fn pop_overdue(&mut self, now: u64) -> Option<u32> {
+        let &Reverse((at, _, index)) = self.overdue.peek()?;
+        if at > now {
+            return None;
+        }
+        self.overdue.pop();
+        Some(index)
+    }
+
+    /// Adds an entry that has left its list to the free list.
+    fn release(&mut self, index: u32) {
+        self.entries[index as usize].next = self.free;
+        self.free = index;
+        self.len -= 1;
+        if self.len == 0 {
+            let is_drained = self.levels == 0 && self.due.head == NIL && self.overdue.is_empty();
+            assert!(is_drained, "the wheel holds more entries than its length indicates");
+        }
     }
 
     /// Stores an entry, reusing a free one if possible, and returns its index.

@@ -9,6 +9,7 @@ mod resources;
 mod schedules;
 mod scheduling;
 mod startup;
+mod wake_ups;
 mod warnings;
 
 use std::cell::RefCell;

@@ -5,7 +5,7 @@ use std::panic::Location;
 
 use serde::Serialize;
 
-use super::{Due, Outbox, Unsent};
+use super::{Outbox, Unsent};
 use crate::node::{Node, Peer, ReplyTo, Target};
 use crate::time::Duration;
 use crate::wire::{Body, ErrorCode, Line, Sending};
@@ -42,9 +42,7 @@ impl<N: Node> Outbox<N> {
 
     /// Starts a call whose request could not be serialized. The call fails at the end of this wake-up.
     pub(crate) fn fail_unwritable(&mut self, call: N::Call) {
-        let id = self.register(call);
-        self.output.counters.rejected_calls += 1;
-        self.wheel.arm(self.output.now, Due::Unsent(id, Unsent::Unwritable));
+        self.reject_call(call, Unsent::Unwritable);
     }
 
     /// Writes the message that `begin` starts. Returns `false` if its body cannot be serialized.

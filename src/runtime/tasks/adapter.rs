@@ -9,11 +9,12 @@ use super::commands::{Attempts, Command, Commands, Ticket};
 use super::error::{Result, TOO_MANY_TASKS};
 use super::executor::{Executor, MAX_TASKS};
 use super::handle::{Context, Shared};
+use super::pending::Registration;
 use super::request::Request;
 use super::startup::Startup;
 use crate::logging as log;
 use crate::node::{Node, NodeContext, Options, ReplyTo, Response};
-use crate::outbox::{MAX_WAIT, MIN_SWEEP, Outbox};
+use crate::outbox::{MAX_WAIT, Outbox};
 use crate::time::Duration;
 use crate::wire::{Decode, DecodeError, DecodeOwned, ErrorCode, Json};
 
@@ -250,7 +251,7 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
 
     /// Runs the tasks that are ready, and carries out their commands.
     fn run(&mut self, out: &mut Outbox<Self>) {
-        let Shared { now, executor, slots, .. } = &*self.shared;
+        let Shared { now, executor, .. } = &*self.shared;
         if now.replace(out.now()) != out.now() {
             executor.next_round();
         }
@@ -265,11 +266,6 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
             }
             executor.run_next();
         }
-        // The outbox cannot know which sleeps were dropped. A call needs two entries, so this sweep removes more
-        // entries than it keeps.
-        if out.deadline_count() >= MIN_SWEEP + 4 * slots.len() {
-            out.sweep(|Timer(event)| !matches!(event, Event::Sleep(ticket) if !slots.is_open(ticket)));
-        }
         if executor.len() == 0 {
             return;
         }
@@ -283,8 +279,8 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
 
     #[inline]
     fn carry_out_all(&self, out: &mut Outbox<Self>) {
-        while let Some(call) = self.shared.slots.next_dropped_call() {
-            out.cancel(call);
+        while let Some(registration) = self.shared.slots.next_dropped() {
+            Self::cancel(registration, out);
         }
         let Commands { list, bytes, .. } = &mut *self.shared.commands.borrow_mut();
         for command in &*list {
@@ -316,14 +312,30 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
                         out.call_with_retry(to, policy, ticket, kind, |line| line.end_with(fields, site));
                     }
                 }
-                if !self.shared.slots.on_sent(ticket, out.last_call()) {
-                    out.cancel(out.last_call());
-                }
+                self.on_started(ticket, Registration::Call { msg_id: out.last_call() }, out);
             }
-            Command::Sleep(delay, ticket) => out.arm(delay, Timer(Event::Sleep(ticket))),
+            Command::Sleep(delay, ticket) => {
+                let key = out.arm_with_key(delay, Timer(Event::Sleep(ticket)));
+                self.on_started(ticket, Registration::Sleep(key), out);
+            }
             Command::Persist(ref record) => out.persist(&bytes[record.clone()]),
             Command::PersistSnapshot(ref state) => out.persist_snapshot(bytes[state.clone()].to_vec()),
             Command::Fact(ref text, site) => out.fact_at(site, &String::from_utf8_lossy(&bytes[text.clone()])),
+        }
+    }
+
+    /// Links a call or a sleep to its future, or cancels it if the task has already dropped that future.
+    fn on_started(&self, ticket: Ticket, registration: Registration, out: &mut Outbox<Self>) {
+        let is_awaited = self.shared.slots.on_started(ticket, registration);
+        if !is_awaited {
+            Self::cancel(registration, out);
+        }
+    }
+
+    fn cancel(registration: Registration, out: &mut Outbox<Self>) {
+        match registration {
+            Registration::Call { msg_id } => out.cancel(msg_id),
+            Registration::Sleep(key) => out.cancel_timer(key),
         }
     }
 }

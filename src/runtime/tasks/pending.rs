@@ -12,6 +12,7 @@ use super::commands::{Commands, Ticket};
 use super::pool::Pool;
 use super::request::Request;
 use crate::node::Response;
+use crate::wheel::EntryKey;
 use crate::wire::sites::Site;
 
 /// Converts the response to a call, while the input line is still borrowed.
@@ -23,12 +24,19 @@ pub(super) struct Caller<'a> {
     pub(super) commands: &'a RefCell<Commands>,
 }
 
+/// Identifies a call or a sleep to the outbox.
+#[derive(Clone, Copy)]
+pub(super) enum Registration {
+    Call { msg_id: i64 },
+    Sleep(EntryKey),
+}
+
 struct Slot<T> {
     ticket: Ticket,
     decode: Decoder<T>,
     site: Site,
-    /// The call's `msg_id`, while the outbox waits for its response.
-    call: Option<i64>,
+    /// The outbox's record of the call or sleep, from its start to its result.
+    registration: Option<Registration>,
     /// The request that counts this call as a possible effect.
     effect_of: Option<Rc<Request>>,
     waker: Option<Waker>,
@@ -40,7 +48,7 @@ struct Slot<T> {
 /// A [`Slot`] for any type of result. [`Slots`] describes the methods.
 trait AnySlot: Any {
     fn is_open(&self, ticket: Ticket) -> bool;
-    fn on_sent(&self, ticket: Ticket, call: i64) -> bool;
+    fn on_started(&self, ticket: Ticket, registration: Registration) -> bool;
     fn complete(&self, ticket: Ticket, response: &Response<'_>, commands: &RefCell<Commands>) -> Option<Waker>;
 }
 
@@ -49,10 +57,10 @@ impl<T: 'static> AnySlot for RefCell<Slot<T>> {
         self.borrow().ticket.generation == ticket.generation
     }
 
-    fn on_sent(&self, ticket: Ticket, call: i64) -> bool {
+    fn on_started(&self, ticket: Ticket, registration: Registration) -> bool {
         let is_open = self.is_open(ticket);
         if is_open {
-            self.borrow_mut().call = Some(call);
+            self.borrow_mut().registration = Some(registration);
         }
         is_open
     }
@@ -60,7 +68,7 @@ impl<T: 'static> AnySlot for RefCell<Slot<T>> {
     fn complete(&self, ticket: Ticket, response: &Response<'_>, commands: &RefCell<Commands>) -> Option<Waker> {
         let slot = &mut *self.is_open(ticket).then(|| self.borrow_mut())?;
         assert!(slot.result.is_none(), "a call completes only once");
-        slot.call = None;
+        slot.registration = None;
         if let Some(request) = slot.effect_of.take()
             && matches!(response, Response::Error { code, .. } if code.is_definite())
         {
@@ -78,8 +86,8 @@ impl<T: 'static> AnySlot for RefCell<Slot<T>> {
 #[derive(Default)]
 pub(super) struct Slots {
     pool: RefCell<Pool<dyn AnySlot>>,
-    /// The IDs of dropped calls that the outbox still has to forget.
-    dropped_calls: RefCell<Vec<i64>>,
+    /// The dropped calls and sleeps that the outbox still has to cancel.
+    dropped: RefCell<Vec<Registration>>,
     spare_arrivals: Rc<SpareArrivals>,
 }
 
@@ -94,8 +102,8 @@ impl Slots {
     ) -> (Pending<T>, Ticket) {
         let slot: Rc<dyn Any> = self.pool.borrow_mut().acquire::<T>(|slot| {
             let ticket = Ticket { slot, generation: 0 };
-            let (call, effect_of, waker, quorum, result) = Default::default();
-            Rc::new(RefCell::new(Slot { ticket, decode, site, call, effect_of, waker, quorum, result }))
+            let (registration, effect_of, waker, quorum, result) = Default::default();
+            Rc::new(RefCell::new(Slot { ticket, decode, site, registration, effect_of, waker, quorum, result }))
         });
         let slot = slot.downcast::<RefCell<Slot<T>>>().expect("the pool is sorted by type");
         let ticket = {
@@ -111,14 +119,9 @@ impl Slots {
         self.pool.borrow().in_use()
     }
 
-    /// Returns whether the ticket's future still exists.
-    pub(super) fn is_open(&self, ticket: Ticket) -> bool {
-        self.pool.borrow().get(ticket.slot).is_open(ticket)
-    }
-
-    /// Records a call's ID. Returns `false` if the call has already been dropped.
-    pub(super) fn on_sent(&self, ticket: Ticket, call: i64) -> bool {
-        self.pool.borrow().get(ticket.slot).on_sent(ticket, call)
+    /// Records that the outbox has started a call or a sleep. Returns `false` if its future has already been dropped.
+    pub(super) fn on_started(&self, ticket: Ticket, registration: Registration) -> bool {
+        self.pool.borrow().get(ticket.slot).on_started(ticket, registration)
     }
 
     /// Stores a result and wakes the task that waits for it, unless the future has been dropped.
@@ -131,8 +134,8 @@ impl Slots {
     }
 
     #[inline]
-    pub(super) fn next_dropped_call(&self) -> Option<i64> {
-        self.dropped_calls.borrow_mut().pop()
+    pub(super) fn next_dropped(&self) -> Option<Registration> {
+        self.dropped.borrow_mut().pop()
     }
 }
 
@@ -193,8 +196,8 @@ impl<T> Drop for Pending<T> {
         let slot = &mut *self.slot.borrow_mut();
         slot.ticket.generation += 1;
         (slot.effect_of, slot.waker, slot.quorum, slot.result) = (None, None, None, None);
-        if let Some(call) = slot.call.take() {
-            self.slots.dropped_calls.borrow_mut().push(call);
+        if let Some(registration) = slot.registration.take() {
+            self.slots.dropped.borrow_mut().push(registration);
         }
         self.slots.pool.borrow_mut().release(slot.ticket.slot);
     }

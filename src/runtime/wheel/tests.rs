@@ -3,7 +3,7 @@
 use super::Wheel;
 use crate::time::{Duration, Time};
 use proptest::prelude::*;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A wheel paired with a sorted set that serves as its reference model.
 #[derive(Default)]
@@ -186,18 +186,60 @@ fn an_incorrect_length_fails_an_assertion() {
     wheel.pop(Time::from_millis(10));
 }
 
-#[test]
-fn retaining_some_entries_keeps_their_order_and_frees_the_others() {
-    let (mut random, mut checked) = (Random(1), CheckedWheel::default());
-    for _ in 0..500 {
-        for _ in 0..20 {
-            checked.arm(checked.now + Duration::from_nanos(1 + random.with_random_bit_length(40)));
+proptest! {
+    #[test]
+    fn canceling_entries_keeps_the_order_of_the_others(seed: u64, bits in 1..40_u64) {
+        let mut random = Random(seed);
+        let mut wheel = Wheel::new();
+        let mut model = BTreeMap::new();
+        let mut now = Time::ZERO;
+
+        for number in 0..5_000 {
+            let span = Duration::from_nanos(random.with_random_bit_length(bits));
+            match random.below(6) {
+                choice @ 0..3 => {
+                    let at = if choice == 0 { now - span } else { now + span };
+                    model.insert((at, number), wheel.arm_with_key(at, number));
+                }
+                3 | 4 => {
+                    let position = usize::try_from(random.below(20)).expect("a small number");
+                    if let Some((&entry, &key)) = model.iter().nth(position) {
+                        wheel.cancel(key);
+                        model.remove(&entry);
+                    }
+                }
+                _ => {
+                    now = now + span;
+                    let due = model.first_entry().filter(|entry| entry.key().0 <= now);
+                    let expected = due.map(|entry| entry.remove_entry().0);
+                    prop_assert_eq!(wheel.pop(now), expected);
+                    prop_assert!(expected.is_some() || wheel.deadline().is_none_or(|at| at > now));
+                }
+            }
+
+            prop_assert_eq!(wheel.len(), model.len());
+            prop_assert_eq!(wheel.deadline().is_none(), model.is_empty());
+            prop_assert!(wheel.deadline() <= model.keys().next().map(|&(at, _)| at));
         }
-        let removed = random.below(3);
-        checked.wheel.retain(|number| number % 3 != removed);
-        checked.sorted.retain(|(_, number)| number % 3 != removed);
-        checked.check();
-        checked.pop(checked.now + Duration::from_nanos(random.with_random_bit_length(30)), usize::MAX);
     }
-    assert!(checked.wheel.entries.len() < 500, "{} entries", checked.wheel.entries.len());
+}
+
+#[test]
+fn a_canceled_entry_leaves_no_deadline_and_its_memory_is_reused() {
+    let mut wheel = Wheel::new();
+    for ms in 0..1_000 {
+        let key = wheel.arm_with_key(Time::from_millis(ms), ());
+        wheel.cancel(key);
+        assert_eq!(wheel.deadline(), None);
+    }
+    assert_eq!(wheel.entries.len(), 1);
+}
+
+#[test]
+#[should_panic(expected = "the entry must be in the list")]
+fn canceling_an_entry_twice_fails_an_assertion() {
+    let mut wheel = Wheel::new();
+    let key = wheel.arm_with_key(Time::from_millis(10), ());
+    wheel.cancel(key);
+    wheel.cancel(key);
 }

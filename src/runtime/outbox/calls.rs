@@ -1,0 +1,263 @@
+//! Calls, from their first attempt to their response, timeout or cancellation.
+
+use super::{Due, MAX_CALLS, MAX_WAIT, Outbox, Policy};
+use crate::logging as log;
+use crate::node::{Node, Response, Target};
+use crate::time::Duration;
+use crate::wheel::EntryKey;
+use crate::wire::{ErrorCode, Line, REQUEST, TooLarge};
+
+/// A call that has not completed.
+#[derive(Debug)]
+pub(super) struct PendingCall<C> {
+    /// The value that the node gets back with the response.
+    call: C,
+    /// The entry in the wheel that completes the call: its [`Due::Call`] or [`Due::Unsent`].
+    deadline: EntryKey,
+    /// The call's [`Due::Retry`], if it is retransmitted.
+    next_retry: Option<EntryKey>,
+}
+
+/// The reason a call was not sent.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Unsent {
+    /// [`MAX_CALLS`] or [`MAX_CALL_BYTES`] was reached.
+    Full,
+    /// The request exceeds [`REQUEST`].
+    TooLarge(TooLarge),
+    /// The request could not be serialized: it contains a value that JSON cannot represent, or it is longer than
+    /// [`MAX_LINE`](crate::wire::MAX_LINE).
+    Unwritable,
+}
+
+impl Unsent {
+    /// Returns the error to report to the node. The error is definite, because the call was never sent.
+    const fn response(self) -> Response<'static> {
+        let (code, text) = match self {
+            Self::Full => (ErrorCode::TEMPORARILY_UNAVAILABLE, "too many calls are pending"),
+            Self::TooLarge(limit) => (ErrorCode::MALFORMED_REQUEST, limit.message()),
+            Self::Unwritable => {
+                (ErrorCode::MALFORMED_REQUEST, "not JSON, or too large: a request stores at most 16 MiB")
+            }
+        };
+        Response::Error { code, text }
+    }
+}
+
+impl<N: Node> Outbox<N> {
+    /// Sends a request. [`Node::on_response`] receives exactly one [`Response`] for it, no later than `timeout` from
+    /// now.
+    #[track_caller]
+    pub fn call(&mut self, to: impl Into<Target>, timeout: Duration, call: N::Call, kind: &str) -> Line<'_> {
+        let is_full = self.calls.len() >= MAX_CALLS;
+        let id = self.next_call;
+        if is_full {
+            self.reject_call(call, Unsent::Full);
+        } else {
+            self.register_sent(call, timeout, None);
+        }
+        self.begin_request(to.into(), kind, id).discard_if(is_full)
+    }
+
+    /// Starts the line of a call's request.
+    #[inline]
+    #[track_caller]
+    fn begin_request(&mut self, to: Target, kind: &str, id: i64) -> Line<'_> {
+        self.output.send(to, kind).integer(b",\"msg_id\":", id)
+    }
+
+    /// Adds the next call as one that is sent now, and expires after `timeout`.
+    fn register_sent(&mut self, call: N::Call, timeout: Duration, first_pause: Option<Duration>) {
+        let now = self.output.now;
+        let deadline = self.wheel.arm_with_key(now + timeout, Due::Call(self.next_call));
+        let next_retry = first_pause.map(|pause| self.wheel.arm_with_key(now + pause, Due::Retry(self.next_call)));
+        self.watch_until = now + MAX_WAIT;
+        self.register(PendingCall { call, deadline, next_retry });
+    }
+
+    /// Adds the next call as one that is not sent. The call fails at the end of this wake-up.
+    #[cold]
+    pub(super) fn reject_call(&mut self, call: N::Call, why: Unsent) {
+        if self.calls.len() >= MAX_CALLS {
+            log::error!("a call failed without being sent: {MAX_CALLS} calls are already pending");
+        }
+        self.output.counters.rejected_calls += 1;
+        let deadline = self.wheel.arm_with_key(self.output.now, Due::Unsent(self.next_call, why));
+        self.register(PendingCall { call, deadline, next_retry: None });
+    }
+
+    fn register(&mut self, pending: PendingCall<N::Call>) {
+        let previous = self.calls.insert(self.next_call, pending);
+        assert!(previous.is_none(), "call IDs must be unique");
+        self.next_call += 1;
+    }
+
+    /// Removes a pending call and its next retry. The caller cancels the call's deadline, unless that has just fired.
+    fn unregister(&mut self, id: i64) -> Option<PendingCall<N::Call>> {
+        let pending = self.calls.remove(&id)?;
+        if let Some(next_retry) = pending.next_retry {
+            self.wheel.cancel(next_retry);
+        }
+        Some(pending)
+    }
+
+    /// Returns the ID of the call that was started last.
+    pub(crate) const fn last_call(&self) -> i64 {
+        self.next_call - 1
+    }
+
+    /// Forgets a pending call. It is not retransmitted, and its response is ignored.
+    pub(crate) fn cancel(&mut self, id: i64) {
+        let pending = self.unregister(id).expect("only a pending call can be canceled");
+        self.wheel.cancel(pending.deadline);
+        self.retries.expire(id);
+    }
+
+    /// Like [`Self::call`], but retransmits the request with the same `msg_id` according to `policy`.
+    ///
+    /// The first response completes the call, except that after a "temporarily unavailable" error the request is
+    /// retried until the deadline. A definite error is reported only if no attempt can have taken effect; otherwise the
+    /// call [expires](Response::Expired). A request whose fields exceed [`REQUEST`] is not sent, and fails with
+    /// [`MALFORMED_REQUEST`](ErrorCode::MALFORMED_REQUEST).
+    #[track_caller]
+    pub fn call_with_retry(
+        &mut self,
+        to: impl Into<Target>,
+        policy: Policy,
+        call: N::Call,
+        kind: &str,
+        fields: impl FnOnce(Line<'_>),
+    ) {
+        // The limits depend on the request's size, so it is written first and removed again if it exceeds one.
+        let id = self.next_call;
+        let line_start = self.output.server_buffer().len();
+        let line = self.begin_request(to.into(), kind, id);
+        let fields_start = line.end_offset();
+        fields(line);
+
+        let buffer = self.output.server_buffer();
+        let request = &buffer[line_start..];
+        let has_room = self.calls.len() < MAX_CALLS && self.retries.has_capacity(request.len());
+        let admitted = match buffer.get(fields_start..) {
+            // A line that cannot be completed removes itself from the buffer.
+            None => Err(Unsent::Unwritable),
+            Some(fields) => match REQUEST.admit(fields) {
+                Err(limit) => Err(Unsent::TooLarge(limit)),
+                Ok(()) if has_room => Ok(()),
+                Ok(()) => Err(Unsent::Full),
+            },
+        };
+
+        if let Err(why) = admitted {
+            buffer.truncate(line_start);
+            self.reject_call(call, why);
+        } else {
+            let first_pause = self.retries.insert(id, request, policy);
+            self.register_sent(call, policy.timeout, Some(first_pause));
+        }
+    }
+
+    /// The former name of [`call_with_retry`](Self::call_with_retry).
+    #[deprecated(note = "renamed to `call_with_retry`")]
+    #[track_caller]
+    pub fn insist(
+        &mut self,
+        to: impl Into<Target>,
+        policy: Policy,
+        call: N::Call,
+        kind: &str,
+        fields: impl FnOnce(Line<'_>),
+    ) {
+        self.call_with_retry(to, policy, call, kind, fields);
+    }
+
+    /// Completes a call that was not sent. Returns the call and its error, or `None` if it has already completed.
+    pub(crate) fn unsent(&mut self, id: i64, why: Unsent) -> Option<(N::Call, Response<'static>)> {
+        Some((self.unregister(id)?.call, why.response()))
+    }
+
+    /// Retransmits a request that is still pending.
+    pub(crate) fn retry(&mut self, id: i64) {
+        let pending = self.calls.get_mut(&id).expect("only pending calls may be retransmitted");
+        let (line, pause) = self.retries.retry(id).expect("a call with retries has a stored request");
+        self.output.server_buffer().extend_from_slice(line);
+        pending.next_retry = Some(self.wheel.arm_with_key(self.output.now + pause, Due::Retry(id)));
+    }
+
+    /// Handles a response and returns the call it completes, or `None` if the call is not pending or will be retried.
+    pub(crate) fn on_response<'a>(&mut self, id: i64, response: Response<'a>) -> Option<(N::Call, Response<'a>)> {
+        if !self.calls.contains_key(&id) {
+            self.output.counters.late_responses += 1;
+            return None;
+        }
+        let response = self.retries.on_response(id, response)?;
+        let pending = self.unregister(id).expect("the call was found above");
+        self.wheel.cancel(pending.deadline);
+        Some((pending.call, response))
+    }
+
+    /// Handles a call's timeout. Returns the call and its outcome, or `None` if it has already completed.
+    pub(crate) fn expire(&mut self, id: i64) -> Option<(N::Call, Response<'static>)> {
+        let call = self.unregister(id)?.call;
+        Some((call, self.retries.expire(id)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::SEQ_KV;
+    use crate::nodes::g_counter::{Call, GCounter};
+    use crate::time::Time;
+    use crate::wheel::Wheel;
+
+    fn outbox_with_pending_call() -> Outbox<GCounter> {
+        let mut out = Outbox::new(1, 7, None);
+        SEQ_KV.read("key", Call::Commit, &mut out);
+        out.assert_invariants();
+        out
+    }
+
+    #[test]
+    fn a_call_leaves_nothing_in_the_wheel_however_it_ends() {
+        let mut out = outbox_with_pending_call();
+        out.cancel(1);
+        assert!(out.wheel.is_empty());
+
+        let mut out = outbox_with_pending_call();
+        out.on_response(1, Response::Error { code: ErrorCode::KEY_DOES_NOT_EXIST, text: "" });
+        assert!(out.wheel.is_empty());
+
+        let mut out = outbox_with_pending_call();
+        out.on_deadline(Time::from_millis(60_000));
+        assert!(matches!(out.next_due(), Some(Due::Retry(1))));
+        out.retry(1);
+        assert!(matches!(out.next_due(), Some(Due::Call(1))));
+        out.expire(1);
+        assert!(out.wheel.is_empty());
+    }
+
+    #[test]
+    #[should_panic(expected = "every pending call must have a deadline")]
+    fn a_call_without_a_deadline_fails_an_assertion() {
+        let mut out = outbox_with_pending_call();
+        out.wheel = Wheel::new();
+        out.on_deadline(Time::ZERO);
+    }
+
+    #[test]
+    #[should_panic(expected = "only pending calls may be retransmitted")]
+    fn retransmitting_a_completed_call_fails_an_assertion() {
+        let mut out = outbox_with_pending_call();
+        out.calls.clear();
+        out.retry(1);
+    }
+
+    #[test]
+    #[should_panic(expected = "call IDs must be unique")]
+    fn reusing_a_call_id_fails_an_assertion() {
+        let mut out = outbox_with_pending_call();
+        out.next_call = 1;
+        SEQ_KV.read("key", Call::Commit, &mut out);
+    }
+}
