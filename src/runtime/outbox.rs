@@ -14,6 +14,7 @@
 
 mod bodies;
 mod calls;
+mod capacity;
 mod exit;
 mod facts;
 mod init_ok;
@@ -36,11 +37,14 @@ use crate::wheel::{EntryKey, Wheel};
 use crate::wire::sites::Site;
 use crate::wire::{ErrorCode, Line};
 use calls::{PendingCall, Unsent};
+use capacity::Usage;
 use exit::Checkpoint;
 use init_ok::OpenInit;
 use interrupt::Interrupt;
 use retries::Retries;
 
+pub use capacity::{MAX_CALL_BYTES, MAX_CALLS};
+pub(crate) use capacity::{MAX_CALLS_FOR_PEER_RETRIES, Quota};
 pub(crate) use names::{Names, escaped};
 pub(crate) use output::Output;
 pub use retries::{Policy, Repetition};
@@ -61,12 +65,6 @@ pub const MAX_WAIT: Duration = Duration::from_millis(500);
 /// For this long after a suspension ends, incoming lines are assumed to have been sent during the suspension. A pipe
 /// holds only part of the backlog, and on a busy machine the rest can arrive up to half a second later.
 const BACKLOG_WINDOW: Duration = Duration::from_millis(600);
-
-/// Maximum number of pending calls. Further calls fail immediately without being sent.
-pub const MAX_CALLS: usize = 1 << 16;
-
-/// Maximum total size of the requests kept for retransmission, in bytes. Further calls fail without being sent.
-pub const MAX_CALL_BYTES: usize = 256 << 20;
 
 /// Counts of unusual events since the node started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -124,6 +122,10 @@ pub struct Outbox<N: Node> {
     watch_until: Time,
     /// The pending calls by `msg_id`. The node chooses these keys itself, so they need no random hash function.
     calls: HashMap<i64, PendingCall<N::Call>, FixedState>,
+    /// The sum of the pending calls' shares of the limits.
+    usage: Usage,
+    /// Whether the log says that a call has exceeded those limits.
+    has_logged_call_limit: bool,
     retries: Retries,
     next_call: i64,
     /// Data that must be durable before the output is written. `None` if the node has no storage.
@@ -152,6 +154,8 @@ impl<N: Node> Outbox<N> {
             wheel: Wheel::new(),
             watch_until: Time::ZERO,
             calls: HashMap::default(),
+            usage: Usage::default(),
+            has_logged_call_limit: false,
             retries: Retries::new(seed),
             next_call: first_call,
             unsaved,
@@ -277,6 +281,7 @@ impl<N: Node> Outbox<N> {
     fn assert_invariants(&self) {
         assert!(self.calls.len() <= self.wheel.len(), "every pending call must have a deadline");
         assert!(self.retries.len() <= self.calls.len(), "only pending calls may be retransmitted");
+        assert!(!self.calls.is_empty() || self.usage == Usage::default(), "only pending calls count toward limits");
         assert!(!self.output.settled || self.output.held.is_empty(), "no message may be held back after settling");
     }
 

@@ -53,6 +53,7 @@
 //! Another thread may wake a task, which interrupts the event loop's poll. A simulation does not wait for such a
 //! thread.
 
+mod admission;
 mod arrivals;
 mod commands;
 mod error;
@@ -73,8 +74,8 @@ mod adapter;
 use std::process::ExitCode;
 
 pub use adapter::{Async, AsyncNode};
+pub use admission::MAX_TASKS;
 pub use error::{Error, Result};
-pub use executor::MAX_TASKS;
 pub use handle::Context;
 pub use pending::Pending;
 pub use quorum::{Replies, quorum, quorum_where};

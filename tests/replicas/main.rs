@@ -25,6 +25,7 @@ mod merging;
 mod network;
 mod old_incarnations;
 mod oracle;
+mod overload;
 mod recording_node;
 mod redundancy;
 mod routes;

@@ -18,13 +18,16 @@ use std::time::Duration;
 use futures::future::LocalBoxFuture;
 use gossip_gloomers::logging::listener;
 use gossip_gloomers::node::Peer;
-use gossip_gloomers::tasks::{Async, AsyncNode, Context, Result};
+use gossip_gloomers::tasks::{Async, AsyncNode, Context, MAX_TASKS, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use test_support::host::{Host, line};
 use test_support::protocol::SentMessage;
 
 const SECOND: Duration = Duration::from_secs(1);
+
+/// The number of tasks at which a handler that keeps spawning gets an error.
+const BACKGROUND_LIMIT: usize = MAX_TASKS - 1024;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

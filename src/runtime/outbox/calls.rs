@@ -1,6 +1,7 @@
 //! Calls, from their first attempt to their response, timeout or cancellation.
 
-use super::{Due, MAX_CALLS, MAX_WAIT, Outbox, Policy};
+use super::capacity::{Quota, Usage};
+use super::{Due, MAX_WAIT, Outbox, Policy};
 use crate::logging as log;
 use crate::node::{Node, Response, Target};
 use crate::time::Duration;
@@ -16,12 +17,14 @@ pub(super) struct PendingCall<C> {
     deadline: EntryKey,
     /// The call's [`Due::Retry`], if it is retransmitted.
     next_retry: Option<EntryKey>,
+    /// The call's share of the limits.
+    share: Usage,
 }
 
 /// The reason a call was not sent.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Unsent {
-    /// [`MAX_CALLS`] or [`MAX_CALL_BYTES`] was reached.
+    /// [`MAX_CALLS`](super::MAX_CALLS) or [`MAX_CALL_BYTES`](super::MAX_CALL_BYTES) was reached.
     Full,
     /// The request exceeds [`REQUEST`].
     TooLarge(TooLarge),
@@ -49,14 +52,14 @@ impl<N: Node> Outbox<N> {
     /// now.
     #[track_caller]
     pub fn call(&mut self, to: impl Into<Target>, timeout: Duration, call: N::Call, kind: &str) -> Line<'_> {
-        let is_full = self.calls.len() >= MAX_CALLS;
         let id = self.next_call;
-        if is_full {
-            self.reject_call(call, Unsent::Full);
-        } else {
-            self.register_sent(call, timeout, None);
+        // The request is sent only once, so none of its bytes are stored.
+        let share = self.usage.reserve(0, Quota::Whole);
+        match share {
+            Some(share) => self.register_sent(call, share, timeout, None),
+            None => self.reject_call(call, Unsent::Full),
         }
-        self.begin_request(to.into(), kind, id).discard_if(is_full)
+        self.begin_request(to.into(), kind, id).discard_if(share.is_none())
     }
 
     /// Starts the line of a call's request.
@@ -67,23 +70,25 @@ impl<N: Node> Outbox<N> {
     }
 
     /// Adds the next call as one that is sent now, and expires after `timeout`.
-    fn register_sent(&mut self, call: N::Call, timeout: Duration, first_pause: Option<Duration>) {
+    fn register_sent(&mut self, call: N::Call, share: Usage, timeout: Duration, first_pause: Option<Duration>) {
         let now = self.output.now;
         let deadline = self.wheel.arm_with_key(now + timeout, Due::Call(self.next_call));
         let next_retry = first_pause.map(|pause| self.wheel.arm_with_key(now + pause, Due::Retry(self.next_call)));
         self.watch_until = now + MAX_WAIT;
-        self.register(PendingCall { call, deadline, next_retry });
+        self.register(PendingCall { call, deadline, next_retry, share });
     }
 
     /// Adds the next call as one that is not sent. The call fails at the end of this wake-up.
     #[cold]
     pub(super) fn reject_call(&mut self, call: N::Call, why: Unsent) {
-        if self.calls.len() >= MAX_CALLS {
-            log::error!("a call failed without being sent: {MAX_CALLS} calls are already pending");
+        if matches!(why, Unsent::Full) && !self.has_logged_call_limit {
+            self.has_logged_call_limit = true;
+            log::error!("a call failed without being sent: too many calls are pending (logged only once)");
         }
+
         self.output.counters.rejected_calls += 1;
         let deadline = self.wheel.arm_with_key(self.output.now, Due::Unsent(self.next_call, why));
-        self.register(PendingCall { call, deadline, next_retry: None });
+        self.register(PendingCall { call, deadline, next_retry: None, share: Usage::default() });
     }
 
     fn register(&mut self, pending: PendingCall<N::Call>) {
@@ -95,6 +100,7 @@ impl<N: Node> Outbox<N> {
     /// Removes a pending call and its next retry. The caller cancels the call's deadline, unless that has just fired.
     fn unregister(&mut self, id: i64) -> Option<PendingCall<N::Call>> {
         let pending = self.calls.remove(&id)?;
+        self.usage.release(pending.share);
         if let Some(next_retry) = pending.next_retry {
             self.wheel.cancel(next_retry);
         }
@@ -128,32 +134,52 @@ impl<N: Node> Outbox<N> {
         kind: &str,
         fields: impl FnOnce(Line<'_>),
     ) {
+        let to = to.into();
+        let quota = match to {
+            Target::Peer(_) => Quota::PeerRetries,
+            Target::Service(_) => Quota::Whole,
+        };
+        self.call_within_quota(quota, to, policy, call, kind, fields);
+    }
+
+    /// Like [`call_with_retry`](Self::call_with_retry), under the given limits.
+    #[track_caller]
+    pub(crate) fn call_within_quota(
+        &mut self,
+        quota: Quota,
+        to: Target,
+        policy: Policy,
+        call: N::Call,
+        kind: &str,
+        fields: impl FnOnce(Line<'_>),
+    ) {
         // The limits depend on the request's size, so it is written first and removed again if it exceeds one.
         let id = self.next_call;
         let line_start = self.output.server_buffer().len();
-        let line = self.begin_request(to.into(), kind, id);
+        let line = self.begin_request(to, kind, id);
         let fields_start = line.end_offset();
         fields(line);
 
         let buffer = self.output.server_buffer();
         let request = &buffer[line_start..];
-        let has_room = self.calls.len() < MAX_CALLS && self.retries.has_capacity(request.len());
         let admitted = match buffer.get(fields_start..) {
             // A line that cannot be completed removes itself from the buffer.
             None => Err(Unsent::Unwritable),
             Some(fields) => match REQUEST.admit(fields) {
                 Err(limit) => Err(Unsent::TooLarge(limit)),
-                Ok(()) if has_room => Ok(()),
-                Ok(()) => Err(Unsent::Full),
+                Ok(()) => self.usage.reserve(request.len(), quota).ok_or(Unsent::Full),
             },
         };
 
-        if let Err(why) = admitted {
-            buffer.truncate(line_start);
-            self.reject_call(call, why);
-        } else {
-            let first_pause = self.retries.insert(id, request, policy);
-            self.register_sent(call, policy.timeout, Some(first_pause));
+        match admitted {
+            Ok(share) => {
+                let first_pause = self.retries.insert(id, request, policy);
+                self.register_sent(call, share, policy.timeout, Some(first_pause));
+            }
+            Err(why) => {
+                buffer.truncate(line_start);
+                self.reject_call(call, why);
+            }
         }
     }
 

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 
 use foldhash::fast::FixedState;
 
-use super::MAX_CALL_BYTES;
 use crate::node::Response;
 use crate::random::Random;
 use crate::time::Duration;
@@ -109,8 +108,6 @@ struct Retry {
 #[derive(Debug)]
 pub(crate) struct Retries {
     pending: HashMap<i64, Retry, FixedState>,
-    /// Total size of the requests in `pending`, in bytes. Never exceeds [`MAX_CALL_BYTES`].
-    bytes: usize,
     /// The empty buffers of completed calls, and their total capacity.
     spare: Vec<Vec<u8>>,
     spare_bytes: usize,
@@ -119,7 +116,7 @@ pub(crate) struct Retries {
 
 impl Retries {
     pub(crate) fn new(seed: u64) -> Self {
-        Self { pending: HashMap::default(), bytes: 0, spare: Vec::new(), spare_bytes: 0, seed }
+        Self { pending: HashMap::default(), spare: Vec::new(), spare_bytes: 0, seed }
     }
 
     /// Returns the number of calls that are being retried.
@@ -127,15 +124,8 @@ impl Retries {
         self.pending.len()
     }
 
-    /// Returns whether a request of the given size can be stored.
-    pub(crate) fn has_capacity(&self, bytes: usize) -> bool {
-        self.bytes + bytes <= MAX_CALL_BYTES
-    }
-
     /// Stores a call after its first attempt, and returns the delay before the first retry.
     pub(crate) fn insert(&mut self, id: i64, line: &[u8], policy: Policy) -> Duration {
-        assert!(self.has_capacity(line.len()), "stored requests must not exceed MAX_CALL_BYTES");
-        self.bytes += line.len();
         let line = self.copy(line);
         let previous = self.pending.insert(id, Retry { line, policy, attempts: 1, failed: false, uncertain: false });
         assert!(previous.is_none(), "call IDs must be unique");
@@ -198,8 +188,6 @@ impl Retries {
 
     fn remove(&mut self, id: i64) -> Option<Retry> {
         let mut retry = self.pending.remove(&id)?;
-        self.bytes -= retry.line.len();
-        assert!(!self.pending.is_empty() || self.bytes == 0, "the byte count must match the stored requests");
         if self.spare_bytes + retry.line.capacity() <= MAX_SPARE_BYTES {
             self.spare_bytes += retry.line.capacity();
             retry.line.clear();
@@ -304,17 +292,5 @@ mod tests {
         retries.expire(1);
         retries.expire(2);
         assert_eq!(retries.spare.iter().map(Vec::capacity).collect::<Vec<_>>(), [MAX_SPARE_BYTES]);
-    }
-
-    #[test]
-    fn stored_requests_are_bounded_and_freed_on_completion() {
-        let mut retries = with_pending_call(Repetition::Detected);
-        let remaining = MAX_CALL_BYTES - b"cas\n".len();
-        assert!(retries.has_capacity(remaining) && !retries.has_capacity(remaining + 1));
-        retries.on_response(1, DIFFERS);
-        assert!(retries.has_capacity(MAX_CALL_BYTES));
-        let mut retries = with_pending_call(Repetition::Detected);
-        retries.expire(1);
-        assert!(retries.has_capacity(MAX_CALL_BYTES));
     }
 }

@@ -5,21 +5,26 @@ use std::marker::PhantomData;
 use std::process::ExitCode;
 use std::rc::Rc;
 
+use super::admission::TaskKind;
 use super::commands::{Attempts, Command, Commands, Ticket};
 use super::error::{Result, TOO_MANY_TASKS};
-use super::executor::{Executor, MAX_TASKS};
+use super::executor::Executor;
 use super::handle::{Context, Shared};
 use super::pending::Registration;
 use super::request::Request;
 use super::startup::Startup;
 use crate::logging as log;
 use crate::node::{Node, NodeContext, Options, ReplyTo, Response};
-use crate::outbox::{MAX_WAIT, Outbox};
+use crate::outbox::{MAX_WAIT, Outbox, Policy, Quota, Repetition};
 use crate::time::Duration;
 use crate::wire::{Decode, DecodeError, DecodeOwned, ErrorCode, Json};
 
 /// How long a task that keeps waking itself is paused. The pause is not zero, so that virtual time goes on.
 const PAUSE: Duration = Duration::from_millis(1);
+
+/// The policy of [`Context::send_with_retry`]. The code of an error reply is only logged, so it need not be hidden
+/// after a lost attempt.
+const SEND_POLICY: Policy = Policy { repetition: Repetition::Harmless, ..Policy::FOREVER };
 
 /// A node whose handler can wait. The type that implements this trait is the node's state.
 ///
@@ -88,6 +93,7 @@ pub struct Async<A, O = ()> {
     startup: Option<Box<Startup>>,
     is_resume_armed: bool,
     is_heartbeat_armed: bool,
+    has_logged_rejection: bool,
     options: PhantomData<fn() -> O>,
 }
 
@@ -135,6 +141,7 @@ impl<A: AsyncNode<O>, O: Options + 'static> Node for Async<A, O> {
             startup,
             is_resume_armed: false,
             is_heartbeat_armed: false,
+            has_logged_rejection: false,
             options: PhantomData,
         };
         let context = Context::without_request(&node.shared);
@@ -158,7 +165,7 @@ impl<A: AsyncNode<O>, O: Options + 'static> Node for Async<A, O> {
         let kind = move || body.get("type").and_then(Json::as_str).unwrap_or_default();
         match &mut self.startup {
             None => self.serve(from, request, &kind, out),
-            Some(startup) if startup.len() >= MAX_TASKS => Self::reject(from, out),
+            Some(startup) if !startup.has_room_for(from) => self.reject(from, out),
             Some(startup) => {
                 startup.push(from, Box::new((request, kind().to_owned())));
                 self.continue_startup(out);
@@ -198,14 +205,15 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "a call would copy the request and its address")]
     fn serve<'a>(&mut self, from: ReplyTo, request: A::Request, kind: &dyn Fn() -> &'a str, out: &mut Outbox<Self>) {
-        if self.shared.executor.len() >= MAX_TASKS {
-            return Self::reject(from, out);
+        let task_kind = if from.peer().is_some() { TaskKind::PeerHandler } else { TaskKind::ClientHandler };
+        if !self.shared.executor.has_room_for(task_kind) {
+            return self.reject(from, out);
         }
         self.shared.now.set(out.now());
         self.next_request.reset(Some(from));
         let context = Context::new(&self.shared, Rc::clone(&self.next_request));
         self.shared.executor.next_round();
-        self.shared.executor.start(|| async move {
+        self.shared.executor.start(task_kind, || async move {
             if let Err(error) = A::handle(&context, request).await {
                 context.fail(&error);
             }
@@ -220,9 +228,12 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
     }
 
     #[cold]
-    fn reject(from: ReplyTo, out: &mut Outbox<Self>) {
+    fn reject(&mut self, from: ReplyTo, out: &mut Outbox<Self>) {
         out.counters_mut().rejected += 1;
-        log::warn!("rejected a request: {TOO_MANY_TASKS}");
+        if !self.has_logged_rejection {
+            self.has_logged_rejection = true;
+            log::warn!("rejected a request: {TOO_MANY_TASKS} (logged only once)");
+        }
         out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, TOO_MANY_TASKS);
     }
 
@@ -310,6 +321,11 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
                     }
                     (Some((kind, fields)), Attempts::Several(policy)) => {
                         out.call_with_retry(to, policy, ticket, kind, |line| line.end_with(fields, site));
+                    }
+                    (Some((kind, fields)), Attempts::UntilAcknowledged) => {
+                        out.call_within_quota(Quota::Exempt, to, SEND_POLICY, ticket, kind, |line| {
+                            line.end_with(fields, site);
+                        });
                     }
                 }
                 self.on_started(ticket, Registration::Call { msg_id: out.last_call() }, out);

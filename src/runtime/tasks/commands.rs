@@ -20,8 +20,12 @@ pub struct Ticket {
 /// Whether a call is retransmitted.
 #[derive(Clone, Copy)]
 pub(super) enum Attempts {
-    One { timeout: Duration },
+    One {
+        timeout: Duration,
+    },
     Several(Policy),
+    /// The message of [`send_with_retry`](super::Context::send_with_retry), which has checked its own limits.
+    UntilAcknowledged,
 }
 
 /// An action. A plain tag is cheaper to match than one that the compiler hides in a field.

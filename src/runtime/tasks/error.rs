@@ -12,6 +12,7 @@ use crate::wire::sites::Site;
 use crate::wire::{ErrorCode, ErrorText};
 
 pub(super) const TOO_MANY_TASKS: &str = "the node has too many unfinished tasks";
+pub(super) const BACKLOG_TOO_LARGE: &str = "the node has too many bytes of unacknowledged messages";
 
 /// The result of a task.
 pub type Result<T = (), E = Error> = std::result::Result<T, E>;
@@ -42,7 +43,8 @@ pub struct Error {
 
 enum Cause {
     Call(CallError),
-    TooManyTasks,
+    /// The node has reached the limit that the text describes.
+    Overloaded(&'static str),
     /// See [`Error::new`].
     Chosen(ErrorCode, Cow<'static, str>),
     /// See [`Error::refusal`].
@@ -71,8 +73,8 @@ impl Error {
     }
 
     #[track_caller]
-    pub(super) const fn too_many_tasks() -> Self {
-        Self { cause: Cause::TooManyTasks, site: Location::caller() }
+    pub(super) const fn overloaded(limit: &'static str) -> Self {
+        Self { cause: Cause::Overloaded(limit), site: Location::caller() }
     }
 
     /// Like `from`, for an error that the user's code at `site` has caused.
@@ -101,8 +103,8 @@ impl Error {
             Cause::Chosen(code, _) | Cause::Refusal(code, _) => code,
             Cause::Call(CallError::Definite(code)) if !may_have_had_effect => code,
             Cause::Call(CallError::Indefinite) => ErrorCode::TIMEOUT,
-            Cause::TooManyTasks if !may_have_had_effect => ErrorCode::TEMPORARILY_UNAVAILABLE,
-            Cause::Call(_) | Cause::TooManyTasks | Cause::Other(_) => ErrorCode::CRASH,
+            Cause::Overloaded(_) if !may_have_had_effect => ErrorCode::TEMPORARILY_UNAVAILABLE,
+            Cause::Call(_) | Cause::Overloaded(_) | Cause::Other(_) => ErrorCode::CRASH,
         }
     }
 
@@ -111,9 +113,10 @@ impl Error {
         matches!(self.cause, Cause::Call(CallError::Definite(ErrorCode::NOT_SUPPORTED | ErrorCode::MALFORMED_REQUEST)))
     }
 
-    /// Returns whether the error needs no warning: the user has chosen it, or a call has failed.
+    /// Returns whether the error needs no warning: the user has chosen it, a call has failed, or the node has already
+    /// logged that it is overloaded.
     pub(super) const fn is_routine(&self) -> bool {
-        !matches!(self.cause, Cause::Call(CallError::Unexpected) | Cause::TooManyTasks | Cause::Other(_))
+        !matches!(self.cause, Cause::Call(CallError::Unexpected) | Cause::Other(_))
     }
 }
 
@@ -134,7 +137,7 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.cause {
             Cause::Call(error) => error.fmt(f),
-            Cause::TooManyTasks => f.write_str(TOO_MANY_TASKS),
+            Cause::Overloaded(limit) => f.write_str(limit),
             Cause::Chosen(code, text) | Cause::Refusal(code, text) if text.is_empty() => code.fmt(f),
             Cause::Chosen(_, text) | Cause::Refusal(_, text) => ErrorText(text).fmt(f),
             Cause::Other(error) => ErrorText(&error.to_string()).fmt(f),

@@ -9,12 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Wake, Waker};
 
+use super::admission::{TaskCounts, TaskKind};
 use super::pool::Pool;
-
-/// Maximum number of unfinished tasks. A further request gets the error "temporarily unavailable", and
-/// [`spawn`](super::Context::spawn) fails. The limit lets each task have one of the
-/// [`MAX_CALLS`](crate::outbox::MAX_CALLS).
-pub const MAX_TASKS: usize = 1 << 16;
 
 /// Maximum number of polls of a task in one round, after which the task is paused. A task inherits the count of the
 /// task that started it, so an endless chain of tasks is paused too.
@@ -88,6 +84,7 @@ struct Polls {
 struct Task<F: ?Sized> {
     signal: Arc<Signal>,
     waker: Waker,
+    kind: Cell<TaskKind>,
     polls: Cell<Polls>,
     future: F,
 }
@@ -122,7 +119,7 @@ fn poll<F: Future<Output = ()>>(mut place: RefMut<'_, Pin<Box<Option<F>>>>, wake
 /// The tasks of one node. A running task can start another, so these cells are not borrowed during a poll.
 pub(super) struct Executor {
     tasks: RefCell<Pool<Task<dyn AnyPlace>>>,
-    unfinished: Cell<usize>,
+    unfinished: TaskCounts,
     /// The task that [`start`](Self::start) uses next. Most handlers finish in their first poll, and keeping their task
     /// here avoids a search of the pool.
     spare: Cell<Option<Rc<Task<dyn AnyPlace>>>>,
@@ -144,7 +141,13 @@ impl Executor {
 
     /// Returns the number of unfinished tasks.
     pub(super) const fn len(&self) -> usize {
-        self.unfinished.get()
+        self.unfinished.total()
+    }
+
+    /// Returns whether another task of this kind may be started.
+    #[inline]
+    pub(super) fn has_room_for(&self, kind: TaskKind) -> bool {
+        self.unfinished.has_room_for(kind)
     }
 
     /// Gives every task a new allowance of polls. Call this when input has arrived or time has passed.
@@ -154,9 +157,9 @@ impl Executor {
     }
 
     /// Starts a task, which runs after those that are ready.
-    pub(super) fn spawn<F: Future<Output = ()> + 'static>(&self, future: F) {
+    pub(super) fn spawn<F: Future<Output = ()> + 'static>(&self, kind: TaskKind, future: F) {
         let task = self.acquire::<F>();
-        self.place(&task).set(Some(future));
+        self.place(&task, kind).set(Some(future));
         task.polls.set(self.polls.get());
         task.waker.wake_by_ref();
     }
@@ -165,13 +168,13 @@ impl Executor {
     /// call must pass the same type of future.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "see `poll`")]
-    pub(super) fn start<F: Future<Output = ()> + 'static>(&self, future: impl FnOnce() -> F) {
+    pub(super) fn start<F: Future<Output = ()> + 'static>(&self, kind: TaskKind, future: impl FnOnce() -> F) {
         let task = self.spare.take().unwrap_or_else(|| self.acquire::<F>());
-        let mut place = self.place(&task);
+        let mut place = self.place(&task, kind);
         place.set(Some(future()));
         self.count_poll(&task, Polls { count: 1, ..self.polls.get() });
         if poll(place, &task.waker) {
-            self.unfinished.update(|count| count - 1);
+            self.unfinished.remove(kind);
             self.spare.set(Some(task));
         }
     }
@@ -182,15 +185,21 @@ impl Executor {
         self.tasks.borrow_mut().acquire::<F>(|index| {
             let signal = Arc::new(Signal { index, is_woken: AtomicBool::new(false), ready: Arc::clone(&self.ready) });
             let future: Place<F> = RefCell::new(Box::pin(None));
-            Rc::new(Task { waker: Arc::clone(&signal).into(), signal, polls: Cell::default(), future })
+            Rc::new(Task {
+                waker: Arc::clone(&signal).into(),
+                signal,
+                kind: Cell::default(),
+                polls: Cell::default(),
+                future,
+            })
         })
     }
 
     /// Counts an unused task as unfinished, and returns the place for its future.
     #[inline]
-    fn place<'a, F: 'static>(&self, task: &'a Task<dyn AnyPlace>) -> RefMut<'a, Pin<Box<Option<F>>>> {
-        assert!(self.len() < MAX_TASKS, "the caller must check the number of tasks");
-        self.unfinished.update(|count| count + 1);
+    fn place<'a, F: 'static>(&self, task: &'a Task<dyn AnyPlace>, kind: TaskKind) -> RefMut<'a, Pin<Box<Option<F>>>> {
+        self.unfinished.add(kind);
+        task.kind.set(kind);
         let place: &Place<F> = (&task.future as &dyn Any).downcast_ref().expect("the task is for this type of future");
         place.borrow_mut()
     }
@@ -218,7 +227,7 @@ impl Executor {
             assert!(task.signal.is_woken.swap(false, Ordering::AcqRel), "a task is in the queue at most once");
             self.count_poll(&task, Polls { round, count: count + 1 });
             if task.future.poll(&task.waker) {
-                self.unfinished.update(|count| count - 1);
+                self.unfinished.remove(task.kind.get());
                 self.tasks.borrow_mut().release(index);
             }
         }
@@ -235,7 +244,8 @@ impl Executor {
 
     /// Drops all tasks, including those that a destructor starts.
     pub(super) fn clear(&self) {
-        while self.unfinished.take() > 0 {
+        while self.len() > 0 {
+            self.unfinished.reset();
             drop(self.tasks.take());
         }
     }

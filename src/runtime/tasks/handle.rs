@@ -14,9 +14,10 @@ use std::task::Poll;
 
 use serde::Serialize;
 
+use super::admission::TaskKind;
 use super::commands::{Command, Commands};
-use super::error::{Error, Result};
-use super::executor::{Executor, MAX_TASKS};
+use super::error::{Error, Result, TOO_MANY_TASKS};
+use super::executor::Executor;
 use super::pending::{Pending, Slots};
 use super::request::{Request, Requests};
 use super::warnings::{Origin, Sleeps, Warned};
@@ -43,6 +44,9 @@ pub(super) struct Shared<A> {
     /// See [`Sending::warned`].
     warned_of_lost_ids: Cell<Vec<Site>>,
     warned: Warned,
+    warned_of_overload: Warned,
+    /// The total size of the unacknowledged bodies of [`Context::send_with_retry`], in bytes.
+    backlog_bytes: Cell<usize>,
     random: Random,
 }
 
@@ -61,6 +65,8 @@ impl<A: Default> Shared<A> {
             has_default_init: Cell::new(false),
             warned_of_lost_ids: Cell::default(),
             warned: Warned::default(),
+            warned_of_overload: Warned::default(),
+            backlog_bytes: Cell::new(0),
             random: Random::new(init.seed),
         }
     }
@@ -273,17 +279,18 @@ impl<A: 'static> Context<A> {
     /// use [`every`](Self::every), which goes on after an error.
     ///
     /// # Errors
-    /// Fails with "temporarily unavailable" if the node has [`MAX_TASKS`] tasks.
+    /// Fails with "temporarily unavailable" if the node has [too many tasks](super::MAX_TASKS).
     #[track_caller]
     pub fn spawn(&self, task: impl AsyncFnOnce(&Self) -> Result + 'static) -> Result {
-        self.admit_task()?;
+        let kind = self.admit_task()?;
+        self.request.add_effect(Location::caller());
         self.request.tasks.update(|count| count + 1);
         let mut context = Self::new(&self.node, Rc::clone(&self.request));
         if self.origin == Origin::Startup {
             context.origin = Origin::SpawnedAtStartup;
         }
         let site = Location::caller();
-        self.node.executor.spawn(async move {
+        self.node.executor.spawn(kind, async move {
             match task(&context).await {
                 Err(error) if context.request.tasks.get() == 1 && context.request.is_open() => context.fail(&error),
                 Err(error) if context.sleeps.get().suggest_loop(context.origin) => warn_of_ended_loop(&error),
@@ -298,8 +305,8 @@ impl<A: 'static> Context<A> {
     /// Starts a task that runs `work` again and again, with a pause of `period` before each run. The runs never
     /// overlap, so a slow run delays the next one.
     ///
-    /// An error ends only its run. A failed call or an [`Error::new`] is logged at the level `debug`. A call that
-    /// its receiver did not understand, and any other error, is logged as a warning.
+    /// An error ends only its run. A failed call, a full backlog or an [`Error::new`] is logged at the level `debug`.
+    /// A call that its receiver did not understand, and any other error, is logged as a warning.
     ///
     /// # Errors
     /// Fails as [`spawn`](Self::spawn) does.
@@ -320,14 +327,25 @@ impl<A: 'static> Context<A> {
         })
     }
 
-    /// Checks that the node has room for another task, and counts that task as an effect.
+    /// Checks that the node has room for another background task of this request, and returns that task's kind.
     #[track_caller]
-    fn admit_task(&self) -> Result {
-        if self.node.executor.len() >= MAX_TASKS {
-            return Err(Error::too_many_tasks());
+    fn admit_task(&self) -> Result<TaskKind> {
+        let kind = if self.sender().is_some() { TaskKind::PeerBackground } else { TaskKind::Background };
+        if !self.node.executor.has_room_for(kind) {
+            return Err(self.overloaded(TOO_MANY_TASKS));
         }
-        self.request.add_effect(Location::caller());
-        Ok(())
+        Ok(kind)
+    }
+
+    /// Returns the error for a limit that the caller has reached, and logs it once for each place.
+    #[cold]
+    #[track_caller]
+    fn overloaded(&self, limit: &'static str) -> Error {
+        let site = Location::caller();
+        if self.node.warned_of_overload.insert(site) {
+            log::warn!("the task or message at {site} was refused: {limit} (logged only once)");
+        }
+        Error::overloaded(limit)
     }
 
     /// Appends a record to the write-ahead log, if the node has [storage](super::AsyncNode::STORES). The record is

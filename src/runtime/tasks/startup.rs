@@ -8,6 +8,7 @@ use std::panic::Location;
 use std::pin::pin;
 use std::rc::Rc;
 
+use super::admission::{MAX_TASKS, TaskKind};
 use super::commands::{Command, Ticket};
 use super::error::Result;
 use super::handle::{Context, Shared};
@@ -57,7 +58,7 @@ impl Startup {
         let (settled, ticket) = node.slots.open(|_, _| (), Location::caller(), None);
         let progress = Rc::<Progress>::default();
         let shared = Rc::clone(&progress);
-        node.executor.spawn(async move {
+        node.executor.spawn(TaskKind::Background, async move {
             {
                 let init = init(&context);
                 if !context.node.has_default_init.get() {
@@ -78,9 +79,11 @@ impl Startup {
         self.progress.is_done.get()
     }
 
-    /// Returns the number of waiting requests.
-    pub(super) fn len(&self) -> usize {
-        self.from_peers.len() + self.from_clients.len()
+    /// Returns whether another request of this sender may wait. Peers have a limit of their own, because their `init`
+    /// may need the reply.
+    pub(super) fn has_room_for(&self, from: ReplyTo) -> bool {
+        let queue = if from.peer().is_some() { &self.from_peers } else { &self.from_clients };
+        queue.len() < MAX_TASKS
     }
 
     pub(super) fn push(&mut self, from: ReplyTo, request: Box<dyn Any>) {

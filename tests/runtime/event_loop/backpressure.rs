@@ -60,6 +60,27 @@ fn a_reader_that_pauses_gets_everything_later_and_memory_stays_bounded() {
 }
 
 #[test]
+fn two_loops_whose_output_is_full_both_resume_once_it_is_read() {
+    let lines = numbered_lines(80_000);
+    let (first_input, to) = io::pipe().expect("a pipe is available");
+    let (second_input, first_output) = io::pipe().expect("a pipe is available");
+    let (from, second_output) = io::pipe().expect("a pipe is available");
+    let [first, second] = [Echo::ticking(1), Echo::default()];
+    let progress = [Arc::clone(&first.progress), Arc::clone(&second.progress)];
+    let loops = [serve(first_input, first_output, first), serve(second_input, second_output, second)];
+
+    write_all(to, lines.clone());
+    for progress in &progress {
+        await_count(&progress.peak, PENDING_LIMIT);
+    }
+
+    assert_same(&read_all(from), &lines);
+    for running in loops {
+        assert!(running.finish().peak <= PENDING_LIMIT + MAX_BUFFERED);
+    }
+}
+
+#[test]
 fn memory_stays_bounded_when_input_is_a_file() {
     let lines = numbered_lines(80_000);
     let file = tempfile::NamedTempFile::new().expect("the file is accessible");

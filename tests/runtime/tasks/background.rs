@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use gossip_gloomers::prelude::*;
-use gossip_gloomers::tasks::MAX_TASKS;
 
-use super::{AsyncHost as _, Message, SECOND, Scripts as _, done, failure, logged, n1, reply, run, success, value};
+use super::{
+    AsyncHost as _, BACKGROUND_LIMIT, Message, SECOND, Scripts as _, done, failure, logged, n1, reply, run, success,
+    value,
+};
 
 #[test]
 fn a_periodic_task_pauses_before_each_run_and_survives_its_errors() {
@@ -63,7 +65,7 @@ fn a_message_that_cannot_be_retried_is_an_error_and_is_not_sent() {
     let (_, sent) = run(async |node| node.send_with_retry(n1(), 7));
     assert_eq!((sent.len(), reply(&sent).code()), (1, Some(13)));
     let (_, sent) = run(async |node| {
-        for _ in 1..MAX_TASKS {
+        for _ in 1..BACKGROUND_LIMIT {
             node.spawn(async |_| Ok(()))?;
         }
         node.reply(done(node.send_with_retry(n1(), Message::Ping).is_err()))

@@ -15,9 +15,12 @@ use serde_json::json;
 use test_support::host::{Host, line};
 use test_support::protocol::SentMessage;
 
-use super::{AsyncHost as _, Message, SECOND, failure, n1};
+use super::{AsyncHost as _, BACKGROUND_LIMIT, Message, SECOND, failure, n1};
 
 const TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The number of tasks at which a node with many waiting handlers refuses requests.
+const HANDLER_LIMIT: usize = MAX_TASKS - 512;
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Step {
@@ -31,6 +34,7 @@ enum Step {
     Spawn(Vec<Step>),
     /// Starts this many tasks that sleep for a long time.
     Fill(usize),
+    LongSleep,
 }
 
 #[derive(Deserialize)]
@@ -95,6 +99,7 @@ async fn perform(node: &Context<Random>, steps: Vec<Step>, _alive: Alive) -> Res
                 node.sleep(TIMEOUT / 2).await;
                 assert_eq!(node.now(), end);
             }
+            Step::LongSleep => node.sleep(300 * SECOND).await,
             Step::Reply => node.reply(Message::Ping)?,
             Step::Spawn(steps) => spawn(node, steps)?,
             Step::Fill(count) => {
@@ -126,14 +131,17 @@ fn random_steps(rng: &mut ChaCha8Rng, depth: u32) -> Vec<Step> {
     (0..count).map(step).collect()
 }
 
-/// Runs a schedule on a node that has room for `room` tasks. Returns the node's messages, and the numbers of refused
+/// Runs a schedule on a node that already has `waiting` tasks. Returns the node's messages, and the numbers of refused
 /// requests and of late responses.
-fn run_schedule(seed: u64, room: usize) -> (Vec<SentMessage>, u64, u64) {
+fn run_schedule(seed: u64, waiting: usize) -> (Vec<SentMessage>, u64, u64) {
     let (mut rng, mut host) = (ChaCha8Rng::seed_from_u64(seed), Host::<Async<Random>>::started());
     // The requests come from a peer, because a late reply to a client is withheld.
     let request = |id, steps| line("n2", "n0", &json!({"type": "run", "msg_id": id, "steps": steps}).to_string());
-    let mut sent = host.deliver(&request(0, vec![Step::Fill(MAX_TASKS - room)]));
-    let mut expected = BTreeMap::from([(0, 1)]);
+    let spawned = waiting.min(BACKGROUND_LIMIT - 1);
+    let handlers = waiting - spawned;
+    let mut sent = host.deliver(&request(0, vec![Step::Fill(spawned)]));
+    sent.extend(host.deliver(&request(0, vec![Step::LongSleep]).repeat(handlers)));
+    let mut expected = BTreeMap::from([(0, 1 + handlers)]);
     for id in 1..1000 {
         let call = sent.iter().rev().filter(|message| message.kind() == "read").nth(rng.random_range(0..6)).cloned();
         sent.extend(match (rng.random_range(0..10), call) {
@@ -141,14 +149,14 @@ fn run_schedule(seed: u64, room: usize) -> (Vec<SentMessage>, u64, u64) {
             (4, Some(call)) => host.respond(&call, failure([0, 11, 22][rng.random_range(0..3)])),
             (5..7, _) => host.advance(rng.random_range(Duration::ZERO..TIMEOUT)),
             _ => {
-                let is_full = ALIVE.get() == MAX_TASKS;
+                let is_full = ALIVE.get() == HANDLER_LIMIT;
                 let sent = host.deliver(&request(id, random_steps(&mut rng, 2)));
                 assert_eq!(sent.iter().any(|message| message.code() == Some(11)), is_full, "seed {seed}: {sent:?}");
                 expected.insert(id, 1);
                 sent
             }
         });
-        assert!(ALIVE.get() <= MAX_TASKS, "seed {seed}");
+        assert!(ALIVE.get() <= HANDLER_LIMIT, "seed {seed}");
     }
     sent.extend(host.advance(400 * SECOND));
     let mut replies = BTreeMap::new();
@@ -168,12 +176,17 @@ fn run_schedule(seed: u64, room: usize) -> (Vec<SentMessage>, u64, u64) {
 fn nothing_leaks_and_every_request_gets_one_reply() {
     for seed in 0..30 {
         let is_crowded = seed % 10 == 0;
-        let (_, refused, late) = run_schedule(seed, if is_crowded { 4 } else { MAX_TASKS });
+        let waiting = match seed {
+            _ if is_crowded => HANDLER_LIMIT - 4,
+            1 => BACKGROUND_LIMIT - 4,
+            _ => 0,
+        };
+        let (_, refused, late) = run_schedule(seed, waiting);
         assert!(late > 0 && (refused > 0) == is_crowded, "seed {seed}: {refused} refused, {late} late");
     }
 }
 
 #[test]
 fn the_same_input_gives_the_same_output() {
-    assert_eq!(run_schedule(1, MAX_TASKS), run_schedule(1, MAX_TASKS));
+    assert_eq!(run_schedule(1, 0), run_schedule(1, 0));
 }

@@ -128,4 +128,5 @@ fn the_requests_that_wait_for_init_are_bounded() {
     let (mut host, _) = recovering();
     assert_eq!(host.deliver(&line("c1", "n0", PING).repeat(MAX_TASKS)), []);
     assert_eq!(reply(&host.deliver(&line("c1", "n0", PING))).code(), Some(11));
+    assert_eq!(host.deliver(&line("n1", "n0", PING)), [], "clients cannot lock out a peer");
 }

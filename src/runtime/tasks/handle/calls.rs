@@ -11,8 +11,9 @@ use super::Context;
 use crate::kv::{self, CallError, IfMissing, KvClient, Policy, Repetition, Swap};
 use crate::logging as log;
 use crate::node::{Peer, Response, Target};
-use crate::tasks::commands::{Attempts, Command};
-use crate::tasks::error::{Error, Result};
+use crate::outbox::MAX_CALL_BYTES;
+use crate::tasks::commands::{Attempts, Command, Commands};
+use crate::tasks::error::{BACKLOG_TOO_LARGE, Error, Result};
 use crate::tasks::pending::{Caller, Decoder, Pending};
 use crate::time::Duration;
 use crate::wire::sites::Site;
@@ -68,24 +69,38 @@ impl<A: 'static> Context<A> {
     /// Sends a request in the background until the peer replies, with the pauses of [`Policy::FOREVER`]. The peer may
     /// handle the request several times, and after later ones. A restart of this node ends the retries.
     ///
-    /// The error "temporarily unavailable" is retried too. After any other error reply, or if the request exceeds a
-    /// [limit of calls](crate::outbox::Outbox::call_with_retry), the node gives up and logs a warning.
+    /// The error "temporarily unavailable" is retried too. After any other error reply, or if the body is
+    /// [too large](crate::wire::REQUEST), the node gives up and logs a warning.
     ///
     /// # Errors
-    /// Fails if the body cannot be serialized, or if the node has [`MAX_TASKS`](crate::tasks::MAX_TASKS) tasks. Each
-    /// unacknowledged request counts as a task. Nothing is sent after a failure.
+    /// Fails if the body cannot be serialized, or if the backlog is full: each unacknowledged request counts as
+    /// [a task](crate::tasks::MAX_TASKS), and their bodies may take [`MAX_CALL_BYTES`] in total. Nothing is sent after
+    /// a failure.
     #[track_caller]
     pub fn send_with_retry(&self, to: Peer, body: impl Serialize) -> Result {
+        let site = Location::caller();
         self.assert_exists(to);
-        self.admit_task()?;
-        let (commands, site) = (&mut *self.node.commands.borrow_mut(), Location::caller());
-        let body =
-            Body::write(&body, self.sending(true, None), &mut commands.bytes).map_err(|why| Error::at(site, why))?;
-        // The code of an error reply is only logged, so it need not be hidden after a lost attempt.
-        let attempts = Attempts::Several(Policy { repetition: Repetition::Harmless, ..Policy::FOREVER });
-        let (call, ticket) = self.node.slots.open(warn_of_error, site, None);
-        commands.list.push(Command::Call(to.into(), attempts, ticket, Some(body), site));
-        self.node.executor.spawn(call);
+        let kind = self.admit_task()?;
+
+        let Commands { list, bytes, .. } = &mut *self.node.commands.borrow_mut();
+        let start = bytes.len();
+        let body = Body::write(&body, self.sending(true, None), bytes).map_err(|why| Error::at(site, why))?;
+        let length = bytes.len() - start;
+        if self.node.backlog_bytes.get() + length > MAX_CALL_BYTES {
+            bytes.truncate(start);
+            return Err(self.overloaded(BACKLOG_TOO_LARGE));
+        }
+
+        self.request.add_effect(site);
+        let (acknowledgment, ticket) = self.node.slots.open(warn_of_error, site, None);
+        list.push(Command::Call(to.into(), Attempts::UntilAcknowledged, ticket, Some(body), site));
+
+        let node = Rc::clone(&self.node);
+        node.backlog_bytes.update(|total| total + length);
+        self.node.executor.spawn(kind, async move {
+            acknowledgment.await;
+            node.backlog_bytes.update(|total| total - length);
+        });
         Ok(())
     }
 

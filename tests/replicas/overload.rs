@@ -1,0 +1,304 @@
+//! Two async nodes that have both reached a limit on tasks, calls or retries serve again once their partition heals.
+
+use std::cell::Cell;
+
+use gossip_gloomers::logging::listener;
+use gossip_gloomers::outbox::{MAX_CALL_BYTES, MAX_CALLS};
+use gossip_gloomers::prelude::*;
+use gossip_gloomers::tasks::MAX_TASKS;
+use test_support::bare_node::{self, BareNode};
+use test_support::host::line;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The size of a large update, in bytes.
+const LARGE: usize = 1 << 20;
+
+/// The ways in which a node delivers an update to its peer.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+enum Delivery {
+    Send,
+    LargeSend,
+    /// A periodic task sends the update.
+    PeriodicSend,
+    SpawnedCall,
+    Call,
+    LargeCall,
+    TwoCalls,
+    /// The handler sleeps between calls that are not retransmitted, so it needs a task but rarely a call.
+    LoopWithSleep,
+    /// The handler makes two calls that are not retransmitted, and gives up after their timeout.
+    TwoSingleCalls,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Request {
+    Write { delivery: Delivery },
+    Update { padding: String },
+    Read,
+}
+
+#[derive(Serialize)]
+#[serde(tag = "type", rename = "ok")]
+struct Done {}
+
+#[derive(Default)]
+struct Replica {
+    /// The number of updates that the periodic task has yet to send.
+    unsent: usize,
+}
+
+thread_local! {
+    /// The number of updates that `send_with_retry` has accepted, in both nodes.
+    static ACCEPTED: Cell<usize> = const { Cell::new(0) };
+    /// The number of updates that both nodes have applied.
+    static APPLIED: Cell<usize> = const { Cell::new(0) };
+    static WARNINGS: Cell<usize> = const { Cell::new(0) };
+}
+
+impl AsyncNode for Replica {
+    type Request = Request;
+
+    fn start(node: &Context<Self>, _: &NodeContext<'_, ()>) -> Result {
+        node.every(SECOND / 100, async |node| {
+            while node.read_state(|replica| replica.unsent > 0) {
+                send(node, 0)?;
+                node.state(|replica| replica.unsent -= 1);
+            }
+            Ok(())
+        })
+    }
+
+    async fn handle(node: &Context<Self>, request: Request) -> Result {
+        match request {
+            Request::Write { delivery } => deliver(node, delivery).await?,
+            // An update needs a further task and a call of its own, so every limit can stand in its way.
+            Request::Update { .. } => {
+                node.keep_error_codes();
+                return node.spawn(async |node| {
+                    node.write(LIN_KV, "key", 1).await?;
+                    APPLIED.set(APPLIED.get() + 1);
+                    node.reply(Done {})
+                });
+            }
+            Request::Read => {}
+        }
+        node.reply(Done {})
+    }
+}
+
+fn peer(node: &Context<Replica>) -> Peer {
+    node.others().next().expect("the cluster has two nodes")
+}
+
+fn update(size: usize) -> Request {
+    Request::Update { padding: "x".repeat(size) }
+}
+
+fn send(node: &Context<Replica>, size: usize) -> Result {
+    node.send_with_retry(peer(node), update(size))?;
+    ACCEPTED.set(ACCEPTED.get() + 1);
+    Ok(())
+}
+
+fn call_forever(node: &Context<Replica>, size: usize) -> tasks::Pending<Result<(), CallError>> {
+    node.call_with_retry(peer(node), Policy::FOREVER, update(size))
+}
+
+fn call_once(node: &Context<Replica>) -> tasks::Pending<Result<(), CallError>> {
+    node.call(peer(node), SECOND, update(0))
+}
+
+async fn deliver(node: &Context<Replica>, delivery: Delivery) -> Result {
+    match delivery {
+        Delivery::Send => send(node, 0)?,
+        Delivery::LargeSend => send(node, LARGE)?,
+        Delivery::PeriodicSend => node.state(|replica| replica.unsent += 1),
+        Delivery::SpawnedCall => node.spawn(async |node| Ok(call_forever(node, 0).await?))?,
+        Delivery::Call => call_forever(node, 0).await?,
+        Delivery::LargeCall => call_forever(node, LARGE).await?,
+        Delivery::TwoCalls => drop(quorum(2, [call_forever(node, 0), call_forever(node, 0)]).await?),
+        Delivery::TwoSingleCalls => drop(quorum(2, [call_once(node), call_once(node)]).await?),
+        Delivery::LoopWithSleep => {
+            while call_once(node).await.is_err() {
+                node.sleep(Duration::from_micros(node.random(0..1_000_000))).await;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The fields of a message that [`Pair`] needs.
+#[derive(Deserialize)]
+struct Message<'a> {
+    src: &'a str,
+    dest: &'a str,
+    body: Body,
+}
+
+#[derive(Deserialize)]
+struct Body {
+    msg_id: Option<i64>,
+    code: Option<u64>,
+}
+
+/// Two nodes, a client, and a lin-kv that acknowledges every request. Messages take no time.
+struct Pair {
+    nodes: [BareNode<Async<Replica>>; 2],
+    is_cut: bool,
+    /// The error code of each reply to the client, or `None` for a success.
+    replies: Vec<Option<u64>>,
+}
+
+impl Pair {
+    /// Returns two nodes that cannot reach each other.
+    fn partitioned() -> Self {
+        let nodes = [0, 1].map(|index| {
+            let mut node = BareNode::with_options(());
+            node.feed(bare_node::init(index, 2).as_bytes());
+            node.output().clear();
+            node
+        });
+        Self { nodes, is_cut: true, replies: Vec::new() }
+    }
+
+    /// Sends a request `count` times to each node, and returns the codes of the immediate replies.
+    fn request(&mut self, body: &str, count: usize) -> Vec<Option<u64>> {
+        self.replies.clear();
+        for (index, name) in ["n0", "n1"].into_iter().enumerate() {
+            let request = line("c1", name, body);
+            for _ in 0..count {
+                self.feed(index, request.as_bytes());
+            }
+        }
+        std::mem::take(&mut self.replies)
+    }
+
+    fn write(&mut self, delivery: Delivery, count: usize) -> Vec<Option<u64>> {
+        self.request(&format!(r#"{{"type":"write","delivery":"{delivery:?}","msg_id":1}}"#), count)
+    }
+
+    fn serves_reads(&mut self) -> bool {
+        self.request(r#"{"type":"read","msg_id":1}"#, 1) == [None, None]
+    }
+
+    fn feed(&mut self, index: usize, line: &[u8]) {
+        self.nodes[index].feed(line);
+        self.run(index, Duration::ZERO);
+    }
+
+    /// Advances one node's clock, and delivers its messages.
+    fn run(&mut self, index: usize, duration: Duration) {
+        self.nodes[index].advance(duration, |_| {});
+        let output = String::from_utf8(std::mem::take(self.nodes[index].output())).expect("JSON is text");
+        for text in output.lines() {
+            let Message { src, dest, body } = serde_json::from_str(text).expect("a valid message");
+            match dest {
+                "c1" => self.replies.push(body.code),
+                "lin-kv" => {
+                    let reply = format!(r#"{{"type":"write_ok","in_reply_to":{}}}"#, body.msg_id.expect("a call"));
+                    self.feed(index, line(dest, src, &reply).as_bytes());
+                }
+                _ if self.is_cut => {}
+                _ => self.feed(1 - index, text.as_bytes()),
+            }
+        }
+    }
+
+    fn advance(&mut self, duration: Duration) {
+        for _ in 0..duration.as_millis() {
+            self.run(0, SECOND / 1000);
+            self.run(1, SECOND / 1000);
+        }
+    }
+
+    /// Ends the partition, and checks that the backlogs drain, that no accepted message is lost, and that a further
+    /// write succeeds.
+    fn assert_recovery(&mut self, delivery: Delivery) {
+        self.is_cut = false;
+        self.advance(10 * SECOND);
+
+        for node in &self.nodes {
+            assert_eq!(format!("{:?}", node.node()), "Async { tasks: 1, pending: 1, .. }", "{delivery:?}");
+        }
+        assert!(APPLIED.get() >= ACCEPTED.get(), "{} of {} updates have arrived", APPLIED.get(), ACCEPTED.get());
+        assert_eq!(self.write(delivery, 1), [None, None], "{delivery:?}");
+    }
+}
+
+/// Returns a partitioned pair that has reached a limit through `writes` requests to each node. Checks that each node
+/// reports the limit once.
+fn overloaded(delivery: Delivery, writes: usize) -> Pair {
+    for counter in [&ACCEPTED, &APPLIED, &WARNINGS] {
+        counter.set(0);
+    }
+    let previous = listener::replace(Some(|level, _| {
+        if matches!(level.as_str(), "WARN" | "ERROR") {
+            WARNINGS.set(WARNINGS.get() + 1);
+        }
+    }));
+
+    let mut pair = Pair::partitioned();
+    pair.write(delivery, writes);
+    pair.advance(SECOND / 10);
+
+    assert!(listener::replace(previous).is_some());
+    assert_eq!(WARNINGS.get(), 2, "{delivery:?}");
+    pair
+}
+
+fn assert_reads_and_recovery(delivery: Delivery, writes: usize) {
+    let mut pair = overloaded(delivery, writes);
+    assert!(pair.serves_reads(), "{delivery:?}");
+    pair.assert_recovery(delivery);
+}
+
+#[test]
+fn nodes_that_are_full_of_retried_sends_serve_reads_and_recover() {
+    assert_reads_and_recovery(Delivery::PeriodicSend, MAX_TASKS + 10);
+    assert_eq!(ACCEPTED.get(), 2 * (MAX_TASKS + 10), "the updates that had to wait were sent too");
+}
+
+#[test]
+fn nodes_that_are_full_of_spawned_tasks_serve_reads_and_recover() {
+    assert_reads_and_recovery(Delivery::SpawnedCall, MAX_TASKS + 10);
+}
+
+#[test]
+fn nodes_that_are_full_of_retried_calls_serve_reads_and_recover() {
+    assert_reads_and_recovery(Delivery::Call, MAX_CALLS + 10);
+}
+
+#[test]
+fn nodes_that_are_full_of_single_calls_serve_reads_and_recover() {
+    assert_reads_and_recovery(Delivery::TwoSingleCalls, MAX_CALLS / 2 + 10);
+}
+
+#[test]
+fn nodes_that_are_full_of_large_messages_serve_reads_and_recover() {
+    for delivery in [Delivery::LargeSend, Delivery::LargeCall] {
+        assert_reads_and_recovery(delivery, MAX_CALL_BYTES / LARGE + 1);
+    }
+}
+
+#[test]
+fn nodes_that_are_full_of_waiting_handlers_refuse_their_clients_and_recover() {
+    let mut pair = overloaded(Delivery::LoopWithSleep, MAX_TASKS + 10);
+    assert_eq!(pair.write(Delivery::LoopWithSleep, 1), [Some(11), Some(11)]);
+    pair.assert_recovery(Delivery::LoopWithSleep);
+}
+
+#[test]
+fn other_calls_cannot_displace_a_message_that_was_accepted_for_retries() {
+    let mut pair = overloaded(Delivery::TwoSingleCalls, MAX_CALLS / 2 + 10);
+    assert_eq!(pair.write(Delivery::Send, 1), [None, None]);
+    pair.assert_recovery(Delivery::Send);
+}
+
+#[test]
+fn retried_sends_on_top_of_retried_calls_do_not_prevent_the_recovery() {
+    let mut pair = overloaded(Delivery::TwoCalls, MAX_CALLS / 2 + 10);
+    pair.write(Delivery::Send, 2000);
+    pair.assert_recovery(Delivery::Send);
+}
