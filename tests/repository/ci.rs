@@ -1,4 +1,4 @@
-//! Tests that a script in `.ci` fails if one of its checks cannot run.
+//! Tests that the repository's scripts fail if they cannot do what was asked, such as running a check.
 
 use test_support::{executables, tools};
 
@@ -43,5 +43,18 @@ fn a_filter_that_selects_no_test_fails_a_script() {
     for (filter, should_pass) in [("tidy::every_part", true), ("no_such_test", false), ("--bench", false)] {
         let (passed, output) = run(&format!("run_tests {filter}"), "");
         assert_eq!(passed, should_pass, "{output}");
+    }
+}
+
+#[test]
+fn an_unknown_flamegraph_is_an_error_that_lists_the_names() {
+    if !tools::has("flamegraphs/record", "bash") {
+        return;
+    }
+    for name in ["broadcast", "hub leaf", ""] {
+        let mut record = tools::command(std::path::Path::new(crate::ROOT).join("flamegraphs/record"));
+        let output = record.args(["hub", name]).output().expect("run the script");
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && error.contains("the names are: echo gossip-merge hub"), "{error}");
     }
 }
