@@ -214,3 +214,15 @@ fn the_cluster_recipes_test_the_users_program_and_allow_restarts_and_tracing() {
         assert!(page.contains(setting), "{setting}");
     }
 }
+
+#[test]
+fn the_version_names_the_newest_section_of_the_changelog_and_no_other() {
+    let manifest = read_file("Cargo.toml");
+    let version = manifest.lines().find_map(|line| line.strip_prefix("version = ")).expect("the workspace's version");
+    let version = version.trim_matches('"');
+
+    let changelog = read_file("CHANGELOG.md");
+    let releases: Vec<_> = changelog.lines().filter_map(|line| line.strip_prefix("## ")?.split(' ').next()).collect();
+    assert_eq!(releases[0], version);
+    assert!(!releases[1..].contains(&version), "two releases have the version {version}");
+}
