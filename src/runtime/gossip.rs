@@ -61,8 +61,8 @@ use crate::wire::{REQUEST, TooLarge, is_value, write_int};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Settings {
     /// `--max-staleness`: the maximum time for an operation to reach every node, in a fault-free cluster whose latency
-    /// has been measured. If it is less than two hops plus 50 ms, operations are sent directly to all nodes. If it is
-    /// absent, the period between rounds is derived from the latency.
+    /// has been measured. If it is less than two hops plus 50 ms, operations are sent directly to all nodes, unless the
+    /// log tracks stability. If it is absent, the period between rounds is derived from the latency.
     pub max_staleness: Option<Duration>,
 }
 
@@ -234,7 +234,7 @@ impl<V: View> Replicated<V> {
         if apply(&mut self.view, self.replica.next_number(), out) {
             self.start(out);
             self.replica.append(text, out);
-            self.store(out);
+            self.on_appended(out);
         }
         Ok(())
     }
@@ -258,7 +258,17 @@ impl<V: View> Replicated<V> {
         if changed {
             self.start(out);
             self.replica.append(&self.text, out);
-            self.store(out);
+            self.on_appended(out);
+        }
+    }
+
+    /// Persists a local operation. If this node is the only one, the operation is also stable.
+    #[inline]
+    fn on_appended<N: Node>(&mut self, out: &mut Outbox<N>) {
+        self.store(out);
+        if self.replica.links.len() == 1 {
+            self.replica.decide_stable();
+            self.on_progress();
         }
     }
 
@@ -327,9 +337,12 @@ impl<V: View> Replicated<V> {
     ///
     /// If the node crashes, an operation that it appended before this call may still arrive after concurrent operations
     /// have become stable.
+    ///
+    /// From now on, operations travel through the hub however short `--max-staleness` is. In a cluster of one node,
+    /// each operation becomes stable as it is appended.
     pub fn track_stability<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         self.replica.track_stability(out);
-        self.store(out);
+        self.on_appended(out);
     }
 
     /// Returns whether this replica holds every operation that was ever stable, and every surviving operation from

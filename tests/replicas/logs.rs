@@ -114,7 +114,7 @@ fn logs_are_complete_when_gossip_is_split_into_chunks() {
 }
 
 #[test]
-fn in_direct_mode_every_node_returns_all_messages() {
+fn with_the_shortest_bound_every_node_returns_all_messages() {
     let settings = Settings { max_staleness: Some(Duration::ZERO) };
     let mut cluster = NodeCluster::<Kafka>::starting(3, Duration::from_millis(20), settings, Rng::new(1));
     for message in 0..9 {

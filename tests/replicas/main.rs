@@ -32,6 +32,7 @@ mod routes;
 mod seeds;
 mod slow_reader;
 mod snapshots;
+mod stability;
 mod staleness;
 mod transactions;
 

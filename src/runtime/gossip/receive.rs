@@ -34,7 +34,9 @@ impl Replica {
             return;
         }
         self.on_incarnation(from, message.incarnation, now);
-        self.stability.is_used |= message.header.uses_stability;
+        if message.header.uses_stability && !self.stability.is_used {
+            self.use_stability(now);
+        }
         if self.stability.is_used && !self.confirm_sender(from, message) {
             self.on_unconfirmed(from, message, now);
             return self.wake(out);
@@ -88,7 +90,6 @@ impl Replica {
             if self.stability.is_used {
                 // The earlier messages did not name this incarnation, so the peer has ignored their operations.
                 link.outbound.repeat();
-                link.is_owed_message |= self.mode == Mode::Direct;
             }
             return;
         }

@@ -14,7 +14,10 @@ use crate::time::Time;
 
 impl Replica {
     /// Changes the mode, tells the followers, and sends the operations that were waiting under the former mode.
+    /// A cluster that uses stability stays with rounds.
     pub(super) fn set_mode(&mut self, mode: Mode, now: Time) {
+        // Stability advances only with acknowledgments and rounds, both of which direct mode delays by seconds.
+        let mode = if self.stability.is_used { Mode::Rounds } else { mode };
         if std::mem::replace(&mut self.mode, mode) != mode {
             log::info!("changed to mode {mode:?}");
             self.waiting = None;

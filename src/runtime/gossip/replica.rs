@@ -205,7 +205,18 @@ impl Replica {
     /// See [`Replicated::track_stability`](super::Replicated::track_stability).
     pub(super) fn track_stability<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         self.stability.start_tracking(&self.log, self.next_number(), self.links.len());
+        self.use_stability(whole_micros(out.now()));
         self.append(JOIN, out);
+    }
+
+    /// Records that some replica tracks stability, which ends direct mode for good.
+    #[cold]
+    pub(super) fn use_stability(&mut self, now: Time) {
+        self.stability.is_used = true;
+        self.rounds.avoid_reordering();
+        // The change of mode passes on the operations that were about to be sent directly.
+        self.fresh = None;
+        self.set_mode(Mode::Rounds, now);
     }
 
     /// Records the join operations among new operations, if stability is tracked.

@@ -24,8 +24,11 @@ const DEFAULT_BUDGET_PERCENT: u32 = 198;
 /// Upper bound on the default period, so that a very slow network does not also cause very long waits.
 const MAX_DEFAULT_PERIOD: Duration = Duration::from_secs(2);
 
-/// Lower bound on the default period. To meet a `--max-staleness`, the period may be a quarter shorter.
+/// Lower bound on the default period.
 const MIN_PERIOD: Duration = Duration::from_millis(50);
+
+/// Lower bound on the period with `--max-staleness`, which is three quarters of [`MIN_PERIOD`].
+const MIN_BOUNDED_PERIOD: Duration = Duration::from_micros(37_500);
 
 /// A change of mode costs messages, so the budget must differ from [`MIN_PERIOD`] by this much to cause one. The rest
 /// of the budget still covers the shortest period and the [`PRECISION`] of two hops.
@@ -84,6 +87,8 @@ struct ExtraRound {
 #[derive(Debug)]
 pub(super) struct Rounds {
     max_staleness: Option<Duration>,
+    /// See [`Self::avoid_reordering`].
+    avoids_reordering: bool,
     latency: Latency,
     /// How long an operation may wait for a round if neither of its hops is delayed. Derived from `latency`.
     budget: Duration,
@@ -104,6 +109,7 @@ impl Rounds {
     pub(super) fn new(max_staleness: Option<Duration>) -> Self {
         let mut rounds = Self {
             max_staleness,
+            avoids_reordering: false,
             latency: Latency::ASSUMED,
             budget: Duration::ZERO,
             min_period: Duration::ZERO,
@@ -141,20 +147,49 @@ impl Rounds {
         if self.max_staleness.is_some() && self.budget < needed { Mode::Direct } else { Mode::Rounds }
     }
 
+    /// Keeps rounds about as far apart as by default while the latency is random, whatever the staleness bound. Closer
+    /// rounds would overtake each other, and a follower cannot adopt a stable position while it is missing a round.
+    pub(super) fn avoid_reordering(&mut self) {
+        self.avoids_reordering = true;
+        self.derive_limits();
+    }
+
     /// Updates the budget and the lower bound on the period.
     fn derive_limits(&mut self) {
-        let latency = &self.latency;
-        let (budget, floor) = match self.max_staleness {
-            Some(limit) => (limit.saturating_sub(latency.network()), MIN_PERIOD * 3 / 4),
-            None => (
-                (latency.shortest() * DEFAULT_BUDGET_PERCENT / 100).clamp(MIN_PERIOD, MAX_DEFAULT_PERIOD),
-                // If the network's latency is random, the shortest round trip can be near zero.
-                (latency.variation() * 2).clamp(MIN_PERIOD, MAX_VARIATION_PERIOD),
-            ),
+        let Some(max_staleness) = self.max_staleness else {
+            (self.budget, self.min_period) = self.default_limits();
+            return;
         };
-        // Delays can at most double the number of regular rounds. While messages queue up, more rounds would only
-        // lengthen the queue, so the period returns to the whole budget.
-        (self.budget, self.min_period) = (budget, (latency.backlog() * 2).clamp(budget / 2, budget).max(floor));
+
+        self.budget = max_staleness.saturating_sub(self.latency.network());
+        self.min_period = self.min_period_within(self.budget).max(MIN_BOUNDED_PERIOD);
+
+        if self.avoids_reordering {
+            let (_, default_min_period) = self.default_limits();
+            let spacing = self.spacing_for_random_latency().min(default_min_period);
+            self.min_period = self.min_period.max(spacing);
+        }
+    }
+
+    /// Returns the budget and the lower bound on the period that apply without a staleness bound.
+    #[inline]
+    fn default_limits(&self) -> (Duration, Duration) {
+        let budget = (self.latency.shortest() * DEFAULT_BUDGET_PERCENT / 100).clamp(MIN_PERIOD, MAX_DEFAULT_PERIOD);
+        // If the network's latency is random, the shortest round trip can be near zero.
+        let floor = self.spacing_for_random_latency().clamp(MIN_PERIOD, MAX_VARIATION_PERIOD);
+        (budget, self.min_period_within(budget).max(floor))
+    }
+
+    /// Returns a time between rounds that grows with the randomness of the network's latency.
+    fn spacing_for_random_latency(&self) -> Duration {
+        self.latency.variation() * 2
+    }
+
+    /// Returns how far delays may shorten the period. They can at most double the number of regular rounds. While
+    /// messages queue up, more rounds would only lengthen the queue, so the period returns to the whole budget.
+    #[inline]
+    fn min_period_within(&self, budget: Duration) -> Duration {
+        (self.latency.backlog() * 2).clamp(budget / 2, budget)
     }
 
     /// Returns the upper bound on the period. Timeouts use it, because each replica observes a different spread.

@@ -47,12 +47,9 @@ impl Replica {
                 continue;
             }
             // In direct mode, do not compare digests with a follower again right after the previous comparison.
-            // Announcing a new stable position needs no comparison.
-            let Link { outbound, last_sent, .. } = &self.links[peer];
-            let only_announces = outbound.stable_sent < self.stability.decided() && !outbound.lacks(self.log.end());
-            let compares = self.mode_toward(peer) == Mode::Direct && self.is_hub() && !only_announces;
+            let compares = self.mode_toward(peer) == Mode::Direct && self.is_hub();
             if compares
-                && let Some(next) = last_sent.map(|at| self.next_round(at))
+                && let Some(next) = self.links[peer].last_sent.map(|at| self.next_round(at))
                 && next > now
             {
                 self.deadlines.by(Event::Round, next);
@@ -253,7 +250,7 @@ impl Replica {
     /// guarantee delivery.
     pub(super) fn flood<N: Node<Timer: From<Tick>>>(&mut self, now: Time, out: &mut Outbox<N>) {
         let incarnation = self.me().incarnation;
-        let header = Header { uses_stability: self.stability.is_used, ..Header::default() };
+        let header = Header::default();
         while let Some(start) = self.fresh.take() {
             for peer in self.peers() {
                 let own = self.log.made_by(self.me, start..self.log.end());

@@ -19,8 +19,6 @@
 //! predecessor cannot have acknowledged a later join of the sender's node. Operations on a disk are not affected,
 //! because the successor restores them and sends them itself.
 
-use smallvec::SmallVec;
-
 use super::log::{Log, OWN, Origin, Position, Slot};
 
 /// The operation with which an incarnation joins. No view uses this encoding.
@@ -43,6 +41,8 @@ pub(super) struct Stability {
     joined: Vec<(u64, Position)>,
     /// The sequence number of this incarnation's join operation, if it tracks stability.
     join: Option<u32>,
+    /// A reusable buffer for [`Self::decide`].
+    ends: Vec<u32>,
 }
 
 impl Stability {
@@ -85,20 +85,20 @@ impl Stability {
         assert!(self.decided <= common && common <= log.end(), "the stable prefix only grows, and is within the log");
         // A retransmitted operation may have a higher position than later operations of the same origin. The later
         // operations must not become stable before it does.
-        let mut ends: SmallVec<[u32; 32]> = SmallVec::from_elem(u32::MAX, log.origins());
+        self.ends.clear();
+        self.ends.resize(log.origins(), u32::MAX);
         for (run, _) in log.runs(common..log.end()) {
-            let end = &mut ends[run.slot as usize];
+            let end = &mut self.ends[run.slot as usize];
             *end = run.first.min(*end);
         }
         for (run, _) in log.runs(self.decided..common) {
-            self.raise(run.slot, log.held().numbers(run.slot).last_below(ends[run.slot as usize]));
+            self.raise(run.slot, log.held().numbers(run.slot).last_below(self.ends[run.slot as usize]));
         }
         self.decided = common;
     }
 
     /// Starts tracking stability in a cluster of `nodes` nodes. `join` is the sequence number of this replica's join.
     pub(super) fn start_tracking(&mut self, log: &Log, join: u32, nodes: usize) {
-        self.is_used = true;
         self.join = Some(join);
         self.joined = vec![(0, 0); nodes];
         self.on_operations(log, 0..log.end());

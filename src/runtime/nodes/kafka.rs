@@ -7,7 +7,7 @@
 //!
 //! The local replica thus serves `send`, `poll` and `commit_offsets` immediately, even during a partition, and nodes
 //! exchange only the replicated log's gossip. Polls lag by about two rounds plus four hops. Messages sent during a
-//! partition become visible after it heals.
+//! partition become visible after it heals. A node that is alone shows its messages at once.
 //!
 //! An acknowledged message is lost if the only node that has it is killed, and no message becomes stable while a node
 //! is down. Each incarnation registers with lin-kv to find out whether the node has run before. If it has, the node
@@ -282,6 +282,11 @@ impl Kafka {
         });
         appended.expect("`on_send` checked the size");
         out.reply(from, "send_ok").field_unchecked("offset", |text| write_int(text, offset)).end();
+
+        // If this node is the only one, the message is already stable.
+        if self.log.view().unchecked > 0 {
+            self.publish(out);
+        }
     }
 
     fn on_send(&mut self, from: ReplyTo, key: &str, message: Json<'_>, out: &mut Outbox<Self>) {
@@ -458,6 +463,7 @@ impl Node for Kafka {
         };
         if node.may_assign {
             node.log.track_stability(out);
+            node.publish(out);
         } else {
             node.register(out);
         }
@@ -491,6 +497,7 @@ impl Node for Kafka {
             Ok(Swap::Differs | Swap::Absent) | Err(_) => {
                 self.log.track_stability(out);
                 self.log.catch_up(out);
+                self.on_progress(out);
             }
         }
     }
