@@ -26,3 +26,10 @@ mod ids_in_blocks;
 mod raft;
 #[path = "../earlier/cd84c258/examples/registers_on_lin_kv.rs"]
 mod registers_on_lin_kv;
+
+#[path = "../earlier/d2386ab4/examples/batched_gossip.rs"]
+mod batched_gossip_d2386ab4;
+#[path = "../earlier/d2386ab4/examples/raft.rs"]
+mod raft_d2386ab4;
+#[path = "../earlier/d2386ab4/examples/registers_on_lin_kv.rs"]
+mod registers_on_lin_kv_d2386ab4;

@@ -13,7 +13,7 @@ use super::{gloomers, mentions};
 const EARLIER: &str = concat!(env!("REPOSITORY"), "/tests/earlier");
 
 /// The releases that have client programs, and whose run folders can be replayed.
-const WITH_CLIENTS: [&str; 4] = ["26c0c50", "21ca1152", "e22a2617", "cd84c258"];
+const WITH_CLIENTS: [&str; 5] = ["26c0c50", "21ca1152", "e22a2617", "cd84c258", "d2386ab4"];
 
 /// Runs each command line in a shell, all in one folder, and checks the exit status in front of it.
 fn assert_exit_codes(lines: &str) {
@@ -64,6 +64,7 @@ fn run_folders_from_earlier_releases_can_be_checked_and_explained() {
         ("21ca1152/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
         ("e22a2617/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
         ("cd84c258/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
+        ("d2386ab4/run", 0, &["[n0 | n1]", "lose n1 > n0 news", "in the minimal test"]),
     ] {
         let (status, results) = gloomers(folder.path(), &["check", path, "-w", "broadcast", "--json"]);
         let results: Value = serde_json::from_str(&results).unwrap_or_else(|error| panic!("{error}: {results}"));
@@ -93,6 +94,9 @@ fn run_folders_from_earlier_releases_can_be_traced() {
         ("cd84c258/run", "0.3000 s  fault: the partition [n0 | n1] starts"),
         ("cd84c258/run/minimal", "n1 stderr: started"),
         ("cd84c258/clients", "c1 invoke: knock 1"),
+        ("d2386ab4/run", "0.3000 s  fault: the partition [n0 | n1] starts"),
+        ("d2386ab4/run/minimal", "n1 stderr: started"),
+        ("d2386ab4/clients", "c1 invoke: knock 1"),
     ] {
         let (status, text) = gloomers(folder.path(), &["trace", path]);
         assert!(status == Some(0) && text.contains(row), "{path}: {text}");
@@ -108,6 +112,14 @@ fn an_earlier_run_with_client_programs_keeps_its_assertions_and_its_checkers_fin
             ["c1 violated always \"the door is shut\"", "client.sh:1", "a client knocked", "c1 invoked knock 1"];
         assert!(status == Some(0) && details.iter().all(|detail| mentions(&text, detail)), "{release}: {text}");
     }
+}
+
+#[test]
+fn an_earlier_run_that_ended_early_is_not_checked_as_a_whole_test() {
+    let folder = stored_files();
+    let checker = format!("{EARLIER}/26c0c50/programs/checker.sh");
+    let (status, text) = gloomers(folder.path(), &["check", "d2386ab4/ended_early", "--checker", &checker]);
+    assert!(status == Some(1) && mentions(&text, "the test ended early"), "{text}");
 }
 
 #[test]
@@ -182,6 +194,7 @@ fn shard_reports_from_earlier_releases_are_merged_with_all_their_failures() {
         ("21ca1152", &[1, 2, 3, 4, 5, 6]),
         ("e22a2617", &[1, 3, 5, 6]),
         ("cd84c258", &[1, 3, 5, 6]),
+        ("d2386ab4", &[1, 3, 5, 6]),
     ] {
         let [first, second] = [1, 2].map(|shard| format!("{release}/shard-{shard}.json"));
         let (status, text) = gloomers(folder.path(), &["swarm", "merge", &first, &second, "--json", "all.json"]);
@@ -237,6 +250,7 @@ fn earlier_plans_scenarios_and_corpora_still_expose_their_bug() {
         ("21ca1152/new_actions.toml", ":start-hold :start-lag :bit-flip :truncate :wipe"),
         ("e22a2617/run/cause.toml", ":broadcast"),
         ("cd84c258/run/cause.toml", ":broadcast"),
+        ("d2386ab4/run/cause.toml", ":broadcast"),
     ] {
         let line = "test --virtual-time --seed 1 --time-limit 4 --rate 20 --experiments 0 --scenario";
         assert_fails_with(folder.path(), line, file);
@@ -247,7 +261,7 @@ fn earlier_plans_scenarios_and_corpora_still_expose_their_bug() {
     // These options inject no fault, so only the stored plan can lose a value.
     let line = "swarm --time-limit 1 --nemesis none --loss 0 --duplication 0 --first-seed 100 --seeds 1 --no-shrink \
                 --json all.json --corpus";
-    for (release, seed) in [("21ca1152", 1), ("e22a2617", 2), ("cd84c258", 2)] {
+    for (release, seed) in [("21ca1152", 1), ("e22a2617", 2), ("cd84c258", 2), ("d2386ab4", 2)] {
         fs::copy(folder.path().join(release).join("corpus"), folder.path().join("corpus"))
             .expect("the folder is writable");
         assert_fails_with(folder.path(), line, "corpus");
@@ -264,7 +278,8 @@ fn the_names_of_known_failures_from_earlier_releases_still_match() {
     let node = format!("{EARLIER}/e22a2617/programs/crash.sh");
     let line = "swarm -w echo --first-seed 1 --seeds 1 --time-limit 1 --node-count 1 --nemesis none --loss 0 \
                 --no-shrink --bin";
-    let lists = ["e22a2617", "cd84c258"].map(|release| fs::read_to_string(format!("{EARLIER}/{release}/known.txt")));
+    let lists = ["e22a2617", "cd84c258", "d2386ab4"]
+        .map(|release| fs::read_to_string(format!("{EARLIER}/{release}/known.txt")));
     for entry in lists.map(|list| list.expect("a list of names")).concat().lines() {
         let (names, stderr) = entry.split_once(' ').expect("names and a crash message");
         // A known crash is no failure, but it leaves the only test unchecked.
