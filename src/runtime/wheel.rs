@@ -33,6 +33,8 @@ const SLOTS: usize = 1 << DIGIT_BITS;
 const LEVELS: usize = u64::BITS.div_ceil(DIGIT_BITS) as usize;
 /// The entry index that marks the end of a list.
 const NIL: u32 = u32::MAX;
+/// Maximum number of entries that a cancellation inspects to find the new earliest deadline of their slot.
+const MAX_RESCAN: usize = 8;
 
 /// A queue of values ordered by deadline. Values with equal deadlines are popped in the order they were armed.
 ///
@@ -93,7 +95,7 @@ struct List {
 #[derive(Debug, Clone, Copy)]
 struct Slot {
     list: List,
-    /// The earliest deadline that the list has held since it was last empty. That entry may have been canceled.
+    /// The earliest deadline in the list, or the even earlier deadline of an entry that was canceled.
     earliest: u64,
 }
 
@@ -134,6 +136,21 @@ impl List {
 
 impl Slot {
     const EMPTY: Self = Self { list: List::EMPTY, earliest: u64::MAX };
+
+    /// Makes `earliest` exact again, unless the list has more than [`MAX_RESCAN`] entries. It must have at least one.
+    fn update_earliest<T>(&mut self, entries: &[Entry<T>]) {
+        let mut earliest = u64::MAX;
+        let mut index = self.list.head;
+        for _ in 0..MAX_RESCAN {
+            let entry = &entries[index as usize];
+            earliest = earliest.min(entry.at);
+            if entry.next == NIL {
+                self.earliest = earliest;
+                return;
+            }
+            index = entry.next;
+        }
+    }
 }
 
 impl<T: Copy> Wheel<T> {
@@ -223,8 +240,8 @@ impl<T: Copy> Wheel<T> {
 
     /// Removes an entry that is still in the wheel.
     ///
-    /// If the entry was the earliest of several in its slot, [`deadline`](Self::deadline) can still return its time,
-    /// and a `pop` at that time finds nothing. Avoiding that would take a scan of the slot.
+    /// If the entry was the earliest in a [crowded](MAX_RESCAN) slot, [`deadline`](Self::deadline) can still return its
+    /// time. A `pop` at that time finds nothing, and spreads the slot over the lower levels.
     pub(crate) fn cancel(&mut self, EntryKey(index): EntryKey) {
         let at = self.entries[index as usize].at;
         match at.cmp(&self.cursor) {
@@ -232,10 +249,12 @@ impl<T: Copy> Wheel<T> {
             Ordering::Equal => self.due.unlink(index, &mut self.entries),
             Ordering::Greater => {
                 let (level, digit) = self.slot_of(at);
-                let list = &mut self.slots[level][digit].list;
-                list.unlink(index, &mut self.entries);
-                if list.head == NIL {
+                let slot = &mut self.slots[level][digit];
+                slot.list.unlink(index, &mut self.entries);
+                if slot.list.head == NIL {
                     self.clear_slot(level, digit);
+                } else if slot.earliest == at {
+                    slot.update_earliest(&self.entries);
                 }
             }
         }

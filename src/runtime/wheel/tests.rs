@@ -1,6 +1,6 @@
 //! Checks the wheel against a sorted set over millions of random operations.
 
-use super::Wheel;
+use super::{MAX_RESCAN, Wheel};
 use crate::time::{Duration, Time};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -242,4 +242,22 @@ fn canceling_an_entry_twice_fails_an_assertion() {
     let key = wheel.arm_with_key(Time::from_millis(10), ());
     wheel.cancel(key);
     wheel.cancel(key);
+}
+
+#[test]
+fn a_canceled_deadline_is_reported_only_in_a_crowded_slot_and_only_once() {
+    let canceled = Time::from_millis(2_500);
+    let remaining = Time::from_millis(2_600);
+    for (count, reported) in [(MAX_RESCAN, remaining), (MAX_RESCAN + 1, canceled)] {
+        let mut wheel = Wheel::new();
+        let key = wheel.arm_with_key(canceled, ());
+        for _ in 0..count {
+            wheel.arm(remaining, ());
+        }
+
+        wheel.cancel(key);
+        assert_eq!(wheel.deadline(), Some(reported));
+        assert_eq!(wheel.pop(canceled), None);
+        assert_eq!(wheel.deadline(), Some(remaining));
+    }
 }
