@@ -106,14 +106,22 @@ enum SnapshotOwner {
     Disabled,
 }
 
+/// A time during which the node's process did not run.
+#[derive(Debug, Clone, Copy)]
+struct Suspension {
+    /// The last wake-up before the suspension.
+    since: Time,
+    /// Until this time, input counts as having been sent during the suspension.
+    backlog_until: Time,
+}
+
 /// A handler's interface to the outside world: it sends replies, messages and calls, sets timers and persists records.
 #[derive(Debug)]
 pub struct Outbox<N: Node> {
     output: Output,
     /// The time at which input last arrived. Lines with the same arrival time form one input batch.
     batch: Time,
-    /// The start of the most recent suspension, and the time until which input counts as its backlog.
-    suspended: Option<(Time, Time)>,
+    last_suspension: Option<Suspension>,
     /// The earliest time at which a message in the current input batch may have arrived.
     received: Time,
     wheel: Wheel<Due<N::Timer>>,
@@ -149,7 +157,7 @@ impl<N: Node> Outbox<N> {
         Self {
             output: Output::new(),
             batch: Time::ZERO,
-            suspended: None,
+            last_suspension: None,
             received: Time::ZERO,
             wheel: Wheel::new(),
             watch_until: Time::ZERO,
@@ -246,10 +254,12 @@ impl<N: Node> Outbox<N> {
         peer_ids::select(&self.output.names);
         if now != self.batch {
             self.batch = now;
-            let latest = if self.wakes_regularly() { self.output.now } else { now };
+            let earliest_arrival = if self.wakes_regularly() { self.output.now } else { now };
             self.wake(now);
-            let suspended = self.suspended.filter(|(_, until)| now <= *until);
-            self.received = suspended.map_or(latest, |(since, _)| since);
+            self.received = match self.last_suspension {
+                Some(suspension) if now <= suspension.backlog_until => suspension.since,
+                Some(_) | None => earliest_arrival,
+            };
         }
         self.output.now = now;
     }
@@ -263,7 +273,7 @@ impl<N: Node> Outbox<N> {
     /// suspension.
     fn wake(&mut self, now: Time) {
         if self.wakes_regularly() && now > self.output.now + 2 * MAX_WAIT {
-            self.suspended = Some((self.output.now, now + BACKLOG_WINDOW));
+            self.last_suspension = Some(Suspension { since: self.output.now, backlog_until: now + BACKLOG_WINDOW });
         }
         self.output.now = now;
     }
@@ -327,11 +337,12 @@ impl<N: Node> Outbox<N> {
 
     /// Releases the messages held back for peers and services. Returns `false` if they had already been released.
     pub(crate) fn settle(&mut self) -> bool {
-        let settles = !std::mem::replace(&mut self.output.settled, true);
-        if settles {
-            self.output.lines.append(&mut self.output.held);
+        if self.output.settled {
+            return false;
         }
-        settles
+        self.output.settled = true;
+        self.output.lines.append(&mut self.output.held);
+        true
     }
 
     /// Returns the reply address for a message in the current input batch, or `None` if the sender's ID is longer than

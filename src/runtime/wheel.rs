@@ -368,10 +368,12 @@ impl<T: Copy> Wheel<T> {
     /// Stores an entry, reusing a free one if possible, and returns its index.
     fn allocate(&mut self, entry: Entry<T>) -> u32 {
         if self.free == NIL {
-            let index = u32::try_from(self.entries.len()).ok().filter(|&index| index != NIL);
+            let index = u32::try_from(self.entries.len()).unwrap_or(NIL);
+            assert!(index != NIL, "four billion pending timers indicate a leak");
             self.entries.push(entry);
-            return index.expect("four billion pending timers indicate a leak");
+            return index;
         }
+
         let index = self.free;
         let unused = &mut self.entries[index as usize];
         self.free = unused.next;

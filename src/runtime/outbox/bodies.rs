@@ -20,7 +20,9 @@ impl<N: Node> Outbox<N> {
     /// time that a value is lost that way.
     #[track_caller]
     pub fn reply_with(&mut self, to: ReplyTo, body: impl Serialize) {
-        if !self.write_body(&body, to.peer().is_some(), to.msg_id, |out, kind| out.reply(to, kind)) {
+        let is_for_peer = to.peer().is_some();
+        let is_written = self.write_body(&body, is_for_peer, to.msg_id, |out, kind| out.reply(to, kind));
+        if !is_written {
             self.reply_error(to, ErrorCode::CRASH, "the reply could not be serialized");
         }
     }
@@ -28,14 +30,17 @@ impl<N: Node> Outbox<N> {
     /// Like [`send`](Self::send), with a serde value as the body. See [`reply_with`](Self::reply_with).
     #[track_caller]
     pub fn send_with(&mut self, to: Peer, body: impl Serialize) {
-        self.write_body(&body, true, None, |out, kind| out.send(to, kind));
+        let is_for_peer = true;
+        self.write_body(&body, is_for_peer, None, |out, kind| out.send(to, kind));
     }
 
     /// Like [`call`](Self::call), with a serde value as the body. See [`reply_with`](Self::reply_with).
     #[track_caller]
     pub fn call_with(&mut self, to: impl Into<Target>, timeout: Duration, call: N::Call, body: impl Serialize) {
         let to = to.into();
-        if !self.write_body(&body, matches!(to, Target::Peer(_)), None, |out, kind| out.call(to, timeout, call, kind)) {
+        let is_for_peer = matches!(to, Target::Peer(_));
+        let is_written = self.write_body(&body, is_for_peer, None, |out, kind| out.call(to, timeout, call, kind));
+        if !is_written {
             self.fail_unwritable(call);
         }
     }
@@ -54,13 +59,20 @@ impl<N: Node> Outbox<N> {
         in_reply_to: Option<i64>,
         begin: impl for<'a> FnOnce(&'a mut Self, &str) -> Line<'a>,
     ) -> bool {
-        let (mut buffer, site) = (std::mem::take(&mut self.body), Location::caller());
+        let site = Location::caller();
+        // The buffer is moved out, because `begin` borrows the whole outbox.
+        let mut buffer = std::mem::take(&mut self.body);
+
         let sending = Sending { is_for_peer, in_reply_to, site, warned: Cell::from_mut(&mut self.warned) };
-        let written = Body::write(body, sending, &mut buffer).inspect_err(|why| why.log(site));
-        if let Ok(body) = &written {
-            let (kind, fields) = body.parts(&buffer);
-            begin(self, kind).end_with(fields, site);
+        let written = Body::write(body, sending, &mut buffer);
+        match &written {
+            Ok(body) => {
+                let (kind, fields) = body.parts(&buffer);
+                begin(self, kind).end_with(fields, site);
+            }
+            Err(why) => why.log(site),
         }
+
         buffer.clear();
         self.body = buffer;
         written.is_ok()

@@ -33,6 +33,7 @@ impl<N: Node> Outbox<N> {
 
     /// Discards the output after the checkpoint. The output before the offset `start` is from earlier wake-ups.
     pub(crate) fn roll_back(&mut self, start: usize) {
+        // A timer that is already due may have been meant to store the records of this wake-up.
         let may_lack_records = self.is_durable() && self.wheel.deadline().is_some_and(|at| at <= self.output.now);
         let Checkpoint { lines, facts } = if may_lack_records { Checkpoint::default() } else { self.checkpoint };
         self.output.lines.truncate(lines.max(start));

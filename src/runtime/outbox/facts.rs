@@ -44,17 +44,24 @@ impl<N: Node> Outbox<N> {
     }
 }
 
+/// Appends the line of a fact, unless the buffer is full or the fact cannot be formatted.
 fn append(lines: &mut Vec<u8>, caller: &Location<'_>, fact: &dyn fmt::Display) {
-    let (start, file) = (lines.len(), caller.file());
+    let start = lines.len();
     if start >= MAX_FACT_BYTES {
         return;
     }
+
+    // The source location must be one word, so a path with a space is left out.
+    let file = caller.file();
     let written = if file.contains(char::is_whitespace) {
         write!(OneLine(lines), "@fact {fact}")
     } else {
         write!(OneLine(lines), "@fact at {file}:{} {fact}", caller.line())
     };
-    if written.is_ok() { lines.push(b'\n') } else { lines.truncate(start) }
+    match written {
+        Ok(()) => lines.push(b'\n'),
+        Err(fmt::Error) => lines.truncate(start),
+    }
 }
 
 #[cfg(test)]

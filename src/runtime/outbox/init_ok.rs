@@ -36,7 +36,9 @@ impl<N: Node> Outbox<N> {
 
     /// Leaves it to the node to call [`send_init_ok`](Self::send_init_ok). Call this in [`Node::start`].
     pub(crate) fn defer_init_ok(&mut self) {
-        self.open_init.iter_mut().for_each(|init| init.is_deferred = true);
+        if let Some(init) = &mut self.open_init {
+            init.is_deferred = true;
+        }
     }
 
     /// Sends `init_ok`, unless it has been sent.

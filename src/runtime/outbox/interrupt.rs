@@ -27,8 +27,9 @@ impl Interrupt {
 
 impl Wake for Interrupt {
     fn wake(self: Arc<Self>) {
-        if !self.is_raised.swap(true, Ordering::AcqRel) {
-            self.host().iter().for_each(Waker::wake_by_ref);
+        let was_raised = self.is_raised.swap(true, Ordering::AcqRel);
+        if !was_raised && let Some(host) = &*self.host() {
+            host.wake_by_ref();
         }
     }
 }
@@ -36,7 +37,8 @@ impl Wake for Interrupt {
 impl<N: Node> Outbox<N> {
     /// Returns a waker that makes `timer` fire as soon as possible. Any thread may call it, any number of times.
     pub(crate) fn waker(&mut self, timer: N::Timer) -> Waker {
-        assert!(self.interrupt_timer.replace(timer).is_none(), "a node has at most one waker");
+        assert!(self.interrupt_timer.is_none(), "a node has at most one waker");
+        self.interrupt_timer = Some(timer);
         Arc::clone(&self.interrupt).into()
     }
 
@@ -47,9 +49,9 @@ impl<N: Node> Outbox<N> {
 
     /// Makes the waker's timer due, if the waker has been called.
     pub(super) fn handle_interrupt(&mut self) {
-        if let Some(timer) = self.interrupt_timer
-            && self.interrupt.is_raised.swap(false, Ordering::AcqRel)
-        {
+        let Some(timer) = self.interrupt_timer else { return };
+        let was_raised = self.interrupt.is_raised.swap(false, Ordering::AcqRel);
+        if was_raised {
             self.wheel.arm(self.output.now, Due::Timer(timer));
         }
     }

@@ -12,7 +12,7 @@ pub(crate) struct Names {
     /// Indices into `ids`, sorted by [`sort_key`] for binary search.
     sorted: Vec<u32>,
     /// Whether any node ID starts with `c`, as client IDs do. If not, clients are recognized without a lookup.
-    client_like: bool,
+    has_client_like_id: bool,
     /// The prefix of every outgoing line: `{"src":"<own ID>","dest":"`.
     pub(super) source: Vec<u8>,
     /// The JSON-escaped IDs, without quotes. `None` if no ID needs escaping.
@@ -29,7 +29,7 @@ struct StringList {
 
 impl StringList {
     fn get(&self, index: usize) -> &[u8] {
-        let start = index.checked_sub(1).map_or(0, |before| self.ends[before]);
+        let start = if index == 0 { 0 } else { self.ends[index - 1] };
         &self.bytes[start as usize..self.ends[index] as usize]
     }
 }
@@ -47,21 +47,26 @@ impl<T: AsRef<[u8]>> FromIterator<T> for StringList {
 }
 
 impl Names {
+    /// Creates the table of the cluster `ids`, for the node whose own ID is `me`.
     pub(crate) fn new(me: &str, ids: &[Box<str>]) -> Self {
         let mut sorted: Vec<u32> = (0..).take(ids.len()).collect();
         sorted.sort_by_key(|index| sort_key(ids[*index as usize].as_bytes()));
+
         let list: StringList = ids.iter().map(|id| id.as_bytes()).collect();
         let joined = str::from_utf8(&list.bytes).expect("the list was built from strings");
-        let is_plain = escaped(joined) == list.bytes;
-        let names = Self {
+        let needs_escaping = escaped(joined) != list.bytes;
+        let escaped_ids = if needs_escaping { Some(ids.iter().map(|id| escaped(id)).collect()) } else { None };
+
+        let mut names = Self {
             ids: list,
             me: None,
             sorted,
-            client_like: ids.iter().any(|id| id.starts_with('c')),
+            has_client_like_id: ids.iter().any(|id| id.starts_with('c')),
             source: Self::source(me),
-            escaped: (!is_plain).then(|| ids.iter().map(|id| escaped(id)).collect()),
+            escaped: escaped_ids,
         };
-        Self { me: names.peer(me), ..names }
+        names.me = names.peer(me);
+        names
     }
 
     /// Returns all nodes except this one.
@@ -71,7 +76,10 @@ impl Names {
 
     /// Returns a node's ID, or `None` if the cluster has no such node.
     pub(super) fn id(&self, peer: Peer) -> Option<&str> {
-        let id = (peer.index() < self.sorted.len()).then(|| self.ids.get(peer.index()))?;
+        if peer.index() >= self.sorted.len() {
+            return None;
+        }
+        let id = self.ids.get(peer.index());
         Some(str::from_utf8(id).expect("the list was built from strings"))
     }
 
@@ -101,7 +109,7 @@ impl Names {
 
     #[inline]
     pub(crate) fn peer(&self, id: &str) -> Option<Peer> {
-        if id.starts_with('c') && !self.client_like {
+        if id.starts_with('c') && !self.has_client_like_id {
             return None;
         }
         self.find(id)
@@ -110,9 +118,13 @@ impl Names {
     fn find(&self, id: &str) -> Option<Peer> {
         // Maelstrom lists the nodes as `n0`, `n1`, ..., so the number in an ID is usually the node's index.
         let guess = id.strip_prefix('n').and_then(|number| number.parse().ok());
-        if let Some(index) = guess.filter(|index| *index < self.sorted.len() && self.ids.get(*index) == id.as_bytes()) {
+        if let Some(index) = guess
+            && index < self.sorted.len()
+            && self.ids.get(index) == id.as_bytes()
+        {
             return Some(Peer::at(index));
         }
+
         let key_of = |index: &u32| sort_key(self.ids.get(*index as usize));
         let found = self.sorted.binary_search_by_key(&sort_key(id.as_bytes()), key_of).ok()?;
         Some(Peer::at(self.sorted[found] as usize))

@@ -19,6 +19,9 @@ const MIN_BUFFER: usize = 256;
 /// The shortest pause of [`Policy::within`]. Without a pause, a call would retry forever at one instant.
 const MIN_PAUSE: Duration = Duration::from_micros(1);
 
+/// Maximum number of times that a pause doubles. The limit keeps the factor within a `u32`.
+const MAX_DOUBLINGS: u32 = 20;
+
 /// The timeout and retry schedule of a call.
 ///
 /// The delay between attempts starts at `pause` and doubles up to `longest_pause`. Each delay has ±50% jitter, so that
@@ -64,10 +67,12 @@ impl Policy {
     /// that can be executed twice.
     #[must_use]
     pub const fn within(timeout: Duration) -> Self {
+        // A constant function cannot compare durations, or call `min` and `max`.
         let quarter = match timeout.checked_div(4) {
             Some(quarter) if quarter.as_nanos() > MIN_PAUSE.as_nanos() => quarter,
             Some(_) | None => MIN_PAUSE,
         };
+
         let mut policy = Self { timeout, ..Self::FOREVER };
         if quarter.as_nanos() < policy.pause.as_nanos() {
             policy.pause = quarter;
@@ -85,10 +90,13 @@ impl Policy {
 
     /// Returns the delay after the given number of attempts. `random` must be uniformly distributed.
     fn pause_after(&self, attempts: u32, random: u64) -> Duration {
-        let doubled = self.pause.saturating_mul(1 << (attempts - 1).min(20));
-        let mean = doubled.min(self.longest_pause);
-        let jitter = u32::try_from(random >> 32).expect("the upper half of a u64 fits in a u32");
-        mean / 2 + mean.mul_f64(f64::from(jitter) / f64::from(u32::MAX))
+        let doublings = (attempts - 1).min(MAX_DOUBLINGS);
+        let mean = self.pause.saturating_mul(1 << doublings).min(self.longest_pause);
+
+        // The delay is uniform between half the mean and one and a half times the mean.
+        let upper_half = u32::try_from(random >> 32).expect("the upper half of a u64 fits in a u32");
+        let fraction = f64::from(upper_half) / f64::from(u32::MAX);
+        mean / 2 + mean.mul_f64(fraction)
     }
 }
 
@@ -99,9 +107,9 @@ struct Retry {
     policy: Policy,
     attempts: u32,
     /// Whether the latest attempt failed with a definite error.
-    failed: bool,
+    was_refused: bool,
     /// Whether an earlier attempt received no response and may therefore still take effect.
-    uncertain: bool,
+    has_unanswered_attempt: bool,
 }
 
 /// The pending calls that have a retry [`Policy`], keyed by `msg_id`.
@@ -127,7 +135,9 @@ impl Retries {
     /// Stores a call after its first attempt, and returns the delay before the first retry.
     pub(crate) fn insert(&mut self, id: i64, line: &[u8], policy: Policy) -> Duration {
         let line = self.copy(line);
-        let previous = self.pending.insert(id, Retry { line, policy, attempts: 1, failed: false, uncertain: false });
+        let previous = self
+            .pending
+            .insert(id, Retry { line, policy, attempts: 1, was_refused: false, has_unanswered_attempt: false });
         assert!(previous.is_none(), "call IDs must be unique");
         policy.pause_after(1, self.random(id, 1))
     }
@@ -149,43 +159,55 @@ impl Retries {
         let retry = self.pending.get_mut(&id).expect("the call was found above");
         retry.attempts = attempts;
         let pause = retry.policy.pause_after(attempts, random);
-        if !retry.failed && retry.policy.repetition == Repetition::Forbidden {
-            return Some((&[], pause));
+
+        if !retry.was_refused {
+            // The latest attempt has no response, so it may still take effect.
+            if retry.policy.repetition == Repetition::Forbidden {
+                return Some((&[], pause));
+            }
+            retry.has_unanswered_attempt = true;
         }
-        retry.uncertain |= !retry.failed;
-        retry.failed = false;
+        retry.was_refused = false;
         Some((&retry.line, pause))
     }
 
     /// Converts the response to one attempt into the outcome of the call. Returns `None` if the call will be retried.
     pub(crate) fn on_response<'a>(&mut self, id: i64, response: Response<'a>) -> Option<Response<'a>> {
+        // A node without retried calls saves the lookup.
         if self.pending.is_empty() {
             return Some(response);
         }
         let Some(retry) = self.pending.get_mut(&id) else { return Some(response) };
+
         let code = match response {
             Response::Error { code, .. } => Some(code),
             Response::Reply { .. } | Response::Expired => None,
         };
         if code == Some(ErrorCode::TEMPORARILY_UNAVAILABLE) {
-            retry.failed = true;
+            retry.was_refused = true;
             return None;
         }
-        let indefinite = retry.uncertain && retry.policy.repetition != Repetition::Harmless;
+
+        // A definite error speaks only for its own attempt, so it is hidden if another attempt may have had an effect.
+        let may_have_had_effect = retry.has_unanswered_attempt && retry.policy.repetition != Repetition::Harmless;
         self.remove(id);
-        Some(if indefinite && code.is_some_and(ErrorCode::is_definite) { Response::Expired } else { response })
+        if may_have_had_effect && code.is_some_and(ErrorCode::is_definite) {
+            return Some(Response::Expired);
+        }
+        Some(response)
     }
 
     /// Removes a call that has timed out, and returns its outcome.
     pub(crate) fn expire(&mut self, id: i64) -> Response<'static> {
         match self.remove(id) {
-            Some(Retry { failed: true, uncertain: false, .. }) => {
+            Some(Retry { was_refused: true, has_unanswered_attempt: false, .. }) => {
                 Response::Error { code: ErrorCode::TEMPORARILY_UNAVAILABLE, text: "" }
             }
             Some(_) | None => Response::Expired,
         }
     }
 
+    /// Removes a call, and keeps its buffer for a later request if there is room.
     fn remove(&mut self, id: i64) -> Option<Retry> {
         let mut retry = self.pending.remove(&id)?;
         if self.spare_bytes + retry.line.capacity() <= MAX_SPARE_BYTES {

@@ -69,6 +69,7 @@ impl Unanswered {
         }
     }
 
+    /// Removes a request that is listed, that is being handled, or that is only counted.
     #[inline(never)]
     fn search_and_remove(&mut self, request: &ReplyTo) {
         let is_same = |listed: &ReplyTo| listed.msg_id == request.msg_id && listed.sender == request.sender;
@@ -84,16 +85,20 @@ impl Unanswered {
 
     /// Describes the requests, as in `2 requests (msg_id 7 from "c1", msg_id 3 from "n2")`.
     pub(super) fn describe(&self, names: &Names) -> String {
-        let identify = |request: &ReplyTo| {
+        let mut examples = Vec::new();
+        for request in self.listed.iter().take(MAX_NAMED) {
+            let msg_id = request.msg_id.expect("the request expects a reply");
             let sender = Quote::of(names.addressee(&request.sender));
-            format!("msg_id {} from {sender}", request.msg_id.expect("the request expects a reply"))
-        };
-        let first: Vec<_> = self.listed.iter().take(MAX_NAMED).map(identify).collect();
-        let requests = if self.count == 1 { "1 request".to_owned() } else { format!("{} requests", self.count) };
-        match first.len() {
-            0 => requests,
-            all if all == self.count => format!("{requests} ({})", first.join(", ")),
-            _ => format!("{requests} (including {})", first.join(", ")),
+            examples.push(format!("msg_id {msg_id} from {sender}"));
+        }
+
+        let total = if self.count == 1 { "1 request".to_owned() } else { format!("{} requests", self.count) };
+        if examples.is_empty() {
+            total
+        } else if examples.len() == self.count {
+            format!("{total} ({})", examples.join(", "))
+        } else {
+            format!("{total} (including {})", examples.join(", "))
         }
     }
 }

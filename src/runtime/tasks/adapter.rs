@@ -6,18 +6,18 @@ use std::process::ExitCode;
 use std::rc::Rc;
 
 use super::admission::TaskKind;
-use super::commands::{Attempts, Command, Commands, Ticket};
+use super::commands::{Attempts, Call, Command, Commands, Ticket};
 use super::error::{Result, TOO_MANY_TASKS};
 use super::executor::Executor;
 use super::handle::{Context, Shared};
 use super::pending::Registration;
 use super::request::Request;
-use super::startup::Startup;
+use super::startup::{Startup, WaitingRequest};
 use crate::logging as log;
 use crate::node::{Node, NodeContext, Options, ReplyTo, Response};
 use crate::outbox::{MAX_WAIT, Outbox, Policy, Quota, Repetition};
 use crate::time::Duration;
-use crate::wire::{Decode, DecodeError, DecodeOwned, ErrorCode, Json};
+use crate::wire::{Decode, DecodeError, DecodeOwned, ErrorCode, Json, Line};
 
 /// How long a task that keeps waking itself is paused. The pause is not zero, so that virtual time goes on.
 const PAUSE: Duration = Duration::from_millis(1);
@@ -144,21 +144,24 @@ impl<A: AsyncNode<O>, O: Options + 'static> Node for Async<A, O> {
             has_logged_rejection: false,
             options: PhantomData,
         };
+
         let context = Context::without_request(&node.shared);
         if let Err(error) = A::start(&context, init) {
             panic!("the node could not start: {error:?}");
         }
         context.close();
+
+        // `continue_startup` sends `init_ok` once `A::init` has finished.
         out.defer_init_ok();
         node.proceed(out);
         node
     }
 
     fn on_settled(&mut self, out: &mut Outbox<Self>) {
-        if let Some(ticket) = self.startup.as_mut().and_then(|startup| startup.settled.take()) {
-            self.shared.slots.complete(ticket, Response::Expired, &self.shared.commands);
-            self.proceed(out);
-        }
+        let Some(startup) = &mut self.startup else { return };
+        let Some(ticket) = startup.settled.take() else { return };
+        self.end_sleep(ticket);
+        self.proceed(out);
     }
 
     fn on_request(&mut self, from: ReplyTo, Owned(request, body): Owned<'_, A::Request>, out: &mut Outbox<Self>) {
@@ -167,7 +170,7 @@ impl<A: AsyncNode<O>, O: Options + 'static> Node for Async<A, O> {
             None => self.serve(from, request, &kind, out),
             Some(startup) if !startup.has_room_for(from) => self.reject(from, out),
             Some(startup) => {
-                startup.push(from, Box::new((request, kind().to_owned())));
+                startup.push(WaitingRequest { from, kind: kind().to_owned(), request: Box::new(request) });
                 self.continue_startup(out);
             }
         }
@@ -184,16 +187,19 @@ impl<A: AsyncNode<O>, O: Options + 'static> Node for Async<A, O> {
 
     fn on_timer(&mut self, Timer(event): Timer, out: &mut Outbox<Self>) {
         match event {
-            Event::Sleep(ticket) => self.shared.slots.complete(ticket, Response::Expired, &self.shared.commands),
+            Event::Sleep(ticket) => self.end_sleep(ticket),
             Event::Resume => {
                 self.is_resume_armed = false;
                 self.shared.executor.resume();
             }
+            // The task is already in the queue of ready tasks.
             Event::Interrupt => {}
             Event::Heartbeat => {
                 self.is_heartbeat_armed = false;
                 self.shared.requests.report_overdue(out.now());
-                self.startup.iter_mut().for_each(|startup| startup.report_overdue(out.now()));
+                if let Some(startup) = &mut self.startup {
+                    startup.report_overdue(out.now());
+                }
             }
         }
         self.proceed(out);
@@ -209,6 +215,7 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
         if !self.shared.executor.has_room_for(task_kind) {
             return self.reject(from, out);
         }
+
         self.shared.now.set(out.now());
         self.next_request.reset(Some(from));
         let context = Context::new(&self.shared, Rc::clone(&self.next_request));
@@ -219,7 +226,10 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
             }
             context.close();
         });
-        if Rc::strong_count(&self.next_request) > 1 || self.next_request.is_open() {
+
+        // The next request reuses the record, unless a task or a call still refers to it, or the reply is missing.
+        let is_in_use = Rc::strong_count(&self.next_request) > 1;
+        if is_in_use || self.next_request.is_open() {
             let unfinished = std::mem::replace(&mut self.next_request, self.shared.requests.unused());
             unfinished.set_kind(kind());
             self.shared.release(unfinished);
@@ -235,6 +245,11 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
             log::warn!("rejected a request: {TOO_MANY_TASKS} (logged only once)");
         }
         out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, TOO_MANY_TASKS);
+    }
+
+    /// Wakes the task that waits for a sleep. A sleep ends like a call that has timed out.
+    fn end_sleep(&self, ticket: Ticket) {
+        self.shared.slots.complete(ticket, Response::Expired, &self.shared.commands);
     }
 
     /// Runs the tasks that are ready, and then whatever was waiting for them to finish `init`.
@@ -253,19 +268,24 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
             if startup.is_done() {
                 out.send_init_ok();
             }
-            let Some((from, request)) = startup.pop() else { break };
-            let (request, kind): (_, String) = *request.downcast().expect("`on_request` has stored a request");
-            self.serve(from, request, &|| &kind, out);
+            let Some(waiting) = startup.pop() else { break };
+            let request = waiting.request.downcast().expect("`on_request` has stored an `A::Request`");
+            self.serve(waiting.from, *request, &|| &waiting.kind, out);
         }
-        self.startup.take_if(|startup| startup.is_done());
+
+        if self.startup.as_ref().is_some_and(|startup| startup.is_done()) {
+            self.startup = None;
+        }
     }
 
     /// Runs the tasks that are ready, and carries out their commands.
     fn run(&mut self, out: &mut Outbox<Self>) {
         let Shared { now, executor, .. } = &*self.shared;
-        if now.replace(out.now()) != out.now() {
+        if now.get() != out.now() {
+            now.set(out.now());
             executor.next_round();
         }
+
         loop {
             self.carry_out_all(out);
             if !executor.has_ready_tasks() {
@@ -277,22 +297,32 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
             }
             executor.run_next();
         }
-        if executor.len() == 0 {
-            return;
+
+        if executor.len() > 0 {
+            self.arm_timers(out);
         }
-        if executor.has_paused_tasks() && !std::mem::replace(&mut self.is_resume_armed, true) {
+    }
+
+    /// Sets the timers that unfinished tasks need, unless they are already running.
+    #[inline]
+    fn arm_timers(&mut self, out: &mut Outbox<Self>) {
+        if self.shared.executor.has_paused_tasks() && !self.is_resume_armed {
+            self.is_resume_armed = true;
             out.arm(PAUSE, Timer(Event::Resume));
         }
-        if !std::mem::replace(&mut self.is_heartbeat_armed, true) {
+        if !self.is_heartbeat_armed {
+            self.is_heartbeat_armed = true;
             out.arm(MAX_WAIT, Timer(Event::Heartbeat));
         }
     }
 
+    /// Cancels the calls and sleeps that tasks have dropped, and carries out the queued commands.
     #[inline]
     fn carry_out_all(&self, out: &mut Outbox<Self>) {
         while let Some(registration) = self.shared.slots.next_dropped() {
             Self::cancel(registration, out);
         }
+
         let Commands { list, bytes, .. } = &mut *self.shared.commands.borrow_mut();
         for command in &*list {
             self.carry_out(command, bytes, out);
@@ -301,6 +331,7 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
         bytes.clear();
     }
 
+    /// Passes a command to the outbox. Its bodies and ranges refer to `bytes`.
     #[inline]
     fn carry_out(&self, command: &Command, bytes: &[u8], out: &mut Outbox<Self>) {
         match *command {
@@ -313,22 +344,9 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
                 let (kind, fields) = body.parts(bytes);
                 out.send(to, kind).end_with(fields, site);
             }
-            Command::Call(to, attempts, ticket, ref body, site) => {
-                match (body.as_ref().map(|body| body.parts(bytes)), attempts) {
-                    (None, _) => out.fail_unwritable(ticket),
-                    (Some((kind, fields)), Attempts::One { timeout }) => {
-                        out.call(to, timeout, ticket, kind).end_with(fields, site);
-                    }
-                    (Some((kind, fields)), Attempts::Several(policy)) => {
-                        out.call_with_retry(to, policy, ticket, kind, |line| line.end_with(fields, site));
-                    }
-                    (Some((kind, fields)), Attempts::UntilAcknowledged) => {
-                        out.call_within_quota(Quota::Exempt, to, SEND_POLICY, ticket, kind, |line| {
-                            line.end_with(fields, site);
-                        });
-                    }
-                }
-                self.on_started(ticket, Registration::Call { msg_id: out.last_call() }, out);
+            Command::Call(ref call) => {
+                Self::start_call(call, bytes, out);
+                self.on_started(call.ticket, Registration::Call { msg_id: out.last_call() }, out);
             }
             Command::Sleep(delay, ticket) => {
                 let key = out.arm_with_key(delay, Timer(Event::Sleep(ticket)));
@@ -337,6 +355,25 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
             Command::Persist(ref record) => out.persist(&bytes[record.clone()]),
             Command::PersistSnapshot(ref state) => out.persist_snapshot(bytes[state.clone()].to_vec()),
             Command::Fact(ref text, site) => out.fact_at(site, &String::from_utf8_lossy(&bytes[text.clone()])),
+        }
+    }
+
+    /// Passes a call to the outbox. Its body refers to `bytes`.
+    fn start_call(call: &Call, bytes: &[u8], out: &mut Outbox<Self>) {
+        let Call { to, attempts, ticket, site, .. } = *call;
+        let Some(body) = &call.body else {
+            out.fail_unwritable(ticket);
+            return;
+        };
+
+        let (kind, fields) = body.parts(bytes);
+        let write_fields = |line: Line<'_>| line.end_with(fields, site);
+        match attempts {
+            Attempts::One { timeout } => write_fields(out.call(to, timeout, ticket, kind)),
+            Attempts::Several(policy) => out.call_with_retry(to, policy, ticket, kind, write_fields),
+            Attempts::UntilAcknowledged => {
+                out.call_within_quota(Quota::Exempt, to, SEND_POLICY, ticket, kind, write_fields);
+            }
         }
     }
 
@@ -372,7 +409,8 @@ impl<A, O> Drop for Async<A, O> {
 
 impl<A, O> fmt::Debug for Async<A, O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (tasks, pending) = (self.shared.executor.len(), self.shared.slots.len());
+        let tasks = self.shared.executor.len();
+        let pending = self.shared.slots.len();
         f.debug_struct("Async").field("tasks", &tasks).field("pending", &pending).finish_non_exhaustive()
     }
 }

@@ -28,6 +28,16 @@ pub(super) enum Attempts {
     UntilAcknowledged,
 }
 
+/// A call that a task has started.
+pub(super) struct Call {
+    pub(super) to: Target,
+    pub(super) attempts: Attempts,
+    pub(super) ticket: Ticket,
+    /// `None` if the body could not be serialized.
+    pub(super) body: Option<Body>,
+    pub(super) site: Site,
+}
+
 /// An action. A plain tag is cheaper to match than one that the compiler hides in a field.
 #[repr(u8)]
 pub(super) enum Command {
@@ -35,12 +45,18 @@ pub(super) enum Command {
     /// Gives up a request, so that the process does not wait for its reply at the end of the input.
     Abandon(ReplyTo),
     Send(Peer, Body, Site),
-    /// The body is `None` if it could not be serialized.
-    Call(Target, Attempts, Ticket, Option<Body>, Site),
+    Call(Call),
     Sleep(Duration, Ticket),
     Persist(Range<usize>),
     PersistSnapshot(Range<usize>),
     Fact(Range<usize>, Site),
+}
+
+impl Command {
+    /// Returns whether the command sends a message or a call to a peer. A reply does not count.
+    pub(super) const fn is_for_peer(&self) -> bool {
+        matches!(self, Self::Send(..) | Self::Call(Call { to: Target::Peer(_), .. }))
+    }
 }
 
 #[derive(Default)]

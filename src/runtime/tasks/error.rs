@@ -91,12 +91,7 @@ impl Error {
                 if may_have_had_effect && code.is_definite() =>
             {
                 if warned.insert(self.site) {
-                    let cure = if matches!(self.cause, Cause::Call(_)) { "keep_error_codes" } else { "Error::refusal" };
-                    log::warn!(
-                        "the error {self:?} is sent with code 13 instead of {}, because its handler may have had an \
-                         effect; use `read_state` to read the state, or `{cure}` if no client can see the effect",
-                        code.0
-                    );
+                    self.warn_of_replaced_code(code);
                 }
                 ErrorCode::CRASH
             }
@@ -106,6 +101,14 @@ impl Error {
             Cause::Overloaded(_) if !may_have_had_effect => ErrorCode::TEMPORARILY_UNAVAILABLE,
             Cause::Call(_) | Cause::Overloaded(_) | Cause::Other(_) => ErrorCode::CRASH,
         }
+    }
+
+    fn warn_of_replaced_code(&self, ErrorCode(code): ErrorCode) {
+        let cure = if matches!(self.cause, Cause::Call(_)) { "keep_error_codes" } else { "Error::refusal" };
+        log::warn!(
+            "the error {self:?} is sent with code 13 instead of {code}, because its handler may have had an effect; \
+             use `read_state` to read the state, or `{cure}` if no client can see the effect"
+        );
     }
 
     /// Returns whether the receiver of a call did not understand it, which no further attempt can change.
@@ -124,10 +127,12 @@ impl<E: Into<Box<dyn std::error::Error>> + 'static> From<E> for Error {
     #[track_caller]
     fn from(error: E) -> Self {
         let any = &error as &dyn Any;
-        let cause = match (any.downcast_ref(), any.downcast_ref()) {
-            (Some(&error), _) => Cause::Call(error),
-            (_, Some(&code)) => Cause::Chosen(code, Cow::Borrowed("")),
-            (None, None) => Cause::Other(error.into()),
+        let cause = if let Some(&call_error) = any.downcast_ref::<CallError>() {
+            Cause::Call(call_error)
+        } else if let Some(&code) = any.downcast_ref::<ErrorCode>() {
+            Cause::Chosen(code, Cow::Borrowed(""))
+        } else {
+            Cause::Other(error.into())
         };
         Self { cause, site: Location::caller() }
     }

@@ -65,11 +65,13 @@ impl Wake for Signal {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if !self.is_woken.swap(true, Ordering::AcqRel) {
-            self.ready.push(self.index);
-            if current_thread() != self.ready.thread {
-                self.ready.interrupt.wake_by_ref();
-            }
+        let was_woken = self.is_woken.swap(true, Ordering::AcqRel);
+        if was_woken {
+            return;
+        }
+        self.ready.push(self.index);
+        if current_thread() != self.ready.thread {
+            self.ready.interrupt.wake_by_ref();
         }
     }
 }
@@ -108,8 +110,8 @@ impl<F: Future<Output = ()> + 'static> AnyPlace for Place<F> {
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "the first poll of a handler then needs no call")]
 fn poll<F: Future<Output = ()>>(mut place: RefMut<'_, Pin<Box<Option<F>>>>, waker: &Waker) -> bool {
-    let mut context = Context::from_waker(waker);
-    let has_finished = place.as_mut().as_pin_mut().is_some_and(|future| future.poll(&mut context).is_ready());
+    let Some(future) = place.as_mut().as_pin_mut() else { return false };
+    let has_finished = future.poll(&mut Context::from_waker(waker)).is_ready();
     if has_finished {
         place.set(None);
     }
@@ -133,10 +135,20 @@ pub(super) struct Executor {
 impl Executor {
     /// Creates an executor for this thread. `interrupt` is called when another thread has woken a task.
     pub(super) fn new(interrupt: Waker) -> Self {
-        let (indices, has_any) = Default::default();
-        let ready = Arc::new(ReadyQueue { indices, has_any, thread: current_thread(), interrupt });
-        let (tasks, unfinished, spare, paused, polls) = Default::default();
-        Self { tasks, unfinished, spare, ready, paused, polls }
+        let ready = ReadyQueue {
+            indices: Mutex::default(),
+            has_any: AtomicBool::new(false),
+            thread: current_thread(),
+            interrupt,
+        };
+        Self {
+            tasks: RefCell::default(),
+            unfinished: TaskCounts::default(),
+            spare: Cell::new(None),
+            ready: Arc::new(ready),
+            paused: RefCell::default(),
+            polls: Cell::default(),
+        }
     }
 
     /// Returns the number of unfinished tasks.
@@ -172,8 +184,10 @@ impl Executor {
         let task = self.spare.take().unwrap_or_else(|| self.acquire::<F>());
         let mut place = self.place(&task, kind);
         place.set(Some(future()));
+
         self.count_poll(&task, Polls { count: 1, ..self.polls.get() });
-        if poll(place, &task.waker) {
+        let has_finished = poll(place, &task.waker);
+        if has_finished {
             self.unfinished.remove(kind);
             self.spare.set(Some(task));
         }
@@ -215,21 +229,26 @@ impl Executor {
         self.ready.has_any.load(Ordering::Relaxed)
     }
 
-    /// Polls the first task that is ready.
+    /// Polls the first task that is ready, or pauses it if it has used up its polls for this round.
     pub(super) fn run_next(&self) {
         let index = self.ready.pop();
         let task = Rc::clone(self.tasks.borrow().get(index));
-        let (before, round) = (task.polls.get(), self.polls.get().round);
-        let count = if before.round == round { before.count } else { 0 };
+
+        let round = self.polls.get().round;
+        let earlier_polls = task.polls.get();
+        let count = if earlier_polls.round == round { earlier_polls.count } else { 0 };
         if count == MAX_POLLS {
             self.paused.borrow_mut().push(index);
-        } else {
-            assert!(task.signal.is_woken.swap(false, Ordering::AcqRel), "a task is in the queue at most once");
-            self.count_poll(&task, Polls { round, count: count + 1 });
-            if task.future.poll(&task.waker) {
-                self.unfinished.remove(task.kind.get());
-                self.tasks.borrow_mut().release(index);
-            }
+            return;
+        }
+
+        let was_woken = task.signal.is_woken.swap(false, Ordering::AcqRel);
+        assert!(was_woken, "a task is in the queue at most once");
+        self.count_poll(&task, Polls { round, count: count + 1 });
+        let has_finished = task.future.poll(&task.waker);
+        if has_finished {
+            self.unfinished.remove(task.kind.get());
+            self.tasks.borrow_mut().release(index);
         }
     }
 
@@ -239,7 +258,9 @@ impl Executor {
 
     /// Makes the paused tasks ready again.
     pub(super) fn resume(&self) {
-        self.paused.borrow_mut().drain(..).for_each(|index| self.ready.push(index));
+        for index in self.paused.borrow_mut().drain(..) {
+            self.ready.push(index);
+        }
     }
 
     /// Drops all tasks, including those that a destructor starts.

@@ -1,11 +1,11 @@
 //! [`Context`], a task's handle to its node and its request.
 
 mod calls;
+mod records;
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::future::poll_fn;
-use std::io::Write as _;
 use std::ops::Range;
 use std::panic::Location;
 use std::pin::{Pin, pin};
@@ -22,11 +22,11 @@ use super::pending::{Pending, Slots};
 use super::request::{Request, Requests};
 use super::warnings::{Origin, Sleeps, Warned};
 use crate::logging as log;
-use crate::node::{ClientId, NodeContext, Peer};
+use crate::node::{ClientId, NodeContext, Peer, Target};
 use crate::random::Random;
 use crate::time::{Duration, Time};
 use crate::wire::sites::Site;
-use crate::wire::{Body, ErrorCode, ErrorText, Sending, Unwritable, record};
+use crate::wire::{Body, ErrorCode, ErrorText, Sending, Unwritable};
 
 /// Everything that the tasks of a node share.
 pub(super) struct Shared<A> {
@@ -86,7 +86,9 @@ impl<A> Shared<A> {
     #[cold]
     fn abandon(&self, request: &Request) {
         request.report("ended without a reply");
-        self.commands.borrow_mut().list.extend(request.from.get().map(Command::Abandon));
+        if let Some(from) = request.from.get() {
+            self.commands.borrow_mut().list.push(Command::Abandon(from));
+        }
     }
 }
 
@@ -194,7 +196,10 @@ impl<A: 'static> Context<A> {
     #[track_caller]
     #[inline]
     pub fn reply(&self, body: impl Serialize) -> Result {
-        let sending = self.sending(self.sender().is_some(), self.request.from.get().and_then(|to| to.msg_id));
+        let is_for_peer = self.sender().is_some();
+        let in_reply_to = self.request.from.get().and_then(|from| from.msg_id);
+        let sending =
+            Sending { is_for_peer, in_reply_to, site: Location::caller(), warned: &self.node.warned_of_lost_ids };
         self.answer(Location::caller(), |bytes| Body::write(&body, sending, bytes))
     }
 
@@ -221,10 +226,12 @@ impl<A: 'static> Context<A> {
     /// Sends a message that expects no reply. It may be lost.
     #[track_caller]
     pub fn send(&self, to: Peer, body: impl Serialize) {
+        let site = Location::caller();
         self.assert_exists(to);
-        self.request.add_effect(Location::caller());
-        let (commands, site) = (&mut *self.node.commands.borrow_mut(), Location::caller());
-        match Body::write(&body, self.sending(true, None), &mut commands.bytes) {
+        self.request.add_effect(site);
+
+        let commands = &mut *self.node.commands.borrow_mut();
+        match Body::write(&body, self.sending_to(to.into()), &mut commands.bytes) {
             Ok(body) => commands.list.push(Command::Send(to, body, site)),
             Err(why) => why.log(site),
         }
@@ -239,7 +246,7 @@ impl<A: 'static> Context<A> {
 
     fn start_timer(&self, delay: Duration, site: Site) -> Pending<()> {
         self.request.last_step.set(Some(site));
-        let (pending, ticket) = self.node.slots.open(|_, _| (), site, None);
+        let (pending, ticket) = self.node.slots.open_sleep(site);
         self.node.commands.borrow_mut().list.push(Command::Sleep(delay, ticket));
         pending
     }
@@ -260,6 +267,7 @@ impl<A: 'static> Context<A> {
         limit: Duration,
         future: F,
     ) -> impl Future<Output = Result<F::Output>> + use<A, F> {
+        // The timer and the error are created outside the future, where the caller's time and place are known.
         let mut sleep = self.start_timer(limit, Location::caller());
         let error = Error::new(ErrorCode::TIMEOUT, "a wait timed out");
         async move {
@@ -282,24 +290,35 @@ impl<A: 'static> Context<A> {
     /// Fails with "temporarily unavailable" if the node has [too many tasks](super::MAX_TASKS).
     #[track_caller]
     pub fn spawn(&self, task: impl AsyncFnOnce(&Self) -> Result + 'static) -> Result {
+        let site = Location::caller();
         let kind = self.admit_task()?;
-        self.request.add_effect(Location::caller());
+        self.request.add_effect(site);
+
         self.request.tasks.update(|count| count + 1);
         let mut context = Self::new(&self.node, Rc::clone(&self.request));
         if self.origin == Origin::Startup {
             context.origin = Origin::SpawnedAtStartup;
         }
-        let site = Location::caller();
+
         self.node.executor.spawn(kind, async move {
-            match task(&context).await {
-                Err(error) if context.request.tasks.get() == 1 && context.request.is_open() => context.fail(&error),
-                Err(error) if context.sleeps.get().suggest_loop(context.origin) => warn_of_ended_loop(&error),
-                Err(error) => log::warn!("the task that was spawned at {site} ended with the error {error:?}"),
-                Ok(()) => {}
+            if let Err(error) = task(&context).await {
+                context.fail_spawned(&error, site);
             }
             context.close();
         });
         Ok(())
+    }
+
+    /// Logs the error that ended a task which was spawned at `site`, or replies with it if no other task could reply.
+    fn fail_spawned(&self, error: &Error, site: Site) {
+        let is_last_task = self.request.tasks.get() == 1;
+        if is_last_task && self.request.is_open() {
+            self.fail(error);
+        } else if self.sleeps.get().suggest_loop(self.origin) {
+            warn_of_ended_loop(error);
+        } else {
+            log::warn!("the task that was spawned at {site} ended with the error {error:?}");
+        }
     }
 
     /// Starts a task that runs `work` again and again, with a pause of `period` before each run. The runs never
@@ -348,65 +367,6 @@ impl<A: 'static> Context<A> {
         Error::overloaded(limit)
     }
 
-    /// Appends a record to the write-ahead log, if the node has [storage](super::AsyncNode::STORES). The record is
-    /// durable before any later message leaves. See [`Outbox::persist`](crate::outbox::Outbox::persist).
-    #[track_caller]
-    pub fn persist(&self, record: &[u8]) {
-        self.request.add_effect(Location::caller());
-        let commands = &mut *self.node.commands.borrow_mut();
-        let record = commands.store(|bytes| bytes.extend_from_slice(record));
-        commands.list.push(Command::Persist(record));
-    }
-
-    /// Replaces all stored data with a snapshot of the node's state, if the node has storage.
-    #[track_caller]
-    pub fn persist_snapshot(&self, state: &[u8]) {
-        self.request.add_effect(Location::caller());
-        let commands = &mut *self.node.commands.borrow_mut();
-        let state = commands.store(|bytes| bytes.extend_from_slice(state));
-        commands.list.push(Command::PersistSnapshot(state));
-    }
-
-    /// Like [`persist`](Self::persist), for a serde value. [`Stored::replay_json`](crate::storage::Stored::replay_json)
-    /// returns the value after a restart.
-    ///
-    /// # Panics
-    /// Panics if the value cannot be written as JSON, has an integer beyond 64 bits, or is nested more than 126 deep.
-    /// The node could not recover its state without the record.
-    #[track_caller]
-    pub fn persist_json(&self, record: impl Serialize) {
-        self.persist_as(Command::Persist, &record);
-    }
-
-    /// Like [`persist_snapshot`](Self::persist_snapshot), for a serde value. The snapshot must have the same type as
-    /// the records, because [`Stored::replay_json`](crate::storage::Stored::replay_json) returns it as the first one.
-    ///
-    /// # Panics
-    /// Panics for the same values as [`persist_json`](Self::persist_json).
-    #[track_caller]
-    pub fn persist_snapshot_json(&self, snapshot: impl Serialize) {
-        self.persist_as(Command::PersistSnapshot, &snapshot);
-    }
-
-    #[track_caller]
-    fn persist_as(&self, command: fn(Range<usize>) -> Command, value: &impl Serialize) {
-        self.request.add_effect(Location::caller());
-        let Commands { list, bytes, .. } = &mut *self.node.commands.borrow_mut();
-        let start = bytes.len();
-        if let Err(why) = record::write(value, bytes) {
-            panic!("the value cannot be stored as JSON: {why}");
-        }
-        list.push(command(start..bytes.len()));
-    }
-
-    /// Reports a fact for `gloomers` to check. See [`Outbox::fact`](crate::outbox::Outbox::fact).
-    #[track_caller]
-    pub fn fact(&self, fact: impl fmt::Display) {
-        let commands = &mut *self.node.commands.borrow_mut();
-        let text = commands.store(|bytes| write!(bytes, "{fact}").expect("writing to a Vec cannot fail"));
-        commands.list.push(Command::Fact(text, Location::caller()));
-    }
-
     /// Creates the context of a task that `request` already counts.
     #[inline]
     pub(super) fn new(node: &Rc<Shared<A>>, request: Rc<Request>) -> Self {
@@ -423,16 +383,17 @@ impl<A: 'static> Context<A> {
     /// Replies with the error that ended a task, or logs it.
     #[cold]
     pub(super) fn fail(&self, error: &Error) {
-        let is_waiting = self.request.is_open();
-        if is_waiting {
+        if self.request.is_open() {
             let code = self.code_of(error);
             self.answer(error.site, |bytes| Body::error(code, error, bytes)).expect("the sender is waiting");
-        }
-        if !is_waiting && self.sleeps.get().suggest_loop(self.origin) {
+            if error.is_routine() {
+                return;
+            }
+        } else if self.sleeps.get().suggest_loop(self.origin) {
             warn_of_ended_loop(error);
-        } else if !is_waiting || !error.is_routine() {
-            log::warn!("a handler ended with the error {error:?}");
+            return;
         }
+        log::warn!("a handler ended with the error {error:?}");
     }
 
     /// Returns the code with which an error becomes the reply to this task's request.
@@ -453,10 +414,12 @@ impl<A: 'static> Context<A> {
         self.request.answer(&self.node.commands, site, write)
     }
 
+    /// Returns the settings for serializing a message that is not a reply.
     #[track_caller]
     #[inline]
-    fn sending(&self, is_for_peer: bool, in_reply_to: Option<i64>) -> Sending<'_> {
-        Sending { is_for_peer, in_reply_to, site: Location::caller(), warned: &self.node.warned_of_lost_ids }
+    fn sending_to(&self, to: Target) -> Sending<'_> {
+        let is_for_peer = matches!(to, Target::Peer(_));
+        Sending { is_for_peer, in_reply_to: None, site: Location::caller(), warned: &self.node.warned_of_lost_ids }
     }
 
     /// Panics at the user's line, because the outbox would panic later without naming it.

@@ -47,33 +47,48 @@ struct Slot<T> {
 
 /// A [`Slot`] for any type of result. [`Slots`] describes the methods.
 trait AnySlot: Any {
-    fn is_open(&self, ticket: Ticket) -> bool;
     fn on_started(&self, ticket: Ticket, registration: Registration) -> bool;
     fn complete(&self, ticket: Ticket, response: &Response<'_>, commands: &RefCell<Commands>) -> Option<Waker>;
 }
 
+impl<T> Slot<T> {
+    fn new(index: usize, decode: Decoder<T>, site: Site) -> Self {
+        let ticket = Ticket { slot: index, generation: 0 };
+        Self { ticket, decode, site, registration: None, effect_of: None, waker: None, quorum: None, result: None }
+    }
+
+    /// Returns whether the ticket's future still exists.
+    const fn is_open(&self, ticket: Ticket) -> bool {
+        self.ticket.generation == ticket.generation
+    }
+}
+
 impl<T: 'static> AnySlot for RefCell<Slot<T>> {
-    fn is_open(&self, ticket: Ticket) -> bool {
-        self.borrow().ticket.generation == ticket.generation
-    }
-
     fn on_started(&self, ticket: Ticket, registration: Registration) -> bool {
-        let is_open = self.is_open(ticket);
-        if is_open {
-            self.borrow_mut().registration = Some(registration);
+        let mut slot = self.borrow_mut();
+        if !slot.is_open(ticket) {
+            return false;
         }
-        is_open
+        slot.registration = Some(registration);
+        true
     }
 
+    /// Decodes and stores the result, and returns the waker of the task that waits for it.
     fn complete(&self, ticket: Ticket, response: &Response<'_>, commands: &RefCell<Commands>) -> Option<Waker> {
-        let slot = &mut *self.is_open(ticket).then(|| self.borrow_mut())?;
+        let slot = &mut *self.borrow_mut();
+        if !slot.is_open(ticket) {
+            return None;
+        }
         assert!(slot.result.is_none(), "a call completes only once");
         slot.registration = None;
-        if let Some(request) = slot.effect_of.take()
-            && matches!(response, Response::Error { code, .. } if code.is_definite())
-        {
+
+        // A definite error proves that the call had no effect.
+        let was_refused = matches!(response, Response::Error { code, .. } if code.is_definite());
+        let request = slot.effect_of.take();
+        if was_refused && let Some(request) = request {
             request.effects.update(|count| count - 1);
         }
+
         slot.result = Some((slot.decode)(*response, &Caller { site: slot.site, commands }));
         match &slot.quorum {
             None => slot.waker.take(),
@@ -100,18 +115,24 @@ impl Slots {
         site: Site,
         effect_of: Option<Rc<Request>>,
     ) -> (Pending<T>, Ticket) {
-        let slot: Rc<dyn Any> = self.pool.borrow_mut().acquire::<T>(|slot| {
-            let ticket = Ticket { slot, generation: 0 };
-            let (registration, effect_of, waker, quorum, result) = Default::default();
-            Rc::new(RefCell::new(Slot { ticket, decode, site, registration, effect_of, waker, quorum, result }))
-        });
-        let slot = slot.downcast::<RefCell<Slot<T>>>().expect("the pool is sorted by type");
+        let unused: Rc<dyn Any> =
+            self.pool.borrow_mut().acquire::<T>(|index| Rc::new(RefCell::new(Slot::new(index, decode, site))));
+        let slot = unused.downcast::<RefCell<Slot<T>>>().expect("the pool is sorted by type");
+
+        // A reused slot still has the decoder and the site of its previous call.
         let ticket = {
-            let slot = &mut *slot.borrow_mut();
-            (slot.decode, slot.site, slot.effect_of) = (decode, site, effect_of);
+            let mut slot = slot.borrow_mut();
+            slot.decode = decode;
+            slot.site = site;
+            slot.effect_of = effect_of;
             slot.ticket
         };
         (Pending { slot, slots: Rc::clone(self) }, ticket)
+    }
+
+    /// Like [`open`](Self::open), for a wait that has no result and no effect.
+    pub(super) fn open_sleep(self: &Rc<Self>, site: Site) -> (Pending<()>, Ticket) {
+        self.open(|_, _| (), site, None)
     }
 
     /// Returns the number of calls and sleeps that have not been dropped.
@@ -194,8 +215,13 @@ impl<T> Future for Pending<T> {
 impl<T> Drop for Pending<T> {
     fn drop(&mut self) {
         let slot = &mut *self.slot.borrow_mut();
+        // A new generation invalidates the ticket of this future.
         slot.ticket.generation += 1;
-        (slot.effect_of, slot.waker, slot.quorum, slot.result) = (None, None, None, None);
+        slot.effect_of = None;
+        slot.waker = None;
+        slot.quorum = None;
+        slot.result = None;
+
         if let Some(registration) = slot.registration.take() {
             self.slots.dropped.borrow_mut().push(registration);
         }

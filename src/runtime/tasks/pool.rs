@@ -5,16 +5,27 @@ use std::rc::Rc;
 
 /// The values of all types that implement the trait `T`.
 pub(super) struct Pool<T: ?Sized> {
-    /// Each value, with the index of its type in `free`.
-    values: Vec<(Rc<T>, usize)>,
-    /// The indices of the unused values of each type. A program has few types, so the search is linear.
-    free: Vec<(TypeId, Vec<usize>)>,
+    entries: Vec<Entry<T>>,
+    /// One list for each type. A program has few types, so the search is linear.
+    free_lists: Vec<FreeList>,
     in_use: usize,
+}
+
+struct Entry<T: ?Sized> {
+    value: Rc<T>,
+    /// The index of the free list for the value's type.
+    free_list: usize,
+}
+
+/// The indices of the unused values of one type.
+struct FreeList {
+    type_id: TypeId,
+    indices: Vec<usize>,
 }
 
 impl<T: ?Sized> Default for Pool<T> {
     fn default() -> Self {
-        Self { values: Vec::new(), free: Vec::new(), in_use: 0 }
+        Self { entries: Vec::new(), free_lists: Vec::new(), in_use: 0 }
     }
 }
 
@@ -23,31 +34,44 @@ impl<T: ?Sized> Pool<T> {
     #[inline]
     pub(super) fn acquire<V: 'static>(&mut self, create: impl FnOnce(usize) -> Rc<T>) -> Rc<T> {
         self.in_use += 1;
-        let unused = self.free.iter_mut().find(|(id, _)| *id == TypeId::of::<V>()).and_then(|(_, free)| free.pop());
-        let index = unused.unwrap_or_else(|| self.add(TypeId::of::<V>(), create(self.values.len())));
+        let type_id = TypeId::of::<V>();
+        let index = match self.take_unused(type_id) {
+            Some(index) => index,
+            None => self.add(type_id, create(self.entries.len())),
+        };
         Rc::clone(self.get(index))
     }
 
+    #[inline]
+    fn take_unused(&mut self, type_id: TypeId) -> Option<usize> {
+        let list = self.free_lists.iter_mut().find(|list| list.type_id == type_id)?;
+        list.indices.pop()
+    }
+
+    /// Adds a value that is in use, and returns its index.
     #[cold]
-    fn add(&mut self, id: TypeId, value: Rc<T>) -> usize {
-        let kind = self.free.iter().position(|(known, _)| *known == id).unwrap_or_else(|| {
-            self.free.push((id, Vec::new()));
-            self.free.len() - 1
-        });
-        self.values.push((value, kind));
-        self.values.len() - 1
+    fn add(&mut self, type_id: TypeId, value: Rc<T>) -> usize {
+        let existing_list = self.free_lists.iter().position(|list| list.type_id == type_id);
+        let free_list = existing_list.unwrap_or(self.free_lists.len());
+        if existing_list.is_none() {
+            self.free_lists.push(FreeList { type_id, indices: Vec::new() });
+        }
+
+        self.entries.push(Entry { value, free_list });
+        self.entries.len() - 1
     }
 
     #[inline]
     pub(super) fn get(&self, index: usize) -> &Rc<T> {
-        &self.values[index].0
+        &self.entries[index].value
     }
 
     /// Marks a value as unused.
     #[inline]
     pub(super) fn release(&mut self, index: usize) {
         self.in_use -= 1;
-        self.free[self.values[index].1].1.push(index);
+        let free_list = self.entries[index].free_list;
+        self.free_lists[free_list].indices.push(index);
     }
 
     pub(super) const fn in_use(&self) -> usize {

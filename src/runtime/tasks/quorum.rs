@@ -54,13 +54,15 @@ impl<T> Iterator for Replies<T> {
     type Item = T;
 
     fn next(&mut self) -> Option<T> {
-        Some(self.0.next()?.1)
+        let ((), reply) = self.0.next()?;
+        Some(reply)
     }
 }
 
 impl<T> fmt::Debug for Replies<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Replies").field("len", &self.0.0.len()).finish()
+        let Self(Accepted(members)) = self;
+        f.debug_struct("Replies").field("len", &members.len()).finish()
     }
 }
 
@@ -82,6 +84,12 @@ impl<L, T> Iterator for Accepted<L, T> {
     }
 }
 
+/// The definite error of one call.
+struct Refusal {
+    index: usize,
+    code: ErrorCode,
+}
+
 struct Quorum<L, T> {
     members: SmallVec<[Member<L, T>; INLINE_CALLS]>,
     /// `None` if there are no calls. This field comes after `members`, so that it is dropped after them.
@@ -91,8 +99,8 @@ struct Quorum<L, T> {
     accepted: usize,
     /// The number of calls that have failed with a definite error.
     refused: usize,
-    /// The highest index of such a call, and its code.
-    refusal: (usize, ErrorCode),
+    /// The refusal with the highest index, so that the reported code does not depend on the order of the replies.
+    last_refusal: Refusal,
     /// The error to return unless all calls were refused.
     failure: CallError,
 }
@@ -101,14 +109,29 @@ impl<L, T> Quorum<L, T> {
     fn new(needed: usize, calls: impl IntoIterator<Item = (L, Pending<Result<T, CallError>>)>) -> Self {
         let members: SmallVec<[_; INLINE_CALLS]> =
             calls.into_iter().map(|(label, call)| Member { label, call, is_accepted: false }).collect();
+
+        // All calls belong to one node, so any of them can supply the list of arrivals.
         let arrivals = members.first().map(|member| Lease::new(member.call.spare_arrivals()));
         if let Some(arrivals) = &arrivals {
-            members.iter().enumerate().for_each(|(index, member)| member.call.announce_in(arrivals, index));
+            for (index, member) in members.iter().enumerate() {
+                member.call.announce_in(arrivals, index);
+            }
         }
-        let (refusal, failure) = ((0, ErrorCode::TEMPORARILY_UNAVAILABLE), CallError::Indefinite);
-        Self { pending: members.len(), members, arrivals, needed, accepted: 0, refused: 0, refusal, failure }
+
+        Self {
+            pending: members.len(),
+            members,
+            arrivals,
+            needed,
+            accepted: 0,
+            refused: 0,
+            // A quorum without any calls fails with this code.
+            last_refusal: Refusal { index: 0, code: ErrorCode::TEMPORARILY_UNAVAILABLE },
+            failure: CallError::Indefinite,
+        }
     }
 
+    /// Counts the calls that have completed, and returns the outcome once it is certain.
     fn poll(
         &mut self,
         waker: &Waker,
@@ -117,6 +140,7 @@ impl<L, T> Quorum<L, T> {
         while let Some(index) = self.arrivals.as_ref().and_then(|arrivals| arrivals.pop(waker)) {
             self.count(index, accept);
         }
+
         if self.accepted >= self.needed {
             self.members.retain(|member| member.is_accepted);
             self.members.truncate(self.needed);
@@ -124,7 +148,7 @@ impl<L, T> Quorum<L, T> {
         } else if self.accepted + self.pending >= self.needed {
             Poll::Pending
         } else if self.refused == self.members.len() {
-            Poll::Ready(Err(CallError::Definite(self.refusal.1)))
+            Poll::Ready(Err(CallError::Definite(self.last_refusal.code)))
         } else {
             Poll::Ready(Err(self.failure))
         }
@@ -134,16 +158,21 @@ impl<L, T> Quorum<L, T> {
     fn count(&mut self, index: usize, accept: &mut impl FnMut(&L, &T) -> bool) {
         let Member { label, call, is_accepted } = &mut self.members[index];
         self.pending -= 1;
-        match call.inspect(|result| result.as_ref().map(|reply| accept(label, reply)).map_err(|error| *error)) {
-            Ok(true) => (*is_accepted, self.accepted) = (true, self.accepted + 1),
-            Ok(false) | Err(CallError::Indefinite) => {}
+        call.inspect(|result| match *result {
+            Ok(ref reply) => {
+                if accept(label, reply) {
+                    *is_accepted = true;
+                    self.accepted += 1;
+                }
+            }
+            Err(CallError::Indefinite) => {}
             Err(CallError::Unexpected) => self.failure = CallError::Unexpected,
             Err(CallError::Definite(code)) => {
                 self.refused += 1;
-                if index >= self.refusal.0 {
-                    self.refusal = (index, code);
+                if index >= self.last_refusal.index {
+                    self.last_refusal = Refusal { index, code };
                 }
             }
-        }
+        });
     }
 }

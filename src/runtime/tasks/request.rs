@@ -5,6 +5,7 @@ use std::rc::{Rc, Weak};
 
 use super::commands::{Command, Commands};
 use super::error::{Error, Result};
+use super::warnings::describe_last_step;
 use crate::logging as log;
 use crate::node::ReplyTo;
 use crate::outbox::is_too_late;
@@ -37,6 +38,7 @@ impl Request {
     /// Prepares the record for a request with one task.
     #[inline]
     pub(super) fn reset(&self, address: Option<ReplyTo>) {
+        // The pattern names every field, so that a new one cannot be forgotten.
         let Self { from, is_answered, tasks, effects, keeps_error_codes, last_step, is_reported, has_kind, kind: _ } =
             self;
         from.set(address);
@@ -83,6 +85,7 @@ impl Request {
         if self.is_answered.get() {
             return Err(Error::at(site, "the request already has a reply"));
         }
+
         let commands = &mut *commands.borrow_mut();
         let body = write(&mut commands.bytes).map_err(|why| Error::at(site, why))?;
         commands.list.push(Command::Reply(to, body, site));
@@ -93,11 +96,14 @@ impl Request {
     /// Warns that the reply is missing. A waiting task is on no stack, so this is the only lead to its source line.
     #[cold]
     pub(super) fn report(&self, problem: &str) {
-        if !self.is_reported.replace(true) {
-            let place = self.last_step.get().map(|site| format!("; its last step was at {site}"));
-            let kind = self.kind.borrow();
-            log::warn!("a handler of {} {problem}{}", Quote::of(&*kind), place.unwrap_or_default());
+        if self.is_reported.get() {
+            return;
         }
+        self.is_reported.set(true);
+
+        let kind = self.kind.borrow();
+        let last_step = describe_last_step(self.last_step.get());
+        log::warn!("a handler of {} {problem}{last_step}", Quote::of(&*kind));
     }
 }
 
@@ -118,10 +124,13 @@ impl Requests {
 
     #[cold]
     fn allocate(&self) -> Rc<Request> {
-        let (mut all, request) = (self.all.borrow_mut(), Rc::default());
+        let mut all = self.all.borrow_mut();
+        // Removing the dropped records may spare the list from growing.
         if all.len() == all.capacity() {
             all.retain(|request| request.strong_count() > 0);
         }
+
+        let request = Rc::default();
         all.push(Rc::downgrade(&request));
         request
     }

@@ -12,8 +12,9 @@ use super::admission::{MAX_TASKS, TaskKind};
 use super::commands::{Command, Ticket};
 use super::error::Result;
 use super::handle::{Context, Shared};
+use super::warnings::describe_last_step;
 use crate::logging as log;
-use crate::node::{ReplyTo, Target};
+use crate::node::ReplyTo;
 use crate::time::{Duration, Time};
 use crate::wire::sites::Site;
 
@@ -33,8 +34,14 @@ struct Progress {
     last_step: Cell<Option<Site>>,
 }
 
-/// A request that waits for `init`. The box holds the node's decoded request and its `type`.
-type Waiting = (ReplyTo, Box<dyn Any>);
+/// A request that waits for `init`.
+pub(super) struct WaitingRequest {
+    pub(super) from: ReplyTo,
+    /// The request's `type`.
+    pub(super) kind: String,
+    /// The decoded [`AsyncNode::Request`](super::AsyncNode::Request).
+    pub(super) request: Box<dyn Any>,
+}
 
 /// A node's state until `init` has finished and every request that came before then has a task.
 pub(super) struct Startup {
@@ -43,8 +50,8 @@ pub(super) struct Startup {
     pub(super) settled: Option<Ticket>,
     /// The time of the warning, until it has been logged.
     warn_at: Option<Time>,
-    from_peers: VecDeque<Waiting>,
-    from_clients: VecDeque<Waiting>,
+    from_peers: VecDeque<WaitingRequest>,
+    from_clients: VecDeque<WaitingRequest>,
 }
 
 impl Startup {
@@ -55,24 +62,30 @@ impl Startup {
         init: impl AsyncFnOnce(&Context<A>) -> Result + 'static,
     ) -> Self {
         let context = Context::without_request(node);
-        let (settled, ticket) = node.slots.open(|_, _| (), Location::caller(), None);
+        let (settled, ticket) = node.slots.open_sleep(Location::caller());
         let progress = Rc::<Progress>::default();
-        let shared = Rc::clone(&progress);
+
+        let task_progress = Rc::clone(&progress);
         node.executor.spawn(TaskKind::Background, async move {
-            {
-                let init = init(&context);
-                if !context.node.has_default_init.get() {
-                    settled.await;
-                }
-                if let Err(error) = shared.follow(&context, init).await {
-                    panic!("the node could not start: {error:?}");
-                }
+            // The default method sets `has_default_init` as soon as it is called, before its future is polled.
+            let init = init(&context);
+            if !context.node.has_default_init.get() {
+                settled.await;
             }
-            shared.is_done.set(true);
+            if let Err(error) = task_progress.follow(&context, init).await {
+                panic!("the node could not start: {error:?}");
+            }
+            task_progress.is_done.set(true);
             context.close();
         });
-        let (from_peers, from_clients) = Default::default();
-        Self { progress, settled: Some(ticket), warn_at: Some(node.now.get() + WARN_AFTER), from_peers, from_clients }
+
+        Self {
+            progress,
+            settled: Some(ticket),
+            warn_at: Some(node.now.get() + WARN_AFTER),
+            from_peers: VecDeque::new(),
+            from_clients: VecDeque::new(),
+        }
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -86,13 +99,13 @@ impl Startup {
         queue.len() < MAX_TASKS
     }
 
-    pub(super) fn push(&mut self, from: ReplyTo, request: Box<dyn Any>) {
-        let queue = if from.peer().is_some() { &mut self.from_peers } else { &mut self.from_clients };
-        queue.push_back((from, request));
+    pub(super) fn push(&mut self, waiting: WaitingRequest) {
+        let queue = if waiting.from.peer().is_some() { &mut self.from_peers } else { &mut self.from_clients };
+        queue.push_back(waiting);
     }
 
     /// Removes the next request that may be served now.
-    pub(super) fn pop(&mut self) -> Option<Waiting> {
+    pub(super) fn pop(&mut self) -> Option<WaitingRequest> {
         if self.is_done() {
             self.from_peers.pop_front().or_else(|| self.from_clients.pop_front())
         } else if self.progress.needs_peers.get() {
@@ -104,16 +117,18 @@ impl Startup {
 
     /// Warns once if `init` is about to miss Maelstrom's limit.
     pub(super) fn report_overdue(&mut self, now: Time) {
-        if self.warn_at.take_if(|at| now >= *at).is_some() {
-            let place = self.progress.last_step.get().map(|site| format!("; its last step was at {site}"));
-            let held = (!self.from_peers.is_empty())
-                .then_some("; requests from peers are waiting, because `init` has sent nothing to a peer");
-            log::warn!(
-                "`init` has not finished after {WARN_AFTER:?}, and Maelstrom waits {INIT_TIMEOUT:?} for init_ok{}{}",
-                place.unwrap_or_default(),
-                held.unwrap_or_default()
-            );
+        if self.warn_at.is_none_or(|warn_at| now < warn_at) {
+            return;
         }
+        self.warn_at = None;
+
+        let mut details = describe_last_step(self.progress.last_step.get());
+        if !self.from_peers.is_empty() {
+            details.push_str("; requests from peers are waiting, because `init` has sent nothing to a peer");
+        }
+        log::warn!(
+            "`init` has not finished after {WARN_AFTER:?}, and Maelstrom waits {INIT_TIMEOUT:?} for init_ok{details}"
+        );
     }
 }
 
@@ -121,13 +136,14 @@ impl Progress {
     /// Runs `init`, and records what it does itself. The tasks that it spawns do not count.
     async fn follow<A>(&self, context: &Context<A>, init: impl Future<Output = Result>) -> Result {
         let mut init = pin!(init);
-        let is_for_peer = |command: &Command| matches!(command, Command::Send(..) | Command::Call(Target::Peer(_), ..));
         poll_fn(|task| {
+            // Spawned tasks overwrite the last step in the shared request, so that of `init` is saved between polls.
             context.request.last_step.set(self.last_step.get());
             let result = init.as_mut().poll(task);
             self.last_step.set(context.request.last_step.get());
+
             // The commands of other tasks were carried out before this poll.
-            if context.node.commands.borrow().list.iter().any(is_for_peer) {
+            if context.node.commands.borrow().list.iter().any(Command::is_for_peer) {
                 self.needs_peers.set(true);
             }
             result

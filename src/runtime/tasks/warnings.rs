@@ -21,6 +21,14 @@ impl Warned {
     }
 }
 
+/// Returns the clause of a warning that names a task's last step, or an empty string if it has taken none.
+pub(super) fn describe_last_step(last_step: Option<Site>) -> String {
+    match last_step {
+        Some(site) => format!("; its last step was at {site}"),
+        None => String::new(),
+    }
+}
+
 /// Where a task comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {

@@ -12,7 +12,7 @@ use crate::kv::{self, CallError, IfMissing, KvClient, Policy, Repetition, Swap};
 use crate::logging as log;
 use crate::node::{Peer, Response, Target};
 use crate::outbox::MAX_CALL_BYTES;
-use crate::tasks::commands::{Attempts, Command, Commands};
+use crate::tasks::commands::{Attempts, Call, Command, Commands};
 use crate::tasks::error::{BACKLOG_TOO_LARGE, Error, Result};
 use crate::tasks::pending::{Caller, Decoder, Pending};
 use crate::time::Duration;
@@ -24,6 +24,13 @@ use crate::wire::{Body, DecodeError, DecodeOwned, ErrorCode, ErrorText, Json, Qu
 enum Access {
     ReadOnly,
     MayWrite,
+}
+
+/// The response to a forwarded request, which has to outlive its input line.
+struct CopiedResponse {
+    /// The body of a reply, or the text of an error.
+    buffer: Vec<u8>,
+    outcome: Result<Body, ErrorCode>,
 }
 
 impl<A: 'static> Context<A> {
@@ -84,7 +91,7 @@ impl<A: 'static> Context<A> {
 
         let Commands { list, bytes, .. } = &mut *self.node.commands.borrow_mut();
         let start = bytes.len();
-        let body = Body::write(&body, self.sending(true, None), bytes).map_err(|why| Error::at(site, why))?;
+        let body = Body::write(&body, self.sending_to(to.into()), bytes).map_err(|why| Error::at(site, why))?;
         let length = bytes.len() - start;
         if self.node.backlog_bytes.get() + length > MAX_CALL_BYTES {
             bytes.truncate(start);
@@ -93,7 +100,8 @@ impl<A: 'static> Context<A> {
 
         self.request.add_effect(site);
         let (acknowledgment, ticket) = self.node.slots.open(warn_of_error, site, None);
-        list.push(Command::Call(to.into(), Attempts::UntilAcknowledged, ticket, Some(body), site));
+        let call = Call { to: to.into(), attempts: Attempts::UntilAcknowledged, ticket, body: Some(body), site };
+        list.push(Command::Call(call));
 
         let node = Rc::clone(&self.node);
         node.backlog_bytes.update(|total| total + length);
@@ -115,28 +123,37 @@ impl<A: 'static> Context<A> {
     /// The result is a timeout if no reply comes in time. The request then has no reply yet. Like
     /// [`reply`](Self::reply), forwarding also fails if the request already has a reply, or if the task has no request.
     #[track_caller]
-    #[expect(clippy::missing_panics_doc, reason = "the buffer was filled from a string")]
     pub fn forward<T: Into<Target>, B: Serialize>(
         &self,
         to: T,
         timeout: Duration,
         body: B,
     ) -> impl Future<Output = Result> + use<'_, A, T, B> {
-        let (call, site) = (self.call_with_body(to.into(), Attempts::One { timeout }, copy, &body), Location::caller());
+        let site = Location::caller();
+        let call = self.call_with_body(to.into(), Attempts::One { timeout }, copy_response, &body);
         async move {
-            let (buffer, response) = call.await.ok_or_else(|| Error::at(site, CallError::Indefinite))?;
-            let answered = self.request.answer(&self.node.commands, site, |bytes| match response {
-                Ok(body) => Ok(body.append_to(&buffer, bytes)),
-                Err(mut code) => {
-                    if code.is_definite() {
-                        code = self.code_of(&Error::at(site, CallError::Definite(code)));
-                    }
-                    Body::error(code, &ErrorText(str::from_utf8(&buffer).expect("the text was a string")), bytes)
-                }
-            });
-            self.node.commands.borrow_mut().spare.push(buffer);
-            answered
+            match call.await {
+                Some(response) => self.pass_on(response, site),
+                None => Err(Error::at(site, CallError::Indefinite)),
+            }
         }
+    }
+
+    /// Replies with the response to the request that was forwarded at `site`.
+    fn pass_on(&self, CopiedResponse { buffer, outcome }: CopiedResponse, site: Site) -> Result {
+        let answered = self.answer(site, |bytes| match outcome {
+            Ok(body) => Ok(body.append_to(&buffer, bytes)),
+            Err(mut code) => {
+                // The receiver did nothing, but this handler may have had an effect of its own.
+                if code.is_definite() {
+                    code = self.code_of(&Error::at(site, CallError::Definite(code)));
+                }
+                let text = str::from_utf8(&buffer).expect("the text was a string");
+                Body::error(code, &ErrorText(text), bytes)
+            }
+        });
+        self.node.commands.borrow_mut().spare.push(buffer);
+        answered
     }
 
     /// Reads a key from a store such as [`LIN_KV`](kv::LIN_KV). The result is `None` if the key does not exist.
@@ -210,10 +227,11 @@ impl<A: 'static> Context<A> {
         if let Target::Peer(peer) = to {
             self.assert_exists(peer);
         }
-        let sending = self.sending(matches!(to, Target::Peer(_)), None);
+        let sending = self.sending_to(to);
         self.start_call(to, attempts, Access::MayWrite, decode, |bytes| Body::write(body, sending, bytes))
     }
 
+    /// Queues a call whose body `write` appends, and returns the future of its decoded response.
     #[track_caller]
     #[inline]
     fn start_call<T: 'static>(
@@ -224,15 +242,21 @@ impl<A: 'static> Context<A> {
         decode: Decoder<T>,
         write: impl FnOnce(&mut Vec<u8>) -> Result<Body, Unwritable>,
     ) -> Pending<T> {
-        let (commands, site) = (&mut *self.node.commands.borrow_mut(), Location::caller());
+        let site = Location::caller();
         self.request.last_step.set(Some(site));
-        let effect_of = (access == Access::MayWrite).then(|| {
-            self.request.add_effect(site);
-            Rc::clone(&self.request)
-        });
+        let effect_of = match access {
+            Access::ReadOnly => None,
+            Access::MayWrite => {
+                self.request.add_effect(site);
+                Some(Rc::clone(&self.request))
+            }
+        };
         let (pending, ticket) = self.node.slots.open(decode, site, effect_of);
+
+        // A call without a body is queued too, so that its future gets the error.
+        let commands = &mut *self.node.commands.borrow_mut();
         let body = write(&mut commands.bytes).inspect_err(|why| why.log(site)).ok();
-        commands.list.push(Command::Call(to, attempts, ticket, body, site));
+        commands.list.push(Command::Call(Call { to, attempts, ticket, body, site }));
         pending
     }
 }
@@ -264,11 +288,11 @@ fn warn_of_error(response: Response<'_>, &Caller { site, .. }: &Caller<'_>) {
     }
 }
 
-/// Copies a response into a spare buffer: the body of a reply, or the text of an error. Returns `None` for a timeout.
-fn copy(response: Response<'_>, caller: &Caller<'_>) -> Option<(Vec<u8>, Result<Body, ErrorCode>)> {
+/// Copies a response into a spare buffer. Returns `None` for a timeout.
+fn copy_response(response: Response<'_>, caller: &Caller<'_>) -> Option<CopiedResponse> {
     let mut buffer = caller.commands.borrow_mut().spare.pop().unwrap_or_default();
     buffer.clear();
-    let copied = match response {
+    let outcome = match response {
         Response::Reply { kind, body } => Ok(Body::copy(kind, body, &mut buffer)),
         Response::Error { code, text } => {
             buffer.extend_from_slice(text.as_bytes());
@@ -276,7 +300,7 @@ fn copy(response: Response<'_>, caller: &Caller<'_>) -> Option<(Vec<u8>, Result<
         }
         Response::Expired => return None,
     };
-    Some((buffer, copied))
+    Some(CopiedResponse { buffer, outcome })
 }
 
 fn decode_reply<T: DecodeOwned>(response: Response<'_>, &Caller { site, .. }: &Caller<'_>) -> Result<T, CallError> {
@@ -291,8 +315,11 @@ fn decode_value<T: DeserializeOwned>(
     response: Response<'_>,
     &Caller { site, .. }: &Caller<'_>,
 ) -> Result<Option<T>, CallError> {
-    let value = kv::found::<Json<'_>>(response)?;
-    value.map(|value| value.to().map_err(|why| unexpected::<T>(site, &why.to_string()))).transpose()
+    let Some(json) = kv::found::<Json<'_>>(response)? else { return Ok(None) };
+    match json.to() {
+        Ok(value) => Ok(Some(value)),
+        Err(why) => Err(unexpected::<T>(site, &why.to_string())),
+    }
 }
 
 /// Logs why a reply could not be decoded, because [`CallError`] has no room for the reason.

@@ -1,0 +1,73 @@
+//! The methods of [`Context`] that store records and report facts.
+
+use std::fmt;
+use std::io::Write as _;
+use std::ops::Range;
+use std::panic::Location;
+
+use serde::Serialize;
+
+use super::Context;
+use crate::tasks::commands::{Command, Commands};
+use crate::wire::record;
+
+impl<A: 'static> Context<A> {
+    /// Appends a record to the write-ahead log, if the node has [storage](crate::tasks::AsyncNode::STORES). The record
+    /// is durable before any later message leaves. See [`Outbox::persist`](crate::outbox::Outbox::persist).
+    #[track_caller]
+    pub fn persist(&self, record: &[u8]) {
+        self.request.add_effect(Location::caller());
+        let commands = &mut *self.node.commands.borrow_mut();
+        let record = commands.store(|bytes| bytes.extend_from_slice(record));
+        commands.list.push(Command::Persist(record));
+    }
+
+    /// Replaces all stored data with a snapshot of the node's state, if the node has storage.
+    #[track_caller]
+    pub fn persist_snapshot(&self, state: &[u8]) {
+        self.request.add_effect(Location::caller());
+        let commands = &mut *self.node.commands.borrow_mut();
+        let state = commands.store(|bytes| bytes.extend_from_slice(state));
+        commands.list.push(Command::PersistSnapshot(state));
+    }
+
+    /// Like [`persist`](Self::persist), for a serde value. [`Stored::replay_json`](crate::storage::Stored::replay_json)
+    /// returns the value after a restart.
+    ///
+    /// # Panics
+    /// Panics if the value cannot be written as JSON, has an integer beyond 64 bits, or is nested more than 126 deep.
+    /// The node could not recover its state without the record.
+    #[track_caller]
+    pub fn persist_json(&self, record: impl Serialize) {
+        self.persist_as(Command::Persist, &record);
+    }
+
+    /// Like [`persist_snapshot`](Self::persist_snapshot), for a serde value. The snapshot must have the same type as
+    /// the records, because [`Stored::replay_json`](crate::storage::Stored::replay_json) returns it as the first one.
+    ///
+    /// # Panics
+    /// Panics for the same values as [`persist_json`](Self::persist_json).
+    #[track_caller]
+    pub fn persist_snapshot_json(&self, snapshot: impl Serialize) {
+        self.persist_as(Command::PersistSnapshot, &snapshot);
+    }
+
+    #[track_caller]
+    fn persist_as(&self, command: fn(Range<usize>) -> Command, value: &impl Serialize) {
+        self.request.add_effect(Location::caller());
+        let Commands { list, bytes, .. } = &mut *self.node.commands.borrow_mut();
+        let start = bytes.len();
+        if let Err(why) = record::write(value, bytes) {
+            panic!("the value cannot be stored as JSON: {why}");
+        }
+        list.push(command(start..bytes.len()));
+    }
+
+    /// Reports a fact for `gloomers` to check. See [`Outbox::fact`](crate::outbox::Outbox::fact).
+    #[track_caller]
+    pub fn fact(&self, fact: impl fmt::Display) {
+        let commands = &mut *self.node.commands.borrow_mut();
+        let text = commands.store(|bytes| write!(bytes, "{fact}").expect("writing to a Vec cannot fail"));
+        commands.list.push(Command::Fact(text, Location::caller()));
+    }
+}
