@@ -1,6 +1,7 @@
 //! [`Context`], a task's handle to its node and its request.
 
 mod calls;
+mod example;
 mod records;
 
 use std::cell::{Cell, RefCell};
@@ -97,6 +98,50 @@ impl<A> Shared<A> {
 /// The body of a message is a serde value. Its `type` is the name of the value's enum variant, or else the value's
 /// field `type`. The runtime sets `msg_id` and `in_reply_to`, and leaves out fields with those names. It logs a warning
 /// the first time that a value is lost that way.
+///
+/// # Examples
+/// The example of each method is a part of this node's handler:
+///
+/// ```
+/// # use gossip_gloomers_runtime as gossip_gloomers;
+/// use gossip_gloomers::prelude::*;
+///
+/// #[derive(Default)]
+/// struct Counter {
+///     total: u64,
+/// }
+///
+/// #[derive(Serialize, Deserialize)]
+/// #[serde(rename_all = "snake_case")]
+/// enum Request {
+///     Add { delta: u64 },
+///     Read,
+/// }
+///
+/// #[derive(Serialize, Deserialize)]
+/// #[serde(rename_all = "snake_case")]
+/// enum Reply {
+///     AddOk,
+///     ReadOk { value: u64 },
+/// }
+///
+/// impl AsyncNode for Counter {
+///     type Request = Request;
+///
+///     async fn handle(node: &Context<Self>, request: Request) -> Result {
+///         match request {
+///             Request::Add { delta } => {
+///                 node.state(|counter| counter.total += delta);
+///                 node.reply(Reply::AddOk)
+///             }
+///             Request::Read => node.read_state(|counter| node.reply(Reply::ReadOk { value: counter.total })),
+///         }
+///     }
+/// }
+/// # let mut test = gossip_gloomers::testing::TestNode::<Async<Counter>>::new("n0", &["n0"]);
+/// # test.request("c1", Request::Add { delta: 2 }).request("c1", Request::Read);
+/// # assert_eq!(test.sent()[1]["body"]["value"], 2);
+/// ```
 pub struct Context<A> {
     pub(super) node: Rc<Shared<A>>,
     pub(super) request: Rc<Request>,
@@ -165,6 +210,18 @@ impl<A: 'static> Context<A> {
     ///
     /// # Panics
     /// Panics within the closure of `state` or `read_state`. Pass the state on to the functions that need it.
+    ///
+    /// # Examples
+    /// ```
+    #[doc = example::handler!()]
+    /// let value = node.state(|counter| {
+    ///     counter.total += 1;
+    ///     counter.total
+    /// });
+    /// node.reply(Reply::ReadOk { value })
+    /// # }
+    /// # assert_eq!(test.sent()[0]["body"]["value"], 1);
+    /// ```
     #[track_caller]
     pub fn state<R>(&self, access: impl FnOnce(&mut A) -> R) -> R {
         self.request.add_effect(Location::caller());
@@ -180,6 +237,15 @@ impl<A: 'static> Context<A> {
     ///
     /// # Panics
     /// Panics within the closure of `state`.
+    ///
+    /// # Examples
+    /// ```
+    #[doc = example::handler!()]
+    /// let value = node.read_state(|counter| counter.total);
+    /// node.reply(Reply::ReadOk { value })
+    /// # }
+    /// # assert_eq!(test.sent()[0]["body"]["value"], 0);
+    /// ```
     #[track_caller]
     pub fn read_state<R>(&self, access: impl FnOnce(&A) -> R) -> R {
         self.request.last_step.set(Some(Location::caller()));
@@ -193,6 +259,15 @@ impl<A: 'static> Context<A> {
     ///
     /// # Errors
     /// Fails if the request already has a reply, if the task has no request, or if the body cannot be serialized.
+    ///
+    /// # Examples
+    /// ```
+    #[doc = example::handler!()]
+    /// // The body is {"type":"read_ok","in_reply_to":1,"value":7}.
+    /// node.reply(Reply::ReadOk { value: 7 })
+    /// # }
+    /// # assert_eq!(test.sent()[0]["body"], json!({"type": "read_ok", "in_reply_to": 1, "value": 7}));
+    /// ```
     #[track_caller]
     #[inline]
     pub fn reply(&self, body: impl Serialize) -> Result {
@@ -224,6 +299,16 @@ impl<A: 'static> Context<A> {
     }
 
     /// Sends a message that expects no reply. It may be lost.
+    ///
+    /// # Examples
+    /// ```
+    #[doc = example::handler!()]
+    /// for peer in node.others() {
+    ///     node.send(peer, Request::Add { delta: 1 });
+    /// }
+    /// # node.reply(Reply::AddOk) }
+    /// # assert_eq!(test.sent()[1]["dest"], "n2");
+    /// ```
     #[track_caller]
     pub fn send(&self, to: Peer, body: impl Serialize) {
         let site = Location::caller();
@@ -238,6 +323,16 @@ impl<A: 'static> Context<A> {
     }
 
     /// Returns a future that is ready after `delay`.
+    ///
+    /// # Examples
+    /// ```
+    #[doc = example::handler!()]
+    /// node.sleep(Duration::from_millis(100)).await;
+    /// node.reply(Reply::AddOk)
+    /// # }
+    /// # assert!(test.sent().is_empty());
+    /// # assert_eq!(test.advance(Duration::from_millis(100)).sent().len(), 1);
+    /// ```
     #[track_caller]
     pub fn sleep(&self, delay: Duration) -> Pending<()> {
         self.sleeps.set(self.sleeps.get().after(Location::caller()));
@@ -261,6 +356,17 @@ impl<A: 'static> Context<A> {
     ///
     /// # Errors
     /// Fails with the code [`TIMEOUT`](ErrorCode::TIMEOUT) if the future is not ready by then.
+    ///
+    /// # Examples
+    /// ```
+    #[doc = example::handler!()]
+    /// let read = node.read(LIN_KV, "total");
+    /// // The first `?` is for the time limit, and the second for the read.
+    /// let total = node.timeout(Duration::from_millis(500), read).await??;
+    /// node.reply(Reply::ReadOk { value: total.unwrap_or(0) })
+    /// # }
+    /// # assert_eq!(test.advance(Duration::from_millis(500)).sent()[1]["body"]["code"], 0);
+    /// ```
     #[track_caller]
     pub fn timeout<F: IntoFuture>(
         &self,
@@ -288,6 +394,19 @@ impl<A: 'static> Context<A> {
     ///
     /// # Errors
     /// Fails with "temporarily unavailable" if the node has [too many tasks](super::MAX_TASKS).
+    ///
+    /// # Examples
+    /// ```
+    #[doc = example::handler!()]
+    /// node.spawn(async move |node| {
+    ///     node.sleep(Duration::from_secs(1)).await;
+    ///     node.state(|counter| counter.total += 1);
+    ///     Ok(())
+    /// })?;
+    /// node.reply(Reply::AddOk)
+    /// # }
+    /// # assert_eq!(test.advance(Duration::from_secs(1)).state().total, 1);
+    /// ```
     #[track_caller]
     pub fn spawn(&self, task: impl AsyncFnOnce(&Self) -> Result + 'static) -> Result {
         let site = Location::caller();
@@ -329,6 +448,19 @@ impl<A: 'static> Context<A> {
     ///
     /// # Errors
     /// Fails as [`spawn`](Self::spawn) does.
+    ///
+    /// # Examples
+    /// ```
+    #[doc = example::handler!()]
+    /// // Most nodes do this once, in `AsyncNode::start`.
+    /// node.every(Duration::from_secs(1), async |node| {
+    ///     let total = node.read_state(|counter| counter.total);
+    ///     node.write(SEQ_KV, node.me(), total).await?;
+    ///     Ok(())
+    /// })?;
+    /// # node.reply(Reply::AddOk) }
+    /// # assert_eq!(test.advance(Duration::from_secs(1)).sent()[1]["body"]["key"], "n1");
+    /// ```
     #[track_caller]
     pub fn every(&self, period: Duration, mut work: impl AsyncFnMut(&Self) -> Result + 'static) -> Result {
         let site = Location::caller();

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::Context;
+use super::{Context, example};
 use crate::kv::{self, CallError, IfMissing, KvClient, Policy, Repetition, Swap};
 use crate::logging as log;
 use crate::node::{Peer, Response, Target};
@@ -39,6 +39,22 @@ impl<A: 'static> Context<A> {
     ///
     /// `T` is a struct for the reply's fields, an enum whose variant the reply's `type` selects, or `()` to ignore the
     /// body. Without a reply, the call fails with [`CallError::Indefinite`] after `timeout`.
+    ///
+    /// # Examples
+    /// ```
+    #[doc = example::handler!()]
+    /// #[derive(Deserialize)]
+    /// struct Total {
+    ///     value: u64,
+    /// }
+    ///
+    /// let leader = node.nodes()[0];
+    /// let total: Total = node.call(leader, Duration::from_secs(1), Request::Read).await?;
+    /// node.reply(Reply::ReadOk { value: total.value })
+    /// # }
+    /// # let call = test.sent().remove(0);
+    /// # assert_eq!(test.reply(&call, Reply::ReadOk { value: 7 }).sent()[0]["body"]["value"], 7);
+    /// ```
     #[track_caller]
     pub fn call<T: DecodeOwned>(
         &self,
@@ -55,6 +71,18 @@ impl<A: 'static> Context<A> {
     ///
     /// The error "temporarily unavailable" is retried too, but any other error reply ends the call. The error is
     /// [definite](CallError::Definite) only if no attempt can have taken effect.
+    ///
+    /// # Examples
+    /// ```
+    #[doc = example::handler!()]
+    /// let leader = node.nodes()[0];
+    /// let policy = Policy::within(Duration::from_secs(2));
+    /// let reply: Reply = node.call_with_retry(leader, policy, Request::Read).await?;
+    /// node.reply(reply)
+    /// # }
+    /// # let call = test.advance(Duration::from_secs(1)).sent().remove(1);
+    /// # assert_eq!(test.reply(&call, Reply::ReadOk { value: 7 }).sent()[0]["body"]["value"], 7);
+    /// ```
     #[track_caller]
     pub fn call_with_retry<T: DecodeOwned>(
         &self,
@@ -83,6 +111,19 @@ impl<A: 'static> Context<A> {
     /// Fails if the body cannot be serialized, or if the backlog is full: each unacknowledged request counts as
     /// [a task](crate::tasks::MAX_TASKS), and their bodies may take [`MAX_CALL_BYTES`] in total. Nothing is sent after
     /// a failure.
+    ///
+    /// # Examples
+    /// ```
+    #[doc = example::handler!()]
+    /// // A peer keeps the highest total of each sender, so a repeated or late message does no harm.
+    /// let total = node.read_state(|counter| counter.total);
+    /// for peer in node.others() {
+    ///     node.send_with_retry(peer, json!({"type": "total", "value": total}))?;
+    /// }
+    /// # node.reply(Reply::AddOk) }
+    /// # assert_eq!(test.sent().len(), 3);
+    /// # assert_eq!(test.advance(Duration::from_secs(2)).sent()[0]["body"]["type"], "total");
+    /// ```
     #[track_caller]
     pub fn send_with_retry(&self, to: Peer, body: impl Serialize) -> Result {
         let site = Location::caller();
@@ -122,6 +163,16 @@ impl<A: 'static> Context<A> {
     /// # Errors
     /// The result is a timeout if no reply comes in time. The request then has no reply yet. Like
     /// [`reply`](Self::reply), forwarding also fails if the request already has a reply, or if the task has no request.
+    ///
+    /// # Examples
+    /// ```
+    #[doc = example::handler!()]
+    /// let leader = node.nodes()[0];
+    /// node.forward(leader, Duration::from_secs(1), Request::Read).await
+    /// # }
+    /// # let call = test.sent().remove(0);
+    /// # assert_eq!(test.reply(&call, Reply::ReadOk { value: 7 }).sent()[0]["body"]["value"], 7);
+    /// ```
     #[track_caller]
     pub fn forward<T: Into<Target>, B: Serialize>(
         &self,
@@ -160,6 +211,16 @@ impl<A: 'static> Context<A> {
     ///
     /// The store's [policy](kv::DEFAULT_POLICY) sets the timeout and the retransmissions, as it does for
     /// [`write`](Self::write) and [`cas`](Self::cas).
+    ///
+    /// # Examples
+    /// ```
+    #[doc = example::handler!()]
+    /// let total: Option<u64> = node.read(LIN_KV, "total").await?;
+    /// node.reply(Reply::ReadOk { value: total.unwrap_or(0) })
+    /// # }
+    /// # let call = test.sent().remove(0);
+    /// # assert_eq!(test.reply(&call, Reply::ReadOk { value: 7 }).sent()[0]["body"]["value"], 7);
+    /// ```
     #[track_caller]
     pub fn read<T: DeserializeOwned + 'static>(
         &self,
@@ -172,6 +233,14 @@ impl<A: 'static> Context<A> {
     }
 
     /// Writes a value to a key.
+    ///
+    /// # Examples
+    /// ```
+    #[doc = example::handler!()]
+    /// node.write(LIN_KV, "total", 7).await?;
+    /// # node.reply(Reply::AddOk) }
+    /// # assert_eq!(test.sent()[0]["body"]["value"], 7);
+    /// ```
     #[track_caller]
     pub fn write(&self, store: KvClient, key: impl Serialize, value: impl Serialize) -> Pending<Result<(), CallError>> {
         let body = |bytes: &mut _| body_with_key("write", &key, bytes)?.field(r#","value":"#, &value, bytes);
@@ -182,6 +251,22 @@ impl<A: 'static> Context<A> {
     /// Sets a key to `to` if its value is `from` or the key does not exist. The result says whether the key was set.
     /// lww-kv creates no keys this way, so the call fails there if the key is missing. To create no key, use
     /// [`cas_with`](Self::cas_with).
+    ///
+    /// # Examples
+    /// ```
+    #[doc = example::handler!()]
+    /// loop {
+    ///     let old: u64 = node.read(LIN_KV, "total").await?.unwrap_or(0);
+    ///     if node.cas(LIN_KV, "total", old, old + 1).await? {
+    ///         return node.reply(Reply::AddOk);
+    ///     }
+    /// }
+    /// # }
+    /// # let read = test.sent().remove(0);
+    /// # let cas = test.reply(&read, Reply::ReadOk { value: 7 }).sent().remove(0);
+    /// # assert_eq!(cas["body"]["to"], 8);
+    /// # assert_eq!(test.reply(&cas, json!({"type": "cas_ok"})).sent()[0]["body"]["type"], "add_ok");
+    /// ```
     #[track_caller]
     pub fn cas(
         &self,
