@@ -31,13 +31,13 @@ pub(crate) use usage::Usage;
 
 use crate::engine::StateMachine;
 use crate::outbox::REPLY_WITHIN;
-use crate::storage::{Batch, Storage};
+use crate::storage::Storage;
 use crate::time::Time;
 use alarm::Alarm;
 use input::Input;
 use mio::{Events, Poll, Token};
 use output::Output;
-use std::io;
+use std::io::{self, Write as _};
 use std::os::fd::BorrowedFd;
 use std::panic::{self, AssertUnwindSafe};
 use std::process::ExitCode;
@@ -70,6 +70,8 @@ const INPUT: Token = Token(0);
 const OUTPUT: Token = Token(1);
 const ALARM: Token = Token(2);
 const WAKER: Token = Token(3);
+/// The number of tokens, and therefore the most events that one poll can report.
+const TOKEN_COUNT: usize = 4;
 
 /// Runs `machine` on stdin and stdout, and returns the exit code for the process.
 ///
@@ -81,17 +83,18 @@ pub fn host<M: StateMachine>(machine: &mut M) -> ExitCode {
 /// Like [`host`], but commits the machine's unsaved data to `storage` before each write to stdout. If a commit fails,
 /// the error is logged and the loop exits without sending any message that depends on that commit.
 pub fn host_durable<M: StateMachine>(machine: &mut M, storage: Storage) -> ExitCode {
-    let (input, output) = (rustix::stdio::stdin(), rustix::stdio::stdout());
-    exit_code(EventLoop::open(input, output, Some(storage)).and_then(|event_loop| event_loop.serve(machine)))
+    let opened = EventLoop::open(rustix::stdio::stdin(), rustix::stdio::stdout(), Some(storage));
+    exit_code(opened.and_then(|event_loop| event_loop.serve(machine)))
 }
 
 /// Returns whether the output buffer has reached [`PENDING_LIMIT`].
-fn is_full<M: StateMachine>(machine: &mut M) -> bool {
+fn is_output_full<M: StateMachine>(machine: &mut M) -> bool {
     machine.output().len() >= PENDING_LIMIT
 }
 
-fn exit_code(ended: io::Result<()>) -> ExitCode {
-    match ended {
+/// Converts a result to an exit code. Logs an error, unless it only says that the reader has closed stdout.
+fn exit_code(result: io::Result<()>) -> ExitCode {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             if error.kind() != io::ErrorKind::BrokenPipe {
@@ -146,6 +149,7 @@ struct EventLoop<'fd> {
     input: Input<'fd>,
     output: Output<'fd>,
     storage: Option<Storage>,
+    /// The instant that corresponds to [`Time::ZERO`].
     origin: Instant,
     /// The time at which input or deadlines were last handled.
     handled_at: Time,
@@ -154,11 +158,12 @@ struct EventLoop<'fd> {
 }
 
 impl<'fd> EventLoop<'fd> {
+    /// Creates a loop whose clock starts now.
     #[expect(clippy::disallowed_methods, reason = "the event loop supplies the node's clock")]
     fn open(input: BorrowedFd<'fd>, output: BorrowedFd<'fd>, storage: Option<Storage>) -> io::Result<Self> {
         Ok(Self {
             poll: Poll::new()?,
-            events: Events::with_capacity(4),
+            events: Events::with_capacity(TOKEN_COUNT),
             alarm: Alarm::new(),
             input: Input::open(input)?,
             output: Output::open(output)?,
@@ -169,10 +174,12 @@ impl<'fd> EventLoop<'fd> {
         })
     }
 
+    /// Runs `machine` until the input has ended, and then for up to [`EXIT_GRACE`] while it owes replies.
     fn serve<M: StateMachine>(mut self, machine: &mut M) -> io::Result<()> {
         // The loop keeps a reference, because dropping the waker would discard an event that is not yet reported.
         let waker = Arc::new(PollWaker(mio::Waker::new(self.poll.registry(), WAKER)?));
         machine.set_waker(Arc::clone(&waker).into());
+
         let mut exit_at = None;
         loop {
             self.wake_up(machine)?;
@@ -180,76 +187,102 @@ impl<'fd> EventLoop<'fd> {
                 self.wait(machine)?;
                 continue;
             }
+
+            // The input has ended. The grace period starts the first time that the loop gets here.
             let exit_at = *exit_at.get_or_insert_with(|| self.now() + EXIT_GRACE);
-            let is_worth_waiting = machine.owes_replies() && self.handled_at < exit_at;
-            let Some(deadline) = machine.next_deadline().filter(|_| is_worth_waiting) else { break };
-            let deadline = if is_full(machine) { None } else { Some(deadline.min(exit_at)) };
+            if !machine.owes_replies() || self.handled_at >= exit_at {
+                break;
+            }
+            let Some(next_deadline) = machine.next_deadline() else { break };
+            // While the output is full, no deadline is handled, so there is no point in waking up for one.
+            let deadline = if is_output_full(machine) { None } else { Some(next_deadline.min(exit_at)) };
             self.poll_with_deadline(deadline)?;
         }
+
         machine.on_exit();
         self.flush_remaining(machine, None)
     }
 
     /// Waits until input is available, the output becomes writable, or a deadline expires.
     fn wait<M: StateMachine>(&mut self, machine: &mut M) -> io::Result<()> {
-        let full = is_full(machine);
-        let deadline = if full { None } else { machine.next_deadline() };
-        if deadline.is_some() || self.output.is_blocked() {
+        // While the output is full, the machine gets neither input nor deadlines.
+        let is_paused = is_output_full(machine);
+        let deadline = if is_paused { None } else { machine.next_deadline() };
+
+        // A blocking read is cheaper than a poll, but only input can end it.
+        let has_other_event_source = deadline.is_some() || self.output.is_blocked();
+        if has_other_event_source {
             self.poll_until = self.handled_at + BLOCK_AFTER;
             self.input.stop_blocking(self.poll.registry());
         } else if self.handled_at >= self.poll_until {
             self.input.resume_blocking(self.poll.registry())?;
         }
-        let may_read = !full && self.input.is_ready();
-        if may_read && self.output.is_blocked() {
-            self.poll(Some(Duration::ZERO))?;
-        } else if !may_read {
-            self.poll_with_deadline(deadline)?;
+
+        if is_paused || !self.input.is_ready() {
+            return self.poll_with_deadline(deadline);
         }
-        if may_read && self.input.blocks() { self.input.read(self.poll.registry()) } else { Ok(()) }
+
+        // The input can be read now, so only check whether a blocked output has become writable.
+        if self.output.is_blocked() {
+            self.poll(Some(Duration::ZERO))?;
+        }
+        // Non-blocking reads are left to `handle`.
+        if self.input.blocks() {
+            self.input.read(self.poll.registry())?;
+        }
+        Ok(())
     }
 
-    /// Handles one wake-up.
+    /// Handles the available input and the expired deadlines, unless the output is full, and then writes the output. If
+    /// a handler panics, the earlier handlers' output is written before the panic continues.
     fn wake_up<M: StateMachine>(&mut self, machine: &mut M) -> io::Result<()> {
-        let start = machine.output().len();
-        if !is_full(machine) {
+        let output_start = machine.output().len();
+        if !is_output_full(machine) {
             match panic::catch_unwind(AssertUnwindSafe(|| self.handle(machine))) {
                 Ok(handled) => handled?,
                 Err(payload) => {
-                    self.write_after_panic(machine, start).ok();
+                    // The panic takes precedence over an I/O error.
+                    self.write_after_panic(machine, output_start).ok();
                     panic::resume_unwind(payload);
                 }
             }
         }
-        self.commit_and_write(machine, start)
+        self.commit_and_write(machine, output_start)
     }
 
-    /// Writes the output that survives a panic in the wake-up whose output begins at offset `start`.
+    /// Writes the output that survives a panic in the wake-up whose output begins at `output_start`.
     #[cold]
-    fn write_after_panic<M: StateMachine>(&mut self, machine: &mut M, start: usize) -> io::Result<()> {
-        machine.on_panic(start);
+    fn write_after_panic<M: StateMachine>(&mut self, machine: &mut M, output_start: usize) -> io::Result<()> {
+        machine.on_panic(output_start);
         // The handler may have stored only some of its records.
-        machine.unsaved().into_iter().for_each(Batch::discard_data);
-        self.commit_and_write(machine, start)?;
+        if let Some(unsaved) = machine.unsaved() {
+            unsaved.discard_data();
+        }
+        self.commit_and_write(machine, output_start)?;
         self.flush_remaining(machine, Some(REPLY_WITHIN))
     }
 
-    /// Finishes the wake-up whose output begins at offset `start`.
+    /// Finishes a wake-up: commits the machine's unsaved records, and only then writes its facts to stderr and its
+    /// messages to stdout. `output_start` is the offset at which this wake-up's output begins.
     #[expect(clippy::inline_always, reason = "the call from the cold path would keep it out of the loop")]
     #[inline(always)]
-    fn commit_and_write<M: StateMachine>(&mut self, machine: &mut M, start: usize) -> io::Result<()> {
+    fn commit_and_write<M: StateMachine>(&mut self, machine: &mut M, output_start: usize) -> io::Result<()> {
         // Output left over from an earlier wake-up does not depend on this commit, but delaying it is harmless.
         if let Some(storage) = &mut self.storage
             && let Some(unsaved) = machine.unsaved()
             && let Err(why) = storage.commit(unsaved)
         {
-            machine.on_unstored(start);
+            // The machine replaces the replies that depend on the lost records with errors. Try to deliver those.
+            machine.on_unstored(output_start);
             self.flush_remaining(machine, Some(REPLY_WITHIN)).ok();
             return Err(io::Error::other(why));
         }
-        if let Some(facts) = machine.facts().filter(|facts| !facts.is_empty()) {
+
+        if let Some(facts) = machine.facts()
+            && !facts.is_empty()
+        {
             // A node must keep running even if its log cannot be written.
-            io::Write::write_all(&mut io::stderr(), facts).ok();
+            io::stderr().write_all(facts).ok();
             facts.clear();
         }
         self.output.write(machine.output(), self.poll.registry())
@@ -258,14 +291,16 @@ impl<'fd> EventLoop<'fd> {
     /// Writes the remaining output before the process exits. If stdout is full, waits at most `max_wait` for it to
     /// drain.
     fn flush_remaining<M: StateMachine>(&mut self, machine: &mut M, max_wait: Option<Duration>) -> io::Result<()> {
-        let end = max_wait.map(|max_wait| self.now() + max_wait);
+        let deadline = max_wait.map(|max_wait| self.now() + max_wait);
         loop {
             self.output.write(machine.output(), self.poll.registry())?;
-            let left = end.map(|end| end.since(self.now()));
-            if !self.output.is_blocked() || left.is_some_and(|left| left.is_zero()) {
+
+            let time_left = deadline.map(|deadline| deadline.since(self.now()));
+            let has_timed_out = time_left == Some(Duration::ZERO);
+            if !self.output.is_blocked() || has_timed_out {
                 return Ok(());
             }
-            self.poll(left)?;
+            self.poll(time_left)?;
         }
     }
 
@@ -273,15 +308,19 @@ impl<'fd> EventLoop<'fd> {
     fn handle<M: StateMachine>(&mut self, machine: &mut M) -> io::Result<()> {
         let now = self.now();
         self.handled_at = now;
+
+        // The buffer may hold lines from a blocking read, or lines that had to wait while the output was full.
         self.input.feed(machine, now);
         for _ in 0..READS_PER_WAKE {
-            if self.input.blocks() || !self.input.is_ready() || is_full(machine) {
+            let can_read_without_blocking = !self.input.blocks() && self.input.is_ready();
+            if !can_read_without_blocking || is_output_full(machine) {
                 break;
             }
             self.input.read(self.poll.registry())?;
             self.input.feed(machine, now);
         }
-        if machine.next_deadline().is_some_and(|at| at <= now) {
+
+        if machine.next_deadline().is_some_and(|deadline| deadline <= now) {
             machine.on_deadline(now);
         }
         Ok(())
@@ -291,10 +330,14 @@ impl<'fd> EventLoop<'fd> {
     #[inline]
     fn poll_with_deadline(&mut self, deadline: Option<Time>) -> io::Result<()> {
         let now = || Time::ZERO + self.origin.elapsed();
-        let timeout = deadline.and_then(|at| self.alarm.timeout(at, now, self.poll.registry()));
+        let timeout = match deadline {
+            Some(deadline) => self.alarm.timeout(deadline, now, self.poll.registry()),
+            None => None,
+        };
         self.poll(timeout)
     }
 
+    /// Waits for events for at most `timeout`, and passes each one to its source. A signal ends the wait early.
     fn poll(&mut self, timeout: Option<Duration>) -> io::Result<()> {
         let mut polled = self.poll.poll(&mut self.events, timeout);
         if polled.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::Interrupted) {
@@ -302,9 +345,11 @@ impl<'fd> EventLoop<'fd> {
             polled = self.poll.poll(&mut self.events, Some(Duration::ZERO));
         }
         match polled {
+            Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(()),
-            polled => polled?,
+            Err(error) => return Err(error),
         }
+
         for event in &self.events {
             match event.token() {
                 INPUT => self.input.on_event(event),

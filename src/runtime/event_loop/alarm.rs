@@ -26,24 +26,32 @@ impl Alarm {
         Self { is_available: has_linux_io(), ..Self::default() }
     }
 
-    /// Returns the timeout of a wait for `deadline`, or `None` if the alarm will end the wait in time. The alarm is
-    /// never postponed, so it may end the wait early.
+    /// Prepares a wait for `deadline`, by setting the alarm if possible. Returns the timeout that the wait needs, or
+    /// `None` if the alarm will end it in time. The alarm is never postponed, so it may end the wait early.
     pub(super) fn timeout(
         &mut self,
         deadline: Time,
         now: impl FnOnce() -> Time,
         registry: &Registry,
     ) -> Option<Duration> {
-        if self.rings_at.is_some_and(|at| at <= deadline) {
+        if self.rings_at.is_some_and(|rings_at| rings_at <= deadline) {
             return None;
         }
+
         let delay = deadline.since(now());
-        // A delay of zero would disarm the timerfd. If the system refuses the timerfd, the timeout still works.
-        if self.is_available && !delay.is_zero() && self.set(delay, registry).is_ok() {
-            self.rings_at = Some(deadline);
-            return None;
+        // A delay of zero would disarm the timerfd.
+        if !self.is_available || delay.is_zero() {
+            return Some(delay);
         }
-        Some(delay)
+
+        match self.set(delay, registry) {
+            Ok(()) => {
+                self.rings_at = Some(deadline);
+                None
+            }
+            // If the system refuses the timerfd, the timeout still works.
+            Err(_) => Some(delay),
+        }
     }
 
     /// Records that the alarm has rung. The timerfd is not read, because mio is edge-triggered.
@@ -51,6 +59,7 @@ impl Alarm {
         self.rings_at = None;
     }
 
+    /// Sets the timerfd to expire once, after `delay`. The first call creates and registers it.
     #[cfg(target_os = "linux")]
     #[cold]
     fn set(&mut self, delay: Duration, registry: &Registry) -> io::Result<()> {
@@ -65,6 +74,7 @@ impl Alarm {
             registry.register(&mut SourceFd(&fd.as_raw_fd()), super::ALARM, Interest::READABLE)?;
             self.fd.insert(fd)
         };
+
         let it_value = delay.try_into().expect("a `Time` has fewer than 2^63 seconds");
         let once = Itimerspec { it_interval: Timespec::default(), it_value };
         time::timerfd_settime(fd, TimerfdTimerFlags::empty(), &once)?;

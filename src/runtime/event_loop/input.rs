@@ -59,13 +59,16 @@ pub(super) struct Input<'fd> {
     /// Whether a polled descriptor may be readable.
     ready: bool,
     /// Whether the writer has closed its end. Reading continues until the end of the file.
-    closed: bool,
+    writer_closed: bool,
+    /// Whether a read has reached the end of the input.
     ended: bool,
     /// The input buffer. It always extends at least [`PADDING`] bytes beyond `end`.
     buffer: Vec<u8>,
+    /// The offset of the first unhandled byte.
     start: usize,
     /// The end offset of the last complete line, or `start` if there is none.
-    lines: usize,
+    lines_end: usize,
+    /// The end offset of the bytes that have been read.
     end: usize,
     /// The number of bytes discarded so far, while an oversized line is being skipped.
     skipping: Option<u64>,
@@ -74,21 +77,26 @@ pub(super) struct Input<'fd> {
 }
 
 impl<'fd> Input<'fd> {
+    /// Prepares to read `fd`, at first with blocking reads.
     pub(super) fn open(fd: BorrowedFd<'fd>) -> io::Result<Self> {
         let file_type = FileType::from_raw_mode(rustix::fs::fstat(fd)?.st_mode);
         let has_packets = file_type == FileType::Socket && socket_type(fd) != Ok(SocketType::STREAM);
+        let nonblocking = NonBlocking::open(fd, OFlags::RDONLY)?.unwrap_or(NonBlocking::Shared(Shared::PollFirst(fd)));
+        // A read discards the part of a packet that does not fit, so the buffer cannot grow on demand.
+        let buffer_size = if has_packets { MAX_BUFFER } else { INITIAL_BUFFER };
+
         Ok(Self {
             fd,
-            nonblocking: NonBlocking::open(fd, OFlags::RDONLY)?.unwrap_or(NonBlocking::Shared(Shared::PollFirst(fd))),
+            nonblocking,
             file_type,
             has_packets,
             mode: Mode::Blocking,
             ready: true,
-            closed: false,
+            writer_closed: false,
             ended: false,
-            buffer: vec![0; if has_packets { MAX_BUFFER } else { INITIAL_BUFFER }],
+            buffer: vec![0; buffer_size],
             start: 0,
-            lines: 0,
+            lines_end: 0,
             end: 0,
             skipping: None,
             skipped: None,
@@ -102,12 +110,12 @@ impl<'fd> Input<'fd> {
 
     /// Returns whether the buffer holds complete lines that have not been handled.
     const fn has_lines(&self) -> bool {
-        self.lines > self.start
+        self.lines_end > self.start
     }
 
     /// Returns whether there are unhandled lines, or the descriptor may be readable.
     pub(super) fn is_ready(&self) -> bool {
-        self.has_lines() || self.ready && !self.ended
+        self.has_lines() || (self.ready && !self.ended)
     }
 
     /// Returns whether a read may block.
@@ -126,9 +134,9 @@ impl<'fd> Input<'fd> {
     #[cold]
     fn register(&mut self, mode: Mode, registry: &Registry) {
         // epoll rejects regular files, and kqueue never reports end-of-file for them. Both reject some devices.
-        let pollable = self.file_type != FileType::RegularFile
+        let is_registered = self.file_type != FileType::RegularFile
             && registry.register(&mut SourceFd(&self.fd.as_raw_fd()), INPUT, Interest::READABLE).is_ok();
-        if pollable {
+        if is_registered {
             self.mode = mode;
             // mio reports input that was already available at registration, so none is missed.
             self.ready = false;
@@ -150,7 +158,7 @@ impl<'fd> Input<'fd> {
 
     pub(super) fn on_event(&mut self, event: &Event) {
         self.ready = true;
-        self.closed |= event.is_read_closed();
+        self.writer_closed |= event.is_read_closed();
     }
 
     /// Performs one read, unless the lines from an earlier read are still waiting for [`Input::feed`].
@@ -158,51 +166,66 @@ impl<'fd> Input<'fd> {
         if self.has_lines() {
             return Ok(());
         }
+
         self.reserve();
         let blocks = self.blocks();
         let limit = self.buffer.len() - PADDING;
         let free_space = &mut self.buffer[self.end..limit];
         let result =
             if blocks { rustix::io::read(self.fd, &mut *free_space) } else { self.nonblocking.read(free_space) };
+
         match result {
-            Ok(0) => self.finish(),
+            Ok(0) => self.on_end_of_input(),
             Ok(length) => {
                 if !blocks {
-                    // A terminal returns one line per read, and a packet socket one packet, so a short read does not
-                    // mean that they are drained.
-                    let is_stream = matches!(self.file_type, FileType::Fifo | FileType::Socket) && !self.has_packets;
-                    self.ready = length == free_space.len() || self.closed || !is_stream;
+                    let is_short_read = length != free_space.len();
+                    let is_drained = is_short_read && self.is_byte_stream();
+                    // No further event follows once the writer has closed, so reading must go on to the end.
+                    self.ready = !is_drained || self.writer_closed;
                 }
                 self.append(length);
             }
             Err(Errno::INTR) => {}
             Err(Errno::AGAIN) if !blocks => self.ready = false,
+            // Another process has made the descriptor non-blocking.
             Err(Errno::AGAIN) if self.mode == Mode::Blocking => self.register(Mode::AlwaysPolled, registry),
             // The terminal has hung up.
-            Err(Errno::IO) if self.file_type == FileType::CharacterDevice => self.finish(),
+            Err(Errno::IO) if self.file_type == FileType::CharacterDevice => self.on_end_of_input(),
             Err(error) => return Err(error.into()),
         }
         Ok(())
     }
 
+    /// Returns whether a short read shows that no more input is available. It does not for a terminal, which returns
+    /// one line per read, or for a packet socket, which returns one packet.
+    fn is_byte_stream(&self) -> bool {
+        matches!(self.file_type, FileType::Fifo | FileType::Socket) && !self.has_packets
+    }
+
     /// Passes the complete lines to the state machine, until its output is full.
     pub(super) fn feed<M: StateMachine>(&mut self, machine: &mut M, now: Time) {
-        if let Some(length) = self.skipped.take() {
-            machine.on_oversize(length);
+        if let Some(skipped_length) = self.skipped.take() {
+            machine.on_oversize(skipped_length);
         }
+
         if self.has_lines() {
-            let length = self.lines - self.start;
+            let length = self.lines_end - self.start;
             let handled = machine.on_lines_until_full(&mut self.buffer[self.start..], length, now, PENDING_LIMIT);
             assert!((1..=length).contains(&handled), "the state machine handled {handled} of {length} bytes");
             self.start += handled;
             if self.has_lines() {
+                // The output is full, so the remaining lines wait for the next call.
                 return;
             }
         }
+
         if self.start == self.end {
-            self.rewind();
+            self.clear();
         }
-        if self.buffer.len() > MAX_RETAINED_BUFFER && self.end - self.start < MIN_FREE && !self.has_packets {
+
+        // Release the memory that a long line has needed. The buffer for packets must keep its full size.
+        let has_grown = self.buffer.len() > MAX_RETAINED_BUFFER && !self.has_packets;
+        if has_grown && self.unhandled_len() < MIN_FREE {
             self.move_to_front();
             self.buffer.truncate(INITIAL_BUFFER);
             self.buffer.shrink_to_fit();
@@ -211,60 +234,79 @@ impl<'fd> Input<'fd> {
 
     /// Ensures that [`MIN_FREE`] bytes are free, unless the buffer has reached its maximum size.
     fn reserve(&mut self) {
+        // A packet must fit in one read, so it always gets all the space there is.
         if self.start > 0 && (self.free_space() < MIN_FREE || self.has_packets) {
             self.move_to_front();
         }
+
         if self.free_space() < MIN_FREE {
-            let larger = (self.buffer.len() * 2).min(MAX_BUFFER);
-            self.buffer.reserve_exact(larger - self.buffer.len());
-            self.buffer.resize(larger, 0);
+            let new_size = (self.buffer.len() * 2).min(MAX_BUFFER);
+            self.buffer.reserve_exact(new_size - self.buffer.len());
+            self.buffer.resize(new_size, 0);
         }
     }
 
+    /// Moves the unhandled input, which must not contain a complete line, to the front of the buffer.
     fn move_to_front(&mut self) {
         self.buffer.copy_within(self.start..self.end, 0);
-        (self.start, self.lines, self.end) = (0, 0, self.end - self.start);
+        self.end -= self.start;
+        self.start = 0;
+        self.lines_end = 0;
+    }
+
+    fn unhandled_len(&self) -> usize {
+        self.end - self.start
     }
 
     fn free_space(&self) -> usize {
         self.buffer.len() - PADDING - self.end
     }
 
-    /// Scans `length` newly read bytes for complete lines.
+    /// Adds `length` newly read bytes to the unhandled input, and finds the end of its last complete line. A line that
+    /// exceeds [`MAX_LINE`] is discarded as it arrives, and only its length is kept.
     fn append(&mut self, length: usize) {
-        let mut fresh = self.end;
+        let mut scan_start = self.end;
         self.end += length;
-        if let Some(seen) = self.skipping {
-            let Some(newline) = self.buffer[fresh..self.end].iter().position(|&byte| byte == b'\n') else {
-                self.skipping = Some(seen + length as u64);
-                return self.rewind();
+
+        // Discard the rest of an oversized line, up to its newline.
+        if let Some(discarded) = self.skipping {
+            let first_newline = self.buffer[scan_start..self.end].iter().position(|&byte| byte == b'\n');
+            let Some(offset) = first_newline else {
+                self.skipping = Some(discarded + length as u64);
+                self.clear();
+                return;
             };
-            self.skipped = Some(seen + newline as u64);
+            self.skipped = Some(discarded + offset as u64);
             self.skipping = None;
-            fresh += newline + 1;
-            (self.start, self.lines) = (fresh, fresh);
+            scan_start += offset + 1;
+            self.start = scan_start;
+            self.lines_end = scan_start;
         }
-        if let Some(last) = self.buffer[fresh..self.end].iter().rposition(|&byte| byte == b'\n') {
-            self.lines = fresh + last + 1;
-        } else if self.end - self.start > MAX_LINE {
-            self.skipping = Some((self.end - self.start) as u64);
-            self.rewind();
+
+        let last_newline = self.buffer[scan_start..self.end].iter().rposition(|&byte| byte == b'\n');
+        if let Some(offset) = last_newline {
+            self.lines_end = scan_start + offset + 1;
+        } else if self.unhandled_len() > MAX_LINE {
+            self.skipping = Some(self.unhandled_len() as u64);
+            self.clear();
         }
     }
 
     /// Handles the end of the input, adding a newline to the last line if it has none.
-    fn finish(&mut self) {
+    fn on_end_of_input(&mut self) {
         self.ended = true;
         self.skipped = self.skipping.take();
         if self.end > self.start {
             self.buffer[self.end] = b'\n';
             self.end += 1;
-            self.lines = self.end;
+            self.lines_end = self.end;
         }
     }
 
     /// Empties the buffer.
-    fn rewind(&mut self) {
-        (self.start, self.lines, self.end) = (0, 0, 0);
+    fn clear(&mut self) {
+        self.start = 0;
+        self.lines_end = 0;
+        self.end = 0;
     }
 }

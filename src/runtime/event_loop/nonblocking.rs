@@ -47,19 +47,26 @@ impl<'fd> NonBlocking<'fd> {
     /// Chooses the cheapest way to use `fd` for `access`, which is `RDONLY` or `WRONLY`. Returns `None` if a plain call
     /// has no other end to wait for: `fd` is not a pipe, a socket or a terminal, or is not open for `access`.
     pub(super) fn open(fd: BorrowedFd<'fd>, access: OFlags) -> Result<Option<Self>> {
-        if ![access, OFlags::RDWR].contains(&(fcntl_getfl(fd)? & OFlags::RWMODE)) {
+        let access_mode = fcntl_getfl(fd)? & OFlags::RWMODE;
+        if access_mode != access && access_mode != OFlags::RDWR {
             return Ok(None);
         }
+
         let file = fstat(fd)?;
         let file_type = FileType::from_raw_mode(file.st_mode);
-        Ok(if file_type == FileType::Socket {
+        if file_type == FileType::Socket {
             // On macOS, `send` may block despite `MSG_DONTWAIT`.
-            Some(Self::Shared(if has_linux_io() { Shared::Socket(fd) } else { Shared::PollFirst(fd) }))
-        } else if file_type == FileType::Fifo || fd.is_terminal() {
-            Some(reopen(fd, &file, access).map_or(Self::Shared(Shared::PollFirst(fd)), Self::Reopened))
-        } else {
-            None
-        })
+            let shared = if has_linux_io() { Shared::Socket(fd) } else { Shared::PollFirst(fd) };
+            return Ok(Some(Self::Shared(shared)));
+        }
+        if file_type != FileType::Fifo && !fd.is_terminal() {
+            return Ok(None);
+        }
+
+        match reopen(fd, &file, access) {
+            Some(reopened) => Ok(Some(Self::Reopened(reopened))),
+            None => Ok(Some(Self::Shared(Shared::PollFirst(fd)))),
+        }
     }
 
     pub(super) fn read(&self, buffer: &mut [u8]) -> Result<usize> {
@@ -80,15 +87,20 @@ impl<'fd> NonBlocking<'fd> {
 
 // These methods are not inlined, to keep the path for Maelstrom's pipes short.
 impl Shared<'_> {
+    /// Reads the available bytes, or fails with [`Errno::AGAIN`] if there are none.
     #[cold]
     #[inline(never)]
     fn read(&self, buffer: &mut [u8]) -> Result<usize> {
         match self {
             Self::Socket(fd) => recv(fd, buffer, RecvFlags::DONTWAIT).map(|(length, _)| length),
-            Self::PollFirst(fd) => check_ready(*fd, PollFlags::IN).and_then(|()| read(fd, buffer)),
+            Self::PollFirst(fd) => {
+                check_ready(*fd, PollFlags::IN)?;
+                read(fd, buffer)
+            }
         }
     }
 
+    /// Writes as many of `bytes` as fit without blocking, or fails with [`Errno::AGAIN`] if none do.
     #[cold]
     #[inline(never)]
     fn write(&self, bytes: &[u8]) -> Result<usize> {
@@ -96,6 +108,7 @@ impl Shared<'_> {
             Self::Socket(fd) => send(fd, bytes, SendFlags::DONTWAIT),
             Self::PollFirst(fd) => {
                 check_ready(*fd, PollFlags::OUT)?;
+                // A writable stream accepts `MIN_WRITABLE` bytes. A longer write needs to know the free space.
                 if bytes.len() <= MIN_WRITABLE {
                     return write(fd, bytes);
                 }
@@ -117,10 +130,9 @@ fn reopen(fd: BorrowedFd<'_>, file: &Stat, access: OFlags) -> Option<OwnedFd> {
 
 /// Fails with [`Errno::AGAIN`] unless `fd` is ready for `event`, or has an error that the next call will report.
 fn check_ready(fd: BorrowedFd<'_>, event: PollFlags) -> Result<()> {
-    match poll(&mut [PollFd::from_borrowed_fd(fd, event)], Some(&Timespec::default()))? {
-        0 => Err(Errno::AGAIN),
-        _ => Ok(()),
-    }
+    let zero_timeout = Timespec::default();
+    let ready_count = poll(&mut [PollFd::from_borrowed_fd(fd, event)], Some(&zero_timeout))?;
+    if ready_count == 0 { Err(Errno::AGAIN) } else { Ok(()) }
 }
 
 /// Returns a lower bound on the number of bytes that a writable pipe accepts, or `None` if `fd` is not a pipe.
@@ -128,21 +140,29 @@ fn check_ready(fd: BorrowedFd<'_>, event: PollFlags) -> Result<()> {
 fn room_in_pipe(fd: BorrowedFd<'_>) -> Option<usize> {
     let capacity = rustix::pipe::fcntl_getpipe_size(fd).ok()?;
     let unread = usize::try_from(rustix::io::ioctl_fionread(fd).ok()?).ok()?;
-    let page = usize::try_from(fstat(fd).ok()?.st_blksize).ok()?;
+    let page_size = usize::try_from(fstat(fd).ok()?.st_blksize).ok()?;
+
     // Linux fills a pipe in pages, and starts a new page if a write does not fit into the last one. Apart from the page
     // that is being read, any two neighboring pages therefore hold more than one page of data.
-    let used = 2 * unread.checked_next_multiple_of(page)?;
-    Some(capacity.saturating_sub(used).max(page))
+    let max_occupied = 2 * unread.checked_next_multiple_of(page_size)?;
+    // A writable pipe has at least one free page.
+    Some(capacity.saturating_sub(max_occupied).max(page_size))
 }
 
 /// Returns the number of bytes that a pipe accepts, or `None` if the system does not report it.
 #[cfg(not(target_os = "linux"))]
 fn room_in_pipe(fd: BorrowedFd<'_>) -> Option<usize> {
-    // On macOS, the block size of an anonymous pipe is its capacity, and its size is the number of unread bytes. See
-    // `pipe_stat` in xnu's `sys_pipe.c`. A named pipe differs, and has a device number.
-    let is_anonymous = |file: &Stat| FileType::from_raw_mode(file.st_mode) == FileType::Fifo && file.st_dev == 0;
-    let pipe = fstat(fd).ok().filter(|file| cfg!(target_os = "macos") && is_anonymous(file))?;
-    usize::try_from(pipe.st_blksize).ok()?.checked_sub(pipe.st_size.try_into().ok()?)
+    let file = fstat(fd).ok()?;
+    // A named pipe has a device number.
+    let is_anonymous_pipe = FileType::from_raw_mode(file.st_mode) == FileType::Fifo && file.st_dev == 0;
+    if !cfg!(target_os = "macos") || !is_anonymous_pipe {
+        return None;
+    }
+
+    // On macOS, these fields have a special meaning for an anonymous pipe. See `pipe_stat` in xnu's `sys_pipe.c`.
+    let capacity = usize::try_from(file.st_blksize).ok()?;
+    let unread = usize::try_from(file.st_size).ok()?;
+    capacity.checked_sub(unread)
 }
 
 #[cfg(test)]
@@ -157,16 +177,18 @@ mod tests {
         results.map(|result| result.expect("the other end is open")).sum()
     }
 
+    /// Returns the reading and the writing end of a pipe, and of a socket pair.
     fn streams() -> [(OwnedFd, OwnedFd); 2] {
-        let pipe = std::io::pipe().expect("a pipe is available");
-        let sockets = UnixStream::pair().expect("create a socket pair");
-        [(pipe.0.into(), pipe.1.into()), (sockets.0.into(), sockets.1.into())]
+        let (pipe_reader, pipe_writer) = std::io::pipe().expect("a pipe is available");
+        let (socket_reader, socket_writer) = UnixStream::pair().expect("create a socket pair");
+        [(pipe_reader.into(), pipe_writer.into()), (socket_reader.into(), socket_writer.into())]
     }
 
     #[test]
     fn the_fallback_fills_and_drains_a_stream_without_blocking() {
         for (from, to) in streams() {
-            let (reader, mut buffer) = (Shared::PollFirst(from.as_fd()), vec![0; 1 << 22]);
+            let reader = Shared::PollFirst(from.as_fd());
+            let mut buffer = vec![0; 1 << 22];
             let written = until_blocked(|| Shared::PollFirst(to.as_fd()).write(&buffer));
             assert!(written > 0);
             assert_eq!(until_blocked(|| reader.read(&mut buffer)), written);
@@ -178,7 +200,8 @@ mod tests {
         fn a_writable_pipe_accepts_as_many_bytes_as_the_fallback_expects(
             lengths in proptest::collection::vec(1..5_000_usize, 0..20), drained in 0..9_000_usize,
         ) {
-            let ((from, to), mut buffer) = (std::io::pipe()?, vec![0; 1 << 22]);
+            let (from, to) = std::io::pipe()?;
+            let mut buffer = vec![0; 1 << 22];
             // A write that would have blocked is now short instead.
             rustix::fs::fcntl_setfl(&to, OFlags::NONBLOCK)?;
             let written: usize = lengths.iter().filter_map(|length| write(&to, &buffer[..*length]).ok()).sum();

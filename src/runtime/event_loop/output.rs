@@ -60,14 +60,17 @@ impl<'fd> Output<'fd> {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(length) => self.written += length,
                 Err(Errno::INTR) => {}
-                Err(Errno::AGAIN) => self.register(registry)?,
+                Err(Errno::AGAIN) => self.on_blocked(registry)?,
                 Err(error) => return Err(error.into()),
             }
         }
+
         if self.written == pending.len() {
-            let retained = if pending.len() >= PENDING_LIMIT { MAX_RETAINED_WHILE_BUSY } else { MAX_RETAINED_OUTPUT };
+            // After a full buffer, more output is likely to follow, so more of the memory is kept.
+            let was_full = pending.len() >= PENDING_LIMIT;
+            let max_capacity = if was_full { MAX_RETAINED_WHILE_BUSY } else { MAX_RETAINED_OUTPUT };
             pending.clear();
-            pending.shrink_to(retained);
+            pending.shrink_to(max_capacity);
             self.written = 0;
         } else if self.written > pending.len() / 2 {
             // Compacting only after more than half has been written keeps the amortized cost at one copy per byte.
@@ -77,8 +80,9 @@ impl<'fd> Output<'fd> {
         Ok(())
     }
 
+    /// Suspends writing until mio reports that the descriptor is writable.
     #[cold]
-    fn register(&mut self, registry: &Registry) -> io::Result<()> {
+    fn on_blocked(&mut self, registry: &Registry) -> io::Result<()> {
         self.blocked = true;
         if !self.registered {
             registry.register(&mut SourceFd(&self.fd.as_raw_fd()), OUTPUT, Interest::WRITABLE)?;
@@ -90,7 +94,10 @@ impl<'fd> Output<'fd> {
 
 /// Returns whether `fd` and stderr lead to the same place, as they do on a terminal or after `2>&1`.
 fn is_shared_with_stderr(fd: BorrowedFd<'_>) -> bool {
+    let Ok(file) = fstat(fd) else { return false };
     // Some systems give every socket the inode number zero.
-    let identity = |fd| fstat(fd).ok().filter(|file| file.st_ino != 0).map(|file| (file.st_dev, file.st_ino));
-    identity(fd).is_some_and(|file| identity(rustix::stdio::stderr()) == Some(file))
+    if file.st_ino == 0 {
+        return false;
+    }
+    fstat(rustix::stdio::stderr()).is_ok_and(|stderr| stderr.st_dev == file.st_dev && stderr.st_ino == file.st_ino)
 }

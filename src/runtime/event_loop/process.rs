@@ -30,22 +30,29 @@ pub fn main_with<N: Node>(arguments: &mut dyn Iterator<Item = String>) -> ExitCo
     main_with_setup::<N>(arguments, |_| {})
 }
 
-/// Like [`main_with`], but calls `complete` to add options that cannot be given on a command line.
+/// Like [`main_with`], but calls `setup` to add options that cannot be given on a command line.
 pub(crate) fn main_with_setup<N: Node>(
     arguments: &mut dyn Iterator<Item = String>,
-    complete: impl FnOnce(&mut N::Options),
+    setup: impl FnOnce(&mut N::Options),
 ) -> ExitCode {
     let level = std::env::var("RUST_LOG").ok().and_then(|level| level.parse().ok()).unwrap_or(DEFAULT_LEVEL);
+    // A program that has installed its own logger keeps it, and its level.
     if log::set_logger(&Stderr).is_ok() {
         log::set_max_level(level);
     }
+
+    // `gloomers` sets this variable, and can show which source line sent each message.
     if std::env::var_os("GLOOMERS_NODE_DIR").is_some() {
         crate::wire::sites::enable();
     }
-    run::<N>(arguments.collect(), complete).unwrap_or_else(|why| {
-        log::error!("{why}");
-        ExitCode::FAILURE
-    })
+
+    match run::<N>(arguments.collect(), setup) {
+        Ok(exit_code) => exit_code,
+        Err(error) => {
+            log::error!("{error}");
+            ExitCode::FAILURE
+        }
+    }
 }
 
 /// The reason a node could not be started.
@@ -75,23 +82,33 @@ impl fmt::Display for StartError {
     }
 }
 
-fn run<N: Node>(mut arguments: Vec<String>, complete: impl FnOnce(&mut N::Options)) -> Result<ExitCode, StartError> {
-    if let Some(options) = N::Options::HELP
-        && let Some(code) =
-            (Usage { name: &program_name(), version: None, options, stores: N::STORES }).answer(&arguments)
-    {
-        return Ok(code);
+/// Answers `--help`, or else parses `arguments` and runs the node until stdin is closed.
+fn run<N: Node>(mut arguments: Vec<String>, setup: impl FnOnce(&mut N::Options)) -> Result<ExitCode, StartError> {
+    if let Some(options_help) = N::Options::HELP {
+        let usage = Usage { name: &program_name(), version: None, options: options_help, stores: N::STORES };
+        if let Some(exit_code) = usage.answer(&arguments) {
+            return Ok(exit_code);
+        }
     }
-    let directory = take_data_dir(&mut arguments)?;
+
+    // `--data-dir` belongs to the runtime, so the node's own parser does not see it.
+    let data_dir = take_data_dir(&mut arguments)?;
     let mut options = N::Options::parse(&mut arguments.into_iter())
         .map_err(|message| StartError::InvalidOptions { message, has_help: N::Options::HELP.is_some() })?;
-    complete(&mut options);
-    let Some(directory) = directory else { return Ok(host(&mut Engine::<N>::new(config(options)))) };
-    if !N::STORES {
-        return Err(StartError::StorageUnsupported);
+    setup(&mut options);
+
+    match data_dir {
+        None => {
+            let mut engine = Engine::<N>::new(engine_config(options));
+            Ok(host(&mut engine))
+        }
+        Some(_) if !N::STORES => Err(StartError::StorageUnsupported),
+        Some(data_dir) => {
+            let (storage, stored) = Storage::open(Path::new(&data_dir)).map_err(StartError::Storage)?;
+            let mut engine = Engine::<N>::durable(engine_config(options), stored);
+            Ok(host_durable(&mut engine, storage))
+        }
     }
-    let (storage, stored) = Storage::open(Path::new(&directory)).map_err(StartError::Storage)?;
-    Ok(host_durable(&mut Engine::<N>::durable(config(options), stored), storage))
 }
 
 /// Returns the file name by which this program was started.
@@ -103,15 +120,17 @@ fn program_name() -> String {
 /// The option that enables durable storage, for every node that supports it.
 const DATA_DIR: &str = "--data-dir";
 
-/// Removes `--data-dir` from the arguments and returns its value.
+/// Removes `--data-dir DIRECTORY` or `--data-dir=DIRECTORY` from the arguments, and returns the directory.
 fn take_data_dir(arguments: &mut Vec<String>) -> Result<Option<String>, StartError> {
-    let is_option = |argument: &String| argument.split('=').next() == Some(DATA_DIR);
-    let Some(at) = arguments.iter().position(is_option) else { return Ok(None) };
-    let option = arguments.remove(at);
+    let is_data_dir = |argument: &String| argument.split('=').next() == Some(DATA_DIR);
+    let Some(index) = arguments.iter().position(is_data_dir) else { return Ok(None) };
+
+    let option = arguments.remove(index);
     let value = match option.split_once('=') {
         Some((_, value)) => value.to_owned(),
-        None if at < arguments.len() => arguments.remove(at),
-        None => String::new(),
+        // The argument after the option has moved up to `index`.
+        None if index < arguments.len() => arguments.remove(index),
+        None => return Err(StartError::MissingDataDir),
     };
     if value.is_empty() {
         return Err(StartError::MissingDataDir);
@@ -119,8 +138,9 @@ fn take_data_dir(arguments: &mut Vec<String>) -> Result<Option<String>, StartErr
     Ok(Some(value))
 }
 
+/// Returns a configuration with the wall-clock time as its incarnation, and a random seed.
 #[expect(clippy::disallowed_methods, reason = "the event loop supplies the node's clock")]
-fn config<O>(options: O) -> EngineConfig<O> {
+fn engine_config<O>(options: O) -> EngineConfig<O> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let incarnation = u64::try_from(now.as_micros()).expect("64 bits of microseconds last for 584,000 years");
     let seed = RandomState::new().hash_one(std::process::id());
@@ -136,17 +156,20 @@ impl Log for Stderr {
     }
 
     fn log(&self, record: &Record<'_>) {
-        if self.enabled(record.metadata()) {
-            let level = match record.level() {
-                Level::Error => "error",
-                Level::Warn => "warning",
-                Level::Info => "info",
-                Level::Debug => "debug",
-                Level::Trace => "trace",
-            };
-            // Use a single write, because all nodes may share a terminal. If it fails, there is nowhere to report that.
-            std::io::stderr().write_all(format!("{level}: {}\n", record.args()).as_bytes()).ok();
+        if !self.enabled(record.metadata()) {
+            return;
         }
+
+        let level = match record.level() {
+            Level::Error => "error",
+            Level::Warn => "warning",
+            Level::Info => "info",
+            Level::Debug => "debug",
+            Level::Trace => "trace",
+        };
+        let line = format!("{level}: {}\n", record.args());
+        // Use a single write, because all nodes may share a terminal. If it fails, there is nowhere to report that.
+        std::io::stderr().write_all(line.as_bytes()).ok();
     }
 
     fn flush(&self) {}

@@ -42,7 +42,8 @@ impl Usage<'_> {
             "-V" | "--version" => self.version.map(|version| format!("{} {version}\n", self.name)),
             _ => None,
         })?;
-        Some(exit_code(io::stdout().write_all(text.as_bytes())))
+        let printed = io::stdout().write_all(text.as_bytes());
+        Some(exit_code(printed))
     }
 }
 
@@ -50,11 +51,23 @@ impl fmt::Display for Usage<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "A Maelstrom node. It exchanges JSON messages on stdin and stdout, one per line.")?;
         writeln!(f, "\nUsage: {} [OPTIONS]\n\nOptions:", self.name)?;
-        let options =
-            [Some(self.options), self.stores.then_some(DATA_DIR), Some(HELP), self.version.and(Some(VERSION))];
-        for line in options.into_iter().flatten().flat_map(str::lines) {
-            writeln!(f, "  {line}")?;
+
+        write_indented(f, self.options)?;
+        if self.stores {
+            write_indented(f, DATA_DIR)?;
         }
+        write_indented(f, HELP)?;
+        if self.version.is_some() {
+            write_indented(f, VERSION)?;
+        }
+
         writeln!(f, "\n{ENVIRONMENT}")
     }
+}
+
+fn write_indented(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
+    for line in text.lines() {
+        writeln!(f, "  {line}")?;
+    }
+    Ok(())
 }
