@@ -27,45 +27,73 @@ requests! {
     }
 }
 
+const NO_SUCH_KEY: &str = "key does not exist";
+
 /// The registers. A command is `[key]` for a read, `[key,value]` for a write, or `[key,from,to]` for a compare-and-set.
 #[derive(Debug, Default)]
-struct Registers(Table);
+struct Registers {
+    table: Table,
+}
+
+impl Registers {
+    fn read<N: Node>(&self, key: &[u8], answer: Answer<'_, N>) {
+        let Some(value) = self.table.get(key) else {
+            answer.error(ErrorCode::KEY_DOES_NOT_EXIST, NO_SUCH_KEY);
+            return;
+        };
+        if let Some(reply) = answer.reply("read_ok") {
+            reply.field_unchecked("value", |out| out.extend_from_slice(value)).end();
+        }
+    }
+
+    fn write<N: Node>(&mut self, key: &[u8], value: &[u8], answer: Answer<'_, N>) {
+        self.table.set(key, value);
+        if let Some(reply) = answer.reply("write_ok") {
+            reply.end();
+        }
+    }
+
+    /// Sets `key` to `to` if its value is `from`. Values are compared by their JSON text.
+    fn compare_and_set<N: Node>(&mut self, key: &[u8], from: &[u8], to: &[u8], answer: Answer<'_, N>) {
+        let Some(value) = self.table.get(key) else {
+            answer.error(ErrorCode::KEY_DOES_NOT_EXIST, NO_SUCH_KEY);
+            return;
+        };
+        if value != from {
+            let expected = String::from_utf8_lossy(from);
+            let actual = String::from_utf8_lossy(value);
+            answer.error(ErrorCode::PRECONDITION_FAILED, format_args!("expected {expected}, but had {actual}"));
+            return;
+        }
+
+        self.table.set(key, to);
+        if let Some(reply) = answer.reply("cas_ok") {
+            reply.end();
+        }
+    }
+}
 
 impl State for Registers {
     /// Maelstrom's lin-kv clients time out after one second.
     const PATIENCE: Duration = Duration::from_millis(900);
 
+    /// Executes a command, whose length tells its type: `[key]`, `[key,value]` or `[key,from,to]`.
     fn execute<N: Node>(&mut self, command: &[u8], answer: Answer<'_, N>) {
         let mut parts = elements(command);
-        let (key, first, second) = (parts.next().unwrap_or_default(), parts.next(), parts.next());
-        if let (Some(value), None) = (first, second) {
-            self.0.set(key, value);
-            return drop(answer.reply("write_ok"));
-        }
-        match (first.zip(second), self.0.get(key)) {
-            (None, Some(value)) => {
-                if let Some(line) = answer.reply("read_ok") {
-                    line.field_unchecked("value", |out| out.extend_from_slice(value)).end();
-                }
-            }
-            (Some((from, to)), Some(value)) if value == from => {
-                self.0.set(key, to);
-                drop(answer.reply("cas_ok"));
-            }
-            (Some((from, _)), Some(value)) => {
-                let (from, value) = (String::from_utf8_lossy(from), String::from_utf8_lossy(value));
-                answer.error(ErrorCode::PRECONDITION_FAILED, format_args!("expected {from}, but had {value}"));
-            }
-            (_, None) => answer.error(ErrorCode::KEY_DOES_NOT_EXIST, "key does not exist"),
+        let key = parts.next().unwrap_or_default();
+        match (parts.next(), parts.next()) {
+            (None, _) => self.read(key, answer),
+            (Some(value), None) => self.write(key, value, answer),
+            (Some(from), Some(to)) => self.compare_and_set(key, from, to, answer),
         }
     }
 
     fn save(&self, out: &mut String) {
-        self.0.save(out);
+        self.table.save(out);
     }
 
     fn restore(&mut self, text: &str) {
-        self.0.restore(text);
+        self.table.restore(text);
     }
 }
 
@@ -73,6 +101,7 @@ impl State for Registers {
 #[derive(Debug)]
 pub struct LinKv {
     registers: Replicated<Registers>,
+    /// Scratch buffer for the command being submitted.
     command: Vec<u8>,
 }
 
@@ -98,20 +127,24 @@ impl Node for LinKv {
         self.registers.on_settled(out);
     }
 
+    /// Submits a client's request to Raft as a command, which is the JSON array of the request's arguments.
     fn on_request(&mut self, from: ReplyTo, request: Request<'_>, out: &mut Outbox<Self>) {
-        let (parts, reads): (&[Json<'_>], bool) = match request {
-            Request::Read { key } => (&[key], true),
-            Request::Write { key, value } => (&[key, value], false),
-            Request::Cas { key, from, to } => (&[key, from, to], false),
+        let is_read_only = matches!(request, Request::Read { .. });
+        let arguments: &[Json<'_>] = match request {
+            Request::Read { key } => &[key],
+            Request::Write { key, value } => &[key, value],
+            Request::Cas { key, from, to } => &[key, from, to],
             Request::Raft(received) => return self.registers.on_message(from, &received, out),
         };
+
         self.command.clear();
         let mut array = Array::begin(&mut self.command);
-        for part in parts {
-            array.push(|out| part.write(out));
+        for argument in arguments {
+            array.push(|text| argument.write(text));
         }
         array.end();
-        self.registers.request_encoded(from, &self.command, reads, out);
+
+        self.registers.request_encoded(from, &self.command, is_read_only, out);
     }
 
     fn on_timer(&mut self, _: Tick, out: &mut Outbox<Self>) {

@@ -31,45 +31,102 @@ const READ: &[u8] = b"\"r\"";
 const WRITE: &[u8] = b"\"w\"";
 const APPEND: &[u8] = b"\"append\"";
 
-/// Splits a micro-operation into the JSON text of its type, key and value. Returns `None` if it is malformed.
-fn micro_op(text: &[u8]) -> Option<[&[u8]; 3]> {
-    let mut parts = elements(text);
-    let op = [parts.next()?, parts.next()?, parts.next()?];
-    (parts.next().is_none() && [READ, WRITE, APPEND].contains(&op[0])).then_some(op)
+/// One micro-operation of a transaction. Each field is JSON text.
+#[derive(Clone, Copy)]
+struct MicroOp<'a> {
+    /// [`READ`], [`WRITE`] or [`APPEND`].
+    kind: &'a [u8],
+    key: &'a [u8],
+    value: &'a [u8],
+}
+
+impl<'a> MicroOp<'a> {
+    /// Parses `[kind,key,value]`. Returns `None` if `text` has another shape or an unknown kind.
+    fn parse(text: &'a [u8]) -> Option<Self> {
+        let mut parts = elements(text);
+        let kind = parts.next()?;
+        let key = parts.next()?;
+        let value = parts.next()?;
+        if parts.next().is_some() || !matches!(kind, READ | WRITE | APPEND) {
+            return None;
+        }
+        Some(Self { kind, key, value })
+    }
+
+    /// Appends `[kind,key,value]` to `out`.
+    fn encode(self, out: &mut Vec<u8>) {
+        let mut array = Array::begin(out);
+        for part in [self.kind, self.key, self.value] {
+            array.push(|out| out.extend_from_slice(part));
+        }
+        array.end();
+    }
+}
+
+/// Returns the well-formed micro-operations of a transaction.
+fn micro_ops(txn: &[u8]) -> impl Iterator<Item = MicroOp<'_>> {
+    elements(txn).filter_map(MicroOp::parse)
 }
 
 /// The registers and lists. A command is a transaction in the format that the client sends.
 #[derive(Debug, Default)]
-struct Values(Table);
+struct Values {
+    table: Table,
+}
 
 impl Values {
     /// Returns whether the reply to a transaction is guaranteed to fit in [`MAX_REPLY`].
     fn fits_reply(&self, txn: &[u8]) -> bool {
-        let read = |[f, key, _]: [&[u8]; 3]| {
+        // The reply repeats the transaction, with the result of each read filled in.
+        let mut max_reply_bytes = txn.len();
+        for read in micro_ops(txn).filter(|op| op.kind == READ) {
+            let stored_bytes = self.table.get(read.key).map_or(0, Vec::len);
             // A read may also return values that the transaction itself has appended.
-            if f == READ { self.0.get(key).map_or(0, Vec::len) + txn.len() } else { 0 }
-        };
-        elements(txn).filter_map(micro_op).map(read).sum::<usize>() + txn.len() < MAX_REPLY
+            max_reply_bytes += stored_bytes + txn.len();
+        }
+        max_reply_bytes < MAX_REPLY
     }
 
     /// Executes a micro-operation and returns the value to put in the reply.
-    fn apply<'v>(&'v mut self, [f, key, value]: [&'v [u8]; 3]) -> &'v [u8] {
-        match f {
-            READ => return self.0.get(key).map_or(b"null", |value| value),
-            APPEND => match self.0.get_mut(key).filter(|list| list.last() == Some(&b']')) {
-                Some(list) => {
-                    list.pop();
-                    if list.len() > 1 {
-                        list.push(b',');
-                    }
-                    list.extend_from_slice(value);
-                    list.push(b']');
-                }
-                None => self.0.set(key, &[b"[", value, b"]"].concat()),
-            },
-            _ => self.0.set(key, value),
+    fn apply<'v>(&'v mut self, op: MicroOp<'v>) -> &'v [u8] {
+        if op.kind == READ {
+            return self.table.get(op.key).map_or(b"null", Vec::as_slice);
         }
-        value
+
+        if op.kind == APPEND {
+            self.append(op.key, op.value);
+        } else {
+            self.table.set(op.key, op.value);
+        }
+        op.value
+    }
+
+    /// Appends `element` to the JSON text of the list under `key`. A key that holds no list gets a new one.
+    fn append(&mut self, key: &[u8], element: &[u8]) {
+        match self.table.get_mut(key) {
+            Some(list) if list.ends_with(b"]") => {
+                let has_elements = list.len() > b"[]".len();
+                // Remove the closing bracket, and put it back after the new element.
+                list.pop();
+                if has_elements {
+                    list.push(b',');
+                }
+                list.extend_from_slice(element);
+                list.push(b']');
+            }
+            _ => self.table.set(key, &[b"[", element, b"]"].concat()),
+        }
+    }
+
+    /// Executes a transaction, and appends it to `out` with the result of each read filled in.
+    fn apply_and_encode(&mut self, txn: &[u8], out: &mut Vec<u8>) {
+        let mut results = Array::begin(out);
+        for op in micro_ops(txn) {
+            let value = self.apply(op);
+            let completed = MicroOp { value, ..op };
+            results.push(|out| completed.encode(out));
+        }
+        results.end();
     }
 }
 
@@ -77,40 +134,29 @@ impl State for Values {
     /// Shorter than the five-second timeout of Maelstrom's clients, so that they still receive the outcome.
     const PATIENCE: Duration = Duration::from_millis(3500);
 
+    /// Executes a transaction, or aborts it without any effect if its reply might be too large.
     fn execute<N: Node>(&mut self, txn: &[u8], answer: Answer<'_, N>) {
         if !self.fits_reply(txn) {
-            return answer.error(ErrorCode::ABORT, REPLY_TOO_LARGE);
+            answer.error(ErrorCode::ABORT, REPLY_TOO_LARGE);
+            return;
         }
-        let ops = || elements(txn).filter_map(micro_op);
-        let Some(line) = answer.reply("txn_ok") else {
-            for op in ops() {
+
+        // Every replica executes the transaction, but only the one at which the client waits replies.
+        if let Some(reply) = answer.reply("txn_ok") {
+            reply.field_unchecked("txn", |out| self.apply_and_encode(txn, out)).end();
+        } else {
+            for op in micro_ops(txn) {
                 self.apply(op);
             }
-            return;
-        };
-        let write = |out: &mut Vec<u8>| {
-            let mut done = Array::begin(out);
-            for op @ [f, key, _] in ops() {
-                let value = self.apply(op);
-                done.push(|out| {
-                    let mut parts = Array::begin(out);
-                    for part in [f, key, value] {
-                        parts.push(|out| out.extend_from_slice(part));
-                    }
-                    parts.end();
-                });
-            }
-            done.end();
-        };
-        line.field_unchecked("txn", write).end();
+        }
     }
 
     fn save(&self, out: &mut String) {
-        self.0.save(out);
+        self.table.save(out);
     }
 
     fn restore(&mut self, text: &str) {
-        self.0.restore(text);
+        self.table.restore(text);
     }
 }
 
@@ -118,7 +164,27 @@ impl State for Values {
 #[derive(Debug)]
 pub struct ListAppend {
     values: Replicated<Values>,
+    /// Scratch buffer for the command being submitted.
     command: Vec<u8>,
+}
+
+impl ListAppend {
+    /// Validates a client's transaction, and submits its JSON text to Raft.
+    fn on_txn(&mut self, from: ReplyTo, txn: Json<'_>, out: &mut Outbox<Self>) {
+        self.command.clear();
+        txn.write(&mut self.command);
+
+        let is_list = txn.items().is_some();
+        let is_well_formed = is_list && elements(&self.command).all(|op| MicroOp::parse(op).is_some());
+        if !is_well_formed {
+            let text = r#"txn: not a list of ["r", key, null], ["w", key, value] and ["append", key, value]"#;
+            out.reply_error(from, ErrorCode::MALFORMED_REQUEST, text);
+            return;
+        }
+
+        let is_read_only = micro_ops(&self.command).all(|op| op.kind == READ);
+        self.values.request_encoded(from, &self.command, is_read_only, out);
+    }
 }
 
 impl Node for ListAppend {
@@ -143,18 +209,10 @@ impl Node for ListAppend {
     }
 
     fn on_request(&mut self, from: ReplyTo, request: Request<'_>, out: &mut Outbox<Self>) {
-        let txn = match request {
-            Request::Txn { txn } => txn,
-            Request::Raft(received) => return self.values.on_message(from, &received, out),
-        };
-        self.command.clear();
-        txn.write(&mut self.command);
-        if txn.items().is_none() || !elements(&self.command).all(|op| micro_op(op).is_some()) {
-            let text = "txn: not a list of [\"r\", key, null], [\"w\", key, value] and [\"append\", key, value]";
-            return out.reply_error(from, ErrorCode::MALFORMED_REQUEST, text);
+        match request {
+            Request::Txn { txn } => self.on_txn(from, txn, out),
+            Request::Raft(received) => self.values.on_message(from, &received, out),
         }
-        let reads = elements(&self.command).filter_map(micro_op).all(|[f, ..]| f == READ);
-        self.values.request_encoded(from, &self.command, reads, out);
     }
 
     fn on_timer(&mut self, _: Tick, out: &mut Outbox<Self>) {

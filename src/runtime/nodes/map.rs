@@ -30,7 +30,14 @@ struct Keys {
 impl Keys {
     #[inline]
     fn get(&self, number: usize) -> &[u8] {
-        &self.texts[number.checked_sub(1).map_or(0, |before| self.ends[before])..self.ends[number]]
+        let start = if number == 0 { 0 } else { self.ends[number - 1] };
+        &self.texts[start..self.ends[number]]
+    }
+
+    #[inline]
+    fn push(&mut self, key: &[u8]) {
+        self.texts.extend_from_slice(key);
+        self.ends.push(self.texts.len());
     }
 }
 
@@ -38,7 +45,8 @@ impl<V> Map<V> {
     /// Returns the number of the entry with this key.
     #[inline]
     pub(super) fn find(&self, key: &[u8]) -> Option<usize> {
-        self.index.find(hash(key), |found| self.keys.get(number(found)) == key).map(number)
+        let has_key = |candidate| self.keys.get(entry_number(candidate)) == key;
+        self.index.find(hash(key), has_key).map(entry_number)
     }
 
     /// Returns the value of the entry with this key.
@@ -56,15 +64,15 @@ impl<V> Map<V> {
     where
         V: Default,
     {
-        let Self { index, keys, values } = self;
-        let next = u32::try_from(values.len() + 1).ok().and_then(NonZeroU32::new).expect("entries have 32-bit numbers");
-        if let Some(found) = index.find_or_insert(hash(key), |found| keys.get(number(found)) == key, next) {
-            return number(found);
+        let new_number = self.values.len();
+        let has_key = |candidate| self.keys.get(entry_number(candidate)) == key;
+        if let Some(existing) = self.index.find_or_insert(hash(key), has_key, index_value(new_number)) {
+            return entry_number(existing);
         }
-        keys.texts.extend_from_slice(key);
-        keys.ends.push(keys.texts.len());
-        values.push(V::default());
-        number(next)
+
+        self.keys.push(key);
+        self.values.push(V::default());
+        new_number
     }
 
     /// Returns the number of entries.
@@ -88,8 +96,14 @@ impl<V> std::ops::IndexMut<usize> for Map<V> {
 }
 
 /// Returns the number of the entry that a value of the index refers to.
-const fn number(value: NonZeroU32) -> usize {
+const fn entry_number(value: NonZeroU32) -> usize {
     value.get() as usize - 1
+}
+
+/// Returns the value by which the index refers to an entry. The index cannot hold zero.
+#[inline]
+fn index_value(entry_number: usize) -> NonZeroU32 {
+    u32::try_from(entry_number + 1).ok().and_then(NonZeroU32::new).expect("entries have 32-bit numbers")
 }
 
 /// Hashes a key. Not resistant to deliberate collisions.
@@ -111,11 +125,13 @@ mod tests {
     proptest! {
         #[test]
         fn entries_are_numbered_in_the_order_of_their_insertion(keys in prop::collection::vec(0..150_usize, 0..200)) {
-            let (mut map, mut model) = (Map::<u32>::default(), BTreeMap::new());
+            let mut map = Map::<u32>::default();
+            let mut model = BTreeMap::new();
             // The keys are prefixes of each other, and one is empty.
             for key in keys.into_iter().map(|length| &[b'7'; 150][..length]) {
                 prop_assert_eq!(map.find(key).zip(map.get(key).copied()), model.get(key).copied());
-                let (number, next) = (map.find_or_insert(key), model.len());
+                let number = map.find_or_insert(key);
+                let next = model.len();
                 map[number] += 1;
                 model.entry(key).or_insert((next, 0)).1 += 1;
                 prop_assert_eq!((number, map[number]), model[key]);
@@ -128,7 +144,9 @@ mod tests {
         let mut seen = BTreeMap::new();
         let mut keys = (0_u32..).map(|number| number.to_string().into_bytes());
         let collision = keys.find_map(|key| Some([seen.insert(hash(&key), key.clone())?, key]));
-        let (mut map, keys) = (Map::<()>::default(), collision.expect("a hash has 32 bits"));
+        let keys = collision.expect("a hash has 32 bits");
+
+        let mut map = Map::<()>::default();
         assert_eq!(keys.each_ref().map(|key| map.find_or_insert(key)), [0, 1]);
         assert_eq!(keys.each_ref().map(|key| map.find(key)), [Some(0), Some(1)]);
     }

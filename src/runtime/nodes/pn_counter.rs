@@ -70,7 +70,10 @@ impl Node for PnCounter {
                 self.log.append(delta, out).expect("an integer is within the size limit");
                 out.reply(from, "add_ok").end();
             }
-            Request::Read {} => out.reply(from, "read_ok").field("value", self.log.view().0).end(),
+            Request::Read {} => {
+                let &Sum(total) = self.log.view();
+                out.reply(from, "read_ok").field("value", total).end();
+            }
             Request::Gossip(message) => self.log.on_message(from, &message, out),
         }
     }

@@ -35,6 +35,7 @@ pub struct Program {
 }
 
 impl Program {
+    /// Wraps the node `N`, whose program is called `name`.
     const fn of<N: Node + 'static>(name: &'static str) -> Self {
         Self {
             main: main_with::<N>,
@@ -46,7 +47,7 @@ impl Program {
                 stores: N::STORES,
             },
             #[cfg(feature = "simulation")]
-            engine: |arguments, config, stored, _| Ok(Box::new(engine::<N>(arguments, config, stored)?)),
+            engine: |arguments, config, stored, _| Ok(Box::new(new_engine::<N>(arguments, config, stored)?)),
         }
     }
 
@@ -54,8 +55,9 @@ impl Program {
     const fn replica<N: Node + crate::raft::Replica + 'static>(name: &'static str) -> Self {
         Self {
             #[cfg(feature = "simulation")]
-            engine: |arguments, config, stored, shown| {
-                Ok(Box::new(Checked::new(engine::<N>(arguments, config, stored)?, shown.clone())))
+            engine: |arguments, config, stored, invariants| {
+                let engine = new_engine::<N>(arguments, config, stored)?;
+                Ok(Box::new(Checked::new(engine, invariants.clone())))
             },
             ..Self::of::<N>(name)
         }
@@ -70,7 +72,10 @@ impl Program {
     /// Like [`run`](Self::run), but with the given arguments.
     pub fn run_with(&self, arguments: &mut dyn Iterator<Item = String>) -> ExitCode {
         let arguments: Vec<_> = arguments.collect();
-        self.usage.answer(&arguments).unwrap_or_else(|| (self.main)(&mut arguments.into_iter()))
+        if let Some(exit_code) = self.usage.answer(&arguments) {
+            return exit_code;
+        }
+        (self.main)(&mut arguments.into_iter())
     }
 
     /// Validates command-line arguments without running the node.
@@ -88,7 +93,7 @@ impl Program {
     }
 
     /// Creates an engine for the node. The engine has storage if `stored` is `Some`, even if it is empty. All nodes in
-    /// a cluster must share the last argument, which the Raft safety checks use to compare replicas.
+    /// a cluster must share `invariants`, which the Raft safety checks use to compare replicas.
     ///
     /// # Errors
     /// Returns the node's error message if it rejects the arguments.
@@ -98,14 +103,15 @@ impl Program {
         arguments: &[String],
         config: EngineConfig<()>,
         stored: Option<Stored>,
-        shown: &SharedInvariants,
+        invariants: &SharedInvariants,
     ) -> Result<Box<dyn StateMachine>, String> {
-        (self.engine)(arguments, config, stored, shown)
+        (self.engine)(arguments, config, stored, invariants)
     }
 }
 
+/// Creates an engine whose options are parsed from `arguments`. It has storage if `stored` is `Some`.
 #[cfg(feature = "simulation")]
-fn engine<N: Node>(
+fn new_engine<N: Node>(
     arguments: &[String],
     EngineConfig { incarnation, seed, options: () }: EngineConfig<()>,
     stored: Option<Stored>,

@@ -12,6 +12,9 @@ use crate::outbox::Outbox;
 use crate::storage::Stored;
 use crate::wire::{Decode, ErrorCode, Json, MAX_REPLY, REPLY_TOO_LARGE};
 
+/// The space reserved for the text that follows the values in a `read_ok`, in bytes.
+const MESSAGE_END_BYTES: usize = 256;
+
 /// The message format of a set workload.
 pub trait Protocol: Debug {
     /// The workload's requests.
@@ -58,6 +61,33 @@ impl<P> Set<P> {
     }
 }
 
+impl<P: Protocol> Set<P> {
+    /// Adds a value to the set, replicates it if it is new, and acknowledges it with a message of `reply_type`.
+    #[inline]
+    fn on_add(&mut self, from: ReplyTo, value: Json<'_>, reply_type: &'static str, out: &mut Outbox<Self>) {
+        self.text.clear();
+        value.write(&mut self.text);
+
+        let appended = self.log.append_encoded(&self.text, out, |values, _, _| values.insert(&self.text));
+        match appended {
+            Ok(()) => out.reply(from, reply_type).end(),
+            Err(too_large) => out.reply_error(from, ErrorCode::MALFORMED_REQUEST, too_large.message()),
+        }
+    }
+
+    /// Replies with all values in `field`, or with an error if they exceed [`MAX_REPLY`].
+    #[inline]
+    fn on_read(&self, from: ReplyTo, field: &'static str, out: &mut Outbox<Self>) {
+        let log = self.log.log();
+        let total_bytes = log.effective().map(<[u8]>::len).sum();
+        if total_bytes > MAX_REPLY {
+            out.reply_error(from, ErrorCode::ABORT, REPLY_TOO_LARGE);
+            return;
+        }
+        out.reply(from, "read_ok").field_unchecked(field, |text| write_values(log, total_bytes, text)).end();
+    }
+}
+
 impl<P: Protocol> Node for Set<P> {
     type Request<'a> = P::Request<'a>;
     type Timer = Tick;
@@ -81,24 +111,9 @@ impl<P: Protocol> Node for Set<P> {
     }
 
     fn on_request(&mut self, from: ReplyTo, request: P::Request<'_>, out: &mut Outbox<Self>) {
-        let log = self.log.log();
         match request.into() {
-            SetRequest::Add(value, reply_type) => {
-                self.text.clear();
-                value.write(&mut self.text);
-                match self.log.append_encoded(&self.text, out, |values, _, _| values.insert(&self.text)) {
-                    Ok(()) => out.reply(from, reply_type).end(),
-                    Err(limit) => out.reply_error(from, ErrorCode::MALFORMED_REQUEST, limit.message()),
-                }
-            }
-            SetRequest::Read(field) => {
-                let bytes = log.effective().map(<[u8]>::len).sum();
-                if bytes > MAX_REPLY {
-                    out.reply_error(from, ErrorCode::ABORT, REPLY_TOO_LARGE);
-                } else {
-                    out.reply(from, "read_ok").field_unchecked(field, |text| write_values(log, bytes, text)).end();
-                }
-            }
+            SetRequest::Add(value, reply_type) => self.on_add(from, value, reply_type, out),
+            SetRequest::Read(field) => self.on_read(from, field, out),
             SetRequest::Acknowledge(reply_type) => out.reply(from, reply_type).end(),
             SetRequest::Gossip(message) => self.log.on_message(from, &message, out),
         }
@@ -113,7 +128,7 @@ impl<P: Protocol> Node for Set<P> {
 fn write_values(log: &Log, bytes: usize, out: &mut Vec<u8>) {
     let start = out.len();
     // Also reserve space for the end of the message, because appending it would otherwise double the buffer's capacity.
-    out.reserve(bytes + 256);
+    out.reserve(bytes + MESSAGE_END_BYTES);
     log.effective().for_each(|texts| out.extend_from_slice(texts));
     enclose_list(out, start);
 }

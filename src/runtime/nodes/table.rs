@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+/// The length of the longest key that fits in a word.
+const WORD_BYTES: usize = size_of::<u64>();
+
 /// A map in which both keys and values are JSON text.
 #[derive(Debug, Default)]
 pub(super) struct Table {
@@ -13,8 +16,26 @@ pub(super) struct Table {
 /// Packs a key of one to eight bytes into a word, padded with zero bytes, which JSON text never contains. The words are
 /// ordered like the keys.
 fn pack(key: &[u8]) -> Option<u64> {
-    let word = || key.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)) << (8 * (8 - key.len()));
-    (1..=8).contains(&key.len()).then(word)
+    if key.is_empty() || key.len() > WORD_BYTES {
+        return None;
+    }
+    let big_endian = key.iter().fold(0, |word, &byte| (word << u8::BITS) | u64::from(byte));
+    let padding_bits = 8 * (WORD_BYTES - key.len());
+    Some(big_endian << padding_bits)
+}
+
+/// Returns the length of the key that was [packed](pack) into `word`.
+const fn packed_len(word: u64) -> usize {
+    let padding_bytes = word.trailing_zeros() / u8::BITS;
+    WORD_BYTES - padding_bytes as usize
+}
+
+/// Appends a key and its value to `out`, each on a line of its own.
+fn save_entry(key: &[u8], value: &[u8], out: &mut String) {
+    for text in [key, value] {
+        out.push_str(std::str::from_utf8(text).expect("JSON is UTF-8"));
+        out.push('\n');
+    }
 }
 
 impl Table {
@@ -33,6 +54,7 @@ impl Table {
         }
     }
 
+    /// Sets the value of `key`, reusing the memory of its previous value.
     #[inline]
     pub(super) fn set(&mut self, key: &[u8], value: &[u8]) {
         match self.get_mut(key) {
@@ -54,21 +76,19 @@ impl Table {
 
     /// Serializes the table as alternating lines of keys and values, in the order of the keys' text.
     pub(super) fn save(&self, out: &mut String) {
-        let mut write = |key: &[u8], value: &[u8]| {
-            for text in [key, value] {
-                out.push_str(std::str::from_utf8(text).expect("JSON is UTF-8"));
-                out.push('\n');
+        // Both maps are sorted, so merge them: each short key follows the long keys that sort before it.
+        let mut long_entries = self.long.iter().peekable();
+        for (&word, value) in &self.short {
+            let short_key = &word.to_be_bytes()[..packed_len(word)];
+            while let Some((long_key, long_value)) = long_entries.next_if(|(key, _)| key.as_ref() < short_key) {
+                save_entry(long_key, long_value, out);
             }
-        };
-        let mut long = self.long.iter().peekable();
-        for (word, value) in &self.short {
-            let key = &word.to_be_bytes()[..8 - word.trailing_zeros() as usize / 8];
-            while let Some((key, value)) = long.next_if(|(earlier, _)| ***earlier < *key) {
-                write(key, value);
-            }
-            write(key, value);
+            save_entry(short_key, value, out);
         }
-        long.for_each(|(key, value)| write(key, value));
+
+        for (long_key, long_value) in long_entries {
+            save_entry(long_key, long_value, out);
+        }
     }
 
     /// Replaces the table's contents with the output of [`save`](Self::save).

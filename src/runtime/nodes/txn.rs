@@ -17,6 +17,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::ops::Range;
 
 use smallvec::SmallVec;
 
@@ -41,8 +42,27 @@ requests! {
     }
 }
 
-/// The timestamp of a write: Lamport time, node, incarnation.
-type Timestamp = (u64, u32, u64);
+/// The timestamp of a write. Timestamps are ordered by their Lamport time, and the writer breaks ties.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Timestamp {
+    time: u64,
+    node: u32,
+    incarnation: u64,
+}
+
+impl Timestamp {
+    const fn new(time: u64, writer: Origin) -> Self {
+        Self { time, node: writer.node, incarnation: writer.incarnation }
+    }
+}
+
+/// The latest write to a key.
+#[derive(Debug, Default)]
+struct Register {
+    written_at: Timestamp,
+    /// The value as JSON text.
+    value: Vec<u8>,
+}
 
 /// The registers, keyed by the JSON text of their keys.
 #[derive(Debug, Default)]
@@ -50,70 +70,84 @@ struct Registers {
     /// The highest Lamport time seen so far.
     time: u64,
     /// The length of the longest value ever stored, in bytes.
-    longest: usize,
-    table: Map<(Timestamp, Vec<u8>)>,
+    max_value_len: usize,
+    table: Map<Register>,
 }
 
 impl Registers {
     /// Returns the JSON text of a register's value, or `null` if it has never been written.
     fn read(&self, key: &[u8]) -> &[u8] {
-        self.table.get(key).map_or(b"null", |(_, value)| value)
+        self.table.get(key).map_or(b"null", |register| &register.value)
     }
 
     /// Returns whether the reply to a transaction fits in [`MAX_REPLY`].
     fn fits_reply(&self, txn: &Transaction<'_>) -> bool {
         // Try a cheap upper bound first: no result is longer than the transaction or the longest value ever written.
-        let upper_bound = txn.ops.len().saturating_mul(self.longest.max(txn.text.len())).saturating_add(txn.text.len());
+        let max_result_len = self.max_value_len.max(txn.text.len());
+        let upper_bound = txn.ops.len().saturating_mul(max_result_len).saturating_add(txn.text.len());
         upper_bound <= MAX_REPLY || self.reply_bytes(&txn.ops) <= MAX_REPLY
     }
 
+    /// Returns the number of bytes that `ops` and their results would take in a reply, without executing them.
     #[cold]
     fn reply_bytes(&self, ops: &[MicroOp<'_>]) -> usize {
-        let mut written = BTreeMap::new();
+        const OVERHEAD_PER_OP: usize = br#",["r",,]"#.len();
+
+        // A read returns the transaction's own latest write to its key, if there is one.
+        let mut written_lens = BTreeMap::new();
         let mut bytes = 0;
         for op in ops {
-            if op.writes {
-                written.insert(op.key, op.value.len());
+            if op.is_write {
+                written_lens.insert(op.key, op.value.len());
             }
-            let value = written.get(op.key).copied().unwrap_or_else(|| self.read(op.key).len());
-            bytes += br#",["r",,]"#.len() + op.key.len() + value;
+            let value_len = match written_lens.get(op.key) {
+                Some(&written_len) => written_len,
+                None => self.read(op.key).len(),
+            };
+            bytes += OVERHEAD_PER_OP + op.key.len() + value_len;
         }
         bytes
     }
 
-    /// Executes a transaction and replies to the client. Aborts the transaction and returns `false`
-    /// if the reply would be too large.
+    /// Executes a transaction and replies to the client. Aborts the transaction and returns `false` if the reply would
+    /// be too large.
     fn execute(&mut self, from: ReplyTo, txn: &Transaction<'_>, stamp: Timestamp, out: &mut Outbox<Txn>) -> bool {
         if !self.fits_reply(txn) {
             out.reply_error(from, ErrorCode::ABORT, REPLY_TOO_LARGE);
             return false;
         }
-        let reply = out.reply(from, "txn_ok").field_unchecked("txn", |out| {
-            let mut done = Array::begin(out);
-            for op in &txn.ops {
-                if op.writes {
-                    self.time = stamp.0;
-                    self.write(stamp, op.key, op.value);
-                }
-                let value = if op.writes { op.value } else { self.read(op.key) };
-                done.push(|out| MicroOp { value, ..*op }.write(out));
-            }
-            done.end();
-        });
-        reply.end();
+        out.reply(from, "txn_ok").field_unchecked("txn", |text| self.apply_and_encode(&txn.ops, stamp, text)).end();
         true
+    }
+
+    /// Executes `ops` at `stamp`, and appends them to `out` as a JSON array, with the result of each read filled in.
+    fn apply_and_encode(&mut self, ops: &[MicroOp<'_>], stamp: Timestamp, out: &mut Vec<u8>) {
+        let mut results = Array::begin(out);
+        for op in ops {
+            let value = if op.is_write {
+                self.time = stamp.time;
+                self.write(stamp, op.key, op.value);
+                op.value
+            } else {
+                self.read(op.key)
+            };
+            let completed = MicroOp { value, ..*op };
+            results.push(|out| completed.encode(out));
+        }
+        results.end();
     }
 
     /// Writes a value unless the register has a later timestamp. Within one transaction, the last write to a key wins.
     fn write(&mut self, stamp: Timestamp, key: &[u8], value: &[u8]) {
-        self.longest = self.longest.max(value.len());
-        // A new register has the earliest timestamp.
-        let number = self.table.find_or_insert(key);
-        let (before, text) = &mut self.table[number];
-        if *before <= stamp {
-            *before = stamp;
-            text.clear();
-            text.extend_from_slice(value);
+        self.max_value_len = self.max_value_len.max(value.len());
+
+        // A new register has the earliest timestamp, so it accepts any write.
+        let index = self.table.find_or_insert(key);
+        let register = &mut self.table[index];
+        if register.written_at <= stamp {
+            register.written_at = stamp;
+            register.value.clear();
+            register.value.extend_from_slice(value);
         }
     }
 }
@@ -121,10 +155,12 @@ impl Registers {
 impl View for Registers {
     type Op<'a> = Writes<'a>;
 
+    /// Applies a replicated transaction's writes, and advances the Lamport clock. Always reports a change.
     fn apply(&mut self, origin: Origin, _: u32, op: Writes<'_>) -> bool {
         self.time = self.time.max(op.time);
+        let stamp = Timestamp::new(op.time, origin);
         for (key, value) in op.pairs {
-            self.write((op.time, origin.node, origin.incarnation), key, value);
+            self.write(stamp, key, value);
         }
         true
     }
@@ -139,19 +175,25 @@ struct Writes<'a> {
 
 impl<'a> Operation<'a> for Writes<'a> {
     fn encode(&self, out: &mut Vec<u8>) {
-        write_writes(out, self.time, self.pairs.iter().copied());
+        encode_writes(out, self.time, self.pairs.iter().copied());
     }
 
+    /// Decodes `[time, key, value, key, value, ...]`.
     fn decode(text: &'a [u8]) -> Option<Self> {
         let mut parts = elements(text);
         let time = u64::decode(parts.next()?)?;
-        let pairs = std::iter::from_fn(|| Some((parts.next()?, parts.next()?))).collect();
+        let mut pairs = SmallVec::new();
+        while let Some(key) = parts.next()
+            && let Some(value) = parts.next()
+        {
+            pairs.push((key, value));
+        }
         Some(Self { time, pairs })
     }
 }
 
 /// Appends the encoding of [`Writes`]. The keys and values must be valid JSON text.
-fn write_writes<'a>(out: &mut Vec<u8>, time: u64, pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>) {
+fn encode_writes<'a>(out: &mut Vec<u8>, time: u64, pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>) {
     out.push(b'[');
     write_int(out, time);
     for (key, value) in pairs {
@@ -167,9 +209,12 @@ fn write_writes<'a>(out: &mut Vec<u8>, time: u64, pairs: impl Iterator<Item = (&
 const READ: &[u8] = b"\"r\"";
 const WRITE: &[u8] = b"\"w\"";
 
+/// The number of micro-operations that a transaction can have without allocating.
+const INLINE_OPS: usize = 16;
+
 /// A parsed transaction, which borrows from its JSON text.
 struct Transaction<'a> {
-    ops: SmallVec<[MicroOp<'a>; 16]>,
+    ops: SmallVec<[MicroOp<'a>; INLINE_OPS]>,
     /// The whole transaction as JSON text.
     text: &'a [u8],
 }
@@ -178,68 +223,98 @@ impl<'a> Transaction<'a> {
     /// Writes a request's transaction to the empty buffer `text` as JSON. Returns `None` unless the transaction is a
     /// list of micro-operations.
     fn from_request(txn: Json<'_>, text: &'a mut Vec<u8>) -> Option<Self> {
-        let mut spans = SmallVec::<[_; 16]>::new();
+        // The operations cannot borrow from `text` while it grows, so only their positions are recorded at first.
+        let mut spans = SmallVec::<[OpSpan; INLINE_OPS]>::new();
         text.push(b'[');
         for op in txn.items()? {
-            let mut parts = op.items()?;
-            let (verb, key, value) = (parts.next()?.as_str()?, parts.next()?, parts.next()?);
-            if !matches!(verb, "r" | "w") || parts.next().is_some() {
-                return None;
-            }
             if !spans.is_empty() {
                 text.push(b',');
             }
-            let writes = verb == "w";
-            text.extend_from_slice(MicroOp::opening(writes));
-            let start = text.len();
-            key.write(text);
-            let comma = text.len();
-            text.push(b',');
-            value.write(text);
-            spans.push((writes, start..comma, comma + 1..text.len()));
-            text.push(b']');
+            let span = copy_micro_op(op, text)?;
+            spans.push(span);
         }
         text.push(b']');
+
         let text = text.as_slice();
-        let ops = spans.drain(..).map(|(writes, key, value)| MicroOp { writes, key: &text[key], value: &text[value] });
-        Some(Self { ops: ops.collect(), text })
+        let ops = spans
+            .drain(..)
+            .map(|span| MicroOp { is_write: span.is_write, key: &text[span.key], value: &text[span.value] })
+            .collect();
+        Some(Self { ops, text })
     }
 
     /// Parses a JSON array. Returns `None` if an element is not a micro-operation.
     fn parse(text: &'a [u8]) -> Option<Self> {
         let mut ops = SmallVec::new();
         for op in elements(text) {
-            ops.push(MicroOp::read(op)?);
+            ops.push(MicroOp::parse(op)?);
         }
         Some(Self { ops, text })
     }
 }
 
+/// A [`MicroOp`] whose key and value are given as positions in the transaction's text.
+struct OpSpan {
+    is_write: bool,
+    key: Range<usize>,
+    value: Range<usize>,
+}
+
+/// Appends `op` to `text` as JSON, and returns where its key and value are. Returns `None` unless `op` is
+/// `["r", key, value]` or `["w", key, value]`.
+#[inline]
+fn copy_micro_op(op: Json<'_>, text: &mut Vec<u8>) -> Option<OpSpan> {
+    let mut parts = op.items()?;
+    let kind = parts.next()?.as_str()?;
+    let key = parts.next()?;
+    let value = parts.next()?;
+    if !matches!(kind, "r" | "w") || parts.next().is_some() {
+        return None;
+    }
+
+    let is_write = kind == "w";
+    text.extend_from_slice(MicroOp::opening(is_write));
+
+    let key_start = text.len();
+    key.write(text);
+    let key_end = text.len();
+    text.push(b',');
+
+    let value_start = text.len();
+    value.write(text);
+    let value_end = text.len();
+    text.push(b']');
+
+    Some(OpSpan { is_write, key: key_start..key_end, value: value_start..value_end })
+}
+
 /// One micro-operation of a transaction.
 struct MicroOp<'a> {
-    writes: bool,
+    is_write: bool,
     key: &'a [u8],
     value: &'a [u8],
 }
 
 impl<'a> MicroOp<'a> {
-    fn read(text: &'a [u8]) -> Option<Self> {
-        let (Raw(verb), Raw(key), Raw(value)) = Operation::decode(text)?;
-        let writes = match verb {
+    /// Parses `["r",key,value]` or `["w",key,value]`.
+    fn parse(text: &'a [u8]) -> Option<Self> {
+        let (Raw(kind), Raw(key), Raw(value)) = Operation::decode(text)?;
+        let is_write = match kind {
             READ => false,
             WRITE => true,
             _ => return None,
         };
-        Some(Self { writes, key, value })
+        Some(Self { is_write, key, value })
     }
 
     /// Returns the JSON text that precedes the key of a write or a read.
-    const fn opening(writes: bool) -> &'static [u8; 5] {
-        if writes { br#"["w","# } else { br#"["r","# }
+    const fn opening(is_write: bool) -> &'static [u8; 5] {
+        if is_write { br#"["w","# } else { br#"["r","# }
     }
 
-    fn write(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(Self::opening(self.writes));
+    /// Appends the micro-operation to `out` as a JSON array.
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(Self::opening(self.is_write));
         out.extend_from_slice(self.key);
         out.push(b',');
         out.extend_from_slice(self.value);
@@ -251,52 +326,66 @@ impl<'a> MicroOp<'a> {
 #[derive(Debug)]
 pub struct Txn {
     log: Replicated<Registers>,
+    /// The transactions that wait until the log is bootstrapped.
     waiting: RequestQueue,
     /// Scratch buffers for the JSON text of a transaction and of its writes.
-    scratch: Vec<u8>,
-    writes: Vec<u8>,
+    request_text: Vec<u8>,
+    writes_text: Vec<u8>,
 }
 
 impl Txn {
-    /// Executes a transaction unless it is too large.
+    /// Executes a transaction, replies to the client and replicates the writes. A transaction that is too large gets an
+    /// error and has no effect.
     fn execute(&mut self, from: ReplyTo, txn: &Transaction<'_>, out: &mut Outbox<Self>) {
-        let Origin { node, incarnation } = self.log.me();
         let time = self.log.view().time.saturating_add(1);
-        let writes = txn.ops.iter().filter(|op| op.writes);
-        self.writes.clear();
-        write_writes(&mut self.writes, time, writes.map(|op| (op.key, op.value)));
-        let done = self.log.append_encoded(&self.writes, out, |registers, _, out| {
-            let is_executed = registers.execute(from, txn, (time, node, incarnation), out);
-            is_executed && txn.ops.iter().any(|op| op.writes)
+        let stamp = Timestamp::new(time, self.log.me());
+
+        let writes = txn.ops.iter().filter(|op| op.is_write).map(|op| (op.key, op.value));
+        self.writes_text.clear();
+        encode_writes(&mut self.writes_text, time, writes);
+
+        // The log checks the size of the writes, calls the closure, and replicates them only if it returns `true`.
+        let appended = self.log.append_encoded(&self.writes_text, out, |registers, _, out| {
+            let is_executed = registers.execute(from, txn, stamp, out);
+            is_executed && txn.ops.iter().any(|op| op.is_write)
         });
-        if let Err(limit) = done {
-            out.reply_error(from, ErrorCode::MALFORMED_REQUEST, limit.message());
+        if let Err(too_large) = appended {
+            out.reply_error(from, ErrorCode::MALFORMED_REQUEST, too_large.message());
         }
     }
 
+    /// Executes a client's transaction, or queues it if the log is not bootstrapped yet.
     fn on_txn(&mut self, from: ReplyTo, txn: Json<'_>, out: &mut Outbox<Self>) {
-        let mut text = std::mem::take(&mut self.scratch);
+        // The transaction borrows this buffer while `execute` borrows `self`, so the buffer is moved out and back.
+        let mut text = std::mem::take(&mut self.request_text);
         text.clear();
+
         match Transaction::from_request(txn, &mut text) {
+            Some(txn) if self.log.is_bootstrapped(out.now()) => self.execute(from, &txn, out),
+            Some(txn) => {
+                let is_queued = self.waiting.push(from, txn.text);
+                if !is_queued {
+                    let why = "too many transactions wait for the first peer";
+                    out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, why);
+                }
+            }
             None => {
-                let why = "txn: a list of [\"r\", key, null] and [\"w\", key, value] is wanted";
+                let why = r#"txn: a list of ["r", key, null] and ["w", key, value] is wanted"#;
                 out.reply_error(from, ErrorCode::MALFORMED_REQUEST, why);
             }
-            Some(txn) if self.log.is_bootstrapped(out.now()) => self.execute(from, &txn, out),
-            Some(txn) if self.waiting.push(from, txn.text) => {}
-            Some(_) => {
-                let why = "too many transactions wait for the first peer";
-                out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, why);
-            }
         }
-        self.scratch = text;
+
+        self.request_text = text;
     }
 
-    fn on_progress(&mut self, out: &mut Outbox<Self>) {
-        if self.log.is_bootstrapped(out.now()) {
-            while let Some((from, text)) = self.waiting.pop() {
-                self.execute(from, &Transaction::parse(&text).expect("`on_txn` has parsed it before"), out);
-            }
+    /// Executes the queued transactions, if the log is bootstrapped by now.
+    fn execute_waiting(&mut self, out: &mut Outbox<Self>) {
+        if !self.log.is_bootstrapped(out.now()) {
+            return;
+        }
+        while let Some((from, text)) = self.waiting.pop() {
+            let txn = Transaction::parse(&text).expect("`on_txn` has parsed it before");
+            self.execute(from, &txn, out);
         }
     }
 }
@@ -318,8 +407,8 @@ impl Node for Txn {
         Self {
             log: Replicated::new(context, context.options, Registers::default()),
             waiting: RequestQueue::default(),
-            scratch: Vec::new(),
-            writes: Vec::new(),
+            request_text: Vec::new(),
+            writes_text: Vec::new(),
         }
     }
 
@@ -333,14 +422,14 @@ impl Node for Txn {
             Request::Txn { txn } => self.on_txn(from, txn, out),
             Request::Gossip(message) => {
                 self.log.on_message(from, &message, out);
-                self.on_progress(out);
+                self.execute_waiting(out);
             }
         }
     }
 
     fn on_timer(&mut self, _: Tick, out: &mut Outbox<Self>) {
         self.log.on_tick(out);
-        self.on_progress(out);
+        self.execute_waiting(out);
     }
 }
 
@@ -359,7 +448,7 @@ mod tests {
             let json = format!("[{}]", ops.join(","));
             let line = format!(r#"{{"src":"c1","dest":"n0","body":{{"txn":{json}}}}}"#);
             let summary = |txn: Transaction<'_>| {
-                let ops = txn.ops.iter().map(|op| (op.writes, op.key.to_vec(), op.value.to_vec()));
+                let ops = txn.ops.iter().map(|op| (op.is_write, op.key.to_vec(), op.value.to_vec()));
                 (ops.collect::<Vec<_>>(), txn.text.to_vec())
             };
             let request = Reader::default().read(&mut [line.as_bytes(), &[0; PADDING]].concat(), line.len(), |message| {

@@ -44,23 +44,19 @@ impl Node for UniqueIds {
     }
 
     fn start(context: &NodeContext<'_, ()>, out: &mut Outbox<Self>) -> Self {
-        let tag = if out.is_durable() {
-            let earlier =
-                context.stored.snapshot.as_deref().and_then(|text| std::str::from_utf8(text).ok()?.parse().ok());
-            let start = earlier.map_or(context.incarnation, |earlier: u64| earlier + 1);
-            out.persist_snapshot(start.to_string().into());
-            format!("s{start}")
-        } else {
-            format!("{:x}{:04x}", context.incarnation, context.seed & 0xffff)
-        };
+        let node_id = &context.nodes[context.me.index()];
+        let tag = claim_incarnation_tag(context, out);
+
         let mut prefix = Vec::new();
-        write_str(&mut prefix, &format!("{}-{tag}-", context.nodes[context.me.index()]));
+        write_str(&mut prefix, &format!("{node_id}-{tag}-"));
+        // Remove the closing quote, because each ID continues with its counter.
         prefix.pop();
         Self { prefix, count: 0 }
     }
 
     fn on_request(&mut self, from: ReplyTo, request: Request<'_>, out: &mut Outbox<Self>) {
         let Request::Generate {} = request;
+        // The prefix is a JSON string that lacks its closing quote.
         let write_id = |text: &mut Vec<u8>| {
             text.extend_from_slice(&self.prefix);
             write_int(text, self.count);
@@ -69,4 +65,27 @@ impl Node for UniqueIds {
         out.reply(from, "generate_ok").field_unchecked("id", write_id).end();
         self.count += 1;
     }
+}
+
+/// Returns a tag that distinguishes this start of the node from all others, and stores it if the node has storage.
+fn claim_incarnation_tag(context: &NodeContext<'_, ()>, out: &mut Outbox<UniqueIds>) -> String {
+    if !out.is_durable() {
+        // The incarnation is the start time, which can repeat if the clock is set back.
+        let random_bits = context.seed & 0xffff;
+        return format!("{:x}{random_bits:04x}", context.incarnation);
+    }
+
+    let number = match stored_tag_number(context.stored) {
+        Some(previous) => previous + 1,
+        None => context.incarnation,
+    };
+    out.persist_snapshot(number.to_string().into());
+    // `s` is not a hexadecimal digit, so this tag differs from every tag of a node without storage.
+    format!("s{number}")
+}
+
+/// Returns the number in the tag of the previous start, if one is stored.
+fn stored_tag_number(stored: &Stored) -> Option<u64> {
+    let snapshot = stored.snapshot.as_deref()?;
+    std::str::from_utf8(snapshot).ok()?.parse().ok()
 }

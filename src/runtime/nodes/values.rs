@@ -20,7 +20,7 @@ const WORD_BITS: usize = u64::BITS as usize;
 
 /// The multiplier for Fibonacci hashing: 2³² divided by the golden ratio. It is odd, so distinct numbers have distinct
 /// products.
-const FACTOR: u32 = 0x9e37_79b9;
+const FIBONACCI_FACTOR: u32 = 0x9e37_79b9;
 
 /// A set of JSON values.
 #[derive(Debug, Default)]
@@ -38,37 +38,48 @@ impl Values {
     pub(super) fn insert(&mut self, value: &[u8]) -> bool {
         match small_integer(value) {
             Some(integer) if integer / WORD_BITS < self.bitmap.len() => self.set_bit(integer),
-            Some(integer) if integer < BITMAP_END => self.grow_bitmap(integer),
+            Some(integer) if integer < BITMAP_END => self.grow_and_set_bit(integer),
             _ => self.insert_text(value),
         }
     }
 
+    /// Sets the bit of an integer that the bitmap covers, and returns whether the integer was new.
     #[inline]
     fn set_bit(&mut self, integer: usize) -> bool {
-        let (word, bit) = (&mut self.bitmap[integer / WORD_BITS], 1 << (integer % WORD_BITS));
-        std::mem::replace(word, *word | bit) & bit == 0
+        let word = &mut self.bitmap[integer / WORD_BITS];
+        let mask = 1 << (integer % WORD_BITS);
+        let is_new = *word & mask == 0;
+        *word |= mask;
+        is_new
     }
 
     /// Extends the bitmap to a new integer, and sets its bit.
     #[cold]
-    fn grow_bitmap(&mut self, integer: usize) -> bool {
-        self.bitmap.resize((integer / WORD_BITS + 1).next_power_of_two(), 0);
+    fn grow_and_set_bit(&mut self, integer: usize) -> bool {
+        let words_needed = integer / WORD_BITS + 1;
+        self.bitmap.resize(words_needed.next_power_of_two(), 0);
         self.set_bit(integer)
     }
 
+    /// Inserts a value that has no place in the bitmap, and returns whether it was new.
     #[inline(never)]
     #[expect(clippy::cast_possible_truncation, reason = "the word is split into its halves")]
     fn insert_text(&mut self, value: &[u8]) -> bool {
-        let word = inline_word(value).unwrap_or_default();
-        // JSON text contains no zero byte, so the first half is 0 only for a long value.
-        let Some(first) = NonZeroU32::new(word as u32) else {
-            let next = self.long.len();
-            return self.long.find_or_insert(value) == next;
-        };
-        // The cell holds the first half. Each step of the hash can be undone, so the hash identifies the second half.
-        let mixed = first.get().wrapping_mul(FACTOR).rotate_left(16) ^ (word >> u32::BITS) as u32;
-        let hash = (mixed ^ mixed >> 16).wrapping_mul(FACTOR);
-        self.short.find_or_insert(hash, |found| found == first, first).is_none()
+        // JSON text contains no zero byte, so the low half is 0 only if the value does not fit in a word.
+        let word = inline_word(value).unwrap_or(0);
+        let low_half = NonZeroU32::new(word as u32);
+        let high_half = (word >> u32::BITS) as u32;
+
+        if let Some(low_half) = low_half {
+            // The index stores only the hash and the low half, which together identify the high half.
+            let hash = hash_halves(low_half.get(), high_half);
+            let existing = self.short.find_or_insert(hash, |stored| stored == low_half, low_half);
+            existing.is_none()
+        } else {
+            let len_before = self.long.len();
+            self.long.find_or_insert(value);
+            self.long.len() > len_before
+        }
     }
 }
 
@@ -81,39 +92,74 @@ impl View for Values {
     }
 }
 
+/// Hashes the halves of a word. Each step can be undone, so words with the same `low` half never share a hash.
+#[inline]
+const fn hash_halves(low: u32, high: u32) -> u32 {
+    let mixed = low.wrapping_mul(FIBONACCI_FACTOR).rotate_left(16) ^ high;
+    (mixed ^ (mixed >> 16)).wrapping_mul(FIBONACCI_FACTOR)
+}
+
 /// Parses a JSON value that consists of one to eight digits.
 #[inline]
 fn small_integer(text: &[u8]) -> Option<usize> {
-    // Each digit becomes a byte from 0 to 9. Any other JSON value has a byte that becomes 16 or more.
-    let digits = |bytes: &[u8; 4]| u64::from(u32::from_le_bytes(*bytes) ^ u32::from_le_bytes([b'0'; 4]));
     match text.len() {
-        4..=8 => {
-            // The two halves may overlap. The shift pads the number with leading zeros.
-            let (first, last) = (digits(text.first_chunk()?), digits(text.last_chunk()?));
-            let word = first << (64 - 8 * text.len()) | last << 32;
-            // Each multiplication combines neighbors: digits into pairs, pairs into fours, and fours into the number.
-            let pairs = word.wrapping_mul(10 << 8 | 1) >> 8 & 0x00ff_00ff_00ff_00ff;
-            let fours = pairs.wrapping_mul(100 << 16 | 1) >> 16 & 0x0000_ffff_0000_ffff;
-            ((first | last) & 0xf0f0_f0f0 == 0).then_some((fours.wrapping_mul(10_000 << 32 | 1) >> 32) as usize)
+        4..=8 => parse_as_word(text),
+        1..=3 => {
+            let mut number = 0;
+            for byte in text {
+                if !byte.is_ascii_digit() {
+                    return None;
+                }
+                number = number * 10 + usize::from(byte - b'0');
+            }
+            Some(number)
         }
-        1..=3 => text
-            .iter()
-            .try_fold(0, |number, byte| byte.is_ascii_digit().then(|| number * 10 + usize::from(byte - b'0'))),
         _ => None,
     }
 }
 
-/// Encodes a text of one to eight bytes as a single word.
+/// Parses a JSON value of four to eight bytes without a loop. Returns `None` unless all its bytes are digits.
+#[inline]
+fn parse_as_word(text: &[u8]) -> Option<usize> {
+    const ASCII_ZEROS: u32 = u32::from_le_bytes([b'0'; 4]);
+    const HIGH_NIBBLES: u32 = 0xf0f0_f0f0;
+
+    // Each digit becomes a byte from 0 to 9. Any other JSON value has a byte that becomes 16 or more.
+    let first_four = u32::from_le_bytes(*text.first_chunk()?) ^ ASCII_ZEROS;
+    let last_four = u32::from_le_bytes(*text.last_chunk()?) ^ ASCII_ZEROS;
+    if (first_four | last_four) & HIGH_NIBBLES != 0 {
+        return None;
+    }
+
+    // Pad the number to eight digits with leading zeros. Where the two chunks overlap, they have the same digits.
+    let padding_bits = 8 * (size_of::<u64>() - text.len());
+    let digits = (u64::from(first_four) << padding_bits) | (u64::from(last_four) << u32::BITS);
+    Some(combine_digits(digits))
+}
+
+/// Returns the number whose eight decimal digits are the bytes of `digits`, with the first digit in the lowest byte.
+#[inline]
+const fn combine_digits(digits: u64) -> usize {
+    // Each step merges neighboring lanes into one of twice the width. The multiplication adds 10, 100 or 10,000 times
+    // each lane to the next one, the shift moves these sums down, and the mask keeps every other sum:
+    // [1, 2, 3, 4, 5, 6, 7, 8] -> [12, 34, 56, 78] -> [1234, 5678] -> 12345678
+    let pairs = (digits.wrapping_mul((10 << 8) + 1) >> 8) & 0x00ff_00ff_00ff_00ff;
+    let fours = (pairs.wrapping_mul((100 << 16) + 1) >> 16) & 0x0000_ffff_0000_ffff;
+    (fours.wrapping_mul((10_000 << 32) + 1) >> 32) as usize
+}
+
+/// Packs a text of one to eight bytes into a little-endian word, padded with zero bytes.
 #[inline]
 fn inline_word(text: &[u8]) -> Option<u64> {
     match text.len() {
         4..=8 => {
-            let (first, last) = (text.first_chunk()?, text.last_chunk()?);
-            let beyond = 8 * (text.len() - 4);
-            // The two halves may overlap, but the overlapping bytes are identical, so combining them is safe.
-            Some(u64::from(u32::from_le_bytes(*first)) | u64::from(u32::from_le_bytes(*last)) << beyond)
+            let first_four = u32::from_le_bytes(*text.first_chunk()?);
+            let last_four = u32::from_le_bytes(*text.last_chunk()?);
+            let last_four_offset_bits = 8 * (text.len() - 4);
+            // The two chunks may overlap, but the overlapping bytes are identical, so combining them is safe.
+            Some(u64::from(first_four) | (u64::from(last_four) << last_four_offset_bits))
         }
-        1..=3 => Some(text.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte))),
+        1..=3 => Some(text.iter().rev().fold(0, |word, &byte| (word << u8::BITS) | u64::from(byte))),
         _ => None,
     }
 }
@@ -161,7 +207,9 @@ mod tests {
 
     #[test]
     fn the_set_behaves_as_a_set_of_texts() {
-        let (mut random, mut values, mut model) = (ChaCha8Rng::seed_from_u64(1), Values::default(), BTreeSet::new());
+        let mut random = ChaCha8Rng::seed_from_u64(1);
+        let mut values = Values::default();
+        let mut model = BTreeSet::new();
         for _ in 0..40_000 {
             let number = random.next_u32() >> (random.next_u32() % u32::BITS);
             let text = match random.next_u32() % 4 {

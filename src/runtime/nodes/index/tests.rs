@@ -11,11 +11,13 @@ impl Index {
     /// Returns the average distance of an entry from the cell at which its search starts.
     #[expect(clippy::cast_precision_loss, reason = "the tables in tests are small")]
     pub(in crate::nodes) fn displacement(&self) -> f64 {
-        let distances = self.segments.iter().flat_map(|Segment { cells, depth, .. }| {
-            let used = cells.iter().enumerate().filter(|(_, cell)| cell.value.is_some());
-            used.map(move |(at, cell)| at.wrapping_sub(scale(cell.hash << depth, cells.len())) % cells.len())
-        });
-        let distances: Vec<_> = distances.collect();
+        let mut distances = Vec::new();
+        for Segment { cells, depth, .. } in &self.segments {
+            for (position, cell) in cells.iter().enumerate().filter(|(_, cell)| cell.value.is_some()) {
+                let search_start = scale(cell.hash << depth, cells.len());
+                distances.push(position.wrapping_sub(search_start) % cells.len());
+            }
+        }
         distances.iter().sum::<usize>() as f64 / distances.len().max(1) as f64
     }
 
@@ -33,9 +35,12 @@ fn value(number: u32) -> NonZeroU32 {
 fn the_table_behaves_as_a_set_of_pairs() {
     // The masks give even hashes, hashes that often collide, and hashes that crowd into a few segments.
     for (seed, mask) in (0..).zip([u32::MAX, 0xfffc_0000, 0x81ff_ffff]) {
-        let (mut random, mut index, mut model) = (ChaCha8Rng::seed_from_u64(seed), Index::default(), BTreeSet::new());
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        let mut index = Index::default();
+        let mut model = BTreeSet::new();
         for _ in 0..30_000 {
-            let (hash, value) = (random.next_u32() & mask, value(random.next_u32() % 3));
+            let hash = random.next_u32() & mask;
+            let value = value(random.next_u32() % 3);
             assert_eq!(index.find(hash, |found| found == value).is_some(), model.contains(&(hash, value)), "{seed}");
             assert_eq!(index.insert(hash, value), model.insert((hash, value)), "{seed}");
         }
@@ -46,7 +51,8 @@ fn the_table_behaves_as_a_set_of_pairs() {
 
 #[test]
 fn splits_are_spread_out_even_if_all_segments_fill_at_the_same_rate() {
-    let (mut index, mut last_split) = (Index::default(), 0);
+    let mut index = Index::default();
+    let mut last_split = 0;
     for number in 0..200_000_u32 {
         let before = index.segments.len().max(1);
         index.insert(number.reverse_bits(), value(0));
