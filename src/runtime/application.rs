@@ -98,6 +98,7 @@ pub enum Received<'a, A: Application> {
 }
 
 impl<'a, A: Application> Decode<'a> for Received<'a, A> {
+    /// Decodes a body as a replica's message if it has the log's `type`, and otherwise as a client's request.
     #[inline]
     fn decode(kind: &str, body: Json<'a>) -> Result<Self, DecodeError> {
         if kind != A::Log::MESSAGE {

@@ -23,15 +23,20 @@ impl<E: Copy + Into<usize>> Deadlines<E> {
     }
 
     /// Replaces an event's deadline. Searches the table only if the previous deadline was the earliest.
-    fn replace(&mut self, event: E, at: Option<Time>) {
-        let (number, previous) = (event.into(), self.get(event));
-        if self.entries.len() <= number {
-            self.entries.resize(number + 1, None);
+    fn replace(&mut self, event: E, deadline: Option<Time>) {
+        let index: usize = event.into();
+        let previous = self.get(event);
+        if self.entries.len() <= index {
+            self.entries.resize(index + 1, None);
         }
-        self.entries[number] = at.map(|at| (at, event));
-        if at.is_some_and(|at| self.next.is_none_or(|next| at <= next)) {
-            self.next = at;
-        } else if previous == self.next {
+        self.entries[index] = deadline.map(|at| (at, event));
+
+        // Keep `next` at the earliest deadline of all events.
+        let is_earliest = deadline.is_some_and(|at| self.next.is_none_or(|next| at <= next));
+        let was_earliest = previous == self.next;
+        if is_earliest {
+            self.next = deadline;
+        } else if was_earliest {
             self.next = self.entries.iter().flatten().map(|(at, _)| *at).min();
         }
     }
@@ -65,8 +70,13 @@ impl<E: Copy + Into<usize>> Deadlines<E> {
 
     /// Removes and returns the earliest event, if it is due.
     pub(crate) fn pop(&mut self, now: Time) -> Option<E> {
-        let next = self.next.filter(|next| *next <= now)?;
-        let (_, event) = *self.entries.iter().flatten().find(|(at, _)| *at == next).expect("`next` is in the table");
+        let earliest = self.next?;
+        if earliest > now {
+            return None;
+        }
+
+        let mut scheduled = self.entries.iter().flatten();
+        let &(_, event) = scheduled.find(|(at, _)| *at == earliest).expect("`next` is in the table");
         self.clear(event);
         Some(event)
     }
@@ -82,7 +92,8 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    /// Returns the delay of a new timer for `deadline`, or `None` if an existing timer fires early enough.
+    /// Records a new timer for `deadline`, and returns the delay with which the caller must set it. Returns `None` if
+    /// an existing timer fires early enough.
     #[must_use]
     pub(crate) fn arm(&mut self, deadline: Time, now: Time) -> Option<Duration> {
         if self.next.is_some_and(|next| next <= deadline) {
@@ -98,7 +109,8 @@ impl Timers {
     pub(crate) fn fire(&mut self, now: Time) -> bool {
         let is_needed = self.next.is_some_and(|next| next <= now);
         if is_needed {
-            self.next = Some(self.last).filter(|last| *last > now);
+            // Only the last of the superseded timers is remembered. If it is still pending, it can be used again.
+            self.next = if self.last > now { Some(self.last) } else { None };
         }
         is_needed
     }

@@ -34,8 +34,9 @@ impl Intervals {
 
     /// Returns the highest member below `end`, or 0 if there is none.
     pub(crate) fn last_below(&self, end: u32) -> u32 {
-        let range = self.above.iter().rev().find(|range| range.start < end);
-        range.map_or(self.watermark, |range| range.end).min(end).saturating_sub(1)
+        let last_range = self.above.iter().rev().find(|range| range.start < end);
+        let last_range_end = last_range.map_or(self.watermark, |range| range.end);
+        last_range_end.min(end).saturating_sub(1)
     }
 
     /// Returns all ranges in ascending order. The first may be empty.
@@ -53,33 +54,41 @@ impl Intervals {
     /// Inserts every integer in `range`.
     #[inline]
     pub(crate) fn insert(&mut self, range: Range<u32>) {
-        if range.start <= self.watermark && self.above.is_empty() {
+        let stays_contiguous = range.start <= self.watermark && self.above.is_empty();
+        if stays_contiguous {
             self.watermark = self.watermark.max(range.end);
         } else if range.end > self.watermark && !range.is_empty() {
             self.insert_above(range);
         }
     }
 
+    /// Inserts a non-empty range that ends above the watermark.
     #[cold]
     fn insert_above(&mut self, range: Range<u32>) {
         if range.start > self.end() {
-            return self.above.push(range);
+            self.above.push(range);
+            return;
         }
-        let first = self.above.partition_point(|held| held.end < range.start);
-        let last = self.above.partition_point(|held| held.start <= range.end);
+
+        // Replace the ranges that overlap or touch the new one with their union.
+        let touched_start = self.above.partition_point(|held| held.end < range.start);
+        let touched_end = self.above.partition_point(|held| held.start <= range.end);
         let mut merged = range;
-        if let Some(touched) = self.above.get(first..last).filter(|touched| !touched.is_empty()) {
-            merged.start = merged.start.min(touched[0].start);
-            merged.end = merged.end.max(touched[touched.len() - 1].end);
+        if touched_start < touched_end {
+            merged.start = merged.start.min(self.above[touched_start].start);
+            merged.end = merged.end.max(self.above[touched_end - 1].end);
         }
-        self.above.splice(first..last, [merged]);
+        self.above.splice(touched_start..touched_end, [merged]);
+
+        // The new range may have closed the gap at the watermark.
         while self.above.first().is_some_and(|lowest| lowest.start <= self.watermark) {
-            self.watermark = self.watermark.max(self.above.remove(0).end);
+            let lowest = self.above.remove(0);
+            self.watermark = self.watermark.max(lowest.end);
         }
         debug_assert!(self.is_normalized(), "the ranges are sorted and disjoint: {self:?}");
     }
 
-    /// Returns whether `above` satisfies its invariant.
+    /// Returns whether the ranges in `above` are sorted and non-empty, and each has a gap before it.
     fn is_normalized(&self) -> bool {
         let previous_ends = std::iter::once(self.watermark).chain(self.above.iter().map(|range| range.end));
         previous_ends.zip(&self.above).all(|(previous_end, range)| previous_end < range.start && !range.is_empty())
@@ -92,9 +101,13 @@ impl Intervals {
 
     /// Returns the ranges within `start..end` that are not in the set.
     pub(crate) fn gaps(&self, start: u32, end: u32) -> impl Iterator<Item = Range<u32>> + '_ {
-        let starts = std::iter::once(self.watermark).chain(self.above.iter().map(|range| range.end));
-        let ends = self.above.iter().map(|range| range.start).chain(std::iter::once(end));
-        starts.zip(ends).map(move |(from, to)| from.max(start)..to.min(end)).filter(|gap| !gap.is_empty())
+        // A gap reaches from the end of one range to the start of the next. The last gap reaches to `end`.
+        let gap_starts = std::iter::once(self.watermark).chain(self.above.iter().map(|range| range.end));
+        let gap_ends = self.above.iter().map(|range| range.start).chain(std::iter::once(end));
+        gap_starts
+            .zip(gap_ends)
+            .map(move |(gap_start, gap_end)| gap_start.max(start)..gap_end.min(end))
+            .filter(|gap| !gap.is_empty())
     }
 }
 
@@ -112,7 +125,7 @@ mod tests {
         prop::collection::vec((0..END, 0..8_u32).prop_map(|(start, length)| start..(start + length).min(END)), 0..16)
     }
 
-    fn of(ranges: &[Range<u32>]) -> (Intervals, BTreeSet<u32>) {
+    fn with_model(ranges: &[Range<u32>]) -> (Intervals, BTreeSet<u32>) {
         let mut intervals = Intervals::default();
         for range in ranges {
             intervals.insert(range.clone());
@@ -123,8 +136,8 @@ mod tests {
     proptest! {
         #[test]
         fn intervals_behave_as_a_set_of_integers(ranges in ranges(), more in ranges(), start in 0..END) {
-            let (mut intervals, mut set) = of(&ranges);
-            let (others, other_set) = of(&more);
+            let (mut intervals, mut set) = with_model(&ranges);
+            let (others, other_set) = with_model(&more);
             for range in &more {
                 prop_assert_eq!(intervals.covers(range), range.clone().all(|number| set.contains(&number)));
             }
@@ -143,7 +156,7 @@ mod tests {
         fn equal_sets_have_equal_representations(ranges in ranges()) {
             let mut reversed = ranges.clone();
             reversed.reverse();
-            prop_assert_eq!(of(&ranges).0, of(&reversed).0);
+            prop_assert_eq!(with_model(&ranges).0, with_model(&reversed).0);
         }
     }
 }

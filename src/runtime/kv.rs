@@ -205,7 +205,7 @@ pub enum Swap {
 /// # Errors
 /// Fails if the read failed or the value is not a valid `T`.
 pub fn found<'a, T: Field<'a>>(response: Response<'a>) -> Result<Option<T>, CallError> {
-    match reply(response, "read_ok") {
+    match reply_body(response, "read_ok") {
         Ok(body) => {
             let value = body.get("value").ok_or(CallError::Unexpected)?;
             T::read(value).map(Some).map_err(|_| CallError::Unexpected)
@@ -220,7 +220,7 @@ pub fn found<'a, T: Field<'a>>(response: Response<'a>) -> Result<Option<T>, Call
 /// # Errors
 /// Fails if the write was not acknowledged.
 pub fn written(response: Response<'_>) -> Result<(), CallError> {
-    reply(response, "write_ok").map(drop)
+    reply_body(response, "write_ok").map(drop)
 }
 
 /// Decodes the response to a [compare-and-set](KvClient::cas).
@@ -228,7 +228,7 @@ pub fn written(response: Response<'_>) -> Result<(), CallError> {
 /// # Errors
 /// Fails if the call failed for a reason that [`Swap`] does not cover.
 pub fn swapped(response: Response<'_>) -> Result<Swap, CallError> {
-    match reply(response, "cas_ok") {
+    match reply_body(response, "cas_ok") {
         Ok(_) => Ok(Swap::Done),
         Err(CallError::Definite(ErrorCode::PRECONDITION_FAILED)) => Ok(Swap::Differs),
         Err(CallError::Definite(ErrorCode::KEY_DOES_NOT_EXIST)) => Ok(Swap::Absent),
@@ -241,12 +241,14 @@ pub fn swapped(response: Response<'_>) -> Result<Swap, CallError> {
 /// # Errors
 /// Fails if the call failed or the reply contains no timestamp.
 pub fn timestamp(response: Response<'_>) -> Result<u64, CallError> {
-    reply(response, "ts_ok")?.get("ts").and_then(Json::as_u64).ok_or(CallError::Unexpected)
+    let body = reply_body(response, "ts_ok")?;
+    body.get("ts").and_then(Json::as_u64).ok_or(CallError::Unexpected)
 }
 
-fn reply<'a>(response: Response<'a>, expected: &str) -> Result<Json<'a>, CallError> {
+/// Returns the body of a successful reply, whose `type` must be `expected_kind`.
+fn reply_body<'a>(response: Response<'a>, expected_kind: &str) -> Result<Json<'a>, CallError> {
     let (kind, body) = success(response)?;
-    if kind == expected { Ok(body) } else { Err(CallError::Unexpected) }
+    if kind == expected_kind { Ok(body) } else { Err(CallError::Unexpected) }
 }
 
 /// Returns the type and the body of a successful reply.

@@ -14,6 +14,7 @@ pub trait Operation<'a>: Sized {
 }
 
 impl<'a> Operation<'a> for Raw<'a> {
+    /// Appends the text as it is if it is one JSON value on one line, and otherwise converts it to one.
     #[inline]
     fn encode(&self, out: &mut Vec<u8>) {
         if is_value(self.0) {
@@ -63,7 +64,10 @@ macro_rules! tuples {
             fn decode(text: &'a [u8]) -> Option<Self> {
                 let mut elements = elements(text);
                 let tuple = ($($element::decode(elements.next()?)?,)+);
-                elements.next().is_none().then_some(tuple)
+                if elements.next().is_some() {
+                    return None;
+                }
+                Some(tuple)
             }
         }
     )*};
@@ -77,12 +81,17 @@ pub(crate) fn seal(text: &mut Vec<u8>) -> bool {
     if is_value(text) {
         return true;
     }
-    // A tab is equivalent to a newline in JSON: whitespace between tokens, and invalid inside a string.
-    let line: Vec<u8> = text.iter().map(|byte| if *byte == b'\n' { b'\t' } else { *byte }).collect();
-    let is_json = is_value(&line);
-    let string = || serde_json::to_vec(&String::from_utf8_lossy(text)).expect("serializing a string cannot fail");
-    *text = if is_json { line } else { string() };
-    is_json
+
+    // The text may be JSON on several lines. Replacing newlines with tabs does not change its validity, because both
+    // are whitespace between tokens, and invalid inside a string.
+    let one_line: Vec<u8> = text.iter().map(|&byte| if byte == b'\n' { b'\t' } else { byte }).collect();
+    if is_value(&one_line) {
+        *text = one_line;
+        return true;
+    }
+
+    *text = serde_json::to_vec(&String::from_utf8_lossy(text)).expect("serializing a string cannot fail");
+    false
 }
 
 #[cfg(test)]

@@ -23,14 +23,16 @@ const FIRST_SAMPLES: u8 = 4;
 
 /// A smoothed estimate of the round-trip time.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct RoundTrip(Option<Estimate>);
+pub(crate) struct RoundTrip {
+    /// `None` before the first sample.
+    estimate: Option<Estimate>,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Estimate {
     smoothed: Duration,
     deviation: Duration,
-    /// When the estimate was last updated.
-    at: Time,
+    updated_at: Time,
     /// The number of samples, up to [`FIRST_SAMPLES`].
     samples: u8,
 }
@@ -40,45 +42,51 @@ impl RoundTrip {
     /// simulated networks have constant latency. Only one sample counts per instant, because after a pause many late
     /// messages are read at once.
     pub(crate) fn on_sample(&mut self, sample: Duration, at: Time) {
-        self.0 = Some(match self.0 {
-            None => Estimate { smoothed: sample, deviation: Duration::ZERO, at, samples: 1 },
-            Some(estimate) if estimate.at == at => estimate,
-            Some(Estimate { smoothed, deviation, samples, .. }) if samples < FIRST_SAMPLES && sample < smoothed => {
-                Estimate { smoothed: sample, deviation, at, samples: samples + 1 }
-            }
-            Some(Estimate { smoothed, deviation, samples, .. }) => {
-                let sample = sample.min(smoothed * MAX_SAMPLE_FACTOR + TIMER_SLACK);
-                Estimate {
-                    smoothed: (smoothed * 7 + sample) / 8,
-                    deviation: (deviation * 3 + smoothed.abs_diff(sample)) / 4,
-                    at,
-                    samples: (samples + 1).min(FIRST_SAMPLES),
-                }
-            }
-        });
+        let Some(estimate) = &mut self.estimate else {
+            self.estimate = Some(Estimate { smoothed: sample, deviation: Duration::ZERO, updated_at: at, samples: 1 });
+            return;
+        };
+        if estimate.updated_at == at {
+            return;
+        }
+
+        if estimate.samples < FIRST_SAMPLES && sample < estimate.smoothed {
+            // The few earlier samples may have included a pause, so the lower one replaces them.
+            estimate.smoothed = sample;
+        } else {
+            // The moving averages of RFC 6298, with its weights of 1/4 and 1/8 for the new sample.
+            let capped_sample = sample.min(estimate.smoothed * MAX_SAMPLE_FACTOR + TIMER_SLACK);
+            let error = estimate.smoothed.abs_diff(capped_sample);
+            estimate.deviation = (estimate.deviation * 3 + error) / 4;
+            estimate.smoothed = (estimate.smoothed * 7 + capped_sample) / 8;
+        }
+
+        estimate.updated_at = at;
+        estimate.samples = (estimate.samples + 1).min(FIRST_SAMPLES);
     }
 
     /// Returns the smoothed round-trip time and its mean deviation, or `None` before the first sample.
     pub(crate) fn measured(&self) -> Option<(Duration, Duration)> {
-        self.0.map(|estimate| (estimate.smoothed, estimate.deviation))
+        self.estimate.map(|estimate| (estimate.smoothed, estimate.deviation))
     }
 
     /// Returns the smoothed round-trip time, or [`ASSUMED`] before the first sample.
     pub(crate) fn smoothed(&self) -> Duration {
-        self.0.map_or(ASSUMED, |estimate| estimate.smoothed)
+        self.estimate.map_or(ASSUMED, |estimate| estimate.smoothed)
     }
 
     /// Returns the mean deviation of the round-trip time.
     pub(crate) fn deviation(&self) -> Duration {
-        self.0.map_or(Duration::ZERO, |estimate| estimate.deviation)
+        self.estimate.map_or(Duration::ZERO, |estimate| estimate.deviation)
     }
 
     /// Returns how long to wait for a reply that the peer sends immediately.
     pub(crate) fn timeout(&self) -> Duration {
-        let estimate = self.smoothed() + self.deviation() * 4 + TIMER_SLACK;
+        // As in RFC 6298, the margin is four deviations.
+        let timeout = self.smoothed() + self.deviation() * 4 + TIMER_SLACK;
         // Before the first sample, the real latency may be much higher than the assumed one.
-        let factor = if self.0.is_none() { 2 } else { 1 };
-        (estimate * factor).clamp(MIN_TIMEOUT, MAX_TIMEOUT)
+        let factor = if self.estimate.is_none() { 2 } else { 1 };
+        (timeout * factor).clamp(MIN_TIMEOUT, MAX_TIMEOUT)
     }
 }
 

@@ -1,4 +1,5 @@
-//! The simplest way to write a node: as a function that handles requests.
+//! Makes a node from one function that handles requests. Such a node has no timers, calls or storage, so most nodes
+//! implement [`AsyncNode`](crate::tasks::AsyncNode) instead.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -11,7 +12,8 @@ use crate::outbox::{Outbox, Output};
 use crate::wire::{ErrorCode, Line, Requests};
 
 /// Runs a node on stdin and stdout until stdin is closed. `handler` receives each request and a [`Handle`] for
-/// replying.
+/// replying. For a new node, start with [`AsyncNode`](crate::tasks::AsyncNode), which also has timers, calls and
+/// storage.
 ///
 /// `R` is an enum declared with [`requests!`](crate::requests). The node's state is whatever the closure captures. The
 /// following node forwards each value from a client to all other nodes:
@@ -50,8 +52,7 @@ use crate::wire::{ErrorCode, Line, Requests};
 /// ```
 ///
 /// The program takes no arguments other than `--help`. `RUST_LOG` sets the level of logging to stderr: `error`, `warn`
-/// (the default), `info`, `debug`, `trace` or `off`. Implement [`AsyncNode`](crate::tasks::AsyncNode) instead if you
-/// need timers, calls or storage.
+/// (the default), `info`, `debug`, `trace` or `off`.
 #[must_use]
 pub fn serve<R: Requests>(handler: impl FnMut(R::Of<'_>, &mut Handle<'_>)) -> ExitCode {
     let arguments = &mut std::env::args().skip(1);
@@ -172,7 +173,8 @@ impl<F> Options for Handler<F> {
     const HELP: Option<&'static str> = <()>::HELP;
 
     fn parse(arguments: &mut dyn Iterator<Item = String>) -> Result<Self, String> {
-        <()>::parse(arguments).map(|()| Self(RefCell::new(None)))
+        <()>::parse(arguments)?;
+        Ok(Self(RefCell::new(None)))
     }
 }
 
@@ -183,12 +185,14 @@ impl<R: Requests, F: FnMut(R::Of<'_>, &mut Handle<'_>)> Node for Served<R, F> {
     type Options = Handler<F>;
 
     fn start(context: &NodeContext<'_, Handler<F>>, _: &mut Outbox<Self>) -> Self {
-        let handler = context.options.0.take().expect("the handler is set before the node starts, which happens once");
+        let Handler(slot) = context.options;
+        let handler = slot.take().expect("the handler is set before the node starts, which happens once");
         Self { me: context.me, nodes: context.nodes.into(), handler, requests: PhantomData }
     }
 
     fn on_request(&mut self, from: ReplyTo, request: R::Of<'_>, out: &mut Outbox<Self>) {
-        (self.handler)(request, &mut Handle { from, me: self.me, nodes: &self.nodes, output: out.output() });
+        let mut handle = Handle { from, me: self.me, nodes: &self.nodes, output: out.output() };
+        (self.handler)(request, &mut handle);
     }
 }
 

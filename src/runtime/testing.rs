@@ -17,7 +17,7 @@ use crate::wire::{Body, PADDING, Sending};
 
 /// The time that a restart takes, in microseconds. The IDs of a node's calls count up from its start time, so after an
 /// hour they differ from those of all earlier calls.
-const DOWNTIME: u64 = 3_600_000_000;
+const DOWNTIME_MICROS: u64 = 3_600_000_000;
 
 /// One node whose messages and clock a test controls. The test plays the clients, the peers and the services.
 ///
@@ -69,10 +69,12 @@ impl<N: Node> TestNode<N> {
     #[must_use]
     #[track_caller]
     pub fn with_options(id: &str, ids: &[&str], options: N::Options) -> Self {
-        let engine = Engine::new(EngineConfig { incarnation: 1, seed: 1, options });
+        let incarnation = 1;
+        let engine = Engine::new(EngineConfig { incarnation, seed: incarnation, options });
         let init = json!({"type": "init", "node_id": id, "node_ids": ids});
         let mut node =
-            Self { engine, id: id.to_owned(), init, incarnation: 1, stored: None, now: Time::ZERO, next_msg_id: 1 };
+            Self { engine, id: id.to_owned(), init, incarnation, stored: None, now: Time::ZERO, next_msg_id: 1 };
+
         node.start();
         assert!(node.engine.node().is_some(), "the node did not start: {id:?} must be one of {ids:?}");
         node
@@ -87,7 +89,7 @@ impl<N: Node> TestNode<N> {
     pub fn with_storage(mut self) -> Self {
         assert!(N::STORES, "this node stores nothing (its `STORES` is false)");
         self.stored = Some(Stored::default());
-        self.engine.restart(self.incarnation, self.incarnation, self.stored.clone());
+        self.restart_engine();
         self.start();
         self
     }
@@ -99,14 +101,25 @@ impl<N: Node> TestNode<N> {
         if let (Some(stored), Some(unsaved)) = (&mut self.stored, self.engine.unsaved()) {
             stored.append(std::mem::take(unsaved));
         }
-        self.incarnation += self.now.as_nanos() / 1000 + DOWNTIME;
+
+        // The incarnation is the start time in microseconds.
+        let uptime_micros = self.now.as_nanos() / 1000;
+        self.incarnation += uptime_micros + DOWNTIME_MICROS;
+
         let sent = std::mem::take(self.engine.output());
-        self.engine.restart(self.incarnation, self.incarnation, self.stored.clone());
+        self.restart_engine();
         *self.engine.output() = sent;
         self.start();
         self
     }
 
+    /// Discards the node and its output, and prepares the engine for the current incarnation.
+    fn restart_engine(&mut self) {
+        let seed = self.incarnation;
+        self.engine.restart(self.incarnation, seed, self.stored.clone());
+    }
+
+    /// Resets the clock, delivers `init`, and lets the node send to its peers at once.
     fn start(&mut self) {
         self.now = Time::ZERO;
         // Without a `msg_id`, the request gets no `init_ok`, which every test would have to skip.
@@ -143,7 +156,9 @@ impl<N: Node> TestNode<N> {
     /// Advances the node's clock, and runs the timers that expire on the way.
     pub fn advance(&mut self, duration: Duration) -> &mut Self {
         let end = self.now + duration;
-        while let Some(due) = self.engine.next_deadline().filter(|due| *due <= end) {
+        while let Some(due) = self.engine.next_deadline()
+            && due <= end
+        {
             self.now = self.now.max(due);
             self.engine.on_deadline(self.now);
         }
@@ -167,22 +182,30 @@ impl<N: Node> TestNode<N> {
         self.engine.node().expect("the node has started")
     }
 
-    /// Delivers a message. `id_field` is empty, or a field with a leading comma.
+    /// Passes the node one line of input from `from`. `id_field` is added to the body. It is either empty or JSON text
+    /// with a leading comma, such as `,"msg_id":1`.
     #[track_caller]
     fn deliver(&mut self, from: &str, id_field: &str, body: &impl Serialize) {
-        // This selects the node's IDs for the `Peer`s in the body, in case another node has run since.
+        // A `Peer` is serialized with the node IDs of the engine that ran last on this thread, so run this one.
         self.engine.on_deadline(self.now);
-        let (mut bytes, warned) = (Vec::new(), Cell::default());
+
+        let mut body_buffer = Vec::new();
+        let warned = Cell::default();
         let sending = Sending { is_for_peer: true, in_reply_to: None, site: Location::caller(), warned: &warned };
-        let (kind, fields) = match Body::write(body, sending, &mut bytes) {
-            Ok(body) => body.parts(&bytes),
+        let (kind, fields) = match Body::write(body, sending, &mut body_buffer) {
+            Ok(body) => body.parts(&body_buffer),
             Err(why) => panic!("the body cannot be sent: {why}"),
         };
-        let (src, dest, kind) = (json!(from), json!(self.id), json!(kind));
-        let head = format!(r#"{{"src":{src},"dest":{dest},"body":{{"type":{kind}{id_field}"#);
-        let mut buffer = [head.as_bytes(), fields, b"}}\n", &[0; PADDING]].concat();
-        let len = buffer.len() - PADDING;
-        self.engine.on_lines(&mut buffer, len, self.now);
+
+        let [src, dest, kind] = [from, &self.id, kind].map(Value::from);
+        let mut line = format!(r#"{{"src":{src},"dest":{dest},"body":{{"type":{kind}{id_field}"#).into_bytes();
+        line.extend_from_slice(fields);
+        line.extend_from_slice(b"}}\n");
+
+        // The parser needs padding after the line.
+        let line_len = line.len();
+        line.resize(line_len + PADDING, 0);
+        self.engine.on_lines(&mut line, line_len, self.now);
     }
 }
 

@@ -30,16 +30,22 @@ impl ClientId {
 
     #[cold]
     fn escape(id: &str) -> Option<Self> {
-        let mut text = Vec::new();
-        write_str(&mut text, id);
-        Self::from_escaped(&text[1..text.len() - 1])
+        let mut quoted = Vec::new();
+        write_str(&mut quoted, id);
+        let without_quotes = &quoted[1..quoted.len() - 1];
+        Self::from_escaped(without_quotes)
     }
 
+    /// Copies an ID that is already JSON-escaped. Returns `None` if it is longer than [`MAX_CLIENT_ID`].
     #[inline]
     fn from_escaped(escaped: &[u8]) -> Option<Self> {
+        if escaped.len() > MAX_CLIENT_ID {
+            return None;
+        }
         let mut bytes = [0; MAX_CLIENT_ID];
-        bytes.get_mut(..escaped.len())?.copy_from_slice(escaped);
-        Some(Self { len: u8::try_from(escaped.len()).expect("the ID is at most MAX_CLIENT_ID bytes"), bytes })
+        bytes[..escaped.len()].copy_from_slice(escaped);
+        let len = u8::try_from(escaped.len()).expect("the ID is at most MAX_CLIENT_ID bytes");
+        Some(Self { len, bytes })
     }
 
     /// Returns the JSON-escaped ID without quotes.
@@ -48,6 +54,7 @@ impl ClientId {
         &self.bytes[..usize::from(self.len)]
     }
 
+    /// Returns the ID with its JSON escapes decoded.
     fn text(&self) -> Cow<'_, str> {
         let escaped = str::from_utf8(self.escaped()).expect("the ID was a string");
         if escaped.contains('\\') {

@@ -14,35 +14,48 @@ pub(crate) fn parse_duration_option(
     max: Duration,
     arguments: &mut dyn Iterator<Item = String>,
 ) -> Result<Option<Duration>, String> {
-    let mut duration = None;
+    let mut last_duration = None;
     while let Some(argument) = arguments.next() {
-        let (given, value) = match argument.split_once('=') {
-            Some((given, value)) => (given, Some(value.to_owned())),
-            None => (&*argument, None),
+        let (given_name, inline_value) = match argument.split_once('=') {
+            Some((given_name, value)) => (given_name, Some(value)),
+            None => (argument.as_str(), None),
         };
-        if given != name {
-            return Err(format!("unknown argument {}: expected an option such as {name} DURATION", Quote::of(given)));
+        if given_name != name {
+            let unknown = Quote::of(given_name);
+            return Err(format!("unknown argument {unknown}: expected an option such as {name} DURATION"));
         }
-        let value = value.or_else(|| arguments.next());
-        let value = value.ok_or_else(|| format!("{name} needs a duration, such as 20ms, 1.7s or 0"))?;
-        let read =
-            read(&value).ok_or_else(|| format!("{} is not a duration: try 20ms, 1.7s or 0", Quote::of(&value)))?;
-        if read > max {
+
+        let value = match inline_value {
+            Some(value) => value.to_owned(),
+            None => arguments.next().ok_or_else(|| format!("{name} needs a duration, such as 20ms, 1.7s or 0"))?,
+        };
+
+        let Some(duration) = parse_duration(&value) else {
+            return Err(format!("{} is not a duration: try 20ms, 1.7s or 0", Quote::of(&value)));
+        };
+        if duration > max {
             return Err(format!("{} is longer than the maximum, {} ms", Quote::of(&value), max.as_millis()));
         }
-        duration = Some(read);
+        last_duration = Some(duration);
     }
-    Ok(duration)
+    Ok(last_duration)
 }
 
 /// Parses a duration such as `1700ms`, `1.7s`, `2m` or `0`.
-fn read(text: &str) -> Option<Duration> {
-    let units = [("ms", 1e-3), ("us", 1e-6), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
-    let (number, unit) = units
-        .iter()
-        .find_map(|(name, unit)| Some((text.strip_suffix(name)?, *unit)))
-        .or((text == "0").then_some((text, 1.0)))?;
-    Duration::try_from_secs_f64(number.parse::<f64>().ok()? * unit).ok()
+fn parse_duration(text: &str) -> Option<Duration> {
+    // `ms` and `us` must precede `s`, which is a suffix of both.
+    const UNITS: [(&str, f64); 5] = [("ms", 1e-3), ("us", 1e-6), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
+
+    if text == "0" {
+        return Some(Duration::ZERO);
+    }
+    for (suffix, seconds_per_unit) in UNITS {
+        if let Some(number) = text.strip_suffix(suffix) {
+            let number: f64 = number.parse().ok()?;
+            return Duration::try_from_secs_f64(number * seconds_per_unit).ok();
+        }
+    }
+    None
 }
 
 #[cfg(test)]
