@@ -45,17 +45,24 @@ pub use memory::MemoryLog;
 /// The data that a node persists during one wake-up.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Batch {
-    /// The owner to claim the directory for, and whether this kind of node could have written the existing data.
-    owner: Option<(String, bool)>,
+    claim: Option<Claim>,
     snapshot: Option<Vec<u8>>,
     records: format::Records,
+}
+
+/// A node's request to become the owner of the data directory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Claim {
+    owner: String,
+    /// Whether this kind of node could have written the existing data.
+    is_compatible: bool,
 }
 
 impl Batch {
     /// Returns whether there is nothing to store.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
-        self.snapshot.is_none() && self.records.0.is_empty()
+        self.snapshot.is_none() && self.records.bytes.is_empty()
     }
 
     /// Appends a record.
@@ -69,7 +76,7 @@ impl Batch {
     /// Replaces all previous data, including that of earlier batches, with a snapshot.
     pub fn replace(&mut self, snapshot: Vec<u8>) {
         self.snapshot = Some(snapshot);
-        self.records.0.clear();
+        self.records.bytes.clear();
     }
 
     /// Turns a pending snapshot into the first record of this batch, so that earlier batches are kept.
@@ -77,30 +84,30 @@ impl Batch {
         if let Some(state) = self.snapshot.take() {
             let later = std::mem::take(&mut self.records);
             self.records.push(&state);
-            self.records.0.extend_from_slice(&later.0);
+            self.records.bytes.extend_from_slice(&later.bytes);
         }
     }
 
     /// Claims the directory for `owner` at the next commit. The commit fails if the directory has a different owner, or
     /// if it has no owner and `is_compatible` is false.
     pub(crate) fn claim(&mut self, owner: String, is_compatible: bool) {
-        self.owner = Some((owner, is_compatible));
+        self.claim = Some(Claim { owner, is_compatible });
     }
 
     /// Returns the records appended so far.
     pub(crate) fn records(&self) -> impl Iterator<Item = &[u8]> {
-        format::records(&self.records.0)
+        format::records(&self.records.bytes)
     }
 
     fn clear(&mut self) {
-        self.owner = None;
+        self.claim = None;
         self.discard_data();
     }
 
     /// Discards the records and the snapshot, but not the claim.
     pub(crate) fn discard_data(&mut self) {
         self.snapshot = None;
-        self.records.0.clear();
+        self.records.bytes.clear();
     }
 }
 
@@ -124,7 +131,7 @@ impl Stored {
         if batch.snapshot.is_some() {
             *self = Self { snapshot: batch.snapshot, records: Vec::new() };
         }
-        self.records.extend(batch.records.0);
+        self.records.extend(batch.records.bytes);
     }
 
     /// Returns the records written since the [snapshot](Self::snapshot), in order. The snapshot is not among them.
@@ -138,13 +145,23 @@ impl Stored {
     /// # Errors
     /// Fails if the snapshot or a record is not a valid `T`. The message says which one, and why.
     pub fn replay_json<T: DeserializeOwned>(&self) -> Result<Vec<T>, String> {
-        let snapshot = self.snapshot.iter().map(|snapshot| ("snapshot", snapshot.as_slice()));
-        let decode = |(name, text)| {
-            let wanted = std::any::type_name::<T>();
-            record::read(text).map_err(|why| format!("the stored {name} {} is not a {wanted}: {why}", Quote::of(text)))
-        };
-        snapshot.chain(self.records().map(|text| ("record", text))).map(decode).collect()
+        let mut values = Vec::new();
+        if let Some(snapshot) = &self.snapshot {
+            values.push(decode_json("snapshot", snapshot)?);
+        }
+        for record in self.records() {
+            values.push(decode_json("record", record)?);
+        }
+        Ok(values)
     }
+}
+
+/// Decodes a stored value. `label` names the value in the error message.
+fn decode_json<T: DeserializeOwned>(label: &str, text: &[u8]) -> Result<T, String> {
+    record::read(text).map_err(|reason| {
+        let type_name = std::any::type_name::<T>();
+        format!("the stored {label} {} is not a {type_name}: {reason}", Quote::of(text))
+    })
 }
 
 /// An error from opening or writing to a data directory.

@@ -44,6 +44,7 @@ impl LogFile {
         self.file.set_len(length).map_err(io_error("change the length of", &self.path))
     }
 
+    /// Writes all of `bytes` at `offset`. They are durable only after a [sync](Self::sync).
     pub(super) fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), StorageError> {
         #[cfg(test)]
         record(&Call::Write(self.path.clone(), offset, bytes.to_vec()));
@@ -68,14 +69,21 @@ pub(super) struct Directory {
 impl Directory {
     /// Opens a directory, creating it if necessary.
     pub(super) fn open(path: &Path) -> Result<Self, StorageError> {
-        let is_missing = |folder: &&Path| !folder.as_os_str().is_empty() && !folder.exists();
-        let created: Vec<_> = path.ancestors().take_while(is_missing).collect();
+        // The last ancestor of a relative path is the empty path, which stands for the working directory.
+        let is_working_directory = |folder: &Path| folder.as_os_str().is_empty();
+        let missing: Vec<_> =
+            path.ancestors().take_while(|folder| !is_working_directory(folder) && !folder.exists()).collect();
         fs::create_dir_all(path).map_err(io_error("create", path))?;
-        // Make the new directories durable. Directories that already existed are not the log's responsibility.
-        for folder in created {
-            let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-            File::open(parent).and_then(|parent| parent.sync_all()).map_err(io_error("sync", parent))?;
+
+        // A new directory is durable once its parent is synced. Existing ones are not the log's responsibility.
+        for folder in missing {
+            let parent = match folder.parent() {
+                Some(parent) if !is_working_directory(parent) => parent,
+                _ => Path::new("."),
+            };
+            File::open(parent).and_then(|file| file.sync_all()).map_err(io_error("sync", parent))?;
         }
+
         let file = File::open(path).map_err(io_error("open", path))?;
         Ok(Self { file, path: path.to_owned() })
     }
@@ -88,6 +96,7 @@ impl Directory {
     }
 }
 
+/// Renames a file. The caller must sync the directory to make the new name durable.
 pub(super) fn rename(from: &Path, to: &Path) -> Result<(), StorageError> {
     #[cfg(test)]
     record(&Call::Rename(from.to_owned(), to.to_owned()));

@@ -2,7 +2,7 @@
 
 use rand::{Rng, RngExt as _};
 
-use super::format::{self, LOG_START};
+use super::format::{self, FIRST_SEQUENCE, LOG_START, LogHeader};
 use super::{Batch, Stored};
 
 /// The salt used by every in-memory log.
@@ -15,13 +15,20 @@ pub struct MemoryLog {
     snapshot: Stored,
     /// The log header and the batches written since the snapshot.
     log: Vec<u8>,
-    /// The sequence numbers of the first batch in `log` and of the next batch to be written.
-    batches: (u64, u64),
+    /// The sequence number of the first batch in `log`.
+    first_sequence: u64,
+    /// The sequence number of the next batch to be written.
+    next_sequence: u64,
 }
 
 impl Default for MemoryLog {
     fn default() -> Self {
-        Self { snapshot: Stored::default(), log: format::log_header(SALT).to_vec(), batches: (1, 1) }
+        Self {
+            snapshot: Stored::default(),
+            log: format::log_header(SALT).to_vec(),
+            first_sequence: FIRST_SEQUENCE,
+            next_sequence: FIRST_SEQUENCE,
+        }
     }
 }
 
@@ -29,13 +36,13 @@ impl MemoryLog {
     /// Writes a batch to the log and clears it.
     pub fn commit(&mut self, batch: &mut Batch) {
         if let Some(snapshot) = batch.snapshot.take() {
-            self.snapshot = Stored { snapshot: Some(snapshot), records: std::mem::take(&mut batch.records.0) };
+            self.snapshot = Stored { snapshot: Some(snapshot), records: std::mem::take(&mut batch.records.bytes) };
             self.log.truncate(LOG_START);
-            self.batches.0 = self.batches.1;
-        } else if !batch.records.0.is_empty() {
-            self.log.extend(format::header(SALT, self.batches.1, &batch.records.0));
-            self.log.append(&mut batch.records.0);
-            self.batches.1 += 1;
+            self.first_sequence = self.next_sequence;
+        } else if !batch.records.bytes.is_empty() {
+            self.log.extend(format::batch_header(SALT, self.next_sequence, &batch.records.bytes));
+            self.log.append(&mut batch.records.bytes);
+            self.next_sequence += 1;
         }
     }
 
@@ -43,26 +50,43 @@ impl MemoryLog {
     /// not at all. A partial write lacks its end, or has a hole because a later page reached the disk first. The
     /// former may also contain a corrupt byte.
     pub fn tear(&mut self, batch: &mut Batch, random: &mut impl Rng) {
-        if random.random_ratio(1, 4) {
-            return self.commit(batch);
-        }
-        // A snapshot takes effect only when its complete file is renamed, so it cannot be torn.
-        if batch.snapshot.is_some() || batch.records.0.is_empty() {
+        let completes = random.random_ratio(1, 4);
+        if completes {
+            self.commit(batch);
             return;
         }
-        let header = format::header(SALT, self.batches.1, &batch.records.0);
-        let torn = self.log.len();
-        self.log.extend(header.iter().chain(&batch.records.0));
-        let missing = random.random_range(torn..self.log.len());
-        // A hole starts at a byte that is not zero, so that it changes the batch.
-        if self.log[missing] != 0 && random.random() {
-            let last = random.random_range(missing..self.log.len());
-            return self.log[missing..=last].fill(0);
+
+        // A snapshot takes effect only when its complete file is renamed, so it cannot be torn.
+        let records = &batch.records.bytes;
+        if batch.snapshot.is_some() || records.is_empty() {
+            return;
         }
-        self.log.truncate(missing);
-        if random.random() && torn < self.log.len() {
-            let wrong = random.random_range(torn..self.log.len());
-            self.log[wrong] ^= random.random_range(1..=u8::MAX);
+
+        let batch_start = self.log.len();
+        self.log.extend(format::batch_header(SALT, self.next_sequence, records));
+        self.log.extend(records);
+        self.damage_last_batch(batch_start, random);
+    }
+
+    /// Makes the last batch invalid: either zeroes a range of its bytes, or cuts off its end and perhaps corrupts one
+    /// of the remaining bytes.
+    fn damage_last_batch(&mut self, batch_start: usize, random: &mut impl Rng) {
+        let first_lost = random.random_range(batch_start..self.log.len());
+
+        // A hole starts at a byte that is not zero, so that it changes the batch.
+        let leaves_hole = self.log[first_lost] != 0 && random.random();
+        if leaves_hole {
+            let last_lost = random.random_range(first_lost..self.log.len());
+            self.log[first_lost..=last_lost].fill(0);
+            return;
+        }
+
+        self.log.truncate(first_lost);
+        let remaining = batch_start..first_lost;
+        let corrupts_byte: bool = random.random();
+        if corrupts_byte && !remaining.is_empty() {
+            let offset = random.random_range(remaining);
+            self.log[offset] ^= random.random_range(1..=u8::MAX);
         }
     }
 
@@ -71,9 +95,10 @@ impl MemoryLog {
     /// # Panics
     /// Panics if recovery does not find exactly the committed batches, which would be a bug in the log.
     pub fn stored(&mut self) -> Stored {
-        let contents =
-            format::read(&self.log, (SALT, LOG_START), self.batches.0).expect("a kill never corrupts committed data");
-        assert_eq!(contents.next, self.batches.1, "recovery must find exactly the committed batches");
+        let contents = format::read(&self.log, LogHeader::new(SALT), self.first_sequence)
+            .expect("a kill never corrupts committed data");
+        assert_eq!(contents.next_sequence, self.next_sequence, "recovery must find exactly the committed batches");
+
         let mut stored = self.snapshot.clone();
         for range in contents.records {
             stored.records.extend_from_slice(&self.log[range]);

@@ -6,6 +6,9 @@ use proptest::prelude::*;
 
 use super::*;
 
+/// The offset of a segment's first record, after the headers and the record's length.
+const FIRST_RECORD: u64 = (LOG_START + BATCH_HEADER_LEN + size_of::<u32>()) as u64;
+
 fn records(stored: &Stored) -> Vec<Vec<u8>> {
     stored.records().map(<[u8]>::to_vec).collect()
 }
@@ -94,14 +97,13 @@ fn corruption_is_reported_with_file_and_offset() {
     drop(storage);
     let log = files(folder.path(), "log").remove(0);
     let file = OpenOptions::new().write(true).open(&log).expect("the file was just written");
-    let first_record = LOG_START as u64 + 24;
-    file.write_at(b"F", first_record).expect("written");
+    file.write_at(b"F", FIRST_RECORD).expect("written");
     let why = Storage::open(folder.path()).expect_err("damaged").to_string();
     assert!(
         why.contains(&format!("{} is damaged at byte 20: ", log.display())) && why.contains("remove the directory"),
         "{why}"
     );
-    file.write_at(b"f", first_record).expect("written");
+    file.write_at(b"f", FIRST_RECORD).expect("written");
     opened(folder.path());
     file.write_at(b"?", 0).expect("written");
     let why = Storage::open(folder.path()).expect_err("damaged").to_string();
@@ -141,8 +143,8 @@ fn a_torn_batch_in_an_older_segment_is_corruption() {
     commit(&mut storage, &[b"second"]);
     drop(storage);
     let first = files(folder.path(), "log").remove(0);
-    let (last_byte, file) =
-        (LOG_START as u64 + 28, OpenOptions::new().write(true).open(&first).expect("the file was just written"));
+    let file = OpenOptions::new().write(true).open(&first).expect("the file was just written");
+    let last_byte = FIRST_RECORD + "first".len() as u64 - 1;
     file.write_at(b"?", last_byte).expect("written");
     let why = Storage::open(folder.path()).expect_err("damaged").to_string();
     assert!(why.contains("damaged at byte 20: a corrupt batch is followed by valid batches"), "{why}");
@@ -284,17 +286,19 @@ proptest! {
                 }
                 LogEvent::NewSegment => storage.begin_segment().expect("a segment"),
                 LogEvent::TornBatch(share) => {
-                    let mut torn = format::header(storage.segment.salt, storage.next, &[1, 0, 0, 0, 9]).to_vec();
-                    torn.extend([1, 0, 0, 0, 9]);
+                    let mut records = format::Records::default();
+                    records.push(&[9]);
+                    let header = format::batch_header(storage.segment.salt, storage.next_sequence, &records.bytes);
+                    let mut torn = [&header[..], &records.bytes].concat();
                     torn.truncate(torn.len() * usize::from(share) / 256);
                     storage.segment.file.write_at(&torn, storage.segment.length).expect("written");
                 }
                 LogEvent::TornSnapshot => {
-                    let path = file_name(folder.path(), storage.next, "unfinished");
+                    let path = file_name(folder.path(), storage.next_sequence, "unfinished");
                     fs::write(path, b"GGsnap").expect("written");
                 }
                 LogEvent::TornSegment(length) => {
-                    let path = file_name(folder.path(), storage.next, "log");
+                    let path = file_name(folder.path(), storage.next_sequence, "log");
                     if path != storage.segment.file.path {
                         fs::write(path, &format::log_header(7)[..usize::from(length)]).expect("written");
                     }
