@@ -9,12 +9,14 @@
 //! * A follower can commit an entry before the leader does. The leader sends new entries along a chain of followers
 //!   that ends at the follower whose clients are waiting. Each node on the chain increments a count of the nodes that
 //!   have stored the entries. The last node sees that this count is a majority, commits, and replies to its clients. An
-//!   operation therefore costs one message per member of a majority, which is the minimum. `leader.rs` has the details.
+//!   operation therefore costs one message per member of a majority, which is the minimum. `rounds.rs` has the details.
 //! * Reads are not appended to the log. They are confirmed by the next append along the same chain, which may be empty
 //!   (read index, §6.4).
 //! * A node that restarts without a disk has lost its vote and its log. It rejoins only after it has completed a read
 //!   of its own (Michael et al. 2017, "Recovering Shared Objects Without Stable Storage"). See `election.rs`.
 
+mod appends;
+mod apply;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod checked;
@@ -33,6 +35,7 @@ mod replica;
 mod replicated;
 mod requests;
 mod role;
+mod rounds;
 mod settings;
 mod stored;
 mod timers;

@@ -45,7 +45,8 @@ impl<N: Node + Replica> StateMachine for Checked<N> {
     /// before anyone has seen its effects.
     fn output(&mut self) -> &mut Vec<u8> {
         let is_durable = !self.has_failed && self.engine.unsaved().is_none_or(|batch| batch.is_empty());
-        if let Some(node) = self.engine.node().filter(|_| is_durable)
+        if is_durable
+            && let Some(node) = self.engine.node()
             && let Err(violation) = self.invariants.borrow_mut().check(node.raft())
         {
             panic!("Raft safety violation: {violation}");

@@ -18,11 +18,11 @@
 
 use smallvec::SmallVec;
 
-use super::limits::{ELECTION_TIMEOUT, HEARTBEAT};
+use super::limits::{ELECTION_TIMEOUT, HEARTBEAT, SHORT_ELECTION_TIMEOUT};
 use super::log::{Position, Snapshot};
 use super::message::{Ballot, Body, Progress};
 use super::replica::{Raft, node_id};
-use super::role::{Member, Role, Votes};
+use super::role::{Member, NO_VOTE, Recovery, Role, UNKNOWN_EPOCH, Votes};
 use super::timers::Timer;
 use crate::logging as log;
 use crate::time::{Duration, Time};
@@ -38,26 +38,28 @@ const HELLO_INTERVAL: Duration = HEARTBEAT;
 const PRE_VOTE_PRIORITY_TIMEOUT: Duration = ELECTION_TIMEOUT.saturating_mul(3);
 
 /// Counts the votes whose voters have not lost their state since voting.
-fn count(votes: &[u64], nodes: &[Member]) -> usize {
-    votes.iter().zip(nodes).filter(|(vote, node)| **vote > 0 && **vote == node.epoch).count()
+fn count_valid(vote_epochs: &[u64], members: &[Member]) -> usize {
+    vote_epochs.iter().zip(members).filter(|&(&epoch, voter)| epoch != NO_VOTE && epoch == voter.epoch).count()
 }
 
 impl Raft {
     /// Starts taking part in the protocol. Called once the other nodes can be reached.
     pub(super) fn start(&mut self, now: Time) {
-        if self.is_recovering() || (self.me == BOOTSTRAP_NODE && self.leader.is_none()) {
+        // One node campaigns without waiting, so that a restarted cluster soon has a leader.
+        let campaigns_at_once = self.me == BOOTSTRAP_NODE && self.leader.is_none();
+        if self.is_recovering() || campaigns_at_once {
             self.on_election_timeout(now);
         } else {
-            let wait = self.jitter(ELECTION_TIMEOUT);
-            self.timers.set(Timer::Election, now + wait);
+            self.reset_election_timer(now);
         }
     }
 
+    /// Handles the election timer, which each role uses for its own purpose.
     pub(super) fn on_election_timeout(&mut self, now: Time) {
         match &self.role {
             Role::Recovering(_) => {
                 for node in self.others() {
-                    self.send_hello(node, false);
+                    self.send_hello(node);
                 }
                 self.timers.set(Timer::Election, now + HELLO_INTERVAL);
                 self.try_bootstrap(now);
@@ -71,34 +73,56 @@ impl Raft {
     fn campaign(&mut self, ballot: Ballot, now: Time) {
         assert!(matches!(self.role, Role::Follower | Role::Candidate(_)), "only a follower or candidate campaigns");
         log::debug!("campaigning in term {}: {ballot:?}", self.term);
-        let since = if let Role::Candidate(votes) = &self.role { votes.since } else { now };
+
+        // The timeout depends on the pre-vote, whose record is discarded when the next term begins.
+        let min_timeout = self.campaign_timeout(ballot, now);
         if ballot == Ballot::Election {
             self.enter_term(self.term + 1, now);
             self.voted_for = Some(self.id);
         }
+        self.become_candidate(ballot, now);
+        let timeout = self.jitter(min_timeout);
+        self.timers.set(Timer::Election, now + timeout);
+
+        let term = self.ballot_term(ballot);
+        for node in self.others() {
+            self.send_in_term(term, node, Body::Vote(ballot, self.log.last()));
+        }
+        // In a cluster of one node, the candidate's own vote is a majority.
+        self.count_votes(now);
+    }
+
+    /// Returns the minimum time for which a candidate waits for the outcome of a ballot that starts now.
+    fn campaign_timeout(&self, ballot: Ballot, now: Time) -> Duration {
+        // Pre-votes disrupt nothing, so they are retried quickly.
+        if ballot == Ballot::PRE_VOTE {
+            return SHORT_ELECTION_TIMEOUT;
+        }
+
+        // A candidate that loses an election must wait long enough to hear from the winner, so it waits twice as long
+        // as its pre-vote took.
+        let pre_vote_start = if let Role::Candidate(votes) = &self.role { votes.since } else { now };
+        (2 * now.since(pre_vote_start)).clamp(ELECTION_TIMEOUT / 2, ELECTION_TIMEOUT)
+    }
+
+    /// Becomes a candidate that has its own vote in `ballot`. A replica that already is a candidate keeps its votes.
+    fn become_candidate(&mut self, ballot: Ballot, now: Time) {
+        self.leader = None;
         if !matches!(self.role, Role::Candidate(_)) {
             self.role = Role::Candidate(Votes::new(self.members.len(), now));
         }
+
         let Role::Candidate(votes) = &mut self.role else { unreachable!("the replica has just become a candidate") };
-        if ballot == Ballot::PRE_VOTE && votes.pre_vote[self.me] == 0 {
+        let is_first_pre_vote = ballot == Ballot::PRE_VOTE && votes.pre_vote[self.me] == NO_VOTE;
+        if is_first_pre_vote {
             votes.since = now;
         }
         votes.add(ballot, self.me, self.members[self.me].epoch);
-        self.leader = None;
-        // Pre-votes disrupt nothing, so they are retried quickly. A candidate that loses an election must wait long
-        // enough to hear from the winner, so it waits twice as long as its pre-vote took.
-        let wait = self.jitter(match ballot {
-            Ballot::PRE_VOTE => ELECTION_TIMEOUT / 4,
-            Ballot::Election | Ballot::BOOTSTRAP => {
-                (2 * now.since(since)).clamp(ELECTION_TIMEOUT / 2, ELECTION_TIMEOUT)
-            }
-        });
-        self.timers.set(Timer::Election, now + wait);
-        let term = if ballot == Ballot::PRE_VOTE { self.term + 1 } else { self.term };
-        for node in self.others() {
-            self.send_in(term, node, Body::Vote(ballot, self.log.last()));
-        }
-        self.count_votes(now);
+    }
+
+    /// Returns the term for which this replica seeks votes. A pre-vote is about the term that it would start next.
+    fn ballot_term(&self, ballot: Ballot) -> u64 {
+        if ballot == Ballot::PRE_VOTE { self.term + 1 } else { self.term }
     }
 
     /// Returns whether the current leader is known to be alive, in which case a candidate would only disrupt the
@@ -107,49 +131,75 @@ impl Raft {
         self.leader.is_some_and(|leader| leader == self.me || now < self.last_heard + ELECTION_TIMEOUT)
     }
 
+    /// Answers a candidate that seeks a vote for `term`, and whose log ends at `last`.
     pub(super) fn on_vote_request(&mut self, from: usize, ballot: Ballot, term: u64, last: Position, now: Time) {
-        let has_leader = self.has_leader(now);
-        let candidate = Some(node_id(from));
-        let granted = match (ballot, &mut self.role) {
-            (Ballot::BOOTSTRAP, Role::Recovering(recovery))
-                if term > self.term
-                    || term == self.term && (self.voted_for.is_none() || self.voted_for == candidate) =>
-            {
-                recovery.bootstrap_term = Some(term);
-                self.term = term;
-                self.voted_for = candidate;
-                self.discard_log();
+        let granted = match ballot {
+            Ballot::BOOTSTRAP if self.may_vote_to_bootstrap(from, term) => {
+                self.vote_to_bootstrap(from, term);
                 true
             }
-            (Ballot::BOOTSTRAP, _) | (_, Role::Recovering(_)) => return,
-            // When several nodes campaign at once, an election finishes sooner if all yield to the highest-ranked one.
-            // That node may be unable to reach a majority, so the others are refused only for a limited time.
-            (Ballot::PRE_VOTE, role) => {
-                let has_priority =
-                    matches!(role, Role::Candidate(votes) if now < votes.since + PRE_VOTE_PRIORITY_TIMEOUT);
-                let is_greater = (last, from) > (self.log.last(), self.me);
-                term > self.term && last >= self.log.last() && !has_leader && (is_greater || !has_priority)
-            }
-            (Ballot::Election, _) => {
-                if term > self.term && !has_leader {
-                    self.enter_term(term, now);
-                }
-                let granted = term == self.term
-                    && last >= self.log.last()
-                    && (self.voted_for.is_none() || self.voted_for == candidate);
-                if granted {
-                    self.voted_for = candidate;
-                    let wait = self.jitter(ELECTION_TIMEOUT);
-                    self.timers.set(Timer::Election, now + wait);
-                }
-                granted
-            }
+            // A bootstrap must be unanimous, so silence is enough to prevent it.
+            Ballot::BOOTSTRAP => return,
+            // A recovering replica may have forgotten an earlier vote, so it takes no part in elections.
+            Ballot::PRE_VOTE | Ballot::Election if self.is_recovering() => return,
+            Ballot::PRE_VOTE => self.grants_pre_vote(from, term, last, now),
+            Ballot::Election => self.try_vote(from, term, last, now),
         };
-        let epochs: SmallVec<_> = self.members.iter().map(|node| node.epoch).collect();
-        let term = if granted { term } else { self.term };
-        self.send_in(term, from, Body::Voted { ballot, granted, memories: epochs });
+
+        // A rejection carries this replica's term, from which the candidate learns whether it is behind.
+        let response_term = if granted { term } else { self.term };
+        let epochs: SmallVec<_> = self.members.iter().map(|member| member.epoch).collect();
+        self.send_in_term(response_term, from, Body::Voted { ballot, granted, memories: epochs });
     }
 
+    /// Returns whether `term` is the current term, and this replica has voted for nobody but `candidate` in it.
+    fn is_free_to_vote(&self, candidate: usize, term: u64) -> bool {
+        term == self.term && self.voted_for.is_none_or(|voted_for| voted_for == node_id(candidate))
+    }
+
+    /// Returns whether a candidate whose log ends at `last` gets this replica's pre-vote for `term`.
+    fn grants_pre_vote(&self, candidate: usize, term: u64, last: Position, now: Time) -> bool {
+        if term <= self.term || last < self.log.last() || self.has_leader(now) {
+            return false;
+        }
+
+        // When several nodes campaign at once, an election finishes sooner if all yield to the highest-ranked one.
+        // That node may be unable to reach a majority, so the others are refused only for a limited time.
+        let is_competing =
+            matches!(&self.role, Role::Candidate(votes) if now < votes.since + PRE_VOTE_PRIORITY_TIMEOUT);
+        let candidate_rank = (last, candidate);
+        let own_rank = (self.log.last(), self.me);
+        !is_competing || candidate_rank > own_rank
+    }
+
+    /// Votes for a candidate whose log ends at `last`, if Raft's rules allow it. Returns whether the vote is granted.
+    fn try_vote(&mut self, candidate: usize, term: u64, last: Position, now: Time) -> bool {
+        if term > self.term && !self.has_leader(now) {
+            self.enter_term(term, now);
+        }
+
+        let is_up_to_date = last >= self.log.last();
+        if !is_up_to_date || !self.is_free_to_vote(candidate, term) {
+            return false;
+        }
+        self.voted_for = Some(node_id(candidate));
+        self.reset_election_timer(now);
+        true
+    }
+
+    fn may_vote_to_bootstrap(&self, candidate: usize, term: u64) -> bool {
+        self.is_recovering() && (term > self.term || self.is_free_to_vote(candidate, term))
+    }
+
+    /// Votes for `candidate` to lead a new cluster from `term` on, and discards the entries of any earlier cluster.
+    fn vote_to_bootstrap(&mut self, candidate: usize, term: u64) {
+        self.role.recovery_mut().bootstrap_term = Some(term);
+        self.term = term;
+        self.voted_for = Some(node_id(candidate));
+        self.discard_log();
+    }
+
+    /// Handles a granted or rejected vote. `epochs` holds the epoch of each member, as far as the voter knows it.
     pub(super) fn on_vote_response(
         &mut self,
         from: usize,
@@ -159,20 +209,26 @@ impl Raft {
         epochs: &[u64],
         now: Time,
     ) {
-        let current = if ballot == Ballot::PRE_VOTE { self.term + 1 } else { self.term };
+        // A granted pre-vote also carries a later term, but that term has not begun.
         if term > self.term && !granted {
-            return self.enter_term(term, now);
-        }
-        // The voter's list of epochs reveals which other voters have lost their state and have therefore forgotten
-        // their votes.
-        for (node, epoch) in epochs.iter().enumerate().take(self.members.len()) {
-            if *epoch > self.members[node].epoch && node != self.me {
-                self.on_new_epoch(node, *epoch);
-            }
-        }
-        if !granted || term != current {
+            self.enter_term(term, now);
             return;
         }
+
+        // The epochs reveal which other voters have lost their state, and have therefore forgotten their votes.
+        for (node, &epoch) in epochs.iter().enumerate().take(self.members.len()) {
+            if node != self.me && epoch > self.members[node].epoch {
+                self.on_new_epoch(node, epoch);
+            }
+        }
+
+        if granted && term == self.ballot_term(ballot) {
+            self.on_vote_granted(from, ballot, now);
+        }
+    }
+
+    /// Counts a vote, if this replica is still a candidate in that kind of ballot.
+    fn on_vote_granted(&mut self, from: usize, ballot: Ballot, now: Time) {
         match &mut self.role {
             Role::Candidate(votes) if ballot != Ballot::BOOTSTRAP => {
                 votes.add(ballot, from, self.members[from].epoch);
@@ -180,7 +236,8 @@ impl Raft {
             }
             Role::Recovering(recovery) if ballot == Ballot::BOOTSTRAP && self.voted_for == Some(self.id) => {
                 recovery.votes[from] = true;
-                if recovery.votes.iter().all(|voted| *voted) {
+                let is_unanimous = recovery.votes.iter().all(|voted| *voted);
+                if is_unanimous {
                     self.become_leader(now);
                 }
             }
@@ -188,60 +245,98 @@ impl Raft {
         }
     }
 
+    /// Becomes the leader if this candidate has won the election, or starts the election if it has won the pre-vote.
     fn count_votes(&mut self, now: Time) {
         let Role::Candidate(votes) = &self.role else { unreachable!("only a candidate counts votes") };
-        if count(&votes.election, &self.members) >= self.quorum() {
+        if count_valid(&votes.election, &self.members) >= self.quorum() {
             self.become_leader(now);
-        } else if count(&votes.pre_vote, &self.members) >= self.quorum() {
+        } else if count_valid(&votes.pre_vote, &self.members) >= self.quorum() {
             self.campaign(Ballot::Election, now);
         }
     }
 
-    pub(super) fn send_hello(&mut self, to: usize, answers: bool) {
-        self.send(to, Body::Hello { answers, founded: self.first_term });
+    /// Announces this replica's term and epoch, and asks for those of the receiver.
+    pub(super) fn send_hello(&mut self, to: usize) {
+        self.send(to, Body::Hello { answers: false, founded: self.first_term });
     }
 
-    pub(super) fn on_hello(&mut self, from: usize, answers: bool, first_term: u64, now: Time) {
-        if !answers {
-            self.send_hello(from, true);
-            if self.leader == Some(self.me) {
+    /// Announces this replica's term and epoch, without asking for a reply.
+    pub(super) fn send_hello_reply(&mut self, to: usize) {
+        self.send(to, Body::Hello { answers: true, founded: self.first_term });
+    }
+
+    /// Handles a hello or the reply to one. `first_term` is the term in which the sender's cluster was bootstrapped.
+    pub(super) fn on_hello(&mut self, from: usize, is_reply: bool, first_term: u64, now: Time) {
+        if !is_reply {
+            self.send_hello_reply(from);
+            if self.is_leader() {
+                // The sender may have lost its log.
                 self.timers.by(Timer::CatchUp, now);
             }
         }
-        let is_recovering = self.members[from].is_recovering;
-        if !is_recovering {
+
+        let sender_has_state = !self.members[from].is_recovering;
+        if sender_has_state {
             self.first_term = self.first_term.max(first_term);
         }
+
         if let Role::Recovering(recovery) = &mut self.role {
-            recovery.replied[from] |= answers && !is_recovering;
+            if is_reply && sender_has_state {
+                recovery.replied[from] = true;
+            }
             self.advance_recovery(now);
         }
     }
 
     /// Takes the next recovery step, if this replica is recovering.
     pub(super) fn advance_recovery(&mut self, now: Time) {
-        let (count, quorum, term) = (self.members.len(), self.quorum(), self.term);
-        let Role::Recovering(recovery) = &mut self.role else { return };
-        let replies = recovery.replied.iter().filter(|replied| **replied).count();
-        // The bootstrap vote was unanimous if node 0 leads that term, or if some node's cluster began in that term.
-        let bootstrap_term = recovery.bootstrap_term.filter(|bootstrap_term| {
-            *bootstrap_term == self.first_term || (*bootstrap_term == term && self.leader == Some(BOOTSTRAP_NODE))
-        });
-        if self.requests.has_recovered() || bootstrap_term.is_some() {
-            log::info!("recovery is complete");
-            self.first_term = bootstrap_term.unwrap_or(self.first_term);
-            self.role = Role::Follower;
-            self.members[self.me].is_recovering = false;
-            let wait = self.jitter(ELECTION_TIMEOUT);
-            self.timers.set(Timer::Election, now + wait);
-        } else if replies > count - quorum && self.leader.is_some() && !recovery.has_requested_read {
-            recovery.has_requested_read = true;
-            self.requests.recover(now);
-            self.pending_response.get_or_insert(Progress::Matches(self.match_index));
-            self.timers.by(Timer::Send, now);
-        } else if recovery.bootstrap_term != Some(term) {
+        let Role::Recovering(recovery) = &self.role else { return };
+
+        if let Some(bootstrap_term) = recovery.bootstrap_term
+            && self.was_bootstrapped_in(bootstrap_term)
+        {
+            // The replica helped to start this cluster, so it has forgotten nothing about it.
+            self.first_term = bootstrap_term;
+            self.finish_recovery(now);
+        } else if self.requests.has_recovered() {
+            self.finish_recovery(now);
+        } else if self.is_recovery_read_due(recovery) {
+            self.request_recovery_read(now);
+        } else if recovery.bootstrap_term != Some(self.term) {
             self.try_bootstrap(now);
         }
+    }
+
+    /// Returns whether the bootstrap vote of `term` is known to have been unanimous.
+    fn was_bootstrapped_in(&self, term: u64) -> bool {
+        let cluster_began_in_term = term == self.first_term;
+        let candidate_leads_term = term == self.term && self.leader == Some(BOOTSTRAP_NODE);
+        cluster_began_in_term || candidate_leads_term
+    }
+
+    /// Returns whether enough nodes know this replica's new epoch, so that its next step is the recovery read.
+    fn is_recovery_read_due(&self, recovery: &Recovery) -> bool {
+        let replies = recovery.replied.iter().filter(|replied| **replied).count();
+        let replies_intersect_every_majority = replies > self.members.len() - self.quorum();
+        replies_intersect_every_majority && self.leader.is_some() && !recovery.has_requested_read
+    }
+
+    /// Asks the leader for the read whose confirmation shows that this replica has caught up.
+    fn request_recovery_read(&mut self, now: Time) {
+        self.role.recovery_mut().has_requested_read = true;
+        self.requests.start_recovery_read(now);
+
+        // The read has no client, so only a pending response makes the replica send a report.
+        self.pending_response.get_or_insert(Progress::Matches(self.match_index));
+        self.timers.by(Timer::Send, now);
+    }
+
+    /// Becomes a follower, which may vote and counts toward a quorum.
+    fn finish_recovery(&mut self, now: Time) {
+        log::info!("recovery is complete");
+        self.role = Role::Follower;
+        self.members[self.me].is_recovering = false;
+        self.reset_election_timer(now);
     }
 
     /// Discards everything received from a cluster that no longer exists.
@@ -250,35 +345,37 @@ impl Raft {
         if self.log.last().index > 0 {
             self.persisted.replace_all();
         }
-        self.leader = None;
+
         self.log.reset(Position::default());
-        (self.commit_index, self.match_index, self.round) = (0, 0, 0);
-        (self.snapshot, self.partial_snapshot, self.pending_response) =
-            (Snapshot::default(), Snapshot::default(), None);
+        self.commit_index = 0;
+        self.snapshot = Snapshot::default();
+        self.partial_snapshot = Snapshot::default();
+
+        self.leader = None;
+        self.match_index = 0;
+        self.round = 0;
+        self.pending_response = None;
     }
 
     /// Asks all other nodes to bootstrap a cluster with this node as the leader, provided that no node has state.
     fn try_bootstrap(&mut self, now: Time) {
-        if self.me != BOOTSTRAP_NODE || !self.members.iter().all(|node| node.epoch > 0 && node.is_recovering) {
+        let is_known_to_lack_state = |member: &Member| member.epoch != UNKNOWN_EPOCH && member.is_recovering;
+        if self.me != BOOTSTRAP_NODE || !self.members.iter().all(is_known_to_lack_state) {
             return;
         }
-        let me = self.me;
-        let Role::Recovering(recovery) = &mut self.role else {
-            unreachable!("all nodes are recovering, including this one")
-        };
-        if recovery.bootstrap_term == Some(self.term) {
-            // After a restart, the node remembers its own vote but not the votes that it received.
-            recovery.votes[me] = true;
-        } else {
-            self.term += 1;
-            self.voted_for = Some(self.id);
-            recovery.bootstrap_term = Some(self.term);
+
+        let recovery = self.role.recovery_mut();
+        let is_new_ballot = recovery.bootstrap_term != Some(self.term);
+        if is_new_ballot {
             recovery.votes.fill(false);
-            recovery.votes[me] = true;
-            self.discard_log();
+            self.vote_to_bootstrap(self.me, self.term + 1);
         }
+        // A resumed ballot needs this too, because a restarted node remembers that it voted, but not the tally.
+        self.role.recovery_mut().votes[self.me] = true;
+
         if self.members.len() == 1 {
-            return self.become_leader(now);
+            self.become_leader(now);
+            return;
         }
         for node in self.others() {
             self.send(node, Body::Vote(Ballot::BOOTSTRAP, Position::default()));

@@ -6,9 +6,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::log::{Log, Position, Source};
+use super::log::{Entry, Log, Position, Source};
 use super::replica::Raft;
-use super::role::Role;
 
 /// A violated safety property. `node` is the replica whose step revealed it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -60,13 +59,36 @@ impl std::error::Error for Violation {}
 #[derive(Debug, Clone, Hash, Default)]
 pub struct Invariants {
     replicas: Vec<Observed>,
-    /// The leader of each term, with its epoch.
-    leaders: BTreeMap<u64, (usize, u64)>,
-    /// For each entry observed, the term of the preceding entry and the source of the command.
-    entries: BTreeMap<Position, (u64, Source)>,
-    /// For each committed index, the entry's term and source, and the term in which the commit was observed. There may
-    /// be gaps, because a snapshot can replace entries in the same step that commits them.
-    committed: BTreeMap<u64, (u64, Source, u64)>,
+    /// The leader of each term.
+    leaders: BTreeMap<u64, LeaderId>,
+    /// Every entry that has been observed in some log.
+    entries: BTreeMap<Position, LoggedEntry>,
+    /// The committed entries by index. There may be gaps, because a snapshot can replace entries in the same step that
+    /// commits them.
+    committed: BTreeMap<u64, CommittedEntry>,
+}
+
+/// Identifies a leader. A node that has lost its state counts as a different one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct LeaderId {
+    node: usize,
+    epoch: u64,
+}
+
+/// The facts on which all logs that have an entry at the same position must agree.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct LoggedEntry {
+    /// The term of the preceding entry.
+    previous_term: u64,
+    source: Source,
+}
+
+#[derive(Debug, Clone, Copy, Hash)]
+struct CommittedEntry {
+    term: u64,
+    source: Source,
+    /// The term in which the commit was first observed.
+    commit_term: u64,
 }
 
 /// The state of a replica after its latest step.
@@ -78,8 +100,8 @@ struct Observed {
     last: Position,
     removals: u64,
     commit: u64,
-    /// The replica's term and last log index, if it was the leader.
-    led: Option<(u64, u64)>,
+    /// The replica's term, if it was the leader.
+    led_term: Option<u64>,
 }
 
 const fn ensure(holds: bool, violation: Violation) -> Result<(), Violation> {
@@ -93,76 +115,106 @@ impl Invariants {
     /// Returns the first safety property that does not hold.
     pub fn check(&mut self, raft: &Raft) -> Result<(), Violation> {
         self.replicas.resize(raft.members.len(), Observed::default());
-        let (epoch, process) = (raft.members[raft.me].epoch, raft.requests.process);
-        let before = self.replicas[raft.me];
-        if before.process != process {
-            let has_state = before.has_state && before.epoch == epoch;
-            self.replicas[raft.me] = Observed { epoch, process, has_state, ..Observed::default() };
+        let epoch = raft.members[raft.me].epoch;
+        let process = raft.requests.process;
+
+        // After a restart, the replica is checked from scratch. It has kept its state only if it has kept its epoch.
+        let observed = &mut self.replicas[raft.me];
+        if observed.process != process {
+            let has_state = observed.has_state && observed.epoch == epoch;
+            *observed = Observed { epoch, process, has_state, ..Observed::default() };
         }
         if raft.is_recovering() {
             // A recovering replica is not checked, because its entries may come from a cluster that has lost all state.
-            self.replicas[raft.me].has_state = false;
+            observed.has_state = false;
             return Ok(());
         }
-        let leads = matches!(raft.role, Role::Leader(_));
-        if leads {
-            self.check_leader(raft)?;
+
+        let before = *observed;
+        if raft.is_leader() {
+            self.check_leader(raft, &before)?;
         }
-        let seen = self.replicas[raft.me];
-        let start = if seen.removals == raft.log.removals { seen.last.index } else { 0 };
-        self.check_log(raft.me, &raft.log, start)?;
-        self.check_commit(raft, seen.commit)?;
-        let led = leads.then(|| (raft.term, raft.log.last().index));
-        let (last, removals, commit) = (raft.log.last(), raft.log.removals, raft.commit_index);
-        self.replicas[raft.me] =
-            Observed { epoch, process, has_state: !raft.is_recovering(), last, removals, commit, led };
+        // Only the new entries need a check, unless entries have been removed.
+        let checked_index = if before.removals == raft.log.removals { before.last.index } else { 0 };
+        self.check_log(raft.me, &raft.log, checked_index)?;
+        self.check_commit(raft, before.commit)?;
+
+        self.replicas[raft.me] = Observed {
+            epoch,
+            process,
+            has_state: true,
+            last: raft.log.last(),
+            removals: raft.log.removals,
+            commit: raft.commit_index,
+            led_term: raft.is_leader().then_some(raft.term),
+        };
         Ok(())
     }
 
-    /// Checks election safety, leader append-only, and leader completeness.
-    fn check_leader(&mut self, raft: &Raft) -> Result<(), Violation> {
-        let (node, term, last) = (raft.me, raft.term, raft.log.last().index);
-        let seen = self.replicas[node];
-        if let Some((_, end)) = seen.led.filter(|(led, _)| *led == term) {
-            return ensure(last >= end, Violation::LeaderTruncated { node, term });
+    /// Checks election safety, leader append-only, and leader completeness. `before` describes the leader before the
+    /// step.
+    fn check_leader(&mut self, raft: &Raft, before: &Observed) -> Result<(), Violation> {
+        let node = raft.me;
+        let term = raft.term;
+
+        // Leader append-only. The other properties were checked when the node became the leader.
+        if before.led_term == Some(term) {
+            return ensure(raft.log.last().index >= before.last.index, Violation::LeaderTruncated { node, term });
         }
-        if !seen.has_state {
+
+        // A leader that had no state has bootstrapped a new cluster, which starts a new history.
+        if !before.has_state {
             if let Some(other) = self.replicas.iter().position(|replica| replica.has_state) {
                 return Err(Violation::BootstrappedOverState { node, other });
             }
-            // A new cluster starts a new history.
-            let replicas = std::mem::take(&mut self.replicas);
-            *self = Self { replicas, ..Self::default() };
+            self.leaders.clear();
+            self.entries.clear();
+            self.committed.clear();
         }
-        let leader = *self.leaders.entry(term).or_insert((node, seen.epoch));
-        ensure(leader == (node, seen.epoch), Violation::TwoLeaders { node, other: leader.0, term })?;
-        for (&index, (committed, _, when)) in &self.committed {
-            let holds = index <= raft.log.base().index || *when >= term || raft.log.term_at(index) == Some(*committed);
-            ensure(holds, Violation::LeaderIncomplete { node, term, index })?;
+
+        // Election safety.
+        let leader = LeaderId { node, epoch: before.epoch };
+        let first_leader = *self.leaders.entry(term).or_insert(leader);
+        ensure(leader == first_leader, Violation::TwoLeaders { node, other: first_leader.node, term })?;
+
+        // Leader completeness, which covers the entries that were committed in earlier terms.
+        for (&index, entry) in self.committed.iter().filter(|(_, entry)| entry.commit_term < term) {
+            let is_in_snapshot = index <= raft.log.base().index;
+            let is_in_log = raft.log.term_at(index) == Some(entry.term);
+            ensure(is_in_snapshot || is_in_log, Violation::LeaderIncomplete { node, term, index })?;
         }
         Ok(())
     }
 
     /// Checks log matching: entries with the same index and term are identical, and so are all entries before them.
-    fn check_log(&mut self, node: usize, log: &Log, after: u64) -> Result<(), Violation> {
-        for index in after.max(log.base().index) + 1..=log.last().index {
-            let entry = log.get(index).expect("the index is within the log");
+    fn check_log(&mut self, node: usize, log: &Log, checked_index: u64) -> Result<(), Violation> {
+        let first_unchecked = checked_index.max(log.base().index) + 1;
+        for index in first_unchecked..=log.last().index {
+            let Entry { term, source, .. } = log.get(index).expect("the index is within the log");
+            // By induction, comparing the previous term covers all earlier entries.
             let previous_term = log.term_at(index - 1).expect("the previous index is within the log or its base");
-            let (term, found) = (entry.term, (previous_term, entry.source));
-            let known = *self.entries.entry(Position { term, index }).or_insert(found);
-            ensure(known == found, Violation::LogMismatch { node, index, term })?;
+            let logged = LoggedEntry { previous_term, source };
+
+            let first_seen = *self.entries.entry(Position { term, index }).or_insert(logged);
+            ensure(logged == first_seen, Violation::LogMismatch { node, index, term })?;
         }
         Ok(())
     }
 
     /// Checks state machine safety: all replicas commit the same entry at each index.
-    fn check_commit(&mut self, raft: &Raft, after: u64) -> Result<(), Violation> {
-        let (node, commit) = (raft.me, raft.commit_index);
-        ensure(commit >= after, Violation::CommitDecreased { node, from: after, to: commit })?;
-        for index in after.max(raft.log.base().index) + 1..=commit {
-            let entry = raft.log.get(index).expect("committed entries are in the log");
-            let (term, source, _) = *self.committed.entry(index).or_insert((entry.term, entry.source, raft.term));
-            ensure((term, source) == (entry.term, entry.source), Violation::CommitMismatch { node, index })?;
+    fn check_commit(&mut self, raft: &Raft, previous_commit: u64) -> Result<(), Violation> {
+        let node = raft.me;
+        let commit = raft.commit_index;
+        ensure(commit >= previous_commit, Violation::CommitDecreased { node, from: previous_commit, to: commit })?;
+
+        let first_unchecked = previous_commit.max(raft.log.base().index) + 1;
+        for index in first_unchecked..=commit {
+            let Entry { term, source, .. } = raft.log.get(index).expect("committed entries are in the log");
+            let committed = CommittedEntry { term, source, commit_term: raft.term };
+
+            let first_seen = self.committed.entry(index).or_insert(committed);
+            let is_same_entry = first_seen.term == term && first_seen.source == source;
+            ensure(is_same_entry, Violation::CommitMismatch { node, index })?;
         }
         Ok(())
     }

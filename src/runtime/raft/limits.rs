@@ -7,6 +7,9 @@ use crate::time::Duration;
 #[doc(hidden)]
 pub const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Replaces [`ELECTION_TIMEOUT`] while no leader is expected: after the leader has stepped down, and between pre-votes.
+pub(super) const SHORT_ELECTION_TIMEOUT: Duration = ELECTION_TIMEOUT.checked_div(4).expect("the divisor is not 0");
+
 /// The log is compacted once the entries applied since the latest snapshot exceed both this many bytes and the size of
 /// that snapshot.
 pub(super) const SNAPSHOT_THRESHOLD: usize = if cfg!(feature = "small-snapshots") { 16 } else { 32 << 10 };

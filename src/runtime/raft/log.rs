@@ -23,6 +23,13 @@ pub struct Source {
     pub number: u64,
 }
 
+impl Source {
+    /// Returns whether the entry is the no-op that starts a term.
+    pub(super) const fn is_no_op(self) -> bool {
+        self.number == 0
+    }
+}
+
 /// Identifies the latest command accepted from one node, so that retransmitted commands take effect only once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(super) struct Session {
@@ -32,9 +39,16 @@ pub(super) struct Session {
 
 impl Session {
     /// Returns whether `source` is the node's next command, rather than a duplicate or a command that follows a gap.
-    pub(super) const fn precedes(self, source: Source) -> bool {
-        let Source { process, number, .. } = source;
-        process == self.process && number == self.number + 1 || process > self.process && number == 1
+    pub(super) const fn expects(self, source: Source) -> bool {
+        let continues_process = source.process == self.process && source.number == self.number + 1;
+        let starts_later_process = source.process > self.process && source.number == 1;
+        continues_process || starts_later_process
+    }
+
+    /// Records `source` as the node's latest command.
+    pub(super) const fn advance_to(&mut self, source: Source) {
+        self.process = source.process;
+        self.number = source.number;
     }
 }
 
@@ -44,13 +58,24 @@ pub(super) struct Snapshot {
     pub(super) at: Position,
     /// CRC-32 of `text`. Two replicas may serialize the same state differently, so `at` alone does not identify the
     /// text.
-    pub(super) sum: u32,
+    pub(super) checksum: u32,
     pub(super) text: String,
 }
 
 impl Snapshot {
     pub(super) fn new(at: Position, text: String) -> Self {
-        Self { at, sum: crc32fast::hash(text.as_bytes()), text }
+        Self { at, checksum: crc32fast::hash(text.as_bytes()), text }
+    }
+
+    pub(super) fn matches_checksum(&self) -> bool {
+        crc32fast::hash(self.text.as_bytes()) == self.checksum
+    }
+
+    /// Returns the text between two byte offsets, or `None` if an offset is out of range or splits a character.
+    pub(super) fn chunk(&self, start: u64, end: u64) -> Option<&str> {
+        let start = usize::try_from(start).ok()?;
+        let end = usize::try_from(end).ok()?;
+        self.text.get(start..end)
     }
 }
 
@@ -100,7 +125,7 @@ pub struct Log {
     records: Vec<Record>,
     text: Vec<u8>,
     /// Highest index written to disk. At most the last index.
-    pub(super) stored: u64,
+    pub(super) stored_index: u64,
     /// Counts truncations and resets, so that the invariant checker knows when to check the whole log again.
     pub(super) removals: u64,
 }
@@ -121,25 +146,34 @@ impl Log {
 
     /// Returns the total size in bytes of the commands after `index`.
     pub(super) fn bytes_after(&self, index: u64) -> usize {
-        let before = index.saturating_sub(self.base.index);
-        let before = usize::try_from(before).unwrap_or(usize::MAX).min(self.records.len());
-        self.text.len() - self.start_of(before)
+        let distance_from_base = index.saturating_sub(self.base.index);
+        let next_slot = usize::try_from(distance_from_base).unwrap_or(usize::MAX).min(self.records.len());
+        self.text.len() - self.text_start(next_slot)
     }
 
-    fn offset(&self, index: u64) -> Option<usize> {
-        usize::try_from(index.checked_sub(self.base.index + 1)?).ok()
+    /// Converts a log index to an index into `records`, which may lie beyond their end. Returns `None` if the entry has
+    /// been compacted.
+    fn slot(&self, index: u64) -> Option<usize> {
+        let slot = index.checked_sub(self.base.index + 1)?;
+        usize::try_from(slot).ok()
     }
 
-    fn start_of(&self, offset: usize) -> usize {
-        offset.checked_sub(1).map_or(0, |before| self.records[before].end)
+    /// Like [`Self::slot`], but also returns `None` if the entry does not exist yet.
+    fn occupied_slot(&self, index: u64) -> Option<usize> {
+        self.slot(index).filter(|slot| *slot < self.records.len())
+    }
+
+    /// Returns the offset in `text` at which the command in `slot` starts.
+    fn text_start(&self, slot: usize) -> usize {
+        if slot == 0 { 0 } else { self.records[slot - 1].end }
     }
 
     /// Returns the entry at `index`, unless it has been compacted or does not exist yet.
     #[must_use]
     pub fn get(&self, index: u64) -> Option<Entry<'_>> {
-        let offset = self.offset(index)?;
-        let Record { term, source, end } = *self.records.get(offset)?;
-        let command = Command::Text(&self.text[self.start_of(offset)..end]);
+        let slot = self.slot(index)?;
+        let Record { term, source, end } = *self.records.get(slot)?;
+        let command = Command::Text(&self.text[self.text_start(slot)..end]);
         Some(Entry { term, source, command })
     }
 
@@ -149,28 +183,36 @@ impl Log {
         if index == self.base.index {
             return Some(self.base.term);
         }
-        self.records.get(self.offset(index)?).map(|record| record.term)
+        let slot = self.slot(index)?;
+        self.records.get(slot).map(|record| record.term)
+    }
+
+    /// Returns whether the log has an entry with this index and term, which may be the base.
+    pub(super) fn contains(&self, position: Position) -> bool {
+        self.term_at(position.index) == Some(position.term)
     }
 
     /// Returns the first index in the log whose entry has the same term as the entry at `index`.
     pub(super) fn first_of_term(&self, index: u64) -> u64 {
-        let Some(offset) = self.offset(index).filter(|offset| *offset < self.records.len()) else { return index };
-        let term = self.records[offset].term;
-        let first = self.records[..offset].iter().rposition(|record| record.term != term).map_or(0, |at| at + 1);
-        self.base.index + 1 + first as u64
+        let Some(slot) = self.occupied_slot(index) else { return index };
+        let term = self.records[slot].term;
+        let earlier_in_term = self.records[..slot].iter().rev().take_while(|record| record.term == term).count();
+        index - earlier_in_term as u64
     }
 
-    /// Returns the highest index such that the entries from `first` up to that index fit in `bytes`. The first entry is
-    /// always included, even if it is larger.
-    pub(super) fn limit(&self, first: u64, bytes: usize) -> u64 {
-        let last = self.last().index;
-        let Some(offset) = self.offset(first) else { return last };
-        let limit = self.start_of(offset) + bytes;
-        if self.text.len() <= limit {
-            return last;
+    /// Returns the highest index such that the entries from `first` up to that index fit in `max_bytes`. The first
+    /// entry is always included, even if it is larger.
+    pub(super) fn last_fitting(&self, first: u64, max_bytes: usize) -> u64 {
+        let last_index = self.last().index;
+        let Some(first_slot) = self.slot(first) else { return last_index };
+        let max_end = self.text_start(first_slot) + max_bytes;
+        if self.text.len() <= max_end {
+            return last_index;
         }
-        let fitting = self.records[offset..].partition_point(|record| record.end <= limit);
-        first + (fitting as u64).saturating_sub(1)
+
+        let fitting = self.records[first_slot..].partition_point(|record| record.end <= max_end);
+        let included = fitting.max(1) as u64;
+        first + included - 1
     }
 
     pub(super) fn push(&mut self, Entry { term, source, command }: Entry<'_>) {
@@ -180,32 +222,31 @@ impl Log {
 
     /// Removes the entries at and after the index `from`.
     pub(super) fn truncate(&mut self, from: u64) {
-        if let Some(offset) = self.offset(from).filter(|offset| *offset < self.records.len()) {
-            let start = self.start_of(offset);
-            self.text.truncate(start);
-            self.records.truncate(offset);
-            self.stored = self.stored.min(from - 1);
-            self.removals += 1;
-        }
+        let Some(slot) = self.occupied_slot(from) else { return };
+        self.text.truncate(self.text_start(slot));
+        self.records.truncate(slot);
+        self.stored_index = self.stored_index.min(from - 1);
+        self.removals += 1;
     }
 
     /// Removes the entries up to and including the index `to`, which a snapshot covers.
     pub(super) fn compact(&mut self, to: u64) {
         // The entries may have been compacted already.
-        let Some(offset) = self.offset(to) else { return };
+        let Some(slot) = self.slot(to) else { return };
         let term = self.term_at(to).expect("only entries in the log are compacted");
-        let end = self.records[offset].end;
-        self.text.drain(..end);
-        self.records.drain(..=offset);
+
+        let removed_bytes = self.records[slot].end;
+        self.text.drain(..removed_bytes);
+        self.records.drain(..=slot);
         for record in &mut self.records {
-            record.end -= end;
+            record.end -= removed_bytes;
         }
         self.base = Position { term, index: to };
     }
 
     /// Discards all entries, and continues after a snapshot that ends at `base`.
     pub(super) fn reset(&mut self, base: Position) {
-        *self = Self { base, stored: base.index, removals: self.removals + 1, ..Self::default() };
+        *self = Self { base, stored_index: base.index, removals: self.removals + 1, ..Self::default() };
     }
 }
 
@@ -258,6 +299,6 @@ mod tests {
     fn the_size_limit_always_admits_at_least_one_entry() {
         let log = log(&[1; 5]);
         let entry = "command 1".len();
-        assert_eq!([0, entry, 3 * entry - 1, 3 * entry, 100].map(|bytes| log.limit(2, bytes)), [2, 2, 3, 4, 5]);
+        assert_eq!([0, entry, 3 * entry - 1, 3 * entry, 100].map(|bytes| log.last_fitting(2, bytes)), [2, 2, 3, 4, 5]);
     }
 }

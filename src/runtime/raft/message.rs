@@ -32,6 +32,14 @@ use crate::wire::{Array, Field, Items, Json, Line, Malformed, missing, write_int
 /// Exclusive upper bound on every number in a message, so that adding two of them cannot overflow.
 pub(super) const NUMBERS_END: u64 = 1 << 62;
 
+/// The number of values that encode one entry in `entries`.
+const VALUES_PER_ENTRY: u64 = 5;
+
+/// The codes for the kinds of [`Progress`] in a `report`.
+const PROGRESS_MATCHES: u64 = 0;
+const PROGRESS_LACKS: u64 = 1;
+const PROGRESS_RECEIVED: u64 = 2;
+
 /// A message, excluding its entries and snapshot data.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Message {
@@ -190,28 +198,36 @@ pub struct Received<'a> {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Chunk<'a> {
     pub(super) data: &'a str,
-    pub(super) sum: u32,
+    pub(super) checksum: u32,
 }
 
 impl<'a> Received<'a> {
     /// Returns the entries of an append or the commands of a report, stopping at the first malformed one.
     pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'a>> + use<'a> {
         let mut items = self.entries.clone();
-        std::iter::from_fn(move || {
-            let mut number = || number(items.next()?);
-            let (term, node, process, number) = (number()?, number()?, number()?, number()?);
-            let source = Source { node: u32::try_from(node).ok()?, process, number };
-            Some(Entry { term, source, command: Command::Value(items.next()?) })
-        })
+        std::iter::from_fn(move || read_entry(&mut items))
     }
 }
 
-fn number(value: Json<'_>) -> Option<u64> {
+/// Decodes the next entry of a flat list. Returns `None` at the end of the list, or if the entry is malformed.
+fn read_entry<'a>(items: &mut Items<'a>) -> Option<Entry<'a>> {
+    let term = read_number(items.next()?)?;
+    let node = read_number(items.next()?)?;
+    let process = read_number(items.next()?)?;
+    let number = read_number(items.next()?)?;
+    let source = Source { node: u32::try_from(node).ok()?, process, number };
+
+    let command = Command::Value(items.next()?);
+    Some(Entry { term, source, command })
+}
+
+fn read_number(value: Json<'_>) -> Option<u64> {
     value.as_u64().filter(|number| *number < NUMBERS_END)
 }
 
-fn ballot(number: u64) -> Ballot {
-    match number {
+/// Decodes a ballot from its discriminant.
+fn read_ballot(code: u64) -> Ballot {
+    match code {
         0 => Ballot::PRE_VOTE,
         1 => Ballot::Election,
         _ => Ballot::BOOTSTRAP,
@@ -220,7 +236,7 @@ fn ballot(number: u64) -> Ballot {
 
 impl<'a> Field<'a> for Received<'a> {
     fn read(body: Json<'a>) -> Result<Self, Malformed> {
-        read(body).map_or_else(|| missing("a message between replicas"), Ok)
+        read_message(body).map_or_else(|| missing("a message between replicas"), Ok)
     }
 
     fn absent() -> Result<Self, Malformed> {
@@ -228,172 +244,230 @@ impl<'a> Field<'a> for Received<'a> {
     }
 }
 
-fn read(body: Json<'_>) -> Option<Received<'_>> {
-    let (mut term, mut memories, mut is_learning, mut what) = (None, None, false, None);
-    let (mut entries, mut chunk, mut route) = (Items::default(), Chunk::default(), Route::default());
-    for (key, value) in body.entries()? {
+/// Decodes a message. Returns `None` if a required field is missing or a field is malformed.
+fn read_message(json: Json<'_>) -> Option<Received<'_>> {
+    let mut term = None;
+    let mut epochs = None;
+    let mut is_recovering = false;
+    let mut entries = Items::default();
+    let mut chunk = Chunk::default();
+    let mut route = Route::default();
+    let mut body_field = None;
+    for (key, value) in json.entries()? {
         match key {
-            "term" => term = number(value),
-            "memory" => memories = value.numbers(number).map(|[from, to]| (from, to)),
-            "learning" => is_learning = value.as_bool()?,
+            "term" => term = read_number(value),
+            "memory" => epochs = value.numbers(read_number).map(|[sender, receiver]| (sender, receiver)),
+            "learning" => is_recovering = value.as_bool()?,
             "entries" => entries = value.items()?,
             "data" => chunk.data = value.as_str()?,
             "route" => route = read_route(value)?,
-            "append" | "report" | "vote" | "voted" | "hello" | "snapshot" => what = Some((key, value)),
+            "append" | "report" | "vote" | "voted" | "hello" | "snapshot" => body_field = Some((key, value)),
             _ => {}
         }
     }
-    let count = entries.clone().count() as u64 / 5;
-    let body = match what? {
-        ("append", value) => {
-            let [leader, memory, index, term, commit, round, holders, read, report] = value.numbers(number)?;
-            let (leader, holders) = (u32::try_from(leader).ok()?, u32::try_from(holders).ok()?);
-            let after = Position { term, index };
-            let end = index + count;
-            let wants_report = report != 0;
-            Body::Append(Append { leader, memory, after, end, commit, round, holders, read, wants_report, route })
-        }
-        ("report", value) => {
-            let [index, kind, round, commit, read, again] = value.numbers(number)?;
-            let progress = match kind {
-                0 => Progress::Matches(index),
-                1 => Progress::Lacks(index),
-                _ => Progress::Received(index),
-            };
-            Body::Report(Report { progress, round, commit, read, again: again != 0, commands: (0, 0) })
-        }
-        ("vote", value) => {
-            let [index, term, kind] = value.numbers(number)?;
-            Body::Vote(ballot(kind), Position { term, index })
-        }
-        ("voted", value) => {
-            let [kind, granted] = value.numbers(number)?;
-            let memories = value.items()?.skip(2).map(number).collect::<Option<_>>()?;
-            Body::Voted { ballot: ballot(kind), granted: granted != 0, memories }
-        }
-        ("hello", value) => {
-            let [answers, founded] = value.numbers(number)?;
-            Body::Hello { answers: answers != 0, founded }
-        }
-        (_, value) => {
-            let [index, term, offset, is_last, sum] = value.numbers(number)?;
-            chunk.sum = u32::try_from(sum).ok()?;
-            let end = offset + chunk.data.len() as u64;
-            Body::Snapshot { at: Position { term, index }, offset, end, is_last: is_last != 0 }
-        }
+
+    // The body is decoded last, because it depends on fields that may follow it.
+    let (key, value) = body_field?;
+    let body = match key {
+        "append" => read_append(value, &entries, route)?,
+        "report" => read_report(value)?,
+        "vote" => read_vote_request(value)?,
+        "voted" => read_vote_response(value)?,
+        "hello" => read_hello(value)?,
+        "snapshot" => read_snapshot(value, &mut chunk)?,
+        _ => return None,
     };
-    let message = Message { term: term?, memories: memories?, is_learning, body };
+
+    let message = Message { term: term?, memories: epochs?, is_learning: is_recovering, body };
     Some(Received { message, entries, chunk })
 }
 
+/// Decodes the `append` field. The index of the last entry is not sent, but follows from the number of entries.
+fn read_append(value: Json<'_>, entries: &Items<'_>, route: Route) -> Option<Body> {
+    let [leader, leader_epoch, previous_index, previous_term, commit, round, holders, read, wants_report] =
+        value.numbers(read_number)?;
+    let entry_count = entries.clone().count() as u64 / VALUES_PER_ENTRY;
+
+    Some(Body::Append(Append {
+        leader: u32::try_from(leader).ok()?,
+        memory: leader_epoch,
+        after: Position { term: previous_term, index: previous_index },
+        end: previous_index + entry_count,
+        commit,
+        round,
+        holders: u32::try_from(holders).ok()?,
+        read,
+        wants_report: wants_report != 0,
+        route,
+    }))
+}
+
+/// Decodes the `report` field. The range of commands is left empty, because only the sender uses it.
+fn read_report(value: Json<'_>) -> Option<Body> {
+    let [progress_value, progress_kind, round, commit, read, is_retry] = value.numbers(read_number)?;
+    let progress = match progress_kind {
+        PROGRESS_MATCHES => Progress::Matches(progress_value),
+        PROGRESS_LACKS => Progress::Lacks(progress_value),
+        PROGRESS_RECEIVED.. => Progress::Received(progress_value),
+    };
+    Some(Body::Report(Report { progress, round, commit, read, again: is_retry != 0, commands: (0, 0) }))
+}
+
+/// Decodes the `vote` field.
+fn read_vote_request(value: Json<'_>) -> Option<Body> {
+    let [index, term, ballot] = value.numbers(read_number)?;
+    Some(Body::Vote(read_ballot(ballot), Position { term, index }))
+}
+
+/// Decodes the `voted` field: two numbers, followed by the epoch of every node.
+fn read_vote_response(value: Json<'_>) -> Option<Body> {
+    let mut items = value.items()?;
+    let ballot = read_number(items.next()?)?;
+    let granted = read_number(items.next()?)?;
+    let epochs = items.map(read_number).collect::<Option<_>>()?;
+    Some(Body::Voted { ballot: read_ballot(ballot), granted: granted != 0, memories: epochs })
+}
+
+/// Decodes the `hello` field.
+fn read_hello(value: Json<'_>) -> Option<Body> {
+    let [is_reply, first_term] = value.numbers(read_number)?;
+    Some(Body::Hello { answers: is_reply != 0, founded: first_term })
+}
+
+/// Decodes the `snapshot` field, and adds its checksum to `chunk`, which must already hold the data.
+fn read_snapshot(value: Json<'_>, chunk: &mut Chunk<'_>) -> Option<Body> {
+    let [index, term, offset, is_last, checksum] = value.numbers(read_number)?;
+    chunk.checksum = u32::try_from(checksum).ok()?;
+    let end = offset + chunk.data.len() as u64;
+    Some(Body::Snapshot { at: Position { term, index }, offset, end, is_last: is_last != 0 })
+}
+
+/// Decodes the `route` field: the numbers of relays and of returns, followed by three numbers for each hop.
 fn read_route(value: Json<'_>) -> Option<Route> {
-    let [relays, returns] = value.numbers(number)?;
-    let mut items = value.items()?.skip(2);
+    let mut items = value.items()?;
+    let relays = read_number(items.next()?)?;
+    let returns = read_number(items.next()?)?;
+
     let mut hops = SmallVec::new();
-    while let Some(node) = items.next() {
-        let (first, read) = (number(items.next()?)?, number(items.next()?)?);
-        hops.push(Hop { node: u32::try_from(number(node)?).ok()?, first, read });
+    while let Some(item) = items.next() {
+        let node = read_number(item)?;
+        let first = read_number(items.next()?)?;
+        let read = read_number(items.next()?)?;
+        hops.push(Hop { node: u32::try_from(node).ok()?, first, read });
     }
-    let (relays, returns) = (usize::try_from(relays).ok()?, usize::try_from(returns).ok()?);
-    (relays + returns <= hops.len()).then_some(Route { hops, relays, returns })
+
+    // The relays and the returns are among the hops.
+    if relays + returns > hops.len() as u64 {
+        return None;
+    }
+    Some(Route { hops, relays: usize::try_from(relays).ok()?, returns: usize::try_from(returns).ok()? })
 }
 
 impl Message {
     /// Encodes the message with its entries. A snapshot message takes its chunk from `snapshot`.
-    pub(super) fn write<'e>(&self, line: Line<'_>, entries: impl Iterator<Item = Entry<'e>>, snapshot: &Snapshot) {
-        let (from, to) = self.memories;
-        let mut line =
-            line.field_unchecked("term", |out| write_int(out, self.term)).field_unchecked("memory", list(&[from, to]));
+    pub(super) fn write<'e>(&self, mut line: Line<'_>, entries: impl Iterator<Item = Entry<'e>>, snapshot: &Snapshot) {
+        let (sender_epoch, receiver_epoch) = self.memories;
+        line = line.field_unchecked("term", |out| write_int(out, self.term));
+        line = numbers_field(line, "memory", [sender_epoch, receiver_epoch]);
         if self.is_learning {
             line = line.field("learning", true);
         }
-        let line = match &self.body {
-            Body::Append(append) => append.write(line),
-            Body::Report(report) => {
-                let (index, kind) = match report.progress {
-                    Progress::Matches(index) => (index, 0),
-                    Progress::Lacks(index) => (index, 1),
-                    Progress::Received(bytes) => (bytes, 2),
-                };
-                let fields = [index, kind, report.round, report.commit, report.read, report.again.into()];
-                line.field_unchecked("report", list(&fields))
-            }
-            Body::Vote(ballot, last) => line.field_unchecked("vote", list(&[last.index, last.term, *ballot as u64])),
-            Body::Voted { ballot, granted, memories } => line.field_unchecked("voted", |out| {
-                let mut array = Array::begin(out);
-                let fields = [*ballot as u64, (*granted).into()];
-                for number in fields.into_iter().chain(memories.iter().copied()) {
-                    array.push(|out| write_int(out, number));
-                }
-                array.end();
-            }),
-            Body::Hello { answers, founded } => line.field_unchecked("hello", list(&[(*answers).into(), *founded])),
-            Body::Snapshot { at, offset, end, is_last } => {
-                // The offset comes from the follower's report. If it splits a character, the chunk is left empty.
-                let chunk = usize::try_from(*offset).ok().zip(usize::try_from(*end).ok());
-                let chunk = chunk.and_then(|(start, end)| snapshot.text.get(start..end)).unwrap_or_default();
-                line.field_unchecked(
-                    "snapshot",
-                    list(&[at.index, at.term, *offset, (*is_last).into(), snapshot.sum.into()]),
-                )
-                .field_unchecked("data", |out| write_str(out, chunk))
-            }
-        };
+
+        line = self.body.write(line, snapshot);
+
         let mut entries = entries.peekable();
-        if entries.peek().is_none() {
-            return line.end();
+        if entries.peek().is_some() {
+            line = line.field_unchecked("entries", |out| write_entries(out, entries));
         }
-        let write = |out: &mut Vec<u8>| {
-            let mut array = Array::begin(out);
-            for Entry { term, source, command } in entries {
-                for number in [term, source.node.into(), source.process, source.number] {
-                    array.push(|out| write_int(out, number));
-                }
-                array.push(|out| command.write(out));
+        line.end();
+    }
+}
+
+impl Body {
+    /// Writes the fields that belong to this type of message. A snapshot message takes its chunk from `snapshot`.
+    fn write<'o>(&self, line: Line<'o>, snapshot: &Snapshot) -> Line<'o> {
+        match self {
+            Self::Append(append) => append.write(line),
+            Self::Report(report) => report.write(line),
+            Self::Vote(ballot, last) => numbers_field(line, "vote", [last.index, last.term, *ballot as u64]),
+            Self::Voted { ballot, granted, memories: epochs } => {
+                let verdict = [*ballot as u64, u64::from(*granted)];
+                numbers_field(line, "voted", verdict.iter().chain(epochs).copied())
             }
-            array.end();
+            Self::Hello { answers: is_reply, founded: first_term } => {
+                numbers_field(line, "hello", [u64::from(*is_reply), *first_term])
+            }
+            Self::Snapshot { at, offset, end, is_last } => {
+                let numbers = [at.index, at.term, *offset, u64::from(*is_last), u64::from(snapshot.checksum)];
+                let line = numbers_field(line, "snapshot", numbers);
+
+                // The offset comes from the follower's report. If it splits a character, the chunk is left empty.
+                let chunk = snapshot.chunk(*offset, *end).unwrap_or_default();
+                line.field_unchecked("data", |out| write_str(out, chunk))
+            }
+        }
+    }
+}
+
+impl Report {
+    /// Writes the `report` field.
+    fn write<'o>(&self, line: Line<'o>) -> Line<'o> {
+        let (progress_value, progress_kind) = match self.progress {
+            Progress::Matches(index) => (index, PROGRESS_MATCHES),
+            Progress::Lacks(index) => (index, PROGRESS_LACKS),
+            Progress::Received(bytes) => (bytes, PROGRESS_RECEIVED),
         };
-        line.field_unchecked("entries", write).end();
+        let numbers = [progress_value, progress_kind, self.round, self.commit, self.read, self.again.into()];
+        numbers_field(line, "report", numbers)
     }
 }
 
 impl Append {
+    /// Writes the `append` field, and the `route` field if there is a route. The receiver derives `end` from the
+    /// number of entries.
     fn write<'o>(&self, line: Line<'o>) -> Line<'o> {
-        let Self { leader, memory, after, commit, round, holders, read, wants_report, route, end: _ } = self;
-        let fields = [
-            (*leader).into(),
-            *memory,
-            after.index,
-            after.term,
-            *commit,
-            *round,
-            (*holders).into(),
-            *read,
-            (*wants_report).into(),
+        let numbers = [
+            self.leader.into(),
+            self.memory,
+            self.after.index,
+            self.after.term,
+            self.commit,
+            self.round,
+            self.holders.into(),
+            self.read,
+            self.wants_report.into(),
         ];
-        let line = line.field_unchecked("append", list(&fields));
-        if route.hops.is_empty() {
+        let line = numbers_field(line, "append", numbers);
+        if self.route.hops.is_empty() {
             return line;
         }
-        line.field_unchecked("route", |out| {
-            let mut array = Array::begin(out);
-            let counts = [route.relays as u64, route.returns as u64];
-            let hops = route.hops.iter().flat_map(|hop| [hop.node.into(), hop.first, hop.read]);
-            for number in counts.into_iter().chain(hops) {
-                array.push(|out| write_int(out, number));
-            }
-            array.end();
-        })
+
+        let counts = [self.route.relays as u64, self.route.returns as u64];
+        let hops = self.route.hops.iter().flat_map(|hop| [hop.node.into(), hop.first, hop.read]);
+        numbers_field(line, "route", counts.into_iter().chain(hops))
     }
 }
 
-/// Returns a function that writes `numbers` as a JSON array.
-fn list(numbers: &[u64]) -> impl FnOnce(&mut Vec<u8>) {
-    move |out| {
+/// Writes entries as one flat JSON array, with [`VALUES_PER_ENTRY`] values for each.
+fn write_entries<'e>(out: &mut Vec<u8>, entries: impl Iterator<Item = Entry<'e>>) {
+    let mut array = Array::begin(out);
+    for Entry { term, source, command } in entries {
+        for number in [term, source.node.into(), source.process, source.number] {
+            array.push(|out| write_int(out, number));
+        }
+        array.push(|out| command.write(out));
+    }
+    array.end();
+}
+
+/// Adds a field whose value is a JSON array of `numbers`.
+#[inline]
+fn numbers_field<'o>(line: Line<'o>, key: &'static str, numbers: impl IntoIterator<Item = u64>) -> Line<'o> {
+    line.field_unchecked(key, |out| {
         let mut array = Array::begin(out);
         for number in numbers {
-            array.push(|out| write_int(out, *number));
+            array.push(|out| write_int(out, number));
         }
         array.end();
-    }
+    })
 }

@@ -2,6 +2,7 @@
 
 use super::limits::HEARTBEAT;
 use super::log::Session;
+use super::message::Progress;
 use crate::time::Time;
 
 /// Maximum number of unacknowledged entries that are resent along with new ones, in case they were lost or reordered.
@@ -26,6 +27,13 @@ pub(super) struct ReadIndex {
     pub(super) index: u64,
 }
 
+/// A snapshot chunk that the leader has sent.
+#[derive(Debug, Clone, Copy, Hash)]
+pub(super) struct SentChunk {
+    pub(super) offset: u64,
+    pub(super) sent_at: Time,
+}
+
 /// The leader's view of one member. The leader's own entry uses only `read`, `pending` and `read_index`.
 #[derive(Debug, Clone, Copy, Hash, Default)]
 pub(super) struct Follower {
@@ -41,9 +49,9 @@ pub(super) struct Follower {
     /// When the leader last sent the follower a message, directly or through a relay.
     pub(super) last_sent: Time,
     /// The number of snapshot bytes that the follower has reported receiving.
-    pub(super) received: u64,
-    /// The offset and send time of the latest snapshot chunk, while a transfer is in progress.
-    pub(super) chunk: Option<(u64, Time)>,
+    pub(super) snapshot_offset: u64,
+    /// The latest snapshot chunk, while a transfer is in progress.
+    pub(super) last_chunk: Option<SentChunk>,
     /// Whether the latest append was cut short by the message size limit.
     pub(super) has_more: bool,
     /// The number of the latest read that the follower has requested.
@@ -60,9 +68,9 @@ pub(super) enum Pending {
     #[default]
     Nothing,
     /// The next round.
-    New,
+    NextRound,
     /// The next round, which must go to all nodes because an earlier round did not complete.
-    Again,
+    Retry,
     /// A quorum that has acknowledged `round` and stored the log up to `index`.
     Majority { round: u64, index: u64 },
 }
@@ -82,7 +90,40 @@ impl Follower {
     }
 
     /// Returns the index of the first entry to send, given the base index of the leader's log.
-    pub(super) fn first(&self, base: u64) -> u64 {
-        (self.match_index + 1).max((self.sent_index + 1).saturating_sub(OVERLAP)).max(base + 1)
+    pub(super) fn first_to_send(&self, base_index: u64) -> u64 {
+        let first_unacknowledged = self.match_index + 1;
+        let first_in_overlap = (self.sent_index + 1).saturating_sub(OVERLAP);
+        let first_in_log = base_index + 1;
+        first_unacknowledged.max(first_in_overlap).max(first_in_log)
+    }
+
+    /// Records an append response, and returns whether the follower is waiting for more entries or the next chunk.
+    ///
+    /// Indices are clamped to `last_index`, the end of the leader's log, because they may come from a faulty peer.
+    pub(super) fn record_progress(&mut self, progress: Progress, last_index: u64) -> bool {
+        match progress {
+            Progress::Matches(index) => {
+                let index = index.min(last_index);
+                if index > self.match_index {
+                    self.match_index = index;
+                    // Only a higher index ends a snapshot transfer, because the follower also reports its old index
+                    // during the transfer.
+                    self.snapshot_offset = 0;
+                    self.last_chunk = None;
+                }
+                self.sent_index = self.sent_index.max(self.match_index);
+                self.has_more
+            }
+            // This response is stale, because the follower has acknowledged the entry since.
+            Progress::Lacks(index) if index <= self.match_index => false,
+            Progress::Lacks(index) => {
+                self.sent_index = (index - 1).min(last_index);
+                true
+            }
+            Progress::Received(bytes) => {
+                self.snapshot_offset = bytes;
+                true
+            }
+        }
     }
 }

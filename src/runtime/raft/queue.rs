@@ -29,7 +29,9 @@ impl<T> Queue<T> {
         self.text.len() - self.start
     }
 
+    /// Appends an item.
     pub(super) fn push(&mut self, tag: T, text: &[u8]) {
+        // Reclaim the space of removed items once they take up more than half of the buffer.
         if self.start > self.text.len() / 2 {
             self.text.drain(..self.start);
             for (_, end) in &mut self.items {
@@ -37,14 +39,21 @@ impl<T> Queue<T> {
             }
             self.start = 0;
         }
+
         self.text.extend_from_slice(text);
         self.items.push_back((tag, self.text.len()));
     }
 
+    /// Returns the offset in `text` at which the item at `index` starts.
     fn start_of(&self, index: usize) -> usize {
-        index.checked_sub(1).map_or(self.start, |before| self.items[before].1)
+        if index == 0 {
+            return self.start;
+        }
+        let (_, previous_end) = self.items[index - 1];
+        previous_end
     }
 
+    /// Returns the tag and the text of the item at `index`.
     pub(super) fn get(&self, index: usize) -> Option<(&T, &[u8])> {
         let (tag, end) = self.items.get(index)?;
         Some((tag, &self.text[self.start_of(index)..*end]))
@@ -57,7 +66,11 @@ impl<T> Queue<T> {
         self.items.range(index..).take_while(|(_, end)| *end <= limit).count().max(1)
     }
 
-    pub(super) fn tags(&mut self) -> impl DoubleEndedIterator<Item = &mut T> {
+    pub(super) fn tags(&self) -> impl DoubleEndedIterator<Item = &T> {
+        self.items.iter().map(|(tag, _)| tag)
+    }
+
+    pub(super) fn tags_mut(&mut self) -> impl DoubleEndedIterator<Item = &mut T> {
         self.items.iter_mut().map(|(tag, _)| tag)
     }
 
@@ -77,11 +90,12 @@ impl<T> Queue<T> {
         if index == 0 {
             return self.pop();
         }
+
         let start = self.start_of(index);
         let (tag, end) = self.items.remove(index)?;
         self.text.drain(start..end);
-        for (_, later) in self.items.range_mut(index..) {
-            *later -= end - start;
+        for (_, later_end) in self.items.range_mut(index..) {
+            *later_end -= end - start;
         }
         Some(tag)
     }

@@ -1,10 +1,10 @@
-//! The state of a Raft replica, and the logic that all roles share: dispatch, applying entries and compaction.
+//! The state of a Raft replica, and the logic that all roles share: dispatching events and changing terms.
 
-use super::limits::{ELECTION_TIMEOUT, MAX_RETAINED_LOG, SNAPSHOT_THRESHOLD};
+use super::limits::{ELECTION_TIMEOUT, SHORT_ELECTION_TIMEOUT};
 use super::log::{Command, Entry, Log, Position, Session, Snapshot, Source};
-use super::message::{Body, Chunk, Message, NUMBERS_END, Progress};
-use super::requests::{Expired, Requests};
-use super::role::{Member, Recovery, Role};
+use super::message::{Body, Chunk, Message, Progress};
+use super::requests::{Attempt, RequestKind, Requests};
+use super::role::{Member, Recovery, Role, UNKNOWN_EPOCH};
 use super::timers::Timer;
 use crate::deadlines::Deadlines;
 use crate::logging as log;
@@ -16,12 +16,24 @@ pub(super) fn node_id(index: usize) -> u32 {
     u32::try_from(index).expect("a cluster has fewer than 2^32 nodes")
 }
 
+/// The state of a replica that must be durable before it sends a message, apart from its log and its view of the
+/// cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct HardState {
+    pub(super) epoch: u64,
+    pub(super) term: u64,
+    pub(super) voted_for: Option<u32>,
+    /// The incarnation of the process. It is stored so that the next process can pick a greater one even if the clock
+    /// is set back.
+    pub(super) process: u64,
+    pub(super) is_recovering: bool,
+}
+
 /// The state last written to disk, apart from the log. Used to detect what has changed.
 #[derive(Debug, Clone, Hash, Default)]
 pub(super) struct Persisted {
-    /// The epoch, term, vote, process incarnation, and whether the replica is recovering. The incarnation is stored so
-    /// that the next process can pick a greater one even if the clock is set back.
-    pub(super) hard_state: Option<[u64; 5]>,
+    /// `None` if this process has not written the hard state since the latest snapshot.
+    pub(super) hard_state: Option<HardState>,
     /// The epochs of all nodes, followed by the term in which the cluster was bootstrapped. Without the epochs, a
     /// restarted node might count a vote that the voter has forgotten.
     pub(super) epochs: Vec<u64>,
@@ -128,16 +140,23 @@ impl Raft {
     /// The invariants hold no matter what peers send, because the message handlers reject input that would break them.
     /// Properties that involve several replicas are checked in `invariants.rs`.
     fn checked_step(&mut self, step: impl FnOnce(&mut Self)) {
-        let (term, commit, was_recovering) = (self.term, self.commit_index, self.is_recovering());
+        let term_before = self.term;
+        let commit_before = self.commit_index;
+        let was_recovering = self.is_recovering();
+
         step(self);
-        let last = self.log.last().index;
-        assert!(self.term >= term, "the term never decreases");
-        assert!(self.commit_index >= commit || was_recovering, "the commit index never decreases");
+
+        assert!(self.term >= term_before, "the term never decreases");
+        // A recovering replica discards its log when it votes to bootstrap a new cluster.
+        assert!(self.commit_index >= commit_before || was_recovering, "the commit index never decreases");
+
+        let last_index = self.log.last().index;
         assert!(self.applied_index <= self.commit_index, "only committed entries are applied");
-        assert!(self.commit_index <= last, "a committed entry is never truncated");
-        assert!(self.match_index <= last, "the match index is within the log");
+        assert!(self.commit_index <= last_index, "a committed entry is never truncated");
+        assert!(self.match_index <= last_index, "the match index is within the log");
         assert!(self.log.base().index <= self.snapshot.at.index, "only snapshotted entries are compacted");
         assert!(self.snapshot.at.index <= self.commit_index, "a snapshot contains only committed entries");
+
         assert_eq!(self.is_leader(), self.leader == Some(self.me), "the role agrees with the known leader");
         assert_eq!(self.is_recovering(), self.members[self.me].is_recovering, "the role agrees with the member list");
     }
@@ -155,6 +174,7 @@ impl Raft {
         matches!(self.role, Role::Recovering(_))
     }
 
+    /// Returns the indices of all other members.
     pub(super) fn others(&self) -> impl Iterator<Item = usize> + use<> {
         let me = self.me;
         (0..self.members.len()).filter(move |node| *node != me)
@@ -162,21 +182,37 @@ impl Raft {
 
     /// Returns a random duration between `shortest` and twice `shortest`.
     pub(super) fn jitter(&mut self, shortest: Duration) -> Duration {
-        // SplitMix64 (Steele et al. 2014).
+        let fraction = f64::from(self.next_random()) / f64::from(u32::MAX);
+        shortest + shortest.mul_f64(fraction)
+    }
+
+    /// Returns 32 random bits. The constants and shifts are those of `SplitMix64` (Steele et al. 2014).
+    const fn next_random(&mut self) -> u32 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut bits = self.random;
-        bits = (bits ^ bits >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        bits = (bits ^ bits >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        shortest + shortest.mul_f64(f64::from((bits >> 32) as u32) / f64::from(u32::MAX))
+        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (bits >> 32) as u32
     }
 
+    /// Restarts the election timer with a new random timeout.
+    pub(super) fn reset_election_timer(&mut self, now: Time) {
+        let timeout = self.jitter(ELECTION_TIMEOUT);
+        self.timers.set(Timer::Election, now + timeout);
+    }
+
+    /// Queues a message that carries the current term.
     pub(super) fn send(&mut self, to: usize, body: Body) {
-        self.send_in(self.term, to, body);
+        self.send_in_term(self.term, to, body);
     }
 
-    pub(super) fn send_in(&mut self, term: u64, to: usize, body: Body) {
-        let epochs = (self.members[self.me].epoch, self.members[to].epoch);
-        self.outgoing.push((to, Message { term, memories: epochs, is_learning: self.is_recovering(), body }));
+    /// Queues a message that carries `term`, which differs from the current term only in a pre-vote.
+    pub(super) fn send_in_term(&mut self, term: u64, to: usize, body: Body) {
+        let sender_epoch = self.members[self.me].epoch;
+        let receiver_epoch = self.members[to].epoch;
+        let message =
+            Message { term, memories: (sender_epoch, receiver_epoch), is_learning: self.is_recovering(), body };
+        self.outgoing.push((to, message));
     }
 
     /// Returns the earliest deadline.
@@ -191,15 +227,16 @@ impl Raft {
         }
     }
 
+    /// Handles a timer that has fired.
     pub(super) fn on_timer(&mut self, timer: Timer, now: Time) {
         self.checked_step(|raft| match timer {
             Timer::Send if raft.is_leader() => raft.replicate(now),
-            Timer::Send => raft.send_report(false, now),
+            Timer::Send => raft.send_report(Attempt::First, now),
             Timer::CatchUp => raft.catch_up(now),
             Timer::Heartbeat => raft.heartbeat(now),
             Timer::Election => raft.on_election_timeout(now),
             Timer::Retry => raft.retry(now),
-            // This timer only wakes the node. `Replicated::finish` then expires the requests.
+            // This timer only wakes the node. `Replicated::finish_step` then expires the requests.
             Timer::Expiry => {}
         });
     }
@@ -209,21 +246,26 @@ impl Raft {
         if !self.requests.has_in_flight() || self.leader.is_none() {
             return;
         }
-        if now < self.requests.retry_at() {
-            return self.timers.set(Timer::Retry, self.requests.retry_at());
+
+        // The deadline moves whenever a request completes, so the timer may have fired too early.
+        let retry_at = self.requests.retry_at();
+        if now < retry_at {
+            self.timers.set(Timer::Retry, retry_at);
+            return;
         }
+
         self.requests.on_timeout(now);
         if self.is_leader() {
             self.replicate_to_all(now);
         } else {
-            self.send_report(true, now);
+            self.send_report(Attempt::Retry, now);
         }
         self.timers.set(Timer::Retry, self.requests.retry_at());
     }
 
-    /// Queues a client request: a command, or a read-only command if `reads` is set.
-    pub(super) fn request(&mut self, from: ReplyTo, text: &[u8], reads: bool, now: Time) {
-        self.requests.push(from, text, reads, now);
+    /// Queues a client's request. It is sent within `max_delay`.
+    pub(super) fn request(&mut self, from: ReplyTo, text: &[u8], kind: RequestKind, now: Time) {
+        self.requests.push(from, text, kind, now);
         self.timers.by(Timer::Send, now + self.max_delay);
     }
 
@@ -240,6 +282,7 @@ impl Raft {
         self.checked_step(|raft| raft.dispatch(from, message, entries, chunk, now));
     }
 
+    /// Takes note of the sender's epoch and term, and passes the message to the handler for its type.
     fn dispatch<'a>(
         &mut self,
         from: usize,
@@ -248,44 +291,52 @@ impl Raft {
         chunk: Chunk<'_>,
         now: Time,
     ) {
-        let (epoch, mine) = message.memories;
-        // Drop messages sent by an earlier epoch of the sender, or addressed to another epoch of this node.
-        if epoch < self.members[from].epoch || ![0, self.members[self.me].epoch].contains(&mine) {
+        if self.has_stale_epoch(from, message) {
             return;
         }
-        if epoch > self.members[from].epoch {
-            self.on_new_epoch(from, epoch);
+        let (sender_epoch, _) = message.memories;
+        if sender_epoch > self.members[from].epoch {
+            self.on_new_epoch(from, sender_epoch);
         }
         self.members[from].is_recovering = message.is_learning;
+
+        // The handlers of votes decide for themselves whether to enter a later term. A pre-vote never starts one.
+        let is_vote = matches!(message.body, Body::Vote(..) | Body::Voted { .. });
+        if message.term > self.term && !is_vote {
+            self.on_later_term(from, message.term, now);
+        }
+
+        let is_stale_term = message.term < self.term;
         match &message.body {
-            Body::Vote(ballot, last) => return self.on_vote_request(from, *ballot, message.term, *last, now),
+            // The reply tells the sender the current term.
+            Body::Append(_) | Body::Snapshot { .. } | Body::Report(_) if is_stale_term => self.send_hello_reply(from),
+            Body::Append(append) => self.on_append(append, entries, now),
+            Body::Snapshot { at, offset, is_last, .. } => self.on_snapshot(from, *at, *offset, *is_last, chunk, now),
+            Body::Report(report) => self.on_report(from, report, entries, now),
+            Body::Hello { answers: is_reply, founded: first_term } => self.on_hello(from, *is_reply, *first_term, now),
+            Body::Vote(ballot, last) => self.on_vote_request(from, *ballot, message.term, *last, now),
             Body::Voted { ballot, granted, memories: epochs } => {
-                return self.on_vote_response(from, *ballot, *granted, message.term, epochs, now);
-            }
-            Body::Append(_) | Body::Report(_) | Body::Hello { .. } | Body::Snapshot { .. } => {}
-        }
-        if message.term > self.term {
-            let steps_down = self.leader == Some(from) && !self.is_recovering();
-            self.enter_term(message.term, now);
-            if steps_down {
-                // The leader has stepped down and has no successor yet, so campaign early.
-                let wait = self.jitter(ELECTION_TIMEOUT / 4);
-                self.timers.by(Timer::Election, now + wait);
+                self.on_vote_response(from, *ballot, *granted, message.term, epochs, now);
             }
         }
-        let is_current = message.term == self.term;
-        match &message.body {
-            Body::Append(append) if is_current => self.on_append(append, entries, now),
-            Body::Snapshot { at, offset, is_last, .. } if is_current => {
-                self.on_snapshot(from, (*at, chunk.sum), *offset, *is_last, chunk.data, now);
-            }
-            Body::Report(report) if is_current => self.on_report(from, report, entries, now),
-            Body::Hello { answers, founded: first_term } => self.on_hello(from, *answers, *first_term, now),
-            // The sender's term is stale. The reply carries the current term.
-            Body::Append(_) | Body::Snapshot { .. } | Body::Report(_) => {
-                self.send_hello(from, true);
-            }
-            Body::Vote(..) | Body::Voted { .. } => {}
+    }
+
+    /// Returns whether a message comes from an earlier epoch of its sender, or is meant for another epoch of this node.
+    fn has_stale_epoch(&self, from: usize, message: &Message) -> bool {
+        let (sender_epoch, receiver_epoch) = message.memories;
+        let is_from_earlier_epoch = sender_epoch < self.members[from].epoch;
+        let is_for_other_epoch = receiver_epoch != UNKNOWN_EPOCH && receiver_epoch != self.members[self.me].epoch;
+        is_from_earlier_epoch || is_for_other_epoch
+    }
+
+    /// Enters the later term that a message from the member `from` has revealed.
+    fn on_later_term(&mut self, from: usize, term: u64, now: Time) {
+        let leader_stepped_down = self.leader == Some(from);
+        self.enter_term(term, now);
+        if leader_stepped_down && !self.is_recovering() {
+            // The leader has no successor yet, so campaign early.
+            let timeout = self.jitter(SHORT_ELECTION_TIMEOUT);
+            self.timers.by(Timer::Election, now + timeout);
         }
     }
 
@@ -304,6 +355,7 @@ impl Raft {
         assert!(term > self.term, "only a later term can be entered");
         self.term = term;
         self.voted_for = None;
+        // Only the committed entries are certain to be in the next leader's log.
         self.match_index = self.commit_index;
         self.round = 0;
         self.pending_response = None;
@@ -314,8 +366,7 @@ impl Raft {
     pub(super) fn become_follower(&mut self, now: Time) {
         if self.leader == Some(self.me) || matches!(self.role, Role::Candidate(_)) {
             self.role = Role::Follower;
-            let wait = self.jitter(ELECTION_TIMEOUT);
-            self.timers.set(Timer::Election, now + wait);
+            self.reset_election_timer(now);
         }
         self.leader = None;
         for timer in [Timer::CatchUp, Timer::Heartbeat, Timer::Retry] {
@@ -329,9 +380,9 @@ impl Raft {
         self.last_heard = now;
         // A recovering replica uses the election timer to repeat its hello, so the timer must keep running.
         if !self.is_recovering() {
-            let wait = self.jitter(ELECTION_TIMEOUT);
-            self.timers.set(Timer::Election, now + wait);
+            self.reset_election_timer(now);
         }
+
         if self.leader != Some(leader) {
             log::info!("following node {leader} in term {}", self.term);
             if matches!(self.role, Role::Candidate(_)) {
@@ -350,103 +401,29 @@ impl Raft {
         }
     }
 
-    /// Applies the next committed entry, and returns whether there was one. `execute` receives the command and, if its
-    /// client is waiting at this node, the client's address. No-op entries and duplicates are skipped.
-    pub(super) fn apply_next(&mut self, now: Time, execute: impl FnOnce(&[u8], Option<ReplyTo>)) -> bool {
-        let index = self.applied_index + 1;
-        // The entries of a recovering replica may come from an earlier cluster that has since lost all of its state.
-        if index > self.commit_index || self.is_recovering() {
-            return false;
-        }
-        let Some(Entry { source, command: Command::Text(text), .. }) = self.log.get(index) else {
-            unreachable!("committed entry {index} is in the log, because snapshots are restored before entries apply")
-        };
-        self.applied_index = index;
-        if source.node as usize == self.me && self.requests.supersede(source.process) {
-            self.timers.by(Timer::Send, now);
-        }
-        // Only a faulty peer sends an entry from a node outside the cluster. Every replica skips it.
-        let Some(session) = self.sessions.get_mut(source.node as usize) else { return true };
-        if source.number > 0 && session.precedes(source) {
-            *session = Session { process: source.process, number: source.number };
-            let is_mine = source.node as usize == self.me && source.process == self.requests.process;
-            let client = if is_mine { self.requests.apply(source.number, now) } else { None };
-            execute(text, client);
-        }
-        true
-    }
-
-    /// Serves the next confirmed read, and returns whether there was one. The caller must first apply all committed
-    /// entries.
-    pub(super) fn serve_read(&mut self, serve: impl FnOnce(ReplyTo, &[u8])) -> bool {
-        !self.is_recovering() && self.requests.serve_read(serve)
-    }
-
-    /// Returns the next local client whose command has an unknown result, because it took effect as part of an
-    /// installed snapshot.
-    pub(super) fn next_skipped(&mut self, now: Time) -> Option<Expired> {
-        let Session { process, number } = self.sessions[self.me];
-        if self.requests.supersede(process) {
-            self.timers.by(Timer::Send, now);
-        }
-        if process == self.requests.process { self.requests.skip(number, now) } else { None }
-    }
-
     /// Returns the payload of an outgoing message: log entries for an append, or client commands for a report.
     pub(super) fn entries_of(&self, message: &Message) -> impl Iterator<Item = Entry<'_>> {
-        let (entries, commands) = match &message.body {
-            Body::Append(append) => (append.after.index + 1..append.end + 1, 0..0),
-            Body::Report(report) => (0..0, report.commands.0..report.commands.1),
-            Body::Vote(..) | Body::Voted { .. } | Body::Hello { .. } | Body::Snapshot { .. } => (0..0, 0..0),
-        };
-        let (node, process) = (self.id, self.requests.process);
-        let command = move |number| {
-            let command = Command::Text(self.requests.command(number)?);
-            Some(Entry { term: self.term, source: Source { node, process, number }, command })
-        };
-        entries.filter_map(|index| self.log.get(index)).chain(commands.filter_map(command))
-    }
-
-    /// Returns whether the log has grown enough to take a snapshot. The threshold is higher while a follower is
-    /// receiving the current snapshot, because a new snapshot would restart that transfer.
-    pub(super) fn needs_snapshot(&self, now: Time) -> bool {
-        let limit = if self.sends_snapshot(now) { MAX_RETAINED_LOG } else { SNAPSHOT_THRESHOLD };
-        // The size of the entries that a new snapshot would replace.
-        let new = self.log.bytes_after(self.snapshot.at.index) - self.log.bytes_after(self.applied_index);
-        // A node is unresponsive while it stores a large snapshot, so the nodes use staggered thresholds.
-        let turn = self.snapshot.text.len() * self.me / self.members.len();
-        new > limit.max(self.snapshot.text.len()) + turn && self.applied_index > self.snapshot.at.index
-    }
-
-    /// Installs `text` as the snapshot of all applied entries, and compacts the log. The text must begin with the
-    /// [sessions](Self::write_sessions). Entries since the previous snapshot are retained for lagging followers, and so
-    /// are older entries that a live follower still needs.
-    pub(super) fn compact(&mut self, text: String, now: Time) {
-        let term = self.log.term_at(self.applied_index).expect("the last applied entry is in the log");
-        let at = Position { term, index: self.applied_index };
-        log::debug!("taking a snapshot of {} bytes up to entry {}", text.len(), at.index);
-        let before = std::mem::replace(&mut self.snapshot, Snapshot::new(at, text));
-        let needed = self.needed_after(now).filter(|index| self.log.bytes_after(*index) <= MAX_RETAINED_LOG);
-        self.log.compact(before.at.index.min(needed.unwrap_or(u64::MAX)));
-    }
-
-    pub(super) fn write_sessions(&self, text: &mut String) {
-        use std::fmt::Write as _;
-        for Session { process, number } in &self.sessions {
-            write!(text, "{process} {number} ").expect("writing to a String cannot fail");
+        // At most one range is filled. Chaining both gives every type of message the same type of iterator.
+        let mut log_indices = 0..0;
+        let mut command_numbers = 0..0;
+        match &message.body {
+            Body::Append(append) => log_indices = (append.after.index + 1)..(append.end + 1),
+            Body::Report(report) => {
+                let (start, end) = report.commands;
+                command_numbers = start..end;
+            }
+            Body::Vote(..) | Body::Voted { .. } | Body::Hello { .. } | Body::Snapshot { .. } => {}
         }
-        text.push('\n');
+
+        let log_entries = log_indices.filter_map(|index| self.log.get(index));
+        let commands = command_numbers.filter_map(|number| self.pending_command(number));
+        log_entries.chain(commands)
     }
 
-    /// Restores the sessions from the snapshot, and returns the offset at which the state machine's text begins.
-    pub(super) fn read_sessions(&mut self) -> usize {
-        let line = self.snapshot.text.split('\n').next().unwrap_or_default();
-        // The snapshot may come from a faulty peer. Missing or out-of-range numbers count as 0.
-        let mut numbers = line.split(' ').map_while(|number| number.parse().ok().filter(|n| *n < NUMBERS_END));
-        for session in &mut self.sessions {
-            let (process, number) = (numbers.next().unwrap_or_default(), numbers.next().unwrap_or_default());
-            *session = Session { process, number };
-        }
-        self.snapshot.text.len().min(line.len() + 1)
+    /// Returns the command of a local client with this sequence number as an entry, if the command is still pending.
+    fn pending_command(&self, number: u64) -> Option<Entry<'_>> {
+        let text = self.requests.command(number)?;
+        let source = Source { node: self.id, process: self.requests.process, number };
+        Some(Entry { term: self.term, source, command: Command::Text(text) })
     }
 }

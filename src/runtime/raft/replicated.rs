@@ -1,5 +1,6 @@
 //! The interface for nodes: a state machine whose commands are applied in the same order on every node.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use memchr::memchr;
@@ -7,7 +8,7 @@ use memchr::memchr;
 use super::limits::SNAPSHOT_THRESHOLD;
 use super::message::Received;
 use super::replica::Raft;
-use super::requests::Expired;
+use super::requests::{Expired, RequestKind};
 use super::settings::Settings;
 use super::stored::is_raft_data;
 use super::timers::Timer;
@@ -16,7 +17,7 @@ use crate::kv::DEFAULT_POLICY;
 use crate::node::{Node, NodeContext, Peer, ReplyTo};
 use crate::outbox::Outbox;
 use crate::storage::Stored;
-use crate::time::Duration;
+use crate::time::{Duration, Time};
 use crate::wire::{ErrorCode, Line, REQUEST, is_value};
 
 /// Limits on the number of pending requests at a node, and on their total size in bytes. Further requests are rejected.
@@ -46,6 +47,10 @@ pub trait State {
 pub struct Answer<'o, N: Node>(Option<(ReplyTo, &'o mut Outbox<N>)>);
 
 impl<'o, N: Node> Answer<'o, N> {
+    fn new(client: Option<ReplyTo>, out: &'o mut Outbox<N>) -> Self {
+        Self(client.map(|client| (client, out)))
+    }
+
     /// Starts a reply. Returns `None` if the client is not waiting at this node.
     #[must_use]
     #[inline(always)]
@@ -99,11 +104,14 @@ impl<S: State> Replicated<S> {
         state: S,
         out: &mut Outbox<N>,
     ) -> Self {
-        let (me, nodes) = (context.me.index(), context.nodes.len());
-        let mut raft = Raft::new(me, nodes, context.incarnation, context.seed, settings.max_delay);
-        out.delegate_compaction(raft.restore(context.stored));
+        let me = context.me.index();
+        let mut raft = Raft::new(me, context.nodes.len(), context.incarnation, context.seed, settings.max_delay);
+        let node_records = raft.restore(context.stored);
+        // Raft's snapshots replace everything on disk, so Raft must write the node's own records again with each.
+        out.delegate_compaction(node_records);
+
         let mut replicated = Self { raft, state, timers: Timers::default(), has_started: false };
-        replicated.finish(out);
+        replicated.finish_step(out);
         replicated
     }
 
@@ -132,7 +140,7 @@ impl<S: State> Replicated<S> {
     pub fn on_settled<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         self.has_started = true;
         self.raft.start(out.now());
-        self.finish(out);
+        self.finish_step(out);
     }
 
     /// Handles a message from another replica.
@@ -142,18 +150,23 @@ impl<S: State> Replicated<S> {
         received: &Received<'_>,
         out: &mut Outbox<N>,
     ) {
-        self.start(out);
-        if let Some(peer) = from.peer().map(Peer::index).filter(|peer| *peer != self.raft.me) {
-            self.raft.on_message(peer, &received.message, received.entries(), received.chunk, out.now());
-            self.finish(out);
+        self.start_if_settled(out);
+
+        // Only the other members of the cluster take part in the protocol.
+        let Some(sender) = from.peer().map(Peer::index) else { return };
+        if sender == self.raft.me {
+            return;
         }
+
+        self.raft.on_message(sender, &received.message, received.entries(), received.chunk, out.now());
+        self.finish_step(out);
     }
 
     /// Handles the [`Tick`] timer.
     pub fn on_tick<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         if self.timers.fire(out.now()) {
             self.raft.on_deadline(out.now());
-            self.finish(out);
+            self.finish_step(out);
         }
     }
 
@@ -167,98 +180,144 @@ impl<S: State> Replicated<S> {
     /// Executes a client's command exactly once on every node, and then replies to the client. A command that is not
     /// valid JSON gets an error reply.
     pub fn execute<N: Node<Timer: From<Tick>>>(&mut self, from: ReplyTo, command: &[u8], out: &mut Outbox<N>) {
-        self.request(from, command, false, out);
+        self.request(from, command, RequestKind::Command, out);
     }
 
     /// Executes a read-only command on a state that reflects every operation completed before this call.
     pub fn read<N: Node<Timer: From<Tick>>>(&mut self, from: ReplyTo, command: &[u8], out: &mut Outbox<N>) {
-        self.request(from, command, true, out);
+        self.request(from, command, RequestKind::Read, out);
     }
 
-    fn request<N: Node<Timer: From<Tick>>>(&mut self, from: ReplyTo, text: &[u8], reads: bool, out: &mut Outbox<N>) {
-        self.start(out);
-        // Commands must fit on one line. A tab is equivalent to a newline in JSON: whitespace between tokens, and
-        // invalid inside a string.
-        let line = memchr(b'\n', text).map(|_| text.split(|byte| *byte == b'\n').collect::<Vec<_>>().join(&b'\t'));
-        let text = line.as_deref().unwrap_or(text);
-        if REQUEST.admit(text).is_ok() && !is_value(text) {
+    /// Queues a command that the user's code has encoded, or replies with an error if it is not valid JSON.
+    fn request<N: Node<Timer: From<Tick>>>(
+        &mut self,
+        from: ReplyTo,
+        command: &[u8],
+        kind: RequestKind,
+        out: &mut Outbox<N>,
+    ) {
+        self.start_if_settled(out);
+        let text = on_one_line(command);
+
+        // A command that exceeds the limits is not parsed. `request_encoded` rejects it with the specific reason.
+        let is_within_limits = REQUEST.admit(&text).is_ok();
+        if is_within_limits && !is_value(&text) {
             out.reply_error(from, ErrorCode::MALFORMED_REQUEST, "the command that the node made of it is no JSON");
-        } else {
-            self.request_encoded(from, text, reads, out);
+            return;
         }
+        self.request_encoded(from, &text, kind == RequestKind::Read, out);
     }
 
-    /// Like [`execute`](Self::execute), or like [`read`](Self::read) if `reads` is set, but for a command that this
+    /// Like [`execute`](Self::execute), or like [`read`](Self::read) if `is_read` is set, but for a command that this
     /// crate has encoded. `text` must be one JSON value on one line, unless it exceeds [`REQUEST`].
     pub(crate) fn request_encoded<N: Node<Timer: From<Tick>>>(
         &mut self,
         from: ReplyTo,
         text: &[u8],
-        reads: bool,
+        is_read: bool,
         out: &mut Outbox<N>,
     ) {
-        self.start(out);
-        let requests = &self.raft.requests;
-        if let Err(what) = REQUEST.admit(text) {
-            out.reply_error(from, ErrorCode::MALFORMED_REQUEST, what.message());
-        } else if requests.len() >= MAX_WAITING || requests.bytes() + text.len() > MAX_WAITING_BYTES {
-            let why = "too many requests wait for a majority of the nodes";
-            out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, why);
-        } else {
-            debug_assert!(is_value(text), "the command is valid JSON");
-            // A request that joins a batch changes no deadline.
-            let starts_batch = !self.raft.timers.is_set(Timer::Send);
-            self.raft.request(from, text, reads, out.now());
-            if starts_batch {
-                self.wake(out);
-            }
+        self.start_if_settled(out);
+
+        if let Err(excess) = REQUEST.admit(text) {
+            out.reply_error(from, ErrorCode::MALFORMED_REQUEST, excess.message());
+            return;
+        }
+        let waiting = &self.raft.requests;
+        if waiting.len() >= MAX_WAITING || waiting.bytes() + text.len() > MAX_WAITING_BYTES {
+            let reason = "too many requests wait for a majority of the nodes";
+            out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, reason);
+            return;
+        }
+        debug_assert!(is_value(text), "the command is valid JSON");
+
+        let kind = if is_read { RequestKind::Read } else { RequestKind::Command };
+        let starts_batch = !self.raft.timers.is_set(Timer::Send);
+        self.raft.request(from, text, kind, out.now());
+        // A request that joins a batch changes no deadline.
+        if starts_batch {
+            self.schedule_tick(out);
         }
     }
 
     /// Finishes a step: applies committed entries, replies to clients, sends messages, and persists the changes.
-    fn finish<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
-        let (now, Self { raft, state, .. }) = (out.now(), &mut *self);
-        if raft.snapshot.at.index > raft.applied_index && !raft.is_recovering() {
-            raft.applied_index = raft.snapshot.at.index;
-            let state_at = raft.read_sessions();
-            state.restore(&raft.snapshot.text[state_at..]);
-            while let Some(skipped) = raft.next_skipped(now) {
-                fail(skipped, out);
+    fn finish_step<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
+        self.apply_committed(out);
+        // While the timer is set, no request is old enough to expire.
+        if !self.raft.timers.is_set(Timer::Expiry) {
+            self.expire_requests(out);
+        }
+
+        // Queued messages refer to the log and the snapshot, so they are encoded before a new snapshot changes those.
+        self.send_messages(out);
+        if self.raft.needs_snapshot(out.now()) {
+            self.take_snapshot(out.now());
+        }
+
+        // The host makes the batch durable before any message of this step leaves the node.
+        if let Some((batch, node_records)) = out.unsaved_and_retained() {
+            self.raft.store(batch, node_records);
+        }
+        self.schedule_tick(out);
+    }
+
+    /// Brings the state machine up to the commit index, and replies to the clients whose requests have completed.
+    fn apply_committed<N: Node>(&mut self, out: &mut Outbox<N>) {
+        let now = out.now();
+        if self.raft.can_apply_snapshot() {
+            let saved_state = self.raft.apply_snapshot();
+            self.state.restore(saved_state);
+            while let Some(skipped) = self.raft.next_skipped(now) {
+                reply_expired(skipped, out);
             }
         }
-        while raft.apply_next(now, |command, client| {
-            state.execute(command, Answer(client.map(|client| (client, &mut *out))));
-        }) {}
-        while raft.serve_read(|client, command| state.execute(command, Answer(Some((client, &mut *out))))) {}
-        if !raft.timers.is_set(Timer::Expiry) {
-            expire::<S, N>(raft, out);
+
+        while self.raft.can_apply() {
+            self.raft.apply_next(now, |command, client| self.state.execute(command, Answer::new(client, out)));
         }
-        let mut outgoing = std::mem::take(&mut raft.outgoing);
-        for (to, message) in outgoing.drain(..) {
-            message.write(out.send(Peer::at(to), "raft"), raft.entries_of(&message), &raft.snapshot);
+
+        // Reads come last, because they must see every committed entry.
+        self.raft.serve_reads(|client, command| self.state.execute(command, Answer::new(Some(client), out)));
+    }
+
+    /// Fails the requests that have timed out, and schedules the next expiry.
+    fn expire_requests<N: Node>(&mut self, out: &mut Outbox<N>) {
+        let patience = S::PATIENCE.min(DEFAULT_POLICY.timeout);
+        while let Some(expired) = self.raft.requests.expire(patience, out.now()) {
+            reply_expired(expired, out);
         }
-        raft.outgoing = outgoing;
-        if raft.needs_snapshot(now) {
-            let mut text = String::with_capacity(raft.snapshot.text.len() + SNAPSHOT_THRESHOLD);
-            raft.write_sessions(&mut text);
-            state.save(&mut text);
-            raft.compact(text, now);
+        if let Some(oldest) = self.raft.requests.oldest() {
+            self.raft.timers.set(Timer::Expiry, oldest + patience);
         }
-        if let Some((batch, kept)) = out.unsaved_and_retained() {
-            raft.store(batch, kept);
+    }
+
+    /// Encodes the replica's queued messages into the outbox.
+    fn send_messages<N: Node>(&mut self, out: &mut Outbox<N>) {
+        for (to, message) in &self.raft.outgoing {
+            let line = out.send(Peer::at(*to), "raft");
+            message.write(line, self.raft.entries_of(message), &self.raft.snapshot);
         }
-        self.wake(out);
+        self.raft.outgoing.clear();
+    }
+
+    /// Serializes the sessions and the state machine, and compacts the log.
+    fn take_snapshot(&mut self, now: Time) {
+        let expected_size = self.raft.snapshot.text.len() + SNAPSHOT_THRESHOLD;
+        let mut text = String::with_capacity(expected_size);
+        self.raft.write_sessions(&mut text);
+        self.state.save(&mut text);
+        self.raft.compact(text, now);
     }
 
     /// Starts the replica if the cluster has settled but the node has not called [`Self::on_settled`].
-    fn start<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
+    fn start_if_settled<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         if !self.has_started && out.is_settled() {
             self.on_settled(out);
         }
     }
 
     /// Sets a timer for the next deadline.
-    fn wake<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
+    fn schedule_tick<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         let Some(next) = self.raft.next_deadline() else { return };
         if let Some(delay) = self.timers.arm(next, out.now()) {
             out.arm(delay, Tick.into());
@@ -266,23 +325,22 @@ impl<S: State> Replicated<S> {
     }
 }
 
-/// Fails the requests that have timed out, and schedules the next expiry.
-fn expire<S: State, N: Node>(raft: &mut Raft, out: &mut Outbox<N>) {
-    let patience = S::PATIENCE.min(DEFAULT_POLICY.timeout);
-    while let Some(expired) = raft.requests.expire(patience, out.now()) {
-        fail(expired, out);
+/// Replaces the newlines in JSON text with tabs. The two are equivalent in JSON: whitespace between tokens, and invalid
+/// inside a string.
+fn on_one_line(json: &[u8]) -> Cow<'_, [u8]> {
+    if memchr(b'\n', json).is_none() {
+        return Cow::Borrowed(json);
     }
-    if let Some(oldest) = raft.requests.oldest() {
-        raft.timers.set(Timer::Expiry, oldest + patience);
-    }
+    Cow::Owned(json.iter().map(|&byte| if byte == b'\n' { b'\t' } else { byte }).collect())
 }
 
-fn fail<N: Node>(Expired { from, is_indefinite }: Expired, out: &mut Outbox<N>) {
+/// Replies with an error whose code tells the client whether the request may have taken effect.
+fn reply_expired<N: Node>(Expired { from, is_indefinite }: Expired, out: &mut Outbox<N>) {
     if is_indefinite {
-        let why = "no majority of the nodes has answered in time; the request may take effect";
-        out.reply_error(from, ErrorCode::TIMEOUT, why);
+        let reason = "no majority of the nodes has answered in time; the request may take effect";
+        out.reply_error(from, ErrorCode::TIMEOUT, reason);
     } else {
-        let why = "this node reaches no leader with a majority of the nodes";
-        out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, why);
+        let reason = "this node reaches no leader with a majority of the nodes";
+        out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, reason);
     }
 }

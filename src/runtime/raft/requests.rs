@@ -1,5 +1,7 @@
 //! Tracks the requests of a replica's own clients, from arrival to reply.
 
+use std::ops::Range;
+
 use super::limits::MAX_PAYLOAD;
 use super::queue::Queue;
 use crate::node::ReplyTo;
@@ -20,17 +22,58 @@ const INITIAL_RETRY_TIMEOUT: Duration = Duration::from_millis(300);
 const MIN_RETRY_TIMEOUT: Duration = Duration::from_millis(50);
 const MAX_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Maximum number of times that the retry timeout doubles. This takes even the shortest timeout to its upper bound.
+const MAX_BACKOFF_EXPONENT: u32 = 5;
+
+/// Stands for the absence of a read number, here and in messages. It is less than every read number.
+pub(super) const NO_READ: u64 = 0;
+
+/// Whether a request may change the state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RequestKind {
+    /// A command that is appended to the log, and applied on every node.
+    Command,
+    /// A read-only command, which only the client's node executes.
+    Read,
+}
+
+/// Why requests are submitted to the leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Attempt {
+    /// The requests are new.
+    First,
+    /// The requests have timed out, or the leader has changed. The leader then asks all followers.
+    Retry,
+}
+
+/// The requests that go to the leader together.
+#[derive(Debug)]
+pub(super) struct Submission {
+    /// The sequence numbers of the commands.
+    pub(super) commands: Range<u64>,
+    /// The latest read number, or [`NO_READ`] if no read is waiting.
+    pub(super) read: u64,
+}
+
+/// A submission whose round trip is being measured. It ends when both the command and the read have completed.
+#[derive(Debug, Clone, Copy, Hash)]
+struct TimedSubmission {
+    last_command: u64,
+    last_read: u64,
+    sent_at: Time,
+}
+
 /// A client's request.
 #[derive(Debug, Clone, Copy, Hash)]
 pub(super) struct Request {
     /// The client to reply to.
     pub(super) from: ReplyTo,
     /// When the request arrived.
-    since: Time,
+    arrived_at: Time,
     /// Whether the client is still waiting for a reply.
-    is_open: bool,
-    /// The read number, or 0 until the read is sent. Reads that are sent together share a number.
-    read: u64,
+    awaits_reply: bool,
+    /// The read number, or [`NO_READ`] until the read is sent. Reads that are sent together share a number.
+    read_number: u64,
 }
 
 /// A request that must be failed because its result is not available.
@@ -50,9 +93,9 @@ pub(super) struct Requests {
     /// Commands that this replica has not applied yet, in order of sequence number.
     commands: Queue<Request>,
     /// The sequence number of the first command in `commands`.
-    first: u64,
-    /// The sequence number of the last command sent to the current leader. At least `first - 1`.
-    sent: u64,
+    first_pending: u64,
+    /// The sequence number of the last command sent to the current leader. At least `first_pending - 1`.
+    last_sent: u64,
     /// The highest sequence number that any leader may have received. Later commands can still fail with a definite
     /// error.
     max_sent: u64,
@@ -62,42 +105,40 @@ pub(super) struct Requests {
     /// The latest read number assigned.
     pub(super) last_read: u64,
     /// The latest read number confirmed by a quorum.
-    confirmed: u64,
-    /// The number of the recovery read, or 0. That read has no client. Once it is confirmed, the node has caught up.
-    recovery: u64,
-    /// The round trip being measured: the last command and the last read in a report, and the time when the report was
-    /// sent.
-    timed_request: Option<(u64, u64, Time)>,
+    confirmed_read: u64,
+    /// The number of the recovery read, or [`NO_READ`]. That read has no client. Once it is confirmed, the node has
+    /// caught up.
+    recovery_read: u64,
+    timed_submission: Option<TimedSubmission>,
     round_trip: RoundTrip,
     /// The number of consecutive timeouts. Each one doubles the retry timeout.
-    attempts: u32,
-    /// When the retry timeout started, for commands and for reads: at the latest completion, or at the first send after
-    /// an idle period. The two are separate because a completed read does not show that earlier commands arrived.
-    active: [Time; 2],
+    timeouts: u32,
+    /// When the retry timeout of the commands started: at the latest completion or timeout, or at the first send after
+    /// an idle period.
+    command_timeout_start: Time,
+    /// The same for the reads. It is separate because a completed read does not show that earlier commands arrived.
+    read_timeout_start: Time,
 }
-
-/// Indices into [`Requests::active`].
-const COMMANDS: usize = 0;
-const READS: usize = 1;
 
 impl Requests {
     pub(super) fn new(process: u64) -> Self {
         Self {
             process,
             commands: Queue::new(),
-            first: 1,
-            sent: 0,
+            first_pending: 1,
+            last_sent: 0,
             max_sent: 0,
             must_resend: false,
             reads: Queue::new(),
             // Read numbers must be greater than those of the node's earlier processes.
             last_read: process,
-            confirmed: 0,
-            recovery: 0,
-            timed_request: None,
+            confirmed_read: NO_READ,
+            recovery_read: NO_READ,
+            timed_submission: None,
             round_trip: RoundTrip::default(),
-            attempts: 0,
-            active: [Time::ZERO; 2],
+            timeouts: 0,
+            command_timeout_start: Time::ZERO,
+            read_timeout_start: Time::ZERO,
         }
     }
 
@@ -109,94 +150,149 @@ impl Requests {
         self.commands.bytes() + self.reads.bytes()
     }
 
-    pub(super) fn push(&mut self, from: ReplyTo, text: &[u8], reads: bool, now: Time) {
-        let request = Request { from, since: now, is_open: true, read: 0 };
-        if reads { self.reads.push(request, text) } else { self.commands.push(request, text) }
+    /// Queues a request that has just arrived.
+    pub(super) fn push(&mut self, from: ReplyTo, text: &[u8], kind: RequestKind, now: Time) {
+        let request = Request { from, arrived_at: now, awaits_reply: true, read_number: NO_READ };
+        match kind {
+            RequestKind::Command => self.commands.push(request, text),
+            RequestKind::Read => self.reads.push(request, text),
+        }
     }
 
     /// Starts the recovery read.
-    pub(super) const fn recover(&mut self, now: Time) {
+    pub(super) const fn start_recovery_read(&mut self, now: Time) {
         self.last_read += 1;
-        self.recovery = self.last_read;
-        self.active[READS] = now;
+        self.recovery_read = self.last_read;
+        self.read_timeout_start = now;
     }
 
     /// Returns whether the recovery read has been confirmed.
     pub(super) const fn has_recovered(&self) -> bool {
-        self.recovery > 0 && self.recovery <= self.confirmed
+        self.recovery_read != NO_READ && self.recovery_read <= self.confirmed_read
     }
 
     /// Returns whether any request still has to be sent to the leader.
-    pub(super) fn has_unsent(&mut self) -> bool {
-        self.must_resend
-            || self.first + self.commands.len() as u64 > self.sent + 1
-            || self.reads.tags().next_back().is_some_and(|last| last.read == 0)
+    pub(super) fn has_unsent(&self) -> bool {
+        self.must_resend || self.has_unsent_commands() || self.has_unsent_reads()
     }
 
-    /// Returns whether any commands are in flight, and whether any reads are.
-    fn in_flight(&self) -> [bool; 2] {
-        let reads = self.recovery > self.confirmed || self.reads.get(0).is_some_and(|(first, _)| first.read > 0);
-        [self.sent >= self.first, reads]
+    fn has_unsent_commands(&self) -> bool {
+        self.last_sent + 1 < self.pending_commands().end
+    }
+
+    fn has_unsent_reads(&self) -> bool {
+        self.reads.tags().next_back().is_some_and(|newest| newest.read_number == NO_READ)
+    }
+
+    /// Returns the sequence numbers of the commands that have not been applied yet.
+    fn pending_commands(&self) -> Range<u64> {
+        self.first_pending..self.first_pending + self.commands.len() as u64
+    }
+
+    const fn has_commands_in_flight(&self) -> bool {
+        self.last_sent >= self.first_pending
+    }
+
+    fn has_reads_in_flight(&self) -> bool {
+        self.awaits_recovery_read() || self.reads.tags().next().is_some_and(|oldest| oldest.read_number != NO_READ)
+    }
+
+    const fn awaits_recovery_read(&self) -> bool {
+        self.recovery_read > self.confirmed_read
     }
 
     /// Returns the text of the pending command with this sequence number.
     pub(super) fn command(&self, number: u64) -> Option<&[u8]> {
-        let index = usize::try_from(number.checked_sub(self.first)?).ok()?;
-        self.commands.get(index).map(|(_, text)| text)
+        let index = number.checked_sub(self.first_pending)?;
+        let (_, text) = self.commands.get(usize::try_from(index).ok()?)?;
+        Some(text)
     }
 
-    /// Marks requests as sent. Returns the half-open range of commands to send to the leader, and the latest read
-    /// number (0 if no read is waiting). The range may overlap earlier ones. If `again` is set, it starts at the oldest
-    /// pending command.
-    pub(super) fn send(&mut self, again: bool, now: Time) -> ((u64, u64), u64) {
-        let in_flight = self.in_flight();
-        for (active, _) in self.active.iter_mut().zip(in_flight).filter(|(_, is_in_flight)| !is_in_flight) {
-            *active = now;
+    /// Chooses the requests for the next message to the leader, and marks them as sent.
+    pub(super) fn submit(&mut self, attempt: Attempt, now: Time) -> Submission {
+        // New requests do not extend the timeout of those that are already in flight.
+        if !self.has_commands_in_flight() {
+            self.command_timeout_start = now;
         }
-        if self.reads.tags().next_back().is_some_and(|last| last.read == 0) {
-            self.last_read += 1;
-            for read in self.reads.tags().rev().take_while(|read| read.read == 0) {
-                read.read = self.last_read;
-            }
+        if !self.has_reads_in_flight() {
+            self.read_timeout_start = now;
         }
-        let commands = self.choose(again || self.must_resend);
-        assert!(self.first <= commands.0 && commands.0 <= commands.1, "only pending commands are sent");
+
+        let commands = self.choose_commands(attempt);
+        assert!(
+            self.first_pending <= commands.start && commands.start <= commands.end,
+            "only pending commands are sent"
+        );
+        self.mark_sent(&commands);
         self.must_resend = false;
-        self.sent = commands.1 - 1;
-        self.max_sent = self.max_sent.max(self.sent);
-        let read = if self.reads.is_empty() && self.recovery <= self.confirmed { 0 } else { self.last_read };
-        if self.timed_request.is_none() && self.has_in_flight() {
-            self.timed_request = Some((self.sent, read, now));
+
+        self.number_unsent_reads();
+        let has_reads = !self.reads.is_empty() || self.awaits_recovery_read();
+        let read = if has_reads { self.last_read } else { NO_READ };
+
+        // Only one round trip is measured at a time.
+        if self.timed_submission.is_none() && self.has_in_flight() {
+            self.timed_submission =
+                Some(TimedSubmission { last_command: self.last_sent, last_read: read, sent_at: now });
         }
-        (commands, read)
+        Submission { commands, read }
     }
 
-    fn choose(&self, again: bool) -> (u64, u64) {
-        let end = self.first + self.commands.len() as u64;
-        let new = self.first.max(self.sent + 1);
-        let index = |number: u64| usize::try_from(number - self.first).unwrap_or(usize::MAX);
-        let fits = |start: u64| start < end && start + self.commands.fitting(index(start), MAX_PAYLOAD) as u64 >= end;
-        let start = if again { self.first } else { self.first.max(new.saturating_sub(OVERLAP)) };
-        let start = if again || fits(start) { start } else { new };
-        if start >= end {
-            return (end, end);
-        }
-        (start, start + self.commands.fitting(index(start), MAX_PAYLOAD) as u64)
+    fn mark_sent(&mut self, commands: &Range<u64>) {
+        self.last_sent = commands.end - 1;
+        self.max_sent = self.max_sent.max(self.last_sent);
     }
 
-    /// Like [`Self::send`], but for the leader's own clients, so the message size limit does not apply.
-    pub(super) fn send_to_self(&mut self, now: Time) -> ((u64, u64), u64) {
-        let (_, read) = self.send(false, now);
-        self.sent = self.first + self.commands.len() as u64 - 1;
-        self.max_sent = self.max_sent.max(self.sent);
-        ((self.first, self.sent + 1), read)
+    /// Gives all unsent reads the same new read number. They are at the end of the queue.
+    fn number_unsent_reads(&mut self) {
+        if !self.has_unsent_reads() {
+            return;
+        }
+        self.last_read += 1;
+        for request in self.reads.tags_mut().rev().take_while(|request| request.read_number == NO_READ) {
+            request.read_number = self.last_read;
+        }
+    }
+
+    /// Returns the sequence numbers of the commands for the next message. A retry starts at the oldest pending command.
+    fn choose_commands(&self, attempt: Attempt) -> Range<u64> {
+        let pending = self.pending_commands();
+        if attempt == Attempt::Retry || self.must_resend {
+            return self.commands_fitting_from(pending.start);
+        }
+
+        // Recent commands are repeated in case they were lost, unless they would push new ones out of the message.
+        let first_unsent = pending.start.max(self.last_sent + 1);
+        let first_repeated = pending.start.max(first_unsent.saturating_sub(OVERLAP));
+        let with_repeated = self.commands_fitting_from(first_repeated);
+        if with_repeated.end == pending.end { with_repeated } else { self.commands_fitting_from(first_unsent) }
+    }
+
+    /// Returns the sequence numbers of as many pending commands from `start` on as fit in one message.
+    fn commands_fitting_from(&self, start: u64) -> Range<u64> {
+        let pending = self.pending_commands();
+        if start >= pending.end {
+            return pending.end..pending.end;
+        }
+
+        let index = usize::try_from(start - pending.start).expect("the command is in the queue");
+        let count = self.commands.fitting(index, MAX_PAYLOAD);
+        start..start + count as u64
+    }
+
+    /// Like [`Self::submit`], but for the leader's own clients, so the message size limit does not apply.
+    pub(super) fn submit_to_self(&mut self, now: Time) -> Submission {
+        let Submission { read, .. } = self.submit(Attempt::First, now);
+        let commands = self.pending_commands();
+        self.mark_sent(&commands);
+        Submission { commands, read }
     }
 
     /// Marks all requests as unsent, because the leader has changed.
     pub(super) fn on_new_leader(&mut self) {
         self.must_resend = self.has_in_flight();
-        self.sent = self.first - 1;
-        self.timed_request = None;
+        self.last_sent = self.first_pending - 1;
+        self.timed_submission = None;
     }
 
     /// Returns whether the next report repeats requests that were sent to an earlier leader.
@@ -206,33 +302,55 @@ impl Requests {
 
     /// Returns whether any request is in flight.
     pub(super) fn has_in_flight(&self) -> bool {
-        self.in_flight().contains(&true)
+        self.has_commands_in_flight() || self.has_reads_in_flight()
     }
 
     /// Returns the time at which the requests in flight are retransmitted.
     pub(super) fn retry_at(&self) -> Time {
-        // Allow 1.5 times the mean, because the first few samples underestimate the deviation.
-        let usual = |(mean, deviation): (Duration, Duration)| mean * 3 / 2 + 4 * deviation;
-        let expected = self.round_trip.measured().map_or(INITIAL_RETRY_TIMEOUT, usual);
-        let in_flight = self.active.iter().zip(self.in_flight()).filter(|(_, is_in_flight)| *is_in_flight);
-        let active = in_flight.map(|(active, _)| *active).min().unwrap_or(self.active[COMMANDS]);
-        active + (expected.max(MIN_RETRY_TIMEOUT) * (1 << self.attempts.min(5))).min(MAX_RETRY_TIMEOUT)
+        let start = if !self.has_reads_in_flight() {
+            self.command_timeout_start
+        } else if self.has_commands_in_flight() {
+            self.command_timeout_start.min(self.read_timeout_start)
+        } else {
+            self.read_timeout_start
+        };
+        start + self.retry_timeout()
+    }
+
+    /// Returns the current retry timeout, which doubles with each consecutive timeout.
+    fn retry_timeout(&self) -> Duration {
+        let estimate = match self.round_trip.measured() {
+            // As in TCP, the margin is four deviations. The mean counts 1.5 times, because the first few samples
+            // underestimate the deviation.
+            Some((mean, deviation)) => mean * 3 / 2 + 4 * deviation,
+            None => INITIAL_RETRY_TIMEOUT,
+        };
+        let backoff = 1 << self.timeouts.min(MAX_BACKOFF_EXPONENT);
+        (estimate.max(MIN_RETRY_TIMEOUT) * backoff).min(MAX_RETRY_TIMEOUT)
     }
 
     /// Records a retry timeout, and backs off.
     pub(super) const fn on_timeout(&mut self, now: Time) {
-        self.attempts += 1;
-        self.active = [now; 2];
-        self.timed_request = None;
+        self.timeouts += 1;
+        self.command_timeout_start = now;
+        self.read_timeout_start = now;
+        self.timed_submission = None;
     }
 
-    fn on_completion(&mut self, kind: usize, now: Time) {
-        self.attempts = 0;
-        self.active[kind] = now;
-        let Some((command, read, sent)) = self.timed_request else { return };
-        if command < self.first && read <= self.confirmed {
-            self.timed_request = None;
-            self.round_trip.on_sample(now.since(sent), now);
+    /// Records that a request has completed: restarts its retry timeout, and takes a round-trip sample if one is due.
+    fn on_completion(&mut self, kind: RequestKind, now: Time) {
+        self.timeouts = 0;
+        match kind {
+            RequestKind::Command => self.command_timeout_start = now,
+            RequestKind::Read => self.read_timeout_start = now,
+        }
+
+        if let Some(timed) = self.timed_submission
+            && timed.last_command < self.first_pending
+            && timed.last_read <= self.confirmed_read
+        {
+            self.timed_submission = None;
+            self.round_trip.on_sample(now.since(timed.sent_at), now);
         }
     }
 
@@ -240,50 +358,55 @@ impl Requests {
     /// the clock was set back. The low bits still come from this process's start time, which keeps the numbers unique.
     pub(super) fn advance_past(&mut self, former: u64) {
         if self.process < former.saturating_add(MAX_READS) {
-            let start = self.process % MAX_READS;
-            self.process = (former / MAX_READS + 2).saturating_mul(MAX_READS).saturating_add(start);
+            // The earlier process's read numbers may reach into the next block of `MAX_READS`, so skip that block too.
+            let unused_block = former / MAX_READS + 2;
+            let low_bits = self.process % MAX_READS;
+            self.process = unused_block.saturating_mul(MAX_READS).saturating_add(low_bits);
         }
         self.last_read = self.process;
     }
 
-    /// Switches to a greater incarnation if the log shows that an earlier process of this node had an incarnation
-    /// `former` that exceeds the current one. This happens when the node loses its disk and its clock is set back. No
-    /// leader has accepted the commands submitted under the replaced incarnation, so they are renumbered. Returns
-    /// whether the incarnation changed.
-    pub(super) fn supersede(&mut self, former: u64) -> bool {
-        if former <= self.process {
-            return false;
-        }
+    /// Switches to a greater incarnation, because the log shows that an earlier process of this node had an incarnation
+    /// `former` that exceeds the current one. This happens when the node loses its disk and its clock is set back.
+    pub(super) fn supersede(&mut self, former: u64) {
         self.advance_past(former);
+        // All requests must be sent again, just as to a new leader.
         self.on_new_leader();
-        (self.first, self.sent, self.max_sent) = (1, 0, 0);
+
+        // No leader has accepted the commands submitted under the replaced incarnation, so they are renumbered.
+        self.first_pending = 1;
+        self.last_sent = 0;
+        self.max_sent = 0;
+
         // Renumber the reads too, because a confirmation meant for the earlier process could cover their old numbers.
-        self.reads.tags().for_each(|read| read.read = 0);
-        true
+        for request in self.reads.tags_mut() {
+            request.read_number = NO_READ;
+        }
     }
 
     /// Records that a command of this process has been applied. Returns its client, if that client is still waiting.
-    pub(super) fn apply(&mut self, number: u64, now: Time) -> Option<ReplyTo> {
-        if number != self.first {
+    pub(super) fn on_applied(&mut self, number: u64, now: Time) -> Option<ReplyTo> {
+        if number != self.first_pending {
             return None;
         }
-        self.first += 1;
-        self.sent = self.sent.max(number);
+
+        self.first_pending += 1;
+        self.last_sent = self.last_sent.max(number);
         let request = self.commands.pop()?;
-        self.on_completion(COMMANDS, now);
-        request.is_open.then_some(request.from)
+        self.on_completion(RequestKind::Command, now);
+        request.awaits_reply.then_some(request.from)
     }
 
-    /// Removes the commands up to `applied`. They took effect as part of a snapshot, so their results are unknown.
-    /// Returns the next client to notify.
-    pub(super) fn skip(&mut self, applied: u64, now: Time) -> Option<Expired> {
-        while self.first <= applied {
+    /// Removes commands up to the sequence number `applied` until it finds one whose client is still waiting, and
+    /// returns that client. These commands took effect as part of a snapshot, so their results are unknown.
+    pub(super) fn next_skipped(&mut self, applied: u64, now: Time) -> Option<Expired> {
+        while self.first_pending <= applied {
             if self.commands.is_empty() {
-                self.first = applied.saturating_add(1);
-                self.sent = self.sent.max(applied);
+                self.first_pending = applied.saturating_add(1);
+                self.last_sent = self.last_sent.max(applied);
                 return None;
             }
-            if let Some(from) = self.apply(self.first, now) {
+            if let Some(from) = self.on_applied(self.first_pending, now) {
                 return Some(Expired { from, is_indefinite: true });
             }
         }
@@ -292,44 +415,51 @@ impl Requests {
 
     /// Records that the reads numbered up to `read` may be served from the committed state.
     pub(super) fn confirm(&mut self, read: u64, now: Time) {
-        if read > self.confirmed && read <= self.last_read {
-            self.confirmed = read;
-            self.on_completion(READS, now);
+        if read > self.confirmed_read && read <= self.last_read {
+            self.confirmed_read = read;
+            self.on_completion(RequestKind::Read, now);
         }
     }
 
-    /// Passes the oldest confirmed read to `serve` and removes it. Returns whether there was one.
-    pub(super) fn serve_read(&mut self, serve: impl FnOnce(ReplyTo, &[u8])) -> bool {
-        let confirmed = self.confirmed;
-        let Some((read, text)) = self.reads.get(0).filter(|(read, _)| (1..=confirmed).contains(&read.read)) else {
-            return false;
-        };
-        serve(read.from, text);
-        self.reads.pop();
-        true
+    /// Passes the confirmed reads to `serve`, oldest first, and removes them.
+    pub(super) fn serve_reads(&mut self, mut serve: impl FnMut(ReplyTo, &[u8])) {
+        while let Some((request, text)) = self.reads.get(0) {
+            let is_confirmed = request.read_number != NO_READ && request.read_number <= self.confirmed_read;
+            if !is_confirmed {
+                break;
+            }
+            serve(request.from, text);
+            self.reads.pop();
+        }
     }
 
     /// Returns the arrival time of the oldest request whose client is still waiting.
-    pub(super) fn oldest(&mut self) -> Option<Time> {
-        let command = self.commands.tags().find(|command| command.is_open).map(|command| command.since);
-        let read = self.reads.tags().next().map(|read| read.since);
-        command.into_iter().chain(read).min()
+    pub(super) fn oldest(&self) -> Option<Time> {
+        let oldest_command = self.commands.tags().find(|command| command.awaits_reply);
+        let oldest_read = self.reads.tags().next();
+        oldest_command.into_iter().chain(oldest_read).map(|request| request.arrived_at).min()
     }
 
-    /// Expires one request that has waited for at least `patience`. A command that has been sent stays in the queue,
-    /// because the leader accepts later commands only after it has accepted that command.
+    /// Expires one request that has waited for at least `patience`, if there is one.
     pub(super) fn expire(&mut self, patience: Duration, now: Time) -> Option<Expired> {
-        if self.reads.tags().next().is_some_and(|read| read.since + patience <= now) {
-            return self.reads.pop().map(|read| Expired { from: read.from, is_indefinite: false });
+        let is_overdue = |request: &Request| request.arrived_at + patience <= now;
+
+        if self.reads.tags().next().is_some_and(is_overdue) {
+            let read = self.reads.pop()?;
+            return Some(Expired { from: read.from, is_indefinite: false });
         }
-        let (index, command) = self.commands.tags().enumerate().find(|(_, command)| command.is_open)?;
-        if command.since + patience > now {
+
+        let (index, command) = self.commands.tags_mut().enumerate().find(|(_, command)| command.awaits_reply)?;
+        if !is_overdue(command) {
             return None;
         }
-        let is_indefinite = self.first + index as u64 <= self.max_sent;
-        let expired = Expired { from: command.from, is_indefinite };
-        if is_indefinite {
-            command.is_open = false;
+
+        let number = self.first_pending + index as u64;
+        let was_sent = number <= self.max_sent;
+        let expired = Expired { from: command.from, is_indefinite: was_sent };
+        if was_sent {
+            // The command stays in the queue, because the leader accepts later commands only after this one.
+            command.awaits_reply = false;
         } else {
             self.commands.remove(index);
         }
@@ -339,11 +469,14 @@ impl Requests {
     /// Summarizes the state for the failure message of a test.
     #[cfg(test)]
     pub(super) fn describe(&self) -> String {
-        let Self { process, first, sent, last_read, confirmed, recovery, active, .. } = self;
-        let (commands, reads) = (self.commands.len(), self.reads.len());
+        let Self { process, first_pending, last_sent, last_read, confirmed_read, recovery_read, .. } = self;
+        let commands = self.commands.len();
+        let reads = self.reads.len();
+        let timeout_starts = [self.command_timeout_start, self.read_timeout_start];
         format!(
-            "process {process}: {commands} commands from {first}, sent {sent}; {reads} reads up to {last_read}, \
-             confirmed {confirmed}, recovery {recovery}; active {active:?}"
+            "process {process}: {commands} commands from {first_pending}, sent {last_sent}; \
+             {reads} reads up to {last_read}, confirmed {confirmed_read}, recovery {recovery_read}; \
+             timeouts since {timeout_starts:?}"
         )
     }
 }

@@ -4,6 +4,12 @@ use super::message::Ballot;
 use super::progress::Leader;
 use crate::time::Time;
 
+/// Stands for the epoch of a member that has not been heard from.
+pub(super) const UNKNOWN_EPOCH: u64 = 0;
+
+/// Stands in [`Votes`] for the epoch of a member that has not voted.
+pub(super) const NO_VOTE: u64 = 0;
+
 /// A replica's view of one cluster member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(super) struct Member {
@@ -36,6 +42,13 @@ impl Role {
     pub(super) fn leader_mut(&mut self) -> &mut Leader {
         let Self::Leader(leader) = self else { unreachable!("the replica is not the leader") };
         leader
+    }
+
+    /// Returns the progress of recovery for modification. The replica must be recovering.
+    #[track_caller]
+    pub(super) fn recovery_mut(&mut self) -> &mut Recovery {
+        let Self::Recovering(recovery) = self else { unreachable!("the replica is not recovering") };
+        recovery
     }
 }
 
@@ -73,8 +86,8 @@ impl Recovery {
     }
 }
 
-/// The votes that a candidate has received. For each member, the lists hold the epoch in which it voted, or 0 if it has
-/// not voted.
+/// The votes that a candidate has received. For each member, the lists hold the epoch in which it voted, or
+/// [`NO_VOTE`].
 ///
 /// Late votes from the previous election still count while the candidate runs a pre-vote for the next term.
 #[derive(Debug, Clone, Hash)]
@@ -87,9 +100,10 @@ pub(super) struct Votes {
 
 impl Votes {
     pub(super) fn new(nodes: usize, now: Time) -> Self {
-        Self { since: now, pre_vote: vec![0; nodes], election: vec![0; nodes] }
+        Self { since: now, pre_vote: vec![NO_VOTE; nodes], election: vec![NO_VOTE; nodes] }
     }
 
+    /// Records the vote that `node` cast in its epoch `epoch`.
     pub(super) fn add(&mut self, ballot: Ballot, node: usize, epoch: u64) {
         let votes = if ballot == Ballot::PRE_VOTE { &mut self.pre_vote } else { &mut self.election };
         votes[node] = epoch;

@@ -33,6 +33,7 @@ impl Options for Settings {
     ));
 
     fn parse(arguments: &mut dyn Iterator<Item = String>) -> Result<Self, String> {
-        Ok(Self { max_delay: parse_duration_option("--max-delay", MAX_DELAY, arguments)?.unwrap_or_default() })
+        let max_delay = parse_duration_option("--max-delay", MAX_DELAY, arguments)?;
+        Ok(Self { max_delay: max_delay.unwrap_or_default() })
     }
 }

@@ -8,11 +8,15 @@ use rand::{RngExt as _, SeedableRng as _};
 use crate::node::{Addressee, ReplyTo};
 use crate::raft::invariants::Invariants;
 use crate::raft::message::Chunk;
+use crate::raft::requests::RequestKind;
 use crate::raft::role::Role;
 use crate::raft::timers::Timer;
-use crate::raft::{Command, Entry, Message, Raft, Source};
+use crate::raft::{Body, Command, Entry, Message, Raft, Source};
 use crate::storage::{Batch, MemoryLog};
 use crate::time::{Duration, Time};
+
+/// A node takes a snapshot once it has applied more than this many entries since the previous one.
+const SNAPSHOT_INTERVAL: u64 = 20;
 
 /// The panic payload for a violated safety property. Any other panic does not count as detecting a mutant.
 #[derive(Debug)]
@@ -26,52 +30,65 @@ pub(super) fn require(holds: bool, violation: impl FnOnce() -> String) {
     }
 }
 
+/// An [`Entry`] that owns its command.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct OwnedEntry {
+    term: u64,
+    source: Source,
+    text: Vec<u8>,
+}
+
+impl OwnedEntry {
+    fn new(Entry { term, source, command }: Entry<'_>) -> Self {
+        let mut text = Vec::new();
+        command.write(&mut text);
+        Self { term, source, text }
+    }
+
+    fn as_entry(&self) -> Entry<'_> {
+        Entry { term: self.term, source: self.source, command: Command::Text(&self.text) }
+    }
+}
+
 /// A message in flight.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Envelope {
     pub(super) from: usize,
     pub(super) to: usize,
     pub(super) message: Message,
-    pub(super) entries: Vec<(u64, Source, Vec<u8>)>,
+    pub(super) entries: Vec<OwnedEntry>,
     pub(super) data: String,
-    pub(super) sum: u32,
+    pub(super) checksum: u32,
 }
 
 impl Envelope {
     /// Takes the outgoing messages of a replica.
     pub(super) fn take_from(raft: &mut Raft) -> Vec<Self> {
-        let own = |Entry { term, source, command }: Entry<'_>| {
-            let mut text = Vec::new();
-            command.write(&mut text);
-            (term, source, text)
-        };
         let outgoing = std::mem::take(&mut raft.outgoing);
-        let envelope = |(to, mut message): (usize, Message)| {
-            let entries: Vec<_> = raft.entries_of(&message).map(own).collect();
-            if let crate::raft::Body::Append(append) = &mut message.body {
-                append.end = append.after.index + entries.len() as u64;
-            }
-            let data = if let crate::raft::Body::Snapshot { offset, end, .. } = message.body {
-                let bounds = [offset, end].map(|at| usize::try_from(at).expect("the offset fits in memory"));
-                raft.snapshot.text[bounds[0]..bounds[1]].to_owned()
-            } else {
-                String::new()
-            };
-            let sum = if data.is_empty() { 0 } else { raft.snapshot.sum };
-            Self { from: raft.me, to, message, entries, data, sum }
+        outgoing.into_iter().map(|(to, message)| Self::new(raft, to, message)).collect()
+    }
+
+    /// Adds the entries or the snapshot chunk that a message from `raft` refers to.
+    fn new(raft: &Raft, to: usize, mut message: Message) -> Self {
+        let entries: Vec<_> = raft.entries_of(&message).map(OwnedEntry::new).collect();
+        if let Body::Append(append) = &mut message.body {
+            // The decoder also derives the end from the number of entries.
+            append.end = append.after.index + entries.len() as u64;
+        }
+
+        let data = if let Body::Snapshot { offset, end, .. } = message.body {
+            raft.snapshot.chunk(offset, end).expect("the chunk lies within the snapshot").to_owned()
+        } else {
+            String::new()
         };
-        outgoing.into_iter().map(envelope).collect()
+        let checksum = if data.is_empty() { 0 } else { raft.snapshot.checksum };
+        Self { from: raft.me, to, message, entries, data, checksum }
     }
 
     pub(super) fn deliver(&self, raft: &mut Raft, now: Time) {
-        let entry = |(term, source, text): &'_ (u64, Source, Vec<u8>)| (*term, *source, text.clone());
-        let entries: Vec<_> = self.entries.iter().map(entry).collect();
-        let entries = entries.iter().map(|(term, source, text)| Entry {
-            term: *term,
-            source: *source,
-            command: Command::Text(text),
-        });
-        raft.on_message(self.from, &self.message, entries, Chunk { data: &self.data, sum: self.sum }, now);
+        let entries = self.entries.iter().map(OwnedEntry::as_entry);
+        let chunk = Chunk { data: &self.data, checksum: self.checksum };
+        raft.on_message(self.from, &self.message, entries, chunk, now);
     }
 }
 
@@ -150,12 +167,80 @@ struct Host {
     starts: u64,
 }
 
+/// A step of the simulation. Simultaneous events occur in ascending order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    /// The first message in flight arrives.
+    Arrival,
+    Deadline {
+        node: usize,
+    },
+}
+
+/// A client's request.
+#[derive(Clone, Copy)]
+struct Operation {
+    invoked_at: Time,
+    /// The number of commands that the operation must observe at least.
+    min_observed: usize,
+}
+
+/// The reply to an operation.
+#[derive(Clone, Copy)]
+struct Reply {
+    client: ReplyTo,
+    /// The number of commands that the replying node had applied.
+    observed: usize,
+}
+
+/// Brings the list of `applied` commands up to the commit index, and returns the replies to the node's clients.
+fn apply_committed(raft: &mut Raft, applied: &mut Vec<usize>, now: Time) -> Vec<Reply> {
+    if raft.can_apply_snapshot() {
+        let numbers = raft.apply_snapshot().split_whitespace();
+        *applied = numbers.map(|number| number.parse().expect("a number")).collect();
+        applied.sort_unstable();
+        require(applied.windows(2).all(|pair| pair[0] < pair[1]), || "a snapshot repeats a command".to_owned());
+        // The operations that the snapshot covers get no reply.
+        while raft.next_skipped(now).is_some() {}
+    }
+
+    let node = raft.me;
+    let mut replies = Vec::new();
+    while raft.can_apply() {
+        raft.apply_next(now, |command, client| {
+            let number = std::str::from_utf8(command).expect("text").parse().expect("a number");
+            // Commands rarely apply out of order, so the linear search is rarely needed.
+            let is_new = applied.last().is_none_or(|last| *last < number) || !applied.contains(&number);
+            require(is_new, || format!("n{node} applied command {number} twice"));
+            applied.push(number);
+            if let Some(client) = client {
+                replies.push(Reply { client, observed: applied.len() });
+            }
+        });
+    }
+
+    raft.serve_reads(|client, _| replies.push(Reply { client, observed: applied.len() }));
+    replies
+}
+
+/// Serializes the `applied` commands, and compacts the log.
+fn take_snapshot(raft: &mut Raft, applied: &[usize], now: Time) {
+    let mut text = String::new();
+    raft.write_sessions(&mut text);
+
+    // Serialize equal states differently on each node, as a hash map would.
+    let (front, back) = applied.split_at(applied.len() * raft.me / raft.members.len());
+    text.extend(back.iter().chain(front).map(|number| format!("{number} ")));
+    raft.compact(text, now);
+}
+
 pub(super) struct Cluster {
     pub(super) now: Time,
     pub(super) conditions: Conditions,
     pub(super) rng: ChaCha8Rng,
     mutant: Mutant,
     hosts: Vec<Host>,
+    /// The messages in flight, by arrival time and then in the order in which they were sent.
     envelopes: BTreeMap<(Time, u64), Envelope>,
     pub(super) sent: u64,
     /// The messages sent and their send times, while recording is on.
@@ -163,8 +248,7 @@ pub(super) struct Cluster {
     invariants: Invariants,
     /// The `(from, to)` links that drop all messages.
     pub(super) cut: BTreeSet<(usize, usize)>,
-    /// For each operation, its invocation time and the minimum number of commands that it must observe.
-    operations: Vec<(Time, usize)>,
+    operations: Vec<Operation>,
     /// The node and latency of each completed operation.
     pub(super) latencies: Vec<(usize, Duration)>,
     /// The highest number of commands that any completed operation has observed.
@@ -191,7 +275,7 @@ impl Cluster {
             observed: 0,
             completed: 0,
         };
-        (0..conditions.nodes).for_each(|node| cluster.start(node));
+        cluster.start_all();
         cluster
     }
 
@@ -215,7 +299,9 @@ impl Cluster {
         for raft in self.hosts.iter_mut().filter_map(|host| host.raft.as_mut()) {
             raft.last_heard = Time::ZERO;
         }
-        if let Some(raft) = self.hosts[node].raft.as_mut().filter(|raft| !matches!(raft.role, Role::Leader(_))) {
+        if let Some(raft) = &mut self.hosts[node].raft
+            && !raft.is_leader()
+        {
             raft.on_timer(Timer::Election, self.now);
             self.finish(node);
         }
@@ -224,6 +310,13 @@ impl Cluster {
     /// Partitions `node` from all others, replacing any earlier partition.
     pub(super) fn isolate(&mut self, node: usize) {
         self.cut = (0..self.hosts.len()).flat_map(|other| [(other, node), (node, other)]).collect();
+    }
+
+    /// Partitions the nodes in `side` from the others, replacing any earlier partition.
+    pub(super) fn partition(&mut self, side: &[usize]) {
+        let nodes = self.hosts.len();
+        let links = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
+        self.cut = links.filter(|(from, to)| side.contains(from) != side.contains(to)).collect();
     }
 
     pub(super) fn kill(&mut self, node: usize) {
@@ -235,6 +328,13 @@ impl Cluster {
         self.hosts[node].disk = MemoryLog::default();
     }
 
+    /// Starts every node that is not running.
+    pub(super) fn start_all(&mut self) {
+        for node in 0..self.hosts.len() {
+            self.start(node);
+        }
+    }
+
     /// Starts `node` unless it is already running.
     pub(super) fn start(&mut self, node: usize) {
         let Conditions { nodes, has_disks, max_delay, .. } = self.conditions;
@@ -244,101 +344,96 @@ impl Cluster {
         }
         host.starts += 1;
         host.applied.clear();
+
+        // The incarnation is the time in microseconds, plus a second for each start because a restart takes no time.
         let process = 1_000_000 * host.starts + self.now.as_nanos() / 1000;
         let mut raft = Raft::new(node, nodes, process, self.rng.random(), max_delay);
         if self.mutant.skips_recovery {
-            (raft.role, raft.members[node].is_recovering) = (Role::Follower, false);
+            raft.role = Role::Follower;
+            raft.members[node].is_recovering = false;
         }
         if has_disks {
             raft.restore(&host.disk.stored());
         }
         (self.mutant.after_start)(&mut raft);
+
         raft.start(self.now);
         host.raft = Some(raft);
         self.finish(node);
     }
 
     /// Sends a client request to `node`. Returns whether the node is running.
-    pub(super) fn request(&mut self, node: usize, reads: bool) -> bool {
+    pub(super) fn request(&mut self, node: usize, kind: RequestKind) -> bool {
         let Some(raft) = &mut self.hosts[node].raft else { return false };
+        let min_observed = match kind {
+            RequestKind::Read => self.observed,
+            // A command also observes itself.
+            RequestKind::Command => self.observed + 1,
+        };
         let number = self.operations.len();
-        self.operations.push((self.now, self.observed + usize::from(!reads)));
-        raft.request(client(number), number.to_string().as_bytes(), reads, self.now);
+        self.operations.push(Operation { invoked_at: self.now, min_observed });
+
+        raft.request(client(number), number.to_string().as_bytes(), kind, self.now);
         self.finish(node);
         true
     }
 
+    /// Sends a read or a command to a random node.
+    pub(super) fn random_request(&mut self) {
+        let node = self.rng.random_range(0..self.hosts.len());
+        let kind = if self.rng.random() { RequestKind::Read } else { RequestKind::Command };
+        self.request(node, kind);
+    }
+
     /// Runs the simulation until the given time.
     pub(super) fn run_until(&mut self, until: Time) {
-        loop {
-            let timers = self.hosts.iter().enumerate();
-            let timer = timers.filter_map(|(node, host)| Some((host.raft.as_ref()?.next_deadline()?, node))).min();
-            let envelope = self.envelopes.first_key_value().map(|((due, _), _)| *due);
-            let due = timer.map(|(due, _)| due).into_iter().chain(envelope).min();
-            let Some(due) = due.filter(|due| *due <= until) else { break };
+        while let Some((due, event)) = self.next_event()
+            && due <= until
+        {
             self.now = self.now.max(due);
-            if envelope.is_some_and(|envelope| envelope <= due)
-                && let Some((_, mut envelope)) = self.envelopes.pop_first()
-            {
-                let to = envelope.to;
-                if let Some(raft) = &mut self.hosts[to].raft
-                    && !self.cut.contains(&(envelope.from, to))
-                {
-                    (self.mutant.on_message)(raft, &mut envelope);
-                    envelope.deliver(raft, self.now);
-                    self.finish(to);
+            match event {
+                Event::Arrival => self.deliver_next(),
+                Event::Deadline { node } => {
+                    self.hosts[node].raft.as_mut().expect("a node with a deadline is running").on_deadline(self.now);
+                    self.finish(node);
                 }
-            } else if let Some((_, node)) = timer {
-                self.hosts[node].raft.as_mut().expect("a node with a deadline is running").on_deadline(self.now);
-                self.finish(node);
             }
         }
         self.now = until;
     }
 
-    /// Finishes a node's step: applies entries, completes operations, persists, checks invariants and sends messages.
+    /// Returns the earliest event, with its time.
+    fn next_event(&self) -> Option<(Time, Event)> {
+        let arrival = self.envelopes.keys().next().map(|(due, _)| (*due, Event::Arrival));
+        let deadlines = (0..self.hosts.len()).filter_map(|node| {
+            let due = self.raft(node)?.next_deadline()?;
+            Some((due, Event::Deadline { node }))
+        });
+        deadlines.chain(arrival).min()
+    }
+
+    /// Delivers the first message in flight, or drops it if its receiver is down or its link is cut.
+    fn deliver_next(&mut self) {
+        let (_, mut envelope) = self.envelopes.pop_first().expect("a message is in flight");
+        let Envelope { from, to, .. } = envelope;
+        if let Some(raft) = &mut self.hosts[to].raft
+            && !self.cut.contains(&(from, to))
+        {
+            (self.mutant.on_message)(raft, &mut envelope);
+            envelope.deliver(raft, self.now);
+            self.finish(to);
+        }
+    }
+
+    /// Finishes a node's step: applies entries, persists, checks invariants, completes operations and sends messages.
     fn finish(&mut self, node: usize) {
         let Host { raft: Some(raft), disk, applied, .. } = &mut self.hosts[node] else { return };
         (self.mutant.after_step)(raft);
-        let Self { operations, observed, completed, latencies, now, .. } = self;
-        let mut show = |client: ReplyTo, position: usize| {
-            let number = usize::try_from(client.msg_id.expect("requests have IDs")).expect("IDs are not negative");
-            let (invoked, least) = operations[number];
-            latencies.push((node, now.since(invoked)));
-            require(position >= least, || {
-                format!("operation {number} missed a command observed before its invocation")
-            });
-            *observed = position.max(*observed);
-            *completed += 1;
-        };
-        if raft.snapshot.at.index > raft.applied_index && !raft.is_recovering() {
-            raft.applied_index = raft.snapshot.at.index;
-            let at = raft.read_sessions();
-            let numbers = raft.snapshot.text[at..].split_whitespace();
-            *applied = numbers.map(|number| number.parse().expect("a number")).collect();
-            applied.sort_unstable();
-            require(applied.windows(2).all(|pair| pair[0] < pair[1]), || "a snapshot repeats a command".to_owned());
-            while raft.next_skipped(*now).is_some() {}
-        }
-        while raft.apply_next(*now, |command, client| {
-            let number = std::str::from_utf8(command).expect("text").parse().expect("a number");
-            // Commands rarely apply out of order, so the linear search is rarely needed.
-            let is_new = applied.last().is_none_or(|last| *last < number) || !applied.contains(&number);
-            require(is_new, || format!("n{node} applied command {number} twice"));
-            applied.push(number);
-            if let Some(client) = client {
-                show(client, applied.len());
-            }
-        }) {}
-        while raft.serve_read(|client, _| show(client, applied.len())) {}
+        let replies = apply_committed(raft, applied, self.now);
         let envelopes = Envelope::take_from(raft);
-        if raft.applied_index > raft.snapshot.at.index + 20 && !raft.sends_snapshot(*now) {
-            let mut text = String::new();
-            raft.write_sessions(&mut text);
-            // Serialize equal states differently on each node, as a hash map would.
-            let (later, earlier) = applied.split_at(applied.len() * node / self.conditions.nodes);
-            text.extend(earlier.iter().chain(later).map(|number| format!("{number} ")));
-            raft.compact(text, *now);
+
+        if raft.applied_index > raft.snapshot.at.index + SNAPSHOT_INTERVAL && !raft.is_sending_snapshot(self.now) {
+            take_snapshot(raft, applied, self.now);
         }
         if self.conditions.has_disks {
             let mut batch = Batch::default();
@@ -348,11 +443,29 @@ impl Cluster {
         if let Err(violation) = self.invariants.check(raft) {
             require(false, || violation.to_string());
         }
+
+        for reply in replies {
+            self.complete(node, reply);
+        }
         for envelope in envelopes {
             self.post(&envelope);
         }
     }
 
+    /// Completes an operation, and checks that its reply reflects all replies from before its invocation.
+    fn complete(&mut self, node: usize, reply: Reply) {
+        let number = usize::try_from(reply.client.msg_id.expect("requests have IDs")).expect("IDs are not negative");
+        let operation = self.operations[number];
+        require(reply.observed >= operation.min_observed, || {
+            format!("operation {number} missed a command observed before its invocation")
+        });
+
+        self.latencies.push((node, self.now.since(operation.invoked_at)));
+        self.observed = self.observed.max(reply.observed);
+        self.completed += 1;
+    }
+
+    /// Hands a message to the network, which may drop or duplicate it.
     fn post(&mut self, envelope: &Envelope) {
         let Conditions { latency, is_constant, lost, duplicated, .. } = self.conditions;
         if self.cut.contains(&(envelope.from, envelope.to)) || self.rng.random_ratio(lost, 100) {
@@ -361,7 +474,9 @@ impl Cluster {
         if let Some(recorded) = &mut self.recorded {
             recorded.push((self.now, envelope.clone()));
         }
-        for _ in 0..=u32::from(self.rng.random_ratio(duplicated, 100)) {
+
+        let copies = if self.rng.random_ratio(duplicated, 100) { 2 } else { 1 };
+        for _ in 0..copies {
             let delay = if is_constant { latency } else { latency.mul_f64(self.rng.random()) };
             self.sent += 1;
             self.envelopes.insert((self.now + delay, self.sent), envelope.clone());

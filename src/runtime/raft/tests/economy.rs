@@ -17,29 +17,42 @@ struct Cost {
 
 /// Runs a cluster for 20 seconds at `rate` operations per second, half of which are reads.
 fn cost(nodes: usize, rate: f64, latency_ms: u64, max_delay_ms: u64) -> Cost {
-    let (latency, max_delay) = (Duration::from_millis(latency_ms), Duration::from_millis(max_delay_ms));
+    let latency = Duration::from_millis(latency_ms);
+    let max_delay = Duration::from_millis(max_delay_ms);
     let conditions = Conditions { max_delay, ..Conditions::fault_free(nodes, latency) };
     let mut cluster = Cluster::new(conditions, 1, Mutant::NONE);
+
+    // The messages that bootstrap the cluster do not count.
     cluster.run_until(cluster.now + Duration::from_secs(5));
-    let (sent, end) = (cluster.sent, cluster.now + Duration::from_secs(20));
+    let sent_before = cluster.sent;
+
+    let end = cluster.now + Duration::from_secs(20);
     let mut operations = 0.0;
     while cluster.now < end {
-        let (node, reads) = (cluster.rng.random_range(0..nodes), cluster.rng.random());
-        cluster.request(node, reads);
+        cluster.random_request();
         operations += 1.0;
+        // The pause is uniformly distributed, with a mean of `1 / rate`.
         let pause = Duration::from_secs_f64(2.0 / rate).mul_f64(cluster.rng.random());
         cluster.run_until(cluster.now + pause);
     }
     cluster.run_until(end + Duration::from_secs(1));
+
     let leader = cluster.leader().expect("a fault-free cluster has a leader");
-    let median = |leads: bool| {
-        let mut latencies: Vec<_> = cluster.latencies.iter().filter(|(node, _)| (*node == leader) == leads).collect();
-        latencies.sort_unstable_by_key(|(_, latency)| *latency);
-        latencies.get(latencies.len() / 2).map_or(Duration::ZERO, |(_, latency)| *latency)
-    };
     #[expect(clippy::cast_precision_loss, reason = "the count is only in the thousands")]
-    let messages = (cluster.sent - sent) as f64 / operations;
-    Cost { messages, follower: median(false), leader: median(true) }
+    let messages = (cluster.sent - sent_before) as f64 / operations;
+    Cost {
+        messages,
+        follower: median_latency(&cluster, |node| node != leader),
+        leader: median_latency(&cluster, |node| node == leader),
+    }
+}
+
+/// Returns the median latency of the operations at the selected nodes, or zero if there were none.
+fn median_latency(cluster: &Cluster, is_selected: impl Fn(usize) -> bool) -> Duration {
+    let selected = cluster.latencies.iter().filter(|(node, _)| is_selected(*node));
+    let mut latencies: Vec<_> = selected.map(|(_, latency)| *latency).collect();
+    latencies.sort_unstable();
+    latencies.get(latencies.len() / 2).copied().unwrap_or_default()
 }
 
 #[test]

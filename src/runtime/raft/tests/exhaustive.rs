@@ -12,6 +12,7 @@ use crate::deadlines::Deadlines;
 use crate::raft::Raft;
 use crate::raft::invariants::Invariants;
 use crate::raft::log::Session;
+use crate::raft::requests::RequestKind;
 use crate::raft::role::Role;
 use crate::raft::timers::Timer;
 use crate::storage::{Batch, MemoryLog};
@@ -69,12 +70,18 @@ struct Node {
     hash: u64,
 }
 
+/// A message in flight, and its hash.
+#[derive(Debug, Clone)]
+struct InFlight {
+    envelope: Arc<Envelope>,
+    hash: u64,
+}
+
 /// A state in the search: the nodes, the messages in flight, and the observations so far.
 #[derive(Debug, Clone)]
 struct World {
     nodes: [Arc<Node>; NODES],
-    /// The messages in flight, with their hashes.
-    envelopes: Vec<(u64, Arc<Envelope>)>,
+    in_flight: Vec<InFlight>,
     elections: usize,
     crashes: usize,
     cuts: usize,
@@ -85,9 +92,8 @@ struct World {
     /// Once the read is invoked, the number of completed writes that it must observe.
     read: Option<usize>,
     invariants: Arc<Invariants>,
-    /// The hash of `invariants`.
-    seen: u64,
-    broken: Option<String>,
+    invariants_hash: u64,
+    violation: Option<String>,
 }
 
 impl World {
@@ -99,54 +105,89 @@ impl World {
         while let Some(timer) = raft.timers.pop(NOW) {
             raft.on_timer(timer, NOW);
         }
-        // Later timers fire only through explicit events.
+
+        // Later timers fire only through explicit events, so timing must not distinguish states.
         raft.timers = Deadlines::default();
         raft.random = 0;
         raft.last_heard = Time::ZERO;
-        let mut is_completed = false;
-        while raft.apply_next(NOW, |_, client| is_completed = client.is_some()) {
-            if std::mem::take(&mut is_completed) {
-                self.observed.push((index, raft.sessions[index]));
-            }
-        }
-        let age = |session: Session| (session.process, session.number);
-        let lacks = |(node, write): &(usize, Session)| age(raft.sessions[*node]) < age(*write);
-        let missing = self.observed[..self.read.unwrap_or_default()].iter().copied().find(lacks);
-        while raft.serve_read(|_, _| {
-            if let Some(write) = missing {
-                self.broken = Some(format!("a read at n{index} missed {write:?}"));
-            }
-        }) {}
+
+        self.complete_writes(raft);
+        self.complete_read(raft);
         let envelopes = Envelope::take_from(raft);
         if scope.has_disks {
             let mut batch = Batch::default();
             raft.store(&mut batch, &[]);
             node.disk.commit(&mut batch);
         }
+
         node.hash = fingerprint(raft);
-        let mut has_changed = node.hash != self.nodes[index].hash;
-        if has_changed {
-            let invariants = Arc::make_mut(&mut self.invariants);
-            if let Err(violation) = invariants.check(raft) {
-                self.broken = Some(violation.to_string());
-            }
-            self.seen = fingerprint(invariants);
+        let has_node_changed = node.hash != self.nodes[index].hash;
+        if has_node_changed {
+            self.check_invariants(raft);
         }
         self.nodes[index] = Arc::new(node);
+
+        let in_flight_before = self.in_flight.len();
         for envelope in envelopes {
-            let hash = fingerprint(&envelope);
-            let place = match scope.network {
-                // Identical messages are equivalent to one duplicated message, and their order does not matter.
-                Network::Any => match self.envelopes.binary_search_by_key(&hash, |(other, _)| *other) {
-                    Ok(_) => continue,
-                    Err(place) => place,
-                },
-                Network::Ordered { .. } => self.envelopes.len(),
-            };
-            self.envelopes.insert(place, (hash, Arc::new(envelope)));
-            has_changed = true;
+            self.post(envelope, scope.network);
         }
-        has_changed
+        has_node_changed || self.in_flight.len() > in_flight_before
+    }
+
+    /// Applies the committed entries, and records the writes whose clients get a reply.
+    fn complete_writes(&mut self, raft: &mut Raft) {
+        while raft.can_apply() {
+            let mut has_replied = false;
+            raft.apply_next(NOW, |_, client| has_replied = client.is_some());
+            if has_replied {
+                self.observed.push((raft.me, raft.sessions[raft.me]));
+            }
+        }
+    }
+
+    /// Serves the read if it is confirmed, and checks that it sees the writes that completed before its invocation.
+    fn complete_read(&mut self, raft: &mut Raft) {
+        let mut is_served = false;
+        raft.serve_reads(|_, _| is_served = true);
+        if !is_served {
+            return;
+        }
+
+        let order = |session: Session| (session.process, session.number);
+        let earlier_writes = &self.observed[..self.read.unwrap_or_default()];
+        let missed = earlier_writes.iter().find(|(node, write)| order(raft.sessions[*node]) < order(*write));
+        if let Some(write) = missed {
+            self.violation = Some(format!("a read at n{} missed {write:?}", raft.me));
+        }
+    }
+
+    fn check_invariants(&mut self, raft: &Raft) {
+        let invariants = Arc::make_mut(&mut self.invariants);
+        if let Err(violation) = invariants.check(raft) {
+            self.violation = Some(violation.to_string());
+        }
+        self.invariants_hash = fingerprint(invariants);
+    }
+
+    /// Adds a message to those in flight.
+    fn post(&mut self, envelope: Envelope, network: Network) {
+        let message = InFlight { hash: fingerprint(&envelope), envelope: Arc::new(envelope) };
+        match network {
+            // Identical messages are equivalent to one duplicated message, and their order does not matter.
+            Network::Any => {
+                if let Err(position) = self.in_flight.binary_search_by_key(&message.hash, |other| other.hash) {
+                    self.in_flight.insert(position, message);
+                }
+            }
+            Network::Ordered { .. } => self.in_flight.push(message),
+        }
+    }
+
+    /// Returns how many messages precede the in-flight message with this index on its link.
+    fn position_on_link(&self, index: usize) -> usize {
+        let link_of = |message: &InFlight| (message.envelope.from, message.envelope.to);
+        let link = link_of(&self.in_flight[index]);
+        self.in_flight[..index].iter().filter(|earlier| link_of(earlier) == link).count()
     }
 }
 
@@ -158,16 +199,28 @@ fn fingerprint(of: &impl Hash) -> u64 {
 /// Hashes everything that affects future steps or the checks on them.
 impl Hash for World {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let Self { nodes, envelopes, elections, crashes, cuts, cut, observed, read, invariants: _, seen, broken } =
-            self;
-        (nodes.each_ref().map(|node| node.hash), elections, crashes, cuts, cut, observed, read, seen, broken)
-            .hash(state);
-        // Only the order within a link matters.
-        let envelopes = envelopes.iter().enumerate().map(|(index, (hash, envelope))| {
-            let is_before = |(_, other): &&(u64, Arc<Envelope>)| (other.from, other.to) == (envelope.from, envelope.to);
-            fingerprint(&(hash, envelopes[..index].iter().filter(is_before).count()))
-        });
-        envelopes.fold(0, u64::wrapping_add).hash(state);
+        let Self {
+            nodes,
+            in_flight,
+            elections,
+            crashes,
+            cuts,
+            cut,
+            observed,
+            read,
+            invariants: _,
+            invariants_hash,
+            violation,
+        } = self;
+        let node_hashes = nodes.each_ref().map(|node| node.hash);
+        (node_hashes, elections, crashes, cuts, cut, observed, read, invariants_hash, violation).hash(state);
+
+        // Only the order within a link matters, so the hashes of the messages are added up.
+        let mut sum = 0_u64;
+        for (index, message) in in_flight.iter().enumerate() {
+            sum = sum.wrapping_add(fingerprint(&(message.hash, self.position_on_link(index))));
+        }
+        sum.hash(state);
     }
 }
 
@@ -177,17 +230,25 @@ struct Path {
     before: Option<Arc<Self>>,
 }
 
-fn new(node: usize, process: u64) -> Raft {
+/// Returns the events of a path in the order in which they occurred.
+fn events_along(path: Option<&Path>) -> Vec<Event> {
+    let steps = std::iter::successors(path, |step| step.before.as_deref());
+    let mut events: Vec<_> = steps.map(|step| step.event).collect();
+    events.reverse();
+    events
+}
+
+fn new_replica(node: usize, process: u64) -> Raft {
     Raft::new(node, NODES, process, 0, Duration::ZERO)
 }
 
 impl Scope {
     /// Returns the initial state: a leader has just been elected, and clients have sent writes to the followers.
     fn first(self) -> World {
-        let node = |index| Arc::new(Node { raft: new(index, 1), disk: MemoryLog::default(), hash: 0 });
+        let node = |index| Arc::new(Node { raft: new_replica(index, 1), disk: MemoryLog::default(), hash: 0 });
         let mut world = World {
             nodes: std::array::from_fn(node),
-            envelopes: Vec::new(),
+            in_flight: Vec::new(),
             elections: 0,
             crashes: 0,
             cuts: 0,
@@ -195,29 +256,30 @@ impl Scope {
             observed: Vec::new(),
             read: None,
             invariants: Arc::default(),
-            seen: 0,
-            broken: None,
+            invariants_hash: 0,
+            violation: None,
         };
+
         for index in (0..NODES).rev() {
             world.step(index, self, |node| node.raft.start(NOW));
         }
-        while !world.envelopes.is_empty() {
-            let (_, envelope) = world.envelopes.remove(0);
+        while !world.in_flight.is_empty() {
+            let InFlight { envelope, .. } = world.in_flight.remove(0);
             world.step(envelope.to, self, |node| envelope.deliver(&mut node.raft, NOW));
         }
         assert!(matches!(world.nodes[0].raft.role, Role::Leader(_)) && world.nodes[2].raft.leader == Some(0));
+
         for index in 1..=self.writes {
-            world.step(index, self, |node| node.raft.request(client(index), b"1", false, NOW));
+            world.step(index, self, |node| node.raft.request(client(index), b"1", RequestKind::Command, NOW));
         }
         world
     }
 
     /// Returns the events that can occur next.
     fn events(self, world: &World) -> Vec<Event> {
-        let link = |index: usize| (world.envelopes[index].1.from, world.envelopes[index].1.to);
-        let is_first = |index: &usize| (0..*index).all(|other| link(other) != link(*index));
-        let is_next = |index: &usize| self.network == Network::Any || is_first(index);
-        let mut events: Vec<_> = (0..world.envelopes.len()).filter(is_next).map(Event::Arrive).collect();
+        let may_arrive = |index: &usize| self.network == Network::Any || world.position_on_link(*index) == 0;
+        let mut events: Vec<_> = (0..world.in_flight.len()).filter(may_arrive).map(Event::Arrive).collect();
+
         if world.cut.is_some() {
             events.push(Event::Heal);
         } else if matches!(self.network, Network::Ordered { cuts } if world.cuts < cuts) {
@@ -240,15 +302,18 @@ impl Scope {
         let mut world = world.clone();
         let has_changed = match event {
             Event::Arrive(index) => {
-                let (_, envelope) = world.envelopes.remove(index);
+                let InFlight { envelope, .. } = world.in_flight.remove(index);
                 let is_lost = world.cut.is_some_and(|cut| cut == envelope.to || cut == envelope.from);
+                if is_lost {
+                    return Some(world);
+                }
+                let has_effect = world.step(envelope.to, self, |node| envelope.deliver(&mut node.raft, NOW));
                 // If any message may be dropped, delivering one that has no effect is the same as dropping it.
-                is_lost
-                    || world.step(envelope.to, self, |node| envelope.deliver(&mut node.raft, NOW))
-                    || self.network != Network::Any
+                has_effect || self.network != Network::Any
             }
             Event::Cut(node) => {
-                (world.cut, world.cuts) = (Some(node), world.cuts + 1);
+                world.cut = Some(node);
+                world.cuts += 1;
                 true
             }
             Event::Heal => world.cut.take().is_some(),
@@ -261,7 +326,7 @@ impl Scope {
             }
             Event::Crash(index) => {
                 world.crashes += 1;
-                let raft = new(index, 1 + world.crashes as u64);
+                let raft = new_replica(index, 1 + world.crashes as u64);
                 world.step(index, self, |node| {
                     node.raft = raft;
                     if self.has_disks {
@@ -272,7 +337,7 @@ impl Scope {
             }
             Event::Read(index) => {
                 world.read = Some(world.observed.len());
-                world.step(index, self, |node| node.raft.request(client(0), b"2", true, NOW))
+                world.step(index, self, |node| node.raft.request(client(0), b"2", RequestKind::Read, NOW))
             }
         };
         has_changed.then_some(world)
@@ -285,20 +350,24 @@ impl Scope {
     fn search(self) {
         let first = self.first();
         let mut seen = HashSet::from([fingerprint(&first)]);
-        let mut unvisited = vec![(first, None)];
+        let mut unvisited: Vec<(World, Option<Arc<Path>>)> = vec![(first, None)];
         let mut all_completed = false;
         while let Some((world, path)) = unvisited.pop() {
-            if let Some(why) = &world.broken {
-                let steps = std::iter::successors(path.as_ref(), |step: &&Arc<Path>| step.before.as_ref());
-                let mut events: Vec<_> = steps.map(|step| step.event).collect();
-                events.reverse();
-                panic!("{why}, with {self:?}, after {events:?}");
+            if let Some(violation) = &world.violation {
+                panic!("{violation}, with {self:?}, after {:?}", events_along(path.as_deref()));
             }
-            all_completed |=
-                world.read.is_some() == self.reads && world.nodes.iter().all(|node| node.raft.requests.len() == 0);
+
+            let all_invoked = world.read.is_some() == self.reads;
+            let none_pending = world.nodes.iter().all(|node| node.raft.requests.len() == 0);
+            all_completed |= all_invoked && none_pending;
+
             for event in self.events(&world) {
-                let next = self.after(event, &world).filter(|next| seen.insert(fingerprint(next)));
-                unvisited.extend(next.map(|next| (next, Some(Arc::new(Path { event, before: path.clone() })))));
+                let Some(next) = self.after(event, &world) else { continue };
+                let is_new = seen.insert(fingerprint(&next));
+                if is_new {
+                    let next_path = Arc::new(Path { event, before: path.clone() });
+                    unvisited.push((next, Some(next_path)));
+                }
             }
         }
         assert!(all_completed, "a request never completes with {self:?}");

@@ -4,6 +4,7 @@ use rand::RngExt as _;
 
 use super::cluster::{Cluster, Conditions, ForcedElections, Mutant};
 use crate::raft::message::{Append, Ballot, Body, Chunk, Route};
+use crate::raft::requests::RequestKind;
 use crate::raft::role::Role;
 use crate::raft::{ELECTION_TIMEOUT, Message, Position, Raft};
 use crate::time::{Duration, Time};
@@ -12,22 +13,26 @@ use crate::time::{Duration, Time};
 #[derive(Debug)]
 pub(super) struct Stalled;
 
+/// Returns the option with this index, which wraps around.
+fn pick<T: Copy>(options: &[T], index: u64) -> T {
+    options[usize::try_from(index).expect("the index is small") % options.len()]
+}
+
 /// Derives the conditions of a run from its seed.
 pub(super) fn conditions(seed: u64) -> Conditions {
+    use ForcedElections::{Always, Never, WithPartitions, WithRestarts};
+
+    // Each divisor is the number of combinations of the fields above it, so consecutive seeds cover all combinations.
     Conditions {
-        nodes: [3, 5, 4, 2, 7][usize::try_from(seed % 5).expect("the index is small")],
-        has_disks: (seed / 5).is_multiple_of(2),
-        max_delay: Duration::from_millis([0, 0, 20][usize::try_from(seed / 10 % 3).expect("the index is small")]),
-        latency: Duration::from_millis([0, 10, 100, 300][usize::try_from(seed / 30 % 4).expect("the index is small")]),
+        nodes: pick(&[3, 5, 4, 2, 7], seed),
+        has_disks: pick(&[true, false], seed / 5),
+        max_delay: Duration::from_millis(pick(&[0, 0, 20], seed / 10)),
+        latency: Duration::from_millis(pick(&[0, 10, 100, 300], seed / 30)),
         is_constant: false,
-        lost: [0, 0, 10][usize::try_from(seed / 120 % 3).expect("the index is small")],
-        duplicated: [0, 10][usize::try_from(seed / 360 % 2).expect("the index is small")],
-        forced_elections: [
-            ForcedElections::Never,
-            ForcedElections::Always,
-            ForcedElections::WithRestarts,
-            ForcedElections::WithPartitions,
-        ][usize::try_from(seed % 7 / 2).expect("the index is small")],
+        lost: pick(&[0, 0, 10], seed / 120),
+        duplicated: pick(&[0, 10], seed / 360),
+        // Seven options need no divisor, because seven is coprime to the number of the other combinations.
+        forced_elections: pick(&[Never, Never, Always, Always, WithRestarts, WithRestarts, WithPartitions], seed),
     }
 }
 
@@ -36,16 +41,17 @@ pub(super) fn run(conditions: Conditions, seed: u64, mutant: Mutant) {
     let nodes = conditions.nodes;
     let mut cluster = Cluster::new(conditions, seed, mutant);
     for _ in 0..3 {
-        load(&mut cluster, Duration::from_secs(2), false);
-        load(&mut cluster, Duration::from_secs(8), true);
+        load(&mut cluster, Duration::from_secs(2));
+        load_with_faults(&mut cluster, Duration::from_secs(8));
         cluster.cut.clear();
-        (0..nodes).for_each(|node| cluster.start(node));
+        cluster.start_all();
     }
     cluster.run_until(cluster.now + Duration::from_secs(10));
+
     let before = cluster.completed;
-    (0..nodes).for_each(|node| {
-        cluster.request(node, false);
-    });
+    for node in 0..nodes {
+        cluster.request(node, RequestKind::Command);
+    }
     cluster.run_until(cluster.now + Duration::from_secs(5));
     let completed = cluster.completed - before;
     if completed < nodes {
@@ -54,29 +60,49 @@ pub(super) fn run(conditions: Conditions, seed: u64, mutant: Mutant) {
     }
 }
 
-/// Sends requests to random nodes. If `fails` is set, also injects random faults.
-fn load(cluster: &mut Cluster, duration: Duration, fails: bool) {
-    let (until, nodes) = (cluster.now + duration, cluster.conditions.nodes);
+/// Sends requests to random nodes.
+fn load(cluster: &mut Cluster, duration: Duration) {
+    let until = cluster.now + duration;
     while cluster.now < until {
-        let (node, reads) = (cluster.rng.random_range(0..nodes), cluster.rng.random());
-        cluster.request(node, reads);
-        let pause = Duration::from_millis(cluster.rng.random_range(1..150));
-        cluster.run_until(cluster.now + pause);
-        if fails && cluster.rng.random_ratio(1, 5) {
-            fail(cluster);
+        request_and_pause(cluster);
+    }
+}
+
+/// Like [`load`], but also injects random faults, and forces elections if the conditions ask for them.
+fn load_with_faults(cluster: &mut Cluster, duration: Duration) {
+    let until = cluster.now + duration;
+    while cluster.now < until {
+        request_and_pause(cluster);
+        if cluster.rng.random_ratio(1, 5) {
+            inject_fault(cluster);
         }
-        if fails && cluster.conditions.forced_elections == ForcedElections::WithPartitions {
-            replace_leader(cluster);
-        } else if fails && cluster.conditions.forced_elections != ForcedElections::Never {
-            let node = cluster.rng.random_range(0..nodes);
-            cluster.time_out(node);
-            if cluster.conditions.has_disks && cluster.conditions.forced_elections == ForcedElections::WithRestarts {
-                cluster.time_out((node + 1) % nodes);
-                cluster.run_until(cluster.now + cluster.conditions.latency);
-                cluster.kill((node + 2) % nodes);
-                cluster.start((node + 2) % nodes);
-            }
+        match cluster.conditions.forced_elections {
+            ForcedElections::Never => {}
+            ForcedElections::Always | ForcedElections::WithRestarts => force_election(cluster),
+            ForcedElections::WithPartitions => replace_leader(cluster),
         }
+    }
+}
+
+fn request_and_pause(cluster: &mut Cluster) {
+    cluster.random_request();
+    let pause = Duration::from_millis(cluster.rng.random_range(1..150));
+    cluster.run_until(cluster.now + pause);
+}
+
+/// Makes a random node campaign. If the conditions allow it, adds a rival and restarts a voter during the election.
+fn force_election(cluster: &mut Cluster) {
+    let Conditions { nodes, has_disks, latency, forced_elections, .. } = cluster.conditions;
+    let candidate = cluster.rng.random_range(0..nodes);
+    cluster.time_out(candidate);
+
+    if has_disks && forced_elections == ForcedElections::WithRestarts {
+        let rival = (candidate + 1) % nodes;
+        let voter = (candidate + 2) % nodes;
+        cluster.time_out(rival);
+        cluster.run_until(cluster.now + latency);
+        cluster.kill(voter);
+        cluster.start(voter);
     }
 }
 
@@ -85,7 +111,7 @@ fn replace_leader(cluster: &mut Cluster) {
     let Conditions { nodes, latency, .. } = cluster.conditions;
     if let Some(leader) = cluster.leader() {
         cluster.isolate(leader);
-        cluster.request(leader, false);
+        cluster.request(leader, RequestKind::Command);
         let next = (leader + cluster.rng.random_range(1..nodes)) % nodes;
         cluster.time_out(next);
         cluster.run_until(cluster.now + latency * 5);
@@ -94,36 +120,42 @@ fn replace_leader(cluster: &mut Cluster) {
 }
 
 /// Injects a random fault: kills or starts nodes, or changes the partition.
-fn fail(cluster: &mut Cluster) {
+fn inject_fault(cluster: &mut Cluster) {
     let nodes = cluster.conditions.nodes;
     let node = cluster.rng.random_range(0..nodes);
+    // Without disks, a majority must keep its state at all times.
+    let majority = nodes / 2 + 1;
+    let may_crash = cluster.conditions.has_disks || cluster.nodes_with_state() > majority;
+
     match cluster.rng.random_range(0..9) {
-        // Without disks, a majority must keep its state at all times.
-        0 | 1 if cluster.conditions.has_disks || cluster.nodes_with_state() > nodes / 2 + 1 => {
-            cluster.kill(node);
-            // The node may also lose its disk, as long as a majority keeps its state.
-            if cluster.conditions.has_disks && cluster.nodes_with_state() > nodes / 2 && cluster.rng.random_ratio(1, 3)
-            {
-                cluster.wipe(node);
-            }
-            if cluster.rng.random() {
-                cluster.start(node);
-            }
-        }
-        2 | 3 => (0..nodes).for_each(|node| cluster.start(node)),
+        0 | 1 if may_crash => crash(cluster, node),
+        2 | 3 => cluster.start_all(),
         4 => {
-            let side: Vec<bool> = (0..nodes).map(|_| cluster.rng.random()).collect();
-            let pairs = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
-            cluster.cut = pairs.filter(|(from, to)| side[*from] != side[*to]).collect();
+            let side: Vec<usize> = (0..nodes).filter(|_| cluster.rng.random()).collect();
+            cluster.partition(&side);
         }
         // The leader can send but not receive, until it steps down.
         5 => {
             let deaf = cluster.leader().unwrap_or(node);
-            cluster.cut = (0..nodes).map(|node| (node, deaf)).collect();
+            cluster.cut = (0..nodes).map(|sender| (sender, deaf)).collect();
             cluster.run_until(cluster.now + 3 * ELECTION_TIMEOUT);
         }
+        // The node loses some of its outgoing links.
         6 => cluster.cut = (0..nodes).map(|_| (node, cluster.rng.random_range(0..nodes))).collect(),
         _ => cluster.cut.clear(),
+    }
+}
+
+/// Kills `node`, which may lose its disk and may restart at once.
+fn crash(cluster: &mut Cluster, node: usize) {
+    cluster.kill(node);
+
+    let majority_has_state = cluster.nodes_with_state() > cluster.conditions.nodes / 2;
+    if cluster.conditions.has_disks && majority_has_state && cluster.rng.random_ratio(1, 3) {
+        cluster.wipe(node);
+    }
+    if cluster.rng.random() {
+        cluster.start(node);
     }
 }
 
@@ -156,7 +188,7 @@ fn a_new_leader_serves_within_two_and_a_half_election_timeouts() {
     let seeds = std::env::var("SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(100);
     let mut slow = 0;
     for seed in 0..seeds {
-        let latency = Duration::from_millis([0, 10, 50][usize::try_from(seed % 3).expect("the index is small")]);
+        let latency = Duration::from_millis(pick(&[0, 10, 50], seed));
         let conditions =
             Conditions { has_disks: seed % 2 == 0, is_constant: false, ..Conditions::fault_free(5, latency) };
         let mut cluster = settled(conditions, seed);
@@ -171,7 +203,7 @@ fn a_new_leader_serves_within_two_and_a_half_election_timeouts() {
         cluster.run_until(failed + Duration::from_millis(300));
         let before = cluster.completed;
         while cluster.completed == before {
-            cluster.request((leader + 1) % 5, false);
+            cluster.request((leader + 1) % 5, RequestKind::Command);
             cluster.run_until(cluster.now + Duration::from_millis(5));
         }
         slow += u64::from(cluster.now.since(failed) > ELECTION_TIMEOUT * 5 / 2);
@@ -244,7 +276,7 @@ fn a_follower_catches_up_under_heavy_write_load() {
         } else if number == 2_000 {
             cluster.cut.clear();
         }
-        cluster.request(leader, false);
+        cluster.request(leader, RequestKind::Command);
         cluster.run_until(cluster.now + Duration::from_millis(1));
     }
     let applied = |node: usize| cluster.raft(node).map_or(0, |raft| raft.applied_index);
@@ -255,14 +287,14 @@ fn a_follower_catches_up_under_heavy_write_load() {
 /// Returns a cluster that has served requests for a while without faults.
 fn settled(conditions: Conditions, seed: u64) -> Cluster {
     let mut cluster = Cluster::new(conditions, seed, Mutant::NONE);
-    load(&mut cluster, Duration::from_secs(5), false);
+    load(&mut cluster, Duration::from_secs(5));
     cluster
 }
 
 /// Sends requests to `node` at a high rate, without waiting for replies.
-fn send_many_requests(cluster: &mut Cluster, node: usize, reads: bool) {
+fn send_many_requests(cluster: &mut Cluster, node: usize, kind: RequestKind) {
     for _ in 0..100 {
-        cluster.request(node, reads);
+        cluster.request(node, kind);
         cluster.run_until(cluster.now + Duration::from_millis(20));
     }
 }
@@ -274,7 +306,7 @@ fn a_restarted_node_recovers_under_heavy_load() {
     cluster.kill(node);
     cluster.run_until(cluster.now + Duration::from_secs(1));
     cluster.start(node);
-    send_many_requests(&mut cluster, node, false);
+    send_many_requests(&mut cluster, node, RequestKind::Command);
     assert_eq!(cluster.nodes_with_state(), 3, "{}", cluster.describe());
 }
 
@@ -287,11 +319,11 @@ fn dropped_commands_are_retried_even_while_reads_complete() {
     cluster.cut.insert((node, leader));
     let before = cluster.completed;
     for _ in 0..100 {
-        cluster.request(node, false);
+        cluster.request(node, RequestKind::Command);
     }
     cluster.run_until(cluster.now + Duration::from_millis(200));
     cluster.cut.clear();
-    send_many_requests(&mut cluster, node, true);
+    send_many_requests(&mut cluster, node, RequestKind::Read);
     let completed = cluster.completed - before;
     assert!(completed >= 190, "only {completed} of 200 requests completed: {}", cluster.describe());
 }
@@ -302,9 +334,11 @@ fn snapshot_chunks_from_two_leaders_are_never_mixed() {
     let mut raft = Raft::new(2, 3, 1, 1, Duration::ZERO);
     raft.role = Role::Follower;
     let at = Position { term: 1, index: 9 };
-    let mut hear = |from, text: &str, chunk: std::ops::Range<usize>| {
-        let (offset, is_last, sum) = (chunk.start as u64, chunk.end == text.len(), crc32fast::hash(text.as_bytes()));
-        raft.on_snapshot(from, (at, sum), offset, is_last, &text[chunk], Time::ZERO);
+    let mut hear = |from, text: &str, range: std::ops::Range<usize>| {
+        let offset = range.start as u64;
+        let is_last = range.end == text.len();
+        let chunk = Chunk { data: &text[range], checksum: crc32fast::hash(text.as_bytes()) };
+        raft.on_snapshot(from, at, offset, is_last, chunk, Time::ZERO);
         raft.snapshot.text.clone()
     };
     let [first, second] = ["ab cd", "cd ab"];
@@ -319,8 +353,11 @@ fn an_append_with_fewer_entries_than_it_claims_commits_nothing() {
     let mut cluster = settled(Conditions::fault_free(3, Duration::from_millis(10)), 1);
     cluster.run_until(cluster.now + Duration::from_secs(1));
     let mut raft = cluster.raft(1).expect("the node is running").clone();
-    let (after, commit) = (raft.log.last(), raft.commit_index);
-    let (epoch, end) = (raft.members[0].epoch, after.index + 5);
+    let commit = raft.commit_index;
+
+    let epoch = raft.members[0].epoch;
+    let after = raft.log.last();
+    let end = after.index + 5;
     let route = Route::default();
     let append = Append {
         leader: 0,

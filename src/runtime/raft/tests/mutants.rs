@@ -79,7 +79,7 @@ fn a_leader_that_commits_an_entry_of_an_earlier_term_by_counting_is_found() {
     let mutant = after_step(|raft| {
         if let Role::Leader(leader) = &raft.role {
             let last = raft.log.last();
-            if last.term == raft.term && raft.log.get(last.index).is_some_and(|entry| entry.source.number == 0) {
+            if last.term == raft.term && raft.log.get(last.index).is_some_and(|entry| entry.source.is_no_op()) {
                 raft.log.truncate(last.index);
             }
             let mut match_index: Vec<_> = leader.followers.iter().map(|follower| follower.match_index).collect();
@@ -155,8 +155,9 @@ fn bootstrapping_without_all_votes_is_found() {
 fn a_follower_that_mixes_chunks_of_two_snapshots_is_found() {
     assert_found(on_message(|raft, envelope| {
         if let Body::Snapshot { at, .. } = envelope.message.body {
-            envelope.sum = crc32fast::hash([&*raft.partial_snapshot.text, &envelope.data].concat().as_bytes());
-            (raft.partial_snapshot.at, raft.partial_snapshot.sum) = (at, envelope.sum);
+            envelope.checksum = crc32fast::hash([&*raft.partial_snapshot.text, &envelope.data].concat().as_bytes());
+            raft.partial_snapshot.at = at;
+            raft.partial_snapshot.checksum = envelope.checksum;
         }
     }));
 }

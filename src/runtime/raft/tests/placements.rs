@@ -5,6 +5,7 @@
 //! Raft's safety properties, and checks that every reply reflects all earlier replies.
 
 use super::cluster::{Cluster, Conditions, Mutant};
+use crate::raft::requests::RequestKind;
 use crate::time::Duration;
 
 const NODES: usize = 3;
@@ -32,53 +33,83 @@ fn placements() -> impl Iterator<Item = Placement> {
     (0..INSTANTS).flat_map(|at| (0..NODES).map(move |node| Placement { at, node }))
 }
 
-/// Runs a cluster with these faults, and asserts that every node serves requests afterward.
-fn run(has_disks: bool, begin: Duration, crash: Placement, down_for: Duration, cut: Placement) {
-    let mut cluster = Cluster::new(Conditions { has_disks, ..Conditions::fault_free(NODES, LATENCY) }, 1, Mutant::NONE);
-    cluster.run_until(cluster.now + begin);
-    (1..NODES).for_each(|node| assert!(cluster.request(node, false)));
-    let (mut restart, mut heal) = (None, None);
-    for instant in 0..INSTANTS {
-        if instant == crash.at {
-            cluster.kill(crash.node);
-            restart = Some(cluster.now + down_for);
-        }
-        if instant == cut.at {
-            cluster.isolate(cut.node);
-            heal = Some(cluster.now + PARTITION_FOR);
-        }
-        let sent = cluster.sent;
-        while cluster.sent == sent {
-            cluster.run_until(cluster.now + Duration::from_millis(1));
-            if restart.take_if(|at| *at <= cluster.now).is_some() {
-                cluster.start(crash.node);
-            }
-            if heal.take_if(|at| *at <= cluster.now).is_some() {
-                cluster.cut.clear();
-            }
-        }
+/// The parameters of one run.
+#[derive(Debug, Clone, Copy)]
+struct Scenario {
+    has_disks: bool,
+    /// The time of the first instant.
+    begin: Duration,
+    crash: Placement,
+    down_for: Duration,
+    cut: Placement,
+}
+
+/// Runs a cluster through a scenario, and asserts that every node serves requests afterward.
+fn run(scenario: Scenario) {
+    let conditions = Conditions { has_disks: scenario.has_disks, ..Conditions::fault_free(NODES, LATENCY) };
+    let mut cluster = Cluster::new(conditions, 1, Mutant::NONE);
+    cluster.run_until(cluster.now + scenario.begin);
+    for node in 1..NODES {
+        assert!(cluster.request(node, RequestKind::Command));
     }
+    run_instants(&mut cluster, scenario);
+
+    // End the faults that have outlasted the instants, and let the cluster settle.
     cluster.run_until(cluster.now + PARTITION_FOR);
-    cluster.start(crash.node);
+    cluster.start(scenario.crash.node);
     cluster.cut.clear();
     cluster.run_until(cluster.now + Duration::from_secs(2));
+
     let before = cluster.completed;
-    (0..NODES).for_each(|node| assert!(cluster.request(node, node == 0)));
+    assert!(cluster.request(0, RequestKind::Read));
+    for node in 1..NODES {
+        assert!(cluster.request(node, RequestKind::Command));
+    }
     cluster.run_until(cluster.now + Duration::from_secs(2));
     assert!(cluster.completed >= before + NODES, "some nodes did not reply: {}", cluster.describe());
 }
 
+/// Runs a cluster for [`INSTANTS`] instants, and begins and ends the scenario's faults when they are due.
+fn run_instants(cluster: &mut Cluster, Scenario { crash, down_for, cut, .. }: Scenario) {
+    let mut restart_at = None;
+    let mut heal_at = None;
+    for instant in 0..INSTANTS {
+        if instant == crash.at {
+            cluster.kill(crash.node);
+            restart_at = Some(cluster.now + down_for);
+        }
+        if instant == cut.at {
+            cluster.isolate(cut.node);
+            heal_at = Some(cluster.now + PARTITION_FOR);
+        }
+
+        // The next instant has come when some node sends a message.
+        let sent_before = cluster.sent;
+        while cluster.sent == sent_before {
+            cluster.run_until(cluster.now + Duration::from_millis(1));
+            if restart_at.is_some_and(|at| at <= cluster.now) {
+                restart_at = None;
+                cluster.start(crash.node);
+            }
+            if heal_at.is_some_and(|at| at <= cluster.now) {
+                heal_at = None;
+                cluster.cut.clear();
+            }
+        }
+    }
+}
+
 /// Runs each pair of a crash and a partition under every combination of disks, downtime and start time.
 fn assert_survives(faults: &[(Placement, Placement)]) {
-    let kinds = [true, false].into_iter().flat_map(|disks| DOWN_FOR.map(|down| (disks, down)));
-    for ((has_disks, down_for), begin) in kinds.flat_map(|kind| BEGIN.map(|begin| (kind, begin))) {
-        for &(crash, cut) in faults {
-            let run = std::panic::catch_unwind(|| run(has_disks, begin, crash, down_for, cut));
-            let has_disks = if has_disks { "with" } else { "without" };
-            assert!(
-                run.is_ok(),
-                "from {begin:?}: {crash:?} down for {down_for:?}, {cut:?} isolated, {has_disks} disks"
-            );
+    for has_disks in [true, false] {
+        for down_for in DOWN_FOR {
+            for begin in BEGIN {
+                for &(crash, cut) in faults {
+                    let scenario = Scenario { has_disks, begin, crash, down_for, cut };
+                    let outcome = std::panic::catch_unwind(|| run(scenario));
+                    assert!(outcome.is_ok(), "{scenario:?}");
+                }
+            }
         }
     }
 }

@@ -14,6 +14,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use super::cluster::{Cluster, Conditions, Envelope, Mutant};
+use crate::raft::requests::RequestKind;
 use crate::raft::role::Role;
 use crate::raft::{Append, Body, Message, Progress, Report};
 use crate::time::Duration;
@@ -72,39 +73,31 @@ fn cluster(nodes: &str, latency: &str, has_disks: bool) -> Cluster {
 
 /// Advances time, and lists the messages sent and the operations completed.
 fn run(cluster: &mut Cluster, length: Duration) -> String {
-    let (start, completed) = (cluster.now, cluster.latencies.len());
+    let start = cluster.now;
+    let completed_before = cluster.latencies.len();
     cluster.recorded = Some(Vec::new());
     cluster.run_until(start + length);
+
     let mut text = String::new();
     for (at, envelope) in cluster.recorded.take().into_iter().flatten() {
         writeln!(text, "{:>6} ms  {envelope}", at.since(start).as_millis()).expect("writing to a String cannot fail");
     }
-    for (node, latency) in &cluster.latencies[completed..] {
+    for (node, latency) in &cluster.latencies[completed_before..] {
         writeln!(text, "n{node} replied after {} ms", latency.as_millis()).expect("writing to a String cannot fail");
     }
     text
 }
 
-fn describe(cluster: &Cluster) -> String {
-    let nodes = 0..cluster.conditions.nodes;
-    let line = |node: usize| match cluster.raft(node) {
-        None => format!("n{node} is down\n"),
-        Some(raft) => {
-            let role = match raft.role {
-                Role::Recovering(_) => "recovering",
-                Role::Follower => "follower",
-                Role::Candidate(_) => "candidate",
-                Role::Leader(_) => "leader",
-            };
-            format!(
-                "n{node} {role}, term {}, last {}, commit {}\n",
-                raft.term,
-                raft.log.last().index,
-                raft.commit_index
-            )
-        }
+/// Returns a line with the role of `node` and the state of its log.
+fn describe(cluster: &Cluster, node: usize) -> String {
+    let Some(raft) = cluster.raft(node) else { return format!("n{node} is down\n") };
+    let role = match raft.role {
+        Role::Recovering(_) => "recovering",
+        Role::Follower => "follower",
+        Role::Candidate(_) => "candidate",
+        Role::Leader(_) => "leader",
     };
-    nodes.map(line).collect()
+    format!("n{node} {role}, term {}, last {}, commit {}\n", raft.term, raft.log.last().index, raft.commit_index)
 }
 
 /// Runs one command and returns its output.
@@ -114,22 +107,21 @@ fn step(cluster: &mut Option<Cluster>, command: &str) -> String {
         *cluster = Some(self::cluster(nodes, latency, *disks == ["disks"]));
         return String::new();
     }
+
     let cluster = cluster.as_mut().expect("a transcript starts with `cluster`");
     match words[..] {
-        ["write", at] => assert!(cluster.request(node(at), false), "{at} is down"),
-        ["read", at] => assert!(cluster.request(node(at), true), "{at} is down"),
+        ["write", at] => assert!(cluster.request(node(at), RequestKind::Command), "{at} is down"),
+        ["read", at] => assert!(cluster.request(node(at), RequestKind::Read), "{at} is down"),
         ["kill", at] => cluster.kill(node(at)),
         ["start", at] => cluster.start(node(at)),
         ["heal"] => cluster.cut.clear(),
         ["cut", ref side @ ..] => {
             let side: Vec<usize> = side.iter().map(|at| node(at)).collect();
-            let nodes = 0..cluster.conditions.nodes;
-            let pairs = nodes.clone().flat_map(|from| nodes.clone().map(move |to| (from, to)));
-            cluster.cut = pairs.filter(|(from, to)| side.contains(from) != side.contains(to)).collect();
+            cluster.partition(&side);
         }
         ["skip", length] => drop(run(cluster, duration(length))),
         ["run", length] => return run(cluster, duration(length)),
-        ["nodes"] => return describe(cluster),
+        ["nodes"] => return (0..cluster.conditions.nodes).map(|node| describe(cluster, node)).collect(),
         _ => panic!("unknown command: {command}"),
     }
     String::new()
@@ -141,7 +133,8 @@ fn messages_match_the_transcripts() {
     let paths = folder.read_dir().expect("a folder").map(|entry| entry.expect("readable").path());
     for path in paths.filter(|path| !path.ends_with(".DS_Store")) {
         let expected = std::fs::read_to_string(&path).expect("readable");
-        let (mut cluster, mut actual) = (None, String::new());
+        let mut cluster = None;
+        let mut actual = String::new();
         for line in expected.lines().filter(|line| line.starts_with('#') || line.starts_with('>')) {
             actual.push_str(line);
             actual.push('\n');
@@ -149,6 +142,7 @@ fn messages_match_the_transcripts() {
                 actual.push_str(&step(&mut cluster, command));
             }
         }
+
         if std::env::var_os("GOLDEN").is_some_and(|value| value == "write") {
             std::fs::write(&path, actual).expect("writable");
         } else {
