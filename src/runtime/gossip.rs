@@ -35,13 +35,13 @@ mod view;
 
 pub use crate::operation::Operation;
 pub use log::Origin;
+pub use message::Message;
+pub use timing::Tick;
 pub use view::View;
 
-// For tests, and for nodes that do not implement `Application`.
+// For tests.
 #[doc(hidden)]
-pub use message::Message;
-#[doc(hidden)]
-pub use timing::{MAX_STALENESS, Tick};
+pub use timing::MAX_STALENESS;
 
 use log::{Log, Position};
 use replica::Replica;
@@ -57,7 +57,6 @@ use crate::time::{Duration, Time};
 use crate::wire::{REQUEST, TooLarge, is_value, write_int};
 
 /// The trade-off between staleness and the number of messages.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Settings {
     /// `--max-staleness`: the maximum time for an operation to reach every node, in a fault-free cluster whose latency
@@ -337,6 +336,9 @@ impl<V: View> Replicated<V> {
     ///
     /// If the node crashes, an operation that it appended before this call may still arrive after concurrent operations
     /// have become stable.
+    ///
+    /// This method appends the reserved operation `[]`, which the node must not append itself. A view that can decode
+    /// `[]`, as one with `Op = Raw` can, receives it from peers and from storage, and should ignore it.
     ///
     /// From now on, operations travel through the hub however short `--max-staleness` is. In a cluster of one node,
     /// each operation becomes stable as it is appended.

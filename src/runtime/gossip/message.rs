@@ -127,7 +127,8 @@ pub(super) struct Header {
     pub uses_stability: bool,
 }
 
-/// A received message, which borrows from the input line.
+/// A message from another replica, which borrows from the input line. The node must forward it to
+/// [`Replicated::on_message`](super::Replicated::on_message).
 #[derive(Debug, Clone, Copy)]
 pub struct Message<'a> {
     /// The sender's clock when it sent the message, in microseconds since the Unix epoch.

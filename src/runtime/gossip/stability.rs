@@ -21,7 +21,7 @@
 
 use super::log::{Log, OWN, Origin, Position, Slot};
 
-/// The operation with which an incarnation joins. No view uses this encoding.
+/// The operation with which an incarnation joins. Views must not use this encoding.
 pub(super) const JOIN: &[u8] = b"[]";
 
 /// The operations known to be stable. A node helps to determine them only after it calls `track_stability`. Even before

@@ -25,7 +25,6 @@ pub(super) const DIRECT_ACK_DELAY: Duration = Duration::from_secs(4);
 pub(super) const MAX_TIMER_DELAY: Duration = Duration::from_secs(3600);
 
 /// The timer that a replica sets. The node must forward it to [`Replicated::on_tick`](super::Replicated::on_tick).
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tick;
 

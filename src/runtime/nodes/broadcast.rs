@@ -1,4 +1,7 @@
 //! Challenge 3: broadcast. Every value sent to one node eventually becomes readable on all nodes.
+//!
+//! This file holds only the workload's message format. The handlers are in `set.rs`, which g-set shares. They append
+//! each value to the [replicated log](crate::gossip), and `docs/gossip.md` explains how that log reaches every node.
 
 use super::set::{Protocol, Set, SetRequest};
 use crate::gossip::Message;
