@@ -114,8 +114,8 @@ impl<V: View> Replicated<V> {
         let mut replica = Replica::new(context, settings.max_staleness, context.incarnation.max(next));
         let exists = |origin: Origin| (origin.node as usize) < context.nodes.len();
         for (origin, number, text) in records().filter(|(origin, number, _)| exists(*origin) && *number != START) {
-            let slot = replica.log.slot(origin);
-            replica.log.insert((slot, number), None, std::iter::once(text));
+            let origin_index = replica.log.intern(origin);
+            replica.log.insert((origin_index, number), None, std::iter::once(text));
         }
         let stored = replica.log.end();
         apply(&mut replica.log, 0, &mut view);
@@ -187,7 +187,7 @@ impl<V: View> Replicated<V> {
     /// Returns the view, and the test for stable operations that [`View::on_stable`] receives.
     pub(crate) fn view_and_stability(&mut self) -> (&mut V, impl Fn(Origin, u32) -> bool) {
         let Self { replica: Replica { log, stability, .. }, view, .. } = self;
-        (view, |origin, number| log.find(origin).is_some_and(|slot| stability.number(slot) >= number))
+        (view, |origin, number| log.find(origin).is_some_and(|origin_index| stability.number(origin_index) >= number))
     }
 
     /// Applies an operation to the view, and returns whether the view changed. If so, the operation is replicated.

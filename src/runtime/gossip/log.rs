@@ -24,12 +24,15 @@ pub struct Origin {
     pub incarnation: u64,
 }
 
-/// The index of an origin in this replica's tables, assigned in the order in which origins are discovered. These origin
-/// slots are unrelated to the time slots in which followers send.
+/// The index of an origin in this replica's tables, assigned in the order in which origins are discovered.
+pub(super) type OriginIndex = u32;
+
+/// The released name for the index of an origin. Only this module's public items use it. Everywhere else, a slot is a
+/// time at which a follower sends.
 pub type Slot = u32;
 
-/// The origin slot of the replica's own operations.
-pub(super) const OWN: Slot = 0;
+/// The origin index of the replica's own operations.
+pub(super) const OWN: OriginIndex = 0;
 
 /// The index of an operation in this replica's log.
 pub type Position = u32;
@@ -45,13 +48,13 @@ pub(super) const POSITIONS_END: u64 = 1 << 31;
 /// be missing the operations in older runs, which at worst causes a redundant transmission.
 const MAX_RUNS_SEARCHED: usize = 10_000;
 
-/// The number of entries in the cache of origin slots. Each of the 25 nodes in the largest challenge gets its own.
-const CACHED_SLOTS: usize = 32;
+/// The number of entries in the cache of origin indices. Each of the 25 nodes in the largest challenge gets its own.
+const CACHED_ORIGINS: usize = 32;
 
 /// Operations from one origin that have consecutive sequence numbers and arrived together.
 #[derive(Debug, Clone, Copy)]
 pub struct Run {
-    /// The slot of the operations' origin.
+    /// The index of the operations' origin.
     pub slot: Slot,
     /// The sequence number of the first operation.
     pub first: u32,
@@ -63,6 +66,10 @@ pub struct Run {
 }
 
 impl Run {
+    pub(super) const fn origin_index(&self) -> OriginIndex {
+        self.slot
+    }
+
     /// Returns the positions of this run's operations that lie within `part` and have a sequence number in `numbers`.
     fn positions(&self, part: &Range<Position>, numbers: &Range<u32>) -> Range<Position> {
         let end = self.first + (part.end - part.start);
@@ -83,9 +90,9 @@ pub(super) struct Label {
 #[derive(Debug, Default, Clone)]
 pub struct Log {
     origins: Vec<Origin>,
-    slots: BTreeMap<Origin, Slot>,
-    /// The slot that was looked up last for each node index modulo [`CACHED_SLOTS`], cached to skip the map lookup.
-    recent: [Slot; CACHED_SLOTS],
+    indices: BTreeMap<Origin, OriginIndex>,
+    /// The index that was looked up last for each node index modulo [`CACHED_ORIGINS`], cached to skip the map lookup.
+    recent: [OriginIndex; CACHED_ORIGINS],
     held: Digest,
     /// Non-empty runs that cover the whole log, sorted by start position.
     runs: Vec<Run>,
@@ -100,32 +107,37 @@ pub struct Log {
 }
 
 impl Log {
-    /// Returns the slot of `origin`, assigning a new slot if the origin is unknown.
-    #[inline]
+    /// The released name of `intern`.
     pub fn slot(&mut self, origin: Origin) -> Slot {
-        let entry = origin.node as usize % CACHED_SLOTS;
+        self.intern(origin)
+    }
+
+    /// Returns the index of `origin`, assigning a new index if the origin is unknown.
+    #[inline]
+    pub(super) fn intern(&mut self, origin: Origin) -> OriginIndex {
+        let entry = origin.node as usize % CACHED_ORIGINS;
         if self.origins.get(self.recent[entry] as usize) != Some(&origin) {
-            self.recent[entry] = self.uncached_slot(origin);
+            self.recent[entry] = self.intern_uncached(origin);
         }
         self.recent[entry]
     }
 
     #[cold]
-    fn uncached_slot(&mut self, origin: Origin) -> Slot {
-        let next = Slot::try_from(self.origins.len()).expect("fewer than 2^32 origins fit in memory");
-        *self.slots.entry(origin).or_insert_with(|| {
+    fn intern_uncached(&mut self, origin: Origin) -> OriginIndex {
+        let next = OriginIndex::try_from(self.origins.len()).expect("fewer than 2^32 origins fit in memory");
+        *self.indices.entry(origin).or_insert_with(|| {
             self.origins.push(origin);
             next
         })
     }
 
-    /// Returns the slot of `origin`, if it is known.
+    /// Returns the index of `origin`, if it is known.
     #[must_use]
     pub fn find(&self, origin: Origin) -> Option<Slot> {
-        self.slots.get(&origin).copied()
+        self.indices.get(&origin).copied()
     }
 
-    /// Returns the origin that has this slot.
+    /// Returns the origin that has this index.
     #[must_use]
     pub fn origin(&self, slot: Slot) -> Origin {
         self.origins[slot as usize]
@@ -138,8 +150,8 @@ impl Log {
     }
 
     /// Returns whether the log holds none of the origin's operations with a sequence number of `number` or higher.
-    pub(super) fn lacks_from(&self, slot: Slot, number: u32) -> bool {
-        self.held.numbers(slot).end() <= number
+    pub(super) fn lacks_from(&self, origin_index: OriginIndex, number: u32) -> bool {
+        self.held.numbers(origin_index).end() <= number
     }
 
     /// Returns the digest of all operations in the log.
@@ -210,11 +222,11 @@ impl Log {
             if count > end - start || !is_known(origin) {
                 break;
             }
-            let slot = self.slot(origin);
-            if !self.lacks_from(slot, first) {
+            let origin_index = self.intern(origin);
+            if !self.lacks_from(origin_index, first) {
                 break;
             }
-            self.add_run(Run { slot, first, start, from: Some(from) }, count);
+            self.add_run(Run { slot: origin_index, first, start, from: Some(from) }, count);
             (start, appended) = (start + count, appended + 1);
         }
         self.texts.truncate(self.text_start(start));
@@ -253,9 +265,11 @@ impl Log {
             return;
         }
         debug_assert!(self.runs.last().is_none_or(|last| last.start < run.start), "runs are sorted and non-empty");
-        self.held.insert(run.slot, run.first..run.first.saturating_add(count));
+        self.held.insert(run.origin_index(), run.first..run.first.saturating_add(count));
         let continues = self.runs.last().is_some_and(|last| {
-            last.slot == run.slot && last.from == run.from && last.first + (run.start - last.start) == run.first
+            last.origin_index() == run.origin_index()
+                && last.from == run.from
+                && last.first + (run.start - last.start) == run.first
         });
         if !continues {
             self.runs.push(run);
@@ -316,7 +330,7 @@ impl Log {
         let (texts, mut text_start, mut position) = (self.texts.as_slice(), self.text_start(start), start);
         let mut runs = &self.runs[first..];
         while let [run, later @ ..] = runs {
-            let origin = self.origins[run.slot as usize];
+            let origin = self.origins[run.origin_index() as usize];
             let end = later.first().map_or(self.ends.len(), |next| next.start as usize);
             for &text_end in &self.ends[position as usize..end] {
                 if !apply(origin, run.first + (position - run.start), &texts[text_start + 1..text_end]) {
@@ -342,7 +356,9 @@ impl Log {
     /// Returns the origin, sequence number and text of each operation in `range`.
     pub fn operations(&self, range: Range<Position>) -> impl Iterator<Item = (Origin, u32, &[u8])> {
         self.runs(range).flat_map(move |(run, part)| {
-            (run.first..).zip(part).map(move |(number, position)| (self.origin(run.slot), number, self.text(position)))
+            (run.first..)
+                .zip(part)
+                .map(move |(number, position)| (self.origin(run.origin_index()), number, self.text(position)))
         })
     }
 
@@ -364,7 +380,7 @@ impl Log {
     pub(super) fn positions_of(&self, set: &Digest, range: Range<Position>) -> Intervals {
         let mut found = Intervals::default();
         for (run, part) in self.runs(range) {
-            set.numbers(run.slot).ranges().for_each(|numbers| found.insert(run.positions(&part, &numbers)));
+            set.numbers(run.origin_index()).ranges().for_each(|numbers| found.insert(run.positions(&part, &numbers)));
         }
         found
     }
@@ -413,23 +429,23 @@ impl Text for &[u8] {
     }
 }
 
-/// A set of operations, stored as the sequence numbers for each origin slot. Each origin's numbers include 0, which no
+/// A set of operations, stored as the sequence numbers for each origin index. Each origin's numbers include 0, which no
 /// operation uses.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Digest(Vec<Intervals>);
 
 impl Digest {
     /// Returns the sequence numbers of one origin.
-    pub(super) fn numbers(&self, slot: Slot) -> &Intervals {
+    pub(super) fn numbers(&self, origin_index: OriginIndex) -> &Intervals {
         static NONE: Intervals = Intervals::below(1);
-        self.0.get(slot as usize).unwrap_or(&NONE)
+        self.0.get(origin_index as usize).unwrap_or(&NONE)
     }
 
     /// Inserts a range of sequence numbers for one origin.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "see `Log::add_run`")]
-    pub(super) fn insert(&mut self, slot: Slot, numbers: Range<u32>) {
-        let index = slot as usize;
+    pub(super) fn insert(&mut self, origin_index: OriginIndex, numbers: Range<u32>) {
+        let index = origin_index as usize;
         if self.0.len() <= index {
             self.0.resize_with(index + 1, || Intervals::below(1));
         }
@@ -438,25 +454,27 @@ impl Digest {
 
     /// Inserts all operations in `other`.
     pub(super) fn merge(&mut self, other: &Self) {
-        for (slot, numbers) in other.iter() {
-            numbers.ranges().for_each(|range| self.insert(slot, range));
+        for (origin_index, numbers) in other.iter() {
+            numbers.ranges().for_each(|range| self.insert(origin_index, range));
         }
     }
 
     /// Removes all operations of an origin.
-    pub(super) fn clear(&mut self, slot: Slot) {
-        if let Some(numbers) = self.0.get_mut(slot as usize) {
+    pub(super) fn clear(&mut self, origin_index: OriginIndex) {
+        if let Some(numbers) = self.0.get_mut(origin_index as usize) {
             *numbers = Intervals::below(1);
         }
     }
 
     /// Returns whether this set contains every operation in `other`.
     pub(super) fn includes(&self, other: &Self) -> bool {
-        other.iter().all(|(slot, numbers)| numbers.ranges().all(|range| self.numbers(slot).covers(&range)))
+        other
+            .iter()
+            .all(|(origin_index, numbers)| numbers.ranges().all(|range| self.numbers(origin_index).covers(&range)))
     }
 
-    /// Returns each origin slot that has operations, with its sequence numbers.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (Slot, &Intervals)> {
+    /// Returns each origin index that has operations, with its sequence numbers.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (OriginIndex, &Intervals)> {
         (0..).zip(&self.0).filter(|(_, numbers)| numbers.end() > 1)
     }
 }
@@ -472,43 +490,46 @@ mod tests {
     #[test]
     fn operations_are_found_by_their_numbers() {
         let mut log = Log::default();
-        let slots = [1, 2].map(|node| log.slot(Origin { node, incarnation: 1 }));
-        // The slot and sequence number of each operation, in log order.
+        let indices = [1, 2].map(|node| log.intern(Origin { node, incarnation: 1 }));
+        // The index and sequence number of each operation, in log order.
         let order = [(0, 1), (0, 2), (1, 7), (0, 5), (1, 8), (0, 3), (0, 4), (0, 6)];
-        for (slot, number) in order {
-            log.insert((slots[slot], number), None, std::iter::once(&b"7"[..]));
+        for (origin_index, number) in order {
+            log.insert((indices[origin_index], number), None, std::iter::once(&b"7"[..]));
         }
-        for (slot, start, end) in (0..2).flat_map(|slot| (1..9).flat_map(move |a| (a..10).map(move |b| (slot, a, b)))) {
-            let mut found: Vec<_> = log.positions(slots[slot], start..end).flatten().collect();
+        for (origin_index, start, end) in
+            (0..2).flat_map(|origin_index| (1..9).flat_map(move |a| (a..10).map(move |b| (origin_index, a, b))))
+        {
+            let mut found: Vec<_> = log.positions(indices[origin_index], start..end).flatten().collect();
             found.sort_unstable();
-            let expected = (0..).zip(order).filter(|(_, (at, number))| *at == slot && (start..end).contains(number));
+            let expected =
+                (0..).zip(order).filter(|(_, (at, number))| *at == origin_index && (start..end).contains(number));
             assert_eq!(
                 found,
                 expected.map(|(position, _)| position).collect::<Vec<Position>>(),
-                "{slot} {start}..{end}"
+                "{origin_index} {start}..{end}"
             );
         }
     }
 
     #[test]
-    fn origins_that_share_a_cache_entry_keep_their_own_slots() {
+    fn origins_that_share_a_cache_entry_keep_their_own_indices() {
         let mut log = Log::default();
-        let colliding = 1 + u32::try_from(CACHED_SLOTS).expect("the cache is small");
+        let colliding = 1 + u32::try_from(CACHED_ORIGINS).expect("the cache is small");
         let origins = [(1, 1), (colliding, 1), (1, 2), (2, 1)].map(|(node, incarnation)| Origin { node, incarnation });
         for _ in 0..2 {
-            assert_eq!(origins.map(|origin| log.slot(origin)), [0, 1, 2, 3]);
+            assert_eq!(origins.map(|origin| log.intern(origin)), [0, 1, 2, 3]);
         }
     }
 
     #[test]
     fn operations_without_effect_are_omitted() {
         let mut log = Log::default();
-        let slot = log.slot(Origin { node: 0, incarnation: 1 });
+        let origin_index = log.intern(Origin { node: 0, incarnation: 1 });
         let texts = |log: &Log| {
             String::from_utf8(log.effective().flatten().copied().collect()).expect("the text is valid JSON")
         };
         assert_eq!(texts(&log), "");
-        log.insert((slot, 1), None, ["1", "22", "333", "\"4\""].into_iter().map(str::as_bytes));
+        log.insert((origin_index, 1), None, ["1", "22", "333", "\"4\""].into_iter().map(str::as_bytes));
         assert_eq!(texts(&log), ",1,22,333,\"4\"");
         log.apply(0, |_, number, _| number % 2 == 0);
         assert_eq!(texts(&log), ",22,\"4\"");
@@ -517,25 +538,25 @@ mod tests {
         assert_eq!(texts(&log), ",22");
     }
 
-    const SLOTS: Slot = 3;
+    const ORIGINS: OriginIndex = 3;
     const END: u32 = 12;
 
     proptest! {
         #[test]
         fn a_digest_behaves_as_a_set_of_operations(
-            ranges in prop::collection::vec((0..SLOTS, 1..END, 0..4_u32), 0..12),
-            (slot, start, length) in (0..SLOTS + 1, 1..END, 0..4_u32),
+            ranges in prop::collection::vec((0..ORIGINS, 1..END, 0..4_u32), 0..12),
+            (origin_index, start, length) in (0..ORIGINS + 1, 1..END, 0..4_u32),
         ) {
             let (mut digest, mut set) = (Digest::default(), BTreeSet::new());
-            for (slot, start, length) in ranges {
-                digest.insert(slot, start..start + length);
-                set.extend((start..start + length).map(|number| (slot, number)));
+            for (origin_index, start, length) in ranges {
+                digest.insert(origin_index, start..start + length);
+                set.extend((start..start + length).map(|number| (origin_index, number)));
             }
-            let (numbers, has) = (digest.numbers(slot), |number: u32| set.contains(&(slot, number)));
+            let (numbers, has) = (digest.numbers(origin_index), |number: u32| set.contains(&(origin_index, number)));
             prop_assert_eq!(numbers.covers(&(start..start + length)), (start..start + length).all(has));
             prop_assert_eq!(numbers.end(), (1..2 * END).rfind(|number| has(*number)).unwrap_or_default() + 1);
-            let listed = digest.iter().flat_map(|(slot, numbers)| {
-                numbers.ranges().flatten().filter(|number| *number > 0).map(move |number| (slot, number))
+            let listed = digest.iter().flat_map(|(origin_index, numbers)| {
+                numbers.ranges().flatten().filter(|number| *number > 0).map(move |number| (origin_index, number))
             });
             prop_assert_eq!(listed.collect::<BTreeSet<_>>(), set);
         }

@@ -400,8 +400,8 @@ impl<'o> ListWriter<'o> {
 
     /// Appends a digest of all operations in the log.
     pub(super) fn digest(mut self, log: &Log) {
-        for (slot, numbers) in log.held().iter() {
-            self.entry(log.origin(slot), numbers.watermark());
+        for (origin_index, numbers) in log.held().iter() {
+            self.entry(log.origin(origin_index), numbers.watermark());
             for range in numbers.above() {
                 self.number(range.start);
                 self.number(range.end);
@@ -412,8 +412,8 @@ impl<'o> ListWriter<'o> {
 
     /// Appends the sequence number of each origin, omitting zeros.
     pub(super) fn numbers(mut self, log: &Log, numbers: &[u32]) {
-        for (slot, number) in (0..).zip(numbers).filter(|(_, number)| **number > 0) {
-            self.entry(log.origin(slot), *number);
+        for (origin_index, number) in (0..).zip(numbers).filter(|(_, number)| **number > 0) {
+            self.entry(log.origin(origin_index), *number);
             self.out.push(b']');
         }
     }
@@ -449,9 +449,9 @@ mod tests {
     fn operations_digests_and_stable_numbers_round_trip() {
         let mut log = Log::default();
         let origins = [Origin { node: 1, incarnation: STARTED }, Origin { node: 0, incarnation: STARTED - 900 }];
-        let [own, other] = origins.map(|origin| log.slot(origin));
-        for (slot, first, texts) in [(own, 1, &["1", "\"b\""][..]), (other, 4, &["[3]"]), (own, 3, &["4"])] {
-            log.insert((slot, first), None, texts.iter().map(|text| text.as_bytes()));
+        let [own, other] = origins.map(|origin| log.intern(origin));
+        for (origin_index, first, texts) in [(own, 1, &["1", "\"b\""][..]), (other, 4, &["[3]"]), (own, 3, &["4"])] {
+            log.insert((origin_index, first), None, texts.iter().map(|text| text.as_bytes()));
         }
         sent(
             |line| {

@@ -142,12 +142,12 @@ impl Replica {
         let nodes = self.links.len();
         for Label { origin, first, count } in labels.take_while(|label| (label.origin.node as usize) < nodes) {
             self.on_incarnation(Peer::at(origin.node as usize), origin.incarnation, now);
-            let slot = self.log.slot(origin);
-            let is_new = self.log.lacks_from(slot, first);
-            self.log.insert((slot, first), Some(from), operations.by_ref().take(count as usize));
+            let origin_index = self.log.intern(origin);
+            let is_new = self.log.lacks_from(origin_index, first);
+            self.log.insert((origin_index, first), Some(from), operations.by_ref().take(count as usize));
             if is_tracked && !is_new {
                 let acked = &mut self.links[from].outbound.acked;
-                self.log.positions(slot, first..first + count).for_each(|held| acked.insert(held));
+                self.log.positions(origin_index, first..first + count).for_each(|held| acked.insert(held));
             }
         }
     }
@@ -227,7 +227,7 @@ impl Replica {
         let mut digest = Digest::default();
         let exists = |origin: &Origin| (origin.node as usize) < self.links.len();
         for (origin, numbers) in message.held().filter(|(origin, _)| exists(origin)) {
-            digest.insert(self.log.slot(origin), numbers);
+            digest.insert(self.log.intern(origin), numbers);
         }
         let link = &mut self.links[from];
         // Searching the acknowledged prefix too would make each digest cost as much as the whole log.

@@ -52,7 +52,7 @@ pub(super) struct Replica {
     /// Operations below this position may depend on this replica to [relay](Self::relay) them, even in direct mode.
     pub(super) relay_end: Position,
     /// In direct mode, the position of the first local operation not yet sent to all nodes.
-    pub(super) fresh: Option<Position>,
+    pub(super) direct_start: Option<Position>,
     /// When a message loss was last detected.
     pub(super) last_loss: Option<Time>,
     /// Until this time, every message repeats all unacknowledged operations.
@@ -70,9 +70,9 @@ impl Replica {
         let (me, nodes) = (context.me, context.nodes.len());
         let mut log = Log::default();
         assert_eq!(
-            log.slot(Origin { node: me.into(), incarnation }),
+            log.intern(Origin { node: me.into(), incarnation }),
             OWN,
-            "the replica's own origin gets the first slot"
+            "the replica's own origin gets the first index"
         );
         let mut links: Vec<Link> = std::iter::repeat_with(Link::unheard).take(nodes).collect();
         links[me].incarnation = incarnation;
@@ -91,7 +91,7 @@ impl Replica {
             relay_end: 0,
             contacted: (me, Time::ZERO),
             sources: Vec::new(),
-            fresh: None,
+            direct_start: None,
             last_loss: None,
             repeats_until: Time::ZERO,
             stability: Stability::default(),
@@ -127,8 +127,8 @@ impl Replica {
         let (number, position, now) = (self.next_number(), self.log.end(), whole_micros(out.now()));
         self.log.insert((OWN, number), Some(self.me), std::iter::once(operation));
         if self.mode == Mode::Direct {
-            self.fresh.get_or_insert(position);
-            self.deadlines.by(Event::Flood, now);
+            self.direct_start.get_or_insert(position);
+            self.deadlines.by(Event::SendDirect, now);
         }
         if operation == JOIN {
             self.on_joins(position..self.log.end());
@@ -174,7 +174,7 @@ impl Replica {
         let now = whole_micros(out.now());
         while let Some(event) = self.deadlines.pop(now) {
             match event {
-                Event::Flood => self.flood(now, out),
+                Event::SendDirect => self.send_direct(now, out),
                 Event::Announce => self.announce(now),
                 Event::Round => self.start_round(now, out),
                 Event::Choose => self.choose(now),
@@ -215,7 +215,7 @@ impl Replica {
         self.stability.is_used = true;
         self.rounds.avoid_reordering();
         // The change of mode passes on the operations that were about to be sent directly.
-        self.fresh = None;
+        self.direct_start = None;
         self.set_mode(Mode::Rounds, now);
     }
 
@@ -242,7 +242,7 @@ impl Replica {
     /// Adopts the stable sequence numbers announced in a message.
     pub(super) fn on_stable(&mut self, message: &Message<'_>) {
         for (origin, number) in message.stable().filter(|(origin, _)| (origin.node as usize) < self.links.len()) {
-            self.stability.raise(self.log.slot(origin), number);
+            self.stability.raise(self.log.intern(origin), number);
         }
     }
 

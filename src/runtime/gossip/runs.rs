@@ -7,7 +7,7 @@
 
 use std::ops::Range;
 
-use super::log::{INCARNATIONS_END, Label, Log, OWN, Origin, POSITIONS_END, Position, Run, Slot, enclose_list};
+use super::log::{INCARNATIONS_END, Label, Log, OWN, Origin, OriginIndex, POSITIONS_END, Position, Run, enclose_list};
 use super::packed::{Packed, pack, pack_relative};
 
 /// Approximate maximum size in bytes of the operations and labels in one message. The rest follow in the next message.
@@ -40,7 +40,7 @@ impl Iterator for Labels<'_> {
 }
 
 fn write_label(out: &mut Vec<u8>, log: &Log, run: &Run, count: u32) {
-    let origin = log.origin(run.slot);
+    let origin = log.origin(run.origin_index());
     pack(out, u64::from(origin.node) << 1 | u64::from(count > 1));
     if count > 1 {
         pack(out, count.into());
@@ -55,7 +55,7 @@ struct Boundary {
     position: Position,
     /// The offset of the label in [`RunWriter::shared`].
     offset: usize,
-    slot: Slot,
+    origin_index: OriginIndex,
 }
 
 /// Writes the operations of outgoing messages, and collects their labels.
@@ -77,18 +77,22 @@ impl RunWriter {
         self.boundaries.clear();
         if log.list(new.clone()).len() <= MAX_PAYLOAD {
             for (run, part) in log.runs(new) {
-                self.boundaries.push(Boundary { position: part.start, offset: self.shared.len(), slot: run.slot });
+                self.boundaries.push(Boundary {
+                    position: part.start,
+                    offset: self.shared.len(),
+                    origin_index: run.origin_index(),
+                });
                 write_label(&mut self.shared, log, &run, part.end - part.start);
             }
         }
-        self.boundaries.push(Boundary { position: log.end(), offset: self.shared.len(), slot: OWN });
+        self.boundaries.push(Boundary { position: log.end(), offset: self.shared.len(), origin_index: OWN });
     }
 
     /// Returns where the labels of `range` are in `shared`, if the range consists of shared runs that are all wanted.
-    fn find_shared(&self, range: &Range<Position>, omitted: Option<Slot>) -> Option<Range<usize>> {
+    fn find_shared(&self, range: &Range<Position>, omitted: Option<OriginIndex>) -> Option<Range<usize>> {
         let find = |position| self.boundaries.binary_search_by_key(&position, |boundary| boundary.position).ok();
         let (first, end) = (find(range.start)?, find(range.end)?);
-        let is_wanted = self.boundaries[first..end].iter().all(|boundary| Some(boundary.slot) != omitted);
+        let is_wanted = self.boundaries[first..end].iter().all(|boundary| Some(boundary.origin_index) != omitted);
         is_wanted.then(|| self.boundaries[first].offset..self.boundaries[end].offset)
     }
 
@@ -99,7 +103,7 @@ impl RunWriter {
         out: &mut Vec<u8>,
         log: &Log,
         mut ranges: impl Iterator<Item = Range<Position>>,
-        omitted: Option<Slot>,
+        omitted: Option<OriginIndex>,
     ) -> Option<Position> {
         assert!(self.labels.is_empty(), "the previous message has taken its labels");
         let quote = log.has_only_integers().then_some(b'"');
@@ -118,7 +122,7 @@ impl RunWriter {
         limit: usize,
         log: &Log,
         range: Range<Position>,
-        omitted: Option<Slot>,
+        omitted: Option<OriginIndex>,
     ) -> Option<Position> {
         let list = log.list(range.clone());
         if let Some(labels) = self.find_shared(&range, omitted)
@@ -128,7 +132,7 @@ impl RunWriter {
             self.labels.extend_from_slice(&self.shared[labels]);
             return None;
         }
-        for (run, part) in log.runs(range).filter(|(run, _)| Some(run.slot) != omitted) {
+        for (run, part) in log.runs(range).filter(|(run, _)| Some(run.origin_index()) != omitted) {
             let Some(capacity) = limit.checked_sub(out.len() + self.labels.len()) else { return Some(part.start) };
             let end = log.write(part.clone(), capacity, out);
             write_label(&mut self.labels, log, &run, end - part.start);
@@ -150,15 +154,20 @@ mod tests {
     fn log(runs: impl IntoIterator<Item = (u32, usize)>) -> Log {
         let mut log = Log::default();
         for (node, count) in runs {
-            let slot = log.slot(Origin { node, incarnation: 1_000_000 * u64::from(node + 1) });
-            let (first, text) = (log.held().numbers(slot).watermark(), log.end().to_string());
-            log.insert((slot, first), None, repeat_n(text.as_bytes(), count));
+            let origin_index = log.intern(Origin { node, incarnation: 1_000_000 * u64::from(node + 1) });
+            let (first, text) = (log.held().numbers(origin_index).watermark(), log.end().to_string());
+            log.insert((origin_index, first), None, repeat_n(text.as_bytes(), count));
         }
         log
     }
 
     /// Returns the list, the labels and the position of the first operation left out.
-    fn written(log: &Log, shares: bool, range: Range<u32>, omitted: Option<Slot>) -> (Vec<u8>, Vec<u8>, Option<u32>) {
+    fn written(
+        log: &Log,
+        shares: bool,
+        range: Range<u32>,
+        omitted: Option<OriginIndex>,
+    ) -> (Vec<u8>, Vec<u8>, Option<u32>) {
         let (mut writer, mut list) = (RunWriter::default(), Vec::new());
         if shares {
             writer.start_round(log);

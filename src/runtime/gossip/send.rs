@@ -248,13 +248,13 @@ impl Replica {
 
     /// Sends new local operations directly to all nodes. This only reduces latency in direct mode. Rounds still
     /// guarantee delivery.
-    pub(super) fn flood<N: Node<Timer: From<Tick>>>(&mut self, now: Time, out: &mut Outbox<N>) {
+    pub(super) fn send_direct<N: Node<Timer: From<Tick>>>(&mut self, now: Time, out: &mut Outbox<N>) {
         let incarnation = self.me().incarnation;
         let header = Header::default();
-        while let Some(start) = self.fresh.take() {
+        while let Some(start) = self.direct_start.take() {
             for peer in self.peers() {
                 let own = self.log.made_by(self.me, start..self.log.end());
-                let write = |text: &mut Vec<u8>| self.fresh = self.writer.write(text, &self.log, own, None);
+                let write = |text: &mut Vec<u8>| self.direct_start = self.writer.write(text, &self.log, own, None);
                 let message = out.send(peer, "gossip").field_unchecked("ops", write);
                 header.write(message, incarnation, now, &mut self.writer.labels);
             }

@@ -19,7 +19,7 @@
 //! predecessor cannot have acknowledged a later join of the sender's node. Operations on a disk are not affected,
 //! because the successor restores them and sends them itself.
 
-use super::log::{Log, OWN, Origin, Position, Slot};
+use super::log::{Log, OWN, Origin, OriginIndex, Position};
 
 /// The operation with which an incarnation joins. Views must not use this encoding.
 pub(super) const JOIN: &[u8] = b"[]";
@@ -31,7 +31,7 @@ pub(super) struct Stability {
     /// Whether this replica or any other is known to track stability. Messages pass this on, because a restarted node
     /// receives operations before it starts tracking.
     pub is_used: bool,
-    /// For each origin slot, the highest stable sequence number. Never decreases.
+    /// For each origin index, the highest stable sequence number. Never decreases.
     numbers: Vec<u32>,
     /// Incremented whenever `numbers` changes.
     pub version: u64,
@@ -55,14 +55,14 @@ impl Stability {
         self.join.is_some()
     }
 
-    /// Returns the highest stable sequence number for each origin slot.
+    /// Returns the highest stable sequence number for each origin index.
     pub(super) fn numbers(&self) -> &[u32] {
         &self.numbers
     }
 
     /// Returns the highest stable sequence number of an origin, or 0 if there is none.
-    pub(super) fn number(&self, slot: Slot) -> u32 {
-        self.numbers.get(slot as usize).copied().unwrap_or_default()
+    pub(super) fn number(&self, origin_index: OriginIndex) -> u32 {
+        self.numbers.get(origin_index as usize).copied().unwrap_or_default()
     }
 
     /// See [`Replicated::has_caught_up`](super::Replicated::has_caught_up).
@@ -70,8 +70,8 @@ impl Stability {
         self.join.is_some_and(|join| self.number(OWN) >= join)
     }
 
-    pub(super) fn raise(&mut self, slot: Slot, to: u32) {
-        let index = slot as usize;
+    pub(super) fn raise(&mut self, origin_index: OriginIndex, to: u32) {
+        let index = origin_index as usize;
         if self.numbers.len() <= index {
             self.numbers.resize(index + 1, 0);
         }
@@ -88,11 +88,14 @@ impl Stability {
         self.ends.clear();
         self.ends.resize(log.origins(), u32::MAX);
         for (run, _) in log.runs(common..log.end()) {
-            let end = &mut self.ends[run.slot as usize];
+            let end = &mut self.ends[run.origin_index() as usize];
             *end = run.first.min(*end);
         }
         for (run, _) in log.runs(self.decided..common) {
-            self.raise(run.slot, log.held().numbers(run.slot).last_below(self.ends[run.slot as usize]));
+            self.raise(
+                run.origin_index(),
+                log.held().numbers(run.origin_index()).last_below(self.ends[run.origin_index() as usize]),
+            );
         }
         self.decided = common;
     }
@@ -127,13 +130,13 @@ impl Stability {
             return false;
         }
         let (join, _) = log.runs(at..at + 1).next().expect("the join is in the log");
-        self.number(join.slot) >= join.first
+        self.number(join.origin_index()) >= join.first
     }
 
     /// Records the join operations in a range of positions.
     pub(super) fn on_operations(&mut self, log: &Log, range: std::ops::Range<Position>) {
         for (run, part) in log.runs(range) {
-            let Origin { node, incarnation } = log.origin(run.slot);
+            let Origin { node, incarnation } = log.origin(run.origin_index());
             if let Some(joined) = self.joined.get_mut(node as usize).filter(|joined| joined.0 < incarnation)
                 && let Some((_, at)) = log.texts(part.clone()).zip(part).find(|(text, _)| *text == JOIN)
             {
@@ -150,9 +153,9 @@ mod tests {
     /// Returns a log with a single origin whose operations arrived in the given order.
     fn log(numbers: &[u32]) -> Log {
         let mut log = Log::default();
-        let slot = log.slot(Origin { node: 0, incarnation: 1 });
+        let origin_index = log.intern(Origin { node: 0, incarnation: 1 });
         for number in numbers {
-            log.insert((slot, *number), None, std::iter::once(&b"7"[..]));
+            log.insert((origin_index, *number), None, std::iter::once(&b"7"[..]));
         }
         log
     }
@@ -171,11 +174,11 @@ mod tests {
     #[test]
     fn only_a_join_operation_marks_an_incarnation_as_joined() {
         let mut log = Log::default();
-        let slot = log.slot(Origin { node: 0, incarnation: 5 });
+        let origin_index = log.intern(Origin { node: 0, incarnation: 5 });
         let mut stability = Stability { joined: vec![(0, 0)], ..Stability::default() };
         for (number, text, joined) in [(1, &b"7"[..], (0, 0)), (2, JOIN, (5, 1)), (3, JOIN, (5, 1))] {
             let end = log.end();
-            log.insert((slot, number), None, std::iter::once(text));
+            log.insert((origin_index, number), None, std::iter::once(text));
             stability.on_operations(&log, end..log.end());
             assert_eq!(stability.joined, [joined]);
         }
@@ -184,7 +187,7 @@ mod tests {
     #[test]
     fn an_operation_is_late_if_it_follows_its_own_join_and_the_successors_join_is_stable() {
         let mut log = Log::default();
-        let [new, old] = [2, 1].map(|incarnation| log.slot(Origin { node: 0, incarnation }));
+        let [new, old] = [2, 1].map(|incarnation| log.intern(Origin { node: 0, incarnation }));
         log.insert((new, 1), None, std::iter::once(JOIN));
         let mut stability = Stability::default();
         stability.start_tracking(&log, 1, 1);

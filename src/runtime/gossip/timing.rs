@@ -32,7 +32,7 @@ pub struct Tick;
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Event {
     /// Send new operations directly to all nodes.
-    Flood,
+    SendDirect,
     /// Tell other nodes that this replica has become a hub.
     Announce,
     /// Start a round.
@@ -52,7 +52,7 @@ pub(super) enum Event {
 impl From<Event> for usize {
     fn from(event: Event) -> Self {
         match event {
-            Event::Flood => 0,
+            Event::SendDirect => 0,
             Event::Announce => 1,
             Event::Round => 2,
             Event::Choose => 3,
