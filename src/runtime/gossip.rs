@@ -13,13 +13,17 @@
 //! Without [storage](crate::storage), an operation is lost if every process that holds it is killed. A node's own
 //! operations are at the greatest risk for one period plus one hop, because they may not have reached another node yet.
 
+mod acks;
+mod audit;
 mod follow;
+mod header;
 mod integers;
 mod latency;
 #[doc(hidden)]
 pub mod log;
 mod message;
 mod mode;
+mod pacing;
 mod packed;
 mod peer;
 mod receive;
@@ -29,6 +33,7 @@ mod rounds;
 mod route;
 mod runs;
 mod send;
+mod sources;
 mod stability;
 mod timing;
 mod view;
@@ -148,8 +153,8 @@ impl<V: View> Replicated<V> {
     pub fn catch_up<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         let replica = &mut self.replica;
         if let Some(peer) = replica.parent.or_else(|| replica.peers().next()) {
-            replica.ask(peer, whole_micros(out.now()));
-            replica.wake(out);
+            replica.ping(peer, whole_micros(out.now()));
+            replica.arm_timer(out);
         }
     }
 

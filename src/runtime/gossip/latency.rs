@@ -47,17 +47,29 @@ struct Extremes {
 }
 
 impl Extremes {
+    const fn only(sample: Duration) -> Self {
+        Self { shortest: sample, longest: sample }
+    }
+
     fn with(self, sample: Duration) -> Self {
         Self { shortest: self.shortest.min(sample), longest: self.longest.max(sample) }
     }
 }
 
+/// A span of time in which round trips are collected.
+#[derive(Debug, Clone, Copy)]
+struct Window {
+    end: Time,
+    extremes: Extremes,
+}
+
 /// Statistics of the round trips to all peers.
 #[derive(Debug)]
 pub(super) struct Latency {
+    /// See [`Self::average`].
     average: Duration,
-    /// The end and the extremes of the current window, or `None` before the first window.
-    window: Option<(Time, Extremes)>,
+    /// The current window, or `None` before the first window.
+    window: Option<Window>,
     /// The extremes of the current and the previous window.
     recent: Extremes,
     /// See [`Self::network`]. `None` before the first sample.
@@ -79,32 +91,60 @@ impl Latency {
         recent: Extremes { shortest: ASSUMED, longest: ASSUMED.saturating_add(OVERLOAD_DELAY) },
     };
 
-    /// Records a round trip. `link` is the estimate for the same peer, which already includes the sample.
-    /// A probe is taken before there is any load, so it says nothing about the spread and does not start a window.
-    pub(super) fn on_sample(&mut self, sample: Duration, link: &RoundTrip, is_probe: bool, now: Time) {
-        // Fast messages are echoed more often than slow ones, so the mean alone would underestimate the latency. The
-        // result is capped because a round trip can take seconds if either node was paused.
-        let one_way = ((link.smoothed() + link.deviation()) / 2).min((self.average * 2).max(ASSUMED));
-        let network = self.network.unwrap_or_else(|| {
-            self.average = one_way;
-            sample
-        });
-        if is_probe {
-            (self.network, self.recent) = (Some(network.min(sample)), self.recent.with(sample));
-            return;
+    /// Records a round trip that was measured before there was any load. It says nothing about the spread, and so does
+    /// not start a window. `link` is the estimate for the same peer, which already includes the sample.
+    pub(super) fn on_probe(&mut self, sample: Duration, link: &RoundTrip) {
+        if !self.is_measured() {
+            self.average = self.one_way(link);
         }
-        let only = Extremes { shortest: sample, longest: sample };
-        let (end, window) = self.window.unwrap_or((now + FIRST_WINDOW, only));
-        let was_steady =
-            now >= end && self.is_past_first_window && window.longest.max(sample) <= window.shortest + OVERLOAD_DELAY;
-        self.network = Some(sample.min(if was_steady { window.shortest } else { network }));
-        self.is_past_first_window |= now >= end;
-        self.average = (self.average * (LATENCY_SMOOTHING - 1) + one_way) / LATENCY_SMOOTHING;
-        (self.window, self.recent) = if now < end {
-            (Some((end, window.with(sample))), self.recent.with(sample))
+        self.include(sample);
+    }
+
+    /// Records a round trip. `link` is the estimate for the same peer, which already includes the sample.
+    pub(super) fn on_sample(&mut self, sample: Duration, link: &RoundTrip, now: Time) {
+        let one_way = self.one_way(link);
+        self.average = if self.is_measured() {
+            (self.average * (LATENCY_SMOOTHING - 1) + one_way) / LATENCY_SMOOTHING
         } else {
-            (Some((now + WINDOW, only)), window.with(sample))
+            one_way
         };
+        self.include(sample);
+
+        let window =
+            self.window.unwrap_or_else(|| Window { end: now + FIRST_WINDOW, extremes: Extremes::only(sample) });
+        if now < window.end {
+            self.window = Some(Window { end: window.end, extremes: window.extremes.with(sample) });
+        } else {
+            self.start_window(window.extremes, sample, now);
+        }
+    }
+
+    /// Widens the recent extremes and lowers the network's round trip, as far as `sample` requires.
+    fn include(&mut self, sample: Duration) {
+        self.network = Some(self.network.map_or(sample, |network| network.min(sample)));
+        self.recent = self.recent.with(sample);
+    }
+
+    /// Starts a window with `sample`, and forgets the round trips before the `previous` window.
+    fn start_window(&mut self, previous: Extremes, sample: Duration, now: Time) {
+        self.window = Some(Window { end: now + WINDOW, extremes: Extremes::only(sample) });
+        self.recent = previous.with(sample);
+
+        // Only steady round trips can show that the network itself has become slower.
+        let was_steady = self.recent.longest <= previous.shortest + OVERLOAD_DELAY;
+        if was_steady && self.is_past_first_window {
+            self.network = Some(self.recent.shortest);
+        }
+        self.is_past_first_window = true;
+    }
+
+    /// Estimates the one-way latency from the round trips to one peer.
+    fn one_way(&self, link: &RoundTrip) -> Duration {
+        // Fast messages are echoed more often than slow ones, so the mean alone would underestimate the latency.
+        let estimate = (link.smoothed() + link.deviation()) / 2;
+        // A round trip can take seconds if either node was paused.
+        let cap = (self.average * 2).max(ASSUMED);
+        estimate.min(cap)
     }
 
     /// Records the round trip of a message that is echoed for the first time. Later echoes only repeat its delay.
@@ -115,6 +155,11 @@ impl Latency {
     /// Returns the average one-way latency, including delays.
     pub(super) const fn average(&self) -> Duration {
         self.average
+    }
+
+    /// Returns the average time of three hops, which is a round trip with one hop to spare.
+    pub(super) fn padded_round_trip(&self) -> Duration {
+        self.average * 3
     }
 
     /// Returns whether any round trip has been measured.
@@ -138,11 +183,22 @@ impl Latency {
         self.latest.into_iter().min().unwrap_or_default().saturating_sub(self.network())
     }
 
-    /// Returns the minimum time to wait for a reply from any peer, which allows the latest delay to double. The
-    /// estimate for a single peer has too few samples to follow a growing queue. After a timeout, a delay counts only
-    /// if it has occurred twice, so that one pause does not slow down every step of a failover.
-    pub(super) fn min_timeout(&self, has_timed_out: bool) -> Duration {
-        let delay = self.latest[0].min(self.latest[usize::from(has_timed_out)]).saturating_sub(self.network());
+    /// Returns the minimum time to wait for a reply from any peer. The estimate for a single peer has too few samples
+    /// to follow a growing queue.
+    pub(super) fn min_first_timeout(&self) -> Duration {
+        self.timeout_after(self.latest[0])
+    }
+
+    /// Returns the minimum time to wait for a reply after a timeout. A delay now counts only if it has occurred twice,
+    /// so that one pause does not slow down every step of a failover.
+    pub(super) fn min_retry_timeout(&self) -> Duration {
+        let [newest, previous, ..] = self.latest;
+        self.timeout_after(newest.min(previous))
+    }
+
+    /// Returns a timeout that allows the delay in `round_trip` to double.
+    fn timeout_after(&self, round_trip: Duration) -> Duration {
+        let delay = round_trip.saturating_sub(self.network());
         // A round trip can include a pause of any length, so both parts are capped.
         self.network().min(MAX_NETWORK) + (delay * 2).min(MAX_TIMEOUT) + TIMER_SLACK
     }
@@ -178,7 +234,7 @@ mod tests {
         let mut latency = Latency::ASSUMED;
         for round_trip in round_trips {
             latency.on_first_echo(*round_trip);
-            latency.on_sample(*round_trip, &RoundTrip::default(), false, Time::ZERO);
+            latency.on_sample(*round_trip, &RoundTrip::default(), Time::ZERO);
         }
         latency
     }
@@ -188,12 +244,12 @@ mod tests {
     #[test]
     fn one_pause_lengthens_only_the_first_timeout_and_is_no_backlog() {
         let latency = measured(&[ASSUMED, ASSUMED, ASSUMED, PAUSE]);
-        assert_eq!(latency.min_timeout(false), ASSUMED + MAX_TIMEOUT + TIMER_SLACK);
-        assert_eq!((latency.min_timeout(true), latency.backlog()), (ASSUMED + TIMER_SLACK, Duration::ZERO));
+        assert_eq!(latency.min_first_timeout(), ASSUMED + MAX_TIMEOUT + TIMER_SLACK);
+        assert_eq!((latency.min_retry_timeout(), latency.backlog()), (ASSUMED + TIMER_SLACK, Duration::ZERO));
     }
 
     #[test]
     fn timeouts_are_bounded_even_if_the_only_round_trip_included_a_pause() {
-        assert_eq!(measured(&[PAUSE]).min_timeout(true), MAX_NETWORK + TIMER_SLACK);
+        assert_eq!(measured(&[PAUSE]).min_retry_timeout(), MAX_NETWORK + TIMER_SLACK);
     }
 }

@@ -13,9 +13,9 @@ use std::ops::{Index, IndexMut, Range};
 
 use smallvec::SmallVec;
 
+use super::header::{Ack, LogRange};
 use super::latency::Transit;
 use super::log::Position;
-use super::message::Ack;
 use super::route::{Feasibility, Route};
 use crate::intervals::Intervals;
 use crate::node::Peer;
@@ -39,7 +39,7 @@ pub(super) struct Outbound {
     pub sent: Position,
     /// The time since which the peer has owed an acknowledgment. It is reset whenever the peer acknowledges something
     /// new.
-    pub unacked: Option<Time>,
+    pub unacked_since: Option<Time>,
     /// The stable position that the peer has acknowledged. At most this replica's own stable position.
     pub stable: Position,
     /// The stable position that has been sent to the peer.
@@ -59,59 +59,72 @@ impl Outbound {
 
     /// Returns whether the peer has yet to acknowledge any operations or stability information.
     pub(super) const fn is_unacked(&self) -> bool {
-        self.unacked.is_some() || self.stable < self.stable_sent
+        self.unacked_since.is_some() || self.stable < self.stable_sent
     }
 
-    /// Records that everything below `end` has been sent.
-    pub(super) fn on_sent(&mut self, end: Position, now: Time) {
-        self.sent = end;
-        self.unacked.get_or_insert(now);
+    /// Records that the log has been sent up to the end of `log_range`.
+    pub(super) fn on_sent(&mut self, log_range: LogRange, now: Time) {
+        self.sent = log_range.end;
+        self.stable_sent = self.stable_sent.max(log_range.stable);
+        self.unacked_since.get_or_insert(now);
     }
 
     /// Records that the peer holds everything below `end`, and that it knows the log to be stable below `stable`.
     /// Returns whether the acknowledgment contains anything new.
     pub(super) fn on_ack(&mut self, end: Position, stable: Position, now: Time) -> bool {
-        let has_all = end >= self.sent;
-        let has_new = end > self.acked.watermark() || stable > self.stable || has_all && self.unacked.is_some();
+        let was_waiting = self.unacked_since.is_some();
+        let covers_all_sent = end >= self.sent;
+        let advances = end > self.acked.watermark() || stable > self.stable;
+
         self.acked.insert(0..end);
         self.stable = self.stable.max(stable);
-        if has_all {
-            // If the peer has all operations but an older stable position, it did not adopt the new position, so resend
-            // that position.
-            (self.unacked, self.stable_sent) = (None, self.stable);
-        } else if has_new {
-            self.unacked = self.unacked.map(|_| now);
+
+        if covers_all_sent {
+            self.unacked_since = None;
+            // A peer that has all operations but an older stable position did not adopt the new one, so resend it.
+            self.stable_sent = self.stable;
+        } else if advances && was_waiting {
+            self.unacked_since = Some(now);
         }
-        has_new
+        advances || (covers_all_sent && was_waiting)
     }
 
     /// Makes the next message include everything that is unacknowledged.
     pub(super) const fn repeat(&mut self) {
-        (self.sent, self.stable_sent) = (0, self.stable);
+        self.sent = 0;
+        self.stable_sent = self.stable;
     }
 
     /// Treats everything that is unacknowledged as lost.
     pub(super) const fn assume_lost(&mut self) {
-        self.unacked = None;
+        self.unacked_since = None;
         self.repeat();
     }
+}
+
+/// When a message was sent, and when it arrived.
+#[derive(Debug, Clone, Copy)]
+struct Arrival {
+    /// The sender's clock, in microseconds since the Unix epoch.
+    stamp: u64,
+    at: Time,
 }
 
 /// Tracks how much of a peer's log this replica holds.
 #[derive(Debug, Default)]
 pub(super) struct Inbound {
     /// The timestamp and arrival time of the peer's most recently sent message.
-    pub latest: Option<(u64, Time)>,
+    latest: Option<Arrival>,
     /// This replica holds the peer's log below this position. Never decreases within one incarnation of the peer.
     pub have: Position,
     /// The length of the peer's log according to its latest message, or `Position::MAX` if that message did not say.
     length: Position,
     /// Ranges received out of order. Each starts after `have`.
-    early: SmallVec<[(Position, Position); MAX_EARLY]>,
+    early: SmallVec<[Range<Position>; MAX_EARLY]>,
     /// The position in the peer's log up to which this replica has adopted stability information.
     pub stable: Position,
     /// The position last acknowledged to the peer. At most `have`.
-    pub acknowledged: Position,
+    acknowledged: Position,
     /// The peer retransmits until this position is acknowledged. Digests and plain acknowledgments advance `have` too,
     /// but the peer does not retransmit those.
     pub awaited: Position,
@@ -120,16 +133,18 @@ pub(super) struct Inbound {
 impl Inbound {
     /// Returns how much longer a message that arrives now took than the latest one. `stamp` is the sender's clock.
     pub(super) fn slowdown(&self, stamp: u64, now: Time) -> Duration {
-        let Some((latest, arrived)) = self.latest else { return Duration::ZERO };
-        (Duration::from_micros(latest) + now.since(arrived)).saturating_sub(Duration::from_micros(stamp))
+        let Some(latest) = self.latest else { return Duration::ZERO };
+        let stamp_if_equally_fast = Duration::from_micros(latest.stamp) + now.since(latest.at);
+        stamp_if_equally_fast.saturating_sub(Duration::from_micros(stamp))
     }
 
     /// Records the arrival of a message, and returns whether it is the newest so far. `length` is the length of the
     /// peer's log, if the message gives it.
     pub(super) fn on_arrival(&mut self, stamp: u64, length: Option<Position>, now: Time) -> bool {
-        let is_latest = self.latest.is_none_or(|(latest, _)| latest < stamp);
+        let is_latest = self.latest.is_none_or(|latest| latest.stamp < stamp);
         if is_latest {
-            (self.latest, self.length) = (Some((stamp, now)), length.unwrap_or(Position::MAX));
+            self.latest = Some(Arrival { stamp, at: now });
+            self.length = length.unwrap_or(Position::MAX);
         }
         is_latest
     }
@@ -139,10 +154,13 @@ impl Inbound {
         if after <= self.have {
             self.have = self.have.max(end);
         } else if self.early.len() < MAX_EARLY {
-            self.early.push((after, end));
+            self.early.push(after..end);
         }
-        while let Some(at) = self.early.iter().position(|(after, _)| *after <= self.have) {
-            self.have = self.have.max(self.early.swap_remove(at).1);
+
+        // The message may have closed the gap before ranges that arrived early.
+        while let Some(index) = self.early.iter().position(|range| range.start <= self.have) {
+            let range = self.early.swap_remove(index);
+            self.have = self.have.max(range.end);
         }
         debug_assert!(self.acknowledged <= self.have, "only received positions are acknowledged");
     }
@@ -158,8 +176,13 @@ impl Inbound {
     }
 
     /// Returns when the latest message arrived.
-    pub(super) fn heard(&self) -> Option<Time> {
-        self.latest.map(|(_, at)| at)
+    pub(super) fn last_heard(&self) -> Option<Time> {
+        self.latest.map(|latest| latest.at)
+    }
+
+    /// Returns whether the latest message arrived more than `duration` ago, or none has arrived.
+    pub(super) fn is_silent_for(&self, duration: Duration, now: Time) -> bool {
+        self.last_heard().is_none_or(|heard| now.since(heard) > duration)
     }
 
     /// Returns whether the peer retransmits if the next acknowledgment is lost.
@@ -194,34 +217,39 @@ pub(super) struct Link {
     /// The latest incarnation of the peer that has named this replica's incarnation, and so has run at the same time.
     /// Recorded only if the cluster uses stability.
     pub confirmed_incarnation: u64,
+    /// Only [`Self::on_echo`] ends a suspicion.
     pub state: PeerState,
+    /// What the peer holds of this replica's log. Valid only for `incarnation`.
     pub outbound: Outbound,
+    /// What this replica holds of the peer's log. Valid only for `incarnation`.
     pub inbound: Inbound,
+    /// The estimate for this peer alone, which survives the peer's restarts.
     pub round_trip: RoundTrip,
     /// The transit of the last message to arrive, unless that message echoed nothing.
     pub transit: Option<Transit>,
-    /// The peer's parent, or the peer itself if it is a hub.
+    /// The peer's parent, or the peer itself if it is a hub. `None` until this incarnation has named a node.
     pub follows: Option<Peer>,
     /// The route that the peer last advertised.
     pub route: Option<Route>,
     /// The condition for accepting a route that has this peer as its hub.
     pub feasibility: Feasibility,
-    /// The send time of the latest message that the peer has echoed.
+    /// The send time of the latest message that this incarnation of the peer has echoed, or zero.
     pub echoed: Time,
-    /// The number of timeouts since that echo, including those added by [`Self::on_doubt`].
+    /// The number of timeouts since that echo, including those added by [`Self::on_doubt`]. Always less than
+    /// [`MAX_TIMEOUTS`].
     pub timeouts: u8,
     /// When this replica last sent the peer a message.
     pub last_sent: Option<Time>,
-    /// Whether the next message requests an immediate reply.
+    /// Whether the next message is a ping, which requests an immediate reply. Sending that message resets it.
     pub wants_reply: bool,
-    /// When this replica last requested an immediate reply, unless the peer has echoed that request.
-    pub asked: Option<Time>,
-    /// Whether this replica owes the peer a message, because the peer has sent operations or is missing operations.
-    pub is_owed_message: bool,
+    /// When this replica last sent a ping, unless the peer has echoed that ping.
+    pub pinged_at: Option<Time>,
+    /// Set by [`Self::owe_message`], and reset by the next message to the peer.
+    is_owed_message: bool,
     /// Whether the last message was partial, so that more operations must follow.
     pub has_more: bool,
     /// The position that the peer had acknowledged when this replica last held the peer's entire log. Used to compute
-    /// the stable prefix.
+    /// the stable prefix. At most the watermark of `outbound.acked`.
     pub common: Position,
 }
 
@@ -233,9 +261,48 @@ impl Link {
 
     /// Returns the acknowledgment to send to the peer, or `None` if no incarnation of the peer is known.
     pub(super) fn ack(&self, now: Time) -> Option<Ack> {
-        let (incarnation, &Inbound { latest, have, stable, .. }) = (self.incarnation, &self.inbound);
-        let (latest, at) = latest.unwrap_or((incarnation, now));
-        (incarnation > 0).then(|| Ack { incarnation, age: latest - incarnation, hold: now.since(at), have, stable })
+        let incarnation = self.incarnation;
+        if incarnation == 0 {
+            return None;
+        }
+
+        let (age, hold) = match self.inbound.latest {
+            Some(latest) => (latest.stamp - incarnation, now.since(latest.at)),
+            // The incarnation is known only from other nodes, so there is no message to echo.
+            None => (0, Duration::ZERO),
+        };
+        Some(Ack { incarnation, age, hold, have: self.inbound.have, stable: self.inbound.stable })
+    }
+
+    /// Makes the next round include this peer if it is a follower, even one that is missing nothing, and lets the next
+    /// message carry operations even if the peer is not a neighbor. The caller schedules that round or message.
+    pub(super) const fn owe_message(&mut self) {
+        self.is_owed_message = true;
+    }
+
+    /// Returns whether [`Self::owe_message`] was called since the last message to the peer.
+    pub(super) const fn is_owed_message(&self) -> bool {
+        self.is_owed_message
+    }
+
+    /// Records a message to the peer, which carries any pending ping and acknowledges everything received so far.
+    pub(super) const fn on_sent(&mut self, now: Time) {
+        if self.wants_reply {
+            self.wants_reply = false;
+            self.pinged_at = Some(now);
+        }
+        self.last_sent = Some(now);
+        self.is_owed_message = false;
+        self.inbound.acknowledged = self.inbound.have;
+    }
+
+    /// Returns whether a message has been unacknowledged for clearly more than a round trip. An acknowledgment that
+    /// arrives now would cover such a message unless it was lost.
+    pub(super) fn is_acknowledgment_overdue(&self, now: Time) -> bool {
+        let Some(unacked_since) = self.outbound.unacked_since else { return false };
+        // Allow a quarter more than the usual round trip, and four deviations as TCP's timeout does.
+        let longest_round_trip = self.round_trip.smoothed() * 5 / 4 + self.round_trip.deviation() * 4;
+        unacked_since <= now - longest_round_trip
     }
 
     /// Returns whether the peer is not suspected.
@@ -245,14 +312,21 @@ impl Link {
 
     /// Records that the peer has received the message sent at `sent`.
     pub(super) fn on_echo(&mut self, sent: Time) {
-        // Before the first echo, the timeouts were only a guess, so a peer that was merely slow is trusted again.
-        let is_first = !self.has_echoed();
+        let is_first_echo = !self.has_echoed();
+
+        // A peer that no longer receives anything keeps repeating its last echo, so only newer echoes count.
         if sent > self.echoed {
-            // A peer that no longer receives anything keeps repeating its last echo, so only newer echoes count.
-            (self.echoed, self.timeouts) = (sent, 0);
+            self.echoed = sent;
+            self.timeouts = 0;
         }
-        self.asked.take_if(|asked| *asked <= sent);
-        if matches!(self.state, PeerState::Suspected { since } if sent >= since || is_first) {
+        if self.pinged_at.is_some_and(|pinged_at| pinged_at <= sent) {
+            self.pinged_at = None;
+        }
+
+        // Before the first echo, the timeouts were only a guess, so a peer that was merely slow is trusted again.
+        if let PeerState::Suspected { since } = self.state
+            && (sent >= since || is_first_echo)
+        {
             self.state = PeerState::New;
         }
     }

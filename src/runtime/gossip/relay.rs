@@ -4,10 +4,9 @@
 //! after a change. No operation waits because of that: an operation that has started on its way through the hub is
 //! *relayed*, which means that every node in direct mode passes it on at once.
 
-use super::message::Header;
+use super::header::Header;
 use super::mode::Mode;
 use super::replica::Replica;
-use super::timing::Event;
 use crate::logging as log;
 use crate::node::Peer;
 use crate::time::Time;
@@ -18,9 +17,10 @@ impl Replica {
     pub(super) fn set_mode(&mut self, mode: Mode, now: Time) {
         // Stability advances only with acknowledgments and rounds, both of which direct mode delays by seconds.
         let mode = if self.stability.is_used { Mode::Rounds } else { mode };
-        if std::mem::replace(&mut self.mode, mode) != mode {
+        if mode != self.mode {
+            self.mode = mode;
             log::info!("changed to mode {mode:?}");
-            self.waiting = None;
+            self.waiting_since = None;
             self.relay(now);
             self.notify_followers(now);
         }
@@ -29,16 +29,20 @@ impl Replica {
     /// Returns whether the new operations in a message are on their way to the hub, or from the hub to a follower of
     /// this replica.
     pub(super) fn must_relay(&self, from: Peer, header: &Header) -> bool {
-        header.waited.is_some() || self.parent == Some(from) && header.log_range.is_some() && !self.is_leaf()
+        let is_toward_hub = header.waited.is_some();
+        let is_parents_round = self.parent == Some(from) && header.log_range.is_some();
+        is_toward_hub || (is_parents_round && !self.is_leaf())
     }
 
     /// Passes on all operations at once, because some may not have been sent to all nodes.
     pub(super) fn relay(&mut self, now: Time) {
         self.relay_end = self.log.end();
-        if let Some(parent) = self.parent.filter(|parent| self.lacks(*parent)) {
-            self.deadlines.by(Event::Send(parent), now);
+        if let Some(parent) = self.parent
+            && self.needs_update(parent)
+        {
+            self.send_by(parent, now);
         }
-        self.deadlines.by(Event::Round, now);
+        self.start_round_by(now);
     }
 
     /// Returns the mode of the next message to `peer`. Relayed operations travel as they would in rounds.

@@ -1,6 +1,11 @@
 //! The state of a gossip replica, its event dispatch, and its part in tracking causal stability.
 //!
-//! `receive.rs`, `send.rs`, `relay.rs` and `follow.rs` implement the rest of the protocol on this type.
+//! Other files implement the rest of the protocol on this type:
+//!
+//! * `receive.rs`, `acks.rs` and `sources.rs` handle incoming messages.
+//! * `pacing.rs` decides when to send, and `send.rs` decides what to send.
+//! * `follow.rs` and `audit.rs` keep the replica connected to a hub.
+//! * `relay.rs` changes the mode.
 
 use super::log::{Digest, Log, OWN, Origin, Position};
 use super::message::Message;
@@ -9,7 +14,7 @@ use super::peer::Link;
 use super::rounds::{Grid, Rounds};
 use super::runs::RunWriter;
 use super::stability::{JOIN, Stability};
-use super::timing::{Event, MAX_TIMER_DELAY, Tick, whole_micros};
+use super::timing::{Event, MAX_TIMER_DELAY, Tick, ceil_micros, whole_micros};
 use crate::deadlines::{Deadlines, Timers};
 use crate::node::{Node, NodeContext, Peer};
 use crate::outbox::Outbox;
@@ -21,45 +26,63 @@ pub(super) struct Source {
     pub(super) peer: Peer,
     /// The length of the peer's log when it sent the digest.
     pub(super) end: Position,
+    /// The union of the peer's digests, without this replica's own operations.
     pub(super) held: Digest,
     /// When this replica sent its own digest to the peer, which is how it requests the missing operations.
-    pub(super) asked: Option<Time>,
+    pub(super) requested_at: Option<Time>,
 }
 
 /// The protocol state of one replica.
 #[derive(Debug)]
 pub(super) struct Replica {
     pub(super) me: Peer,
+    /// Every operation that this replica holds. It only grows, so a position always names the same operation.
     pub(super) log: Log,
+    /// The encoder of outgoing operations. It holds no labels between two messages.
     pub(super) writer: RunWriter,
+    /// One entry for each node, by index. The entry for `me` holds this replica's incarnation, and is never sent to.
     pub(super) links: Vec<Link>,
+    /// The peers whose digests list operations that are not in `log`, each at most once. While there are any, an audit
+    /// is scheduled.
+    pub(super) sources: Vec<Source>,
+    /// The operations that all nodes are known to hold.
+    pub(super) stability: Stability,
+
     /// The peer that this replica follows, whether reachable or not, or `None` if this replica is a hub. Never `me`.
     pub(super) parent: Option<Peer>,
-    /// The times at which this replica sends to its parent, once they are known. With a period of zero, the replica
-    /// has no slots and sends at once.
+    /// The times at which this replica sends to its parent. With a period of zero, it sends at once. `None` at a hub,
+    /// and until a new or restarted parent has sent its schedule.
     pub(super) slots: Option<Grid>,
-    /// When the oldest operation not yet sent to the parent started waiting.
-    pub(super) waiting: Option<Time>,
+    /// When the oldest operation not yet sent to the parent started waiting. A change of mode resets it.
+    pub(super) waiting_since: Option<Time>,
+
     /// The latency estimate, and the schedule of rounds that this replica uses while it is a hub.
     pub(super) rounds: Rounds,
     /// Whether this replica started as the hub and has not sent its [probe](Self::probe) yet.
     must_probe: bool,
-    /// The non-follower that was contacted last, and the earliest time for the next such contact.
-    pub(super) contacted: (Peer, Time),
-    /// Peers that hold operations which this replica is missing.
-    pub(super) sources: Vec<Source>,
+    /// The non-follower that a round contacted last, or `me` before the first contact.
+    pub(super) last_contacted: Peer,
+    /// No round contacts a non-follower before this time.
+    pub(super) next_contact: Time,
+
+    /// Changes only in [`Self::set_mode`]. Always [`Mode::Rounds`] once the cluster is known to use stability.
     pub(super) mode: Mode,
     /// Operations below this position may depend on this replica to [relay](Self::relay) them, even in direct mode.
+    /// Never decreases, and is at most the end of the log.
     pub(super) relay_end: Position,
-    /// In direct mode, the position of the first local operation not yet sent to all nodes.
+    /// The position of the first local operation that has yet to be sent directly to all nodes. While it is set,
+    /// [`Event::SendDirect`] is due.
     pub(super) direct_start: Option<Position>,
-    /// When a message loss was last detected.
+
+    /// When an acknowledgment from a trusted peer last revealed a loss.
     pub(super) last_loss: Option<Time>,
-    /// Until this time, every message repeats all unacknowledged operations.
+    /// Until this time, every message repeats all unacknowledged operations. Never decreases.
     pub(super) repeats_until: Time,
-    pub(super) stability: Stability,
+
+    /// At most one deadline for each event. Every entry point that may set one ends with [`Self::arm_timer`].
     pub(super) deadlines: Deadlines<Event>,
-    pub(super) timers: Timers,
+    /// The pending [`Tick`] timers. Once the node has settled, one of them fires by the earliest deadline.
+    timers: Timers,
     /// When [`Node::on_settled`] was called. Nothing is sent before then.
     pub(super) settled: Option<Time>,
 }
@@ -67,29 +90,31 @@ pub(super) struct Replica {
 impl Replica {
     /// Creates an empty replica. Initially, every node follows node 0.
     pub(super) fn new<O>(context: &NodeContext<'_, O>, max_staleness: Option<Duration>, incarnation: u64) -> Self {
-        let (me, nodes) = (context.me, context.nodes.len());
+        let me = context.me;
+        let first_hub = Peer::at(0);
+
         let mut log = Log::default();
-        assert_eq!(
-            log.intern(Origin { node: me.into(), incarnation }),
-            OWN,
-            "the replica's own origin gets the first index"
-        );
-        let mut links: Vec<Link> = std::iter::repeat_with(Link::unheard).take(nodes).collect();
+        let own_index = log.intern(Origin { node: me.into(), incarnation });
+        assert_eq!(own_index, OWN, "the replica's own origin gets the first index");
+
+        let mut links: Vec<Link> = std::iter::repeat_with(Link::unheard).take(context.nodes.len()).collect();
         links[me].incarnation = incarnation;
+
         let rounds = Rounds::new(max_staleness);
         Self {
             me,
             log,
             writer: RunWriter::default(),
             links,
-            parent: Some(Peer::at(0)).filter(|first| *first != me),
+            parent: if me == first_hub { None } else { Some(first_hub) },
             slots: None,
-            waiting: None,
+            waiting_since: None,
             mode: rounds.mode(None),
             rounds,
-            must_probe: me.index() == 0,
+            must_probe: me == first_hub,
             relay_end: 0,
-            contacted: (me, Time::ZERO),
+            last_contacted: me,
+            next_contact: Time::ZERO,
             sources: Vec::new(),
             direct_start: None,
             last_loss: None,
@@ -104,7 +129,10 @@ impl Replica {
     /// Asserts that the state kept for `peer` is consistent with the log. This holds no matter what the peer sends,
     /// because acknowledged positions are clamped on receipt.
     pub(super) fn assert_invariants(&self, peer: Peer) {
-        let (outbound, end, stable) = (&self.links[peer].outbound, self.log.end(), self.stability.decided());
+        let outbound = &self.links[peer].outbound;
+        let end = self.log.end();
+        let stable = self.stability.decided();
+
         assert!(self.parent != Some(self.me), "a replica never follows itself");
         assert!(outbound.sent <= end, "sent positions are within the log");
         assert!(outbound.acked.end() <= end, "acknowledged positions are within the log");
@@ -116,16 +144,24 @@ impl Replica {
         self.log.origin(OWN)
     }
 
+    /// Returns whether an origin that came from a message or from storage belongs to a node of this cluster.
+    pub(super) const fn is_member(&self, origin: Origin) -> bool {
+        (origin.node as usize) < self.links.len()
+    }
+
     /// Returns the sequence number of this replica's next operation.
     pub(super) fn next_number(&self) -> u32 {
         self.log.held().numbers(OWN).watermark()
     }
 
-    /// Appends a local operation and returns its sequence number. The operation must be one JSON value on one line,
+    /// Appends a local operation and schedules its replication. The operation must be one JSON value on one line,
     /// within the limits of [`REQUEST`](crate::wire::REQUEST).
-    pub(super) fn append<N: Node<Timer: From<Tick>>>(&mut self, operation: &[u8], out: &mut Outbox<N>) -> u32 {
-        let (number, position, now) = (self.next_number(), self.log.end(), whole_micros(out.now()));
+    pub(super) fn append<N: Node<Timer: From<Tick>>>(&mut self, operation: &[u8], out: &mut Outbox<N>) {
+        let now = whole_micros(out.now());
+        let number = self.next_number();
+        let position = self.log.end();
         self.log.insert((OWN, number), Some(self.me), std::iter::once(operation));
+
         if self.mode == Mode::Direct {
             self.direct_start.get_or_insert(position);
             self.deadlines.by(Event::SendDirect, now);
@@ -133,10 +169,10 @@ impl Replica {
         if operation == JOIN {
             self.on_joins(position..self.log.end());
         }
+
         self.probe(None, now);
         self.schedule_forwarding(None, now);
-        self.wake(out);
-        number
+        self.arm_timer(out);
     }
 
     /// Makes the first hub measure a round trip to `peer`, or to any peer, once. The time of its first round depends on
@@ -144,10 +180,12 @@ impl Replica {
     /// registered the peer until then (protocol §1.2).
     #[inline]
     pub(super) fn probe(&mut self, peer: Option<Peer>, now: Time) {
-        if std::mem::take(&mut self.must_probe)
-            && let Some(peer) = peer.or_else(|| self.peers().last())
-        {
-            self.ask(peer, now);
+        if !self.must_probe {
+            return;
+        }
+        self.must_probe = false;
+        if let Some(peer) = peer.or_else(|| self.peers().last()) {
+            self.ping(peer, now);
         }
     }
 
@@ -155,46 +193,54 @@ impl Replica {
     pub(super) fn on_settled<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         let now = whole_micros(out.now());
         self.settled = Some(now);
+
         if self.mode == Mode::Rounds {
             self.rounds.start(now);
-            self.slots = self.parent.map(|_| Grid::default());
+            // A follower sends at once until its parent offers slots.
+            self.slots = if self.is_hub() { None } else { Some(Grid::default()) };
         }
-        self.deadlines.by(Event::Audit, now + self.first_audit());
+        self.deadlines.by(Event::Audit, now + self.first_audit_delay());
+
+        // Pass on the operations that were restored from storage or appended before now.
         if self.log.end() > 0 {
-            self.on_new(0, None, now);
+            self.on_new_operations(0, None, now);
         }
-        self.wake(out);
+        self.arm_timer(out);
     }
 
     /// Handles all events that are due.
     pub(super) fn on_tick<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
-        if !self.timers.fire(out.now()) {
+        let is_timer_needed = self.timers.fire(out.now());
+        if !is_timer_needed {
             return;
         }
+
         let now = whole_micros(out.now());
         while let Some(event) = self.deadlines.pop(now) {
             match event {
                 Event::SendDirect => self.send_direct(now, out),
                 Event::Announce => self.announce(now),
                 Event::Round => self.start_round(now, out),
-                Event::Choose => self.choose(now),
+                Event::Choose => self.choose_parent(now),
                 Event::Audit => self.audit(now),
                 Event::Acknowledge => self.acknowledge(now),
                 Event::Send(peer) => self.send(peer, out),
                 Event::Timeout(peer) => self.on_timeout(peer, now),
             }
         }
-        self.wake(out);
+        self.arm_timer(out);
     }
 
     /// Sets a timer for the next deadline.
-    pub(super) fn wake<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
+    pub(super) fn arm_timer<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
+        if self.settled.is_none() {
+            return;
+        }
+
         let latest = out.now() + MAX_TIMER_DELAY;
-        let next =
-            self.deadlines.next().map_or(latest, |next| whole_micros(next + Duration::from_nanos(999)).min(latest));
-        if self.settled.is_some()
-            && let Some(delay) = self.timers.arm(next, out.now())
-        {
+        // Round up, because `on_tick` rounds the time down and must then find the deadline due.
+        let wake_at = self.deadlines.next().map_or(latest, |deadline| ceil_micros(deadline).min(latest));
+        if let Some(delay) = self.timers.arm(wake_at, out.now()) {
             out.arm(delay, Tick.into());
         }
     }
@@ -228,33 +274,42 @@ impl Replica {
 
     /// Advances the stable prefix, if this replica is a hub that all nodes follow.
     pub(super) fn decide_stable(&mut self) {
-        if !self.stability.is_tracked() || !self.is_hub() {
+        let may_decide =
+            self.stability.is_tracked() && self.is_hub() && self.peers().all(|peer| self.is_follower(peer));
+        if !may_decide {
             return;
         }
-        let is_joined = self.peers().all(|peer| self.is_follower(peer));
-        let common = self.peers().map(|peer| self.links[peer].common).min().unwrap_or(self.log.end());
+
+        let held_by_all = self.peers().map(|peer| self.links[peer].common).min().unwrap_or(self.log.end());
         let incarnations = self.links.iter().map(|link| link.incarnation);
-        if is_joined && self.stability.includes_joins(incarnations, common) && common > self.stability.decided() {
-            self.stability.decide(&self.log, common);
+        if held_by_all > self.stability.decided() && self.stability.includes_joins(incarnations, held_by_all) {
+            self.stability.decide(&self.log, held_by_all);
         }
     }
 
     /// Adopts the stable sequence numbers announced in a message.
     pub(super) fn on_stable(&mut self, message: &Message<'_>) {
-        for (origin, number) in message.stable().filter(|(origin, _)| (origin.node as usize) < self.links.len()) {
-            self.stability.raise(self.log.intern(origin), number);
+        for (origin, number) in message.stable() {
+            if self.is_member(origin) {
+                let origin_index = self.log.intern(origin);
+                self.stability.raise(origin_index, number);
+            }
         }
     }
 
     /// Called when this replica holds everything that `peer` held. This may let a hub advance the stable prefix.
     pub(super) fn on_complete(&mut self, peer: Peer, now: Time) {
-        if self.stability.is_tracked() {
-            self.links[peer].common = self.links[peer].outbound.acked.watermark();
-            let before = self.stability.version;
-            self.decide_stable();
-            if self.stability.version > before {
-                self.deadlines.by(Event::Round, self.rounds.next(now));
-            }
+        if !self.stability.is_tracked() {
+            return;
+        }
+        let link = &mut self.links[peer];
+        link.common = link.outbound.acked.watermark();
+
+        let former_version = self.stability.version;
+        self.decide_stable();
+        if self.stability.version > former_version {
+            // The followers learn the new stable prefix from a round.
+            self.schedule_next_round(now);
         }
     }
 }

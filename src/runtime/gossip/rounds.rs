@@ -49,6 +49,23 @@ const SLOT_SPREAD_DIVISOR: u32 = 16;
 /// The minimum time between the first two extra rounds, in which the late messages of one round can collect.
 const FIRST_BACKOFF: Duration = Duration::from_millis(20);
 
+/// A follower gives up its slots after this many periods without a round.
+pub(super) const IDLE_PERIODS: u32 = 2;
+
+/// The margin allows for this multiple of the spread, up to [`IDLE_STALL`].
+const MARGIN_PADDING: u32 = 3;
+
+/// The reserve allows for this multiple of the spread, up to the same multiple of [`OVERLOAD_DELAY`].
+const RESERVE_PADDING: u32 = 2;
+
+/// The schedule that a parent announces to its followers. The default tells them to send at once.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Announcement {
+    /// The time until the followers' operations are due at the parent.
+    pub due_in: Duration,
+    pub period: Duration,
+}
+
 /// A series of evenly spaced times: the rounds of a hub, or the slots of a follower.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Grid {
@@ -60,12 +77,13 @@ pub(super) struct Grid {
 impl Grid {
     /// Returns the first time in the series at or after `from`. Returns `from` if the period is zero.
     pub(super) fn next(&self, from: Time) -> Time {
-        let (late, period) = (from.since(self.at).as_nanos(), self.period.as_nanos());
-        if period == 0 {
+        if self.period.is_zero() {
             return from;
         }
+
+        let periods = from.since(self.at).as_nanos().div_ceil(self.period.as_nanos());
         // The count overflows only if a peer has announced a period of a few microseconds, which is effectively zero.
-        u32::try_from(late.div_ceil(period)).map_or(from, |periods| self.at + self.period * periods)
+        u32::try_from(periods).map_or(from, |periods| self.at + self.period * periods)
     }
 
     /// Returns the last time in the series at or before `until`, which must not precede the series.
@@ -133,7 +151,12 @@ impl Rounds {
 
     /// Records a round trip. `link` is the estimate for the same peer, which already includes the sample.
     pub(super) fn on_round_trip(&mut self, sample: Duration, link: &RoundTrip, is_hub: bool, now: Time) {
-        self.latency.on_sample(sample, link, is_hub && !self.has_run, now);
+        let is_probe = is_hub && !self.has_run;
+        if is_probe {
+            self.latency.on_probe(sample, link);
+        } else {
+            self.latency.on_sample(sample, link, now);
+        }
         self.derive_limits();
     }
 
@@ -206,12 +229,18 @@ impl Rounds {
 
     /// Returns how long before a round the messages of a slot should be due.
     pub(super) fn margin(&self) -> Duration {
-        self.padded_spread(3, IDLE_STALL).clamp(PRECISION, self.max_period() / 4)
+        self.padded_spread(MARGIN_PADDING, IDLE_STALL).clamp(PRECISION, self.max_margin())
+    }
+
+    /// Returns the upper bound on the margin, which is a quarter of the longest period.
+    pub(super) fn max_margin(&self) -> Duration {
+        self.max_period() / 4
     }
 
     /// Returns the time between rounds under load. The reserve includes the margin.
     fn period(&self) -> Duration {
-        let reserve = self.padded_spread(2, OVERLOAD_DELAY * 2).max(self.margin()) + PRECISION;
+        let longest_delay = self.padded_spread(RESERVE_PADDING, OVERLOAD_DELAY * RESERVE_PADDING);
+        let reserve = longest_delay.max(self.margin()) + PRECISION;
         self.budget.saturating_sub(reserve).max(self.min_period)
     }
 
@@ -237,72 +266,118 @@ impl Rounds {
     /// Returns whether rounds must stay on the grid, even if one is skipped, because followers may be using slots.
     /// Followers give up their slots after two periods without a round, and the hub sees that a round trip later.
     fn is_aligned(&self, now: Time) -> bool {
-        let in_use_for = self.grid.period * 2 + self.latency.shortest();
+        let in_use_for = self.grid.period * IDLE_PERIODS + self.latency.shortest();
         self.slot_margin.is_some() && now.since(self.grid.at) <= in_use_for && !self.is_rate_limited()
     }
 
     /// Returns when the next regular round may start. If the hub has been idle, the result is `now`.
     pub(super) fn next(&self, now: Time) -> Time {
+        if now <= self.grid.at {
+            return self.grid.at;
+        }
+        if !self.is_aligned(now) {
+            return now;
+        }
+
         // Timers fire late, so a round remains the current one for a quarter of a period.
-        let is_skipped = now > self.grid.at && self.is_aligned(now);
-        now.max(if is_skipped { self.grid.next(now - self.grid.period / 4) } else { self.grid.at })
+        let grace = self.grid.period / 4;
+        self.grid.next(now - grace).max(now)
     }
 
-    /// Returns the schedule to announce to followers: the time until their operations are due, and the period. Both are
-    /// zero if followers should send immediately.
-    pub(super) fn announcement(&self, now: Time) -> (Duration, Duration) {
-        let margin = self.slot_margin.filter(|_| self.extra.is_none());
-        let due = margin.map_or(Duration::ZERO, |margin| (self.next(now) - margin).since(now));
-        (due, if due.is_zero() { Duration::ZERO } else { self.grid.period })
+    /// Returns the margin of the slots that the hub offers now, if any. An extra round withdraws them.
+    const fn offered_margin(&self) -> Option<Duration> {
+        if self.extra.is_some() { None } else { self.slot_margin }
+    }
+
+    /// Returns the schedule to announce to followers.
+    pub(super) fn announcement(&self, now: Time) -> Announcement {
+        let Some(margin) = self.offered_margin() else { return Announcement::default() };
+        let due = self.next(now) - margin;
+        if due <= now {
+            return Announcement::default();
+        }
+        Announcement { due_in: due.since(now), period: self.grid.period }
     }
 
     /// Records the arrival of a follower's operations, and returns when the round that carries them starts. The oldest
     /// of them has `waited` at the follower.
     pub(super) fn on_arrival(&mut self, waited: Duration, transit: Option<Transit>, now: Time) -> Time {
         self.hasten();
-        let (regular, budget) = (self.next(now), self.budget);
+        let regular = self.next(now);
         let delay = transit.map_or(Duration::ZERO, |transit| self.latency.delay(transit));
-        let is_late = |delay| waited + delay + regular.since(now) > budget + PRECISION * 2;
-        let is_imminent = regular.since(now) <= self.slot_margin.unwrap_or_default() + FIRST_BACKOFF;
-        // If even the shortest period exhausts the budget, the network leaves no bound that extra rounds could keep.
-        // An operation that is late because it has waited for a withdrawn slot still gets one.
-        let has_used_old_slot = self.extra.is_some() && is_late(Duration::ZERO);
-        if !is_late(delay) || is_imminent || budget <= self.min_period && !has_used_old_slot {
+        if !self.needs_extra_round(waited, delay, regular.since(now)) {
             return regular;
         }
-        let extra = match self.extra {
-            // Sending a round can take as long as the spread, and rounds that are closer would only queue up.
-            None => ExtraRound { at: now, backoff: self.latency.spread().clamp(FIRST_BACKOFF, budget) },
-            Some(pending) if pending.at >= now => pending,
-            Some(ExtraRound { at, backoff }) => {
-                ExtraRound { at: now.max(at + backoff), backoff: (backoff * 2).min(budget) }
-            }
-        };
+
+        let extra = self.next_extra_round(now);
         self.extra = Some(extra);
         extra.at.min(regular)
+    }
+
+    /// Returns whether an operation needs an extra round. It has `waited` at its follower, lost `delay` in transit,
+    /// and would have to wait `until_regular` for the next regular round.
+    fn needs_extra_round(&self, waited: Duration, delay: Duration, until_regular: Duration) -> bool {
+        // Each of the operation's two hops is measured with limited precision.
+        let allowed = self.budget + PRECISION * 2;
+        let total_wait = waited + until_regular;
+        let is_late = total_wait + delay > allowed;
+        let is_regular_imminent = until_regular <= self.slot_margin.unwrap_or_default() + FIRST_BACKOFF;
+        if !is_late || is_regular_imminent {
+            return false;
+        }
+
+        // If even the shortest period exhausts the budget, the network leaves no bound that extra rounds could keep.
+        // An operation that is late because it has waited for a withdrawn slot still gets one.
+        let can_keep_bound = self.budget > self.min_period;
+        let has_used_withdrawn_slot = self.extra.is_some() && total_wait > allowed;
+        can_keep_bound || has_used_withdrawn_slot
+    }
+
+    /// Returns the pending extra round, or else the earliest new one that the backoff allows.
+    fn next_extra_round(&self, now: Time) -> ExtraRound {
+        match self.extra {
+            // Sending a round can take as long as the spread, and rounds that are closer would only queue up.
+            None => ExtraRound { at: now, backoff: self.latency.spread().clamp(FIRST_BACKOFF, self.budget) },
+            Some(pending) if pending.at >= now => pending,
+            Some(past) => {
+                ExtraRound { at: now.max(past.at + past.backoff), backoff: (past.backoff * 2).min(self.budget) }
+            }
+        }
     }
 
     /// Records the start of a round. A regular round schedules the next one, and decides whether to offer slots for it.
     pub(super) fn on_round(&mut self, now: Time) {
         self.has_run = true;
-        if now < self.grid.at {
+        let is_regular = now >= self.grid.at;
+        if !is_regular {
             return;
         }
-        let (budget, period) = (self.budget, self.period());
-        self.extra.take_if(|extra| now.since(extra.at) > budget);
-        let is_steady = self.latency.spread() <= (budget / SLOT_SPREAD_DIVISOR).max(IDLE_STALL);
-        let margin = (is_steady && self.extra.is_none() || self.is_rate_limited()).then(|| self.margin());
+
+        if self.extra.is_some_and(|extra| now.since(extra.at) > self.budget) {
+            self.extra = None;
+        }
+        let is_steady = self.latency.spread() <= (self.budget / SLOT_SPREAD_DIVISOR).max(IDLE_STALL);
+        let offers_slots = self.is_rate_limited() || (is_steady && self.extra.is_none());
+        let next_margin = if offers_slots { Some(self.margin()) } else { None };
+
+        self.grid = self.grid_after_round(next_margin.unwrap_or_default(), now);
+        self.slot_margin = next_margin;
+    }
+
+    /// Returns the times of the regular rounds that follow the one which starts now.
+    fn grid_after_round(&self, next_margin: Duration, now: Time) -> Grid {
+        let period = self.period();
         let at = if self.is_rate_limited() {
             (self.grid.at + period).max(now)
         } else if self.is_aligned(now) {
             // The oldest operations of the next round were created just after the slots for this round, however late
             // this round starts.
             let due = self.grid.previous(now) - self.slot_margin.unwrap_or_default();
-            due + period + margin.unwrap_or_default()
+            due + period + next_margin
         } else {
             now + period
         };
-        (self.grid, self.slot_margin) = (Grid { at, period }, margin);
+        Grid { at, period }
     }
 }
 

@@ -45,7 +45,7 @@ impl Feasibility {
 
 /// Returns whether a route advertised by `peer` is usable, given the `feasibility` for each hub. A hub's own
 /// advertisement is always usable, because it leads through no other node.
-pub(super) fn is_valid(peer: Peer, route: Route, feasibility: impl Fn(Peer) -> Feasibility) -> bool {
+pub(super) fn is_feasible(peer: Peer, route: Route, feasibility: impl Fn(Peer) -> Feasibility) -> bool {
     route.hub == peer
         || (Feasibility(route.beat, Reverse(route.hops)) > feasibility(route.hub) && route.hops < MAX_HOPS)
 }
@@ -53,7 +53,7 @@ pub(super) fn is_valid(peer: Peer, route: Route, feasibility: impl Fn(Peer) -> F
 /// Returns this replica's route through `peer`. If the peer's advertised route is unusable, the peer itself counts as
 /// the hub, because it either has no hub or will soon notice that its hub is unreachable.
 pub(super) fn through(peer: Peer, advertised: Option<Route>, feasibility: impl Fn(Peer) -> Feasibility) -> Route {
-    let valid = advertised.filter(|route| is_valid(peer, *route, feasibility));
+    let valid = advertised.filter(|route| is_feasible(peer, *route, feasibility));
     valid.map_or(Route { hub: peer, beat: 0, hops: 1 }, |route| Route { hops: route.hops + 1, ..route })
 }
 

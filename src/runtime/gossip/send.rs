@@ -1,29 +1,26 @@
 //! Runs rounds, and decides what each outgoing message contains.
 
+use super::header::{Header, LogRange, Schedule};
 use super::log::Origin;
-use super::message::{Header, ListWriter, LogRange};
+use super::message::ListWriter;
 use super::mode::Mode;
 use super::peer::{Link, PeerState};
 use super::replica::Replica;
+use super::rounds::Announcement;
 use super::runs::MAX_PAYLOAD;
-use super::timing::{ACK_DELAY, CONTACT_INTERVAL, DIRECT_ACK_DELAY, Event, Tick, whole_micros};
+use super::timing::{CONTACT_INTERVAL, CONTINUATION_DELAY, Event, MIN_SEND_INTERVAL, Tick, whole_micros};
 use crate::node::{Node, Peer};
 use crate::outbox::Outbox;
 use crate::time::{Duration, Time};
+use crate::wire::Line;
 
 /// Approximate size in bytes of one origin's entry in a digest. A digest is sent instead of operations only if it is
 /// shorter.
 const DIGEST_ENTRY_BYTES: usize = 16;
 
-/// The delay before the rest of a partial message is sent, which gives the receiver time to process the first part.
-const CONTINUATION_DELAY: Duration = Duration::from_millis(10);
-
-/// Minimum time between two messages to the same peer, so that two replicas can never flood each other with replies.
-const MIN_SEND_INTERVAL: Duration = Duration::from_millis(1);
-
 /// Limit on the average rate of sending to unresponsive nodes, in bytes per millisecond. A node that has been
 /// unreachable for a long time is missing many operations, and they are resent each time it is contacted.
-const CONTACT_RATE: usize = 100;
+const CONTACT_BYTES_PER_MS: usize = 100;
 
 /// The parts that a message carries in addition to its header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +29,14 @@ struct Content {
     log: bool,
     /// Whether to send a digest of this replica's log.
     digest: bool,
+    /// Whether the message is more than an acknowledgment, so that the receiver must answer it.
+    expects_answer: bool,
+}
+
+impl Content {
+    const fn is_header_only(self) -> bool {
+        !self.log && !self.digest
+    }
 }
 
 impl Replica {
@@ -42,64 +47,86 @@ impl Replica {
         }
         self.decide_stable();
         self.writer.start_round(&self.log);
+
         for peer in self.peers() {
-            if !self.is_follower(peer) || !(self.links[peer].is_owed_message || self.lacks(peer)) {
+            let needs_message =
+                self.is_follower(peer) && (self.links[peer].is_owed_message() || self.needs_update(peer));
+            if !needs_message {
                 continue;
             }
-            // In direct mode, do not compare digests with a follower again right after the previous comparison.
-            let compares = self.mode_toward(peer) == Mode::Direct && self.is_hub();
-            if compares
-                && let Some(next) = self.links[peer].last_sent.map(|at| self.next_round(at))
-                && next > now
-            {
-                self.deadlines.by(Event::Round, next);
+            if let Some(later) = self.postponed_comparison(peer, now) {
+                self.start_round_by(later);
             } else {
                 // This message also replaces any message already scheduled for the follower.
                 self.deadlines.clear(Event::Send(peer));
                 self.send(peer, out);
             }
         }
+
         self.contact(now, out);
     }
 
+    /// In direct mode, a hub's round compares digests with each follower. Returns when to do so with `follower`, if
+    /// the previous message to it is too recent.
+    #[inline]
+    fn postponed_comparison(&self, follower: Peer, now: Time) -> Option<Time> {
+        if self.mode_toward(follower) != Mode::Direct || !self.is_hub() {
+            return None;
+        }
+        let earliest = self.next_round(self.links[follower].last_sent?);
+        if earliest > now { Some(earliest) } else { None }
+    }
+
     /// Returns whether `peer` is missing operations or stability information that is not already in flight.
-    pub(super) fn lacks(&self, peer: Peer) -> bool {
+    pub(super) fn needs_update(&self, peer: Peer) -> bool {
         let outbound = &self.links[peer].outbound;
         outbound.lacks(self.log.end()) || outbound.stable_sent < self.stability.decided()
     }
 
     /// Returns whether rounds must keep [contacting](Self::contact) `peer`, although it is not a follower.
     pub(super) fn must_contact(&self, peer: Peer) -> bool {
-        let (end, stable) = (self.log.end(), self.stability.decided());
-        // Stability needs all nodes, so keep contacting them while any operation is not stable.
-        let is_undecided = self.stability.is_tracked() && stable < end;
         let Link { outbound, inbound, follows, .. } = &self.links[peer];
-        let differs = outbound.acked.watermark() < end || outbound.stable < stable || inbound.has_gap();
-        let is_mine = self.is_hub() || *follows == Some(self.me);
-        is_mine && !self.is_follower(peer) && (is_undecided || differs)
+        let is_responsible = self.is_hub() || *follows == Some(self.me);
+        if !is_responsible || self.is_follower(peer) {
+            return false;
+        }
+
+        let log_end = self.log.end();
+        let stable_end = self.stability.decided();
+        let is_peer_behind = outbound.acked.watermark() < log_end || outbound.stable < stable_end;
+        // Stability needs all nodes, so keep contacting them while any operation is not stable.
+        let has_unstable = self.stability.is_tracked() && stable_end < log_end;
+        is_peer_behind || inbound.has_gap() || has_unstable
     }
 
     /// Exchanges operations with one node that is not a follower, cycling through such nodes. A hub contacts any node,
     /// so that groups connected by any link share their operations and merge when a partition heals. Other replicas
     /// contact only followers with which they have lost contact.
     fn contact<N: Node<Timer: From<Tick>>>(&mut self, now: Time, out: &mut Outbox<N>) {
-        let (last, mut again) = self.contacted;
-        let needed = self.peers().filter(|peer| self.must_contact(*peer));
-        let Some(next) = needed.min_by_key(|peer| (*peer <= last, *peer)) else { return };
-        if again <= now {
-            let bytes = self.contact_one(next, now, out);
-            again = now + Duration::from_millis((bytes / CONTACT_RATE) as u64);
-            self.contacted = (next, again);
+        // Take the first candidate after the one that was contacted last, and wrap around at the end.
+        let candidates = self.peers().filter(|peer| self.must_contact(*peer));
+        let Some(peer) = candidates.min_by_key(|peer| (*peer <= self.last_contacted, *peer)) else { return };
+
+        if self.next_contact <= now {
+            let charged_bytes = self.contact_one(peer, now, out);
+            self.last_contacted = peer;
+            self.next_contact = now + Duration::from_millis((charged_bytes / CONTACT_BYTES_PER_MS) as u64);
         }
-        let again = again.max(now + CONTACT_INTERVAL.max(self.rounds.max_period()));
-        self.deadlines.by(Event::Round, if self.is_hub() { self.rounds.next(again) } else { again });
+
+        // Keep the rounds going for the next contact, even if this replica is otherwise idle.
+        let interval = CONTACT_INTERVAL.max(self.rounds.max_period());
+        let earliest = self.next_contact.max(now + interval);
+        let round = if self.is_hub() { self.rounds.next(earliest) } else { earliest };
+        self.start_round_by(round);
     }
 
     /// Sends a non-follower everything that it may be missing, and requests a reply. Returns the number of bytes to
-    /// charge against [`CONTACT_RATE`], which is 0 unless the peer is suspected.
+    /// charge against [`CONTACT_BYTES_PER_MS`], which is 0 unless the peer is suspected.
     fn contact_one<N: Node<Timer: From<Tick>>>(&mut self, peer: Peer, now: Time, out: &mut Outbox<N>) -> usize {
         let link = &mut self.links[peer];
-        (link.wants_reply, link.is_owed_message) = (true, true);
+        link.wants_reply = true;
+        link.owe_message();
+
         if link.is_trusted() && !link.has_replied() {
             link.suspect(now);
         } else if !link.is_trusted() && !link.has_more {
@@ -107,142 +134,232 @@ impl Replica {
             // start over.
             link.outbound.assume_lost();
         }
-        let is_gone = !link.is_trusted();
-        let bytes = if is_gone { self.log.bytes(link.outbound.missing(self.log.end())) } else { 0 };
+
+        let charged_bytes = if link.is_trusted() { 0 } else { self.missing_bytes(peer).min(MAX_PAYLOAD) };
         self.send(peer, out);
-        bytes.min(MAX_PAYLOAD)
+        charged_bytes
+    }
+
+    /// Returns the size of the operations that `peer` is missing and that are not in flight.
+    fn missing_bytes(&self, peer: Peer) -> usize {
+        self.log.bytes(self.links[peer].outbound.missing(self.log.end()))
     }
 
     /// Decides what the next message to `to` contains.
     fn content(&self, to: Peer, now: Time) -> Content {
         let link = &self.links[to];
-        let is_asked = self.should_request_from(to, now);
-        let shares = self.is_neighbor(to) || link.is_owed_message || link.has_more && link.is_trusted();
-        // Send a digest first if the peer's log is unknown, or if the peer gets operations directly from all nodes. A
-        // suspected peer is sent operations instead, because it may be able to receive operations but not to request
-        // them.
-        let is_unsure = link.state == PeerState::New && (self.mode_toward(to) == Mode::Direct || !self.is_follower(to));
-        let is_long = || {
-            let digest = DIGEST_ENTRY_BYTES * self.log.held().iter().count();
-            self.log.bytes(link.outbound.missing(self.log.end())) > digest
-        };
-        let has_others = self.log.end() >= self.next_number();
-        let withholds = shares && is_unsure && has_others && is_long();
-        Content { log: (shares || is_asked) && !withholds, digest: withholds || is_asked }
+        let requests_operations = self.should_request_from(to, now);
+        let continues_transfer = link.has_more && link.is_trusted();
+        let shares_log = self.is_neighbor(to) || link.is_owed_message() || continues_transfer;
+        let compares_first = shares_log && self.prefers_digest(to);
+
+        let log = (shares_log || requests_operations) && !compares_first;
+        let digest = compares_first || requests_operations;
+        let expects_answer = digest || self.needs_update(to) || link.wants_reply || link.inbound.has_gap();
+        Content { log, digest, expects_answer }
     }
 
-    /// Sends `to` one message with everything that it needs.
+    /// Returns whether to send `to` a digest instead of operations that it may already have from other nodes.
+    fn prefers_digest(&self, to: Peer) -> bool {
+        // A suspected peer gets the operations, because it may be able to receive them but not to request them.
+        let is_log_unknown = self.links[to].state == PeerState::New;
+        if !is_log_unknown {
+            return false;
+        }
+
+        let has_other_suppliers = self.mode_toward(to) == Mode::Direct || !self.is_follower(to);
+        let own_operations = self.next_number() - 1;
+        let has_foreign_operations = self.log.end() > own_operations;
+        if !has_other_suppliers || !has_foreign_operations {
+            return false;
+        }
+
+        let digest_bytes = DIGEST_ENTRY_BYTES * self.log.held().iter().count();
+        digest_bytes < self.missing_bytes(to)
+    }
+
+    /// Sends `to` one message with everything that it needs, or schedules that message if the last one is too recent.
     pub(super) fn send<N: Node<Timer: From<Tick>>>(&mut self, to: Peer, out: &mut Outbox<N>) {
         self.assert_invariants(to);
         let now = whole_micros(out.now());
-        let next = self.links[to].last_sent.map_or(now, |last_sent| last_sent + MIN_SEND_INTERVAL);
-        if now < next {
-            self.deadlines.by(Event::Send(to), next);
+        let link = &mut self.links[to];
+        let earliest_send = link.last_sent.map_or(now, |last_sent| last_sent + MIN_SEND_INTERVAL);
+        if now < earliest_send {
+            self.send_by(to, earliest_send);
             return;
         }
+
         // A peer that has just returned may be missing the whole log, which is too much to repeat in every message.
-        let is_catching_up = self.links[to].state == PeerState::New && self.mode == Mode::Rounds;
+        let is_catching_up = link.state == PeerState::New && self.mode == Mode::Rounds;
         // Finish a partial transfer before repeating anything, or its last part would never be sent.
-        if now < self.repeats_until && !self.links[to].has_more && !is_catching_up {
-            self.links[to].outbound.repeat();
+        if now < self.repeats_until && !link.has_more && !is_catching_up {
+            link.outbound.repeat();
         }
+
+        // The header is written last, because it holds the range and the labels of the operations that fit.
         let content = self.content(to, now);
-        let (end, decided, incarnation) = (self.log.end(), self.stability.decided(), self.me().incarnation);
-        let (log, link) = (&self.log, &self.links[to]);
-        let has_new = content.digest || self.lacks(to) || link.wants_reply || link.inbound.has_gap();
-        let mut log_range = LogRange { after: link.outbound.sent, end, ..LogRange::default() };
-        let mut message = out.send(to, "gossip");
-        if link.outbound.lacks(end) && (content.log || content.digest) {
-            let theirs = log.find(Origin { node: to.into(), incarnation: link.incarnation });
-            message = message.field_unchecked("ops", |text| {
-                if content.log {
-                    let rest = self.writer.write(text, log, link.outbound.missing(end), theirs);
-                    (log_range.end, log_range.is_partial) = (rest.unwrap_or(end), rest.is_some());
-                } else {
-                    // Along with a digest, send only the local operations that no peer is known to hold yet.
-                    let held = self.links.iter().map(|link| link.outbound.acked.watermark());
-                    let unshared = link.outbound.acked.gaps(held.fold(link.outbound.sent, u32::max), end);
-                    self.writer.write(text, log, unshared.flat_map(|gap| log.made_by(self.me, gap)), None);
-                }
+        let message = out.send(to, "gossip");
+        let (message, log_range) = self.write_content(message, to, content);
+        let header = self.header(to, log_range, now);
+        header.write(message, self.me().incarnation, now, &mut self.writer.labels);
+
+        self.on_sent(to, content, &header, now);
+    }
+
+    /// Appends the fields that `content` calls for. Returns the message and the range of the log that it covers, which
+    /// is `None` if the message has only a header.
+    #[inline]
+    fn write_content<'a>(&mut self, mut message: Line<'a>, to: Peer, content: Content) -> (Line<'a>, Option<LogRange>) {
+        if content.is_header_only() {
+            return (message, None);
+        }
+        let incarnation = self.me().incarnation;
+        let outbound = &self.links[to].outbound;
+        let lacks_stable = outbound.stable_sent < self.stability.decided();
+        let mut log_range = LogRange { after: outbound.sent, end: self.log.end(), ..LogRange::default() };
+
+        if outbound.lacks(self.log.end()) {
+            message = if content.log {
+                message.field_unchecked("ops", |text| self.write_missing(text, to, &mut log_range))
+            } else {
+                message.field_unchecked("ops", |text| self.write_unshared(text, to))
+            };
+        }
+
+        if content.digest {
+            message = message.field_unchecked("have", |text| ListWriter::begin(text, incarnation).digest(&self.log));
+        }
+
+        if content.log && lacks_stable && !log_range.is_partial {
+            log_range.stable = self.stability.decided();
+            message = message.field_unchecked("stable", |text| {
+                ListWriter::begin(text, incarnation).numbers(&self.log, self.stability.numbers());
             });
         }
-        if content.digest {
-            message = message.field_unchecked("have", |text| ListWriter::begin(text, incarnation).digest(log));
+        (message, Some(log_range))
+    }
+
+    /// Appends the list of the operations that `to` is missing. If some do not fit, cuts `log_range` short.
+    fn write_missing(&mut self, text: &mut Vec<u8>, to: Peer, log_range: &mut LogRange) {
+        let link = &self.links[to];
+        let missing = link.outbound.missing(self.log.end());
+        // The peer already holds the operations that its current incarnation created.
+        let omitted_origin = self.log.find(Origin { node: to.into(), incarnation: link.incarnation });
+
+        let first_left_out = self.writer.write(text, &self.log, missing, omitted_origin);
+        if let Some(position) = first_left_out {
+            log_range.end = position;
+            log_range.is_partial = true;
         }
-        if content.log && link.outbound.stable_sent < decided && !log_range.is_partial {
-            log_range.stable = decided;
-            let numbers = self.stability.numbers();
-            message =
-                message.field_unchecked("stable", |text| ListWriter::begin(text, incarnation).numbers(log, numbers));
-        }
-        let log_range = Some(log_range).filter(|_| content.log || content.digest);
-        let header = self.header(to, log_range, now);
-        header.write(message, incarnation, now, &mut self.writer.labels);
-        if let Some(route) = header.route {
-            self.links[route.hub].feasibility.on_advertised(route);
-        }
-        self.on_sent(to, content, log_range.filter(|_| has_new && content.log), has_new, now);
+    }
+
+    /// Appends the list of the local operations that no peer is known to hold yet. They accompany a digest, from which
+    /// the receiver learns about any that do not fit.
+    fn write_unshared(&mut self, text: &mut Vec<u8>, to: Peer) {
+        let outbound = &self.links[to].outbound;
+        let acked_by_peers = self.links.iter().map(|link| link.outbound.acked.watermark());
+        let shared_end = acked_by_peers.fold(outbound.sent, u32::max);
+
+        let unshared = outbound.acked.gaps(shared_end, self.log.end());
+        let local_unshared = unshared.flat_map(|gap| self.log.made_by(self.me, gap));
+        self.writer.write(text, &self.log, local_unshared, None);
     }
 
     /// Builds the header: this replica's parent and route, the schedule, and the acknowledgment for the receiver.
     fn header(&self, to: Peer, log_range: Option<LogRange>, now: Time) -> Header {
-        let (is_parent, is_follower, link) = (self.parent == Some(to), self.is_follower(to), &self.links[to]);
-        // A suspected parent may only be slow, and should then go on sending its rounds.
-        let parent = if is_parent { self.parent } else { self.reachable_parent() };
-        Header {
+        let link = &self.links[to];
+        let mut header = Header {
             ack: link.ack(now),
             log_range,
-            follows: parent.or((!is_follower).then_some(self.me)),
-            route: self.route().filter(|_| !is_parent),
-            next: is_follower.then(|| self.next_due(now)).map(|(due, period)| (due.into(), period.into())),
-            mode: if is_follower { self.mode } else { Mode::Rounds },
-            round_trip: self.rounds.latency().slow_network().filter(|_| is_follower).map(Into::into),
-            waited: (is_parent && self.mode_toward(to) == Mode::Rounds && link.outbound.lacks(self.log.end()))
-                .then(|| self.waiting.map_or(Duration::ZERO, |since| now.since(since)).into()),
             wants_reply: link.wants_reply,
             uses_stability: self.stability.is_used,
+            ..Header::default()
+        };
+
+        if self.parent == Some(to) {
+            // Even a suspected parent is named. It may only be slow, and should then go on sending its rounds.
+            header.follows = Some(to);
+            if self.mode_toward(to) == Mode::Rounds && link.outbound.lacks(self.log.end()) {
+                let waited = self.waiting_since.map_or(Duration::ZERO, |since| now.since(since));
+                header.waited = Some(waited.into());
+            }
+        } else {
+            header.follows = self.reachable_parent();
+            header.route = self.route();
+        }
+
+        if self.is_follower(to) {
+            let Announcement { due_in, period } = self.announcement(now);
+            header.schedule = Some(Schedule { due_in: due_in.into(), period: period.into() });
+            header.mode = self.mode;
+            header.round_trip = self.rounds.latency().slow_network().map(Into::into);
+        } else if header.follows.is_none() {
+            // A hub names itself. Its followers infer that from the schedule.
+            header.follows = Some(self.me);
+        }
+        header
+    }
+
+    /// Updates the state for `to` after a message with this content and header has been written.
+    fn on_sent(&mut self, to: Peer, content: Content, header: &Header, now: Time) {
+        if let Some(route) = header.route {
+            self.links[route.hub].feasibility.on_advertised(route);
+        }
+        if content.digest {
+            self.on_digest_sent(to, now);
+        }
+        if self.parent == Some(to) {
+            self.deadlines.clear(Event::Acknowledge);
+            if !content.is_header_only() {
+                self.waiting_since = None;
+            }
+        }
+
+        if content.expects_answer {
+            if content.log
+                && let Some(log_range) = header.log_range
+            {
+                self.on_range_sent(to, log_range, now);
+            }
+            if self.is_neighbor(to) {
+                self.await_answer(to, now);
+            }
+        }
+
+        // This comes last, because `await_answer` needs to know what the peer was owed.
+        let link = &mut self.links[to];
+        link.on_sent(now);
+        if self.mode == Mode::Direct && link.is_trusted() {
+            // The peer keeps receiving operations from all nodes, so its log is unknown again.
+            link.state = PeerState::New;
         }
     }
 
-    /// Updates the peer's state after sending. `log_range` is the range that now awaits acknowledgment, if any.
-    fn on_sent(&mut self, to: Peer, content: Content, log_range: Option<LogRange>, has_new: bool, now: Time) {
-        let (is_neighbor, is_parent) = (self.is_neighbor(to), self.parent == Some(to));
-        if let Some(source) = self.sources.iter_mut().find(|source| source.peer == to && content.digest) {
-            source.asked = Some(now);
-        }
-        if is_parent {
-            self.deadlines.clear(Event::Acknowledge);
-        }
-        if is_parent && (content.log || content.digest) {
-            self.waiting = None;
-        }
+    /// Records that a range of the log awaits acknowledgment, and schedules the rest if the range is partial.
+    fn on_range_sent(&mut self, to: Peer, log_range: LogRange, now: Time) {
         let link = &mut self.links[to];
-        // If this acknowledgment is lost, the follower retransmits. It does not if its operations were already
+        link.outbound.on_sent(log_range, now);
+        link.has_more = log_range.is_partial;
+        if link.has_more && link.is_trusted() {
+            self.send_by(to, now + CONTINUATION_DELAY);
+        }
+    }
+
+    /// Starts the timeout for a message to a neighbor, unless the neighbor would notice the loss itself.
+    fn await_answer(&mut self, to: Peer, now: Time) {
+        let link = &self.links[to];
+        // A follower retransmits if the acknowledgment of its operations is lost. It does not if they were already
         // acknowledged, either in reply to a duplicate or by an earlier incarnation of this node.
-        let is_awaited =
-            link.inbound.awaits_acknowledgment() && link.is_owed_message && !is_parent && link.has_echoed();
-        let wants_reply = std::mem::take(&mut link.wants_reply);
-        if wants_reply {
-            link.asked = Some(now);
-        }
-        (link.last_sent, link.is_owed_message, link.inbound.acknowledged) = (Some(now), false, link.inbound.have);
-        if self.mode == Mode::Direct && link.is_trusted() {
-            link.state = PeerState::New;
-        }
-        if let Some(log_range) = log_range {
-            link.outbound.on_sent(log_range.end, now);
-            link.outbound.stable_sent = link.outbound.stable_sent.max(log_range.stable);
-            link.has_more = log_range.is_partial;
-            if log_range.is_partial && link.is_trusted() {
-                self.deadlines.by(Event::Send(to), now + CONTINUATION_DELAY);
-            }
-        }
-        if has_new && is_neighbor {
-            if is_awaited && !wants_reply && self.omits_last_acknowledgments() {
-                self.deadlines.clear(Event::Timeout(to));
-            } else {
-                self.await_acknowledgment(to, wants_reply, now);
-            }
+        let is_first_acknowledgment =
+            link.inbound.awaits_acknowledgment() && link.is_owed_message() && link.has_echoed();
+        let follower_retransmits = is_first_acknowledgment && self.parent != Some(to);
+
+        if link.wants_reply {
+            self.await_reply(to, now);
+        } else if follower_retransmits && self.omits_last_acknowledgments() {
+            self.deadlines.clear(Event::Timeout(to));
+        } else {
+            self.await_acknowledgment(to, now);
         }
     }
 
@@ -250,67 +367,26 @@ impl Replica {
     /// guarantee delivery.
     pub(super) fn send_direct<N: Node<Timer: From<Tick>>>(&mut self, now: Time, out: &mut Outbox<N>) {
         let incarnation = self.me().incarnation;
-        let header = Header::default();
-        while let Some(start) = self.direct_start.take() {
+        while let Some(start) = self.direct_start {
+            // All peers get the same operations. Those that do not fit into one message take another pass.
+            let mut first_left_out = None;
             for peer in self.peers() {
-                let own = self.log.made_by(self.me, start..self.log.end());
-                let write = |text: &mut Vec<u8>| self.direct_start = self.writer.write(text, &self.log, own, None);
-                let message = out.send(peer, "gossip").field_unchecked("ops", write);
-                header.write(message, incarnation, now, &mut self.writer.labels);
+                let local = self.log.made_by(self.me, start..self.log.end());
+                let message = out.send(peer, "gossip").field_unchecked("ops", |text| {
+                    first_left_out = self.writer.write(text, &self.log, local, None);
+                });
+                Header::default().write(message, incarnation, now, &mut self.writer.labels);
             }
+            self.direct_start = first_left_out;
         }
     }
 
-    /// Returns whether followers skip acknowledging a message that acknowledges their own operations. If that message
-    /// is lost, the follower retransmits anyway. Stability tracking disables this, because the hub must know what has
-    /// arrived.
-    pub(super) const fn omits_last_acknowledgments(&self) -> bool {
-        !self.stability.is_tracked()
-    }
-
-    /// Schedules a message to the parent for the next slot, because an acknowledgment is due.
-    pub(super) fn acknowledge(&mut self, now: Time) {
-        if let Some(parent) = self.parent {
-            self.deadlines.by(Event::Send(parent), self.slots.map_or(now, |slots| slots.next(now)));
-        }
-    }
-
-    /// Returns whether this replica holds its operations back for a slot.
-    pub(super) fn has_slots(&self) -> bool {
-        self.slots.is_some_and(|slots| !slots.period.is_zero())
-    }
-
-    /// Returns how long `peer` may delay an acknowledgment. A parent acknowledges in its next round. A follower without
-    /// new operations waits for [`ACK_DELAY`] and then for its slot.
-    pub(super) fn acknowledgment_delay(&self, peer: Peer) -> Duration {
-        match self.mode {
-            Mode::Direct => DIRECT_ACK_DELAY * 2,
-            Mode::Rounds if self.parent == Some(peer) => {
-                self.rounds.max_period() / if self.has_slots() { 4 } else { 1 }
-            }
-            Mode::Rounds => ACK_DELAY + self.rounds.max_period(),
-        }
-    }
-
-    /// Schedules the timeout for a message that has just been sent.
-    fn await_acknowledgment(&mut self, to: Peer, wants_reply: bool, now: Time) {
-        let delay = if wants_reply { Duration::ZERO } else { self.acknowledgment_delay(to) };
-        self.deadlines.by(Event::Timeout(to), now + self.timeout(to) + delay);
-    }
-
-    /// Returns how long to wait for a reply that `peer` sends immediately.
-    pub(super) fn timeout(&self, peer: Peer) -> Duration {
-        let link = &self.links[peer];
-        link.round_trip.timeout().max(self.rounds.latency().min_timeout(link.timeouts > 0))
-    }
-
-    /// Returns the time until followers' operations are due, and the period. If this replica has a parent, the
-    /// operations are due just before this replica's own slot.
-    fn next_due(&self, now: Time) -> (Duration, Duration) {
+    /// Returns the schedule for followers. If this replica has a parent, their operations are due just before this
+    /// replica's own slot.
+    fn announcement(&self, now: Time) -> Announcement {
+        let Some(slots) = self.slots else { return self.rounds.announcement(now) };
         let margin = self.rounds.margin();
-        self.slots.map_or_else(
-            || self.rounds.announcement(now),
-            |slots| ((slots.next(now + margin) - margin).since(now), slots.period),
-        )
+        let due = slots.next(now + margin) - margin;
+        Announcement { due_in: due.since(now), period: slots.period }
     }
 }

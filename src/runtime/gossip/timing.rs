@@ -1,4 +1,7 @@
-//! The timed events of a replica, and the delays that several gossip modules share.
+//! The timed events of a replica, and their fixed delays.
+//!
+//! `docs/gossip.md` has a table of who sets each event. The delays that depend on the network are derived in
+//! `latency.rs` and `rounds.rs`.
 
 use crate::node::Peer;
 use crate::time::{Duration, Time};
@@ -19,6 +22,39 @@ pub(super) const ACK_DELAY: Duration = Duration::from_secs(2);
 
 /// In direct mode, how long a follower waits before it reports which operations it has received.
 pub(super) const DIRECT_ACK_DELAY: Duration = Duration::from_secs(4);
+
+/// The delay before the rest of a partial message is sent, which gives the receiver time to process the first part.
+pub(super) const CONTINUATION_DELAY: Duration = Duration::from_millis(10);
+
+/// Minimum time between two messages to the same peer, so that two replicas can never flood each other with replies.
+pub(super) const MIN_SEND_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The interval between audits while a neighbor has not confirmed that it knows this replica.
+pub(super) const AUDIT_INTERVAL: Duration = Duration::from_secs(2);
+
+/// A replica pings its parent after receiving nothing from it for this long. Otherwise, a replica with nothing to send
+/// would never notice that the parent is gone.
+pub(super) const PING_AFTER: Duration = Duration::from_secs(12);
+
+/// The same interval for a parent other than node 0. After a restart, such a parent follows node 0 and never contacts
+/// its former followers, which may hold the only copy of some operations.
+pub(super) const PING_SUBSTITUTE_AFTER: Duration = Duration::from_secs(5);
+
+/// Minimum time for which a new replica waits to be contacted before its first audit. A hub waits this much longer.
+pub(super) const MIN_FIRST_AUDIT: Duration = Duration::from_secs(1);
+
+/// Maximum time for which a new follower waits to be contacted before its first audit.
+pub(super) const MAX_FIRST_AUDIT: Duration = Duration::from_secs(15);
+
+/// Minimum time for which a replica collects replies before it chooses a parent.
+pub(super) const MIN_REPLY_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// Two lost messages within this time indicate a lossy network.
+pub(super) const LOSS_WINDOW: Duration = Duration::from_secs(5);
+
+/// For how long every message repeats all unacknowledged operations once the network seems lossy. This costs bytes, but
+/// repairs a loss without waiting to detect it.
+pub(super) const REPEAT_FOR: Duration = Duration::from_secs(3);
 
 /// Maximum delay of a replica's timer. A timer is always pending, because an engine without timers cannot notice that
 /// its process was suspended.
@@ -50,7 +86,11 @@ pub(super) enum Event {
 }
 
 impl From<Event> for usize {
+    /// Numbers the events without gaps. Events that are due at the same time fire in this order.
     fn from(event: Event) -> Self {
+        const FIRST_PEER_EVENT: usize = 6;
+        const EVENTS_PER_PEER: usize = 2;
+
         match event {
             Event::SendDirect => 0,
             Event::Announce => 1,
@@ -58,8 +98,8 @@ impl From<Event> for usize {
             Event::Choose => 3,
             Event::Audit => 4,
             Event::Acknowledge => 5,
-            Event::Send(peer) => 6 + 2 * peer.index(),
-            Event::Timeout(peer) => 7 + 2 * peer.index(),
+            Event::Send(peer) => FIRST_PEER_EVENT + EVENTS_PER_PEER * peer.index(),
+            Event::Timeout(peer) => FIRST_PEER_EVENT + EVENTS_PER_PEER * peer.index() + 1,
         }
     }
 }
@@ -67,4 +107,10 @@ impl From<Event> for usize {
 /// Rounds a time down to whole microseconds. Messages carry microseconds, so replicas compute at that precision too.
 pub(super) fn whole_micros(now: Time) -> Time {
     Time::from_nanos(now.as_nanos() / 1000 * 1000)
+}
+
+/// Rounds a time up to whole microseconds.
+#[inline]
+pub(super) fn ceil_micros(time: Time) -> Time {
+    whole_micros(time + Duration::from_nanos(999))
 }

@@ -22,7 +22,8 @@ struct Hub {
 
 impl Hub {
     fn new(max_staleness: Option<Duration>) -> Self {
-        let (mut rounds, now) = (Rounds::new(max_staleness), Time::from_millis(1000));
+        let now = Time::from_millis(1000);
+        let mut rounds = Rounds::new(max_staleness);
         rounds.start(now);
         Self { rounds, link: RoundTrip::default(), now }
     }
@@ -49,7 +50,7 @@ impl Hub {
     }
 
     fn offers_slots(&self) -> bool {
-        !self.rounds.announcement(self.now).1.is_zero()
+        !self.rounds.announcement(self.now).period.is_zero()
     }
 }
 
@@ -118,9 +119,10 @@ fn a_late_operation_goes_out_at_once_and_suspends_the_slots() {
 #[test]
 fn an_operation_that_is_in_time_waits_for_the_regular_round() {
     let Hub { mut rounds, now, .. } = Hub::steady(None);
-    let (regular, (due, period)) = (rounds.next(now), rounds.announcement(now));
+    let regular = rounds.next(now);
+    let Announcement { due_in, period } = rounds.announcement(now);
     assert_eq!(rounds.on_arrival(Duration::ZERO, None, now), regular);
-    assert_eq!(rounds.on_arrival(period, Some(delayed(Duration::ZERO)), now + due), regular);
+    assert_eq!(rounds.on_arrival(period, Some(delayed(Duration::ZERO)), now + due_in), regular);
 }
 
 #[test]

@@ -1,0 +1,166 @@
+//! Handles acknowledgments and their absence: measures round trips, detects losses, and times out.
+
+use super::header::Ack;
+use super::latency::Transit;
+use super::mode::Mode;
+use super::replica::Replica;
+use super::timing::{ACK_DELAY, DIRECT_ACK_DELAY, Event, LOSS_WINDOW, REPEAT_FOR};
+use crate::logging as log;
+use crate::node::Peer;
+use crate::time::{Duration, Time};
+
+impl Replica {
+    /// Handles a peer's acknowledgment, which shows that the link works in both directions, and that older messages
+    /// which it does not cover were lost.
+    ///
+    /// Returns whether the peer has acknowledged something new, and had heard from this replica before. Its message
+    /// may then need no acknowledgment of its own.
+    pub(super) fn on_ack(&mut self, from: Peer, ack: Ack, slowdown: Duration, now: Time) -> bool {
+        let Some(sent_at) = ack.echoed_time(now) else { return false };
+        if let Some(round_trip) = now.since(sent_at).checked_sub(ack.hold) {
+            self.on_transit(from, Transit { round_trip, slowdown }, sent_at, now);
+        }
+
+        let link = &mut self.links[from];
+        let was_trusted = link.is_trusted();
+        let had_echoed = link.has_echoed();
+        link.on_echo(sent_at);
+
+        // The positions come from the network, so they may lie beyond the log.
+        let acked_end = ack.have.min(self.log.end());
+        let acked_stable = ack.stable.min(self.stability.decided());
+        let has_progress = link.outbound.on_ack(acked_end, acked_stable, now);
+        if has_progress && self.mode == Mode::Rounds {
+            link.on_synced();
+        }
+
+        if link.is_acknowledgment_overdue(now) {
+            self.on_loss(from, now);
+            // Losses on the way to a suspected peer are expected, and say nothing about the network.
+            if was_trusted {
+                self.repeat_if_lossy(now);
+            }
+        }
+
+        self.update_timeout(from, has_progress, now);
+        has_progress && had_echoed
+    }
+
+    /// Records the transit of a message that echoes the one which this replica sent at `sent_at`.
+    fn on_transit(&mut self, from: Peer, transit: Transit, sent_at: Time, now: Time) {
+        let link = &mut self.links[from];
+        link.transit = Some(transit);
+        if sent_at > link.echoed {
+            self.rounds.on_first_echo(transit.round_trip);
+        }
+        self.on_round_trip(from, transit.round_trip, now);
+    }
+
+    /// Records a round trip. The first one corrects a round that was scheduled for the assumed latency.
+    pub(super) fn on_round_trip(&mut self, from: Peer, round_trip: Duration, now: Time) {
+        let is_first = !self.rounds.latency().is_measured();
+        let is_hub = self.is_hub();
+
+        let estimate = &mut self.links[from].round_trip;
+        estimate.on_sample(round_trip, now);
+        self.rounds.on_round_trip(round_trip, estimate, is_hub, now);
+
+        if is_first && is_hub {
+            self.rounds.hasten();
+            if self.rounds.latency().slow_network().is_some() {
+                // The followers would otherwise mistake the slow network for a partition.
+                self.notify_followers(now);
+            } else if self.deadlines.is_set(Event::Round) {
+                self.schedule_next_round(now);
+            }
+        }
+    }
+
+    /// Arranges to resend everything that `peer` has not acknowledged.
+    fn on_loss(&mut self, peer: Peer, now: Time) {
+        self.links[peer].outbound.assume_lost();
+        self.schedule_repair(peer, now);
+    }
+
+    /// Records a loss. After two losses in a short time, messages repeat all unacknowledged operations for a while.
+    fn repeat_if_lossy(&mut self, now: Time) {
+        let is_lossy = self.last_loss.is_some_and(|last_loss| now.since(last_loss) < LOSS_WINDOW);
+        self.last_loss = Some(now);
+        if is_lossy {
+            self.repeats_until = now + REPEAT_FOR;
+        }
+    }
+
+    /// Keeps a timeout running exactly while `peer` owes an acknowledgment. Progress restarts the timeout.
+    fn update_timeout(&mut self, peer: Peer, has_progress: bool, now: Time) {
+        let is_unacked = self.links[peer].outbound.is_unacked();
+        if has_progress || !is_unacked {
+            self.deadlines.clear(Event::Timeout(peer));
+        }
+        if is_unacked {
+            // Even without progress, because messages sent before the peer became a neighbor have no timeout yet.
+            self.await_acknowledgment(peer, now);
+        }
+    }
+
+    /// Starts the timeout for an acknowledgment, which `peer` may delay. An earlier timeout stays in place.
+    pub(super) fn await_acknowledgment(&mut self, peer: Peer, now: Time) {
+        self.deadlines.by(Event::Timeout(peer), now + self.timeout(peer) + self.acknowledgment_delay(peer));
+    }
+
+    /// Starts the timeout for the reply to a ping. An earlier timeout stays in place.
+    pub(super) fn await_reply(&mut self, peer: Peer, now: Time) {
+        self.deadlines.by(Event::Timeout(peer), now + self.timeout(peer));
+    }
+
+    /// Handles a peer's failure to acknowledge in time.
+    pub(super) fn on_timeout(&mut self, peer: Peer, now: Time) {
+        let is_parent = self.parent == Some(peer);
+        let is_first_timeout = self.links[peer].timeouts == 0;
+        let is_suspected = self.links[peer].on_timeout(now);
+
+        if is_suspected {
+            log::debug!("suspecting node {}, which has stopped acknowledging messages", peer.index());
+            if is_parent {
+                self.on_lost_parent(peer, now);
+            } else {
+                // From now on, rounds contact the suspected peer only occasionally.
+                self.schedule_next_round(now);
+            }
+        } else if is_first_timeout && is_parent && self.has_slots() && self.needs_update(peer) {
+            // Retransmitting in the next slot costs no extra message.
+            self.schedule_update(peer, now);
+        } else {
+            self.ping(peer, now);
+        }
+    }
+
+    /// Returns how long to wait for a reply that `peer` sends immediately.
+    pub(super) fn timeout(&self, peer: Peer) -> Duration {
+        let link = &self.links[peer];
+        let latency = self.rounds.latency();
+        let min_timeout = if link.timeouts == 0 { latency.min_first_timeout() } else { latency.min_retry_timeout() };
+        link.round_trip.timeout().max(min_timeout)
+    }
+
+    /// Returns how long `peer` may delay an acknowledgment. A parent acknowledges in its next round. A follower without
+    /// new operations waits for [`ACK_DELAY`] and then for its slot.
+    fn acknowledgment_delay(&self, peer: Peer) -> Duration {
+        let is_parent = self.parent == Some(peer);
+        match self.mode {
+            // The follower's report and the hub's round each wait for this delay.
+            Mode::Direct => DIRECT_ACK_DELAY * 2,
+            // A message that is sent in a slot arrives just before the round.
+            Mode::Rounds if is_parent && self.has_slots() => self.rounds.max_margin(),
+            Mode::Rounds if is_parent => self.rounds.max_period(),
+            Mode::Rounds => ACK_DELAY + self.rounds.max_period(),
+        }
+    }
+
+    /// Returns whether followers skip acknowledging a message that acknowledges their own operations. If that message
+    /// is lost, the follower retransmits anyway. Stability tracking disables this, because the hub must know what has
+    /// arrived.
+    pub(super) const fn omits_last_acknowledgments(&self) -> bool {
+        !self.stability.is_tracked()
+    }
+}

@@ -1,0 +1,87 @@
+//! Audits find the problems that no timeout reveals, because no message is waiting for an acknowledgment.
+
+use super::replica::Replica;
+use super::timing::{
+    AUDIT_INTERVAL, Event, MAX_FIRST_AUDIT, MIN_FIRST_AUDIT, PING_AFTER, PING_SUBSTITUTE_AFTER, SOURCE_TIMEOUT,
+};
+use crate::node::Peer;
+use crate::time::{Duration, Time};
+
+impl Replica {
+    /// Returns how long a new replica with nothing to send waits before it contacts its peers. In a new cluster, the
+    /// first round should arrive before the wait ends. A restarted replica cannot wait forever, because it has no
+    /// operations until it makes contact. A hub waits longer, to let its followers make contact first. On an overloaded
+    /// machine, the first operation can take over a second, and the hub's pings would hold up its first round.
+    pub(super) fn first_audit_delay(&self) -> Duration {
+        let delay = (self.rounds.max_period() * 2).clamp(MIN_FIRST_AUDIT, MAX_FIRST_AUDIT);
+        if self.is_hub() { delay + MIN_FIRST_AUDIT } else { delay }
+    }
+
+    /// Checks that this replica is connected, and requests the operations that it knows it is missing. Each check
+    /// schedules the next audit if it needs one.
+    pub(super) fn audit(&mut self, now: Time) {
+        self.request_missing_operations(now);
+
+        if let Some(parent) = self.reachable_parent() {
+            self.introduce_to(parent, now);
+        } else {
+            for peer in self.peers() {
+                self.introduce_to(peer, now);
+            }
+        }
+
+        self.ping_silent_parent(now);
+    }
+
+    /// Requests missing operations from the source that was asked least recently.
+    fn request_missing_operations(&mut self, now: Time) {
+        let candidates = self.sources.iter().filter(|source| self.should_request_from(source.peer, now));
+        if let Some(source) = candidates.min_by_key(|source| source.requested_at) {
+            self.ping(source.peer, now);
+        }
+
+        if !self.sources.is_empty() {
+            self.deadlines.by(Event::Audit, now + SOURCE_TIMEOUT);
+        }
+    }
+
+    /// Pings `peer` if it may not know this incarnation. Such a peer assumes that this replica still holds the log of
+    /// its previous incarnation.
+    fn introduce_to(&mut self, peer: Peer, now: Time) {
+        let link = &self.links[peer];
+        let is_parent = self.reachable_parent() == Some(peer);
+
+        // A follower that has made contact repeats its message until it gets a reply.
+        let has_made_contact = link.follows == Some(self.me) && link.is_trusted();
+        let may_not_know_us = !link.has_echoed() && !has_made_contact;
+        // A parent that has sent no schedule may not know that this replica follows it.
+        let lacks_schedule = is_parent && self.slots.is_none();
+        if !may_not_know_us && !lacks_schedule {
+            return;
+        }
+        self.deadlines.by(Event::Audit, now + AUDIT_INTERVAL);
+
+        // An exchange in progress with a neighbor ends in an acknowledgment or a timeout, so it needs no ping.
+        let is_exchanging = self.is_neighbor(peer) && (link.inbound.is_unacknowledged() || link.outbound.is_unacked());
+        // A parent that has never been heard is pinged anyway, because a ping times out a period sooner.
+        let is_unheard_parent = is_parent && link.inbound.last_heard().is_none();
+        if !is_exchanging || is_unheard_parent {
+            self.ping(peer, now);
+        }
+    }
+
+    /// Pings the parent after a long silence. That includes a suspected parent, because nothing else may trigger a
+    /// message to it.
+    fn ping_silent_parent(&mut self, now: Time) {
+        let Some(parent) = self.parent else { return };
+        let Some(last_heard) = self.links[parent].inbound.last_heard() else { return };
+        let interval = if parent.index() == 0 { PING_AFTER } else { PING_SUBSTITUTE_AFTER };
+
+        if now.since(last_heard) >= interval {
+            self.ping(parent, now);
+            self.deadlines.by(Event::Audit, now + interval);
+        } else {
+            self.deadlines.by(Event::Audit, last_heard + interval);
+        }
+    }
+}

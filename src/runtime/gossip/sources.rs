@@ -1,0 +1,126 @@
+//! Compares digests, and keeps track of the peers from which this replica can fetch missing operations.
+//!
+//! A replica requests operations by sending its own digest, which shows the peer what to send.
+
+use std::ops::Range;
+
+use smallvec::SmallVec;
+
+use super::log::{Digest, OWN, Position};
+use super::message::Message;
+use super::mode::Mode;
+use super::replica::{Replica, Source};
+use super::timing::{Event, SOURCE_TIMEOUT};
+use crate::node::Peer;
+use crate::time::Time;
+
+impl Replica {
+    /// Handles a peer's digest, and returns whether this replica holds everything in it. If not, the replica requests
+    /// the rest by sending its own digest.
+    pub(super) fn on_digest(&mut self, from: Peer, message: &Message<'_>, now: Time) -> bool {
+        let mut digest = self.read_digest(message);
+        self.record_held_by(from, &digest);
+
+        // A replica never needs its own operations from a peer.
+        digest.clear(OWN);
+        let end = message.header.log_range.map_or(0, |log_range| log_range.end);
+        let mut source = Source { peer: from, end, held: digest, requested_at: None };
+
+        // Two digests may arrive out of order, so keep their union.
+        if let Some(index) = self.sources.iter().position(|source| source.peer == from) {
+            let former = self.sources.remove(index);
+            source.held.merge(&former.held);
+            source.end = source.end.max(former.end);
+            source.requested_at = former.requested_at;
+        }
+
+        let has_all = self.log.held().includes(&source.held);
+        if !has_all {
+            self.sources.push(source);
+            self.links[from].owe_message();
+            self.schedule_update(from, now);
+            self.deadlines.by(Event::Audit, now + SOURCE_TIMEOUT);
+        }
+        has_all
+    }
+
+    /// Decodes the digest in a message, without the origins that are not in the cluster.
+    fn read_digest(&mut self, message: &Message<'_>) -> Digest {
+        let mut digest = Digest::default();
+        for (origin, numbers) in message.held() {
+            if self.is_member(origin) {
+                let origin_index = self.log.intern(origin);
+                digest.insert(origin_index, numbers);
+            }
+        }
+        digest
+    }
+
+    /// Records that `peer` holds the operations in `digest`, and must be sent all others.
+    fn record_held_by(&mut self, peer: Peer, digest: &Digest) {
+        let link = &mut self.links[peer];
+
+        // Searching the acknowledged prefix too would make each digest cost as much as the whole log.
+        let unknown = link.outbound.acked.watermark()..self.log.end();
+        link.outbound.acked.merge(&self.log.positions_of(digest, unknown));
+        link.outbound.assume_lost();
+        self.deadlines.clear(Event::Timeout(peer));
+
+        let lacks_operations = link.outbound.lacks(self.log.end());
+        if lacks_operations {
+            link.owe_message();
+        }
+        // In direct mode the digests must be compared again, unless the peer is about to be sent operations.
+        if lacks_operations || self.mode == Mode::Rounds {
+            link.on_synced();
+        }
+    }
+
+    /// Matches new operations against the digest of each [`Source`]. A source is no longer needed once this replica
+    /// holds everything in its digest.
+    #[cold]
+    pub(super) fn match_sources(&mut self, new: Range<Position>, now: Time) {
+        for source in &self.sources {
+            let held_by_source = self.log.positions_of(&source.held, new.clone());
+            self.links[source.peer].outbound.acked.merge(&held_by_source);
+        }
+
+        let is_exhausted = |source: &mut Source| self.log.held().includes(&source.held);
+        let exhausted: SmallVec<[Source; 1]> = self.sources.extract_if(.., is_exhausted).collect();
+        for source in exhausted {
+            let inbound = &mut self.links[source.peer].inbound;
+            inbound.on_log(0, source.end);
+            if inbound.is_complete() {
+                self.on_complete(source.peer, now);
+            }
+        }
+    }
+
+    /// Returns whether `peer` holds missing operations that were not recently requested from another peer. Most peers
+    /// hold the same operations, so asking one peer is usually enough.
+    pub(super) fn should_request_from(&self, peer: Peer, now: Time) -> bool {
+        let Some(candidate) = self.sources.iter().find(|source| source.peer == peer) else { return false };
+
+        let mut held_or_requested = self.log.held().clone();
+        for source in &self.sources {
+            let is_pending = source.requested_at.is_some_and(|at| now.since(at) < SOURCE_TIMEOUT);
+            if is_pending {
+                held_or_requested.merge(&source.held);
+            }
+        }
+        !held_or_requested.includes(&candidate.held)
+    }
+
+    /// Records that this replica has sent its digest to `peer`, which requests the operations that the digest lacks.
+    pub(super) fn on_digest_sent(&mut self, peer: Peer, now: Time) {
+        if let Some(source) = self.sources.iter_mut().find(|source| source.peer == peer) {
+            source.requested_at = Some(now);
+        }
+    }
+
+    /// Stops requesting operations from `peer`.
+    #[inline]
+    pub(super) fn forget_source(&mut self, peer: Peer) {
+        self.sources.retain(|source| source.peer != peer);
+    }
+}
