@@ -27,6 +27,7 @@ mod pacing;
 mod packed;
 mod peer;
 mod receive;
+mod record;
 mod relay;
 mod replica;
 mod rounds;
@@ -49,6 +50,7 @@ pub use view::View;
 pub use timing::MAX_STALENESS;
 
 use log::{Log, Position};
+use record::Record;
 use replica::Replica;
 use timing::whole_micros;
 use view::apply;
@@ -59,7 +61,7 @@ use crate::operation::seal;
 use crate::outbox::Outbox;
 use crate::storage::Stored;
 use crate::time::{Duration, Time};
-use crate::wire::{REQUEST, TooLarge, is_value, write_int};
+use crate::wire::{REQUEST, TooLarge, is_value};
 
 /// The trade-off between staleness and the number of messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -102,7 +104,7 @@ pub struct Replicated<V> {
     replica: Replica,
     view: V,
     /// The value of `Stability::version` at the last call to [`View::on_stable`].
-    stable: u64,
+    stable_version: u64,
     /// A reusable buffer for encoding operations.
     text: Vec<u8>,
     /// Operations below this position have been persisted, if the node has storage.
@@ -112,30 +114,43 @@ pub struct Replicated<V> {
 impl<V: View> Replicated<V> {
     /// Creates a replica from the operations that the node has stored. `view` must be the empty initial state.
     pub fn new<O>(context: &NodeContext<'_, O>, settings: &Settings, mut view: V) -> Self {
-        let records = || context.stored.records().filter_map(read);
-        let own = records().map(|(origin, ..)| origin).filter(|origin| origin.node == u32::from(context.me));
+        let records = || context.stored.records().filter_map(Record::read);
+
         // The incarnation must exceed all stored ones, even if the clock has been set back.
-        let next = own.map(|origin| origin.incarnation + 1).max().unwrap_or_default();
-        let mut replica = Replica::new(context, settings.max_staleness, context.incarnation.max(next));
-        let exists = |origin: Origin| (origin.node as usize) < context.nodes.len();
-        for (origin, number, text) in records().filter(|(origin, number, _)| exists(*origin) && *number != START) {
-            let origin_index = replica.log.intern(origin);
-            replica.log.insert((origin_index, number), None, std::iter::once(text));
+        let own_records = records().filter(|record| record.origin.node == u32::from(context.me));
+        let min_incarnation = own_records.map(|record| record.origin.incarnation + 1).max().unwrap_or_default();
+        let mut replica = Replica::new(context, settings.max_staleness, context.incarnation.max(min_incarnation));
+
+        for record in records() {
+            if replica.is_member(record.origin) && !record.is_start() {
+                let origin_index = replica.log.intern(record.origin);
+                replica.log.insert((origin_index, record.number), None, std::iter::once(record.operation));
+            }
         }
-        let stored = replica.log.end();
         apply(&mut replica.log, 0, &mut view);
-        Self { replica, view, stable: 0, text: Vec::new(), stored }
+
+        let stored = replica.log.end();
+        Self { replica, view, stable_version: 0, text: Vec::new(), stored }
     }
 
     /// Implements [`Node::can_have_stored`] for a node built on this log.
     #[doc(hidden)]
     #[must_use]
     pub fn can_have_stored(stored: &Stored) -> bool {
-        let records = stored.records().map(read);
-        let mut operations = records.filter(|record| record.is_none_or(|(_, number, _)| number != START)).peekable();
-        // The view cannot decode join operations (see `stability.rs`), so one decodable operation is enough.
-        let is_ours = |record: Option<(_, _, &[u8])>| record.is_some_and(|(.., text)| V::Op::decode(text).is_some());
-        stored.snapshot.is_none() && (operations.peek().is_none() || operations.any(is_ours))
+        if stored.snapshot.is_some() {
+            return false;
+        }
+
+        let mut has_only_starts = true;
+        for record in stored.records().map(Record::read) {
+            match record {
+                Some(record) if record.is_start() => {}
+                // The view may not decode join operations (see `stability.rs`), so one decodable operation is enough.
+                Some(record) if V::Op::decode(record.operation).is_some() => return true,
+                Some(_) | None => has_only_starts = false,
+            }
+        }
+        has_only_starts
     }
 
     /// Starts replication. Call this from [`Node::on_settled`]. Otherwise replication starts with the first operation
@@ -143,7 +158,7 @@ impl<V: View> Replicated<V> {
     pub fn on_settled<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         out.disable_compaction();
         let mut record = Vec::new();
-        write(&mut record, (self.me(), START, &[]));
+        Record::start(self.me()).write(&mut record);
         out.persist(&record);
         self.replica.on_settled(out);
     }
@@ -166,24 +181,25 @@ impl<V: View> Replicated<V> {
         message: &Message<'_>,
         out: &mut Outbox<N>,
     ) {
-        self.start(out);
+        self.ensure_started(out);
         if let Some(peer) = from.peer() {
             self.replica.on_message(peer, message, &mut self.view, out);
             self.store(out);
-            self.on_progress();
+            self.notify_view_of_stability();
         }
     }
 
     /// Handles the [`Tick`] timer.
     pub fn on_tick<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         self.replica.on_tick(out);
-        self.on_progress();
+        self.notify_view_of_stability();
     }
 
+    /// Calls [`View::on_stable`] if more operations have become stable since the last call.
     #[inline]
-    fn on_progress(&mut self) {
-        if self.replica.stability.version != self.stable {
-            self.stable = self.replica.stability.version;
+    fn notify_view_of_stability(&mut self) {
+        if self.replica.stability.version != self.stable_version {
+            self.stable_version = self.replica.stability.version;
             let (view, is_stable) = self.view_and_stability();
             view.on_stable(is_stable);
         }
@@ -206,7 +222,9 @@ impl<V: View> Replicated<V> {
     pub fn append<N: Node<Timer: From<Tick>>>(&mut self, op: V::Op<'_>, out: &mut Outbox<N>) -> Result<bool, TooLarge> {
         self.encode(&op)?;
         let changed = self.apply_text();
-        self.replicate(changed, out);
+        if changed {
+            self.replicate(out);
+        }
         Ok(changed)
     }
 
@@ -220,8 +238,11 @@ impl<V: View> Replicated<V> {
         out: &mut Outbox<N>,
         apply: impl FnOnce(&mut V, &mut Outbox<N>) -> bool,
     ) -> Result<bool, TooLarge> {
-        let changed = if self.encode(op)? { apply(&mut self.view, out) } else { self.apply_text() };
-        self.replicate(changed, out);
+        let is_json = self.encode(op)?;
+        let changed = if is_json { apply(&mut self.view, out) } else { self.apply_text() };
+        if changed {
+            self.replicate(out);
+        }
         Ok(changed)
     }
 
@@ -235,44 +256,44 @@ impl<V: View> Replicated<V> {
     ) -> Result<(), TooLarge> {
         REQUEST.admit(text)?;
         debug_assert!(is_value(text), "the operation is valid JSON");
-        if apply(&mut self.view, self.replica.next_number(), out) {
-            self.start(out);
+
+        let changed = apply(&mut self.view, self.replica.next_number(), out);
+        if changed {
+            self.ensure_started(out);
             self.replica.append(text, out);
             self.on_appended(out);
         }
         Ok(())
     }
 
-    /// Decodes and applies the operation in the buffer, as the other nodes will.
+    /// Decodes and applies the operation in the buffer, as the other nodes will. Returns whether the view changed.
     fn apply_text(&mut self) -> bool {
-        let (me, number) = (self.me(), self.replica.next_number());
-        V::Op::decode(&self.text).is_some_and(|op| self.view.apply(me, number, op))
+        let Some(op) = V::Op::decode(&self.text) else { return false };
+        self.view.apply(self.replica.me(), self.replica.next_number(), op)
     }
 
     /// Starts replication if the cluster has settled but the node has not called [`Self::on_settled`].
     #[inline]
-    fn start<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
+    fn ensure_started<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
         if self.replica.settled.is_none() && out.is_settled() {
             self.on_settled(out);
         }
     }
 
-    /// Appends the operation in the buffer to the log, if it changed the view.
-    fn replicate<N: Node<Timer: From<Tick>>>(&mut self, changed: bool, out: &mut Outbox<N>) {
-        if changed {
-            self.start(out);
-            self.replica.append(&self.text, out);
-            self.on_appended(out);
-        }
+    /// Appends the operation in the buffer to the log.
+    fn replicate<N: Node<Timer: From<Tick>>>(&mut self, out: &mut Outbox<N>) {
+        self.ensure_started(out);
+        self.replica.append(&self.text, out);
+        self.on_appended(out);
     }
 
     /// Persists a local operation. If this node is the only one, the operation is also stable.
     #[inline]
     fn on_appended<N: Node>(&mut self, out: &mut Outbox<N>) {
         self.store(out);
-        if self.replica.links.len() == 1 {
+        if self.replica.is_alone() {
             self.replica.decide_stable();
-            self.on_progress();
+            self.notify_view_of_stability();
         }
     }
 
@@ -280,9 +301,9 @@ impl<V: View> Replicated<V> {
     fn store<N: Node>(&mut self, out: &mut Outbox<N>) {
         let end = self.replica.log.end();
         if out.is_durable() && self.stored < end {
-            for operation in self.replica.log.operations(self.stored..end) {
+            for (origin, number, operation) in self.replica.log.operations(self.stored..end) {
                 self.text.clear();
-                write(&mut self.text, operation);
+                Record { origin, number, operation }.write(&mut self.text);
                 out.persist(&self.text);
             }
             self.stored = end;
@@ -294,8 +315,11 @@ impl<V: View> Replicated<V> {
         self.text.clear();
         op.encode(&mut self.text);
         REQUEST.admit(&self.text)?;
+
+        // Sealing turns other text into a JSON string, which is longer.
         let is_json = seal(&mut self.text);
-        REQUEST.admit(&self.text).map(|()| is_json)
+        REQUEST.admit(&self.text)?;
+        Ok(is_json)
     }
 
     /// Returns the view.
@@ -322,17 +346,19 @@ impl<V: View> Replicated<V> {
     /// values that have to be unique.
     #[must_use]
     pub fn is_bootstrapped(&self, now: Time) -> bool {
-        let Replica { links, settled, .. } = &self.replica;
-        links.len() < 2
-            || settled.is_some_and(|settled| now >= settled + BOOTSTRAP_TIMEOUT)
+        let replica = &self.replica;
+        let has_timed_out = replica.settled.is_some_and(|settled| now >= settled + BOOTSTRAP_TIMEOUT);
+        replica.is_alone()
+            || has_timed_out
             || self.is_restored()
-            || links.iter().any(|link| link.inbound.is_complete())
+            || replica.links.iter().any(|link| link.inbound.is_complete())
     }
 
     /// Returns whether this replica started with operations from storage. If so, it holds every operation that an
     /// earlier incarnation acknowledged.
     #[must_use]
     pub fn is_restored(&self) -> bool {
+        // Restored operations come first in the log, and have no sender.
         self.replica.log.runs(0..1).any(|(run, _)| run.from.is_none())
     }
 
@@ -357,41 +383,5 @@ impl<V: View> Replicated<V> {
     #[must_use]
     pub fn has_caught_up(&self) -> bool {
         self.replica.stability.has_caught_up()
-    }
-}
-
-/// The sequence number that marks a start record, which holds an incarnation but no operation.
-const START: u32 = 0;
-
-/// Appends a storage record in the format `node incarnation number operation`.
-fn write(out: &mut Vec<u8>, (origin, number, operation): (Origin, u32, &[u8])) {
-    for number in [origin.node.into(), origin.incarnation, number.into()] {
-        write_int(out, number);
-        out.push(b' ');
-    }
-    out.extend_from_slice(operation);
-}
-
-/// Parses a storage record. Returns `None` if it has a different format.
-fn read(record: &[u8]) -> Option<(Origin, u32, &[u8])> {
-    let mut parts = record.splitn(4, |byte| *byte == b' ');
-    let mut number = || std::str::from_utf8(parts.next()?).ok()?.parse::<u64>().ok();
-    let (node, incarnation, number) = (number()?, number()?, number()?);
-    let origin = Origin { node: u32::try_from(node).ok()?, incarnation };
-    Some((origin, u32::try_from(number).ok()?, parts.next()?))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_storage_record_round_trips() {
-        let operation = (Origin { node: 3, incarnation: 1_763_838_000_000_000 }, 7, &br#""a b c""#[..]);
-        let mut record = Vec::new();
-        write(&mut record, operation);
-        assert_eq!(read(&record), Some(operation));
-        assert_eq!(read(b"3 x 7 8"), None);
-        assert_eq!(read(b"3 4 7"), None);
     }
 }

@@ -9,14 +9,17 @@ const MAX_DIGITS: usize = 19;
 /// Returns the number of digits at the start of `text`. Most integers end within eight bytes, which are tested at once.
 #[inline]
 fn count_digits(text: &[u8]) -> usize {
-    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    const ASCII_ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
+    const HIGH_BITS: u64 = u64::from_le_bytes([0x80; 8]);
+    const TEN_BELOW_HIGH_BITS: u64 = u64::from_le_bytes([0x80 - 10; 8]);
+
     if let Some(word) = text.first_chunk() {
         // A digit becomes 0 to 9, and the addition sets the high bit of any greater value. Only a byte that is not a
         // digit can carry into the next byte.
-        let values = u64::from_le_bytes(*word) ^ (ONES * u64::from(b'0'));
-        let others = (values.wrapping_add(ONES * (0x80 - 10)) | values) & (ONES << 7);
-        if others != 0 {
-            return others.trailing_zeros() as usize / 8;
+        let values = u64::from_le_bytes(*word) ^ ASCII_ZEROS;
+        let non_digits = (values.wrapping_add(TEN_BELOW_HIGH_BITS) | values) & HIGH_BITS;
+        if non_digits != 0 {
+            return (non_digits.trailing_zeros() / u8::BITS) as usize;
         }
     }
     text.iter().position(|byte| !byte.is_ascii_digit()).unwrap_or(text.len())
@@ -26,7 +29,9 @@ fn count_digits(text: &[u8]) -> usize {
 #[inline]
 fn integer_length(text: &[u8]) -> Option<usize> {
     let length = count_digits(text);
-    (length == 1 || (2..=MAX_DIGITS).contains(&length) && text[0] != b'0').then_some(length)
+    // JSON forbids leading zeros.
+    let is_valid = length == 1 || ((2..=MAX_DIGITS).contains(&length) && text[0] != b'0');
+    if is_valid { Some(length) } else { None }
 }
 
 /// Returns whether an operation can be an element of such a list.

@@ -51,6 +51,9 @@ const MAX_RUNS_SEARCHED: usize = 10_000;
 /// The number of entries in the cache of origin indices. Each of the 25 nodes in the largest challenge gets its own.
 const CACHED_ORIGINS: usize = 32;
 
+/// The length of the comma that precedes the text of each operation.
+const COMMA_LEN: usize = 1;
+
 /// Operations from one origin that have consecutive sequence numbers and arrived together.
 #[derive(Debug, Clone, Copy)]
 pub struct Run {
@@ -73,8 +76,8 @@ impl Run {
     /// Returns the positions of this run's operations that lie within `part` and have a sequence number in `numbers`.
     fn positions(&self, part: &Range<Position>, numbers: &Range<u32>) -> Range<Position> {
         let end = self.first + (part.end - part.start);
-        let at = |number: u32| part.start + (number.clamp(self.first, end) - self.first);
-        at(numbers.start)..at(numbers.end)
+        let position_of = |number: u32| part.start + (number.clamp(self.first, end) - self.first);
+        position_of(numbers.start)..position_of(numbers.end)
     }
 }
 
@@ -124,11 +127,14 @@ impl Log {
 
     #[cold]
     fn intern_uncached(&mut self, origin: Origin) -> OriginIndex {
-        let next = OriginIndex::try_from(self.origins.len()).expect("fewer than 2^32 origins fit in memory");
-        *self.indices.entry(origin).or_insert_with(|| {
-            self.origins.push(origin);
-            next
-        })
+        if let Some(index) = self.find(origin) {
+            return index;
+        }
+
+        let index = OriginIndex::try_from(self.origins.len()).expect("fewer than 2^32 origins fit in memory");
+        self.origins.push(origin);
+        self.indices.insert(origin, index);
+        index
     }
 
     /// Returns the index of `origin`, if it is known.
@@ -183,14 +189,17 @@ impl Log {
         from: Option<Peer>,
         operations: impl Iterator<Item = impl Text>,
     ) {
-        let start = self.end();
-        if self.lacks_from(slot, first) {
+        let is_entirely_new = self.lacks_from(slot, first);
+        if is_entirely_new {
+            let start = self.end();
             self.append(operations);
             self.add_run(Run { slot, first, start, from }, self.end() - start);
             return;
         }
+
         for (number, operation) in (first..=u32::MAX).zip(operations) {
-            if !self.held.numbers(slot).covers(&(number..number + 1)) {
+            let is_held = self.held.numbers(slot).covers(&(number..number + 1));
+            if !is_held {
                 let start = self.end();
                 self.append(std::iter::once(operation));
                 self.add_run(Run { slot, first: number, start, from }, self.end() - start);
@@ -208,30 +217,47 @@ impl Log {
         from: Peer,
         is_known: impl Fn(Origin) -> bool,
     ) -> Option<usize> {
-        let (mut start, mut text_end, mut appended) = (self.end(), self.texts.len(), 0);
-        // Keep the capacity a power of two, however long the first list is.
-        self.texts.reserve_exact((text_end + 1 + integers.0.len()).next_power_of_two() - text_end);
-        self.texts.push(b',');
-        self.texts.extend_from_slice(integers.0);
-        for integer in integers.clone() {
-            text_end += 1 + integer.len();
-            self.ends.push(text_end);
-        }
-        let end = self.end();
+        // Copy the whole list at once, and take back the part that no accepted run covers afterwards.
+        let mut accepted_end = self.end();
+        self.append_integers(integers);
+        let copied_end = self.end();
+
+        let mut accepted_runs = 0;
         for Label { origin, first, count } in labels {
-            if count > end - start || !is_known(origin) {
+            if count > copied_end - accepted_end || !is_known(origin) {
                 break;
             }
             let origin_index = self.intern(origin);
             if !self.lacks_from(origin_index, first) {
                 break;
             }
-            self.add_run(Run { slot: origin_index, first, start, from: Some(from) }, count);
-            (start, appended) = (start + count, appended + 1);
+            self.add_run(Run { slot: origin_index, first, start: accepted_end, from: Some(from) }, count);
+            accepted_end += count;
+            accepted_runs += 1;
         }
-        self.texts.truncate(self.text_start(start));
-        self.ends.truncate(start as usize);
-        (start < end).then_some(appended)
+
+        self.texts.truncate(self.text_start(accepted_end));
+        self.ends.truncate(accepted_end as usize);
+        if accepted_end < copied_end { Some(accepted_runs) } else { None }
+    }
+
+    /// Appends the text of a list, and the end of each valid element. The caller must cut off the text that follows the
+    /// last element.
+    #[inline]
+    fn append_integers(&mut self, integers: &Integers<'_>) {
+        let Integers(list) = *integers;
+        let mut text_end = self.texts.len();
+
+        // Keep the capacity a power of two, however long the first list is.
+        let capacity = (text_end + COMMA_LEN + list.len()).next_power_of_two();
+        self.texts.reserve_exact(capacity - text_end);
+        self.texts.push(b',');
+        self.texts.extend_from_slice(list);
+
+        for integer in integers.clone() {
+            text_end += COMMA_LEN + integer.len();
+            self.ends.push(text_end);
+        }
     }
 
     /// Returns whether the operations can be sent as a list of [`Integers`].
@@ -239,11 +265,14 @@ impl Log {
         !self.has_other_values
     }
 
-    /// Appends the text of the operations. Never inlined, so that the hot loop has all registers to itself.
+    /// Appends the text of the operations, or nothing if it is larger than any correct node would send. Never inlined,
+    /// so that the hot loop has all registers to itself.
     #[inline(never)]
     fn append(&mut self, operations: impl Iterator<Item = impl Text>) {
         let Self { texts, ends, has_other_values, .. } = self;
-        let (known, bytes) = (ends.len(), texts.len());
+        let former_count = ends.len();
+        let former_bytes = texts.len();
+
         for operation in operations {
             texts.push(b',');
             let start = texts.len();
@@ -251,9 +280,10 @@ impl Log {
             *has_other_values = *has_other_values || !is_integer(&texts[start..]);
             ends.push(texts.len());
         }
-        if texts.len() - bytes > MAX_RECEIVED_OPERATION {
-            texts.truncate(bytes);
-            ends.truncate(known);
+
+        if texts.len() - former_bytes > MAX_RECEIVED_OPERATION {
+            texts.truncate(former_bytes);
+            ends.truncate(former_count);
         }
     }
 
@@ -266,12 +296,12 @@ impl Log {
         }
         debug_assert!(self.runs.last().is_none_or(|last| last.start < run.start), "runs are sorted and non-empty");
         self.held.insert(run.origin_index(), run.first..run.first.saturating_add(count));
-        let continues = self.runs.last().is_some_and(|last| {
-            last.origin_index() == run.origin_index()
-                && last.from == run.from
-                && last.first + (run.start - last.start) == run.first
+
+        let continues_last = self.runs.last().is_some_and(|last| {
+            let next_number = last.first + (run.start - last.start);
+            last.origin_index() == run.origin_index() && last.from == run.from && next_number == run.first
         });
-        if !continues {
+        if !continues_last {
             self.runs.push(run);
         }
     }
@@ -279,16 +309,22 @@ impl Log {
     /// Returns the text of the operation at `position`.
     #[must_use]
     pub fn text(&self, position: Position) -> &[u8] {
-        &self.texts[self.text_start(position) + 1..self.ends[position as usize]]
+        &self.texts[self.text_start(position) + COMMA_LEN..self.ends[position as usize]]
     }
 
     /// Returns, in chunks, the text of all operations that changed the view. Each operation is preceded by a comma.
     pub fn effective(&self) -> impl Iterator<Item = &[u8]> {
-        let mut start = 0;
-        let ends =
-            self.without_effect.iter().map(|position| (self.text_start(*position), self.ends[*position as usize]));
-        ends.chain([(self.texts.len(), self.texts.len())])
-            .map(move |(end, next)| &self.texts[std::mem::replace(&mut start, next)..end])
+        let skipped =
+            self.without_effect.iter().map(|&position| self.text_start(position)..self.ends[position as usize]);
+        let end_of_log = self.texts.len()..self.texts.len();
+
+        // Each chunk reaches from one skipped operation to the next, or to the end of the log.
+        let mut chunk_start = 0;
+        skipped.chain([end_of_log]).map(move |gap| {
+            let chunk = &self.texts[chunk_start..gap.start];
+            chunk_start = gap.end;
+            chunk
+        })
     }
 
     /// Returns the number of operations that changed the view.
@@ -306,18 +342,25 @@ impl Log {
         &self.texts[self.text_start(range.start)..self.text_start(range.end)]
     }
 
+    /// Returns the offset in `texts` of the comma before the operation at `position`.
     fn text_start(&self, position: Position) -> usize {
         (position as usize).checked_sub(1).map_or(0, |before| self.ends[before])
     }
 
     /// Returns the runs that overlap `range`, each clipped to the range and paired with its positions.
     pub fn runs(&self, range: Range<Position>) -> impl Iterator<Item = (Run, Range<Position>)> + '_ {
-        let first = self.runs.partition_point(|run| run.start <= range.start).saturating_sub(1);
-        (first..self.runs.len()).map_while(move |index| {
+        let first_run = self.runs.partition_point(|run| run.start <= range.start).saturating_sub(1);
+        (first_run..self.runs.len()).map_while(move |index| {
             let run = self.runs[index];
-            let end = self.runs.get(index + 1).map_or(self.end(), |next| next.start).min(range.end);
-            let start = run.start.max(range.start);
-            (start < end).then(|| (Run { first: run.first + (start - run.start), start, ..run }, start..end))
+            let run_end = self.runs.get(index + 1).map_or(self.end(), |next| next.start);
+            let overlap = run.start.max(range.start)..run_end.min(range.end);
+            if overlap.is_empty() {
+                return None;
+            }
+
+            let skipped = overlap.start - run.start;
+            let clipped = Run { first: run.first + skipped, start: overlap.start, ..run };
+            Some((clipped, overlap))
         })
     }
 
@@ -326,29 +369,35 @@ impl Log {
     #[inline]
     pub(super) fn apply(&mut self, start: Position, mut apply: impl FnMut(Origin, u32, &[u8]) -> bool) {
         debug_assert!(self.without_effect.last() < Some(&start), "operations are applied once, in log order");
-        let Some(first) = self.runs.iter().rposition(|run| run.start <= start) else { return };
-        let (texts, mut text_start, mut position) = (self.texts.as_slice(), self.text_start(start), start);
-        let mut runs = &self.runs[first..];
-        while let [run, later @ ..] = runs {
+        let Some(first_run) = self.runs.iter().rposition(|run| run.start <= start) else { return };
+
+        let texts = self.texts.as_slice();
+        let mut text_start = self.text_start(start);
+        let mut position = start;
+        let mut runs = &self.runs[first_run..];
+        while let [run, later_runs @ ..] = runs {
             let origin = self.origins[run.origin_index() as usize];
-            let end = later.first().map_or(self.ends.len(), |next| next.start as usize);
-            for &text_end in &self.ends[position as usize..end] {
-                if !apply(origin, run.first + (position - run.start), &texts[text_start + 1..text_end]) {
+            let run_end = later_runs.first().map_or(self.ends.len(), |next| next.start as usize);
+
+            for &text_end in &self.ends[position as usize..run_end] {
+                let number = run.first + (position - run.start);
+                let has_effect = apply(origin, number, &texts[text_start + COMMA_LEN..text_end]);
+                if !has_effect {
                     self.without_effect.push(position);
                 }
-                (text_start, position) = (text_end, position + 1);
+                text_start = text_end;
+                position += 1;
             }
-            runs = later;
+            runs = later_runs;
         }
     }
 
     /// Returns the text of each operation in `range`.
     pub(super) fn texts(&self, range: Range<Position>) -> impl Iterator<Item = &[u8]> {
-        let (first, end) = (range.start as usize, range.end as usize);
-        let mut start = first.checked_sub(1).map_or(0, |before| self.ends[before]);
-        self.ends[first..end].iter().map(move |end| {
-            let text = &self.texts[start + 1..*end];
-            start = *end;
+        let mut start = self.text_start(range.start);
+        self.ends[range.start as usize..range.end as usize].iter().map(move |&end| {
+            let text = &self.texts[start + COMMA_LEN..end];
+            start = end;
             text
         })
     }
@@ -365,22 +414,36 @@ impl Log {
     /// Returns the positions of an origin's operations with the given sequence numbers, newest first. Searches only
     /// recent runs.
     pub fn positions(&self, slot: Slot, numbers: Range<u32>) -> impl Iterator<Item = Range<Position>> + '_ {
-        let (mut end, mut sought) = (self.end(), numbers.len());
-        let found = self.runs.iter().rev().take(MAX_RUNS_SEARCHED).map_while(move |run| {
-            let part = run.start..std::mem::replace(&mut end, run.start);
-            let found = if run.slot == slot { run.positions(&part, &numbers) } else { 0..0 };
-            let is_over = sought == 0;
-            sought -= found.len();
-            (!is_over).then_some(found)
-        });
-        found.filter(|found| !found.is_empty())
+        let mut recent_runs = self.runs.iter().rev().take(MAX_RUNS_SEARCHED);
+        let mut run_end = self.end();
+        let mut remaining = numbers.len();
+
+        std::iter::from_fn(move || {
+            while remaining > 0 {
+                let run = recent_runs.next()?;
+                let run_positions = run.start..run_end;
+                run_end = run.start;
+                if run.slot != slot {
+                    continue;
+                }
+
+                let found = run.positions(&run_positions, &numbers);
+                if !found.is_empty() {
+                    remaining -= found.len();
+                    return Some(found);
+                }
+            }
+            None
+        })
     }
 
     /// Returns the positions in `range` of the operations that are in `set`.
     pub(super) fn positions_of(&self, set: &Digest, range: Range<Position>) -> Intervals {
         let mut found = Intervals::default();
         for (run, part) in self.runs(range) {
-            set.numbers(run.origin_index()).ranges().for_each(|numbers| found.insert(run.positions(&part, &numbers)));
+            for numbers in set.numbers(run.origin_index()).ranges() {
+                found.insert(run.positions(&part, &numbers));
+            }
         }
         found
     }
@@ -455,7 +518,9 @@ impl Digest {
     /// Inserts all operations in `other`.
     pub(super) fn merge(&mut self, other: &Self) {
         for (origin_index, numbers) in other.iter() {
-            numbers.ranges().for_each(|range| self.insert(origin_index, range));
+            for range in numbers.ranges() {
+                self.insert(origin_index, range);
+            }
         }
     }
 
@@ -480,85 +545,4 @@ impl Digest {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use proptest::prelude::*;
-
-    use super::*;
-
-    #[test]
-    fn operations_are_found_by_their_numbers() {
-        let mut log = Log::default();
-        let indices = [1, 2].map(|node| log.intern(Origin { node, incarnation: 1 }));
-        // The index and sequence number of each operation, in log order.
-        let order = [(0, 1), (0, 2), (1, 7), (0, 5), (1, 8), (0, 3), (0, 4), (0, 6)];
-        for (origin_index, number) in order {
-            log.insert((indices[origin_index], number), None, std::iter::once(&b"7"[..]));
-        }
-        for (origin_index, start, end) in
-            (0..2).flat_map(|origin_index| (1..9).flat_map(move |a| (a..10).map(move |b| (origin_index, a, b))))
-        {
-            let mut found: Vec<_> = log.positions(indices[origin_index], start..end).flatten().collect();
-            found.sort_unstable();
-            let expected =
-                (0..).zip(order).filter(|(_, (at, number))| *at == origin_index && (start..end).contains(number));
-            assert_eq!(
-                found,
-                expected.map(|(position, _)| position).collect::<Vec<Position>>(),
-                "{origin_index} {start}..{end}"
-            );
-        }
-    }
-
-    #[test]
-    fn origins_that_share_a_cache_entry_keep_their_own_indices() {
-        let mut log = Log::default();
-        let colliding = 1 + u32::try_from(CACHED_ORIGINS).expect("the cache is small");
-        let origins = [(1, 1), (colliding, 1), (1, 2), (2, 1)].map(|(node, incarnation)| Origin { node, incarnation });
-        for _ in 0..2 {
-            assert_eq!(origins.map(|origin| log.intern(origin)), [0, 1, 2, 3]);
-        }
-    }
-
-    #[test]
-    fn operations_without_effect_are_omitted() {
-        let mut log = Log::default();
-        let origin_index = log.intern(Origin { node: 0, incarnation: 1 });
-        let texts = |log: &Log| {
-            String::from_utf8(log.effective().flatten().copied().collect()).expect("the text is valid JSON")
-        };
-        assert_eq!(texts(&log), "");
-        log.insert((origin_index, 1), None, ["1", "22", "333", "\"4\""].into_iter().map(str::as_bytes));
-        assert_eq!(texts(&log), ",1,22,333,\"4\"");
-        log.apply(0, |_, number, _| number % 2 == 0);
-        assert_eq!(texts(&log), ",22,\"4\"");
-        assert_eq!(log.effective_len(), 2);
-        log.apply(3, |_, _, _| false);
-        assert_eq!(texts(&log), ",22");
-    }
-
-    const ORIGINS: OriginIndex = 3;
-    const END: u32 = 12;
-
-    proptest! {
-        #[test]
-        fn a_digest_behaves_as_a_set_of_operations(
-            ranges in prop::collection::vec((0..ORIGINS, 1..END, 0..4_u32), 0..12),
-            (origin_index, start, length) in (0..ORIGINS + 1, 1..END, 0..4_u32),
-        ) {
-            let (mut digest, mut set) = (Digest::default(), BTreeSet::new());
-            for (origin_index, start, length) in ranges {
-                digest.insert(origin_index, start..start + length);
-                set.extend((start..start + length).map(|number| (origin_index, number)));
-            }
-            let (numbers, has) = (digest.numbers(origin_index), |number: u32| set.contains(&(origin_index, number)));
-            prop_assert_eq!(numbers.covers(&(start..start + length)), (start..start + length).all(has));
-            prop_assert_eq!(numbers.end(), (1..2 * END).rfind(|number| has(*number)).unwrap_or_default() + 1);
-            let listed = digest.iter().flat_map(|(origin_index, numbers)| {
-                numbers.ranges().flatten().filter(|number| *number > 0).map(move |number| (origin_index, number))
-            });
-            prop_assert_eq!(listed.collect::<BTreeSet<_>>(), set);
-        }
-    }
-}
+mod tests;

@@ -11,7 +11,8 @@
 const LAST: &[u8; 57] = b"#$%!'()*+,-./0123456789:;^=]?@ABCDEFGHIJKLMNOPQRSTUVWXYZ[";
 /// The inverse of [`LAST`]. Any other byte has a negative value.
 const LAST_VALUES: &[i8; 256] = &{
-    let (mut values, mut value) = ([-1; 256], 0_u8);
+    let mut values = [-1; 256];
+    let mut value = 0_u8;
     while (value as usize) < LAST.len() {
         values[LAST[value as usize] as usize] = value.cast_signed();
         value += 1;
@@ -23,14 +24,18 @@ const FIRST_INNER: u8 = b'_';
 const INNER_BITS: u32 = 5;
 const INNER_COUNT: u8 = 1 << INNER_BITS;
 
-/// Appends a number.
+const fn low_byte(number: u64) -> u8 {
+    number.to_le_bytes()[0]
+}
+
+/// Appends a number, with its least significant digit first.
 #[inline]
 pub(super) fn pack(out: &mut Vec<u8>, mut number: u64) {
     while number >= LAST.len() as u64 {
-        out.push(FIRST_INNER + number.to_le_bytes()[0] % INNER_COUNT);
+        out.push(FIRST_INNER + low_byte(number) % INNER_COUNT);
         number >>= INNER_BITS;
     }
-    out.push(LAST[usize::from(number.to_le_bytes()[0])]);
+    out.push(LAST[usize::from(low_byte(number))]);
 }
 
 /// Appends the difference between `number` and `base`, with the sign in the lowest bit (zigzag encoding).
@@ -43,7 +48,8 @@ pub(super) fn pack_relative(out: &mut Vec<u8>, number: u64, base: u64) {
 /// Returns the value of a character, if the character precedes the end of a number.
 #[inline]
 fn inner_digit(byte: u8) -> Option<u64> {
-    Some(u64::from(byte).wrapping_sub(FIRST_INNER.into())).filter(|digit| *digit < INNER_COUNT.into())
+    let digit = u64::from(byte).wrapping_sub(FIRST_INNER.into());
+    if digit < INNER_COUNT.into() { Some(digit) } else { None }
 }
 
 /// The unread part of a packed string.
@@ -56,20 +62,26 @@ impl Packed<'_> {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "most numbers have one character, which costs less than a call")]
     pub(super) fn number(&mut self) -> Option<u64> {
-        let (mut number, mut scale) = (0_u64, 1_u64);
+        let mut number = 0_u64;
+        let mut scale = 1_u64;
         let mut byte = *self.0.split_off_first()?;
-        while let Some(inner) = inner_digit(byte) {
-            (number, scale) = (number | inner.wrapping_mul(scale), scale << INNER_BITS);
+        while let Some(digit) = inner_digit(byte) {
+            number |= digit.wrapping_mul(scale);
+            scale <<= INNER_BITS;
             byte = *self.0.split_off_first()?;
         }
-        Some(number | u64::try_from(LAST_VALUES[usize::from(byte)]).ok()?.wrapping_mul(scale))
+
+        // The table has a negative value for an invalid character.
+        let last_digit = u64::try_from(LAST_VALUES[usize::from(byte)]).ok()?;
+        Some(number | last_digit.wrapping_mul(scale))
     }
 
     /// Reads a number that [`pack_relative`] wrote.
     #[inline]
     pub(super) fn relative(&mut self, base: u64) -> Option<u64> {
         let zigzag = self.number()?;
-        Some(base.wrapping_add((zigzag >> 1) ^ (zigzag & 1).wrapping_neg()))
+        let difference = (zigzag >> 1) ^ (zigzag & 1).wrapping_neg();
+        Some(base.wrapping_add(difference))
     }
 }
 

@@ -144,6 +144,11 @@ impl Replica {
         self.log.origin(OWN)
     }
 
+    /// Returns whether this node is the only one in its cluster.
+    pub(super) const fn is_alone(&self) -> bool {
+        self.links.len() == 1
+    }
+
     /// Returns whether an origin that came from a message or from storage belongs to a node of this cluster.
     pub(super) const fn is_member(&self, origin: Origin) -> bool {
         (origin.node as usize) < self.links.len()

@@ -27,14 +27,24 @@ pub(super) struct Route {
 /// Upper bound on [`Route::hops`]. No network in which each node reaches a majority needs longer routes.
 pub(super) const MAX_HOPS: u8 = 16;
 
-/// The beat and the hop count that a route to one hub must improve on. They never get worse.
+/// The beat and the hop count that a route to one hub must improve on. They never get worse. A greater value
+/// stands for a better route.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Feasibility(u64, Reverse<u8>);
+pub(super) struct Feasibility {
+    beat: u64,
+    hops: Reverse<u8>,
+}
+
+impl From<Route> for Feasibility {
+    fn from(route: Route) -> Self {
+        Self { beat: route.beat, hops: Reverse(route.hops) }
+    }
+}
 
 impl Feasibility {
     /// Rules out every route that other nodes may derive from this replica's `route`.
     pub(super) fn on_advertised(&mut self, route: Route) {
-        *self = Self(route.beat, Reverse(route.hops)).max(*self);
+        *self = Self::from(route).max(*self);
     }
 
     /// Rules out every route that is not newer than a `route` that has stopped working, because the hub may be gone.
@@ -46,23 +56,25 @@ impl Feasibility {
 /// Returns whether a route advertised by `peer` is usable, given the `feasibility` for each hub. A hub's own
 /// advertisement is always usable, because it leads through no other node.
 pub(super) fn is_feasible(peer: Peer, route: Route, feasibility: impl Fn(Peer) -> Feasibility) -> bool {
-    route.hub == peer
-        || (Feasibility(route.beat, Reverse(route.hops)) > feasibility(route.hub) && route.hops < MAX_HOPS)
+    route.hub == peer || (Feasibility::from(route) > feasibility(route.hub) && route.hops < MAX_HOPS)
 }
 
 /// Returns this replica's route through `peer`. If the peer's advertised route is unusable, the peer itself counts as
 /// the hub, because it either has no hub or will soon notice that its hub is unreachable.
 pub(super) fn through(peer: Peer, advertised: Option<Route>, feasibility: impl Fn(Peer) -> Feasibility) -> Route {
-    let valid = advertised.filter(|route| is_feasible(peer, *route, feasibility));
-    valid.map_or(Route { hub: peer, beat: 0, hops: 1 }, |route| Route { hops: route.hops + 1, ..route })
+    match advertised {
+        Some(route) if is_feasible(peer, route, feasibility) => Route { hops: route.hops + 1, ..route },
+        Some(_) | None => Route { hub: peer, beat: 0, hops: 1 },
+    }
 }
 
 /// Returns the best parent, or `None` if `me` should be a hub. `routes` holds the route through each reachable peer
 /// that does not follow `me`.
 pub(super) fn choose(me: Peer, current: Option<Peer>, routes: impl Iterator<Item = (Peer, Route)>) -> Option<Peer> {
-    let routes = routes.filter(|(_, route)| route.hub != me);
-    let best = routes.min_by_key(|(peer, route)| (route.hub, route.hops, current != Some(*peer), *peer));
-    best.filter(|(_, route)| route.hub < me).map(|(peer, _)| peer)
+    let candidates = routes.filter(|(_, route)| route.hub < me);
+    // Prefer the lowest hub, then the shortest route, then the current parent, then the lowest peer.
+    let (best, _) = candidates.min_by_key(|(peer, route)| (route.hub, route.hops, current != Some(*peer), *peer))?;
+    Some(best)
 }
 
 #[cfg(test)]
@@ -91,7 +103,8 @@ mod tests {
         fn advertises(&self, me: usize, now: u64, to: usize) -> Option<Route> {
             match self.parent {
                 None => Some(Route { hub: Peer::at(me), beat: now, hops: 0 }),
-                Some(parent) => (parent != to).then(|| self.through(parent)),
+                Some(parent) if parent == to => None,
+                Some(parent) => Some(self.through(parent)),
             }
         }
     }
@@ -108,12 +121,14 @@ mod tests {
                     nodes[peer].feasibility[route.hub.index()].on_advertised(route);
                 }
             }
+
             let node = &mut nodes[me];
             if let Some(parent) = node.parent.filter(|parent| !reaches(me, *parent)) {
                 let route = node.through(parent);
                 node.feasibility[route.hub.index()].on_lost(route);
                 node.parent = None;
             }
+
             let usable =
                 (0..count).filter(|peer| *peer != me && reaches(me, *peer) && node.advertised[*peer].0 != Some(me));
             let routes: Vec<_> = usable.map(|peer| (Peer::at(peer), node.through(peer))).collect();
@@ -135,7 +150,8 @@ mod tests {
         let route = (0..count, 0..90_u64, 0..4_u8);
         let route = route.prop_map(|(hub, beat, hops)| Route { hub: Peer::at(hub), beat, hops });
         let advertised = (prop::option::of(0..count), prop::option::of(route));
-        let feasibility = prop::collection::vec((0..90_u64).prop_map(|beat| Feasibility(beat, Reverse(0))), count);
+        let feasibility =
+            prop::collection::vec((0..90_u64).prop_map(|beat| Feasibility { beat, hops: Reverse(0) }), count);
         (prop::option::of(0..count), prop::collection::vec(advertised, count), feasibility)
             .prop_map(|(parent, advertised, feasibility)| Node { parent, advertised, feasibility })
     }

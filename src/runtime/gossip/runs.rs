@@ -13,6 +13,9 @@ use super::packed::{Packed, pack, pack_relative};
 /// Approximate maximum size in bytes of the operations and labels in one message. The rest follow in the next message.
 pub(super) const MAX_PAYLOAD: usize = 1 << 18;
 
+/// The lowest bit of a label's first number, which says that a count follows. The other bits hold the node.
+const HAS_COUNT: u64 = 1;
+
 /// The labels of a received message. As an iterator, it yields them up to the first invalid one.
 #[derive(Debug)]
 pub(super) struct Labels<'a> {
@@ -24,24 +27,30 @@ pub(super) struct Labels<'a> {
 impl Iterator for Labels<'_> {
     type Item = Label;
 
+    /// Reads the next label, which [`write_label`] has written.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "most runs hold one or two values, so a message has many labels")]
     fn next(&mut self) -> Option<Label> {
-        let packed = &mut self.packed;
-        let head = packed.number()?;
-        let count = if head & 1 == 0 { 1 } else { packed.number()? };
-        let (incarnation, first) = (packed.relative(self.sender)?, packed.number()?);
-        if incarnation >= INCARNATIONS_END || first == 0 || first | count >= POSITIONS_END {
+        let node_and_flag = self.packed.number()?;
+        let count = if node_and_flag & HAS_COUNT == 0 { 1 } else { self.packed.number()? };
+        let incarnation = self.packed.relative(self.sender)?;
+        let first = self.packed.number()?;
+
+        // Sequence numbers start at 1. `POSITIONS_END` is a power of two, so one comparison checks both numbers.
+        if incarnation >= INCARNATIONS_END || first == 0 || (first | count) >= POSITIONS_END {
             return None;
         }
-        let origin = Origin { node: (head >> 1).try_into().ok()?, incarnation };
+
+        let origin = Origin { node: (node_and_flag >> 1).try_into().ok()?, incarnation };
         Some(Label { origin, first: first.try_into().ok()?, count: count.try_into().ok()? })
     }
 }
 
+/// Appends the label for the first `count` operations of a run. A count of 1 is left out.
 fn write_label(out: &mut Vec<u8>, log: &Log, run: &Run, count: u32) {
     let origin = log.origin(run.origin_index());
-    pack(out, u64::from(origin.node) << 1 | u64::from(count > 1));
+    let flag = if count > 1 { HAS_COUNT } else { 0 };
+    pack(out, (u64::from(origin.node) << 1) | flag);
     if count > 1 {
         pack(out, count.into());
     }
@@ -72,9 +81,11 @@ pub(super) struct RunWriter {
 impl RunWriter {
     /// Encodes the labels of the operations that have arrived since the last call, unless they fill several messages.
     pub(super) fn start_round(&mut self, log: &Log) {
-        let new = self.boundaries.last().map_or(0, |end| end.position)..log.end();
+        let previous_end = self.boundaries.last().map_or(0, |boundary| boundary.position);
+        let new = previous_end..log.end();
         self.shared.clear();
         self.boundaries.clear();
+
         if log.list(new.clone()).len() <= MAX_PAYLOAD {
             for (run, part) in log.runs(new) {
                 self.boundaries.push(Boundary {
@@ -85,15 +96,21 @@ impl RunWriter {
                 write_label(&mut self.shared, log, &run, part.end - part.start);
             }
         }
+
+        // The last boundary only marks the end, so its origin is never read.
         self.boundaries.push(Boundary { position: log.end(), offset: self.shared.len(), origin_index: OWN });
     }
 
     /// Returns where the labels of `range` are in `shared`, if the range consists of shared runs that are all wanted.
     fn find_shared(&self, range: &Range<Position>, omitted: Option<OriginIndex>) -> Option<Range<usize>> {
-        let find = |position| self.boundaries.binary_search_by_key(&position, |boundary| boundary.position).ok();
-        let (first, end) = (find(range.start)?, find(range.end)?);
-        let is_wanted = self.boundaries[first..end].iter().all(|boundary| Some(boundary.origin_index) != omitted);
-        is_wanted.then(|| self.boundaries[first].offset..self.boundaries[end].offset)
+        let boundary_at = |position| self.boundaries.binary_search_by_key(&position, |boundary| boundary.position).ok();
+        let first = boundary_at(range.start)?;
+        let end = boundary_at(range.end)?;
+
+        if self.boundaries[first..end].iter().any(|boundary| Some(boundary.origin_index) == omitted) {
+            return None;
+        }
+        Some(self.boundaries[first].offset..self.boundaries[end].offset)
     }
 
     /// Appends the list of the operations in `ranges`, except those of the origin `omitted`. If they exceed
@@ -102,20 +119,34 @@ impl RunWriter {
         &mut self,
         out: &mut Vec<u8>,
         log: &Log,
-        mut ranges: impl Iterator<Item = Range<Position>>,
+        ranges: impl Iterator<Item = Range<Position>>,
         omitted: Option<OriginIndex>,
     ) -> Option<Position> {
         assert!(self.labels.is_empty(), "the previous message has taken its labels");
-        let quote = log.has_only_integers().then_some(b'"');
-        out.extend(quote);
+        // A list of integers travels inside a string, which the receiver can copy without parsing it as JSON.
+        let is_quoted = log.has_only_integers();
+        if is_quoted {
+            out.push(b'"');
+        }
+
         let start = out.len();
-        let rest = ranges.find_map(|range| self.write_range(out, start + MAX_PAYLOAD, log, range, omitted));
+        let mut first_left_out = None;
+        for range in ranges {
+            first_left_out = self.write_range(out, start + MAX_PAYLOAD, log, range, omitted);
+            if first_left_out.is_some() {
+                break;
+            }
+        }
+
         enclose_list(out, start);
-        out.extend(quote);
-        rest
+        if is_quoted {
+            out.push(b'"');
+        }
+        first_left_out
     }
 
-    /// Appends the operations of one range, until `out` and the labels together reach `limit` bytes.
+    /// Appends the operations of one range, until `out` and the labels together reach `limit` bytes. Returns the
+    /// position of the first operation that did not fit, if any.
     fn write_range(
         &mut self,
         out: &mut Vec<u8>,
@@ -124,6 +155,7 @@ impl RunWriter {
         range: Range<Position>,
         omitted: Option<OriginIndex>,
     ) -> Option<Position> {
+        // In a round, the labels are usually encoded already, and the whole range can be copied.
         let list = log.list(range.clone());
         if let Some(labels) = self.find_shared(&range, omitted)
             && out.len() + list.len() + self.labels.len() + labels.len() <= limit
@@ -132,8 +164,10 @@ impl RunWriter {
             self.labels.extend_from_slice(&self.shared[labels]);
             return None;
         }
+
         for (run, part) in log.runs(range).filter(|(run, _)| Some(run.origin_index()) != omitted) {
-            let Some(capacity) = limit.checked_sub(out.len() + self.labels.len()) else { return Some(part.start) };
+            let used = out.len() + self.labels.len();
+            let Some(capacity) = limit.checked_sub(used) else { return Some(part.start) };
             let end = log.write(part.clone(), capacity, out);
             write_label(&mut self.labels, log, &run, end - part.start);
             if end < part.end {
@@ -155,7 +189,8 @@ mod tests {
         let mut log = Log::default();
         for (node, count) in runs {
             let origin_index = log.intern(Origin { node, incarnation: 1_000_000 * u64::from(node + 1) });
-            let (first, text) = (log.held().numbers(origin_index).watermark(), log.end().to_string());
+            let first = log.held().numbers(origin_index).watermark();
+            let text = log.end().to_string();
             log.insert((origin_index, first), None, repeat_n(text.as_bytes(), count));
         }
         log
@@ -168,7 +203,8 @@ mod tests {
         range: Range<u32>,
         omitted: Option<OriginIndex>,
     ) -> (Vec<u8>, Vec<u8>, Option<u32>) {
-        let (mut writer, mut list) = (RunWriter::default(), Vec::new());
+        let mut writer = RunWriter::default();
+        let mut list = Vec::new();
         if shares {
             writer.start_round(log);
         }

@@ -24,6 +24,13 @@ use super::log::{Log, OWN, Origin, OriginIndex, Position};
 /// The operation with which an incarnation joins. Views must not use this encoding.
 pub(super) const JOIN: &[u8] = b"[]";
 
+/// A join operation in the log. The default stands for a node that has not joined.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+struct Join {
+    incarnation: u64,
+    position: Position,
+}
+
 /// The operations known to be stable. A node helps to determine them only after it calls `track_stability`. Even before
 /// that call, it adopts the stability information that other nodes announce.
 #[derive(Debug, Default)]
@@ -37,12 +44,12 @@ pub(super) struct Stability {
     pub version: u64,
     /// If this replica is a hub, the log position below which all operations are stable. Never decreases.
     decided: Position,
-    /// For each node, its latest incarnation that has joined, and the log position of that join.
-    joined: Vec<(u64, Position)>,
+    /// For each node, the join of its latest incarnation that has joined. Empty unless stability is tracked.
+    joined: Vec<Join>,
     /// The sequence number of this incarnation's join operation, if it tracks stability.
     join: Option<u32>,
-    /// A reusable buffer for [`Self::decide`].
-    ends: Vec<u32>,
+    /// A reusable buffer for [`Self::decide`]: each origin's lowest sequence number that some node may be missing.
+    first_unstable: Vec<u32>,
 }
 
 impl Stability {
@@ -70,32 +77,36 @@ impl Stability {
         self.join.is_some_and(|join| self.number(OWN) >= join)
     }
 
-    pub(super) fn raise(&mut self, origin_index: OriginIndex, to: u32) {
+    /// Records that an origin's operations are stable up to the sequence number `number`.
+    pub(super) fn raise(&mut self, origin_index: OriginIndex, number: u32) {
         let index = origin_index as usize;
         if self.numbers.len() <= index {
             self.numbers.resize(index + 1, 0);
         }
-        let number = &mut self.numbers[index];
-        self.version += u64::from(*number < to);
-        *number = to.max(*number);
+        if self.numbers[index] < number {
+            self.numbers[index] = number;
+            self.version += 1;
+        }
     }
 
     /// Advances the stable sequence numbers, given that all nodes hold the operations below the position `common`.
     pub(super) fn decide(&mut self, log: &Log, common: Position) {
         assert!(self.decided <= common && common <= log.end(), "the stable prefix only grows, and is within the log");
+
         // A retransmitted operation may have a higher position than later operations of the same origin. The later
         // operations must not become stable before it does.
-        self.ends.clear();
-        self.ends.resize(log.origins(), u32::MAX);
+        self.first_unstable.clear();
+        self.first_unstable.resize(log.origins(), u32::MAX);
         for (run, _) in log.runs(common..log.end()) {
-            let end = &mut self.ends[run.origin_index() as usize];
-            *end = run.first.min(*end);
+            let first_unstable = &mut self.first_unstable[run.origin_index() as usize];
+            *first_unstable = run.first.min(*first_unstable);
         }
+
         for (run, _) in log.runs(self.decided..common) {
-            self.raise(
-                run.origin_index(),
-                log.held().numbers(run.origin_index()).last_below(self.ends[run.origin_index() as usize]),
-            );
+            let origin_index = run.origin_index();
+            let first_unstable = self.first_unstable[origin_index as usize];
+            let last_stable = log.held().numbers(origin_index).last_below(first_unstable);
+            self.raise(origin_index, last_stable);
         }
         self.decided = common;
     }
@@ -103,20 +114,24 @@ impl Stability {
     /// Starts tracking stability in a cluster of `nodes` nodes. `join` is the sequence number of this replica's join.
     pub(super) fn start_tracking(&mut self, log: &Log, join: u32, nodes: usize) {
         self.join = Some(join);
-        self.joined = vec![(0, 0); nodes];
+        self.joined = vec![Join::default(); nodes];
         self.on_operations(log, 0..log.end());
     }
 
     /// Returns whether the log below `end` includes the join of each node's latest incarnation.
     pub(super) fn includes_joins(&self, incarnations: impl Iterator<Item = u64>, end: Position) -> bool {
-        self.joined.iter().zip(incarnations).all(|((joined, at), latest)| *joined >= latest && *joined > 0 && *at < end)
+        self.joined.iter().zip(incarnations).all(|(join, latest)| {
+            let has_joined = join.incarnation > 0;
+            has_joined && join.incarnation >= latest && join.position < end
+        })
     }
 
     /// Returns whether an operation from position `start` on belongs to an incarnation whose successor's join is
     /// stable. The operations that an incarnation appended before its own join are not covered by stability.
     pub(super) fn has_late_operation(&self, log: &Log, start: Position) -> bool {
         for (origin, number, _) in log.operations(start..log.end()) {
-            let is_earlier_join = |(by, at, text)| by == origin && at < number && text == JOIN;
+            let is_earlier_join =
+                |(other_origin, other_number, text)| other_origin == origin && other_number < number && text == JOIN;
             if self.has_stable_successor(log, origin) && log.operations(0..log.end()).any(is_earlier_join) {
                 return true;
             }
@@ -124,23 +139,28 @@ impl Stability {
         false
     }
 
+    /// Returns whether the latest join of the origin's node is stable and belongs to a later incarnation.
     fn has_stable_successor(&self, log: &Log, origin: Origin) -> bool {
-        let Some(&(latest, at)) = self.joined.get(origin.node as usize) else { return false };
-        if latest <= origin.incarnation {
+        let Some(join) = self.joined.get(origin.node as usize) else { return false };
+        if join.incarnation <= origin.incarnation {
             return false;
         }
-        let (join, _) = log.runs(at..at + 1).next().expect("the join is in the log");
-        self.number(join.origin_index()) >= join.first
+        let (run, _) = log.runs(join.position..join.position + 1).next().expect("the join is in the log");
+        self.number(run.origin_index()) >= run.first
     }
 
     /// Records the join operations in a range of positions.
     pub(super) fn on_operations(&mut self, log: &Log, range: std::ops::Range<Position>) {
-        for (run, part) in log.runs(range) {
+        for (run, positions) in log.runs(range) {
             let Origin { node, incarnation } = log.origin(run.origin_index());
-            if let Some(joined) = self.joined.get_mut(node as usize).filter(|joined| joined.0 < incarnation)
-                && let Some((_, at)) = log.texts(part.clone()).zip(part).find(|(text, _)| *text == JOIN)
-            {
-                *joined = (incarnation, at);
+            let Some(latest_join) = self.joined.get_mut(node as usize) else { continue };
+            if incarnation <= latest_join.incarnation {
+                continue;
+            }
+
+            let mut operations = log.texts(positions.clone()).zip(positions);
+            if let Some((_, position)) = operations.find(|(text, _)| *text == JOIN) {
+                *latest_join = Join { incarnation, position };
             }
         }
     }
@@ -175,12 +195,12 @@ mod tests {
     fn only_a_join_operation_marks_an_incarnation_as_joined() {
         let mut log = Log::default();
         let origin_index = log.intern(Origin { node: 0, incarnation: 5 });
-        let mut stability = Stability { joined: vec![(0, 0)], ..Stability::default() };
-        for (number, text, joined) in [(1, &b"7"[..], (0, 0)), (2, JOIN, (5, 1)), (3, JOIN, (5, 1))] {
+        let mut stability = Stability { joined: vec![Join::default()], ..Stability::default() };
+        for (number, text, (incarnation, position)) in [(1, &b"7"[..], (0, 0)), (2, JOIN, (5, 1)), (3, JOIN, (5, 1))] {
             let end = log.end();
             log.insert((origin_index, number), None, std::iter::once(text));
             stability.on_operations(&log, end..log.end());
-            assert_eq!(stability.joined, [joined]);
+            assert_eq!(stability.joined, [Join { incarnation, position }]);
         }
     }
 

@@ -22,6 +22,9 @@ pub trait View {
 /// Applies the operations from position `start` on. Never inlined, so that the hot loop has all registers to itself.
 #[inline(never)]
 pub(super) fn apply(log: &mut Log, start: Position, view: &mut impl View) {
-    // An operation that fails to decode was created by a different program.
-    log.apply(start, |origin, number, text| Operation::decode(text).is_some_and(|op| view.apply(origin, number, op)));
+    log.apply(start, |origin, number, text| match Operation::decode(text) {
+        Some(op) => view.apply(origin, number, op),
+        // The operation is a join, or was created by a different program.
+        None => false,
+    });
 }

@@ -16,6 +16,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
+use std::ops::Range;
 
 use smallvec::SmallVec;
 
@@ -41,6 +42,9 @@ pub const MAX_POLL_BYTES: usize = MAX_LINE / 2;
 /// The size limit for a key and its message. It leaves space for a comma and a Lamport clock value of up to twenty
 /// digits.
 const SEND_LIMIT: Bound = Bound { bytes: REQUEST.bytes - 21, depth: REQUEST.depth };
+
+/// A shorter key is far below both limits of [`REQUEST`], although escaping can expand each byte to six.
+const ALWAYS_FITTING_KEY_BYTES: usize = REQUEST.depth / 6;
 
 /// The number of steps in a batch of [`Topics::publish_batch`]. All messages of a round or of a partition become stable
 /// at once, and requests would have to wait if they were also published at once.
@@ -83,14 +87,22 @@ struct Unstable {
     message: SmallVec<[u8; 16]>,
 }
 
+/// A message that polls can return.
+#[derive(Debug, Clone, Copy)]
+struct Visible {
+    offset: u64,
+    /// Where the message ends in [`Topic::text`].
+    text_end: usize,
+}
+
 /// The log of one key.
 #[derive(Debug, Default)]
 struct Topic {
     /// The Lamport clock for the next message.
     clock: u64,
     unstable: BinaryHeap<Reverse<Unstable>>,
-    /// For each visible message, its offset and the position at which it ends in `text`.
-    visible: Vec<(u64, usize)>,
+    /// The visible messages, in ascending order of their offsets.
+    visible: Vec<Visible>,
     /// The visible messages, each serialized as `,[offset,message]`.
     text: Vec<u8>,
     committed: Option<u64>,
@@ -100,24 +112,26 @@ impl Topic {
     /// Makes the invisible message with the lowest offset visible.
     fn publish_next(&mut self) {
         let Reverse(Unstable { offset, message, .. }) = self.unstable.pop().expect("a message is not visible yet");
-        debug_assert!(self.visible.last().is_none_or(|(last, _)| *last < offset), "offsets become visible in order");
+        debug_assert!(self.visible.last().is_none_or(|last| last.offset < offset), "offsets become visible in order");
         self.text.push(b',');
         (offset, Raw(&message)).encode(&mut self.text);
-        self.visible.push((offset, self.text.len()));
+        self.visible.push(Visible { offset, text_end: self.text.len() });
     }
 
     /// Returns the serialized messages starting at `offset`, without the leading comma. The result has at most
     /// [`MAX_POLL`] messages, and exceeds `max_bytes` bytes only if the first message alone does.
     fn messages_from(&self, offset: u64, max_bytes: usize) -> Option<&[u8]> {
-        let first = self.visible.partition_point(|(at, _)| *at < offset);
-        let start = if first == 0 { 0 } else { self.visible[first - 1].1 };
-        let visible = &self.visible[first..self.visible.len().min(first + MAX_POLL)];
-        let mut end = visible.last()?.1;
+        let first = self.visible.partition_point(|message| message.offset < offset);
+        let (earlier, requested) = self.visible.split_at(first);
+        let candidates = &requested[..requested.len().min(MAX_POLL)];
+
+        let start = earlier.last().map_or(0, |message| message.text_end);
+        let mut end = candidates.last()?.text_end;
         if end - start > max_bytes {
-            let fit = visible.partition_point(|(_, end)| end - start <= max_bytes);
-            end = visible[fit.max(1) - 1].1;
+            let fitting = candidates.partition_point(|message| message.text_end - start <= max_bytes);
+            end = candidates[fitting.saturating_sub(1)].text_end;
         }
-        self.text.get(start + 1..end)
+        self.text[start..end].strip_prefix(b",")
     }
 }
 
@@ -141,16 +155,24 @@ impl Topics {
         clock.saturating_mul(self.nodes).saturating_add(node as u64)
     }
 
+    /// Returns whether some stable messages may not be visible yet.
+    const fn is_publishing(&self) -> bool {
+        self.unchecked > 0
+    }
+
     /// Adds a message to the log with this index. The message stays invisible until it is stable.
     fn append(&mut self, index: usize, clock: u64, origin: Origin, number: u32, message: &[u8]) {
+        if self.is_publishing() {
+            // The next batch grows with the load.
+            self.appended += 1;
+        }
+
         let offset = self.offset(clock, origin.node);
         let topic = &mut self.all[index];
         topic.clock = topic.clock.max(clock.saturating_add(1));
+
         if topic.unstable.is_empty() {
             self.with_unstable.push_back(index);
-        }
-        if self.unchecked > 0 {
-            self.appended += 1;
         }
         let message = SmallVec::from_slice(message);
         topic.unstable.push(Reverse(Unstable { offset, origin, number, message }));
@@ -161,6 +183,7 @@ impl Topics {
     fn publish_batch(&mut self, is_stable: impl Fn(Origin, u32) -> bool) {
         let steps = PUBLISH_BATCH + 2 * self.appended;
         self.appended = 0;
+
         for _ in 0..steps {
             if self.unchecked == 0 {
                 return;
@@ -168,17 +191,63 @@ impl Topics {
             let index = self.with_unstable[0];
             let topic = &mut self.all[index];
             let Reverse(next) = topic.unstable.peek().expect("a log in `with_unstable` has an invisible message");
+
             if !is_stable(next.origin, next.number) {
+                // Later offsets must wait for this one, so the log goes to the back of the queue.
                 self.with_unstable.rotate_left(1);
                 self.unchecked -= 1;
                 continue;
             }
+
             topic.publish_next();
             if topic.unstable.is_empty() {
                 self.with_unstable.pop_front();
                 self.unchecked -= 1;
             }
         }
+    }
+
+    /// Appends a JSON object with the visible messages of each key in `offsets`, from the given offset on. Leaves out
+    /// the keys that have no such messages, or that no longer fit in [`MAX_POLL_BYTES`]. `key` is a scratch buffer.
+    fn write_polled<'a>(
+        &self,
+        out: &mut Vec<u8>,
+        offsets: impl IntoIterator<Item = (&'a str, Json<'a>)>,
+        key: &mut Vec<u8>,
+    ) {
+        out.push(b'{');
+        let start = out.len();
+        for (name, offset) in offsets {
+            encode_key(key, name);
+            let Some(topic) = self.all.get(key) else { continue };
+
+            let written = out.len() - start;
+            let max_bytes = MAX_POLL_BYTES.saturating_sub(written + key.len());
+            let first_offset = offset.as_u64().unwrap_or_default();
+            let Some(messages) = topic.messages_from(first_offset, max_bytes) else { continue };
+
+            // The first message of a reply may exceed the limit, or no poll could ever return it.
+            if written == 0 || messages.len() <= max_bytes {
+                begin_member(out, key);
+                out.push(b'[');
+                out.extend_from_slice(messages);
+                out.push(b']');
+            }
+        }
+        out.push(b'}');
+    }
+
+    /// Appends a JSON object with the committed offset of each key in `names` that has one. `key` is a scratch buffer.
+    fn write_committed(&self, out: &mut Vec<u8>, names: &[&str], key: &mut Vec<u8>) {
+        out.push(b'{');
+        for name in names {
+            encode_key(key, name);
+            if let Some(committed) = self.all.get(key).and_then(|topic| topic.committed) {
+                begin_member(out, key);
+                write_int(out, committed);
+            }
+        }
+        out.push(b'}');
     }
 
     /// Raises a key's committed offset, and returns whether it changed.
@@ -201,10 +270,10 @@ impl View for Topics {
             Op::Send(Raw(key), clock, Raw(message)) => {
                 let index = self.all.find_or_insert(key);
                 self.append(index, clock, origin, number, message);
+                true
             }
-            Op::Commit(Raw(key), offset) => return self.commit(key, offset),
+            Op::Commit(Raw(key), offset) => self.commit(key, offset),
         }
-        true
     }
 
     fn on_stable(&mut self, _: impl Fn(Origin, u32) -> bool) {
@@ -248,14 +317,39 @@ fn write_send(out: &mut Vec<u8>, key: &[u8], clock: u64, message: &[u8]) {
     out.push(b']');
 }
 
+/// Replaces the contents of `key` with `name` as a JSON string.
+fn encode_key(key: &mut Vec<u8>, name: &str) {
+    key.clear();
+    write_str(key, name);
+}
+
+/// Appends `key` and a colon to an unfinished JSON object, after a comma unless the object is empty.
+fn begin_member(out: &mut Vec<u8>, key: &[u8]) {
+    if out.last() != Some(&b'{') {
+        out.push(b',');
+    }
+    out.extend_from_slice(key);
+    out.push(b':');
+}
+
+/// Calls `write`, and returns the range of the bytes that it has appended to `out`.
+#[inline]
+fn written_range(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) -> Range<usize> {
+    let start = out.len();
+    write(out);
+    start..out.len()
+}
+
 /// A kafka node.
 #[derive(Debug)]
 pub struct Kafka {
     log: Replicated<Topics>,
+    /// The node's ID, which is its key in lin-kv.
     name: Box<str>,
     /// Whether the node may assign offsets: either this is its first incarnation, or it knows all offsets that its
     /// earlier incarnations assigned.
     may_assign: bool,
+    /// The `send` requests that wait for `may_assign`, each as `[key,message]`.
     waiting: RequestQueue,
     /// The earliest time for the next batch of stable messages. If it is in the future, a timer is set for it.
     next_batch: Time,
@@ -263,95 +357,83 @@ pub struct Kafka {
     key: Vec<u8>,
     /// Scratch buffer for the JSON text of an operation.
     operation: Vec<u8>,
+    /// Scratch buffer for the text whose size is being checked.
     scratch: Vec<u8>,
 }
 
 impl Kafka {
-    /// Appends a message to the log of a key. Both are JSON text.
-    fn append(&mut self, from: ReplyTo, (Raw(key), Raw(message)): (Raw<'_>, Raw<'_>), out: &mut Outbox<Self>) {
-        let (topics, me) = (self.log.view(), self.log.me());
+    /// Appends a message to the log of a key, and replies with its offset. The key and the message are JSON text.
+    fn append(&mut self, from: ReplyTo, key: &[u8], message: &[u8], out: &mut Outbox<Self>) {
+        let me = self.log.me();
+        let topics = self.log.view();
         let index = topics.all.find(key);
         let clock = index.map_or(0, |index| topics.all[index].clock);
         let offset = topics.offset(clock, me.node);
+
+        // The closure updates the view directly, which saves decoding the operation and a second lookup of the key.
         self.operation.clear();
         write_send(&mut self.operation, key, clock, message);
         let appended = self.log.append_encoded(&self.operation, out, |topics, number, _| {
             let index = index.unwrap_or_else(|| topics.all.find_or_insert(key));
             topics.append(index, clock, me, number, message);
-            true
+            true // A new message always changes the view.
         });
         appended.expect("`on_send` checked the size");
         out.reply(from, "send_ok").field_unchecked("offset", |text| write_int(text, offset)).end();
 
         // If this node is the only one, the message is already stable.
-        if self.log.view().unchecked > 0 {
+        if self.log.view().is_publishing() {
             self.publish(out);
         }
     }
 
+    /// Handles `send`: appends the message, or queues it until this node may assign offsets.
     fn on_send(&mut self, from: ReplyTo, key: &str, message: Json<'_>, out: &mut Outbox<Self>) {
+        // The size limit and the queue both take the request as `[key,message]`.
         let mut text = std::mem::take(&mut self.scratch);
         text.clear();
         text.push(b'[');
-        write_str(&mut text, key);
-        let comma = text.len();
+        let key_range = written_range(&mut text, |text| write_str(text, key));
         text.push(b',');
-        message.write(&mut text);
+        let message_range = written_range(&mut text, |text| message.write(text));
         text.push(b']');
+
         if let Err(limit) = SEND_LIMIT.admit(&text) {
-            out.reply_error(from, ErrorCode::MALFORMED_REQUEST, limit.message());
+            reject(from, limit.message(), out);
         } else if self.may_assign {
-            self.append(from, (Raw(&text[1..comma]), Raw(&text[comma + 1..text.len() - 1])), out);
-        } else if !self.waiting.push(from, &text) {
-            out.reply_error(
-                from,
-                ErrorCode::TEMPORARILY_UNAVAILABLE,
-                "too many messages wait until this node has caught up",
-            );
+            self.append(from, &text[key_range], &text[message_range], out);
+        } else {
+            let is_queued = self.waiting.push(from, &text);
+            if !is_queued {
+                let reason = "too many messages wait until this node has caught up";
+                out.reply_error(from, ErrorCode::TEMPORARILY_UNAVAILABLE, reason);
+            }
         }
         self.scratch = text;
     }
 
     fn on_poll(&mut self, from: ReplyTo, offsets: Json<'_>, out: &mut Outbox<Self>) {
         let Some(offsets) = offsets.distinct_entries() else { return reject(from, "offsets: an object", out) };
-        let Self { log, key, .. } = self;
-        let topics = log.view();
-        let write = |text: &mut Vec<u8>| {
-            text.push(b'{');
-            let start = text.len();
-            for (name, offset) in offsets {
-                key.clear();
-                write_str(key, name);
-                let from = offset.as_u64().unwrap_or_default();
-                let max_bytes = MAX_POLL_BYTES.saturating_sub(text.len() - start + key.len());
-                let messages = topics.all.get(key).and_then(|topic| topic.messages_from(from, max_bytes));
-                let Some(messages) = messages else { continue };
-                if text.len() > start {
-                    if messages.len() > max_bytes {
-                        continue;
-                    }
-                    text.push(b',');
-                }
-                text.extend_from_slice(key);
-                text.extend_from_slice(b":[");
-                text.extend_from_slice(messages);
-                text.push(b']');
-            }
-            text.push(b'}');
-        };
-        out.reply(from, "poll_ok").field_unchecked("msgs", write).end();
+        let topics = self.log.view();
+        out.reply(from, "poll_ok")
+            .field_unchecked("msgs", |text| topics.write_polled(text, offsets, &mut self.key))
+            .end();
     }
 
+    /// Handles `commit_offsets`. An offset that is not a non-negative integer is ignored.
     fn on_commit(&mut self, from: ReplyTo, offsets: Json<'_>, out: &mut Outbox<Self>) {
-        let named = offsets.entries();
-        let Some(offsets) = offsets.distinct_entries() else { return reject(from, "offsets: an object", out) };
-        if let Err(limit) = named.into_iter().flatten().try_for_each(|(name, _)| self.admit_commit(name)) {
-            return out.reply_error(from, ErrorCode::MALFORMED_REQUEST, limit.message());
+        let Some(commits) = offsets.distinct_entries() else { return reject(from, "offsets: an object", out) };
+
+        // Check all keys first, so that a rejected request commits nothing.
+        for (name, _) in offsets.entries().into_iter().flatten() {
+            if let Err(limit) = self.admit_commit(name) {
+                return reject(from, limit.message(), out);
+            }
         }
-        for (name, offset) in offsets {
+
+        for (name, offset) in commits {
             let Some(offset) = offset.as_u64() else { continue };
-            self.key.clear();
-            write_str(&mut self.key, name);
+            encode_key(&mut self.key, name);
             self.log.append(Op::Commit(Raw(&self.key), offset), out).expect("`admit_commit` checked the size");
         }
         out.reply(from, "commit_offsets_ok").end();
@@ -359,43 +441,32 @@ impl Kafka {
 
     /// Checks that a commit for this key stays within the size limit, even with the largest possible offset.
     fn admit_commit(&mut self, name: &str) -> Result<(), TooLarge> {
-        // Escaping expands a byte to at most six bytes, so a key this short always fits.
-        if name.len() < REQUEST.depth / 6 {
+        if name.len() < ALWAYS_FITTING_KEY_BYTES {
             return Ok(());
         }
-        self.key.clear();
-        write_str(&mut self.key, name);
+
+        encode_key(&mut self.key, name);
         self.scratch.clear();
         Op::Commit(Raw(&self.key), u64::MAX).encode(&mut self.scratch);
         REQUEST.admit(&self.scratch)
     }
 
+    /// Handles `list_committed_offsets`.
     fn on_list(&mut self, from: ReplyTo, keys: Json<'_>, out: &mut Outbox<Self>) {
         let Some(keys) = keys.items() else { return reject(from, "keys: an array", out) };
+
+        // The reply is a JSON object, which must not repeat a key.
         let mut names: SmallVec<[&str; 16]> = keys.filter_map(Json::as_str).collect();
         names.sort_unstable();
         names.dedup();
-        let Self { log, key, .. } = self;
-        let topics = log.view();
-        let write = |text: &mut Vec<u8>| {
-            text.push(b'{');
-            for name in names {
-                key.clear();
-                write_str(key, name);
-                let Some(topic) = topics.all.get(key) else { continue };
-                let Some(committed) = topic.committed else { continue };
-                if text.last() != Some(&b'{') {
-                    text.push(b',');
-                }
-                text.extend_from_slice(key);
-                text.push(b':');
-                write_int(text, committed);
-            }
-            text.push(b'}');
-        };
-        out.reply(from, "list_committed_offsets_ok").field_unchecked("offsets", write).end();
+
+        let topics = self.log.view();
+        out.reply(from, "list_committed_offsets_ok")
+            .field_unchecked("offsets", |text| topics.write_committed(text, &names, &mut self.key))
+            .end();
     }
 
+    /// Acts on the operations that may have become stable.
     fn on_progress(&mut self, out: &mut Outbox<Self>) {
         self.publish(out);
         if !self.may_assign && self.log.has_caught_up() {
@@ -410,7 +481,7 @@ impl Kafka {
         }
         let (topics, is_stable) = self.log.view_and_stability();
         topics.publish_batch(is_stable);
-        if topics.unchecked > 0 {
+        if topics.is_publishing() {
             self.next_batch = out.now() + PUBLISH_INTERVAL;
             out.arm(PUBLISH_INTERVAL, Tick);
         }
@@ -420,7 +491,8 @@ impl Kafka {
     fn resume(&mut self, out: &mut Outbox<Self>) {
         self.may_assign = true;
         while let Some((from, text)) = self.waiting.pop() {
-            self.append(from, Operation::decode(&text).expect("`on_send` wrote a two-element array"), out);
+            let (Raw(key), Raw(message)) = Operation::decode(&text).expect("`on_send` wrote a two-element array");
+            self.append(from, key, message, out);
         }
     }
 
@@ -431,8 +503,8 @@ impl Kafka {
     }
 }
 
-fn reject(from: ReplyTo, expected: &str, out: &mut Outbox<Kafka>) {
-    out.reply_error(from, ErrorCode::MALFORMED_REQUEST, expected);
+fn reject(from: ReplyTo, reason: &str, out: &mut Outbox<Kafka>) {
+    out.reply_error(from, ErrorCode::MALFORMED_REQUEST, reason);
 }
 
 impl Node for Kafka {
@@ -461,6 +533,8 @@ impl Node for Kafka {
             operation: Vec::new(),
             scratch: Vec::new(),
         };
+
+        // A node that has restored its log knows its earlier offsets. Any other must ask whether it has run before.
         if node.may_assign {
             node.log.track_stability(out);
             node.publish(out);
@@ -490,10 +564,12 @@ impl Node for Kafka {
     fn on_response(&mut self, _: Register, response: Response<'_>, out: &mut Outbox<Self>) {
         match kv::swapped(response) {
             Err(CallError::Indefinite) => self.register(out),
+            // This is the node's first incarnation, so it has assigned no offsets yet.
             Ok(Swap::Done) => {
                 self.log.track_stability(out);
                 self.resume(out);
             }
+            // The node may have run before, and must first learn which offsets it assigned.
             Ok(Swap::Differs | Swap::Absent) | Err(_) => {
                 self.log.track_stability(out);
                 self.log.catch_up(out);
