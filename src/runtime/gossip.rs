@@ -17,6 +17,7 @@ mod acks;
 mod audit;
 mod follow;
 mod header;
+mod incident;
 mod integers;
 mod latency;
 #[doc(hidden)]

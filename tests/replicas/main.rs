@@ -17,6 +17,7 @@ mod fault_plan;
 mod forgetful;
 mod hubs;
 mod incarnations;
+mod incidents;
 mod late;
 mod logs;
 mod losses;

@@ -1,11 +1,11 @@
 //! Handles acknowledgments and their absence: measures round trips, detects losses, and times out.
 
 use super::header::Ack;
+use super::incident::{Decision, Incident, Unacknowledged};
 use super::latency::Transit;
 use super::mode::Mode;
 use super::replica::Replica;
 use super::timing::{ACK_DELAY, DIRECT_ACK_DELAY, Event, LOSS_WINDOW, REPEAT_FOR};
-use crate::logging as log;
 use crate::node::Peer;
 use crate::time::{Duration, Time};
 
@@ -34,7 +34,10 @@ impl Replica {
             link.on_synced();
         }
 
-        if link.is_acknowledgment_overdue(now) {
+        if !was_trusted && link.is_trusted() {
+            Incident::TrustedAgain(self.unacknowledged_by(from)).log(from, now);
+        }
+        if self.links[from].is_acknowledgment_overdue(now) {
             self.on_loss(from, now);
             // Losses on the way to a suspected peer are expected, and say nothing about the network.
             if was_trusted {
@@ -78,6 +81,7 @@ impl Replica {
 
     /// Arranges to resend everything that `peer` has not acknowledged.
     fn on_loss(&mut self, peer: Peer, now: Time) {
+        Incident::Loss(self.unacknowledged_by(peer)).log(peer, now);
         self.links[peer].outbound.assume_lost();
         self.schedule_repair(peer, now);
     }
@@ -87,6 +91,9 @@ impl Replica {
         let is_lossy = self.last_loss.is_some_and(|last_loss| now.since(last_loss) < LOSS_WINDOW);
         self.last_loss = Some(now);
         if is_lossy {
+            if now >= self.repeats_until {
+                Decision::RepeatOperations.log(now);
+            }
             self.repeats_until = now + REPEAT_FOR;
         }
     }
@@ -118,9 +125,10 @@ impl Replica {
         let is_parent = self.parent == Some(peer);
         let is_first_timeout = self.links[peer].timeouts == 0;
         let is_suspected = self.links[peer].on_timeout(now);
+        Incident::Timeout(self.unacknowledged_by(peer)).log(peer, now);
 
         if is_suspected {
-            log::debug!("suspecting node {}, which has stopped acknowledging messages", peer.index());
+            Incident::Suspected.log(peer, now);
             if is_parent {
                 self.on_lost_parent(peer, now);
             } else {
@@ -133,6 +141,11 @@ impl Replica {
         } else {
             self.ping(peer, now);
         }
+    }
+
+    /// Returns the operations that `peer` is not known to hold, for a log record.
+    pub(super) fn unacknowledged_by(&self, peer: Peer) -> Unacknowledged<'_> {
+        Unacknowledged { log: &self.log, acked: &self.links[peer].outbound.acked }
     }
 
     /// Returns how long to wait for a reply that `peer` sends immediately.

@@ -4,13 +4,13 @@
 //! index. A node that cannot reach any lower-numbered node is a hub. `route.rs` explains how cycles are avoided.
 
 use super::header::Schedule;
+use super::incident::Decision;
 use super::message::Message;
 use super::mode::Mode;
 use super::replica::Replica;
 use super::rounds::Grid;
 use super::route::{Route, choose, is_feasible, through};
 use super::timing::{ACK_DELAY, AUDIT_INTERVAL, Event, MIN_REPLY_TIMEOUT};
-use crate::logging as log;
 use crate::node::Peer;
 use crate::time::{Duration, Time};
 
@@ -206,10 +206,10 @@ impl Replica {
         self.deadlines.by(Event::Audit, now + AUDIT_INTERVAL);
 
         if let Some(parent) = parent {
-            log::info!("following node {}", parent.index());
+            Decision::Follow(parent).log(now);
             self.ping(parent, now);
         } else {
-            log::info!("became a hub");
+            Decision::BecomeHub.log(now);
             self.deadlines.set(Event::Announce, now + self.announce_delay());
         }
 

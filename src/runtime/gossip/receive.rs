@@ -3,6 +3,7 @@
 //! The parts of a header go to `sources.rs` (the digest), `acks.rs` (the acknowledgment) and `follow.rs` (the route).
 
 use super::header::{Header, LogRange};
+use super::incident::Incident;
 use super::log::{Label, Origin, Position, Text};
 use super::message::Message;
 use super::mode::Mode;
@@ -91,6 +92,7 @@ impl Replica {
     /// reason in `stability.rs`. A live sender learns this incarnation from the reply, and sends them again.
     #[cold]
     fn on_unconfirmed(&mut self, from: Peer, message: &Message<'_>, now: Time) {
+        Incident::Unconfirmed.log(from, now);
         self.on_header(from, &message.without_log(), now);
         self.ping_once(from, now);
     }
@@ -113,6 +115,7 @@ impl Replica {
             return;
         }
 
+        Incident::Restarted.log(node, now);
         link.restart(incarnation);
         self.forget_source(node);
         if self.parent == Some(node) {
@@ -210,7 +213,7 @@ impl Replica {
             self.ping(from, now);
         } else {
             if holds_range && let Some(log_range) = header.log_range {
-                self.on_log_range(from, log_range, message);
+                self.on_log_range(from, log_range, message, now);
             }
             if let Some(ack) = header.ack {
                 receipt.acknowledges_new = self.on_ack(from, ack, slowdown, now);
@@ -229,12 +232,16 @@ impl Replica {
     }
 
     /// Records the range of the sender's log that a message covers.
-    fn on_log_range(&mut self, from: Peer, log_range: LogRange, message: &Message<'_>) {
+    fn on_log_range(&mut self, from: Peer, log_range: LogRange, message: &Message<'_>, now: Time) {
         let inbound = &mut self.links[from].inbound;
         if message.has_digest() {
             // A digest describes the log from its start.
             inbound.on_log(0, log_range.end);
         } else {
+            let opens_gap = log_range.after > inbound.have && !inbound.has_gap();
+            if opens_gap {
+                Incident::Gap.log(from, now);
+            }
             inbound.on_log(log_range.after, log_range.end);
             if message.must_be_acknowledged() {
                 inbound.awaited = inbound.awaited.max(log_range.end);

@@ -5,9 +5,9 @@
 //! *relayed*, which means that every node in direct mode passes it on at once.
 
 use super::header::Header;
+use super::incident::Decision;
 use super::mode::Mode;
 use super::replica::Replica;
-use crate::logging as log;
 use crate::node::Peer;
 use crate::time::Time;
 
@@ -19,7 +19,7 @@ impl Replica {
         let mode = if self.stability.is_used { Mode::Rounds } else { mode };
         if mode != self.mode {
             self.mode = mode;
-            log::info!("changed to mode {mode:?}");
+            Decision::ChangeMode(mode).log(now);
             self.waiting_since = None;
             self.relay(now);
             self.notify_followers(now);

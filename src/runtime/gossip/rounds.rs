@@ -13,6 +13,7 @@
 //! The hub offers slots only while round trips vary little and no operation has been late. An operation is *late* if it
 //! would exceed the budget by waiting for the next regular round, and it then goes out in an *extra round*.
 
+use super::incident::Decision;
 use super::latency::{Latency, OVERLOAD_DELAY, Transit};
 use super::mode::Mode;
 use crate::round_trip::RoundTrip;
@@ -311,7 +312,9 @@ impl Rounds {
 
         let extra = self.next_extra_round(now);
         self.extra = Some(extra);
-        extra.at.min(regular)
+        let start = extra.at.min(regular);
+        Decision::ExtraRound { waited, delay, starts_in: start.since(now) }.log(now);
+        start
     }
 
     /// Returns whether an operation needs an extra round. It has `waited` at its follower, lost `delay` in transit,
@@ -361,7 +364,18 @@ impl Rounds {
         let next_margin = if offers_slots { Some(self.margin()) } else { None };
 
         self.grid = self.grid_after_round(next_margin.unwrap_or_default(), now);
-        self.slot_margin = next_margin;
+        self.set_slot_margin(next_margin, now);
+    }
+
+    /// Offers slots with this margin for the next regular round, or none, and logs a change between the two.
+    fn set_slot_margin(&mut self, margin: Option<Duration>, now: Time) {
+        let period = self.grid.period;
+        match (self.slot_margin, margin) {
+            (None, Some(_)) => Decision::OfferSlots { period }.log(now),
+            (Some(_), None) => Decision::WithdrawSlots { period, spread: self.latency.spread() }.log(now),
+            (None, None) | (Some(_), Some(_)) => {}
+        }
+        self.slot_margin = margin;
     }
 
     /// Returns the times of the regular rounds that follow the one which starts now.

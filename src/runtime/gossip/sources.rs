@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
+use super::incident::Incident;
 use super::log::{Digest, OWN, Position};
 use super::message::Message;
 use super::mode::Mode;
@@ -19,7 +20,7 @@ impl Replica {
     /// the rest by sending its own digest.
     pub(super) fn on_digest(&mut self, from: Peer, message: &Message<'_>, now: Time) -> bool {
         let mut digest = self.read_digest(message);
-        self.record_held_by(from, &digest);
+        self.record_held_by(from, &digest, now);
 
         // A replica never needs its own operations from a peer.
         digest.clear(OWN);
@@ -36,6 +37,7 @@ impl Replica {
 
         let has_all = self.log.held().includes(&source.held);
         if !has_all {
+            Incident::DigestHasMore.log(from, now);
             self.sources.push(source);
             self.links[from].owe_message();
             self.schedule_update(from, now);
@@ -57,7 +59,7 @@ impl Replica {
     }
 
     /// Records that `peer` holds the operations in `digest`, and must be sent all others.
-    fn record_held_by(&mut self, peer: Peer, digest: &Digest) {
+    fn record_held_by(&mut self, peer: Peer, digest: &Digest, now: Time) {
         let link = &mut self.links[peer];
 
         // Searching the acknowledged prefix too would make each digest cost as much as the whole log.
@@ -67,12 +69,13 @@ impl Replica {
         self.deadlines.clear(Event::Timeout(peer));
 
         let lacks_operations = link.outbound.lacks(self.log.end());
-        if lacks_operations {
-            link.owe_message();
-        }
         // In direct mode the digests must be compared again, unless the peer is about to be sent operations.
         if lacks_operations || self.mode == Mode::Rounds {
             link.on_synced();
+        }
+        if lacks_operations {
+            link.owe_message();
+            Incident::DigestLacks(self.unacknowledged_by(peer)).log(peer, now);
         }
     }
 
