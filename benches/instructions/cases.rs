@@ -63,7 +63,8 @@ fn from_client(number: usize, body: impl Display) -> String {
 
 fn init(nodes: usize) -> String {
     let ids: Vec<_> = (0..nodes).map(|node| format!("n{node}")).collect();
-    from_client(1, format_args!(r#""type":"init","node_id":"n0","node_ids":{ids:?}"#))
+    let ids = format!("{ids:?}").replace(' ', "");
+    from_client(1, format_args!(r#""type":"init","node_id":"n0","node_ids":{ids}"#))
 }
 
 fn broadcast(number: usize, value: usize) -> String {
@@ -101,13 +102,13 @@ fn gossip_in_3d(name: &'static str, role: Role, cycles: usize) -> Case {
 }
 
 fn echo(name: &'static str, program: &'static str) -> Case {
-    let request = |number| from_client(number, format_args!(r#""type":"echo","echo":"Please {number}""#));
+    let request = |number| from_client(number, format_args!(r#""echo":"Please {number}","type":"echo""#));
     Case::steady(name, program, &[init(1)], MESSAGES, request)
 }
 
 /// Returns a case in which each message is an add to a counter on seq-kv, together with its two calls.
 fn counter(name: &'static str, program: &'static str) -> Case {
-    let add = |number| from_client(number, r#""type":"add","delta":3"#);
+    let add = |number| from_client(number, r#""delta":3,"type":"add""#);
     Case { feed: Feed::WithSeqKv, ..Case::steady(name, program, &[init(1)], MESSAGES, add) }
 }
 
@@ -143,7 +144,7 @@ pub(crate) fn all() -> Vec<Case> {
     };
     // The node's only peer is silent, so no message becomes visible. Otherwise the count would depend on timers.
     let send = Case::steady("kafka send", KAFKA, &[init(2)], MESSAGES, |number| {
-        from_client(number, format_args!(r#""type":"send","key":"{}","msg":{number}"#, number % 10))
+        from_client(number, format_args!(r#""key":"{}","msg":{number},"type":"send""#, number % 10))
     });
     vec![
         echo("echo", ECHO).with_limit(2_450),
@@ -168,12 +169,12 @@ pub(crate) fn all() -> Vec<Case> {
         Case::steady("txn of 4 micro-operations", TXN, &[init(1)], MESSAGES, |number| {
             let [a, b] = [number % 10, number % 7];
             let txn = format!(r#"[["r",{a},null],["w",{a},{number}],["r",{b},null],["w",{b},{number}]]"#);
-            from_client(number, format_args!(r#""type":"txn","txn":{txn}"#))
+            from_client(number, format_args!(r#""txn":{txn},"type":"txn""#))
         })
         .with_limit(7_700),
         Case { feed: Feed::AfterCas, ..send }.with_limit(4_150),
         Case::steady("lin-kv write", LIN_KV, &[init(1)], MESSAGES, |number| {
-            from_client(number, format_args!(r#""type":"write","key":{},"value":{number}"#, number % 10))
+            from_client(number, format_args!(r#""key":{},"value":{number},"type":"write""#, number % 10))
         })
         .with_limit(3_550),
         receiving,

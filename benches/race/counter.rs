@@ -20,7 +20,7 @@ pub(crate) fn contenders() -> [Contender; 3] {
 /// Runs one turn, checks every reply, and returns the adds per second.
 #[expect(clippy::disallowed_methods, reason = "benches measure time")]
 pub(crate) fn turn(node: &mut Running) -> f64 {
-    let add = |number| from_client(number, r#""type":"add","delta":3"#);
+    let add = |number| from_client(number, r#""delta":3,"type":"add""#);
     let adds: String = MESSAGE_IDS.take(CONCURRENT_ADDS).map(add).collect();
     let before = Instant::now();
     for _ in 0..ADDS as usize / CONCURRENT_ADDS {

@@ -1,25 +1,25 @@
-//! Benchmarks a whole node on a batch of requests, from input bytes to output bytes. The baseline is a node that uses
-//! `serde_json` values.
+//! Benchmarks a whole node on a batch of requests, from input bytes to output bytes. The rivals are a hand-written loop
+//! on `serde_json`, and a naive node.
 //!
-//! Both nodes receive a fresh copy of the batch each time, as if it had just been read.
+//! Our node parses in place, so its times include copying the batch.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::hint::black_box;
 
 use criterion::{Criterion, Throughput};
 use gossip_gloomers::node::Node;
 use gossip_gloomers::nodes::{Broadcast, Echo, UniqueIds};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::bare_node::BareNode;
+use crate::bare_node::{BareNode, init};
+use crate::lines::request;
 
 /// The number of requests in a batch.
 const BATCH: usize = 64;
 /// The number of values that the broadcast node holds.
 const STORED_VALUES: usize = 1000;
-
-const INIT: &str =
-    concat!(r#"{"src":"c0","dest":"n0","body":{"type":"init","msg_id":1,"node_id":"n0","node_ids":["n0"]}}"#, "\n");
 
 /// A node under test.
 trait Contender {
@@ -54,7 +54,89 @@ impl<N: Node> Contender for Ours<N> {
     }
 }
 
-/// The baseline: a straightforward node that uses `serde_json` values.
+#[derive(Deserialize)]
+struct Request<'a> {
+    src: &'a str,
+    dest: &'a str,
+    body: Body<'a>,
+}
+
+#[derive(Deserialize)]
+struct Body<'a> {
+    r#type: &'a str,
+    msg_id: u64,
+    #[serde(borrow, default)]
+    echo: Cow<'a, str>,
+    message: Option<u64>,
+}
+
+/// A loop with borrowed fields that assembles its replies from pieces. It has no timers, and panics on a bad line.
+#[derive(Default)]
+struct ByHand {
+    known: BTreeSet<u64>,
+    /// The known values as JSON, each followed by a comma, so that a read only has to copy them.
+    known_text: Vec<u8>,
+    issued: u64,
+    replies: Vec<u8>,
+}
+
+pub(crate) fn write_json(out: &mut Vec<u8>, value: &impl Serialize) {
+    serde_json::to_writer(out, value).expect("the value serializes");
+}
+
+impl ByHand {
+    fn reply(&mut self, Request { src, dest, body }: &Request<'_>) {
+        let out = &mut self.replies;
+        out.extend_from_slice(br#"{"src":""#);
+        out.extend_from_slice(dest.as_bytes());
+        out.extend_from_slice(br#"","dest":""#);
+        out.extend_from_slice(src.as_bytes());
+        out.extend_from_slice(br#"","body":{"type":""#);
+        out.extend_from_slice(body.r#type.as_bytes());
+        out.extend_from_slice(br#"_ok","in_reply_to":"#);
+        write_json(out, &body.msg_id);
+        match body.r#type {
+            "echo" => {
+                out.extend_from_slice(br#","echo":"#);
+                write_json(out, &body.echo);
+            }
+            "generate" => {
+                self.issued += 1;
+                out.extend_from_slice(br#","id":"#);
+                write_json(out, &(dest, self.issued));
+            }
+            "broadcast" => {
+                let value = body.message.expect("a broadcast has a value");
+                if self.known.insert(value) {
+                    write_json(&mut self.known_text, &value);
+                    self.known_text.push(b',');
+                }
+            }
+            "read" => {
+                out.extend_from_slice(br#","messages":["#);
+                out.extend_from_slice(self.known_text.strip_suffix(b",").unwrap_or_default());
+                out.push(b']');
+            }
+            _ => {}
+        }
+        out.extend_from_slice(b"}}\n");
+    }
+}
+
+impl Contender for ByHand {
+    fn replies_to(&mut self, lines: &[u8]) -> &[u8] {
+        self.replies.clear();
+        let lines = str::from_utf8(lines).expect("the input is UTF-8");
+        let mut start = 0;
+        for end in memchr::memchr_iter(b'\n', lines.as_bytes()) {
+            self.reply(&serde_json::from_str(&lines[start..end]).expect("a message"));
+            start = end + 1;
+        }
+        &self.replies
+    }
+}
+
+/// A straightforward node that uses `serde_json` values.
 #[derive(Default)]
 struct Naive {
     known: BTreeSet<u64>,
@@ -96,80 +178,53 @@ impl Contender for Naive {
     }
 }
 
-fn batch(body: impl Fn(usize) -> String) -> String {
-    let line = |number| {
-        format!(
-            r#"{{"id":{number},"src":"c{}","dest":"n0","body":{{{},"msg_id":{number}}}}}"#,
-            number % 25,
-            body(number)
-        ) + "\n"
-    };
-    (1..=BATCH).map(line).collect()
+fn batch(fields: impl Fn(usize) -> String) -> String {
+    (1..=BATCH).map(|number| request(number, fields(number))).collect()
 }
 
-/// Returns the bodies of the replies, in order.
-fn bodies(replies: &[u8]) -> Vec<Value> {
-    let body = |line| serde_json::from_slice::<Value>(line).expect("a message")["body"].take();
-    replies.split_inclusive(|byte| *byte == b'\n').map(body).collect()
+/// Parses the replies to a batch. Generated IDs differ between contenders, so they are checked and then removed.
+fn comparable(replies: &[u8]) -> Vec<Value> {
+    let mut ids = BTreeSet::new();
+    let mut messages = Vec::new();
+    for line in replies.split_inclusive(|byte| *byte == b'\n') {
+        let mut message: Value = serde_json::from_slice(line).expect("a message");
+        if let Some(id) = message["body"].get_mut("id") {
+            assert!(ids.insert(id.take().to_string()), "IDs must be unique");
+        }
+        messages.push(message);
+    }
+    assert_eq!(messages.len(), BATCH);
+    messages
 }
 
-fn compare(criterion: &mut Criterion, case: &str, batch: &str, mut ours: impl Contender, mut naive: impl Contender) {
-    let our_bodies = bodies(ours.replies_to(batch.as_bytes()));
-    assert_eq!(our_bodies.len(), BATCH);
-    let ids = |bodies: &[Value]| bodies.iter().filter_map(|body| Some(body.get("id")?.to_string())).collect::<Vec<_>>();
-    assert_eq!(
-        ids(&our_bodies).len(),
-        ids(&our_bodies).into_iter().collect::<BTreeSet<_>>().len(),
-        "IDs must be unique"
-    );
-    let naive_bodies = bodies(naive.replies_to(batch.as_bytes()));
-    // The two nodes generate different IDs.
-    let without_ids = |bodies: Vec<Value>| {
-        bodies
-            .into_iter()
-            .map(|mut body| {
-                body.as_object_mut().map(|fields| {
-                    fields.remove("id");
-                    fields.clone()
-                })
-            })
-            .collect::<Vec<_>>()
-    };
-    assert_eq!(without_ids(our_bodies), without_ids(naive_bodies));
+/// Compares our node `N` with the rivals on `batch`, after each has handled the lines in `setup`.
+fn compare<N: Node<Options: Default>>(criterion: &mut Criterion, case: &str, setup: &str, batch: &str) {
+    let contenders: [(&str, &mut dyn Contender); 3] =
+        [("ours", &mut Ours::<N>::new()), ("by_hand", &mut ByHand::default()), ("naive", &mut Naive::default())];
+    let mut reference = Naive::default();
+    reference.replies_to(setup.as_bytes());
+    let expected = comparable(reference.replies_to(batch.as_bytes()));
+
     let mut group = criterion.benchmark_group(format!("engine/{case}"));
     group.throughput(Throughput::Elements(BATCH as u64));
-    group.bench_function("ours", |bencher| bencher.iter(|| ours.replies_to(black_box(batch.as_bytes())).len()));
-    group.bench_function("naive", |bencher| bencher.iter(|| naive.replies_to(black_box(batch.as_bytes())).len()));
+    for (name, contender) in contenders {
+        contender.replies_to(setup.as_bytes());
+        assert_eq!(comparable(contender.replies_to(batch.as_bytes())), expected, "{case} by {name}");
+        group.bench_function(name, |bencher| bencher.iter(|| contender.replies_to(black_box(batch.as_bytes())).len()));
+    }
     group.finish();
 }
 
-/// Initializes the node and broadcasts `STORED_VALUES` values to it.
-fn filled<C: Contender>(mut contender: C) -> C {
-    contender.replies_to(INIT.as_bytes());
-    for value in 0..STORED_VALUES {
-        let body = format!(r#"{{"type":"broadcast","message":{value},"msg_id":{value}}}"#);
-        contender.replies_to(format!("{{\"src\":\"c1\",\"dest\":\"n0\",\"body\":{body}}}\n").as_bytes());
-    }
-    contender
-}
-
 pub(crate) fn bench(criterion: &mut Criterion) {
-    let echo = batch(|number| format!(r#""type":"echo","echo":"Please echo {number}""#));
-    let mut ours = Ours::<Echo>::new();
-    ours.replies_to(INIT.as_bytes());
-    compare(criterion, "echo", &echo, ours, Naive::default());
+    let mut setup = init(0, 1);
+    let echo = batch(|number| format!(r#""echo":"Please echo {number}","type":"echo""#));
+    compare::<Echo>(criterion, "echo", &setup, &echo);
+    compare::<UniqueIds>(criterion, "generate", &setup, &batch(|_| r#""type":"generate""#.to_owned()));
 
-    let generate = batch(|_| r#""type":"generate""#.to_owned());
-    let mut ours = Ours::<UniqueIds>::new();
-    ours.replies_to(INIT.as_bytes());
-    compare(criterion, "generate", &generate, ours, Naive::default());
-
-    let topology = batch(|_| r#""type":"topology","topology":{"n0":["n1","n2"],"n1":["n0"],"n2":["n0"]}"#.to_owned());
-    compare(criterion, "topology", &topology, filled(Ours::<Broadcast>::new()), Naive::default());
-
-    let read = batch(|_| r#""type":"read""#.to_owned());
-    compare(criterion, "read", &read, filled(Ours::<Broadcast>::new()), filled(Naive::default()));
-
-    let known = batch(|number| format!(r#""type":"broadcast","message":{}"#, number * 7));
-    compare(criterion, "broadcast_known", &known, filled(Ours::<Broadcast>::new()), filled(Naive::default()));
+    let broadcast = |value: usize| format!(r#""type":"broadcast","message":{value}"#);
+    setup.extend((0..STORED_VALUES).map(|value| request(value, broadcast(value))));
+    let topology = batch(|_| r#""type":"topology","topology":{"n0":["n2","n1"],"n1":["n0"],"n2":["n0"]}"#.to_owned());
+    compare::<Broadcast>(criterion, "topology", &setup, &topology);
+    compare::<Broadcast>(criterion, "read", &setup, &batch(|_| r#""type":"read""#.to_owned()));
+    compare::<Broadcast>(criterion, "broadcast_known", &setup, &batch(|number| broadcast(number * 7)));
 }

@@ -1,7 +1,8 @@
 //! Benchmarks gossip from input bytes to output bytes: merging new and known operations, a hub's round, and a large
 //! read.
 //!
-//! A merging replica is replaced after 10,000 values, so the timings include growing its tables.
+//! A merging replica is replaced after 10,000 values, so the timings include growing its tables. The rivals only
+//! carry values, while our node also tracks sequence numbers and acknowledgments.
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -12,24 +13,41 @@ use criterion::{BatchSize, BenchmarkGroup, Criterion, Throughput};
 use gossip_gloomers::engine::{SETTLE, StateMachine as _};
 use gossip_gloomers::nodes::Broadcast;
 use gossip_gloomers::time::{Duration, Time};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use super::engine::Ours;
+use super::engine::{Ours, write_json};
 use crate::bare_node::init;
-use crate::gossip_meta::{Label, Meta};
+use crate::lines::{VALUES_PER_GOSSIP, gossip, request};
 
-/// The number of values in a message.
-const VALUES_PER_MESSAGE: u64 = 50;
 /// The number of messages that a replica merges before it is replaced.
 const MESSAGES: u64 = 200;
 /// The number of values that a replica holds when it is replaced.
-const TOTAL_VALUES: u64 = VALUES_PER_MESSAGE * MESSAGES;
+const TOTAL_VALUES: u64 = VALUES_PER_GOSSIP * MESSAGES;
 /// The cluster size for benchmarking the hub's round.
 const NODES: usize = 25;
 /// The number of new values in a round.
 const VALUES_PER_ROUND: usize = 14;
 
-const READ: &str = concat!(r#"{"src":"c1","dest":"n0","body":{"type":"read","msg_id":7}}"#, "\n");
+/// A message as the rivals declare it.
+#[derive(Serialize, Deserialize)]
+struct Envelope<'a, B> {
+    src: &'a str,
+    dest: &'a str,
+    body: B,
+}
+
+#[derive(Deserialize)]
+struct Gossip<'a> {
+    ops: &'a str,
+}
+
+#[derive(Serialize)]
+struct ReadOk<'a> {
+    r#type: &'a str,
+    in_reply_to: usize,
+    messages: &'a [u64],
+}
 
 fn replica(me: usize, count: usize) -> Ours<Broadcast> {
     let mut replica = Ours::new();
@@ -37,22 +55,7 @@ fn replica(me: usize, count: usize) -> Ours<Broadcast> {
     replica
 }
 
-/// Returns the gossip messages in which `n1` sends all of its values.
-fn messages() -> Vec<String> {
-    let message = |number: u64| {
-        let age = 1_000_000 + number * 1000;
-        let (at, start) = (1_763_838_000_000_500 + age, number * VALUES_PER_MESSAGE);
-        let values: Vec<_> = (start..start + VALUES_PER_MESSAGE).collect();
-        let labels = vec![Label { node: 1, incarnation: 0, first: start + 1, count: VALUES_PER_MESSAGE }].into();
-        let meta = Meta { age, log: Some([start, VALUES_PER_MESSAGE]), labels, ..Meta::default() };
-        let ops = json!(values).to_string();
-        let body = json!({"type": "gossip", "ops": ops, "at": at, "meta": meta.to_string(), "follows": 0});
-        format!("{{\"src\":\"n1\",\"dest\":\"n0\",\"body\":{body}}}\n")
-    };
-    (0..MESSAGES).map(message).collect()
-}
-
-/// Returns the values in a gossip message. Our nodes send the list in a string, and the naive hub as an array.
+/// Returns the values in a gossip message. Our nodes send the list in a string, and the rival hub as an array.
 fn values(message: &Value) -> Vec<u64> {
     let ops = &message["body"]["ops"];
     ops.as_str().map_or_else(|| serde_json::from_value(ops.clone()), serde_json::from_str).unwrap_or_default()
@@ -79,18 +82,26 @@ impl Merge for Ours<Broadcast> {
     }
 }
 
-impl Merge for HashSet<u64> {
+/// A replica on `serde_json` and a hash set with a fast hash function.
+#[derive(Default)]
+struct HashReplica {
+    known: HashSet<u64, foldhash::fast::RandomState>,
+}
+
+impl Merge for HashReplica {
     fn fresh() -> Self {
-        Self::new()
+        Self::default()
     }
 
     fn merge(&mut self, message: &str) {
-        let message: Value = serde_json::from_str(message).expect("a message");
-        self.extend(values(&message));
+        let message: Envelope<'_, Gossip<'_>> = serde_json::from_str(message).expect("a message");
+        for digits in message.body.ops.trim_matches(['[', ']']).split([',']) {
+            self.known.insert(digits.parse().expect("an integer"));
+        }
     }
 
     fn value_count(&self) -> usize {
-        self.len()
+        self.known.len()
     }
 }
 
@@ -168,8 +179,8 @@ impl Cluster {
         self.advance(Duration::from_millis(200));
         for _ in 0..VALUES_PER_ROUND {
             self.broadcasts += 1;
-            let body = format!(r#"{{"type":"broadcast","message":{},"msg_id":1}}"#, self.broadcasts);
-            self.nodes[0].replies_to(format!("{{\"src\":\"c1\",\"dest\":\"n0\",\"body\":{body}}}\n").as_bytes());
+            let line = request(1, format_args!(r#""type":"broadcast","message":{}"#, self.broadcasts));
+            self.nodes[0].replies_to(line.as_bytes());
         }
     }
 
@@ -181,14 +192,17 @@ impl Cluster {
     }
 }
 
-/// Writes an equivalent round with `serde_json`.
-fn naive_round(first: usize, out: &mut Vec<u8>) {
+/// Writes a round that carries only values. The list is serialized once, into `list`, and copied for each follower.
+fn round_by_hand(values: &[usize], list: &mut Vec<u8>, out: &mut Vec<u8>) {
+    list.clear();
+    write_json(list, &values);
+    out.clear();
     for node in 1..NODES {
-        let values: Vec<_> = (first..first + VALUES_PER_ROUND).collect();
-        let body = json!({"type": "gossip", "first": first, "ops": values});
-        let message = json!({"src": "n0", "dest": format!("n{node}"), "body": body});
-        serde_json::to_writer(&mut *out, &message).expect("writing to a Vec cannot fail");
-        out.push(b'\n');
+        out.extend_from_slice(br#"{"src":"n0","dest":"n"#);
+        write_json(out, &node);
+        out.extend_from_slice(br#"","body":{"type":"gossip","ops":"#);
+        out.extend_from_slice(list);
+        out.extend_from_slice(b"}}\n");
     }
 }
 
@@ -204,20 +218,21 @@ fn round(criterion: &mut Criterion) {
         cluster.borrow_mut().prepare();
         assert_eq!(values_in(cluster.borrow_mut().round()), carried);
     }
-    let mut naive = Vec::new();
-    naive_round(7, &mut naive);
-    assert_eq!(values_in(&naive), carried);
+    let values: Vec<_> = (500..).take(VALUES_PER_ROUND).collect();
+    let mut list = Vec::new();
+    let mut out = Vec::new();
+    round_by_hand(&values, &mut list, &mut out);
+    assert_eq!(values_in(&out), carried);
     let mut group = criterion.benchmark_group(format!("gossip/round/{NODES}"));
     group.throughput(Throughput::Elements(carried as u64));
     group.bench_function("ours", |bencher| {
         let timed = |()| cluster.borrow_mut().round().len();
         bencher.iter_batched(|| cluster.borrow_mut().prepare(), timed, BatchSize::PerIteration);
     });
-    group.bench_function("serde_json", |bencher| {
+    group.bench_function("by_hand", |bencher| {
         bencher.iter(|| {
-            naive.clear();
-            naive_round(black_box(7), &mut naive);
-            naive.len()
+            round_by_hand(black_box(&values), &mut list, &mut out);
+            black_box(&out).len()
         });
     });
     group.finish();
@@ -225,13 +240,13 @@ fn round(criterion: &mut Criterion) {
 
 fn read(criterion: &mut Criterion, messages: &[String]) {
     let mut ours = filled::<Ours<Broadcast>>(messages);
-    let reply = ours.replies_to(READ.as_bytes()).to_vec();
+    let read = request(7, r#""type":"read""#);
+    let reply = ours.replies_to(read.as_bytes()).to_vec();
     let values: Vec<_> = (0..TOTAL_VALUES).collect();
     let encode = |out: &mut Vec<u8>| {
         out.clear();
-        let body = json!({"type": "read_ok", "in_reply_to": 7, "messages": values});
-        serde_json::to_writer(out, &json!({"src": "n0", "dest": "c1", "body": body}))
-            .expect("writing to a Vec cannot fail");
+        let body = ReadOk { r#type: "read_ok", in_reply_to: 7, messages: &values };
+        write_json(out, &Envelope { src: "n0", dest: "c12", body });
     };
     let mut copy = Vec::new();
     encode(&mut copy);
@@ -239,7 +254,7 @@ fn read(criterion: &mut Criterion, messages: &[String]) {
     assert_eq!(parsed(&copy), parsed(&reply));
     let mut group = criterion.benchmark_group(format!("engine/read_{TOTAL_VALUES}"));
     group.throughput(Throughput::Bytes(reply.len() as u64));
-    group.bench_function("ours", |bencher| bencher.iter(|| ours.replies_to(black_box(READ.as_bytes())).len()));
+    group.bench_function("ours", |bencher| bencher.iter(|| ours.replies_to(black_box(read.as_bytes())).len()));
     group.bench_function("memcpy", |bencher| {
         bencher.iter(|| {
             copy.clear();
@@ -257,16 +272,16 @@ fn read(criterion: &mut Criterion, messages: &[String]) {
 }
 
 pub(crate) fn bench(criterion: &mut Criterion) {
-    let messages = messages();
-    let mut group = criterion.benchmark_group(format!("gossip/merge/new_{VALUES_PER_MESSAGE}"));
-    group.throughput(Throughput::Elements(VALUES_PER_MESSAGE));
+    let messages: Vec<_> = (0..MESSAGES).map(gossip).collect();
+    let mut group = criterion.benchmark_group(format!("gossip/merge/new_{VALUES_PER_GOSSIP}"));
+    group.throughput(Throughput::Elements(VALUES_PER_GOSSIP));
     merge_new::<Ours<Broadcast>>(&mut group, "ours", &messages);
-    merge_new::<HashSet<u64>>(&mut group, "serde_json_hash_set", &messages);
+    merge_new::<HashReplica>(&mut group, "serde_json_hash_set", &messages);
     group.finish();
-    let mut group = criterion.benchmark_group(format!("gossip/merge/known_{VALUES_PER_MESSAGE}"));
-    group.throughput(Throughput::Elements(VALUES_PER_MESSAGE));
+    let mut group = criterion.benchmark_group(format!("gossip/merge/known_{VALUES_PER_GOSSIP}"));
+    group.throughput(Throughput::Elements(VALUES_PER_GOSSIP));
     merge_known::<Ours<Broadcast>>(&mut group, "ours", &messages);
-    merge_known::<HashSet<u64>>(&mut group, "serde_json_hash_set", &messages);
+    merge_known::<HashReplica>(&mut group, "serde_json_hash_set", &messages);
     group.finish();
     round(criterion);
     read(criterion, &messages);

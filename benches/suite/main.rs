@@ -1,7 +1,7 @@
 //! The criterion benchmarks, which a plain `cargo bench` runs. `cargo bench -- codec` runs one subject.
 //!
-//! Benchmark IDs have the form `subject/case/contender`. Each case compares our code with a naive baseline. Both
-//! versions do the complete job, and their results are checked against each other before they are timed.
+//! Benchmark IDs have the form `subject/case/contender`. A rival is written as an expert would write it, unless its
+//! name is `naive`. The contenders' results are checked against each other before they are timed.
 
 #[allow(dead_code, unreachable_pub, reason = "the file is a module of a library")]
 #[path = "../../tests/support/bare_node.rs"]
@@ -13,6 +13,7 @@ mod gossip;
 #[allow(dead_code, unreachable_pub, reason = "the file is a module of a library")]
 #[path = "../../tests/support/gossip_meta.rs"]
 mod gossip_meta;
+mod lines;
 mod pipe;
 #[path = "../programs.rs"]
 mod programs;
@@ -40,7 +41,9 @@ fn main() {
     engine::bench(&mut criterion);
     gossip::bench(&mut criterion);
     wheel::bench(&mut criterion);
-    // This subject comes last, because it has to build its programs first.
-    pipe::bench(&mut criterion);
+    // This subject has to build its programs first, so it runs only if the filter names it.
+    if std::env::args().skip(1).any(|argument| argument.contains("pipe")) {
+        pipe::bench(&mut criterion);
+    }
     criterion.final_summary();
 }

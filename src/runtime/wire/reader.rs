@@ -17,6 +17,7 @@ const MAX_LINE_FOR_REUSE: usize = 1 << 14;
 pub struct Reader {
     buffers: Buffers,
     tape: Tape<'static>,
+    has_left_fast_path: bool,
 }
 
 impl fmt::Debug for Reader {
@@ -27,7 +28,7 @@ impl fmt::Debug for Reader {
 
 impl Default for Reader {
     fn default() -> Self {
-        Self { buffers: Buffers::with_max_depth(1024, MAX_DEPTH), tape: Tape(Vec::new()) }
+        Self { buffers: Buffers::with_max_depth(1024, MAX_DEPTH), tape: Tape(Vec::new()), has_left_fast_path: false }
     }
 }
 
@@ -98,6 +99,13 @@ impl Reader {
         self.read_whole(buffer, len, handle)
     }
 
+    /// Returns whether any line had to be parsed together with its envelope. The benchmarks check their input with it.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_left_fast_path(&self) -> bool {
+        self.has_left_fast_path
+    }
+
     /// Takes the empty tape, which can then borrow from a line.
     #[inline]
     fn take_tape<'a>(&mut self) -> Tape<'a> {
@@ -125,6 +133,7 @@ impl Reader {
         } else {
             *self = Self::default();
         }
+        self.has_left_fast_path = true;
         result
     }
 }
