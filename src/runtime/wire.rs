@@ -9,6 +9,7 @@ mod decode;
 mod deserialize;
 mod envelope;
 mod from_body;
+mod integer_list;
 mod json;
 mod limits;
 mod malformed;

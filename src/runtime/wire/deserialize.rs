@@ -171,6 +171,7 @@ impl<'a> Fields<'a> {
 
     /// Returns whether a struct field occurs again later. Each search stops at the next occurrence, so each entry is
     /// visited at most once per field.
+    #[inline]
     fn is_repeated(&self, key: &str) -> bool {
         self.known.contains(&key) && self.entries.clone().any(|(next, _)| next == key)
     }
@@ -179,6 +180,7 @@ impl<'a> Fields<'a> {
 impl<'a> de::MapAccess<'a> for Fields<'a> {
     type Error = Malformed;
 
+    #[inline]
     fn next_key_seed<K: de::DeserializeSeed<'a>>(&mut self, seed: K) -> Result<Option<K::Value>, Malformed> {
         while let Some((key, value)) = self.entries.next() {
             if !self.is_repeated(key) {
@@ -189,6 +191,7 @@ impl<'a> de::MapAccess<'a> for Fields<'a> {
         Ok(None)
     }
 
+    #[inline]
     fn next_value_seed<V: de::DeserializeSeed<'a>>(&mut self, seed: V) -> Result<V::Value, Malformed> {
         let value = self.value.take().ok_or_else(Malformed::no_key)?;
         seed.deserialize(value)

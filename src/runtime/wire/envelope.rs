@@ -6,12 +6,6 @@
 
 use memchr::memchr;
 
-use super::MAX_DEPTH;
-
-/// Maximum length of a line that is split. The parser then does not count the envelope's level of nesting, but such a
-/// line is too short to be nested more than [`MAX_DEPTH`] deep. A longer line would also gain little.
-const MAX_SPLIT_LINE: usize = 2 * MAX_DEPTH;
-
 /// Maximum number of digits in the `id`. Every number of this length fits in 64 bits.
 const MAX_ID_DIGITS: usize = 19;
 
@@ -28,9 +22,6 @@ impl<'a> Envelope<'a> {
     /// Splits the line `buffer[..len]`, or returns `None` if the line must be parsed as a whole.
     #[inline]
     pub(super) fn split(buffer: &'a mut [u8], len: usize) -> Option<Self> {
-        if len > MAX_SPLIT_LINE {
-            return None;
-        }
         let line = buffer[..len].strip_suffix(b"}")?;
         let from_src = skip_id(line.strip_prefix(b"{")?)?.strip_prefix(br#""src":""#)?;
         let src_len = name_length(from_src)?;
@@ -74,7 +65,8 @@ fn name_length(text: &[u8]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::{PADDING, Reader};
+    use crate::wire::MAX_DEPTH;
+    use crate::wire::tests::assert_same_as_whole;
 
     const LINE: &str = r#"{"id":41,"src":"c12","dest":"n1","body":{"type":"add","list":[1,{"a":"b"}],"msg_id":3}}"#;
 
@@ -86,22 +78,11 @@ mod tests {
         Envelope::split(&mut line.as_bytes().to_vec(), line.len()).is_some()
     }
 
-    /// Asserts that the reader gives the same message or error as a parse of the whole line, and the same buffer.
-    fn assert_same_as_whole(line: &[u8]) {
-        let mut buffer = [line, &[b'}'; PADDING]].concat();
-        let mut expected_buffer = buffer.clone();
-        let result = Reader::default().read(&mut buffer, line.len(), |message| format!("{message:?}"));
-        let expected = Reader::default().read_whole(&mut expected_buffer, line.len(), |message| format!("{message:?}"));
-        assert_eq!((result, buffer), (expected, expected_buffer), "{}", line.escape_ascii());
-    }
-
     #[test]
-    fn maelstroms_lines_are_split_up_to_the_maximum_length() {
-        let of_length = |length: usize| with_body(&"1".repeat(length - with_body("").len()));
+    fn maelstroms_lines_are_split_at_any_length() {
         assert!(is_split(LINE));
         assert!(is_split(&LINE.replace(r#""id":41,"#, "")));
-        assert!(is_split(&of_length(MAX_SPLIT_LINE)));
-        assert!(!is_split(&of_length(MAX_SPLIT_LINE + 1)));
+        assert!(is_split(&with_body(&"1".repeat(100_000))));
     }
 
     #[test]

@@ -69,12 +69,14 @@ impl<'a> Json<'a> {
 
     /// Returns the value if it is a string.
     #[must_use]
+    #[inline]
     pub fn as_str(self) -> Option<&'a str> {
         if let Node::String(text) = self.head() { Some(text) } else { None }
     }
 
     /// Returns the value if it is an integer that fits in an `i64`.
     #[must_use]
+    #[inline]
     pub fn as_i64(self) -> Option<i64> {
         match self.head() {
             Node::Static(StaticNode::I64(number)) => Some(number),
@@ -85,6 +87,7 @@ impl<'a> Json<'a> {
 
     /// Returns the value if it is an integer that fits in a `u64`.
     #[must_use]
+    #[inline]
     pub fn as_u64(self) -> Option<u64> {
         match self.head() {
             Node::Static(StaticNode::U64(number)) => Some(number),
@@ -101,12 +104,14 @@ impl<'a> Json<'a> {
 
     /// Returns whether the value is `null`.
     #[must_use]
+    #[inline]
     pub fn is_null(self) -> bool {
         matches!(self.head(), Node::Static(StaticNode::Null))
     }
 
     /// Returns an iterator over the elements if the value is an array.
     #[must_use]
+    #[inline]
     pub fn items(self) -> Option<Items<'a>> {
         if let Node::Array { count, .. } = self.head() { Some(Items(self.children(count))) } else { None }
     }
@@ -124,6 +129,7 @@ impl<'a> Json<'a> {
     /// Returns an iterator over the entries if the value is an object. Entries appear in input order, including
     /// duplicate keys. As in Maelstrom, the last value of a duplicate key should take precedence.
     #[must_use]
+    #[inline]
     pub fn entries(self) -> Option<Entries<'a>> {
         if let Node::Object { count, .. } = self.head() { Some(Entries(self.children(count))) } else { None }
     }
@@ -258,6 +264,7 @@ pub struct Entries<'a>(pub(super) &'a [Node<'a>]);
 impl<'a> Iterator for Entries<'a> {
     type Item = (&'a str, Json<'a>);
 
+    #[inline]
     fn next(&mut self) -> Option<(&'a str, Json<'a>)> {
         let [Node::String(key), head, rest @ ..] = self.0 else { return None };
         let value = Json(&self.0[1..]);

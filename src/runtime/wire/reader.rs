@@ -6,6 +6,7 @@ use std::mem;
 use simd_json::{Buffers, ErrorType, Node, Tape};
 
 use super::envelope::Envelope;
+use super::integer_list::IntegerList;
 use super::json::{Json, has_wide_integer};
 use super::{MAX_DEPTH, PADDING};
 
@@ -13,9 +14,17 @@ use super::{MAX_DEPTH, PADDING};
 /// much memory as the line, and most nodes receive only one longer line: the `topology` message.
 const MAX_LINE_FOR_REUSE: usize = 1 << 14;
 
+/// The length in bytes of the bodies for which a new reader has room.
+const INITIAL_CAPACITY: usize = 1 << 10;
+
 /// A message parser that reuses its buffers from one line to the next.
 pub struct Reader {
-    buffers: Buffers,
+    /// The parser's buffers for a whole line.
+    line_buffers: Buffers,
+    /// The parser's buffers for a body. They allow one level of nesting less, because the envelope takes one.
+    body_buffers: Buffers,
+    /// A copy of a body without the elements of its [`IntegerList`].
+    surroundings: Vec<u8>,
     tape: Tape<'static>,
     has_left_fast_path: bool,
 }
@@ -28,7 +37,13 @@ impl fmt::Debug for Reader {
 
 impl Default for Reader {
     fn default() -> Self {
-        Self { buffers: Buffers::with_max_depth(1024, MAX_DEPTH), tape: Tape(Vec::new()), has_left_fast_path: false }
+        Self {
+            line_buffers: Buffers::with_max_depth(0, MAX_DEPTH),
+            body_buffers: Buffers::with_max_depth(INITIAL_CAPACITY, MAX_DEPTH - 1),
+            surroundings: Vec::new(),
+            tape: Tape(Vec::new()),
+            has_left_fast_path: false,
+        }
     }
 }
 
@@ -85,16 +100,18 @@ impl Reader {
         assert!(buffer.len() >= len + PADDING, "a line must be followed by padding");
         if let Some(Envelope { src, dest, padded_body, body_len }) = Envelope::split(buffer, len) {
             let mut tape = self.take_tape();
-            if simd_json::fill_tape_padded(padded_body, body_len, &mut self.buffers, &mut tape).is_ok()
+            if self.parse_body(padded_body, body_len, &mut tape)
                 && !has_wide_integer(&tape.0)
                 && let Ok(message) = &Message::from_body(src, dest, Json::of(&tape.0))
             {
                 let result = handle(Ok(message));
                 self.tape = tape.reset();
+                self.free_large_buffers(len);
                 return result;
             }
-            // The line is invalid, or further keys follow its body.
+            // The line is invalid, further keys follow its body, or its long list holds more than integers.
             self.tape = tape.reset();
+            self.free_large_buffers(len);
         }
         self.read_whole(buffer, len, handle)
     }
@@ -104,6 +121,32 @@ impl Reader {
     #[must_use]
     pub const fn has_left_fast_path(&self) -> bool {
         self.has_left_fast_path
+    }
+
+    /// Fills the tape from the body `padded_body[..len]`. Returns `false` if the line must be parsed as a whole.
+    #[inline]
+    fn parse_body<'a>(&'a mut self, padded_body: &'a mut [u8], len: usize, tape: &mut Tape<'a>) -> bool {
+        let Some(list) = IntegerList::find(&padded_body[..len]) else {
+            return simd_json::fill_tape_padded(padded_body, len, &mut self.body_buffers, tape).is_ok();
+        };
+        let short_len = list.copy_surroundings(&mut self.surroundings);
+        if simd_json::fill_tape_padded(&mut self.surroundings, short_len, &mut self.body_buffers, tape).is_err() {
+            return false;
+        }
+        list.insert_into(&mut tape.0).is_some()
+    }
+
+    /// Frees the buffers if the line that was just parsed, of `len` bytes, has made them too large to keep.
+    #[inline]
+    fn free_large_buffers(&mut self, len: usize) {
+        if len > MAX_LINE_FOR_REUSE {
+            self.free_buffers();
+        }
+    }
+
+    #[cold]
+    fn free_buffers(&mut self) {
+        *self = Self { has_left_fast_path: self.has_left_fast_path, ..Self::default() };
     }
 
     /// Takes the empty tape, which can then borrow from a line.
@@ -120,7 +163,7 @@ impl Reader {
         handle: impl FnOnce(Result<&Message<'_>, Unreadable>) -> R,
     ) -> R {
         let mut tape = self.take_tape();
-        let result = match simd_json::fill_tape_padded(buffer, len, &mut self.buffers, &mut tape) {
+        let result = match simd_json::fill_tape_padded(buffer, len, &mut self.line_buffers, &mut tape) {
             Ok(()) if has_wide_integer(&tape.0) => handle(Err(Unreadable::Syntax(INTEGER_LIMIT.to_owned()))),
             Ok(()) => match &Message::from_nodes(&tape.0) {
                 Ok(message) => handle(Ok(message)),
@@ -128,11 +171,8 @@ impl Reader {
             },
             Err(why) => handle(Err(syntax_error(&why))),
         };
-        if len <= MAX_LINE_FOR_REUSE {
-            self.tape = tape.reset();
-        } else {
-            *self = Self::default();
-        }
+        self.tape = tape.reset();
+        self.free_large_buffers(len);
         self.has_left_fast_path = true;
         result
     }

@@ -17,6 +17,20 @@ fn read<R>(line: &str, handle: impl FnOnce(Result<&Message<'_>, Unreadable>) -> 
     result
 }
 
+/// Asserts that the reader gives the same message, tape or error as a parse of the whole line, and the same buffer.
+pub(super) fn assert_same_as_whole(line: &[u8]) {
+    fn describe(message: Result<&Message<'_>, Unreadable>) -> Result<String, Unreadable> {
+        message.map(|message| format!("{message:?} {:?} {:?}", message.body.head(), message.body.entries()))
+    }
+
+    let mut buffer = [line, &[b'}'; PADDING]].concat();
+    let mut expected_buffer = buffer.clone();
+    let result = Reader::default().read(&mut buffer, line.len(), describe);
+    let expected = Reader::default().read_whole(&mut expected_buffer, line.len(), describe);
+    assert_eq!(result, expected, "{}", line.escape_ascii());
+    assert_eq!(buffer, expected_buffer, "{}", line.escape_ascii());
+}
+
 fn with_body<R>(body: &str, handle: impl FnOnce(&Message<'_>) -> R) -> R {
     read(&format!(r#"{{"src":"c1","dest":"n1","body":{body}}}"#), |message| handle(message.expect("a message")))
 }
