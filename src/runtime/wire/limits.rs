@@ -11,6 +11,7 @@ use super::one_line::OneLine;
 const MAX_FIELD_DEPTH: usize = MAX_DEPTH - 2;
 
 /// Writes the value of a field as [`OneLine`] does.
+#[derive(Clone, Copy)]
 pub(super) struct Limits {
     /// Whether the limits apply. Clients and services have other parsers.
     is_for_peer: bool,

@@ -3,6 +3,7 @@
 use std::io::{Result, Write};
 
 /// Compact JSON, without the line breaks of a `RawValue`. JSON allows those only as white space.
+#[derive(Clone, Copy)]
 pub(super) struct OneLine;
 
 impl serde_json::ser::Formatter for OneLine {

@@ -2,20 +2,36 @@
 
 use std::io::Write as _;
 
-/// Appends the decimal digits of `number`.
+/// Appends the decimal digits of `number`. Up to nine digits are looked up in groups of three.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "the call would be a quarter of the cost of an integer in a gossip message")]
 pub(crate) fn write_int(out: &mut Vec<u8>, number: u64) {
-    match u32::try_from(number) {
-        Ok(number) if number < 100_000_000 => {
-            let (digits, len) = eight_digits(number);
-            let end = out.len() + len;
-            // Copying a fixed eight bytes compiles to a single store.
-            out.extend_from_slice(&digits);
-            out.truncate(end);
+    const THOUSAND: usize = 1000;
+    const MILLION: usize = 1_000_000;
+    const BILLION: usize = 1_000_000_000;
+    match usize::try_from(number) {
+        Ok(number @ ..THOUSAND) => write_first_group(out, number),
+        Ok(number @ THOUSAND..MILLION) => {
+            write_first_group(out, number / THOUSAND);
+            out.extend_from_slice(&LATER_GROUPS[number % THOUSAND]);
+        }
+        Ok(number @ MILLION..BILLION) => {
+            write_first_group(out, number / MILLION);
+            out.extend_from_slice(&LATER_GROUPS[number % MILLION / THOUSAND]);
+            out.extend_from_slice(&LATER_GROUPS[number % THOUSAND]);
         }
         Ok(_) | Err(_) => write_long(out, number),
     }
+}
+
+/// Appends a number below 1,000 without leading zeros.
+#[inline]
+fn write_first_group(out: &mut Vec<u8>, number: usize) {
+    let entry @ [.., digit_count] = &FIRST_GROUPS[number];
+    let end = out.len() + usize::from(*digit_count);
+    // Copying the whole entry is a single store, while copying only its digits would call `memcpy`.
+    out.extend_from_slice(entry);
+    out.truncate(end);
 }
 
 /// Appends a signed integer in decimal.
@@ -31,22 +47,32 @@ fn write_long(out: &mut Vec<u8>, number: u64) {
     out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
-/// Returns the decimal digits of a number below 10^8, and how many there are. The number is split into groups of four
-/// digits, then pairs, then single digits, in parallel within one word (Khuong 2017).
-#[inline]
-const fn eight_digits(number: u32) -> ([u8; 8], usize) {
-    const PAIRS: u64 = 0x0000_007f_0000_007f;
-    const DIGITS: u64 = 0x000f_000f_000f_000f;
-    const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
-    let fours = (number / 10_000) as u64 | ((number % 10_000) as u64) << 32;
-    let upper = (fours * 10_486) >> 20 & PAIRS;
-    let pairs = (fours << 16) - upper * ((100 << 16) - 1);
-    let tens = (pairs * 103) >> 10 & DIGITS;
-    let digits = (pairs << 8) - tens * ((10 << 8) - 1);
-    // Never treat the last digit as a leading zero.
-    let leading = (digits | 1 << 56).trailing_zeros() / 8;
-    (((digits + ZEROS) >> (8 * leading)).to_le_bytes(), 8 - leading as usize)
-}
+/// The three digits of each number below 1,000, with leading zeros.
+static LATER_GROUPS: [[u8; 3]; 1000] = {
+    const DIGITS: &[u8; 10] = b"0123456789";
+    let mut table = [[0; 3]; 1000];
+    let mut number = 0;
+    while number < table.len() {
+        table[number] = [DIGITS[number / 100], DIGITS[number / 10 % 10], DIGITS[number % 10]];
+        number += 1;
+    }
+    table
+};
+
+/// The digits of each number below 1,000, without leading zeros. The last byte of an entry is the number of digits.
+static FIRST_GROUPS: [[u8; 4]; 1000] = {
+    let mut table = [[0; 4]; 1000];
+    let mut number = 0;
+    while number < table.len() {
+        table[number] = match LATER_GROUPS[number] {
+            [b'0', b'0', ones] => [ones, 0, 0, 1],
+            [b'0', tens, ones] => [tens, ones, 0, 2],
+            [hundreds, tens, ones] => [hundreds, tens, ones, 3],
+        };
+        number += 1;
+    }
+    table
+};
 
 /// Appends the shortest decimal that round-trips to `number`. JSON has no infinity or NaN, so those become `null`.
 pub(crate) fn write_f64(out: &mut Vec<u8>, number: f64) {

@@ -1,11 +1,12 @@
 //! Serializes a serde value as JSON.
 //!
-//! Most fields are a string or an integer, which [`scalars`](super::scalars) writes faster than `serde_json` does.
-//! All other values go to `serde_json`. The serializer of simd-json is no faster for any value that we measured, and it
-//! refuses boolean keys and writes `0.1_f32` as `0.10000000149011612`.
+//! Most fields are a string, an integer or a list of those, which [`scalars`](super::scalars) writes faster than
+//! `serde_json` does. All other values go to `serde_json`. The serializer of simd-json refuses boolean keys and writes
+//! `0.1_f32` as `0.10000000149011612`.
 
 use std::fmt::Display;
 
+use serde::ser::SerializeSeq;
 use serde::{Serialize, Serializer};
 use serde_json::ser::{Compound, Formatter};
 use serde_json::{Error, Result};
@@ -14,14 +15,18 @@ use super::scalars::{write_int, write_signed, write_str};
 
 /// Appends a value in the given format.
 #[inline]
-pub(super) fn serialize(value: &(impl Serialize + ?Sized), format: impl Formatter, out: &mut Vec<u8>) -> Result<()> {
+pub(super) fn serialize(
+    value: &(impl Serialize + ?Sized),
+    format: impl Formatter + Copy,
+    out: &mut Vec<u8>,
+) -> Result<()> {
     value.serialize(Dispatch { out, format, fallback: &mut None })
 }
 
 struct Dispatch<'s, 'o, F> {
     out: &'o mut Vec<u8>,
     format: F,
-    /// Holds the serializer of `serde_json`, which a sequence or a map borrows while it is written.
+    /// Holds the serializer of `serde_json`, which a tuple or a map borrows while it is written.
     fallback: &'s mut Option<serde_json::Serializer<&'o mut Vec<u8>, F>>,
 }
 
@@ -44,21 +49,27 @@ macro_rules! forward {
     )*};
 }
 
-impl<'s, 'o, F: Formatter> Serializer for Dispatch<'s, 'o, F> {
+impl<'s, 'o, F: Formatter + Copy> Serializer for Dispatch<'s, 'o, F> {
     type Ok = ();
     type Error = Error;
-    type SerializeSeq = Compound<'s, &'o mut Vec<u8>, F>;
-    type SerializeTuple = Self::SerializeSeq;
-    type SerializeTupleStruct = Self::SerializeSeq;
-    type SerializeTupleVariant = Self::SerializeSeq;
-    type SerializeMap = Self::SerializeSeq;
-    type SerializeStruct = Self::SerializeSeq;
-    type SerializeStructVariant = Self::SerializeSeq;
+    type SerializeSeq = List<'o, F>;
+    type SerializeTuple = Self::SerializeMap;
+    type SerializeTupleStruct = Self::SerializeMap;
+    type SerializeTupleVariant = Self::SerializeMap;
+    type SerializeMap = Compound<'s, &'o mut Vec<u8>, F>;
+    type SerializeStruct = Self::SerializeMap;
+    type SerializeStructVariant = Self::SerializeMap;
 
     #[inline]
     fn serialize_str(self, text: &str) -> Result<()> {
         write_str(self.out, text);
         Ok(())
+    }
+
+    #[inline]
+    fn serialize_seq(mut self, _: Option<usize>) -> Result<List<'o, F>> {
+        self.format.begin_array(self.out).map_err(Error::io)?;
+        Ok(List { out: self.out, format: self.format })
     }
 
     integers! {
@@ -88,12 +99,85 @@ impl<'s, 'o, F: Formatter> Serializer for Dispatch<'s, 'o, F> {
         serialize_newtype_struct<Serialize>(name: &'static str, value: &T) -> ();
         serialize_newtype_variant<Serialize>(name: &'static str, at: u32, variant: &'static str, value: &T) -> ();
         collect_str<Display>(value: &T) -> ();
-        serialize_seq(len: Option<usize>) -> Self::SerializeSeq;
-        serialize_tuple(len: usize) -> Self::SerializeSeq;
-        serialize_tuple_struct(name: &'static str, len: usize) -> Self::SerializeSeq;
-        serialize_tuple_variant(name: &'static str, at: u32, variant: &'static str, len: usize) -> Self::SerializeSeq;
+        serialize_tuple(len: usize) -> Self::SerializeMap;
+        serialize_tuple_struct(name: &'static str, len: usize) -> Self::SerializeMap;
+        serialize_tuple_variant(name: &'static str, at: u32, variant: &'static str, len: usize) -> Self::SerializeMap;
         serialize_map(len: Option<usize>) -> Self::SerializeMap;
         serialize_struct(name: &'static str, len: usize) -> Self::SerializeMap;
         serialize_struct_variant(name: &'static str, at: u32, variant: &'static str, len: usize) -> Self::SerializeMap;
+    }
+}
+
+/// A list that is being written. Each element is followed by a comma, and the last comma is removed at the end.
+struct List<'o, F> {
+    out: &'o mut Vec<u8>,
+    format: F,
+}
+
+impl<F: Formatter + Copy> SerializeSeq for List<'_, F> {
+    type Ok = ();
+    type Error = Error;
+
+    #[inline]
+    fn serialize_element<T: Serialize + ?Sized>(&mut self, element: &T) -> Result<()> {
+        serialize(element, self.format, self.out)?;
+        self.out.push(b',');
+        Ok(())
+    }
+
+    #[inline]
+    fn end(mut self) -> Result<()> {
+        self.out.pop_if(|last| *last == b',');
+        self.format.end_array(self.out).map_err(Error::io)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+    use test_support::rng::Rng;
+
+    use super::*;
+    use crate::wire::MAX_DEPTH;
+    use crate::wire::limits::Limits;
+
+    /// Asserts that a value for a peer gives the same text or error as with `serde_json` alone.
+    fn assert_same_as_serde_json(value: &impl Serialize) {
+        let format = Limits::new(true);
+        let mut text = Vec::new();
+        let result = serialize(value, format, &mut text);
+        let mut expected_text = Vec::new();
+        let expected = value.serialize(&mut serde_json::Serializer::with_formatter(&mut expected_text, format));
+        assert_eq!(String::from_utf8(text), String::from_utf8(expected_text));
+        assert_eq!(format!("{result:?}"), format!("{expected:?}"));
+    }
+
+    fn random_value(rng: &mut Rng) -> Value {
+        let bits = rng.below(64);
+        match rng.below(6) {
+            0 => json!(rng.below(1 << bits)),
+            1 => json!(-rng.below(1 << bits).cast_signed()),
+            2 => json!(rng.one_of(&["", ",", "\"\n"])),
+            3 => json!({"key": random_value(rng)}),
+            _ => (0..rng.below(4)).map(|_| random_value(rng)).collect(),
+        }
+    }
+
+    #[test]
+    fn random_values_are_written_as_by_serde_json() {
+        for seed in 0..5000 {
+            assert_same_as_serde_json(&random_value(&mut Rng::new(seed)));
+        }
+    }
+
+    #[test]
+    fn the_limits_for_a_peer_apply_inside_lists() {
+        assert_same_as_serde_json(&vec![1, u128::MAX]);
+        for mut value in [json!(1), json!({"key": []})] {
+            for _ in 0..MAX_DEPTH {
+                value = Value::Array(vec![json!([]), value]);
+                assert_same_as_serde_json(&value);
+            }
+        }
     }
 }

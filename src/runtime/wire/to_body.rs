@@ -224,6 +224,7 @@ impl ser::Serializer for &mut Writer<'_> {
         Ok(())
     }
 
+    #[inline]
     fn serialize_unit_variant(self, _: &'static str, _: u32, variant: &'static str) -> Result<(), Unwritable> {
         self.name(variant).map(drop)
     }
@@ -238,6 +239,7 @@ impl ser::Serializer for &mut Writer<'_> {
         value.serialize(self.name(variant)?)
     }
 
+    #[inline]
     fn serialize_struct_variant(
         self,
         _: &'static str,
@@ -256,6 +258,7 @@ impl ser::Serializer for &mut Writer<'_> {
         value.serialize(self)
     }
 
+    #[inline]
     fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self, Unwritable> {
         Ok(self)
     }
@@ -308,6 +311,7 @@ impl ser::SerializeStruct for &mut Writer<'_> {
         }
     }
 
+    #[inline]
     fn end(self) -> Result<(), Unwritable> {
         Ok(())
     }
@@ -322,6 +326,7 @@ impl ser::SerializeStructVariant for &mut Writer<'_> {
         ser::SerializeStruct::serialize_field(self, key, value)
     }
 
+    #[inline]
     fn end(self) -> Result<(), Unwritable> {
         Ok(())
     }
@@ -351,6 +356,7 @@ impl ser::SerializeMap for &mut Writer<'_> {
         ser::SerializeStruct::serialize_field(self, reserved, value)
     }
 
+    #[inline]
     fn end(self) -> Result<(), Unwritable> {
         Ok(())
     }

@@ -233,6 +233,7 @@ impl<'o> Line<'o> {
         self.out.extend_from_slice(error.unwrap_or_default().as_bytes());
     }
 
+    #[inline]
     pub(crate) fn discard_if(mut self, discard: bool) -> Self {
         self.site = self.site.filter(|_| !discard);
         self
@@ -272,7 +273,7 @@ mod tests {
     #[test]
     fn integers_of_every_length_match_to_string() {
         let around = |power: u64| power.saturating_sub(200)..power + 200;
-        let powers = (0..10).map(|exponent| 10_u64.pow(exponent)).flat_map(around);
+        let powers = (0..20).map(|exponent| 10_u64.pow(exponent)).flat_map(around);
         for number in (0..20_000).map(|number| number * 5_003).chain(0..10_000).chain(powers) {
             assert_eq!(text(&number), number.to_string());
         }
