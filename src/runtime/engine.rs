@@ -139,6 +139,8 @@ pub struct Engine<N: Node> {
     replaying: bool,
     /// Whether the node has logged that it is waiting for `init`.
     has_asked_for_init: bool,
+    /// The keys for which the node has logged an unusable ID.
+    warned_id_keys: Vec<&'static str>,
 }
 
 impl<N: Node> Engine<N> {
@@ -168,6 +170,7 @@ impl<N: Node> Engine<N> {
             early: Vec::new(),
             replaying: false,
             has_asked_for_init: false,
+            warned_id_keys: Vec::new(),
         }
     }
 
@@ -204,10 +207,13 @@ impl<N: Node> Engine<N> {
             self.early.extend_from_slice(&buffer[..len]);
             self.early.push(b'\n');
         }
-        let Self { node, config, stored, out, reader, replaying, has_asked_for_init, .. } = self;
+        let Self { node, config, stored, out, reader, replaying, has_asked_for_init, warned_id_keys, .. } = self;
         // A request that arrived before this node's `init` does not prove that the other nodes are initialized.
         let implies_all_registered = !*replaying;
         let on_message = |message: &Message<'_>| {
+            if message.has_unusable_id {
+                warn_of_unusable_ids(message, warned_id_keys);
+            }
             let handled = on_message(node, (config, stored), out, implies_all_registered, message);
             if matches!(handled, Handled::BeforeInit) && !*has_asked_for_init {
                 *has_asked_for_init = ask_for_init(message);
@@ -417,6 +423,27 @@ fn ask_for_init(message: &Message<'_>) -> bool {
         log::warn!("the {kind} request is waiting for an init message, such as {init}");
     }
     is_unusual
+}
+
+/// Logs the message's IDs that are not integers, at most once for each key.
+#[cold]
+fn warn_of_unusable_ids(message: &Message<'_>, warned_keys: &mut Vec<&'static str>) {
+    for (key, consequence) in [("msg_id", "gets no reply"), ("in_reply_to", "is handled as a request")] {
+        let Some(id) = message.body.get(key) else { continue };
+        // Many serializers write an absent field as `null`.
+        let is_usable = id.as_i64().is_some() || id.is_null();
+        if is_usable || warned_keys.contains(&key) {
+            continue;
+        }
+
+        warned_keys.push(key);
+        log::warn!(
+            "ignored the {key} {} from {} because it is not a signed 64-bit integer; such a message {consequence} \
+             (logged only once)",
+            ErrorText(&format!("{id:?}")),
+            Quote::of(message.src)
+        );
+    }
 }
 
 /// Releases the messages held back for peers and services, and calls [`Node::on_settled`] unless it has already been

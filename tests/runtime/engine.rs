@@ -12,6 +12,8 @@ use gossip_gloomers::requests;
 use gossip_gloomers::wire::Json;
 use serde_json::json;
 
+use crate::round_trips::logged;
+
 requests! {
     /// Requests that make the test node use each part of the outbox.
     #[derive(Debug)]
@@ -334,6 +336,29 @@ fn a_message_without_msg_id_gets_no_reply() {
     }
     let sent = host.deliver(&from_client(-3, r#""type":"ping""#));
     assert_eq!((sent[0].integer("in_reply_to"), sent[0].integer("pings")), (Some(-3), Some(6)));
+}
+
+#[test]
+fn an_unusable_id_is_logged_once_for_each_key() {
+    for id in [r#""1""#, "1.0", "1.5", "true", "[1]", "{}", "9223372036854775808", r#""a\nb""#] {
+        for mut host in [Host::<TestNode>::new(), Host::started()] {
+            for key in ["msg_id", "in_reply_to"] {
+                let ping = from_peer(&format!(r#""type":"ping","{key}":{id}"#));
+                let (_, log) = logged(|| host.deliver(&ping.repeat(3)));
+                assert_eq!(log.lines().count(), 1, "{log}");
+                assert!(log.starts_with(&format!(r#"ignored the {key} {id} from "n1""#)), "{log}");
+            }
+        }
+    }
+}
+
+#[test]
+fn an_absent_or_null_id_is_not_logged() {
+    let mut host = Host::<TestNode>::started();
+    for ids in ["", r#","msg_id":null"#, r#","msg_id":-1,"in_reply_to":null"#, r#","msg_id":"1","msg_id":1"#] {
+        let (_, log) = logged(|| host.deliver(&from_peer(&format!(r#""type":"ping"{ids}"#))));
+        assert_eq!(log, "", "{ids}");
+    }
 }
 
 #[test]

@@ -150,7 +150,7 @@ fn field<T: DeserializeOwned>(text: &str) -> Result<T, String> {
 }
 
 /// Returns the result of `run`, and the text that the runtime has logged meanwhile.
-fn logged<R>(run: impl FnOnce() -> R) -> (R, String) {
+pub(crate) fn logged<R>(run: impl FnOnce() -> R) -> (R, String) {
     let previous = listener::replace(Some(|_, text| LOG.with_borrow_mut(|log| log.extend([&text.to_string(), "\n"]))));
     let result = run();
     assert!(listener::replace(previous).is_some());

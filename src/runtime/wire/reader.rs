@@ -82,6 +82,8 @@ pub struct Message<'a> {
     pub in_reply_to: Option<i64>,
     /// The message body, which is always a JSON object.
     pub body: Json<'a>,
+    /// Whether the body has a `msg_id` or an `in_reply_to` that is not an `i64`, and so counts as absent.
+    pub(crate) has_unusable_id: bool,
 }
 
 impl Reader {
@@ -214,14 +216,21 @@ impl<'a> Message<'a> {
     #[inline]
     fn from_body(src: &'a str, dest: &'a str, body: Json<'a>) -> Result<Self, &'static str> {
         let (mut kind, mut msg_id, mut in_reply_to) = (None, None, None);
+        let mut has_unusable_id = false;
         for (key, value) in body.entries().ok_or("a message's body must be an object")? {
             match key {
                 "type" => kind = value.as_str(),
-                "msg_id" => msg_id = value.as_i64(),
-                "in_reply_to" => in_reply_to = value.as_i64(),
+                "msg_id" => {
+                    msg_id = value.as_i64();
+                    has_unusable_id |= msg_id.is_none();
+                }
+                "in_reply_to" => {
+                    in_reply_to = value.as_i64();
+                    has_unusable_id |= in_reply_to.is_none();
+                }
                 _ => {}
             }
         }
-        Ok(Self { src, dest, kind: kind.unwrap_or_default(), msg_id, in_reply_to, body })
+        Ok(Self { src, dest, kind: kind.unwrap_or_default(), msg_id, in_reply_to, body, has_unusable_id })
     }
 }
