@@ -3,18 +3,22 @@
 /// Maximum nesting depth that the validator accepts. Requests may be subject to a lower limit.
 const MAX_DEPTH: usize = 128;
 
-/// Returns whether `text` is exactly one JSON value without any newline.
+/// Returns whether `text` is exactly one JSON value without any line break.
 #[inline]
 pub(crate) fn is_value(text: &[u8]) -> bool {
     // Fast path: most values are positive integers.
     matches!(text, [b'1'..=b'9', rest @ ..] if rest.iter().all(u8::is_ascii_digit)) || is_any_value(text)
 }
 
+/// Like [`is_value`], without the fast path.
 fn is_any_value(text: &[u8]) -> bool {
-    let is_blank = |rest: &[u8]| rest.trim_ascii().is_empty();
-    memchr::memchr(b'\n', text).is_none()
-        && std::str::from_utf8(text).is_ok()
-        && skip_value(text, MAX_DEPTH).is_some_and(is_blank)
+    const FORM_FEED: u8 = 0x0c;
+    // Maelstrom also ends a line at a carriage return. A form feed is white space to `trim_ascii`, but not in JSON.
+    let has_forbidden_space = memchr::memchr3(b'\n', b'\r', FORM_FEED, text).is_some();
+    if has_forbidden_space || str::from_utf8(text).is_err() {
+        return false;
+    }
+    skip_value(text, MAX_DEPTH).is_some_and(|rest| rest.trim_ascii().is_empty())
 }
 
 /// Skips the JSON value at the start of `text` and returns the rest, or `None` if the value is invalid.
@@ -100,6 +104,16 @@ mod tests {
         #[test]
         fn everything_serde_writes_is_valid(text: String, numbers: Vec<f64>, map: BTreeMap<String, i64>) {
             prop_assert!(is_value(&serde_json::to_vec(&(text, numbers, map)).expect("the value is serializable")));
+        }
+    }
+
+    #[test]
+    fn the_only_accepted_white_space_is_a_space_or_a_tab() {
+        for byte in 0..=b' ' {
+            for template in ["@1", "1@", "[1,@2]", r#"{"a"@:1}"#] {
+                let text = template.replace('@', &char::from(byte).to_string());
+                assert_eq!(is_value(text.as_bytes()), matches!(byte, b' ' | b'\t'), "{text:?}");
+            }
         }
     }
 
