@@ -1,5 +1,7 @@
 //! Limits on message size and nesting depth, which ensure that every recipient can parse the messages sent to it.
 
+use super::text::consume_string;
+
 /// Maximum length of an input or output line in bytes, excluding the newline. The largest reply to a read in any
 /// workload fits within it.
 pub const MAX_LINE: usize = 64 << 20;
@@ -58,20 +60,18 @@ impl Bound {
         if text.len() <= 2 * self.depth { Ok(()) } else { self.measure(text) }
     }
 
+    /// Checks the length of a JSON text, and then scans it for its nesting depth.
     #[cold]
     fn measure(self, text: &[u8]) -> Result<(), TooLarge> {
         if text.len() > self.bytes {
             return Err(TooLarge::Long);
         }
-        let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
-        for byte in text {
-            if in_string {
-                in_string = escaped || *byte != b'"';
-                escaped = !escaped && *byte == b'\\';
-                continue;
-            }
+
+        let mut depth = 0_usize;
+        let mut bytes = text.iter();
+        while let Some(byte) = bytes.next() {
             match byte {
-                b'"' => in_string = true,
+                b'"' => consume_string(&mut bytes),
                 b'[' | b'{' if depth == self.depth => return Err(TooLarge::Deep),
                 b'[' | b'{' => depth += 1,
                 b']' | b'}' => depth = depth.saturating_sub(1),

@@ -44,6 +44,11 @@ pub(super) fn take() -> Clues {
     CLUES.replace(Clues::NONE)
 }
 
+/// Clears the record.
+pub(super) fn clear() {
+    CLUES.set(Clues::NONE);
+}
+
 /// Changes the record.
 pub(super) fn record(change: impl FnOnce(&mut Clues)) {
     let mut clues = CLUES.get();

@@ -28,12 +28,13 @@ fn visit_unexpected<'a, V: Visitor<'a>>(value: Json<'a>, visitor: V) -> Result<V
     de::Deserializer::deserialize_any(value, visitor)
 }
 
+/// Visits the `len` elements of an array, and fails if the visitor leaves some unread.
 #[inline]
 fn visit_array<'a, V: Visitor<'a>>(items: Items<'a>, len: usize, visitor: V) -> Result<V::Value, Malformed> {
-    let mut elements = Elements { items, len };
+    let mut elements = Elements { items, unread: len };
     let value = visitor.visit_seq(&mut elements)?;
     // The visitor of a tuple stops after the elements that it needs.
-    if elements.len == 0 { Ok(value) } else { Err(too_long(len, len - elements.len)) }
+    if elements.unread == 0 { Ok(value) } else { Err(too_long(len, len - elements.unread)) }
 }
 
 #[cold]
@@ -97,13 +98,12 @@ impl<'a> de::Deserializer<'a> for Json<'a> {
         if let Some(variant) = self.as_str() {
             return visitor.visit_enum(BorrowedStrDeserializer::new(variant));
         }
-        let mut entries = self.entries().ok_or_else(|| de::Error::custom("expected a variant"))?;
-        let only = entries.next().and_then(|(variant, content)| {
-            let content = entries.try_fold(content, |_, (key, last)| (key == variant).then_some(last))?;
-            Some(Variant { variant, content })
-        });
-        let no_variant = || de::Error::custom("expected an object with one key, the variant's name");
-        visitor.visit_enum(only.ok_or_else(no_variant)?)
+
+        let entries = self.entries().ok_or_else(|| de::Error::custom("expected a variant"))?;
+        match Variant::from_entries(entries) {
+            Some(variant) => visitor.visit_enum(variant),
+            None => Err(de::Error::custom("expected an object with one key, the variant's name")),
+        }
     }
 
     fn deserialize_struct<V: Visitor<'a>>(
@@ -133,10 +133,10 @@ impl<'a> de::Deserializer<'a> for Json<'a> {
     }
 }
 
+/// Gives serde access to an array's elements.
 struct Elements<'a> {
     items: Items<'a>,
-    /// The number of unread items.
-    len: usize,
+    unread: usize,
 }
 
 impl<'a> de::SeqAccess<'a> for Elements<'a> {
@@ -145,13 +145,13 @@ impl<'a> de::SeqAccess<'a> for Elements<'a> {
     #[inline]
     fn next_element_seed<T: de::DeserializeSeed<'a>>(&mut self, seed: T) -> Result<Option<T::Value>, Malformed> {
         let Some(item) = self.items.next() else { return Ok(None) };
-        self.len -= 1;
+        self.unread -= 1;
         seed.deserialize(item).map(Some)
     }
 
     #[inline]
     fn size_hint(&self) -> Option<usize> {
-        Some(self.len)
+        Some(self.unread)
     }
 }
 
@@ -265,9 +265,24 @@ impl<'a> de::Deserializer<'a> for Key<'a> {
     }
 }
 
+/// An enum's variant in the form `{"name": content}`.
 struct Variant<'a> {
-    variant: &'a str,
+    name: &'a str,
     content: Json<'a>,
+}
+
+impl<'a> Variant<'a> {
+    /// Returns `None` unless the object has exactly one distinct key. A duplicate key has its last value.
+    fn from_entries(mut entries: Entries<'a>) -> Option<Self> {
+        let (name, mut content) = entries.next()?;
+        for (key, value) in entries {
+            if key != name {
+                return None;
+            }
+            content = value;
+        }
+        Some(Self { name, content })
+    }
 }
 
 impl<'a> de::EnumAccess<'a> for Variant<'a> {
@@ -275,7 +290,7 @@ impl<'a> de::EnumAccess<'a> for Variant<'a> {
     type Variant = Json<'a>;
 
     fn variant_seed<V: de::DeserializeSeed<'a>>(self, seed: V) -> Result<(V::Value, Json<'a>), Malformed> {
-        let variant = seed.deserialize(IntoDeserializer::<Malformed>::into_deserializer(self.variant))?;
+        let variant = seed.deserialize(IntoDeserializer::<Malformed>::into_deserializer(self.name))?;
         Ok((variant, self.content))
     }
 }

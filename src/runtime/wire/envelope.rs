@@ -23,19 +23,24 @@ impl<'a> Envelope<'a> {
     #[inline]
     pub(super) fn split(buffer: &'a mut [u8], len: usize) -> Option<Self> {
         let line = buffer[..len].strip_suffix(b"}")?;
-        let from_src = skip_id(line.strip_prefix(b"{")?)?.strip_prefix(br#""src":""#)?;
+        let entries = line.strip_prefix(b"{")?;
+        let from_src = skip_id(entries)?.strip_prefix(br#""src":""#)?;
         let src_len = name_length(from_src)?;
         let from_dest = from_src[src_len..].strip_prefix(br#"","dest":""#)?;
         let dest_len = name_length(from_dest)?;
         let body = from_dest[dest_len..].strip_prefix(br#"","body":"#)?;
+
+        // The parser unescapes strings in place, after which the line could no longer be parsed as a whole.
         if memchr(b'\\', body).is_some() {
             return None;
         }
 
+        // Turn the slices into offsets, so that the body can be borrowed mutably beside the names.
         let src_start = line.len() - from_src.len();
         let dest_start = line.len() - from_dest.len();
         let body_start = line.len() - body.len();
         let body_len = body.len();
+
         let (head, padded_body) = buffer.split_at_mut(body_start);
         let src = str::from_utf8(&head[src_start..][..src_len]).ok()?;
         let dest = str::from_utf8(&head[dest_start..][..dest_len]).ok()?;

@@ -6,7 +6,7 @@ use serde::de::{self, Deserialize, DeserializeOwned, Visitor};
 use super::decode::{Decode, DecodeError};
 use super::deserialize::Key;
 use super::json::{Entries, Json};
-use super::malformed::{Malformed, UnknownVariant};
+use super::malformed::Malformed;
 use super::probe::{self, Attempt};
 use super::quote::Quote;
 use crate::logging as log;
@@ -32,7 +32,13 @@ impl<'a, T: Deserialize<'a>> Decode<'a> for Serde<T> {
     fn decode(kind: &str, body: Json<'a>) -> Result<Self, DecodeError> {
         let entries = body.entries().ok_or_else(|| DecodeError::Malformed("a body must be an object".to_owned()))?;
         let decoded = probe::decode(kind, |attempt| {
-            T::deserialize(Fields { kind, entries: entries.clone(), attempt: Some(attempt), shown: &[], value: None })
+            T::deserialize(Fields {
+                kind,
+                entries: entries.clone(),
+                attempt: Some(attempt),
+                declared: &[],
+                value: None,
+            })
         });
         decoded.map(Self).map_err(|why| classify(kind, &why))
     }
@@ -41,17 +47,18 @@ impl<'a, T: Deserialize<'a>> Decode<'a> for Serde<T> {
 /// Tells an unknown type from invalid fields.
 #[cold]
 fn classify(kind: &str, why: &Malformed) -> DecodeError {
-    match why.variant() {
-        Some(UnknownVariant { name, known }) if name == kind => {
-            let letters = kind.replace('_', "");
-            if let Some(variant) = known.iter().find(|variant| variant.eq_ignore_ascii_case(&letters)) {
-                let kind = Quote::of(kind);
-                log::warn!(r#"the type {kind} is not "{variant}"; is #[serde(rename_all = "snake_case")] missing?"#);
-            }
-            DecodeError::UnknownType
-        }
-        Some(_) | None => DecodeError::Malformed(why.to_string()),
+    // An unknown variant with another name comes from an enum in one of the fields.
+    let Some(unknown) = why.variant().filter(|unknown| unknown.name == kind) else {
+        return DecodeError::Malformed(why.to_string());
+    };
+
+    // Point out a variant such as `ReadOk` that was probably meant for the type `read_ok`.
+    let without_underscores = kind.replace('_', "");
+    if let Some(variant) = unknown.known.iter().find(|variant| variant.eq_ignore_ascii_case(&without_underscores)) {
+        let kind = Quote::of(kind);
+        log::warn!(r#"the type {kind} is not "{variant}"; is #[serde(rename_all = "snake_case")] missing?"#);
     }
+    DecodeError::UnknownType
 }
 
 /// A body that borrows nothing from the input line: a serde type, or a [`requests!`](crate::requests) enum without a
@@ -81,7 +88,7 @@ struct Fields<'k, 'a> {
     /// Presents the body to a type that does not name its fields. It is `None` for the content of a variant.
     attempt: Option<&'k Attempt<'k>>,
     /// `type`, `msg_id` and `in_reply_to` are skipped unless they are in this list.
-    shown: &'static [&'static str],
+    declared: &'static [&'static str],
     value: Option<Json<'a>>,
 }
 
@@ -117,7 +124,7 @@ impl<'a> de::Deserializer<'a> for Fields<'_, 'a> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Malformed> {
-        visitor.visit_map(Self { shown: fields, ..self })
+        visitor.visit_map(Self { declared: fields, ..self })
     }
 
     fn deserialize_enum<V: Visitor<'a>>(
@@ -141,7 +148,8 @@ impl<'a> de::MapAccess<'a> for Fields<'_, 'a> {
 
     #[inline]
     fn next_key_seed<K: de::DeserializeSeed<'a>>(&mut self, seed: K) -> Result<Option<K::Value>, Malformed> {
-        let is_shown = |key| !matches!(key, "type" | "msg_id" | "in_reply_to") || self.shown.contains(&key);
+        // The protocol's own keys reach only a type that declares them as fields.
+        let is_shown = |key| !matches!(key, "type" | "msg_id" | "in_reply_to") || self.declared.contains(&key);
         let Some((key, value)) = self.entries.find(|(key, _)| is_shown(key)) else { return Ok(None) };
         self.value = Some(value);
         seed.deserialize(Key(key)).map(Some)
@@ -149,7 +157,8 @@ impl<'a> de::MapAccess<'a> for Fields<'_, 'a> {
 
     #[inline]
     fn next_value_seed<V: de::DeserializeSeed<'a>>(&mut self, seed: V) -> Result<V::Value, Malformed> {
-        seed.deserialize(self.value.take().ok_or_else(Malformed::no_key)?)
+        let value = self.value.take().ok_or_else(Malformed::no_key)?;
+        seed.deserialize(value)
     }
 }
 
@@ -182,6 +191,6 @@ impl<'a> de::VariantAccess<'a> for Fields<'_, 'a> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Malformed> {
-        visitor.visit_map(Self { shown: fields, ..self })
+        visitor.visit_map(Self { declared: fields, ..self })
     }
 }

@@ -138,15 +138,17 @@ impl<'a> Json<'a> {
     #[must_use]
     pub fn distinct_entries(self) -> Option<impl Iterator<Item = (&'a str, Json<'a>)>> {
         let mut entries: SmallVec<[_; 16]> = self.entries()?.collect();
+        // The sort is stable, so the entries of a duplicate key stay in input order.
         entries.sort_by_key(|(key, _)| *key);
+
         let mut entries = entries.into_iter().peekable();
-        let last = move || loop {
-            let (key, value) = entries.next()?;
-            if entries.peek().is_none_or(|(next, _)| *next != key) {
-                return Some((key, value));
+        Some(std::iter::from_fn(move || {
+            let (key, mut value) = entries.next()?;
+            while let Some((_, later_value)) = entries.next_if(|(next_key, _)| *next_key == key) {
+                value = later_value;
             }
-        };
-        Some(std::iter::from_fn(last))
+            Some((key, value))
+        }))
     }
 
     /// Returns the value for `key` if this is an object that contains it.
@@ -174,6 +176,7 @@ impl<'a> Json<'a> {
         }
     }
 
+    /// The part of [`write`](Self::write) that is not inlined. It handles every kind of value.
     fn write_other(self, out: &mut Vec<u8>) {
         match self.head() {
             Node::String(text) => write_str(out, text),
@@ -186,31 +189,36 @@ impl<'a> Json<'a> {
             Node::Static(StaticNode::Null) => out.extend_from_slice(b"null"),
             #[allow(unreachable_patterns, reason = "simd-json's feature `128bit` adds variants")]
             Node::Static(_) => unreachable!("a text with an integer beyond 64 bits is rejected"),
-            Node::Array { .. } | Node::Object { .. } => self.write_nested(out),
+            Node::Array { count, .. } => write_array(out, Items(self.children(count))),
+            Node::Object { count, .. } => write_object(out, Entries(self.children(count))),
         }
     }
+}
 
-    fn write_nested(self, out: &mut Vec<u8>) {
-        let mut separator = None;
-        if let Some(items) = self.items() {
-            out.push(b'[');
-            for item in items {
-                out.extend(separator.replace(b','));
-                item.write(out);
-            }
-            out.push(b']');
+#[inline(never)]
+fn write_array(out: &mut Vec<u8>, items: Items<'_>) {
+    out.push(b'[');
+    for (index, item) in items.enumerate() {
+        if index > 0 {
+            out.push(b',');
         }
-        if let Some(entries) = self.entries() {
-            out.push(b'{');
-            for (key, value) in entries {
-                out.extend(separator.replace(b','));
-                write_str(out, key);
-                out.push(b':');
-                value.write(out);
-            }
-            out.push(b'}');
-        }
+        item.write(out);
     }
+    out.push(b']');
+}
+
+#[inline(never)]
+fn write_object(out: &mut Vec<u8>, entries: Entries<'_>) {
+    out.push(b'{');
+    for (index, (key, value)) in entries.enumerate() {
+        if index > 0 {
+            out.push(b',');
+        }
+        write_str(out, key);
+        out.push(b':');
+        value.write(out);
+    }
+    out.push(b'}');
 }
 
 /// Returns whether a tape has an integer beyond 64 bits, which a [`Json`] must not contain.
@@ -221,7 +229,9 @@ impl<'a> Json<'a> {
 pub(super) fn has_wide_integer(tape: &[Node<'_>]) -> bool {
     use StaticNode::{Bool, F64, I64, Null, U64};
 
-    if size_of::<StaticNode>() <= size_of::<u128>() {
+    // A node that can hold a `u128` needs further room for its tag.
+    let has_128bit_feature = size_of::<StaticNode>() > size_of::<u128>();
+    if !has_128bit_feature {
         return false;
     }
     for node in tape {

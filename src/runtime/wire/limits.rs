@@ -21,6 +21,9 @@ pub(super) struct Limits {
 }
 
 impl Limits {
+    /// The format of a value that our own parser will read.
+    pub(super) const ENFORCED: Self = Self::new(true);
+
     #[inline]
     pub(super) const fn new(is_for_peer: bool) -> Self {
         Self { is_for_peer, is_in_key: false, depth: 0 }
@@ -41,8 +44,9 @@ impl Limits {
         writer.write_all(&[bracket])
     }
 
-    fn check_integer(&self, fits: bool) -> Result<()> {
-        if fits || self.is_in_key || !self.is_for_peer {
+    /// Refuses an integer that a peer could not parse.
+    fn check_integer(&self, fits_in_64_bits: bool) -> Result<()> {
+        if fits_in_64_bits || self.is_in_key || !self.is_for_peer {
             return Ok(());
         }
         Err(Error::other("an integer for a peer or a record must fit in 64 bits; use a string for a larger one"))
@@ -56,7 +60,8 @@ fn too_deep() -> Error {
 
 impl Formatter for Limits {
     fn write_i128<W: Write + ?Sized>(&mut self, writer: &mut W, value: i128) -> Result<()> {
-        self.check_integer((i64::MIN.into()..=u64::MAX.into()).contains(&value))?;
+        let fits_in_64_bits = i64::try_from(value).is_ok() || u64::try_from(value).is_ok();
+        self.check_integer(fits_in_64_bits)?;
         OneLine.write_i128(writer, value)
     }
 

@@ -19,6 +19,7 @@ pub(super) struct UnknownVariant {
 }
 
 impl Malformed {
+    /// Creates an error, and records the failure in the [`clues`].
     fn new(text: String) -> Self {
         clues::record(|clues| clues.has_failed = true);
         Self(text.into(), None)
@@ -62,12 +63,17 @@ impl de::Error for Malformed {
         Self::new(format!("invalid value: {}, expected {expected}", Found(found)))
     }
 
+    /// Keeps the name in the error, so that an unknown message type can be told from a malformed body.
     fn unknown_variant(name: &str, known: &'static [&'static str]) -> Self {
+        // An untagged enum of tagged enums raises this error for each enum that does not know the body's type. It
+        // therefore counts as a failure only if one of the protocol's keys was taken for a variant.
+        let is_protocol_key = name == "type" || IDS.contains(&name);
+        let is_misspelled_variant = name.strip_suffix(MISSPELLING).is_some_and(|name| known.contains(&name));
         clues::record(|clues| {
-            // An untagged enum of tagged enums raises this error for each enum that does not know the body's type.
-            clues.has_failed |= name == "type" || IDS.contains(&name);
-            clues.has_variant |= name.strip_suffix(MISSPELLING).is_some_and(|name| known.contains(&name));
+            clues.has_failed |= is_protocol_key;
+            clues.has_variant |= is_misspelled_variant;
         });
+
         let text = format!("unknown variant {}, expected one of {known:?}", Quote::of(name));
         Self(text.into(), Some(Box::new(UnknownVariant { name: name.to_owned(), known })))
     }

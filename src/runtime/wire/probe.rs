@@ -17,12 +17,12 @@ use serde::de::value::{BorrowedBytesDeserializer, BorrowedStrDeserializer, Bytes
 use serde::de::{self, DeserializeSeed, Visitor};
 use simd_json::{Node, StaticNode};
 
-use super::clues::{self, IDS, MISSPELLING, NOT_TEXT};
+use super::clues::{self, Clues, IDS, MISSPELLING, NOT_TEXT};
 use super::json::{Entries, Json};
 use super::malformed::Malformed;
 
 /// The value of a probe, which fits every type of integer.
-const ONE: Json<'static> = Json::of(&[Node::Static(StaticNode::U64(1))]);
+const PROBE_VALUE: Json<'static> = Json::of(&[Node::Static(StaticNode::U64(1))]);
 
 /// How an ID is shown to a type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +32,16 @@ enum Show {
     Twice,
     /// Twice, in a body that also has the key [`NOT_TEXT`].
     Probe,
+}
+
+impl Show {
+    const fn is_repeated(self) -> bool {
+        matches!(self, Self::Twice | Self::Probe)
+    }
+
+    fn without_map_probe(self) -> Self {
+        if self == Self::Probe { Self::Twice } else { self }
+    }
 }
 
 /// The form in which a body is shown to a type.
@@ -63,7 +73,7 @@ impl<'k> Attempt<'k> {
         Self { form, ids, is_shown: Cell::new(false), is_map: Cell::new(false) }
     }
 
-    /// Shows a body to a visitor.
+    /// Shows a body to a visitor in this attempt's form. The clues then describe only this attempt.
     pub(super) fn show<'a, V: Visitor<'a>>(
         &self,
         kind: &str,
@@ -71,8 +81,9 @@ impl<'k> Attempt<'k> {
         visitor: V,
     ) -> Result<V::Value, Malformed> {
         self.is_shown.set(true);
-        clues::take();
-        let shown = Shown { attempt: self, entries, value: ONE, repeated: None, is_last_key_due: false };
+        clues::clear();
+
+        let shown = Shown { attempt: self, entries, value: PROBE_VALUE, repeated: None, is_map_probe_due: false };
         match self.form {
             Form::Flat => visitor.visit_map(shown),
             Form::Variant => visitor.visit_map(Variant { name: kind, content: Some(shown) }),
@@ -84,59 +95,87 @@ impl<'k> Attempt<'k> {
 /// Calls `attempt` as often as is needed to decode a body of type `kind`.
 #[inline]
 pub(super) fn decode<T>(kind: &str, attempt: impl Fn(&Attempt<'_>) -> Result<T, Malformed>) -> Result<T, Malformed> {
-    let first = Attempt::new(Form::Flat, [Show::Probe; 2]);
+    let first = Attempt::new(Form::Flat, [Show::Probe; IDS.len()]);
     let result = attempt(&first);
-    if !first.is_shown.get() || first.is_map.get() && result.is_ok() {
+
+    // Neither a type that names its fields nor a plain map gets any probes, so their results are final.
+    let names_its_fields = !first.is_shown.get();
+    let is_decoded_as_map = first.is_map.get() && result.is_ok();
+    if names_its_fields || is_decoded_as_map {
         return result;
     }
     follow_clues(kind, result, &attempt)
 }
 
-/// Repeats the first attempt, whose result is `result`, until no probe can have changed the result.
-fn follow_clues<T>(
-    kind: &str,
-    mut result: Result<T, Malformed>,
-    attempt: &dyn Fn(&Attempt<'_>) -> Result<T, Malformed>,
-) -> Result<T, Malformed> {
-    let attempt = |form: Form<'_>, ids| attempt(&Attempt::new(form, ids));
-    let (mut form, mut ids) = (Form::Flat, [Show::Probe; 2]);
-    loop {
-        let clues = clues::take();
-        if !clues.has_failed {
-            if ids.contains(&Show::Twice) {
-                break;
-            }
-            return result;
-        }
-        // A field with another name has an ID as its alias.
-        let is_declared = |id| clues.duplicate.is_some_and(|field| field == IDS[id] || !IDS.contains(&field));
-        let declared = (0..IDS.len()).find(|id| matches!(ids[*id], Show::Probe | Show::Twice) && is_declared(*id));
+/// Decodes the body as an attempt presents it.
+type Decoder<'d, T> = &'d dyn Fn(&Attempt<'_>) -> Result<T, Malformed>;
+
+/// Decodes a body again until no probe can have changed the result. `result` is that of the first attempt.
+///
+/// The errors that `T` raises in one attempt, the *clues*, decide how the next attempt presents the body.
+fn follow_clues<T>(kind: &str, mut result: Result<T, Malformed>, decode: Decoder<'_, T>) -> Result<T, Malformed> {
+    let mut form = Form::Flat;
+    let mut ids = [Show::Probe; IDS.len()];
+    let mut clues = clues::take();
+    while clues.has_failed {
         if clues.has_map && ids.contains(&Show::Probe) {
-            // The map's error has changed which other parts of the type saw the IDs.
-            ids = ids.map(|show| if show == Show::Probe { Show::Twice } else { show });
-        } else if let Some(id) = declared {
-            ids[id] = Show::Once;
-        } else if form == Form::Flat {
-            // An enum without a tag copies the body if some of its variants are `untagged`, or if it is such a variant.
-            drop(attempt(Form::Name(&format!("{kind}{MISSPELLING}")), ids));
-            if !clues::take().has_variant {
-                break;
-            }
-            let unit_variant = attempt(Form::Name(kind), ids);
-            if !clues::take().needs_content {
+            // A map's error may have kept other parts of `T` from seeing the IDs, so stop probing for maps.
+            ids = ids.map(Show::without_map_probe);
+        } else if let Some(index) = newly_declared_id(clues, ids) {
+            ids[index] = Show::Once;
+        } else if form == Form::Flat && has_variant(kind, ids, decode) {
+            // `T` expects the message's type as the name of a variant, with or without content.
+            let unit_variant = decode(&Attempt::new(Form::Name(kind), ids));
+            clues = clues::take();
+            if !clues.needs_content {
                 return unit_variant;
             }
             form = Form::Variant;
         } else {
-            break;
+            return decode_without_probes(form, ids, decode);
         }
-        result = attempt(form, ids);
+        result = decode(&Attempt::new(form, ids));
+        clues = clues::take();
     }
-    let declared = ids.map(|show| if show == Show::Once { Show::Once } else { Show::Never });
-    // A visitor that is not derived may require an ID without refusing a duplicate. A variant whose fields do not fit
-    // leaves the body to the untagged variants.
-    let fallback = if form == Form::Flat { [Show::Once; 2] } else { declared };
-    attempt(form, declared).or_else(|why| attempt(Form::Flat, fallback).map_err(|_| why))
+
+    let map_may_hold_ids = ids.contains(&Show::Twice);
+    if map_may_hold_ids { decode_without_probes(form, ids, decode) } else { result }
+}
+
+/// Returns the index in [`IDS`] of an ID that was shown twice, and that a struct has refused as a duplicate field.
+fn newly_declared_id(clues: Clues, ids: [Show; 2]) -> Option<usize> {
+    let field = clues.duplicate?;
+    // A field with another name has one of the IDs as its alias.
+    let is_alias = !IDS.contains(&field);
+    IDS.into_iter().zip(ids).position(|(id, show)| show.is_repeated() && (id == field || is_alias))
+}
+
+/// Returns whether `T` contains an enum without a tag that has the variant `kind`. Such an enum copies the body if some
+/// of its variants are `untagged`, or if it is itself such a variant.
+fn has_variant<T>(kind: &str, ids: [Show; 2], decode: Decoder<'_, T>) -> bool {
+    // An enum reveals its variants only in the error for an unknown name, which the clues record.
+    let misspelled = format!("{kind}{MISSPELLING}");
+    drop(decode(&Attempt::new(Form::Name(&misspelled), ids)));
+    clues::take().has_variant
+}
+
+/// Decodes the body with only the IDs that `T` is known to declare. If that and one fallback fail, the first error is
+/// returned.
+fn decode_without_probes<T>(form: Form<'_>, ids: [Show; 2], decode: Decoder<'_, T>) -> Result<T, Malformed> {
+    let declared_ids = ids.map(|show| if show == Show::Once { Show::Once } else { Show::Never });
+    let first_error = match decode(&Attempt::new(form, declared_ids)) {
+        Ok(value) => return Ok(value),
+        Err(why) => why,
+    };
+
+    let fallback_ids = if form == Form::Flat {
+        // A hand-written visitor may require an ID without refusing a duplicate.
+        [Show::Once; IDS.len()]
+    } else {
+        // The named variant's fields do not fit, but an untagged variant may accept the flat body.
+        declared_ids
+    };
+    decode(&Attempt::new(Form::Flat, fallback_ids)).map_err(|_| first_error)
 }
 
 /// The entries of a body, with the probes of an attempt.
@@ -148,11 +187,12 @@ struct Shown<'s, 'a> {
     /// An ID that is about to be shown for the second time.
     repeated: Option<(&'a str, Json<'a>)>,
     /// Whether [`NOT_TEXT`] has yet to be shown.
-    is_last_key_due: bool,
+    is_map_probe_due: bool,
 }
 
 impl Shown<'_, '_> {
-    fn how(&self, key: &str) -> Show {
+    /// Returns how often a key is shown. In the form of a variant, `type` has already served as the variant's name.
+    fn how_to_show(&self, key: &str) -> Show {
         match IDS.iter().position(|id| *id == key) {
             Some(id) => self.attempt.ids[id],
             None if key == "type" && self.attempt.form == Form::Variant => Show::Never,
@@ -164,35 +204,43 @@ impl Shown<'_, '_> {
 impl<'a> de::MapAccess<'a> for Shown<'_, 'a> {
     type Error = Malformed;
 
+    /// Yields the body's keys, each probed ID twice in a row, and finally the key [`NOT_TEXT`], which a map refuses.
     fn next_key_seed<K: DeserializeSeed<'a>>(&mut self, seed: K) -> Result<Option<K::Value>, Malformed> {
         let is_map = &self.attempt.is_map;
         if let Some((name, value)) = self.repeated.take() {
             self.value = value;
             return seed.deserialize(Key { name, is_map }).map(Some);
         }
+
         while let Some((name, value)) = self.entries.next() {
-            let how = self.how(name);
-            if how == Show::Never {
+            let show = self.how_to_show(name);
+            if show == Show::Never {
                 continue;
             }
+            // Reading the key reveals whether the type is itself a map, which gets no probes.
             let key = seed.deserialize(Key { name, is_map })?;
             self.value = value;
-            if how != Show::Once && !is_map.get() {
+            if show.is_repeated() && !is_map.get() {
                 self.repeated = Some((name, value));
-                self.is_last_key_due |= how == Show::Probe;
+                self.is_map_probe_due |= show == Show::Probe;
                 // A field that is too narrow for the ID would fail before it saw the duplicate.
                 if value.as_i64().is_some() {
-                    self.value = ONE;
+                    self.value = PROBE_VALUE;
                 }
             }
             return Ok(Some(key));
         }
-        let last = std::mem::take(&mut self.is_last_key_due).then_some(NOT_TEXT);
-        last.map(|key| seed.deserialize(BorrowedBytesDeserializer::new(key))).transpose()
+
+        if !self.is_map_probe_due {
+            return Ok(None);
+        }
+        self.is_map_probe_due = false;
+        seed.deserialize(BorrowedBytesDeserializer::new(NOT_TEXT)).map(Some)
     }
 
     fn next_value_seed<V: DeserializeSeed<'a>>(&mut self, seed: V) -> Result<V::Value, Malformed> {
-        seed.deserialize(std::mem::replace(&mut self.value, ONE))
+        let value = std::mem::replace(&mut self.value, PROBE_VALUE);
+        seed.deserialize(value)
     }
 
     /// Includes room for the usual two probes, so that a copy of the body does not have to grow.
@@ -253,8 +301,11 @@ impl<'a> de::MapAccess<'a> for Variant<'_, 'a> {
     type Error = Malformed;
 
     fn next_key_seed<K: DeserializeSeed<'a>>(&mut self, seed: K) -> Result<Option<K::Value>, Malformed> {
+        if self.content.is_none() {
+            return Ok(None);
+        }
         // An enum accepts the name as bytes, but a `serde_json::Value` does not, and so never gets this form.
-        self.content.as_ref().map(|_| seed.deserialize(BytesDeserializer::new(self.name.as_bytes()))).transpose()
+        seed.deserialize(BytesDeserializer::new(self.name.as_bytes())).map(Some)
     }
 
     fn next_value_seed<V: DeserializeSeed<'a>>(&mut self, seed: V) -> Result<V::Value, Malformed> {

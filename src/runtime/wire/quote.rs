@@ -43,7 +43,10 @@ struct TruncationSuffix(Option<usize>);
 
 impl fmt::Display for TruncationSuffix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.map_or(Ok(()), |bytes| write!(f, "… ({bytes} bytes)"))
+        match self.0 {
+            Some(bytes) => write!(f, "… ({bytes} bytes)"),
+            None => Ok(()),
+        }
     }
 }
 

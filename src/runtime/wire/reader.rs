@@ -100,6 +100,8 @@ impl Reader {
         handle: impl FnOnce(Result<&Message<'_>, Unreadable>) -> R,
     ) -> R {
         assert!(buffer.len() >= len + PADDING, "a line must be followed by padding");
+
+        // Fast path: with Maelstrom's usual envelope, only the body needs the parser.
         if let Some(Envelope { src, dest, padded_body, body_len }) = Envelope::split(buffer, len) {
             let mut tape = self.take_tape();
             if self.parse_body(padded_body, body_len, &mut tape)
@@ -115,6 +117,7 @@ impl Reader {
             self.tape = tape.reset();
             self.free_large_buffers(len);
         }
+
         self.read_whole(buffer, len, handle)
     }
 
@@ -186,19 +189,24 @@ const INTEGER_LIMIT: &str = "an integer must fit in 64 bits";
 /// Describes an error of the parser, and names the limit that a valid JSON text may have exceeded.
 #[cold]
 fn syntax_error(why: &simd_json::Error) -> Unreadable {
-    Unreadable::Syntax(if *why.error() == ErrorType::InvalidNumber {
+    let description = if *why.error() == ErrorType::InvalidNumber {
         format!("{why}; {INTEGER_LIMIT}")
     } else if matches!(why.error(), ErrorType::DepthLimitExceeded) {
         format!("{why}; a line may be nested {MAX_DEPTH} deep")
     } else {
         why.to_string()
-    })
+    };
+    Unreadable::Syntax(description)
 }
 
 impl<'a> Message<'a> {
+    /// Reads a message from the tape of a whole line. A duplicate key has its last value.
     fn from_nodes(nodes: &'a [Node<'a>]) -> Result<Self, &'static str> {
         let envelope = Json::from_nodes(nodes).and_then(Json::entries).ok_or("a message must be an object")?;
-        let (mut src, mut dest, mut body) = (None, None, None);
+
+        let mut src = None;
+        let mut dest = None;
+        let mut body = None;
         for (key, value) in envelope {
             match key {
                 "src" => src = value.as_str(),
@@ -207,17 +215,23 @@ impl<'a> Message<'a> {
                 _ => {}
             }
         }
+
         let src = src.ok_or("a message must have a string field \"src\"")?;
         let dest = dest.ok_or("a message must have a string field \"dest\"")?;
         let body = body.ok_or("a message must have a body")?;
         Self::from_body(src, dest, body)
     }
 
+    /// Reads the type and the IDs from a body. The type is empty if it is missing or is not a string.
     #[inline]
     fn from_body(src: &'a str, dest: &'a str, body: Json<'a>) -> Result<Self, &'static str> {
-        let (mut kind, mut msg_id, mut in_reply_to) = (None, None, None);
+        let entries = body.entries().ok_or("a message's body must be an object")?;
+
+        let mut kind = None;
+        let mut msg_id = None;
+        let mut in_reply_to = None;
         let mut has_unusable_id = false;
-        for (key, value) in body.entries().ok_or("a message's body must be an object")? {
+        for (key, value) in entries {
             match key {
                 "type" => kind = value.as_str(),
                 "msg_id" => {

@@ -11,7 +11,7 @@ use super::writer::Unwritable;
 
 /// Appends a value. It fails for a value that [`read`] could not parse.
 pub(crate) fn write(value: &impl Serialize, out: &mut Vec<u8>) -> Result<(), Unwritable> {
-    serialize(value, Limits::new(true), out).map_err(Unwritable::custom)
+    serialize(value, Limits::ENFORCED, out).map_err(Unwritable::custom)
 }
 
 /// Reads a value, or returns the reason why that is not possible.

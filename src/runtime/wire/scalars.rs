@@ -127,9 +127,11 @@ pub(super) fn write_text(out: &mut Vec<u8>, text: &str) {
 #[expect(clippy::inline_always, reason = "see `write_text`")]
 fn is_all_plain(bytes: &[u8]) -> bool {
     if let Some(last) = bytes.last_chunk() {
-        is_plain(*last) && bytes.as_chunks().0.iter().all(|word| is_plain(*word))
-    } else if let (Some(&[a, b, c, d]), Some(&last)) = (bytes.first_chunk(), bytes.last_chunk::<4>()) {
-        is_plain([a, b, c, d, last[0], last[1], last[2], last[3]])
+        let (words, _) = bytes.as_chunks();
+        is_plain(*last) && words.iter().all(|word| is_plain(*word))
+    } else if let (Some(head), Some(tail)) = (bytes.first_chunk::<4>(), bytes.last_chunk::<4>()) {
+        // Two overlapping halves cover a text of four to seven bytes.
+        is_plain([head[0], head[1], head[2], head[3], tail[0], tail[1], tail[2], tail[3]])
     } else {
         !bytes.iter().any(|byte| needs_escape(*byte))
     }
@@ -153,8 +155,10 @@ fn write_escaped(out: &mut Vec<u8>, mut rest: &[u8]) {
 /// Returns the index of the first byte that needs an escape.
 pub(super) fn first_escaped(bytes: &[u8]) -> Option<usize> {
     let (words, _) = bytes.as_chunks();
-    let plain = 8 * words.iter().position(|word| !is_plain(*word)).unwrap_or(words.len());
-    bytes[plain..].iter().position(|byte| needs_escape(*byte)).map(|at| plain + at)
+    let plain_words = words.iter().take_while(|word| is_plain(**word)).count();
+    let skipped = plain_words * size_of::<u64>();
+    let offset = bytes[skipped..].iter().position(|byte| needs_escape(*byte))?;
+    Some(skipped + offset)
 }
 
 /// Returns whether none of the eight bytes needs an escape. Subtracting a limit from all bytes at once sets the high
@@ -165,7 +169,9 @@ const fn is_plain(word: [u8; 8]) -> bool {
     const fn has_below(word: u64, limit: u8) -> u64 {
         word.wrapping_sub(ONES * limit as u64) & !word
     }
+
     let word = u64::from_le_bytes(word);
+    // XOR turns each matching byte into zero, which is the only value below 1.
     let quotes = word ^ (ONES * b'"' as u64);
     let backslashes = word ^ (ONES * b'\\' as u64);
     (has_below(word, b' ') | has_below(quotes, 1) | has_below(backslashes, 1)) & HIGH == 0

@@ -23,6 +23,7 @@ pub(super) fn serialize(
     value.serialize(Dispatch { out, format, fallback: &mut None })
 }
 
+/// A serializer that writes strings, integers and lists itself, and passes other values to `serde_json`.
 struct Dispatch<'s, 'o, F> {
     out: &'o mut Vec<u8>,
     format: F,
@@ -44,7 +45,8 @@ macro_rules! forward {
     ($($method:ident$(<$bound:ident>)?($($argument:ident: $type:ty),*) -> $output:ty;)*) => {$(
         #[inline]
         fn $method$(<T: $bound + ?Sized>)?(self, $($argument: $type),*) -> Result<$output> {
-            self.fallback.insert(serde_json::Serializer::with_formatter(self.out, self.format)).$method($($argument),*)
+            let serializer = self.fallback.insert(serde_json::Serializer::with_formatter(self.out, self.format));
+            serializer.$method($($argument),*)
         }
     )*};
 }
@@ -143,7 +145,7 @@ mod tests {
 
     /// Asserts that a value for a peer gives the same text or error as with `serde_json` alone.
     fn assert_same_as_serde_json(value: &impl Serialize) {
-        let format = Limits::new(true);
+        let format = Limits::ENFORCED;
         let mut text = Vec::new();
         let result = serialize(value, format, &mut text);
         let mut expected_text = Vec::new();

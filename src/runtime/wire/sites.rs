@@ -14,8 +14,11 @@ pub(crate) type Site = &'static Location<'static>;
 /// The number of messages in the table. In a larger batch, the first messages get no source line.
 const MAX_SITES: usize = 2048;
 
+/// The line number of a message that the runtime itself has sent.
+const SENT_BY_RUNTIME: usize = 0;
+
 /// A ring with one row for each message: the CRC-32 and the length of its line, the address and the length of the
-/// source file's name, and the line number. The line number is 0 if the runtime itself sent the message.
+/// source file's name, and the line number.
 #[used]
 static GLOOMERS_SEND_SITES_V1: [[AtomicUsize; 5]; MAX_SITES] =
     [const { [const { AtomicUsize::new(0) }; 5] }; MAX_SITES];
@@ -35,11 +38,18 @@ pub(super) fn is_enabled() -> bool {
 /// Adds a message to the table. `line` includes its newline.
 #[cold]
 pub(super) fn record(line: &[u8], site: Site) {
-    let runtime = file!().strip_suffix("wire/sites.rs").expect("this is the path of this file");
-    let number = if site.file().starts_with(runtime) { 0 } else { site.line() as usize };
-    let values = [crc32fast::hash(line) as usize, line.len(), site.file().as_ptr().addr(), site.file().len(), number];
-    let row = &GLOOMERS_SEND_SITES_V1[RECORDED.fetch_add(1, Relaxed) % MAX_SITES];
-    row.iter().zip(values).for_each(|(cell, value)| cell.store(value, Relaxed));
+    let runtime_folder = file!().strip_suffix("wire/sites.rs").expect("this is the path of this file");
+    let file = site.file();
+    let line_number = if file.starts_with(runtime_folder) { SENT_BY_RUNTIME } else { site.line() as usize };
+    let checksum = crc32fast::hash(line) as usize;
+
+    // `gloomers` reads the columns in this order.
+    let columns = [checksum, line.len(), file.as_ptr().addr(), file.len(), line_number];
+    let recorded = RECORDED.fetch_add(1, Relaxed);
+    let row = &GLOOMERS_SEND_SITES_V1[recorded % MAX_SITES];
+    for (cell, value) in row.iter().zip(columns) {
+        cell.store(value, Relaxed);
+    }
 }
 
 #[cfg(test)]

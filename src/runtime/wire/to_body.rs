@@ -37,7 +37,8 @@ impl Sending<'_> {
     /// Logs that the body's own value for `key` is lost, unless that has been logged for this place.
     #[cold]
     fn warn_of_loss(&self, key: &str) {
-        let (site, mut warned) = (self.site, self.warned.take());
+        let site = self.site;
+        let mut warned = self.warned.take();
         if !warned.contains(&site) {
             warned.push(site);
             log::warn!(
@@ -68,9 +69,10 @@ impl Body {
     /// Appends a value to the buffer. After an error, the buffer may hold a part of the value.
     #[inline]
     pub(crate) fn write(value: &impl Serialize, sending: Sending<'_>, out: &mut Vec<u8>) -> Result<Self, Unwritable> {
-        let mut writer = Writer { start: out.len(), key: 0, kind: None, sending, out };
+        let mut writer = Writer { fields_start: out.len(), entry_start: 0, kind: None, sending, out };
         value.serialize(&mut writer)?;
-        Ok(Self { kind: writer.kind.ok_or_else(no_type)?, fields: writer.start..writer.out.len() })
+        let kind = writer.kind.ok_or_else(no_type)?;
+        Ok(Self { kind, fields: writer.fields_start..writer.out.len() })
     }
 
     /// Starts a body without fields at the end of the buffer.
@@ -87,9 +89,10 @@ impl Body {
 
     /// Appends a body that was received, without the IDs of its message.
     pub(crate) fn copy(kind: &str, body: Json<'_>, out: &mut Vec<u8>) -> Self {
-        let start = out.len();
+        let kind_start = out.len();
         out.extend_from_slice(kind.as_bytes());
-        let fields = out.len();
+
+        let fields_start = out.len();
         for (key, value) in body.entries().into_iter().flatten() {
             if !matches!(key, "type" | "msg_id" | "in_reply_to") {
                 out.push(b',');
@@ -98,14 +101,15 @@ impl Body {
                 value.write(out);
             }
         }
-        Self { kind: Kind::Written(start..fields), fields: fields..out.len() }
+        Self { kind: Kind::Written(kind_start..fields_start), fields: fields_start..out.len() }
     }
 
     /// Appends a [copy](Self::copy), which is the only content of `buffer`, to another buffer.
     pub(crate) fn append_to(self, buffer: &[u8], out: &mut Vec<u8>) -> Self {
-        let (start, fields) = (out.len(), out.len() + self.fields.start);
+        let kind_start = out.len();
+        let fields_start = kind_start + self.fields.start;
         out.extend_from_slice(buffer);
-        Self { kind: Kind::Written(start..fields), fields: fields..out.len() }
+        Self { kind: Kind::Written(kind_start..fields_start), fields: fields_start..out.len() }
     }
 
     /// Appends a field. `key` must include the surrounding punctuation, as in `,"value":`.
@@ -140,59 +144,75 @@ fn two_types() -> Unwritable {
     )
 }
 
+/// A serializer that appends a body's fields and finds its type.
 struct Writer<'a> {
     out: &'a mut Vec<u8>,
     sending: Sending<'a>,
     kind: Option<Kind>,
     /// The offset of the first field.
-    start: usize,
+    fields_start: usize,
     /// The offset of the map entry that is being written.
-    key: usize,
+    entry_start: usize,
 }
 
 impl Writer<'_> {
     /// Takes the type from a variant's name.
     #[inline]
-    fn name(&mut self, variant: &'static str) -> Result<&mut Self, Unwritable> {
-        match self.kind.replace(Kind::Named(variant)) {
-            None => Ok(self),
-            Some(_) => Err(two_types()),
+    fn set_type(&mut self, variant: &'static str) -> Result<(), Unwritable> {
+        if self.kind.is_some() {
+            return Err(two_types());
         }
+        self.kind = Some(Kind::Named(variant));
+        Ok(())
     }
 
     /// Appends the value of a field.
     #[inline]
-    fn value(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), Unwritable> {
+    fn write_value(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), Unwritable> {
         serialize(value, Limits::new(self.sending.is_for_peer), self.out).map_err(Unwritable::custom)
     }
 
     /// Leaves out a field that the runtime sets, and warns unless its value is null or the one that the runtime writes.
     fn omit(&mut self, key: &str, value: &(impl Serialize + ?Sized)) {
-        let (in_reply_to, end) = (self.sending.in_reply_to, self.out.len());
-        let text = value.encode(self.out).map(|()| &self.out[end..]);
-        let is_own = |text| in_reply_to.is_some_and(|id| text == itoa::Buffer::new().format(id).as_bytes());
-        if !text.is_ok_and(|text| text == b"null" || key == "in_reply_to" && is_own(text)) {
+        // The value is written only to inspect its text, and is removed again below.
+        let value_start = self.out.len();
+        let encoded = value.encode(self.out);
+        let text = &self.out[value_start..];
+
+        let is_runtimes_value = match self.sending.in_reply_to {
+            Some(id) if key == "in_reply_to" => text == itoa::Buffer::new().format(id).as_bytes(),
+            Some(_) | None => false,
+        };
+        let is_redundant = encoded.is_ok() && (text == b"null" || is_runtimes_value);
+        if !is_redundant {
             self.sending.warn_of_loss(key);
         }
-        self.out.truncate(end);
+        self.out.truncate(value_start);
     }
 
     /// Takes the type from the field `type`, and moves it in front of the other fields.
-    fn tag(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), Unwritable> {
+    fn write_type(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), Unwritable> {
         if self.kind.is_some() {
             return Err(two_types());
         }
-        let end = self.out.len();
+
+        let fields_end = self.out.len();
         value.encode(self.out)?;
-        if !matches!(&self.out[end..], [b'"', name @ .., b'"'] if !name.contains(&b'\\')) {
-            return Err(Unwritable::custom(
-                "`type` must be a string without quotes, backslashes or control characters",
-            ));
-        }
-        let length = self.out.len() - end;
-        self.out[self.start..].rotate_right(length);
-        self.kind = Some(Kind::Written(self.start + 1..self.start + length - 1));
-        self.start += length;
+        let quoted = &self.out[fields_end..];
+        let name_len = match quoted {
+            [b'"', name @ .., b'"'] if !name.contains(&b'\\') => name.len(),
+            _ => {
+                let why = "`type` must be a string without quotes, backslashes or control characters";
+                return Err(Unwritable::custom(why));
+            }
+        };
+
+        // Further fields may follow, and all fields must be adjacent in the buffer.
+        let quoted_len = quoted.len();
+        self.out[self.fields_start..].rotate_right(quoted_len);
+        let name_start = self.fields_start + 1; // after the opening quote
+        self.kind = Some(Kind::Written(name_start..name_start + name_len));
+        self.fields_start += quoted_len;
         Ok(())
     }
 }
@@ -226,7 +246,7 @@ impl ser::Serializer for &mut Writer<'_> {
 
     #[inline]
     fn serialize_unit_variant(self, _: &'static str, _: u32, variant: &'static str) -> Result<(), Unwritable> {
-        self.name(variant).map(drop)
+        self.set_type(variant)
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -236,7 +256,8 @@ impl ser::Serializer for &mut Writer<'_> {
         variant: &'static str,
         value: &T,
     ) -> Result<(), Unwritable> {
-        value.serialize(self.name(variant)?)
+        self.set_type(variant)?;
+        value.serialize(self)
     }
 
     #[inline]
@@ -247,7 +268,8 @@ impl ser::Serializer for &mut Writer<'_> {
         variant: &'static str,
         _: usize,
     ) -> Result<Self, Unwritable> {
-        self.name(variant)
+        self.set_type(variant)?;
+        Ok(self)
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, value: &T) -> Result<(), Unwritable> {
@@ -297,7 +319,7 @@ impl ser::SerializeStruct for &mut Writer<'_> {
     #[inline]
     fn serialize_field<T: Serialize + ?Sized>(&mut self, key: &'static str, value: &T) -> Result<(), Unwritable> {
         match key {
-            "type" => self.tag(value),
+            "type" => self.write_type(value),
             "msg_id" | "in_reply_to" => {
                 self.omit(key, value);
                 Ok(())
@@ -306,7 +328,7 @@ impl ser::SerializeStruct for &mut Writer<'_> {
                 self.out.extend_from_slice(b",\"");
                 write_text(self.out, key);
                 self.out.extend_from_slice(b"\":");
-                self.value(value)
+                self.write_value(value)
             }
         }
     }
@@ -337,22 +359,23 @@ impl ser::SerializeMap for &mut Writer<'_> {
     type Error = Unwritable;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Unwritable> {
-        self.key = self.out.len();
-        // `serde_json` turns a number into a key only as part of a map, so cut `"key":` out of `{"key":null}`.
+        self.entry_start = self.out.len();
+        // `serde_json` turns a number into a key only in a map, so write `{"key":null}` and edit it to `,"key":`.
         serde_json::Serializer::new(&mut *self.out).collect_map([(key, ())]).map_err(Unwritable::custom)?;
-        self.out[self.key] = b',';
+        self.out[self.entry_start] = b',';
         self.out.truncate(self.out.len() - "null}".len());
         Ok(())
     }
 
+    /// Appends the value for the key that was just written. A reserved key is taken back, and handled as in a struct.
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Unwritable> {
-        let reserved = match &self.out[self.key..] {
+        let reserved = match &self.out[self.entry_start..] {
             br#","type":"# => "type",
             br#","msg_id":"# => "msg_id",
             br#","in_reply_to":"# => "in_reply_to",
-            _ => return self.value(value),
+            _ => return self.write_value(value),
         };
-        self.out.truncate(self.key);
+        self.out.truncate(self.entry_start);
         ser::SerializeStruct::serialize_field(self, reserved, value)
     }
 

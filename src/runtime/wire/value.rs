@@ -22,21 +22,25 @@ fn is_any_value(text: &[u8]) -> bool {
 }
 
 /// Skips the JSON value at the start of `text` and returns the rest, or `None` if the value is invalid.
-fn skip_value(text: &[u8], depth: usize) -> Option<&[u8]> {
+fn skip_value(text: &[u8], levels_left: usize) -> Option<&[u8]> {
     let text = text.trim_ascii_start();
     match *text.first()? {
         b'"' => skip_string(&text[1..]),
-        b'[' => skip_items(&text[1..], b']', |text| skip_value(text, depth.checked_sub(1)?)),
-        b'{' => skip_items(&text[1..], b'}', |text| {
-            let key = text.trim_ascii_start().strip_prefix(b"\"")?;
-            let colon = skip_string(key)?.trim_ascii_start().strip_prefix(b":")?;
-            skip_value(colon, depth.checked_sub(1)?)
-        }),
+        b'[' => skip_items(&text[1..], b']', |element| skip_value(element, levels_left.checked_sub(1)?)),
+        b'{' => skip_items(&text[1..], b'}', |entry| skip_entry(entry, levels_left.checked_sub(1)?)),
         b't' => text.strip_prefix(b"true"),
         b'f' => text.strip_prefix(b"false"),
         b'n' => text.strip_prefix(b"null"),
         _ => skip_number(text),
     }
+}
+
+/// Skips one `"key": value` of an object.
+fn skip_entry(text: &[u8], levels_left: usize) -> Option<&[u8]> {
+    let after_quote = text.trim_ascii_start().strip_prefix(b"\"")?;
+    let after_key = skip_string(after_quote)?;
+    let after_colon = after_key.trim_ascii_start().strip_prefix(b":")?;
+    skip_value(after_colon, levels_left)
 }
 
 /// Skips the items of an array or object and the closing `end` byte. The opening bracket has already been consumed.
@@ -57,33 +61,46 @@ fn skip_items<'t>(mut text: &'t [u8], end: u8, skip_item: impl Fn(&'t [u8]) -> O
 /// Skips the rest of a string whose opening quote has already been consumed.
 fn skip_string(mut text: &[u8]) -> Option<&[u8]> {
     loop {
-        let at = text.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?;
-        let rest = &text[at + 1..];
-        text = match (text[at], rest.first()) {
-            (b'"', _) => return Some(rest),
-            (b'\\', Some(b'u')) => rest.get(5..).filter(|_| rest[1..5].iter().all(u8::is_ascii_hexdigit))?,
-            (b'\\', Some(b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't')) => &rest[1..],
+        let special = text.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?;
+        match &text[special..] {
+            [b'"', rest @ ..] => return Some(rest),
+            [b'\\', b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', rest @ ..] => text = rest,
+            [b'\\', b'u', rest @ ..] => {
+                let (code_unit, after_escape) = rest.split_first_chunk::<4>()?;
+                if !code_unit.iter().all(u8::is_ascii_hexdigit) {
+                    return None;
+                }
+                text = after_escape;
+            }
+            // A control character or an unknown escape.
             _ => return None,
-        };
+        }
     }
 }
 
 /// Skips the JSON number at the start of `text` and returns the rest, or `None` if there is no number.
 pub(super) fn skip_number(text: &[u8]) -> Option<&[u8]> {
-    let count_digits = |text: &'_ [u8]| text.iter().position(|byte| !byte.is_ascii_digit()).unwrap_or(text.len());
-    let text = text.strip_prefix(b"-").unwrap_or(text);
-    let whole = if text.first() == Some(&b'0') { 1 } else { count_digits(text) };
-    let mut rest = text.get(whole..).filter(|_| whole > 0)?;
-    if let Some(fraction) = rest.strip_prefix(b".") {
-        let digits = count_digits(fraction);
-        rest = fraction.get(digits..).filter(|_| digits > 0)?;
+    let unsigned = text.strip_prefix(b"-").unwrap_or(text);
+    let mut rest = match unsigned {
+        // JSON allows no further digit after a leading zero.
+        [b'0', rest @ ..] => rest,
+        _ => skip_digits(unsigned)?,
+    };
+
+    if let [b'.', fraction @ ..] = rest {
+        rest = skip_digits(fraction)?;
     }
-    if let Some(exponent) = rest.strip_prefix(b"e").or_else(|| rest.strip_prefix(b"E")) {
-        let exponent = exponent.strip_prefix(b"-").or_else(|| exponent.strip_prefix(b"+")).unwrap_or(exponent);
-        let digits = count_digits(exponent);
-        rest = exponent.get(digits..).filter(|_| digits > 0)?;
+
+    match rest {
+        [b'e' | b'E', b'+' | b'-', exponent @ ..] | [b'e' | b'E', exponent @ ..] => skip_digits(exponent),
+        _ => Some(rest),
     }
-    Some(rest)
+}
+
+/// Skips the digits at the start of `text` and returns the rest, or `None` if there is no digit.
+fn skip_digits(text: &[u8]) -> Option<&[u8]> {
+    let count = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    if count == 0 { None } else { Some(&text[count..]) }
 }
 
 #[cfg(test)]

@@ -128,7 +128,9 @@ impl<'o> Line<'o> {
         line.key(key);
         let start = line.out.len();
         write(line.out);
-        if !line.out.get(start..).is_some_and(is_value) {
+
+        let wrote_one_value = line.out.get(start..).is_some_and(is_value);
+        if !wrote_one_value {
             line.reject_field(key, &INVALID_RAW_JSON);
         }
         line
@@ -153,6 +155,7 @@ impl<'o> Line<'o> {
         self.out.extend_from_slice(b"\":");
     }
 
+    /// Logs why a field cannot be written, and cancels the message.
     #[cold]
     fn reject_field(&mut self, key: &str, why: &dyn std::fmt::Display) {
         log::error!("a message was not sent because its field {key:?} could not be serialized: {why}");
@@ -178,7 +181,10 @@ impl<'o> Line<'o> {
         if !fields.is_empty() {
             self.out.extend_from_slice(fields);
         }
-        self.site = self.site.and(Some(site));
+        // A discarded message has no site, and must stay discarded.
+        if self.site.is_some() {
+            self.site = Some(site);
+        }
     }
 
     /// Cancels the message.
@@ -191,11 +197,13 @@ impl<'o> Line<'o> {
         self.out.len()
     }
 
+    /// Returns whether the finished line is too long. Its newline does not count toward the limit.
     #[inline]
     const fn is_oversized(&self) -> bool {
         self.out.len() - self.start > MAX_LINE + 1
     }
 
+    /// Does the rare steps for a finished line: replacing it if it is too long, and recording where it was sent.
     #[cold]
     #[inline(never)]
     fn finish_slowly(&mut self, site: Site) {
@@ -210,37 +218,48 @@ impl<'o> Line<'o> {
     /// Removes a line that exceeds [`MAX_LINE`]. If the line is a reply, an error reply takes its place.
     #[cold]
     fn replace_oversized(&mut self) {
-        const KIND: &[u8] = b"\"body\":{\"type\":\"";
-        const IN_REPLY_TO: &[u8] = b"\",\"in_reply_to\":";
+        const BEFORE_TYPE: &[u8] = br#""body":{"type":""#;
         let line = &self.out[self.start..];
-        let bytes = line.len() - 1;
+        let bytes = line.len() - "\n".len();
         log::error!("a message of {bytes} bytes was not sent because the limit is {MAX_LINE}: {}", Quote::of(line));
+
         // Quotes in IDs are escaped, so the first match is the start of the body.
-        let after = |start: usize, what: &[u8]| memmem::find(&line[start..], what).map(|at| start + at + what.len());
-        let kind = after(0, KIND).expect("`begin` wrote the start of the body");
-        let in_reply_to =
-            memchr::memchr(b'"', &line[kind..]).map(|at| kind + at).filter(|at| line[*at..].starts_with(IN_REPLY_TO));
-        let error = in_reply_to.map(|at| {
-            let number =
-                line[at + IN_REPLY_TO.len()..].iter().take_while(|byte| **byte == b'-' || byte.is_ascii_digit());
-            let number: String = number.map(|byte| char::from(*byte)).collect();
-            let text = format!("the reply would have {bytes} bytes, a line may have {MAX_LINE}");
-            let code = ErrorCode::CRASH.0;
-            format!("error\",\"in_reply_to\":{number},\"code\":{code},\"text\":\"{text}\"}}}}\n")
-        });
-        let kept = if error.is_some() { kind } else { 0 };
-        self.out.truncate(self.start + kept);
-        self.out.extend_from_slice(error.unwrap_or_default().as_bytes());
+        let body_start = memmem::find(line, BEFORE_TYPE).expect("`begin` wrote the start of the body");
+        let type_start = body_start + BEFORE_TYPE.len();
+        let Some(request_id) = in_reply_to(&line[type_start..]) else {
+            self.out.truncate(self.start);
+            return;
+        };
+
+        // Keep the envelope, and replace everything after the opening quote of the type.
+        let code = ErrorCode::CRASH.0;
+        let text = format!("the reply would have {bytes} bytes, a line may have {MAX_LINE}");
+        let error = format!(r#"error","in_reply_to":{request_id},"code":{code},"text":"{text}""#);
+        self.out.truncate(self.start + type_start);
+        self.out.extend_from_slice(error.as_bytes());
+        self.out.extend_from_slice(b"}}\n");
     }
 
+    /// Cancels the message if `discard` is true. Fields can still be added, but are not sent.
     #[inline]
     pub(crate) fn discard_if(mut self, discard: bool) -> Self {
-        self.site = self.site.filter(|_| !discard);
+        if discard {
+            self.site = None;
+        }
         self
     }
 }
 
+/// Returns the ID in the rest of a written line, such as `read_ok","in_reply_to":7,…`, or `None` if it is not a reply.
+fn in_reply_to(from_type: &[u8]) -> Option<&str> {
+    let type_len = memchr::memchr(b'"', from_type)?;
+    let from_id = from_type[type_len..].strip_prefix(br#"","in_reply_to":"#)?;
+    let id_len = from_id.iter().take_while(|byte| matches!(byte, b'-' | b'0'..=b'9')).count();
+    str::from_utf8(&from_id[..id_len]).ok()
+}
+
 impl Drop for Line<'_> {
+    /// Terminates the line, or removes it from the buffer if the message was discarded.
     #[inline]
     fn drop(&mut self) {
         if let Some(site) = self.site {
