@@ -4,18 +4,19 @@
 //! it with one system call. It does no I/O and reads no clock: it takes bytes and the current time, and produces bytes
 //! and the next deadline.
 
+mod state_machine;
+
 use std::task::Waker;
 
 use memchr::memchr;
+pub use state_machine::StateMachine;
 
 use crate::logging as log;
-use crate::node::{Node, NodeContext, ReplyTo, Response};
+use crate::node::{Node, NodeContext, Peer, ReplyTo, Response};
 use crate::outbox::{Counters, Due, Names, Outbox, escaped};
 use crate::storage::{Batch, Stored};
 use crate::time::{Duration, Time};
-use crate::wire::{
-    Decode, DecodeError, ErrorCode, ErrorText, Json, MAX_LINE, Message, PADDING, Quote, Reader, Unreadable,
-};
+use crate::wire::{Decode, DecodeError, ErrorCode, ErrorText, Json, Message, PADDING, Quote, Reader, Unreadable};
 
 /// Maximum time for which messages to peers and services are held back after `init`. Replies are not held back.
 ///
@@ -33,83 +34,6 @@ pub const MAX_NODES: usize = 1 << 14;
 
 /// Maximum length of a JSON-escaped node ID, in bytes. It bounds the size of a message's envelope.
 pub const MAX_NODE_ID: usize = 1 << 10;
-
-/// The interface through which a host drives a node. It is usually implemented by an [`Engine`].
-pub trait StateMachine {
-    /// Handles the newline-terminated lines in `buffer[..lines]`. `lines` is a length in bytes, and is never 0.
-    ///
-    /// The lines may be overwritten. They are followed by at least [`PADDING`] bytes, which may belong to the next line
-    /// and must be left unchanged.
-    fn on_lines(&mut self, buffer: &mut [u8], lines: usize, now: Time);
-
-    /// Like [`on_lines`](Self::on_lines), but may stop after any line once the output holds `max_output` bytes or more.
-    /// Returns the length of the lines that were handled, of which there is at least one. The remaining lines must be
-    /// left unchanged, because the host passes them again when it has written the output.
-    ///
-    /// The default handles all lines.
-    fn on_lines_until_full(&mut self, buffer: &mut [u8], lines: usize, now: Time, _max_output: usize) -> usize {
-        self.on_lines(buffer, lines, now);
-        lines
-    }
-
-    /// Handles all deadlines at or before `now`.
-    fn on_deadline(&mut self, now: Time);
-
-    /// Returns the time at which [`on_deadline`](Self::on_deadline) must next be called, if any.
-    fn next_deadline(&self) -> Option<Time>;
-
-    /// Returns the output buffer. The state machine appends complete lines, and the host writes and removes them.
-    fn output(&mut self) -> &mut Vec<u8>;
-
-    /// Returns the data that must be durable before the output is written, or `None` if there is no storage.
-    fn unsaved(&mut self) -> Option<&mut Batch> {
-        None
-    }
-
-    /// Returns the lines of the facts that the node has reported, or `None` if it cannot report any. The host removes
-    /// them, and passes them on once the [unsaved](Self::unsaved) data is durable.
-    fn facts(&mut self) -> Option<&mut Vec<u8>> {
-        None
-    }
-
-    /// Called when a commit fails. The output from offset `start` onward depends on the failed commit and must not be
-    /// sent. The process exits after writing the remaining output.
-    fn on_unstored(&mut self, start: usize) {
-        self.output().truncate(start);
-    }
-
-    /// Receives a waker that ends the host's wait for input. The host then asks for the next deadline again.
-    #[doc(hidden)]
-    fn set_waker(&mut self, _: Waker) {}
-
-    /// Returns whether a request without a reply could still get one.
-    #[doc(hidden)]
-    fn owes_replies(&self) -> bool {
-        false
-    }
-
-    /// Called once the input has ended and the host handles no further deadlines. The host then writes the output.
-    #[doc(hidden)]
-    fn on_exit(&mut self) {}
-
-    /// Called after a panic in the wake-up whose output begins at offset `start`. The host discards the unsaved data,
-    /// writes the output and the facts that this method leaves in place, and resumes the panic.
-    #[doc(hidden)]
-    fn on_panic(&mut self, start: usize) {
-        self.output().truncate(start);
-        self.facts().into_iter().for_each(Vec::clear);
-    }
-
-    /// Returns a human-readable dump of the state, for debugging.
-    fn debug(&self) -> String {
-        String::new()
-    }
-
-    /// Called when a line of `length` bytes was skipped because it exceeds [`MAX_LINE`]. Logs an error by default.
-    fn on_oversize(&mut self, length: u64) {
-        log::error!("skipped a line of {length} bytes: the limit is {MAX_LINE} bytes");
-    }
-}
 
 /// The configuration that a host provides when it starts a node.
 #[derive(Debug)]
@@ -135,8 +59,8 @@ pub struct Engine<N: Node> {
     reader: Reader,
     /// Lines that arrived before `init`.
     early: Vec<u8>,
-    /// Whether the lines in `early` are being replayed.
-    replaying: bool,
+    /// When the line that the node is handling arrived. It is `BeforeInit` only while `early` is replayed.
+    arrival: Arrival,
     /// Whether the node has logged that it is waiting for `init`.
     has_asked_for_init: bool,
     /// The keys for which the node has logged an unusable ID.
@@ -168,7 +92,7 @@ impl<N: Node> Engine<N> {
             out: Outbox::new(first_call, seed, unsaved),
             reader: Reader::default(),
             early: Vec::new(),
-            replaying: false,
+            arrival: Arrival::AfterInit,
             has_asked_for_init: false,
             warned_id_keys: Vec::new(),
         }
@@ -190,54 +114,87 @@ impl<N: Node> Engine<N> {
     /// node has storage if there is `stored` data.
     pub(crate) fn restart(&mut self, incarnation: u64, seed: u64, stored: Option<Stored>) {
         self.node = None;
-        (self.config.incarnation, self.config.seed) = (incarnation, seed);
-        self.out = Outbox::new(incarnation.cast_signed(), seed, stored.as_ref().map(|_| Batch::default()));
+        self.config.incarnation = incarnation;
+        self.config.seed = seed;
+
+        let unsaved = if stored.is_some() { Some(Batch::default()) } else { None };
+        self.out = Outbox::new(incarnation.cast_signed(), seed, unsaved);
         self.stored = stored.unwrap_or_default();
     }
 
     /// Stops holding messages back, without waiting for [`SETTLE`].
     pub(crate) fn settle(&mut self) {
-        self.node.iter_mut().for_each(|node| settle(node, &mut self.out));
+        if let Some(node) = &mut self.node {
+            settle(node, &mut self.out);
+        }
     }
 
+    /// Parses the line `buffer[..len]` and passes its message to the node.
     fn on_line(&mut self, buffer: &mut [u8], len: usize) {
-        let before_init = self.node.is_none();
-        let kept = self.early.len();
-        if before_init {
-            self.early.extend_from_slice(&buffer[..len]);
-            self.early.push(b'\n');
-        }
-        let Self { node, config, stored, out, reader, replaying, has_asked_for_init, warned_id_keys, .. } = self;
-        // A request that arrived before this node's `init` does not prove that the other nodes are initialized.
-        let implies_all_registered = !*replaying;
-        let on_message = |message: &Message<'_>| {
-            if message.has_unusable_id {
-                warn_of_unusable_ids(message, warned_id_keys);
-            }
-            let handled = on_message(node, (config, stored), out, implies_all_registered, message);
-            if matches!(handled, Handled::BeforeInit) && !*has_asked_for_init {
-                *has_asked_for_init = ask_for_init(message);
-            }
-            handled
+        let Some(node) = &mut self.node else {
+            self.on_line_before_init(buffer, len);
+            return;
         };
-        let read = reader.read(buffer, len, |message| message.map(on_message));
-        match read {
-            Ok(Handled::Yes) => {}
-            Ok(Handled::BeforeInit) if self.early.len() <= MAX_EARLY => return,
-            Ok(Handled::BeforeInit) => {
+
+        let arrival = self.arrival;
+        let result = self.reader.read(buffer, len, |message| {
+            let message = message?;
+            if message.has_unusable_id {
+                warn_of_unusable_ids(message, &mut self.warned_id_keys);
+            }
+            on_message(node, &mut self.out, message, arrival);
+            Ok(())
+        });
+        if let Err(why) = result {
+            self.report_unreadable(&buffer[..len], &why);
+        }
+    }
+
+    /// Starts the node if the line `buffer[..len]` is a valid `init`. A message of another type is kept for later.
+    #[cold]
+    fn on_line_before_init(&mut self, buffer: &mut [u8], len: usize) {
+        // Parsing may overwrite the line, so it is copied before we know whether it has to be kept.
+        let copy_start = self.early.len();
+        self.early.extend_from_slice(&buffer[..len]);
+        self.early.push(b'\n');
+
+        match self.read_before_init(buffer, len) {
+            Ok(EarlyMessage::MustWait) if self.early.len() <= MAX_EARLY => return,
+            Ok(EarlyMessage::MustWait) => {
                 self.out.counters_mut().early_dropped += 1;
                 log::warn!("dropped a message: more than {MAX_EARLY} bytes arrived before init");
             }
-            Err(why) => self.unreadable(&buffer[..len], &why),
+            Ok(EarlyMessage::Handled) => {}
+            Err(why) => self.report_unreadable(&buffer[..len], &why),
         }
-        if before_init {
-            self.early.truncate(kept);
-            if self.node.is_some() {
-                // Free the parser's buffers: `init` lists all nodes, and few later lines are as long.
-                self.reader = Reader::default();
-                self.replay();
+        self.early.truncate(copy_start);
+
+        if self.node.is_some() {
+            // Free the parser's buffers: `init` lists all nodes, and few later lines are as long.
+            self.reader = Reader::default();
+            self.replay();
+        }
+    }
+
+    /// Parses the line `buffer[..len]`, and handles it only if it is an `init`.
+    fn read_before_init(&mut self, buffer: &mut [u8], len: usize) -> Result<EarlyMessage, Unreadable> {
+        self.reader.read(buffer, len, |message| {
+            let message = message?;
+            if message.has_unusable_id {
+                warn_of_unusable_ids(message, &mut self.warned_id_keys);
             }
-        }
+
+            if message.kind == "init" {
+                self.node = on_init(&self.config, &mut self.stored, &mut self.out, message);
+                return Ok(EarlyMessage::Handled);
+            }
+
+            if !self.has_asked_for_init && !is_expected_before_init(message) {
+                ask_for_init(message);
+                self.has_asked_for_init = true;
+            }
+            Ok(EarlyMessage::MustWait)
+        })
     }
 
     /// Handles the lines that arrived before `init`.
@@ -245,21 +202,25 @@ impl<N: Node> Engine<N> {
         let mut early = std::mem::take(&mut self.early);
         let len = early.len();
         early.resize(len + PADDING, 0);
-        self.replaying = true;
-        self.handle(&mut early, len, usize::MAX);
-        self.replaying = false;
+
+        self.arrival = Arrival::BeforeInit;
+        self.handle_lines(&mut early, len, usize::MAX);
+        self.arrival = Arrival::AfterInit;
     }
 
     /// Handles lines until the output holds `max_output` bytes, and returns the length of those that were handled.
-    fn handle(&mut self, buffer: &mut [u8], len: usize, max_output: usize) -> usize {
+    fn handle_lines(&mut self, buffer: &mut [u8], len: usize, max_output: usize) -> usize {
         let mut start = 0;
-        while let Some(end) = memchr(b'\n', &buffer[start..len]) {
-            let line = end - usize::from(end > 0 && buffer[start + end - 1] == b'\r');
-            if line > 0 {
+        while let Some(newline) = memchr(b'\n', &buffer[start..len]) {
+            let rest = &mut buffer[start..];
+            let ends_with_crlf = rest[..newline].last() == Some(&b'\r');
+            let line_len = if ends_with_crlf { newline - 1 } else { newline };
+            if line_len > 0 {
                 self.out.checkpoint();
-                self.on_line(&mut buffer[start..], line);
+                self.on_line(rest, line_len);
             }
-            start += end + 1;
+
+            start += newline + 1;
             if self.out.lines().len() >= max_output {
                 break;
             }
@@ -267,8 +228,18 @@ impl<N: Node> Engine<N> {
         start
     }
 
+    /// Returns the request to which a line of our own output replies, or `None` if the line is not a reply.
+    fn request_answered_by(&mut self, line: &[u8]) -> Option<ReplyTo> {
+        let mut buffer = [line, &[0; PADDING]].concat();
+        self.reader.read(&mut buffer, line.len(), |reply| {
+            let reply = reply.ok()?;
+            let request_id = reply.in_reply_to?;
+            self.out.reply_to(reply.dest, Some(request_id))
+        })
+    }
+
     #[cold]
-    fn unreadable(&mut self, line: &[u8], why: &Unreadable) {
+    fn report_unreadable(&mut self, line: &[u8], why: &Unreadable) {
         self.out.counters_mut().unreadable += 1;
         log::error!("skipped a line of {} bytes ({why}): {}", line.len(), Quote::of(line));
     }
@@ -281,14 +252,16 @@ impl<N: Node> StateMachine for Engine<N> {
 
     fn on_lines_until_full(&mut self, buffer: &mut [u8], lines: usize, now: Time, max_output: usize) -> usize {
         self.out.on_lines(now);
-        self.handle(buffer, lines, max_output)
+        self.handle_lines(buffer, lines, max_output)
     }
 
     fn on_deadline(&mut self, now: Time) {
         let Self { node, out, .. } = self;
         let Some(node) = node else { return };
+
         // Bound the loop, so that a handler that keeps setting zero-delay timers cannot starve the input.
-        for _ in 0..out.on_deadline(now) {
+        let max_events = out.on_deadline(now);
+        for _ in 0..max_events {
             out.checkpoint_before_timer();
             match out.next_due() {
                 Some(Due::Timer(timer)) => node.on_timer(timer, out),
@@ -328,20 +301,17 @@ impl<N: Node> StateMachine for Engine<N> {
     /// Discards the output that depends on the failed commit, and sends an error to each client whose reply was
     /// discarded.
     fn on_unstored(&mut self, start: usize) {
-        let Self { node, out, reader, .. } = self;
-        let lost = out.lines().split_off(start);
-        for line in lost.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
-            let mut buffer = [line, &[0; PADDING]].concat();
-            let client = reader.read(&mut buffer, line.len(), |reply| {
-                let Message { dest, in_reply_to, .. } = reply.ok()?;
-                out.reply_to(dest, Some((*in_reply_to)?)).filter(|to| to.peer().is_none())
-            });
-            if let Some(client) = client {
-                out.reply_storage_failed(client);
+        let discarded = self.out.lines().split_off(start);
+        for line in discarded.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+            if let Some(request) = self.request_answered_by(line)
+                && request.peer().is_none()
+            {
+                self.out.reply_storage_failed(request);
             }
         }
-        if let Some(node) = node {
-            node.on_unstored(out);
+
+        if let Some(node) = &mut self.node {
+            node.on_unstored(&mut self.out);
         }
     }
 
@@ -369,60 +339,63 @@ impl<N: Node> StateMachine for Engine<N> {
     }
 }
 
-enum Handled {
-    Yes,
+/// When a message arrived, relative to this node's `init`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Arrival {
     BeforeInit,
+    AfterInit,
 }
 
-fn on_message<N: Node>(
-    node: &mut Option<N>,
-    start: (&EngineConfig<N::Options>, &mut Stored),
-    out: &mut Outbox<N>,
-    implies_all_registered: bool,
-    message: &Message<'_>,
-) -> Handled {
-    let Some(running) = node else {
-        if message.kind != "init" {
-            return Handled::BeforeInit;
-        }
-        *node = on_init(start, out, message);
-        return Handled::Yes;
-    };
+/// The outcome of reading a message before the node has started.
+enum EarlyMessage {
+    Handled,
+    MustWait,
+}
+
+/// Passes a response or a request to the node's handler, or rejects a request that cannot be decoded.
+fn on_message<N: Node>(node: &mut N, out: &mut Outbox<N>, message: &Message<'_>, arrival: Arrival) {
     if let Some(id) = message.in_reply_to {
         if let Some((call, response)) = out.on_response(id, response(message)) {
-            running.on_response(call, response, out);
+            node.on_response(call, response, out);
         }
-        return Handled::Yes;
+        return;
     }
-    let Some(from) = sender(out, message) else { return Handled::Yes };
-    if implies_all_registered && !out.is_settled() && from.peer().is_none() && message.kind != "init" {
-        settle(running, out);
+
+    let Some(from) = sender(out, message) else { return };
+    if !out.is_settled() {
+        // Clients start once all nodes are initialized. A request that preceded our own `init` does not prove that.
+        let is_client_request = from.peer().is_none() && message.kind != "init";
+        if is_client_request && arrival == Arrival::AfterInit {
+            settle(node, out);
+        }
     }
+
     out.output().unanswered.before_handler(&from);
     match N::Request::decode(message.kind, message.body) {
         Ok(request) => {
-            running.on_request(from, request, out);
+            node.on_request(from, request, out);
             out.output().unanswered.after_handler(&from);
         }
         Err(DecodeError::UnknownType) if message.kind == "init" => out.answer_repeated_init(from),
         Err(why) => reject(out, from, message, why),
     }
-    Handled::Yes
 }
 
-/// Logs that a message has to wait for `init`, and returns whether it did. It is normal that peers start earlier and
-/// that replies outlive a process, so those messages wait in silence.
-#[cold]
-fn ask_for_init(message: &Message<'_>) -> bool {
+/// Returns whether it is normal for a message to precede `init`: peers may start earlier, and replies may outlive the
+/// process that made the call.
+fn is_expected_before_init(message: &Message<'_>) -> bool {
     let is_from_peer = message.src.strip_prefix('n').is_some_and(|number| number.parse::<u32>().is_ok());
-    let is_unusual = !is_from_peer && message.in_reply_to.is_none();
-    if is_unusual {
-        let (kind, me) = (Quote::of(message.kind), Quote::of(message.dest));
-        let body = format!(r#"{{"type":"init","msg_id":1,"node_id":{me},"node_ids":[{me}]}}"#);
-        let init = format!(r#"{{"src":"c0","dest":{me},"body":{body}}}"#);
-        log::warn!("the {kind} request is waiting for an init message, such as {init}");
-    }
-    is_unusual
+    is_from_peer || message.in_reply_to.is_some()
+}
+
+/// Logs that a request has to wait, and shows an `init` message that would start the node.
+#[cold]
+fn ask_for_init(message: &Message<'_>) {
+    let kind = Quote::of(message.kind);
+    let me = Quote::of(message.dest);
+    let body = format!(r#"{{"type":"init","msg_id":1,"node_id":{me},"node_ids":[{me}]}}"#);
+    let init = format!(r#"{{"src":"c0","dest":{me},"body":{body}}}"#);
+    log::warn!("the {kind} request is waiting for an init message, such as {init}");
 }
 
 /// Logs the message's IDs that are not integers, at most once for each key.
@@ -455,6 +428,7 @@ fn settle<N: Node>(node: &mut N, out: &mut Outbox<N>) {
     }
 }
 
+/// Converts a reply into a [`Response`]. An error without a valid code counts as a crash, which is indefinite.
 fn response<'a>(message: &Message<'a>) -> Response<'a> {
     if message.kind == "error" {
         let code = message.body.get("code").and_then(Json::as_u64).unwrap_or(ErrorCode::CRASH.0);
@@ -465,23 +439,26 @@ fn response<'a>(message: &Message<'a>) -> Response<'a> {
     }
 }
 
+/// Returns the address for a reply. If the sender's ID is too long, it reports the message and returns `None`.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "the caller can then build the reply address in place")]
 fn sender<N: Node>(out: &mut Outbox<N>, message: &Message<'_>) -> Option<ReplyTo> {
     let from = out.reply_to(message.src, message.msg_id);
     if from.is_none() {
-        drop_message(out, message);
+        report_oversized_sender(out, message);
     }
     from
 }
 
 #[cold]
-fn drop_message<N: Node>(out: &mut Outbox<N>, message: &Message<'_>) {
+fn report_oversized_sender<N: Node>(out: &mut Outbox<N>, message: &Message<'_>) {
     out.counters_mut().rejected += 1;
-    let (kind, src) = (Quote::of(message.kind), Quote::of(message.src));
+    let kind = Quote::of(message.kind);
+    let src = Quote::of(message.src);
     log::error!("dropped a {kind} message because the sender's ID is too long: {src}");
 }
 
+/// Counts and logs a request that cannot be decoded, and replies with the matching error.
 #[cold]
 fn reject<N: Node>(out: &mut Outbox<N>, from: ReplyTo, message: &Message<'_>, why: DecodeError) {
     out.counters_mut().rejected += 1;
@@ -493,6 +470,7 @@ fn reject<N: Node>(out: &mut Outbox<N>, from: ReplyTo, message: &Message<'_>, wh
         DecodeError::Malformed(why) => (ErrorCode::MALFORMED_REQUEST, format!("malformed {kind} request: {why}")),
     };
     log::warn!("rejected a message from {}: {}", Quote::of(message.src), ErrorText(&text));
+
     // Never reply to an error with an error, or two nodes could exchange errors forever.
     if message.kind == "error" {
         out.output().unanswered.remove(&from);
@@ -501,48 +479,82 @@ fn reject<N: Node>(out: &mut Outbox<N>, from: ReplyTo, message: &Message<'_>, wh
     }
 }
 
+/// Starts the node and replies to `init`. Returns `None` if the message is invalid.
 #[cold]
 fn on_init<N: Node>(
-    (config, stored): (&EngineConfig<N::Options>, &mut Stored),
+    config: &EngineConfig<N::Options>,
+    stored: &mut Stored,
     out: &mut Outbox<N>,
     message: &Message<'_>,
 ) -> Option<N> {
-    // Escaping allocates, and turns a byte into at most six (`\u001f`), so short IDs are accepted without it.
-    let is_too_long = |id: &str| id.len() > MAX_NODE_ID / 6 && escaped(id).len() > MAX_NODE_ID;
     if is_too_long(message.dest) {
         out.counters_mut().rejected += 1;
         log::error!("dropped an init message: the node ID exceeds {MAX_NODE_ID} bytes: {}", Quote::of(message.dest));
         return None;
     }
+
+    // An error reply needs a sender, so the node goes by the message's `dest` until the body is validated.
     out.set_names(Names::without_peers(message.dest));
     let from = sender(out, message)?;
-    let ids = message.body.get("node_ids").and_then(|ids| ids.to::<Vec<Box<str>>>().ok());
-    let id = message.body.get("node_id").and_then(Json::as_str);
-    let (Some(id), Some(ids)) = (id, ids) else {
-        let why = DecodeError::Malformed("node_id must be a string and node_ids an array of strings".into());
-        reject(out, from, message, why);
-        return None;
-    };
-    if ids.len() > MAX_NODES || ids.iter().any(|id| is_too_long(id)) {
-        let why = format!("at most {MAX_NODES} nodes, and {MAX_NODE_ID} bytes in the id of each, can be kept");
-        reject(out, from, message, DecodeError::Malformed(why));
-        return None;
-    }
-    let names = Names::new(id, &ids);
-    let Some(me) = names.peer(id) else {
-        reject(out, from, message, DecodeError::Malformed("node_id must be one of node_ids".into()));
-        return None;
+    let Membership { node_id, node_ids, me, names } = match Membership::decode(message.body) {
+        Ok(membership) => membership,
+        Err(why) => {
+            reject(out, from, message, DecodeError::Malformed(why));
+            return None;
+        }
     };
     out.set_names(names);
     out.settle_after(SETTLE);
-    let EngineConfig { incarnation, seed, options } = config;
+
     if let Some(unsaved) = out.unsaved() {
-        let owner = format!("{} node {id} of {}", N::KIND, ids.join(" ")).trim_start().to_owned();
-        unsaved.claim(owner, N::can_have_stored(stored));
+        // `N::KIND` may be empty, which leaves a space to trim.
+        let owner = format!("{} node {node_id} of {}", N::KIND, node_ids.join(" "));
+        unsaved.claim(owner.trim_start().to_owned(), N::can_have_stored(stored));
     }
+
     let stored = std::mem::take(stored);
-    let context = NodeContext { me, nodes: &ids, incarnation: *incarnation, seed: *seed, options, stored: &stored };
+    let context = NodeContext {
+        me,
+        nodes: &node_ids,
+        incarnation: config.incarnation,
+        seed: config.seed,
+        options: &config.options,
+        stored: &stored,
+    };
     Some(out.answer_init(from, |out| N::start(&context, out)))
+}
+
+/// The cluster that an `init` message describes, and this node's place in it.
+struct Membership<'a> {
+    node_id: &'a str,
+    node_ids: Vec<Box<str>>,
+    me: Peer,
+    names: Names,
+}
+
+impl<'a> Membership<'a> {
+    /// Reads the body of an `init` message, or returns the reason why it is invalid.
+    fn decode(body: Json<'a>) -> Result<Self, String> {
+        let node_ids = body.get("node_ids").and_then(|ids| ids.to::<Vec<Box<str>>>().ok());
+        let node_id = body.get("node_id").and_then(Json::as_str);
+        let (Some(node_id), Some(node_ids)) = (node_id, node_ids) else {
+            return Err("node_id must be a string and node_ids an array of strings".to_owned());
+        };
+        if node_ids.len() > MAX_NODES || node_ids.iter().any(|id| is_too_long(id)) {
+            return Err(format!("at most {MAX_NODES} nodes, and {MAX_NODE_ID} bytes in the id of each, can be kept"));
+        }
+
+        let names = Names::new(node_id, &node_ids);
+        let me = names.peer(node_id).ok_or("node_id must be one of node_ids")?;
+        Ok(Self { node_id, node_ids, me, names })
+    }
+}
+
+/// Returns whether a node's ID exceeds [`MAX_NODE_ID`] once it is escaped.
+fn is_too_long(id: &str) -> bool {
+    const LONGEST_ESCAPE: usize = r"\u001f".len();
+    // Escaping allocates, so it is skipped for an ID that fits even if every byte needs an escape.
+    id.len() > MAX_NODE_ID / LONGEST_ESCAPE && escaped(id).len() > MAX_NODE_ID
 }
 
 /// The former name of [`EngineConfig`].
