@@ -2,13 +2,14 @@
 
 use std::io::Write as _;
 
+const THOUSAND: usize = 1000;
+const MILLION: usize = 1_000_000;
+const BILLION: usize = 1_000_000_000;
+
 /// Appends the decimal digits of `number`. Up to nine digits are looked up in groups of three.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "the call would be a quarter of the cost of an integer in a gossip message")]
 pub(crate) fn write_int(out: &mut Vec<u8>, number: u64) {
-    const THOUSAND: usize = 1000;
-    const MILLION: usize = 1_000_000;
-    const BILLION: usize = 1_000_000_000;
     match usize::try_from(number) {
         Ok(number @ ..THOUSAND) => write_first_group(out, number),
         Ok(number @ THOUSAND..MILLION) => {
