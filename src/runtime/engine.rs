@@ -266,14 +266,12 @@ impl<N: Node> StateMachine for Engine<N> {
             match out.next_due() {
                 Some(Due::Timer(timer)) => node.on_timer(timer, out),
                 Some(Due::Call(id)) => {
-                    if let Some((call, response)) = out.expire(id) {
-                        node.on_response(call, response, out);
-                    }
+                    let (call, response) = out.expire(id);
+                    node.on_response(call, response, out);
                 }
                 Some(Due::Unsent(id, why)) => {
-                    if let Some((call, response)) = out.unsent(id, why) {
-                        node.on_response(call, response, out);
-                    }
+                    let (call, response) = out.unsent(id, why);
+                    node.on_response(call, response, out);
                 }
                 Some(Due::Retry(id)) => out.retry(id),
                 Some(Due::Settled) => settle(node, out),

@@ -98,13 +98,13 @@ impl<N: Node> Outbox<N> {
     }
 
     /// Removes a pending call and its next retry. The caller cancels the call's deadline, unless that has just fired.
-    fn unregister(&mut self, id: i64) -> Option<PendingCall<N::Call>> {
-        let pending = self.calls.remove(&id)?;
+    fn unregister(&mut self, id: i64) -> PendingCall<N::Call> {
+        let pending = self.calls.remove(&id).expect("only a pending call can end");
         self.usage.release(pending.share);
         if let Some(next_retry) = pending.next_retry {
             self.wheel.cancel(next_retry);
         }
-        Some(pending)
+        pending
     }
 
     /// Returns the ID of the call that was started last.
@@ -114,7 +114,7 @@ impl<N: Node> Outbox<N> {
 
     /// Forgets a pending call. It is not retransmitted, and its response is ignored.
     pub(crate) fn cancel(&mut self, id: i64) {
-        let pending = self.unregister(id).expect("only a pending call can be canceled");
+        let pending = self.unregister(id);
         self.wheel.cancel(pending.deadline);
         self.retries.expire(id);
     }
@@ -197,9 +197,9 @@ impl<N: Node> Outbox<N> {
         self.call_with_retry(to, policy, call, kind, fields);
     }
 
-    /// Completes a call that was not sent. Returns the call and its error, or `None` if it has already completed.
-    pub(crate) fn unsent(&mut self, id: i64, why: Unsent) -> Option<(N::Call, Response<'static>)> {
-        Some((self.unregister(id)?.call, why.response()))
+    /// Completes a call that was not sent. Returns the call and its error.
+    pub(crate) fn unsent(&mut self, id: i64, why: Unsent) -> (N::Call, Response<'static>) {
+        (self.unregister(id).call, why.response())
     }
 
     /// Retransmits a request that is still pending.
@@ -217,15 +217,15 @@ impl<N: Node> Outbox<N> {
             return None;
         }
         let response = self.retries.on_response(id, response)?;
-        let pending = self.unregister(id).expect("the call was found above");
+        let pending = self.unregister(id);
         self.wheel.cancel(pending.deadline);
         Some((pending.call, response))
     }
 
-    /// Handles a call's timeout. Returns the call and its outcome, or `None` if it has already completed.
-    pub(crate) fn expire(&mut self, id: i64) -> Option<(N::Call, Response<'static>)> {
-        let call = self.unregister(id)?.call;
-        Some((call, self.retries.expire(id)))
+    /// Handles a call's timeout. Returns the call and its outcome.
+    pub(crate) fn expire(&mut self, id: i64) -> (N::Call, Response<'static>) {
+        let call = self.unregister(id).call;
+        (call, self.retries.expire(id))
     }
 }
 
