@@ -271,20 +271,18 @@ impl Replica {
         let mut header = Header {
             ack: link.ack(now),
             log_range,
+            follows: self.advertised_parent(to),
             wants_reply: link.wants_reply,
             uses_stability: self.stability.is_used,
             ..Header::default()
         };
 
         if self.parent == Some(to) {
-            // Even a suspected parent is named. It may only be slow, and should then go on sending its rounds.
-            header.follows = Some(to);
             if self.mode_toward(to) == Mode::Rounds && link.outbound.lacks(self.log.end()) {
                 let waited = self.waiting_since.map_or(Duration::ZERO, |since| now.since(since));
                 header.waited = Some(waited.into());
             }
         } else {
-            header.follows = self.reachable_parent();
             header.route = self.route();
         }
 
@@ -293,11 +291,22 @@ impl Replica {
             header.schedule = Some(Schedule { due_in: due_in.into(), period: period.into() });
             header.mode = self.mode;
             header.round_trip = self.rounds.latency().slow_network().map(Into::into);
-        } else if header.follows.is_none() {
-            // A hub names itself. Its followers infer that from the schedule.
-            header.follows = Some(self.me);
         }
         header
+    }
+
+    /// Returns the node that a message to `to` names as this replica's parent.
+    fn advertised_parent(&self, to: Peer) -> Option<Peer> {
+        // Even a suspected parent is told. It may only be slow, and should then go on sending its rounds.
+        if self.parent == Some(to) {
+            return Some(to);
+        }
+        match self.reachable_parent() {
+            Some(parent) => Some(parent),
+            // A hub names itself, except to its followers, which infer that from the schedule.
+            None if self.is_follower(to) => None,
+            None => Some(self.me),
+        }
     }
 
     /// Updates the state for `to` after a message with this content and header has been written.

@@ -299,10 +299,12 @@ impl<'a> Operation<'a> for Op<'a> {
     }
 
     fn decode(text: &'a [u8]) -> Option<Self> {
-        if let Some((key, clock, message)) = Operation::decode(text) {
+        // The length of the array tells the variants apart.
+        if let Some((key, clock, message)) = <(Raw<'_>, u64, Raw<'_>)>::decode(text) {
             return Some(Self::Send(key, clock, message));
         }
-        Operation::decode(text).map(|(key, offset)| Self::Commit(key, offset))
+        let (key, offset) = <(Raw<'_>, u64)>::decode(text)?;
+        Some(Self::Commit(key, offset))
     }
 }
 

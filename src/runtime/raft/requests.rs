@@ -386,12 +386,15 @@ impl Requests {
 
     /// Records that a command of this process has been applied. Returns its client, if that client is still waiting.
     pub(super) fn on_applied(&mut self, number: u64, now: Time) -> Option<ReplyTo> {
+        // Commands are applied in order, so only the oldest pending one can have completed.
         if number != self.first_pending {
             return None;
         }
 
         self.first_pending += 1;
+        // An applied command needs no sending, even if only an earlier leader has received it.
         self.last_sent = self.last_sent.max(number);
+
         let request = self.commands.pop()?;
         self.on_completion(RequestKind::Command, now);
         request.awaits_reply.then_some(request.from)

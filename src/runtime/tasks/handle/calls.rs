@@ -194,17 +194,22 @@ impl<A: 'static> Context<A> {
     fn pass_on(&self, CopiedResponse { buffer, outcome }: CopiedResponse, site: Site) -> Result {
         let answered = self.answer(site, |bytes| match outcome {
             Ok(body) => Ok(body.append_to(&buffer, bytes)),
-            Err(mut code) => {
-                // The receiver did nothing, but this handler may have had an effect of its own.
-                if code.is_definite() {
-                    code = self.code_of(&Error::at(site, CallError::Definite(code)));
-                }
-                let text = str::from_utf8(&buffer).expect("the text was a string");
-                Body::error(code, &ErrorText(text), bytes)
+            Err(code) => {
+                let text = str::from_utf8(&buffer).expect("the buffer of an error holds its text");
+                Body::error(self.forwarded_code(code, site), &ErrorText(text), bytes)
             }
         });
         self.node.commands.borrow_mut().spare.push(buffer);
         answered
+    }
+
+    /// Returns the code with which the error of a forwarded request is passed on. A definite code speaks only for the
+    /// receiver, so it becomes indefinite if this handler may have had an effect of its own, as it would with `?`.
+    fn forwarded_code(&self, code: ErrorCode, site: Site) -> ErrorCode {
+        if !code.is_definite() {
+            return code;
+        }
+        self.code_of(&Error::at(site, CallError::Definite(code)))
     }
 
     /// Reads a key from a store such as [`LIN_KV`](kv::LIN_KV). The result is `None` if the key does not exist.
