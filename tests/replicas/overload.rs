@@ -36,6 +36,7 @@ enum Delivery {
 enum Request {
     Write { delivery: Delivery },
     Update { padding: String },
+    Receipt { padding: String },
     Read,
 }
 
@@ -73,16 +74,22 @@ impl AsyncNode for Replica {
     async fn handle(node: &Context<Self>, request: Request) -> Result {
         match request {
             Request::Write { delivery } => deliver(node, delivery).await?,
-            // An update needs a further task and a call of its own, so every limit can stand in its way.
-            Request::Update { .. } => {
+            // An update needs a further task and a call of its own, so the limits on both can stand in its way.
+            Request::Update { padding } => {
                 node.keep_error_codes();
-                return node.spawn(async |node| {
+                return node.spawn(async move |node| {
+                    // So can the limits on retries. Only the first updates meet a full node, and the rest save time.
+                    if APPLIED.get() < 4 {
+                        let receipt = Request::Receipt { padding: padding.repeat(2) };
+                        node.send_with_retry(peer(node), &receipt)?;
+                        node.call_with_retry::<()>(peer(node), Policy::FOREVER, &receipt).await?;
+                    }
                     node.write(LIN_KV, "key", 1).await?;
                     APPLIED.set(APPLIED.get() + 1);
                     node.reply(Done {})
                 });
             }
-            Request::Read => {}
+            Request::Receipt { .. } | Request::Read => {}
         }
         node.reply(Done {})
     }

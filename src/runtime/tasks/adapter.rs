@@ -15,16 +15,12 @@ use super::request::Request;
 use super::startup::{Startup, WaitingRequest};
 use crate::logging as log;
 use crate::node::{Node, NodeContext, Options, ReplyTo, Response};
-use crate::outbox::{MAX_WAIT, Outbox, Policy, Quota, Repetition};
+use crate::outbox::{MAX_WAIT, Outbox};
 use crate::time::Duration;
 use crate::wire::{Decode, DecodeError, DecodeOwned, ErrorCode, Json, Line};
 
 /// How long a task that keeps waking itself is paused. The pause is not zero, so that virtual time goes on.
 const PAUSE: Duration = Duration::from_millis(1);
-
-/// The policy of [`Context::send_with_retry`]. The code of an error reply is only logged, so it need not be hidden
-/// after a lost attempt.
-const SEND_POLICY: Policy = Policy { repetition: Repetition::Harmless, ..Policy::FOREVER };
 
 /// A node whose handler can wait. The type that implements this trait is the node's state.
 ///
@@ -370,10 +366,7 @@ impl<A: AsyncNode<O>, O: Options + 'static> Async<A, O> {
         let write_fields = |line: Line<'_>| line.end_with(fields, site);
         match attempts {
             Attempts::One { timeout } => write_fields(out.call(to, timeout, ticket, kind)),
-            Attempts::Several(policy) => out.call_with_retry(to, policy, ticket, kind, write_fields),
-            Attempts::UntilAcknowledged => {
-                out.call_within_quota(Quota::Exempt, to, SEND_POLICY, ticket, kind, write_fields);
-            }
+            Attempts::Several(policy, quota) => out.call_within_quota(quota, to, policy, ticket, kind, write_fields),
         }
     }
 

@@ -21,10 +21,10 @@ const KINDS: usize = 4;
 /// A kind with fewer tasks than this always gets another. Few places are enough, because most handlers end at once.
 const GUARANTEED_PLACES: usize = 128;
 
-/// The total number of tasks from which a request needs a guaranteed place.
+/// Once the node has this many tasks, a request needs a guaranteed place.
 const HANDLER_LIMIT: usize = MAX_TASKS - KINDS * GUARANTEED_PLACES;
 
-/// The total number of tasks from which a background task needs a guaranteed place.
+/// Once the node has this many tasks, a background task needs a guaranteed place.
 const BACKGROUND_LIMIT: usize = MAX_TASKS - 1024;
 
 // If each waiting task has one retried call, `spawn` must fail before the new task's call would, because only that

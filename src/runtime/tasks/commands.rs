@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::node::{Peer, ReplyTo, Target};
-use crate::outbox::Policy;
+use crate::outbox::{Policy, Quota};
 use crate::time::Duration;
 use crate::wire::Body;
 use crate::wire::sites::Site;
@@ -20,12 +20,8 @@ pub struct Ticket {
 /// Whether a call is retransmitted.
 #[derive(Clone, Copy)]
 pub(super) enum Attempts {
-    One {
-        timeout: Duration,
-    },
-    Several(Policy),
-    /// The message of [`send_with_retry`](super::Context::send_with_retry), which has checked its own limits.
-    UntilAcknowledged,
+    One { timeout: Duration },
+    Several(Policy, Quota),
 }
 
 /// A call that a task has started.

@@ -116,6 +116,11 @@ impl Error {
         matches!(self.cause, Cause::Call(CallError::Definite(ErrorCode::NOT_SUPPORTED | ErrorCode::MALFORMED_REQUEST)))
     }
 
+    /// Returns whether the node has refused a task or a message, which it logs once for each place.
+    pub(super) const fn is_overload(&self) -> bool {
+        matches!(self.cause, Cause::Overloaded(_))
+    }
+
     /// Returns whether the error needs no warning: the user has chosen it, a call has failed, or the node has already
     /// logged that it is overloaded.
     pub(super) const fn is_routine(&self) -> bool {

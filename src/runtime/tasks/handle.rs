@@ -435,7 +435,7 @@ impl<A: 'static> Context<A> {
             self.fail(error);
         } else if self.sleeps.get().suggest_loop(self.origin) {
             warn_of_ended_loop(error);
-        } else {
+        } else if !error.is_overload() {
             log::warn!("the task that was spawned at {site} ended with the error {error:?}");
         }
     }
@@ -525,7 +525,9 @@ impl<A: 'static> Context<A> {
             warn_of_ended_loop(error);
             return;
         }
-        log::warn!("a handler ended with the error {error:?}");
+        if !error.is_overload() {
+            log::warn!("a handler ended with the error {error:?}");
+        }
     }
 
     /// Returns the code with which an error becomes the reply to this task's request.

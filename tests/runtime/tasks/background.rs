@@ -74,6 +74,23 @@ fn a_message_that_cannot_be_retried_is_an_error_and_is_not_sent() {
 }
 
 #[test]
+fn a_full_backlog_is_logged_once_even_if_each_handler_has_already_replied() {
+    let (mut host, _) = run(async |node| {
+        while node.spawn(async |_| std::future::pending().await).is_ok() {}
+        node.reply(done(1))
+    });
+    let log = logged(|| {
+        for _ in 0..3 {
+            host.run(async |node| {
+                node.reply(done(1))?;
+                node.send_with_retry(n1(), Message::Ping)
+            });
+        }
+    });
+    assert!(log.len() == 1 && log[0].contains("too many unfinished tasks"), "{log:?}");
+}
+
+#[test]
 fn a_policy_for_any_timeout_makes_three_attempts_or_more_and_ends_on_time() {
     let (mut host, _) = run(async |node| node.reply(done(1)));
     for timeout in [1, 20, 300, 700, 1000, 3400].repeat(20).into_iter().map(Duration::from_millis) {

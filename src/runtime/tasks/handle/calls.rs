@@ -11,13 +11,17 @@ use super::{Context, example};
 use crate::kv::{self, CallError, IfMissing, KvClient, Policy, Repetition, Swap};
 use crate::logging as log;
 use crate::node::{Peer, Response, Target};
-use crate::outbox::MAX_CALL_BYTES;
+use crate::outbox::{MAX_CALL_BYTES, Quota, RESERVED_BYTES};
 use crate::tasks::commands::{Attempts, Call, Command, Commands};
 use crate::tasks::error::{BACKLOG_TOO_LARGE, Error, Result};
 use crate::tasks::pending::{Caller, Decoder, Pending};
 use crate::time::Duration;
 use crate::wire::sites::Site;
 use crate::wire::{Body, DecodeError, DecodeOwned, ErrorCode, ErrorText, Json, Quote, Unwritable};
+
+/// The policy of [`Context::send_with_retry`]. The code of an error reply is only logged, so it need not be hidden
+/// after a lost attempt.
+const SEND_POLICY: Policy = Policy { repetition: Repetition::Harmless, ..Policy::FOREVER };
 
 /// Whether a call can change anything.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -98,7 +102,14 @@ impl<A: 'static> Context<A> {
                 policy.timeout
             );
         }
-        self.call_with_body(to.into(), Attempts::Several(policy), decode_reply, &body)
+
+        let to = to.into();
+        let quota = match to {
+            Target::Peer(_) if self.sender().is_some() => Quota::ServingPeer,
+            Target::Peer(_) => Quota::PeerRetries,
+            Target::Service(_) => Quota::Whole,
+        };
+        self.call_with_body(to, Attempts::Several(policy, quota), decode_reply, &body)
     }
 
     /// Sends a request in the background until the peer replies, with the pauses of [`Policy::FOREVER`]. The peer may
@@ -109,8 +120,8 @@ impl<A: 'static> Context<A> {
     ///
     /// # Errors
     /// Fails if the body cannot be serialized, or if the backlog is full: each unacknowledged request counts as
-    /// [a task](crate::tasks::MAX_TASKS), and their bodies may take [`MAX_CALL_BYTES`] in total. Nothing is sent after
-    /// a failure.
+    /// [a task](crate::tasks::MAX_TASKS), and their bodies may take nearly [`MAX_CALL_BYTES`] in total. Nothing is sent
+    /// after a failure.
     ///
     /// # Examples
     /// ```
@@ -134,14 +145,20 @@ impl<A: 'static> Context<A> {
         let start = bytes.len();
         let body = Body::write(&body, self.sending_to(to.into()), bytes).map_err(|why| Error::at(site, why))?;
         let length = bytes.len() - start;
-        if self.node.backlog_bytes.get() + length > MAX_CALL_BYTES {
+        if self.node.backlog_bytes.get() + length > self.max_backlog_bytes() {
             bytes.truncate(start);
             return Err(self.overloaded(BACKLOG_TOO_LARGE));
         }
 
         self.request.add_effect(site);
         let (acknowledgment, ticket) = self.node.slots.open(warn_of_error, site, None);
-        let call = Call { to: to.into(), attempts: Attempts::UntilAcknowledged, ticket, body: Some(body), site };
+        let call = Call {
+            to: to.into(),
+            attempts: Attempts::Several(SEND_POLICY, Quota::Exempt),
+            ticket,
+            body: Some(body),
+            site,
+        };
         list.push(Command::Call(call));
 
         let node = Rc::clone(&self.node);
@@ -151,6 +168,12 @@ impl<A: 'static> Context<A> {
             node.backlog_bytes.update(|total| total - length);
         });
         Ok(())
+    }
+
+    /// Returns the size up to which this task may fill the backlog of [`send_with_retry`](Self::send_with_retry). The
+    /// last bytes are for tasks that serve a peer, whose own backlog may be waiting for them.
+    fn max_backlog_bytes(&self) -> usize {
+        if self.sender().is_some() { MAX_CALL_BYTES } else { MAX_CALL_BYTES - RESERVED_BYTES }
     }
 
     /// Sends a request once. Awaiting the result passes its reply on as the reply to this task's request. An error
@@ -232,7 +255,7 @@ impl<A: 'static> Context<A> {
         store: KvClient,
         key: impl Serialize,
     ) -> Pending<Result<Option<T>, CallError>> {
-        let attempts = Attempts::Several(Policy { repetition: Repetition::Harmless, ..store.policy });
+        let attempts = Attempts::Several(Policy { repetition: Repetition::Harmless, ..store.policy }, Quota::Whole);
         let body = |bytes: &mut _| body_with_key("read", &key, bytes);
         self.start_call(store.service.into(), attempts, Access::ReadOnly, decode_value, body)
     }
@@ -250,7 +273,8 @@ impl<A: 'static> Context<A> {
     pub fn write(&self, store: KvClient, key: impl Serialize, value: impl Serialize) -> Pending<Result<(), CallError>> {
         let body = |bytes: &mut _| body_with_key("write", &key, bytes)?.field(r#","value":"#, &value, bytes);
         let decode: Decoder<_> = |response, _| kv::written(response);
-        self.start_call(store.service.into(), Attempts::Several(store.policy), Access::MayWrite, decode, body)
+        let attempts = Attempts::Several(store.policy, Quota::Whole);
+        self.start_call(store.service.into(), attempts, Access::MayWrite, decode, body)
     }
 
     /// Sets a key to `to` if its value is `from` or the key does not exist. The result says whether the key was set.
@@ -286,7 +310,8 @@ impl<A: 'static> Context<A> {
             Swap::Absent => Err(CallError::Definite(ErrorCode::KEY_DOES_NOT_EXIST)),
         };
         let body = |bytes: &mut _| cas_body(&key, &from, &to, IfMissing::Create, bytes);
-        self.start_call(store.service.into(), Attempts::Several(store.policy), Access::MayWrite, decode, body)
+        let attempts = Attempts::Several(store.policy, Quota::Whole);
+        self.start_call(store.service.into(), attempts, Access::MayWrite, decode, body)
     }
 
     /// Like [`cas`](Self::cas), but `missing` says what happens if the key does not exist, and the result tells a
@@ -302,7 +327,8 @@ impl<A: 'static> Context<A> {
     ) -> Pending<Result<Swap, CallError>> {
         let decode: Decoder<_> = |response, _| kv::swapped(response);
         let body = |bytes: &mut _| cas_body(&key, &from, &to, missing, bytes);
-        self.start_call(store.service.into(), Attempts::Several(store.policy), Access::MayWrite, decode, body)
+        let attempts = Attempts::Several(store.policy, Quota::Whole);
+        self.start_call(store.service.into(), attempts, Access::MayWrite, decode, body)
     }
 
     #[track_caller]
