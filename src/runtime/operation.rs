@@ -1,6 +1,6 @@
 //! The text encoding of the operations in a replicated log.
 
-use crate::wire::{Array, Raw, elements, is_value, write_int, write_signed};
+use crate::wire::{Array, Raw, elements, is_value, on_one_line, write_int, write_signed};
 
 /// An operation that can be encoded as JSON text. An encoding that is not valid JSON is replicated as a JSON string.
 ///
@@ -82,9 +82,8 @@ pub(crate) fn seal(text: &mut Vec<u8>) -> bool {
         return true;
     }
 
-    // The text may be JSON on several lines. Replacing newlines with tabs does not change its validity, because both
-    // are whitespace between tokens, and invalid inside a string.
-    let one_line: Vec<u8> = text.iter().map(|&byte| if byte == b'\n' { b'\t' } else { byte }).collect();
+    // The text may be JSON on several lines.
+    let one_line = on_one_line(text).into_owned();
     if is_value(&one_line) {
         *text = one_line;
         return true;
@@ -99,6 +98,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn json_with_any_kind_of_line_break_stays_json() {
+        for line_break in ["\n", "\r", "\r\n"] {
+            let mut text = format!("[1,{line_break}2]").into_bytes();
+            assert!(seal(&mut text) && is_value(&text), "{line_break:?}");
+        }
+    }
 
     proptest! {
         #[test]

@@ -43,7 +43,7 @@ pub use requests::Never;
 pub(crate) use scalars::{needs_escape, write_int, write_signed, write_str};
 pub(crate) use text::{Array, elements};
 pub(crate) use to_body::{Body, Sending};
-pub(crate) use value::is_value;
+pub(crate) use value::{is_value, on_one_line};
 pub(crate) use writer::Unwritable;
 pub use writer::{Encode, Line, Raw};
 

@@ -1,9 +1,6 @@
 //! The interface for nodes: a state machine whose commands are applied in the same order on every node.
 
-use std::borrow::Cow;
 use std::fmt;
-
-use memchr::memchr;
 
 use super::limits::SNAPSHOT_THRESHOLD;
 use super::message::Received;
@@ -18,7 +15,7 @@ use crate::node::{Node, NodeContext, Peer, ReplyTo};
 use crate::outbox::Outbox;
 use crate::storage::Stored;
 use crate::time::{Duration, Time};
-use crate::wire::{ErrorCode, Line, REQUEST, is_value};
+use crate::wire::{ErrorCode, Line, REQUEST, is_value, on_one_line};
 
 /// Limits on the number of pending requests at a node, and on their total size in bytes. Further requests are rejected.
 const MAX_WAITING: usize = 4096;
@@ -323,15 +320,6 @@ impl<S: State> Replicated<S> {
             out.arm(delay, Tick.into());
         }
     }
-}
-
-/// Replaces the newlines in JSON text with tabs. The two are equivalent in JSON: whitespace between tokens, and invalid
-/// inside a string.
-fn on_one_line(json: &[u8]) -> Cow<'_, [u8]> {
-    if memchr(b'\n', json).is_none() {
-        return Cow::Borrowed(json);
-    }
-    Cow::Owned(json.iter().map(|&byte| if byte == b'\n' { b'\t' } else { byte }).collect())
 }
 
 /// Replies with an error whose code tells the client whether the request may have taken effect.

@@ -1,5 +1,7 @@
 //! Allocation-free JSON validation, used to check raw text from a node before it is written to a message.
 
+use std::borrow::Cow;
+
 /// Maximum nesting depth that the validator accepts. Requests may be subject to a lower limit.
 const MAX_DEPTH: usize = 128;
 
@@ -8,6 +10,15 @@ const MAX_DEPTH: usize = 128;
 pub(crate) fn is_value(text: &[u8]) -> bool {
     // Fast path: most values are positive integers.
     matches!(text, [b'1'..=b'9', rest @ ..] if rest.iter().all(u8::is_ascii_digit)) || is_any_value(text)
+}
+
+/// Replaces the line breaks in JSON text with tabs. The two are equivalent in JSON: whitespace between tokens, and
+/// invalid inside a string.
+pub(crate) fn on_one_line(json: &[u8]) -> Cow<'_, [u8]> {
+    if memchr::memchr2(b'\n', b'\r', json).is_none() {
+        return Cow::Borrowed(json);
+    }
+    Cow::Owned(json.iter().map(|&byte| if matches!(byte, b'\n' | b'\r') { b'\t' } else { byte }).collect())
 }
 
 /// Like [`is_value`], without the fast path.

@@ -66,7 +66,7 @@ impl Encode for Json<'_> {
     }
 }
 
-/// JSON text that is copied verbatim. It must be exactly one value without newlines, or the message is not sent.
+/// JSON text that is copied verbatim. It must be exactly one value without line breaks, or the message is not sent.
 #[derive(Debug, Clone, Copy)]
 pub struct Raw<'a>(pub &'a [u8]);
 
@@ -80,7 +80,7 @@ impl Encode for Raw<'_> {
     }
 }
 
-const INVALID_RAW_JSON: &str = "expected exactly one JSON value without newlines";
+const INVALID_RAW_JSON: &str = "expected exactly one JSON value without line breaks";
 
 /// A message under construction. Add the fields of its body, then call [`end`](Self::end) or drop it.
 ///
@@ -122,7 +122,7 @@ impl<'o> Line<'o> {
         line
     }
 
-    /// Adds a field by calling `write`, which must append exactly one JSON value without newlines.
+    /// Adds a field by calling `write`, which must append exactly one JSON value without line breaks.
     pub fn field_with(self, key: &str, write: impl FnOnce(&mut Vec<u8>)) -> Self {
         let mut line = self;
         line.key(key);
