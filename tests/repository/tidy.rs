@@ -8,7 +8,7 @@ const MAX_FILE_LINES: usize = 600;
 const MAX_LINE_WIDTH: usize = 120;
 
 /// Runtime modules that must not use file descriptors, clocks or threads.
-const PURE: [&str; 9] = ["tasks", "nodes", "gossip", "raft", "wire", "engine.rs", "outbox", "node.rs", "wheel"];
+const PURE: [&str; 9] = ["tasks", "nodes", "gossip", "raft", "wire", "engine", "outbox", "node.rs", "wheel"];
 
 /// Module names that are too vague to be allowed.
 const TOO_GENERAL: [&str; 10] =

@@ -16,9 +16,6 @@ use simd_json::Buffers;
 use super::case::{Case, Contender};
 use crate::lines::{gossip, line, list, request};
 
-/// The longest line that must take the reader's fast path.
-const SHORT_LINE: usize = 256;
-
 type Topology<'a> = BTreeMap<&'a str, Vec<&'a str>>;
 
 requests! {
@@ -192,9 +189,7 @@ fn assert_takes_fast_path(line: &str) {
 
 fn case(name: &str, line: &str) -> Case {
     let line = line.trim_end();
-    if line.len() <= SHORT_LINE {
-        assert_takes_fast_path(line);
-    }
+    assert_takes_fast_path(line);
     let contenders = vec![
         contender("ours_requests", line, ours(decode_requests)),
         contender("ours_serde", line, ours(decode_serde)),
