@@ -73,7 +73,7 @@ fn with_disks_nothing_acknowledged_is_lost_when_nodes_are_killed() {
 }
 
 #[test]
-fn with_direct_messages_every_node_gets_everything_after_the_heal() {
+fn with_a_short_staleness_bound_every_node_gets_everything_after_the_heal() {
     for (workload, seed, staleness) in [
         ("kafka", 64, "200ms"),
         ("kafka", 79, "0"),
