@@ -5,7 +5,7 @@
 //! Each item starts with a type tag, and continues with numbers that are each preceded by a space:
 //!
 //! * The hard state has the epoch, term, vote and process. The vote is 0 for none, or else the candidate's index plus
-//!   one. Versions after 0.1.0 add whether the replica is recovering, the epoch of each node, and the first term.
+//!   one. Releases after `37cb4ea` add whether the replica is recovering, the epoch of each node, and the first term.
 //! * An entry has its index, term, node, process and sequence number. A space and the command follow.
 //! * A snapshot has its index and term. A newline and its text follow.
 
@@ -22,7 +22,7 @@ const ENTRY: u8 = b'e';
 const SNAPSHOT: u8 = b's';
 
 /// The first byte of every Raft record. It never occurs in UTF-8, which distinguishes Raft's records from the node's
-/// own. Records written by version 0.1.0 or earlier lack this byte.
+/// own. Records written by release `37cb4ea` or earlier lack this byte.
 const MARK: u8 = 0xff;
 
 /// How many numbers follow each type tag in every version.
@@ -66,8 +66,8 @@ struct Records<'a> {
 
 /// Separates Raft's records from the node's own.
 fn split_records(stored: &Stored) -> Records<'_> {
-    // Version 0.1.0 did not mark Raft's records. If it wrote the start of the log, they are recognized by their form,
-    // up to the first marked record.
+    // Release `37cb4ea` did not mark Raft's records. If it wrote the start of the log, they are recognized by their
+    // form, up to the first marked record.
     let mut in_legacy_part = stored.records().take_while(|record| !is_marked(record)).any(is_hard_state);
 
     let mut records = Records::default();
@@ -127,7 +127,7 @@ fn read_hard_state(record: &[u8]) -> Option<(HardState, impl Iterator<Item = &[u
     // The candidate's index is stored plus one, so that 0 can mean no vote.
     let voted_for = vote.checked_sub(1).and_then(|candidate| u32::try_from(candidate).ok());
 
-    // Each further word is preceded by a space. Version 0.1.0 wrote none.
+    // Each further word is preceded by a space. Release `37cb4ea` wrote none.
     let mut words = rest.split(|byte| *byte == b' ').skip(1);
     let is_recovering = words.next() == Some(b"1");
     Some((HardState { epoch, term, voted_for, process, is_recovering }, words))
@@ -190,7 +190,7 @@ impl Raft {
         records.node
     }
 
-    /// Restores the epoch of each member, and then the first term. Version 0.1.0 stored neither, so both are optional.
+    /// Restores the epoch of each member, and then the first term. Release `37cb4ea` stored neither.
     fn restore_epochs<'a>(&mut self, mut words: impl Iterator<Item = &'a [u8]>) {
         for member in &mut self.members {
             member.epoch = words.next().and_then(parse_number).unwrap_or(UNKNOWN_EPOCH);
