@@ -283,6 +283,7 @@ fn nodes_that_are_full_of_single_calls_serve_reads_and_recover() {
 }
 
 #[test]
+#[ignore = "slow: copies many MiB; run by .ci/thorough"]
 fn nodes_that_are_full_of_large_messages_serve_reads_and_recover() {
     for delivery in [Delivery::LargeSend, Delivery::LargeCall] {
         assert_reads_and_recovery(delivery, MAX_CALL_BYTES / LARGE + 1);
@@ -304,6 +305,7 @@ fn other_calls_cannot_displace_a_message_that_was_accepted_for_retries() {
 }
 
 #[test]
+#[ignore = "slow: run by .ci/thorough"]
 fn retried_sends_on_top_of_retried_calls_do_not_prevent_the_recovery() {
     let mut pair = overloaded(Delivery::TwoCalls, MAX_CALLS / 2 + 10);
     pair.write(Delivery::Send, 2000);
