@@ -8,7 +8,6 @@ pub(super) struct Pool<T: ?Sized> {
     entries: Vec<Entry<T>>,
     /// One list for each type. A program has few types, so the search is linear.
     free_lists: Vec<FreeList>,
-    in_use: usize,
 }
 
 struct Entry<T: ?Sized> {
@@ -25,7 +24,7 @@ struct FreeList {
 
 impl<T: ?Sized> Default for Pool<T> {
     fn default() -> Self {
-        Self { entries: Vec::new(), free_lists: Vec::new(), in_use: 0 }
+        Self { entries: Vec::new(), free_lists: Vec::new() }
     }
 }
 
@@ -33,7 +32,6 @@ impl<T: ?Sized> Pool<T> {
     /// Returns an unused value of type `V`. If there is none, `create` makes one from its index.
     #[inline]
     pub(super) fn acquire<V: 'static>(&mut self, create: impl FnOnce(usize) -> Rc<T>) -> Rc<T> {
-        self.in_use += 1;
         let type_id = TypeId::of::<V>();
         let index = match self.take_unused(type_id) {
             Some(index) => index,
@@ -69,12 +67,12 @@ impl<T: ?Sized> Pool<T> {
     /// Marks a value as unused.
     #[inline]
     pub(super) fn release(&mut self, index: usize) {
-        self.in_use -= 1;
         let free_list = self.entries[index].free_list;
         self.free_lists[free_list].indices.push(index);
     }
 
-    pub(super) const fn in_use(&self) -> usize {
-        self.in_use
+    pub(super) fn in_use(&self) -> usize {
+        let unused: usize = self.free_lists.iter().map(|list| list.indices.len()).sum();
+        self.entries.len() - unused
     }
 }
