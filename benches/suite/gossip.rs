@@ -206,11 +206,15 @@ fn round_by_hand(values: &[usize], list: &mut Vec<u8>, out: &mut Vec<u8>) {
     }
 }
 
-fn values_in(round: &[u8]) -> usize {
-    let read = |line| serde_json::from_slice::<Value>(line).expect("a message");
-    round.split_inclusive(|byte| *byte == b'\n').map(|line| values(&read(line)).len()).sum()
+fn parse(line: &[u8]) -> Value {
+    serde_json::from_slice(line).expect("a message")
 }
 
+fn values_in(round: &[u8]) -> usize {
+    round.split_inclusive(|byte| *byte == b'\n').map(|line| values(&parse(line)).len()).sum()
+}
+
+/// Measures the writing of one round, after checking that both contenders send the same number of values.
 fn round(criterion: &mut Criterion) {
     let cluster = RefCell::new(Cluster::new());
     let carried = (NODES - 1) * VALUES_PER_ROUND;
@@ -218,11 +222,13 @@ fn round(criterion: &mut Criterion) {
         cluster.borrow_mut().prepare();
         assert_eq!(values_in(cluster.borrow_mut().round()), carried);
     }
+
     let values: Vec<_> = (500..).take(VALUES_PER_ROUND).collect();
     let mut list = Vec::new();
     let mut out = Vec::new();
     round_by_hand(&values, &mut list, &mut out);
     assert_eq!(values_in(&out), carried);
+
     let mut group = criterion.benchmark_group(format!("gossip/round/{NODES}"));
     group.throughput(Throughput::Elements(carried as u64));
     group.bench_function("ours", |bencher| {
@@ -238,20 +244,24 @@ fn round(criterion: &mut Criterion) {
     group.finish();
 }
 
+/// Replaces the contents of `out` with the reply to a read, as `serde_json` writes it.
+fn read_with_serde_json(values: &[u64], out: &mut Vec<u8>) {
+    out.clear();
+    let body = ReadOk { r#type: "read_ok", in_reply_to: 7, messages: values };
+    write_json(out, &Envelope { src: "n0", dest: "c12", body });
+}
+
+/// Measures a read of all values in `messages`, beside a plain copy of the reply and its serialization.
 fn read(criterion: &mut Criterion, messages: &[String]) {
     let mut ours = filled::<Ours<Broadcast>>(messages);
     let read = request(7, r#""type":"read""#);
     let reply = ours.replies_to(read.as_bytes()).to_vec();
+
     let values: Vec<_> = (0..TOTAL_VALUES).collect();
-    let encode = |out: &mut Vec<u8>| {
-        out.clear();
-        let body = ReadOk { r#type: "read_ok", in_reply_to: 7, messages: &values };
-        write_json(out, &Envelope { src: "n0", dest: "c12", body });
-    };
     let mut copy = Vec::new();
-    encode(&mut copy);
-    let parsed = |text: &[u8]| serde_json::from_slice::<Value>(text).expect("a message");
-    assert_eq!(parsed(&copy), parsed(&reply));
+    read_with_serde_json(&values, &mut copy);
+    assert_eq!(parse(&copy), parse(&reply));
+
     let mut group = criterion.benchmark_group(format!("engine/read_{TOTAL_VALUES}"));
     group.throughput(Throughput::Bytes(reply.len() as u64));
     group.bench_function("ours", |bencher| bencher.iter(|| ours.replies_to(black_box(read.as_bytes())).len()));
@@ -264,7 +274,7 @@ fn read(criterion: &mut Criterion, messages: &[String]) {
     });
     group.bench_function("serde_json", |bencher| {
         bencher.iter(|| {
-            encode(&mut copy);
+            read_with_serde_json(&values, &mut copy);
             copy.len()
         });
     });

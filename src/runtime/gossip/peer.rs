@@ -219,9 +219,9 @@ pub(super) struct Link {
     pub confirmed_incarnation: u64,
     /// Only [`Self::on_echo`] ends a suspicion.
     pub state: PeerState,
-    /// What the peer holds of this replica's log. Valid only for `incarnation`.
+    /// The part of this replica's log that the peer holds. Valid only for `incarnation`.
     pub outbound: Outbound,
-    /// What this replica holds of the peer's log. Valid only for `incarnation`.
+    /// The part of the peer's log that this replica holds. Valid only for `incarnation`.
     pub inbound: Inbound,
     /// The estimate for this peer alone, which survives the peer's restarts.
     pub round_trip: RoundTrip,

@@ -135,9 +135,8 @@ impl Retries {
     /// Stores a call after its first attempt, and returns the delay before the first retry.
     pub(crate) fn insert(&mut self, id: i64, line: &[u8], policy: Policy) -> Duration {
         let line = self.copy(line);
-        let previous = self
-            .pending
-            .insert(id, Retry { line, policy, attempts: 1, was_refused: false, has_unanswered_attempt: false });
+        let retry = Retry { line, policy, attempts: 1, was_refused: false, has_unanswered_attempt: false };
+        let previous = self.pending.insert(id, retry);
         assert!(previous.is_none(), "call IDs must be unique");
         policy.pause_after(1, self.random(id, 1))
     }

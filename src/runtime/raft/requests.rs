@@ -116,7 +116,8 @@ pub(super) struct Requests {
     /// When the retry timeout of the commands started: at the latest completion or timeout, or at the first send after
     /// an idle period.
     command_timeout_start: Time,
-    /// The same for the reads. It is separate because a completed read does not show that earlier commands arrived.
+    /// When the retry timeout of the reads started. Reads have their own timeout, because a completed read does not
+    /// show that earlier commands arrived.
     read_timeout_start: Time,
 }
 
