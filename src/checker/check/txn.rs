@@ -14,6 +14,7 @@ mod cycles;
 mod graph;
 mod guarantees;
 mod models;
+mod own_writes;
 mod register;
 mod report;
 mod steps;
@@ -182,7 +183,7 @@ fn extended_anomalies(
     if checks_internal(prohibited, additions) {
         steps::reads_after_nil(input, &mut collector);
     } else {
-        steps::missed_own_writes(input, &mut collector);
+        own_writes::find(input, &mut collector);
     }
     let examined = visibility::find(input, &additions.guarantees, &mut collector);
     (collector.found, examined)

@@ -52,6 +52,7 @@ anomalies! {
         EmptyGraph = "empty-transaction-graph",
         FracturedRead = "fractured-read",
         FutureRead = "future-read",
+        IgnoredOverwrite = "ignored-overwrite",
         IncompatibleOrder = "incompatible-order",
         Internal = "internal",
         Invented = "invented-value",
@@ -74,9 +75,8 @@ anomalies! {
 
 /// Anomalies that make the verdict unknown: there was nothing to check, or the cycle search did not finish.
 pub(super) const UNDECIDED: [Anomaly; 2] = [Anomaly::EmptyGraph, Anomaly::Timeout];
-/// Anomalies that every model prohibits but Maelstrom does not detect: a read of a value that was never written, and a
-/// reply whose micro-operations do not match the request.
-pub(super) const EXTENDED: [Anomaly; 2] = [Anomaly::Invented, Anomaly::MismatchedReply];
+/// Anomalies that every model prohibits but Maelstrom does not detect.
+pub(super) const EXTENDED: [Anomaly; 3] = [Anomaly::IgnoredOverwrite, Anomaly::Invented, Anomaly::MismatchedReply];
 
 /// A set of anomalies.
 pub(super) type AnomalySet = BTreeSet<Anomaly>;
@@ -266,7 +266,7 @@ impl Anomaly {
     }
 }
 
-const DESCRIPTIONS: [(Anomaly, &str); 26] = [
+const DESCRIPTIONS: [(Anomaly, &str); 27] = [
     (Anomaly::G0, "transactions overwrote each other's writes in a cycle"),
     (Anomaly::G1a, "a read observed a write by an aborted transaction"),
     (Anomaly::G1b, "a read observed an intermediate write by another transaction"),
@@ -286,6 +286,7 @@ const DESCRIPTIONS: [(Anomaly, &str); 26] = [
     (Anomaly::CyclicVersions, "the version order of a key contains a cycle"),
     (Anomaly::EmptyGraph, "no transaction depends on another, so there are no cycles to find"),
     (Anomaly::Timeout, "the search for cycles timed out"),
+    (Anomaly::IgnoredOverwrite, "a transaction overwrote a value, and then read the old one"),
     (Anomaly::Invented, "a read returned a value that was never written"),
     (Anomaly::MismatchedReply, "the micro-operations in a reply do not match the request"),
     (Anomaly::FracturedRead, "a transaction saw only some of the writes of another transaction"),

@@ -98,46 +98,6 @@ pub(super) fn reads_after_nil(input: TxnHistory<'_>, collector: &mut Collector<'
     }
 }
 
-/// Reports reads that miss an earlier write of their own transaction. Even the weakest models forbid that, although
-/// they let a concurrent transaction overwrite the value in between.
-pub(super) fn missed_own_writes(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
-    let transactions = input.transactions;
-    let mut writers: IdMap<(u32, u32), u32> = IdMap::default();
-    for (txn_id, transaction) in transactions.numbered() {
-        writers.extend(writes(&transaction.steps).map(|write| (write, txn_id)));
-    }
-    for (txn_id, transaction) in transactions.acknowledged().filter(|(_, it)| may_repeat_key(&it.steps)) {
-        let is_concurrent = |write: (u32, u32)| {
-            let Some(&writer_id) = writers.get(&write) else { return false };
-            let writer = transactions.of(writer_id);
-            writer_id != txn_id && (writer.kind == OpKind::Info || writer.end > transaction.begin)
-        };
-        let mut written: IdMap<u32, u32> = IdMap::default();
-        for (mop_index, step) in transaction.steps.iter().enumerate() {
-            let seen = match &step.action {
-                MicroOpKind::Write(value) => {
-                    written.insert(step.key, *value);
-                    continue;
-                }
-                MicroOpKind::Read(seen) => seen.as_deref().unwrap_or_default(),
-            };
-            let Some(&own) = written.get(&step.key) else { continue };
-            if seen.contains(&own) || transactions.is_falsy(own) {
-                continue;
-            }
-            let fault = if input.workload.is_list() {
-                ReadAnomaly::Internal { expected: transactions.list(&[own]), whole: false }
-            } else if seen.iter().any(|value| is_concurrent((step.key, *value))) {
-                continue;
-            } else {
-                ReadAnomaly::Internal { expected: transactions.value(own).clone(), whole: true }
-            };
-            collector.add(Anomaly::Internal, input.read(txn_id, mop_index, fault));
-            break;
-        }
-    }
-}
-
 /// Reports acknowledged transactions whose reply does not match the request. Maelstrom ignores the request, so it does
 /// not notice a node that drops or alters writes.
 pub(super) fn mismatched_replies(input: TxnHistory<'_>, collector: &mut Collector<'_>) {

@@ -1,0 +1,111 @@
+//! Finds reads that miss an earlier write of their own transaction, which even the weakest models forbid.
+//!
+//! Those models let another transaction overwrite a register between the two steps. The other transaction may have
+//! completed long before, because a replicated write takes effect only when it arrives.
+
+use std::collections::BTreeMap;
+
+use super::TxnHistory;
+use super::anomaly::Anomaly;
+use super::case::{ReadAnomaly, TxnCase};
+use super::collector::Collector;
+use super::transactions::{MicroOpKind, Transactions, may_repeat_key, writes};
+use crate::check::IdMap;
+use crate::history::{OpKind, Process};
+
+/// A read of a key that the same transaction has written before.
+struct ReadAfterWrite<'a> {
+    txn_id: u32,
+    mop_index: usize,
+    key: u32,
+    /// The value of the transaction's latest write to the key.
+    written: u32,
+    seen: &'a [u32],
+}
+
+/// Reports the reads that miss their transaction's write, unless an overwrite can explain them.
+pub(super) fn find(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
+    let transactions = input.transactions;
+    let mut writers: IdMap<(u32, u32), u32> = IdMap::default();
+    for (txn_id, transaction) in transactions.numbered() {
+        writers.extend(writes(&transaction.steps).map(|write| (write, txn_id)));
+    }
+
+    let reads = reads_after_writes(transactions);
+    let mut unexplained = Vec::new();
+    let mut of_same_client = Vec::new();
+    for read in reads.iter().filter(|read| !read.sees_write()) {
+        let reader = transactions.of(read.txn_id);
+        let writer_id = read.seen.first().and_then(|value| writers.get(&(read.key, *value)));
+        let other_writer = writer_id.filter(|id| **id != read.txn_id).map(|id| transactions.of(*id));
+        let may_be_overwritten = !input.workload.is_list() && other_writer.is_some_and(|it| it.begin < reader.end);
+        if !may_be_overwritten {
+            unexplained.push(read);
+        } else if other_writer.is_some_and(|it| it.process == reader.process && it.kind == OpKind::Ok) {
+            of_same_client.push(read);
+        }
+    }
+
+    // A client's earlier write can return from a peer at just that moment, but not every time.
+    let (anomaly, mut wrong) = if unexplained.is_empty() && !sees_any_overwrite(transactions, &reads) {
+        (Anomaly::IgnoredOverwrite, of_same_client)
+    } else {
+        (Anomaly::Internal, unexplained)
+    };
+    wrong.dedup_by_key(|read| read.txn_id);
+    for read in wrong {
+        collector.add(anomaly, read.to_case(input));
+    }
+}
+
+fn reads_after_writes(transactions: &Transactions) -> Vec<ReadAfterWrite<'_>> {
+    let mut reads = Vec::new();
+    for (txn_id, transaction) in transactions.acknowledged().filter(|(_, it)| may_repeat_key(&it.steps)) {
+        let mut latest_writes: IdMap<u32, u32> = IdMap::default();
+        for (mop_index, step) in transaction.steps.iter().enumerate() {
+            match &step.action {
+                MicroOpKind::Write(value) => {
+                    latest_writes.insert(step.key, *value);
+                }
+                MicroOpKind::Read(seen) => {
+                    if let Some(&written) = latest_writes.get(&step.key)
+                        && !transactions.is_falsy(written)
+                    {
+                        let seen = seen.as_deref().unwrap_or_default();
+                        reads.push(ReadAfterWrite { txn_id, mop_index, key: step.key, written, seen });
+                    }
+                }
+            }
+        }
+    }
+    reads
+}
+
+/// Returns whether any transaction saw its write to a key that an earlier transaction of its client had written too.
+fn sees_any_overwrite(transactions: &Transactions, reads: &[ReadAfterWrite<'_>]) -> bool {
+    let mut first_writers: BTreeMap<(Process, u32), u32> = BTreeMap::new();
+    for (txn_id, transaction) in transactions.acknowledged() {
+        for (key, _) in writes(&transaction.steps) {
+            first_writers.entry((transaction.process, key)).or_insert(txn_id);
+        }
+    }
+    reads.iter().any(|read| {
+        let client = transactions.of(read.txn_id).process;
+        read.sees_write() && first_writers[&(client, read.key)] != read.txn_id
+    })
+}
+
+impl ReadAfterWrite<'_> {
+    fn sees_write(&self) -> bool {
+        self.seen.contains(&self.written)
+    }
+
+    fn to_case(&self, input: TxnHistory<'_>) -> TxnCase {
+        let fault = if input.workload.is_list() {
+            ReadAnomaly::Internal { expected: input.transactions.list(&[self.written]), whole: false }
+        } else {
+            ReadAnomaly::Internal { expected: input.transactions.value(self.written).clone(), whole: true }
+        };
+        input.read(self.txn_id, self.mop_index, fault)
+    }
+}
