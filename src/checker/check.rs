@@ -17,8 +17,6 @@ macro_rules! anomalies {
 
         impl $type {
             /// Every variant, in declaration order.
-            #[cfg(test)]
-            #[allow(dead_code, reason = "only some of the enums have a test that needs it")]
             pub(in crate::check) const ALL: &'static [Self] = &[$(Self::$variant,)*];
 
             /// Returns the name of the anomaly as it appears in the results.
@@ -32,6 +30,7 @@ macro_rules! anomalies {
     };
 }
 
+mod anomaly_kind;
 pub mod availability;
 pub mod bank;
 mod budget;
@@ -58,6 +57,7 @@ mod verdict;
 
 use thiserror::Error;
 
+pub use anomaly_kind::{AnomalyKind, BasicAnomaly};
 pub use availability::Availability;
 pub use budget::SearchBudget;
 pub use caveat::{Caveat, ModelGap};
@@ -165,7 +165,7 @@ impl CheckReport for CheckError {
     }
 
     fn violations(&self) -> Vec<Violation> {
-        vec![Violation { anomaly: "undecided", count: 1, sentence: self.to_string() }]
+        vec![Violation { anomaly: AnomalyKind::Other("undecided"), count: 1, sentence: self.to_string() }]
     }
 }
 

@@ -162,6 +162,7 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
             hosts,
             failure: outcome.aborted_by.as_ref().and_then(client_failure).cloned(),
         }),
+        malformed_reply: outcome.extended.errors.malformed_reply.clone(),
         diverged_register: outcome.extended.convergence.as_ref().and_then(DivergedRegister::of),
         violations: locate::assertions::violations(config, outcome),
         fact_violations: outcome.extended.facts.as_ref().map(|facts| facts.violations.clone()).unwrap_or_default(),

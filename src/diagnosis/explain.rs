@@ -20,6 +20,7 @@ mod counters;
 mod crashes;
 mod disagreements;
 mod facts;
+mod failures;
 pub mod file;
 mod flood;
 mod hints;
@@ -78,7 +79,7 @@ use gossip_gloomers_checker::check::echo::EchoReport;
 use gossip_gloomers_checker::check::{CheckError, CheckReport, Paragraph, Verdict};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
-use gossip_gloomers_simulator::judge::AddedFindings;
+use gossip_gloomers_simulator::judge::{AddedFindings, Disturbance};
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 use gossip_gloomers_simulator::workload::Data;
 
@@ -500,7 +501,7 @@ impl ExplainedAnomalies {
             of_values.or_else(|| report.map(|report| Self::of_history(evidence, report))).unwrap_or_default();
         for explanation in &mut cases.explanations {
             explanation.hints.extend(no_communication_hint(evidence, &explanation.steps));
-            if hosts::may_be_loss(explanation.topic) {
+            if explanation.topic.anomaly_row().is_some_and(|row| row.may_follow(Disturbance::Kill)) {
                 hosts::mention_kill_without_disk(evidence, explanation);
             }
         }

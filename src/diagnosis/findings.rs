@@ -100,7 +100,7 @@ impl Findings {
     pub fn of_history(results: &Results) -> Self {
         let AddedFindings { paragraphs, omitted } = AddedFindings::of(&results.added);
         let violations = [results.workload.violations(), results.workload.requested_violations()].concat();
-        let is_decisive = |it: &Paragraph| violations.iter().any(|violation| violation.anomaly == it.anomaly);
+        let is_decisive = |it: &Paragraph| violations.iter().any(|violation| violation.anomaly.name() == it.anomaly);
         let (decisive, others): (Vec<_>, Vec<_>) = results.workload.paragraphs().into_iter().partition(is_decisive);
         let paragraphs = decisive.into_iter().chain(paragraphs).chain(others);
         Self { omitted, ..paragraphs.map(Explanation::from_paragraph).collect::<Vec<_>>().into() }

@@ -6,6 +6,7 @@
 
 mod added;
 mod advice;
+mod anomalies;
 mod assertions;
 mod assessment;
 mod catalog;
@@ -34,6 +35,7 @@ mod outcomes;
 mod partial;
 mod progress;
 mod results;
+mod standing;
 mod stored;
 mod sums;
 pub mod testing;
@@ -48,6 +50,7 @@ use excuses::Excuses;
 use mode::Mode;
 
 pub use added::{AddedFindings, AddedReport, anomaly_name};
+pub use anomalies::{AnomalyRow, Disturbance};
 pub use assertions::AssertionsReport;
 pub use assessment::{Assessment, EarlyEnd};
 pub use catalog::Check;
@@ -65,6 +68,7 @@ pub use kinds::failures_by_kind;
 pub use mode::Standard;
 pub use need::Need;
 pub use results::Results;
+pub use standing::Standing;
 pub use stored::{Note, RunFinding, StoredJudgement, StoredRules, judge_stored};
 
 /// The result of judging a test.

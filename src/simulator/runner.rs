@@ -58,7 +58,7 @@ pub use crate::testbed::error::{ClientFailure, TestError, client_failure, culpri
 pub use crate::testbed::fault_summary::EffectiveFault;
 pub use crate::testbed::lateness::Lateness;
 pub use crate::testbed::observer::{Phase, Resume, TestSnapshot, Unwatched, Watch, phase_name};
-pub use crate::testbed::operation_errors::OperationErrors;
+pub use crate::testbed::operation_errors::{MalformedReply, OperationErrors};
 pub use crate::testbed::recording::{PerformedStep, Recording};
 pub use crate::testbed::remark::{OverlapRemedy, Remark};
 pub use crate::testbed::request_log::{RequestLog, RequestRecord, RequestResult};

@@ -45,6 +45,7 @@ mod system_calls;
 mod systems;
 mod verdicts;
 mod workloads;
+mod wrong_replies;
 
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};

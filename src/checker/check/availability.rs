@@ -1,6 +1,6 @@
 //! Checks that the required fraction of the operations succeeds (protocol §12.3).
 
-use super::{CheckReport, Verdict, Violation, fraction_f32};
+use super::{AnomalyKind, CheckReport, Verdict, Violation, fraction_f32};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
@@ -60,7 +60,7 @@ impl CheckReport for AvailabilityReport {
             Some(Availability::Total) | None => "all of them".to_owned(),
         };
         let sentence = format!("{percent:.1}% of the operations succeeded, but the test requires {required}");
-        vec![Violation { anomaly: "unavailable", count: 1, sentence }]
+        vec![Violation { anomaly: AnomalyKind::Other("unavailable"), count: 1, sentence }]
     }
 }
 

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
 use super::brief_list;
-use super::{CheckError, CheckReport, MAX_EXAMPLES, Paragraph, Verdict, Violation, in_words, quoted};
+use super::{AnomalyKind, CheckError, CheckReport, MAX_EXAMPLES, Paragraph, Verdict, Violation, in_words, quoted};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 use crate::quote::quote;
@@ -309,7 +309,9 @@ impl CheckReport for BankReport {
         let violation = |(Paragraph { anomaly, title, .. }, count): (&Paragraph, usize)| {
             let sentence =
                 if count == 1 { title.clone() } else { format!("{title} ({count} reads have this anomaly)") };
-            Violation { anomaly, count, sentence }
+            let anomaly =
+                Anomaly::ALL.iter().find(|it| it.name() == *anomaly).expect("an example has a bank's anomaly");
+            Violation { anomaly: AnomalyKind::Bank(*anomaly), count, sentence }
         };
         self.by_anomaly().map(violation).collect()
     }

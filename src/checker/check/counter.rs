@@ -9,7 +9,7 @@ mod reads;
 pub use reads::NonFinalReads;
 
 use super::brief_list;
-use super::{Caveat, CheckError, CheckReport, Paragraph, Verdict, Violation, quoted};
+use super::{AnomalyKind, BasicAnomaly, Caveat, CheckError, CheckReport, Paragraph, Verdict, Violation, quoted};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
@@ -17,7 +17,7 @@ use crate::history::{History, Op, OpKind};
 const MAX_LISTED: usize = 8;
 
 /// The name of the anomaly for a read that no subset of the adds explains.
-const IMPOSSIBLE: &str = "impossible-read";
+const IMPOSSIBLE: AnomalyKind = AnomalyKind::Basic(BasicAnomaly::ImpossibleRead);
 
 /// The final reads and the possible sums.
 #[derive(Debug, Clone, PartialEq)]
@@ -126,7 +126,7 @@ impl CheckReport for CounterReport {
         let ranges: Vec<_> = self.acceptable.iter().map(range).collect();
         let (read, should) = (brief_list(&distinct, ", "), brief_list(&ranges, " or "));
         let sentence = format!("the counter should be {should}, but the final reads returned {read}");
-        vec![Violation { anomaly: "errors", count: self.wrong.len(), sentence }]
+        vec![Violation { anomaly: BasicAnomaly::WrongSum.into(), count: self.wrong.len(), sentence }]
     }
 
     fn extended_verdict(&self) -> Option<Verdict> {
@@ -148,7 +148,7 @@ impl CheckReport for CounterReport {
             .impossible
             .iter()
             .take(1)
-            .map(|read| Paragraph::labeled(IMPOSSIBLE, describe_impossible_read(read)))
+            .map(|read| Paragraph::labeled(IMPOSSIBLE.name(), describe_impossible_read(read)))
             .collect()
     }
 

@@ -3,7 +3,7 @@
 //! An error reply has no payload, so a definite error makes the history invalid. A request that gets no reply is
 //! ignored, because it either is indeterminate or never completes.
 
-use super::{CheckReport, Paragraph, Verdict, Violation, in_words, quoted};
+use super::{BasicAnomaly, CheckReport, Paragraph, Verdict, Violation, in_words, quoted};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
@@ -82,7 +82,7 @@ impl CheckReport for EchoReport {
             } else {
                 format!("{count} echo replies were wrong; for example, {first}")
             };
-            Violation { anomaly: "errors", count, sentence }
+            Violation { anomaly: BasicAnomaly::WrongEcho.into(), count, sentence }
         };
         self.0.first().map(violation).into_iter().collect()
     }

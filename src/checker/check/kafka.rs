@@ -13,7 +13,7 @@ mod sequences;
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::{CheckError, CheckReport, Paragraph, Verdict, Violation, in_words};
+use super::{AnomalyKind, CheckError, CheckReport, Paragraph, Verdict, Violation, in_words};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 use commits::{CommitAnomaly, WrongOffset};
@@ -169,7 +169,7 @@ impl CheckReport for KafkaReport {
             entries.extend(shown.map(|shown| (anomaly.name(), shown)));
         }
         if !self.wrong_offsets.is_empty() {
-            let counts = self.extended_violations().into_iter().map(|it| (it.anomaly, Value::count(it.count)));
+            let counts = self.extended_violations().into_iter().map(|it| (it.anomaly.name(), Value::count(it.count)));
             let extended = [("valid?", false.into()), ("counts", Value::record(counts)), in_words(&self.paragraphs())];
             entries.push(("gloomers", Value::record(extended)));
         } else if self.anomalies().next().is_some() {
@@ -183,7 +183,7 @@ impl CheckReport for KafkaReport {
             let count = self.errors[&anomaly].count;
             let (name, first) = (anomaly.name(), self.sentences(anomaly).into_iter().next());
             let first = first.map_or_else(|| name.to_owned(), |first| format!("{name} (first case: {first})"));
-            Violation { anomaly: anomaly.name(), count, sentence: format!("{count} × {first}") }
+            Violation { anomaly: AnomalyKind::Log(anomaly), count, sentence: format!("{count} × {first}") }
         };
         self.bad().map(violation).collect()
     }
@@ -194,7 +194,8 @@ impl CheckReport for KafkaReport {
 
     fn extended_violations(&self) -> Vec<Violation> {
         let violation = |kind: CommitAnomaly| {
-            let (anomaly, count) = (kind.name(), self.wrong_offsets(kind).count());
+            let anomaly = AnomalyKind::Commit(kind);
+            let count = self.wrong_offsets(kind).count();
             let first = self.wrong_offsets(kind).next()?.sentence();
             Some(Violation { anomaly, count, sentence: format!("{count} × {anomaly} (first case: {first})") })
         };

@@ -13,7 +13,10 @@ mod tracks;
 pub use order::Overtaken;
 use tracks::{Blind, Tracks};
 
-use super::{Caveat, CheckError, CheckReport, MAX_EXAMPLES, Paragraph, Verdict, Violation, in_words, quoted};
+use super::{
+    AnomalyKind, BasicAnomaly, Caveat, CheckError, CheckReport, MAX_EXAMPLES, Paragraph, Verdict, Violation, in_words,
+    quoted,
+};
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 
@@ -166,7 +169,7 @@ impl QueueReport {
         let Op { f, index, .. } = self.excuse.as_ref().filter(|_| self.lost_count == 0)?;
         let words = ["acknowledged message may be lost", "acknowledged messages may be lost"];
         let messages = self.missing.iter().map(|(message, _)| message);
-        let listed = Violation::listed("possibly-lost", words, self.missing.len(), messages)?;
+        let listed = Violation::listed(AnomalyKind::Other("possibly-lost"), words, self.missing.len(), messages)?;
         let sentence = format!(
             "{}. No operation returned {them}, but a {f} with an unknown outcome, such as operation {index}, may have \
              taken {them}. The outcomes of those operations would decide it: report one as fail if it cannot have \
@@ -182,9 +185,14 @@ impl QueueReport {
         let (count, messages) = (self.lost_count, self.missing.iter().map(|(message, _)| message));
         if count == self.missing.len() {
             let words = ["acknowledged message was lost", "acknowledged messages were lost"];
-            return Violation::listed("lost", words, count, messages);
+            return Violation::listed(BasicAnomaly::LostMessage.into(), words, count, messages);
         }
-        let listed = Violation::listed("lost", ["acknowledged messages"; 2], self.missing.len(), messages)?;
+        let listed = Violation::listed(
+            BasicAnomaly::LostMessage.into(),
+            ["acknowledged messages"; 2],
+            self.missing.len(),
+            messages,
+        )?;
         let sentence = format!("the queue lost at least {count} of these {}", listed.sentence);
         (count > 0).then_some(Violation { count, sentence, ..listed })
     }
@@ -226,13 +234,13 @@ impl QueueReport {
 
     fn anomalies(&self) -> Vec<Violation> {
         let unexpected = Violation::listed(
-            "unexpected",
+            BasicAnomaly::UnexpectedMessage.into(),
             ["message was delivered without being enqueued", "messages were delivered without being enqueued"],
             self.unexpected.len(),
             self.unexpected.iter().map(|it| &it.message),
         );
         let duplicated = Violation::listed(
-            "duplicated",
+            BasicAnomaly::DuplicateMessage.into(),
             ["message was duplicated", "messages were duplicated"],
             self.forbidden_duplicates().len(),
             self.forbidden_duplicates().iter().map(|(message, _)| message),

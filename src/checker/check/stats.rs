@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{CheckReport, Verdict, Violation};
+use super::{AnomalyKind, CheckReport, Verdict, Violation};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
@@ -101,7 +101,7 @@ impl CheckReport for StatsReport {
             } else {
                 format!("none of the {count} {f} operations succeeded")
             };
-            Violation { anomaly: "no-success", count, sentence }
+            Violation { anomaly: AnomalyKind::Other("no-success"), count, sentence }
         };
         self.never_succeeded().map(violation).collect()
     }

@@ -1,7 +1,7 @@
 //! Checks that generated IDs are unique (protocol §13.2).
 
 use super::interner::Interner;
-use super::{CheckError, CheckReport, Verdict, Violation};
+use super::{BasicAnomaly, CheckError, CheckReport, Verdict, Violation};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
@@ -104,7 +104,7 @@ impl CheckReport for UniqueIdsReport {
     fn violations(&self) -> Vec<Violation> {
         let ids = self.duplicated.iter().map(|(id, _)| id);
         Violation::listed(
-            "duplicated",
+            BasicAnomaly::DuplicateId.into(),
             ["ID was generated more than once", "IDs were generated more than once"],
             self.duplicated_count,
             ids,

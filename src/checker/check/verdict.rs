@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::fmt;
 
-use super::{Caveat, brief_list, quoted};
+use super::{AnomalyKind, Caveat, brief_list, quoted};
 use crate::edn::Value;
 use crate::quote::truncate_chars;
 
@@ -165,8 +165,8 @@ impl Paragraph {
 /// A summary of all cases of one anomaly.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The name of the anomaly in the results.
-    pub anomaly: &'static str,
+    /// The anomaly that the cases share.
+    pub anomaly: AnomalyKind,
     /// The number of cases.
     pub count: usize,
     /// A one-line description for the summary.
@@ -181,13 +181,14 @@ const MAX_VALUE_CHARS: usize = 60;
 impl Violation {
     /// Creates the reason for an unknown verdict on a history that gives no evidence about `property`.
     pub(super) fn unchecked(property: &str, reason: &str) -> Self {
-        Self { anomaly: "not-checked", count: 1, sentence: format!("{property} was not checked, because {reason}") }
+        let sentence = format!("{property} was not checked, because {reason}");
+        Self { anomaly: AnomalyKind::Other("not-checked"), count: 1, sentence }
     }
 
     /// Creates a violation such as "2 values were lost: 3, 7", listing the first few `values`. Returns `None` if
     /// `count` is zero.
     pub(super) fn listed<'a>(
-        anomaly: &'static str,
+        anomaly: AnomalyKind,
         [singular, plural]: [&str; 2],
         count: usize,
         values: impl IntoIterator<Item = &'a Value>,
@@ -263,6 +264,9 @@ fn level_to_edn(level: f64) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::check::BasicAnomaly;
+
+    const LOST: AnomalyKind = AnomalyKind::Basic(BasicAnomaly::LostValue);
 
     #[test]
     fn the_worst_verdict_wins_and_verdicts_round_trip_through_edn() {
@@ -285,16 +289,16 @@ mod tests {
     #[test]
     fn a_long_list_of_values_is_truncated_and_counted() {
         let values: Vec<_> = (1..10).map(Value::Int).collect();
-        let violation = Violation::listed("lost", ["value was lost", "values were lost"], values.len(), &values)
+        let violation = Violation::listed(LOST, ["value was lost", "values were lost"], values.len(), &values)
             .expect("the count is positive");
         assert_eq!(violation.sentence, "9 values were lost: 1, 2, 3, 4, 5, 6, 7, 8, …");
-        assert_eq!(Violation::listed("lost", ["value was lost", "values were lost"], 0, &[]), None);
+        assert_eq!(Violation::listed(LOST, ["value was lost", "values were lost"], 0, &[]), None);
         let ids = vec![Value::Int(i64::MAX); 9];
-        let violation = Violation::listed("lost", ["", ""], ids.len(), &ids).expect("the count is positive");
+        let violation = Violation::listed(LOST, ["", ""], ids.len(), &ids).expect("the count is positive");
         assert!(violation.sentence.ends_with(&format!(" {}, …", i64::MAX)), "{}", violation.sentence);
         let map = Value::Map(vec![("a".into(), Value::Nil)]);
-        let violation = Violation::listed("lost", ["value was lost", "values were lost"], 1, [&map])
-            .expect("the count is positive");
+        let violation =
+            Violation::listed(LOST, ["value was lost", "values were lost"], 1, [&map]).expect("the count is positive");
         assert_eq!(violation.sentence, "1 value was lost: {\"a\":null}");
     }
 }

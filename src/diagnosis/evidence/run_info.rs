@@ -5,7 +5,7 @@ use std::borrow::Borrow;
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_simulator::cluster::assertions::Violation;
 use gossip_gloomers_simulator::cluster::facts::FactViolation;
-use gossip_gloomers_simulator::runner::{ClientFailure, Convergence, Divergence, Guarantees};
+use gossip_gloomers_simulator::runner::{ClientFailure, Convergence, Divergence, Guarantees, MalformedReply};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -57,6 +57,9 @@ pub struct RunInfo {
     /// The reported facts that break their rule.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fact_violations: Vec<FactViolation>,
+    /// The first reply that broke its schema. Earlier releases did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub malformed_reply: Option<MalformedReply>,
     /// The first register on which the replicas differed after the test.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub diverged_register: Option<DivergedRegister>,

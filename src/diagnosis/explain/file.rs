@@ -393,6 +393,7 @@ mod tests {
             is_flooded: false,
             has_slow_flood: false,
             endless_poll: None,
+            malformed_reply: None,
             settled_at_ns: None,
             has_power_loss: false,
             workload,

@@ -51,12 +51,6 @@ pub(super) fn add_context(evidence: &Evidence<'_>, explained: &mut Vec<Explanati
     explained.extend(omitted.map(ExplanationStep::remark));
 }
 
-/// Returns whether a forgotten write can cause every finding with this topic.
-pub(super) fn may_be_loss(topic: Topic) -> bool {
-    matches!(topic, Topic::Vanished | Topic::NotLinearizable)
-        || ["lost", "missing", "unseen", "incompatible-order"].iter().any(|word| topic.name().contains(word))
-}
-
 /// Starts the title of a lost write with the kill that is closest to the write, if the nodes have no disks. No other
 /// fact matters more, because such a node forgets everything.
 pub(super) fn mention_kill_without_disk(

@@ -1,7 +1,8 @@
 //! Puts all explanations of a run into the order of a report. The shrinker preserves the first one.
 
-use gossip_gloomers_simulator::judge::{AddedFindings, Check};
+use gossip_gloomers_simulator::judge::{AddedFindings, AnomalyRow};
 
+use super::failures::FailedOperations;
 use super::{
     Evidence, ExplainedAnomalies, Explanation, MAX_EXPLAINED, Topic, assertions, clients, crashes, flood, muted,
     reported, requests, stuck, topology,
@@ -67,12 +68,12 @@ impl RankedExplanations {
 pub(super) fn combine(evidence: &Evidence<'_>, cases: ExplainedAnomalies, added: AddedFindings) -> ExplainedAnomalies {
     let mut anomalies = cases.explanations;
     let mut strict = anomalies.split_off(cases.decisive);
-    strict.sort_by_key(|it| !Check::Gloomers.is_certain(it.topic.name()));
-    let [mut unserved, other_failures, mut refused] = requests::failures(evidence);
+    strict.sort_by_cached_key(|it| !it.topic.anomaly_row().is_some_and(AnomalyRow::misses_challenge));
+    let FailedOperations { decisive: unserved, refused, malformed, others: other_failures } =
+        FailedOperations::explain(evidence);
+    strict.splice(..0, malformed);
     if evidence.setting.settled_at_ns.is_some() {
-        // The rest of the test might have had the missing successes.
-        unserved.clear();
-        refused.clear();
+        // The rest of the test might have had the missing dependencies.
         anomalies.retain(|it| it.topic != Topic::EMPTY_GRAPH);
     }
     let (exceptions, stuck): (Vec<_>, Vec<_>) =

@@ -1,10 +1,9 @@
 //! Explains individual operations: whether the request reached the node, what the node did next, and what happened to
-//! its reply. Also picks one example of each kind of failed operation.
+//! its reply.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 
-use gossip_gloomers_checker::check::stats;
-use gossip_gloomers_checker::history::{Op, OpKind};
+use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_checker::quote::truncate_chars;
 use gossip_gloomers_simulator::network::{Fate, MessageRecord};
 
@@ -14,8 +13,7 @@ use crate::excerpt::excerpt;
 use crate::explain::clients::on_node;
 use crate::explain::operations::error_of;
 use crate::explain::{
-    Claim, Explanation, ExplanationStep, LocalReply, MAX_EXPLAINED, OutcomeCount, StepFact, Topic, hosts, sockets,
-    sort_by_time,
+    Claim, Explanation, ExplanationStep, LocalReply, OutcomeCount, StepFact, Topic, hosts, sockets, sort_by_time,
 };
 use crate::words::{duration, outcome_in_words, seconds};
 
@@ -24,55 +22,7 @@ const MAX_LISTED: usize = 5;
 /// The maximum number of characters quoted from a body.
 const MAX_BODY: usize = 100;
 
-/// Explains the first unsuccessful operation for each combination of operation name and error.
-///
-/// The first list holds the operations that fail the test, either because every operation must succeed or because no
-/// operation with that name succeeded. The third list holds those among the latter that only got errors which a
-/// correct node may return. The second list holds the rest, without such errors.
-pub(super) fn failures(evidence: &Evidence<'_>) -> [Vec<Explanation>; 3] {
-    let stats = stats::check(evidence.history);
-    let hopeless: Vec<_> = stats.never_succeeded().map(|(f, _)| f).collect();
-    let is_decisive = |op: &Op| evidence.setting.is_total || hopeless.iter().any(|f| *f == &*op.f);
-    let mut kinds: Vec<(&Op, String, usize)> = Vec::new();
-    let mut indices = HashMap::new();
-    for end in evidence.history.pairs().filter_map(|(_, end)| end).filter(|end| end.kind != OpKind::Ok) {
-        // A client program reports a definite failure for any request that a correct server may reject.
-        let is_rejected = end.kind == OpKind::Fail && evidence.client_of(end).is_some();
-        let is_notable = |error: &String| is_decisive(end) || !is_rejected && !is_ordinary(error);
-        let Some(error) = error_of(end).filter(is_notable) else { continue };
-        let index = *indices.entry((&*end.f, error.clone())).or_insert(kinds.len());
-        match kinds.get_mut(index) {
-            Some((.., count)) => *count += 1,
-            None => kinds.push((end, error, 1)),
-        }
-    }
-    let unusual: HashSet<_> = kinds.iter().filter(|(_, error, _)| !is_ordinary(error)).map(|(op, ..)| &op.f).collect();
-    kinds.retain(|(op, error, _)| evidence.setting.is_total || !is_ordinary(error) || !unusual.contains(&op.f));
-    kinds.sort_by_key(|(_, error, count)| (is_ordinary(error), std::cmp::Reverse(*count)));
-    let [mut decisive, mut others, mut refused] = [Vec::new(), Vec::new(), Vec::new()];
-    for (first, error, count) in kinds.into_iter().take(MAX_EXPLAINED) {
-        let Some(mut explanation) = operation(evidence, first.index) else { continue };
-        explanation.symptom = format!("{} {error}", first.f);
-        if count > 1 {
-            let all = evidence.history.pairs().filter(|(begin, _)| begin.f == first.f).count();
-            explanation.title = if count == all {
-                format!("none of the {all} {} operations succeeded ({error}). The first was:", first.f)
-            } else if count + stats.by_f[&*first.f].ok < all {
-                format!("{count} of {all} {} operations ended with the same error ({error}). The first was:", first.f)
-            } else {
-                format!("{count} of {all} {} operations did not succeed ({error}). The first was:", first.f)
-            };
-        }
-        if is_ordinary(&error) && !evidence.setting.is_total {
-            refused.push(Explanation { topic: Topic::Refused, ..explanation });
-        } else {
-            if is_decisive(first) { &mut decisive } else { &mut others }.push(explanation);
-        }
-    }
-    [decisive, others, refused]
-}
-
-/// Returns whether one of the [`failures`] has the error with which a follower may refuse a request.
+/// Returns whether a failed operation has the error with which a follower may refuse a request.
 pub(crate) fn may_be_from_follower(evidence: &Evidence<'_>, failure: &Explanation) -> bool {
     let may_refuse = evidence.setting.workload.descriptor().data.may_have_leader() && !evidence.setting.is_total;
     may_refuse && failure.symptom.ends_with(" temporarily-unavailable")

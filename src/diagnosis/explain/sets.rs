@@ -1,8 +1,10 @@
 //! Explains anomalies in the grow-only set workloads, broadcast and g-set.
 
+use gossip_gloomers_checker::check::AnomalyKind;
 use gossip_gloomers_checker::check::set_full::{self, SetAnomaly, SetCase, SetReport};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{Op, OpKind};
+use gossip_gloomers_simulator::judge::AnomalyRow;
 use gossip_gloomers_simulator::network::Fate;
 
 use crate::evidence::Evidence;
@@ -28,7 +30,10 @@ type StrictAnomaly<'r> = Option<(SetAnomaly, &'r SetCase)>;
 /// Returns every value that has an anomaly. Lost values come first, because only they affect Maelstrom's verdict.
 fn wrong(report: &SetReport) -> Vec<(&Value, StrictAnomaly<'_>)> {
     let mut extended: Vec<_> = report.extended.iter().collect();
-    extended.sort_by_key(|violation| violation.anomaly != SetAnomaly::Missing);
+    extended.sort_by_key(|violation| {
+        let is_warning = !AnomalyRow::of(AnomalyKind::Set(violation.anomaly)).misses_challenge();
+        (is_warning, violation.anomaly != SetAnomaly::Missing)
+    });
     let cases = extended.into_iter().flat_map(|all| all.cases.iter().map(|it| (&it.value, Some((all.anomaly, it)))));
     report.lost.iter().map(|value| (value, None)).chain(cases).collect()
 }

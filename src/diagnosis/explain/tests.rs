@@ -92,6 +92,7 @@ impl Run {
             is_flooded: false,
             has_slow_flood: false,
             endless_poll: None,
+            malformed_reply: None,
             settled_at_ns: None,
             has_power_loss: false,
             workload: WorkloadKind::Broadcast,

@@ -1,5 +1,7 @@
 //! The kinds of explanation.
 
+use gossip_gloomers_checker::check::BasicAnomaly;
+use gossip_gloomers_simulator::judge::AnomalyRow;
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
 
 /// The kind of an explanation. In JSON, the topic's [name](Self::name) is stored under the key `anomaly`, next to the
@@ -40,6 +42,8 @@ pub enum Topic {
     NotLinearizable,
     /// A key was missing after it had been written.
     Vanished,
+    /// A reply broke its schema.
+    MalformedReply,
     /// An operation failed or timed out.
     NoSuccess,
     /// Every operation of one type was refused with an error that a correct node may return too, as a cas on a missing
@@ -76,6 +80,21 @@ impl Topic {
         matches!(self, Self::NoSuccess | Self::Refused)
     }
 
+    /// Returns the rules of the anomaly, if the explanation is about an anomaly of a workload.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other topics are not about the history")]
+    pub(crate) fn anomaly_row(self) -> Option<AnomalyRow> {
+        let anomaly = match self {
+            Self::Anomaly(name) => return AnomalyRow::named(name),
+            Self::WrongEcho => BasicAnomaly::WrongEcho,
+            Self::WrongSum => BasicAnomaly::WrongSum,
+            Self::DuplicateId => BasicAnomaly::DuplicateId,
+            Self::NotLinearizable => BasicAnomaly::NotLinearizable,
+            Self::Vanished => BasicAnomaly::Vanished,
+            _ => return None,
+        };
+        Some(AnomalyRow::of(anomaly.into()))
+    }
+
     /// Returns the label that precedes the explanation's title in a printed report.
     #[must_use]
     pub const fn label(self) -> &'static str {
@@ -104,6 +123,7 @@ impl Topic {
             Self::NotLinearizable => "not linearizable",
             Self::Vanished => "vanished",
             Self::NoSuccess | Self::Refused => "no success",
+            Self::MalformedReply => "malformed reply",
             Self::FailedCheck => "failed check",
             Self::Operation => "operation",
             Self::Node => "node",

@@ -28,6 +28,9 @@ const MAX_CHARS: usize = 120;
 /// The maximum number of writers listed for a cyclic version order.
 const MAX_WRITERS: usize = 4;
 
+/// The advice for a node that reads 0 from a register. The built-in clients never write 0.
+const RETURN_NULL: &str = "Return null, not 0, for a key that has no value (in Go, test `ok` in `value, ok := m[key]`)";
+
 /// Explains the reported cases, starting with those that decide Maelstrom's verdict. Every anomaly's first case comes
 /// before any anomaly's second case, and cases with fewer transactions come first.
 pub(super) fn cases(evidence: &Evidence<'_>, report: &TxnReport) -> ExplainedAnomalies {
@@ -198,9 +201,16 @@ fn explain(
         steps.splice(..0, lines.iter().map(line).map(StepFact::step));
         let named = named.into_iter().enumerate();
         steps.extend(named.map(|(index, op)| transaction(evidence, &format!("T{}", index + 1), op, focus)));
-        meaning
+        if reads_default_value(evidence, case) { format!("{meaning}. {RETURN_NULL}") } else { meaning }
     };
     Explanation { focus: focus.clone(), ..Explanation::new(Topic::Anomaly(anomaly), title, steps) }
+}
+
+/// Returns whether a node told a built-in client that a register holds 0, which no transaction wrote.
+fn reads_default_value(evidence: &Evidence<'_>, case: &TxnCase) -> bool {
+    matches!(case, TxnCase::Read { fault: ReadAnomaly::Invented { value: Value::Int(0), .. }, .. })
+        && evidence.setting.workload.descriptor().data == Data::Versions
+        && evidence.setting.guarantees().speaks_maelstrom
 }
 
 /// Returns the transaction, key and value for each of a case's reads that missed a value or saw a forbidden one.

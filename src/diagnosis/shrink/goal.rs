@@ -117,7 +117,7 @@ fn doubt(first: &Explanation, judgement: &Judgement) -> Option<FailureKind> {
 }
 
 fn error(Explanation { topic, symptom, .. }: &Explanation) -> Option<&String> {
-    matches!(topic, Topic::NoSuccess | Topic::Refused | Topic::Silent).then_some(symptom)
+    matches!(topic, Topic::NoSuccess | Topic::Refused | Topic::MalformedReply | Topic::Silent).then_some(symptom)
 }
 
 /// Returns whether a hint shows how data was destroyed. A stale read can cause the same anomaly with fewer operations,
@@ -167,6 +167,7 @@ fn is_about(topic: Topic, kind: &FailureKind) -> bool {
         Topic::Silent | Topic::Waiting | Topic::Stopped | Topic::NoSuccess | Topic::Refused => {
             &[Check::Progress, Check::Evidence, Check::Stats, Check::Availability]
         }
+        Topic::MalformedReply => &[Check::Replies, Check::Progress, Check::Evidence, Check::Stats, Check::Availability],
         Topic::Anomaly(_) => &[Check::Workload, Check::Gloomers, Check::Checker],
         Topic::WrongEcho | Topic::WrongSum | Topic::DuplicateId | Topic::NotLinearizable | Topic::Vanished => {
             return kind.is_of_history();

@@ -66,7 +66,7 @@ impl Assessment {
         // If no operation succeeded, Maelstrom's stats check has usually reported that already.
         let fails_stats = all.iter().any(|it| it.check == Check::Stats && it.result == CheckResult::Failed);
         if fails_stats && standard != Standard::Strict {
-            all.retain(|it| it.anomalies != [NO_SUCCESS]);
+            all.retain(|it| it.anomaly_names() != [NO_SUCCESS]);
         }
 
         let advice = all.extract_if(.., |it| it.check.row().counts == Counted::Never).collect();

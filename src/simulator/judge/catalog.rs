@@ -1,10 +1,8 @@
 //! The table of all checks. Verdicts, kinds of failure, reports and `docs/verdicts.md` follow from its rows.
 
-use gossip_gloomers_checker::check::kafka::LogAnomaly;
-use gossip_gloomers_checker::check::kafka::commits::CommitAnomaly;
-use gossip_gloomers_checker::check::set_full::SetAnomaly;
-use gossip_gloomers_checker::check::txn::Anomaly;
+use gossip_gloomers_checker::check::AnomalyKind;
 
+use super::anomalies::{AnomalyFinality, AnomalyRow};
 use super::check_row::Premise::{
     CorrectData, IdleMachine, NoMuting, SeparateLines, Service, VirtualTime, WholeRun, WorkingNodes,
 };
@@ -13,26 +11,6 @@ use super::check_row::{Caveat, CheckRow, Counted, Finality, Premise, RequiredBy,
 const INCONCLUSIVE: Caveat = Caveat { word: "inconclusive", clause: "it is inconclusive" };
 const FLOODED: Caveat = Caveat { word: "flooded", clause: "the nodes flooded the network" };
 const STALLED: Caveat = Caveat { word: "stalled", clause: "it stalled" };
-
-/// The strict findings in a history that no solution of a challenge may have. None of them assumes an order between a
-/// client's operations on different nodes, or between its transactions.
-const CERTAIN_ANOMALIES: &[&str] = &[
-    // Maelstrom calls such a value lost only if its node happens to be read last, which the seed decides.
-    SetAnomaly::Missing.name(),
-    CommitAnomaly::Forgotten.name(),
-    Anomaly::Internal.name(),
-];
-
-/// The anomaly of replies that are too contradictory for the checker.
-pub(super) const UNCHECKABLE_REPLIES: &str = "uncheckable-replies";
-
-/// The anomalies in an unfinished history that later operations can undo.
-const PROVISIONAL_ANOMALIES: &[&str] =
-    &[LogAnomaly::LostWrite.name(), LogAnomaly::Unseen.name(), Anomaly::EmptyGraph.name(), Anomaly::Timeout.name()];
-
-/// The strict anomalies that later operations cannot undo. A later read can withdraw the order of versions on which a
-/// strict cycle rests, and the history has the commit of a poll only once that poll has completed.
-const FINAL_STRICT_ANOMALIES: &[&str] = &["vanished", Anomaly::Internal.name(), Anomaly::MismatchedReply.name()];
 
 /// Defines [`Check`] with one variant for each row.
 macro_rules! checks {
@@ -139,7 +117,7 @@ checks! {
         caveat: None,
         rank: 3,
         hides_failures: false,
-        finality: Finality::FinalExcept(PROVISIONAL_ANOMALIES),
+        finality: Finality::PerAnomaly,
         needs: &[],
         breaks: &[CorrectData],
     },
@@ -292,11 +270,11 @@ checks! {
         fails_if: "The history contains an anomaly that [Maelstrom's checker does not look for](maelstrom.md#checks).",
         required_by: RequiredBy::Workbench,
         subject: Subject::History,
-        counts: Counted::StrictExcept(CERTAIN_ANOMALIES),
+        counts: Counted::PerAnomaly,
         caveat: None,
         rank: 5,
         hides_failures: false,
-        finality: Finality::FinalOnly(FINAL_STRICT_ANOMALIES),
+        finality: Finality::PerAnomaly,
         needs: &[],
         breaks: &[CorrectData],
     },
@@ -326,6 +304,19 @@ checks! {
         hides_failures: true,
         finality: Finality::Final,
         needs: &[IdleMachine],
+        breaks: &[WorkingNodes, Service],
+    },
+    Replies => CheckRow {
+        name: "replies",
+        fails_if: "A reply to a client broke its schema. Maelstrom records the operation as indeterminate.",
+        required_by: RequiredBy::Workbench,
+        subject: Subject::Run,
+        counts: Counted::InChallenge,
+        caveat: None,
+        rank: 2,
+        hides_failures: true,
+        finality: Finality::Final,
+        needs: &[],
         breaks: &[WorkingNodes, Service],
     },
     Unread => CheckRow {
@@ -378,7 +369,7 @@ checks! {
         caveat: Some(INCONCLUSIVE),
         rank: 7,
         hides_failures: true,
-        finality: Finality::FinalOnly(&[UNCHECKABLE_REPLIES]),
+        finality: Finality::PerAnomaly,
         needs: &[Service, NoMuting, IdleMachine],
         breaks: &[Service],
     },
@@ -485,18 +476,16 @@ impl Check {
         self.row().caveat.unwrap_or(INCONCLUSIVE)
     }
 
-    /// Returns whether this anomaly of the check counts in a plan and in a challenge, although its others do not.
-    pub fn is_certain(self, anomaly: &str) -> bool {
-        matches!(self.row().counts, Counted::StrictExcept(certain) if certain.contains(&anomaly))
-    }
-
     /// Returns whether no later event can undo this anomaly of the check.
-    pub fn is_final(self, anomaly: &str) -> bool {
+    pub fn is_final(self, anomaly: AnomalyKind) -> bool {
         match self.row().finality {
             Finality::Provisional => false,
             Finality::Final | Finality::Unwatched => true,
-            Finality::FinalOnly(anomalies) => anomalies.contains(&anomaly),
-            Finality::FinalExcept(provisional) => !provisional.contains(&anomaly),
+            Finality::PerAnomaly => match AnomalyRow::of(anomaly).finality {
+                AnomalyFinality::Provisional => false,
+                AnomalyFinality::Final => true,
+                AnomalyFinality::FinalUnlessStrict => !self.is_strict(),
+            },
         }
     }
 

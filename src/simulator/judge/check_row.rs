@@ -62,8 +62,8 @@ pub enum Counted {
     InChallenge,
     /// Only with `--strict`.
     Strict,
-    /// Only with `--strict`, except that these anomalies also count in a plan and in a challenge.
-    StrictExcept(&'static [&'static str]),
+    /// With `--strict`. In a plan and in a challenge, the [row of each anomaly](super::AnomalyRow) decides.
+    PerAnomaly,
     /// A correct program can fail the check too, but a pass must not look better than it is.
     Never,
 }
@@ -75,10 +75,8 @@ pub enum Finality {
     Provisional,
     /// No later event can undo a failure, which may therefore end the run.
     Final,
-    /// Like `Final`, apart from these anomalies.
-    FinalExcept(&'static [&'static str]),
-    /// Like `Final`, but only for these anomalies.
-    FinalOnly(&'static [&'static str]),
+    /// The [row of each anomaly](super::AnomalyRow) decides.
+    PerAnomaly,
     /// A failure stays, but the check is made only once the run has ended.
     Unwatched,
 }

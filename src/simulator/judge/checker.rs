@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use gossip_gloomers_checker::check::{CheckReport, Paragraph, SearchBudget, Verdict, Violation};
+use gossip_gloomers_checker::check::{AnomalyKind, CheckReport, Paragraph, SearchBudget, Verdict, Violation};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, Op};
 use gossip_gloomers_checker::quote::{MAX_QUOTE, one_line, quote, truncate_chars};
@@ -250,7 +250,7 @@ impl CheckReport for CheckerReport {
                 (false, 1) => format!("{anomaly}: {title}"),
                 (false, _) => format!("{anomaly}: {title} (and {} more)", count - 1),
             };
-            Violation { anomaly, count: *count, sentence }
+            Violation { anomaly: AnomalyKind::Other(anomaly), count: *count, sentence }
         };
         self.anomalies.iter().map(violation).collect()
     }

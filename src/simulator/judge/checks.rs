@@ -2,10 +2,12 @@
 
 use std::fmt;
 
-use gossip_gloomers_checker::check::{Verdict, Violation};
+use gossip_gloomers_checker::check::{AnomalyKind, Verdict, Violation};
 use gossip_gloomers_checker::edn::Value;
 
+use super::anomalies::AnomalyRow;
 pub(super) use super::catalog::Check;
+use super::check_row::Finality;
 use super::kind::FailureKind;
 
 /// The anomaly name used when the replicas could not be compared, for example because a node did not reply.
@@ -93,8 +95,8 @@ pub struct CheckOutcome {
     /// The check.
     pub check: Check,
     pub result: CheckResult,
-    /// The names of the anomalies that the check found.
-    pub anomalies: Vec<&'static str>,
+    /// The anomalies that the check found.
+    pub anomalies: Vec<AnomalyKind>,
     /// The kinds of failure, if the judge knows more than the names of the anomalies. Use [`Self::kinds`].
     pub refined: Vec<FailureKind>,
     /// The reason why the check did not pass; empty if it passed.
@@ -121,9 +123,17 @@ impl CheckOutcome {
         Self { result: CheckResult::Undecided, ..Self::of(check, &[violation(anomaly, why)], &[]) }
     }
 
+    pub fn anomaly_names(&self) -> Vec<&'static str> {
+        self.anomalies.iter().map(|anomaly| anomaly.name()).collect()
+    }
+
     /// Returns the kinds of failure that the check has found, and at least one.
     pub fn kinds(&self) -> Vec<FailureKind> {
-        if self.refined.is_empty() { FailureKind::of_check(self.check, &self.anomalies) } else { self.refined.clone() }
+        if self.refined.is_empty() {
+            FailureKind::of_check(self.check, &self.anomaly_names())
+        } else {
+            self.refined.clone()
+        }
     }
 
     /// Returns what the check contributes to the verdict.
@@ -146,10 +156,25 @@ impl CheckOutcome {
         self.with_excuse(match (self.check, &*self.anomalies) {
             (Check::Muted, _) => "a node was muted (its later output was ignored)",
             (Check::Unread, _) => "a node printed extra output after a message",
-            (Check::Converged, [NOT_COMPARED]) => "the replicas could not be compared",
+            (Check::Converged, [AnomalyKind::Other(NOT_COMPARED)]) => "the replicas could not be compared",
             (Check::Converged, _) => "the replicas differ",
             _ => &self.why,
         })
+    }
+
+    /// Describes a failed check in a few words, for the table of challenges.
+    pub fn summary(&self) -> String {
+        let row = self.check.row();
+        match (self.check, self.anomalies.first(), row.caveat) {
+            (Check::Replication, ..) => self.why.clone(),
+            (Check::Muted, ..) => "a node was muted".to_owned(),
+            (Check::Replies, ..) => "malformed reply".to_owned(),
+            (_, Some(anomaly), _) if row.finality == Finality::PerAnomaly => {
+                AnomalyRow::of(*anomaly).summary.to_owned()
+            }
+            (_, _, Some(caveat)) => caveat.word.to_owned(),
+            (_, _, None) => format!("{} check failed", row.name),
+        }
     }
 
     fn with_excuse(&self, why: &str) -> String {
@@ -158,7 +183,7 @@ impl CheckOutcome {
     }
 
     pub(super) fn to_edn(&self) -> Value {
-        let anomalies = Value::Vector(self.anomalies.iter().map(|anomaly| Value::str(*anomaly)).collect());
+        let anomalies = Value::Vector(self.anomalies.iter().map(|anomaly| Value::str(anomaly.name())).collect());
         Value::record([
             ("check", self.check.name().into()),
             ("anomalies", anomalies),
@@ -167,7 +192,7 @@ impl CheckOutcome {
     }
 }
 
-/// Creates a single occurrence of an anomaly.
+/// Creates a single occurrence of a finding that does not come from the workload's checker.
 pub(super) const fn violation(anomaly: &'static str, sentence: String) -> Violation {
-    Violation { anomaly, count: 1, sentence }
+    Violation { anomaly: AnomalyKind::Other(anomaly), count: 1, sentence }
 }

@@ -204,6 +204,9 @@ impl Assessment {
         };
         match maelstrom {
             Some(verdict) => format!(" {standard} ({} under Maelstrom's rules)", verdict.word()),
+            None if self.not_passed().all(|it| it.check == Check::Gloomers) => {
+                format!(" {standard} (Maelstrom does not look for this anomaly)")
+            }
             None => format!(" {standard}"),
         }
     }

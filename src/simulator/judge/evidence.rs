@@ -1,10 +1,9 @@
 //! Checks that a run exercised the nodes enough to reveal the bugs that its workload looks for.
 
-use gossip_gloomers_checker::check::{CheckReport, Violation, txn};
+use gossip_gloomers_checker::check::{BasicAnomaly, CheckReport, Violation, txn};
 use gossip_gloomers_checker::history::OpKind;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::catalog::UNCHECKABLE_REPLIES;
 use super::checks::{NO_SUCCESS, UNREAD_WRITES, violation};
 use super::failure::describe;
 use super::{Check, CheckOutcome, FailureKind, KindSource, Mode, Results, progress};
@@ -111,7 +110,8 @@ pub(super) fn check(outcome: &Outcome, config: &TestConfig, results: &Results, h
 /// Describes the replies that kept the checker from reaching a verdict, if any did.
 pub(super) fn contradiction(results: &Results) -> Option<Violation> {
     let error = results.check_error().filter(|error| error.is_contradiction())?;
-    Some(violation(UNCHECKABLE_REPLIES, format!("the replies cannot be checked: {error}")))
+    let sentence = format!("the replies cannot be checked: {error}");
+    Some(Violation { anomaly: BasicAnomaly::UncheckableReplies.into(), count: 1, sentence })
 }
 
 /// Returns a remark for each part of the requested property that was not checked.

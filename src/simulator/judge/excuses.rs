@@ -108,13 +108,13 @@ impl<'a> Excuses<'a> {
 
     fn excuse(&self, check: &CheckOutcome) -> Option<Excuse> {
         let Outcome { history, extended, .. } = self.outcome;
-        let has_empty_graph = check.anomalies == [Anomaly::EmptyGraph.name()];
+        let has_empty_graph = check.anomaly_names() == [Anomaly::EmptyGraph.name()];
         let has_only_reads = || {
             self.config.workload.descriptor().data == Data::Set && history.client_ops().all(|(_, op)| op.f == "read")
         };
         let lacks_writes = check.result == CheckResult::Undecided && self.results.check_error().is_none();
         let has_converged = extended.convergence == Some(Convergence::Equal);
-        match (check.check, &*check.anomalies) {
+        match (check.check, &*check.anomaly_names()) {
             (Check::Workload, _) if self.mode.is_plan && (has_empty_graph || lacks_writes && has_only_reads()) => {
                 Some(Excuse::SmallPlan)
             }

@@ -60,7 +60,8 @@ impl Failure {
     /// Returns the failure that a failed check describes.
     pub fn of_check(outcome: &CheckOutcome) -> Self {
         let prefix = if outcome.check.is_strict() { "" } else { "invalid: " };
-        let (check, anomalies) = (outcome.check, &outcome.anomalies);
+        let check = outcome.check;
+        let anomalies = &outcome.anomaly_names();
         let mut aliases = Aliases::default();
         if outcome.refined.iter().any(|kind| kind.is_of(&[check])) {
             aliases.former_name = Some(FailureKind::of_check(check, anomalies).swap_remove(0));

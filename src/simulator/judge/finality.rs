@@ -91,7 +91,7 @@ pub(super) fn may_be_excused(check: Check, outcome: &Outcome, config: &TestConfi
 /// Keeps the final failures among the checks of an unfinished run. Such a run is undecided if none of them counts.
 pub(super) fn keep_final(checks: &mut Vec<CheckOutcome>, standard: Standard) {
     for outcome in checks.iter_mut() {
-        outcome.anomalies.retain(|anomaly| outcome.check.is_final(anomaly));
+        outcome.anomalies.retain(|anomaly| outcome.check.is_final(*anomaly));
     }
     checks.retain(|it| it.result == CheckResult::Failed && !it.anomalies.is_empty());
     if !checks.iter().any(|it| standard.counts(it)) {

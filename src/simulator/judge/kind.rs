@@ -4,9 +4,11 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use gossip_gloomers_checker::check::BasicAnomaly;
 use gossip_gloomers_checker::check::set_full::SetAnomaly;
 use serde::{Deserialize, Serialize};
 
+use super::anomalies::{AnomalyRow, Disturbance};
 use super::catalog::Check;
 use super::check_row::{CheckRow, Premise, Subject};
 use crate::cluster::crash_output::CrashIdentity;
@@ -16,7 +18,8 @@ use crate::runner::TestError;
 const MAX_ANOMALY_CHARS: usize = 60;
 
 /// The anomaly of a set in which no value became stable. It says nothing new if values were lost.
-pub(super) const NONE_STABLE: &str = "none-stable";
+const NONE_STABLE: &str = BasicAnomaly::NoneStable.name();
+const LOST: &str = BasicAnomaly::LostValue.name();
 
 /// The part of the judge that found a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,7 +62,7 @@ impl FailureKind {
     pub fn new(source: KindSource, anomaly: &str) -> Self {
         // A missing value counts as lost only if its node happens to be read last, which the seed decides.
         if source == KindSource::Check(Check::Gloomers) && anomaly == SetAnomaly::Missing.name() {
-            return Self::of(Check::Workload, "lost");
+            return Self::of(Check::Workload, LOST);
         }
         // Two assertions may differ only in their comparison.
         let words = anomaly.split(|letter: char| !letter.is_alphanumeric() && !"_<=>!".contains(letter));
@@ -94,7 +97,7 @@ impl FailureKind {
 
     pub(super) fn of_anomalies(source: KindSource, anomalies: &[&str]) -> Vec<Self> {
         let names: BTreeSet<_> = anomalies.iter().copied().chain(anomalies.is_empty().then_some("")).collect();
-        let is_lost = names.contains("lost");
+        let is_lost = names.contains(LOST);
         names.into_iter().filter(|name| !is_lost || *name != NONE_STABLE).map(|it| Self::new(source, it)).collect()
     }
 
@@ -124,6 +127,11 @@ impl FailureKind {
     /// Returns whether the workload's checker found this kind in the history.
     pub fn is_of_history(&self) -> bool {
         self.row().is_some_and(|row| row.subject == Subject::History)
+    }
+
+    /// Returns whether this is an anomaly that correct nodes can show too, after this disturbance.
+    pub(super) fn may_follow(&self, disturbance: Disturbance) -> bool {
+        self.is_of_history() && AnomalyRow::named(&self.anomaly).is_some_and(|row| row.may_follow(disturbance))
     }
 
     /// Returns whether a run has this kind by the end of its history or not at all.

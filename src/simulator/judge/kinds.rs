@@ -5,16 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use gossip_gloomers_checker::check::Violation;
+use gossip_gloomers_checker::check::{BasicAnomaly, Violation};
 
 use super::checks::violation;
-use super::kind::NONE_STABLE;
 use super::progress::NO_PROGRESS;
-use super::{Assessment, Check, CheckOutcome, CheckResult, Failure, FailureKind, Judgement, Results, anomaly_name};
+use super::{
+    Assessment, Check, CheckOutcome, CheckResult, Disturbance, Failure, FailureKind, Judgement, Results, anomaly_name,
+};
 use crate::runner::Outcome;
-
-/// The anomalies of values that may only be delayed, if the test was cut short.
-const NEED_RECOVERY: [&str; 3] = ["lost", NONE_STABLE, "unseen"];
 
 impl FailureKind {
     /// Returns whether this is a failure of the cluster as a whole to serve requests, and not of one node.
@@ -41,13 +39,20 @@ pub fn failures_by_kind(outcome: &Outcome, judgement: &Judgement) -> Vec<(Failur
             reported.into_iter().flatten().chain(crashes).chain(anomalies).collect()
         }
     };
-    let (mut all, mut skipped) = (Vec::new(), BTreeSet::new());
-    if outcome.requests.final_phase.is_empty() && outcome.aborted_by.is_some() && judgement.assessment().is_some() {
-        skipped.extend(NEED_RECOVERY.map(|anomaly| FailureKind::of(Check::Workload, anomaly)));
-    }
-    for failure in failures {
-        let new = failure.kinds.iter().filter(|kind| skipped.insert((*kind).clone()));
-        all.extend(new.map(|kind| (kind.clone(), failure.clone())));
+    let lacks_recovery =
+        outcome.requests.final_phase.is_empty() && outcome.aborted_by.is_some() && judgement.assessment().is_some();
+
+    let mut all = Vec::new();
+    let mut seen = BTreeSet::new();
+    for failure in &failures {
+        for kind in &failure.kinds {
+            if lacks_recovery && kind.may_follow(Disturbance::Abort) {
+                continue;
+            }
+            if seen.insert(kind) {
+                all.push((kind.clone(), failure.clone()));
+            }
+        }
     }
     all
 }
@@ -86,8 +91,8 @@ fn violations(found: &CheckOutcome, outcome: &Outcome, results: &Results) -> Vec
     };
     // An excuse may have removed some anomalies from the outcome.
     violations.retain(|violation| found.anomalies.contains(&violation.anomaly));
-    if found.anomalies.contains(&"lost") {
-        violations.retain(|violation| violation.anomaly != NONE_STABLE);
+    if found.anomalies.contains(&BasicAnomaly::LostValue.into()) {
+        violations.retain(|violation| violation.anomaly != BasicAnomaly::NoneStable.into());
     }
     violations
 }

@@ -1,5 +1,6 @@
 //! The mode of a test, which selects the rules of its verdict.
 
+use super::anomalies::AnomalyRow;
 use super::check_row::Counted;
 use super::checks::CheckOutcome;
 use crate::runner::TestConfig;
@@ -28,10 +29,10 @@ impl Standard {
             Counted::Always => true,
             Counted::BeyondMaelstrom => self != Self::Maelstrom,
             Counted::InChallenge => matches!(self, Self::Challenge | Self::Strict),
-            Counted::StrictExcept(_) if outcome.anomalies.iter().any(|it| outcome.check.is_certain(it)) => {
+            Counted::PerAnomaly if outcome.anomalies.iter().any(|it| AnomalyRow::of(*it).misses_challenge()) => {
                 self != Self::Maelstrom
             }
-            Counted::Strict | Counted::StrictExcept(_) => self == Self::Strict,
+            Counted::Strict | Counted::PerAnomaly => self == Self::Strict,
             Counted::Never => false,
         }
     }

@@ -6,15 +6,10 @@
 
 use gossip_gloomers_checker::check::Verdict;
 
-use super::{Check, CheckOutcome, Mode, Premise, Subject, progress};
+use super::{AnomalyRow, Check, CheckOutcome, Disturbance, Mode, Premise, Subject, progress};
 use crate::network::{Endpoint, Journal};
 use crate::runner::{Outcome, RequestLog, TestConfig};
 use crate::services::Services;
-
-/// The anomalies in which an acknowledged write does not show up. A correct cluster with a muted node has no others: it
-/// neither invents nor duplicates values, and it does not violate a consistency model.
-const MISSING_WRITES: [&str; 8] =
-    ["lost", "none-stable", "missing", "errors", "lost-write", "unseen", "forgotten-commit", "empty-transaction-graph"];
 
 /// A test in which faults or latency may have got a node muted.
 pub(super) struct Muting<'a> {
@@ -63,7 +58,7 @@ impl<'a> Muting<'a> {
             }
             (_, Subject::History) => {
                 self.config.workload.descriptor().data.has_final_state()
-                    && check.anomalies.iter().all(|anomaly| MISSING_WRITES.contains(anomaly))
+                    && check.anomalies.iter().all(|anomaly| AnomalyRow::of(*anomaly).may_follow(Disturbance::Muting))
             }
             (_, Subject::Successes) => self.independent.requests.iter().all(|it| it.result.is_served()),
             (_, Subject::Requested | Subject::Cluster | Subject::Run) => false,

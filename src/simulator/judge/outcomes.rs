@@ -77,8 +77,8 @@ fn of_workload(report: &dyn CheckReport, standard: Standard) -> Vec<CheckOutcome
     vec![outcome(&counted), outcome(&others)]
 }
 
-/// Returns the strict checks that apply to every workload: convergence, muted nodes, unread output, data races and
-/// floods.
+/// Returns the strict checks that apply to every workload: convergence, muted nodes, malformed replies, unread output,
+/// data races and floods.
 fn of_run(extended: &ExtendedResults) -> Vec<CheckOutcome> {
     let ExtendedResults { muted, trailing_text: unread, races, convergence, .. } = extended;
     let converged = convergence.as_ref().map(|convergence| {
@@ -100,6 +100,10 @@ fn of_run(extended: &ExtendedResults) -> Vec<CheckOutcome> {
     let unread = outcome(Check::Unread, unread.iter().map(TrailingText::describe).collect(), &[]);
     let races = outcome(Check::Races, races.iter().map(DataRace::describe).collect(), &["report.html", "node-logs"]);
     let mut outcomes: Vec<_> = converged.into_iter().chain([muted, unread, races]).collect();
+    if let Some(reply) = &extended.errors.malformed_reply {
+        let malformed = violation("malformed-reply", reply.description.clone());
+        outcomes.push(CheckOutcome::of(Check::Replies, &[malformed], &["history.txt"]));
+    }
     if let Some(flood) = &extended.slow_flood {
         outcomes.push(CheckOutcome::of(Check::Flood, &[violation(flood.name(), flood.to_string())], &["report.html"]));
     } else if extended.was_cut_by_flood {

@@ -3,7 +3,7 @@
 use std::any::Any;
 
 use gossip_gloomers_checker::check::kafka::KafkaReport;
-use gossip_gloomers_checker::check::{CheckError, CheckReport, CheckerOptions, Verdict};
+use gossip_gloomers_checker::check::{AnomalyKind, CheckError, CheckReport, CheckerOptions, Verdict};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::history::{History, Op, OpKind};
 
@@ -64,7 +64,7 @@ fn log_report(workload: WorkloadKind, history: &History, options: &CheckerOption
         Err(_) => return None,
     };
     let logs: &mut KafkaReport = (&mut *report as &mut dyn Any).downcast_mut()?;
-    logs.errors.retain(|anomaly, _| Check::Workload.is_final(anomaly.name()));
-    logs.wrong_offsets.retain(|wrong| Check::Gloomers.is_final(wrong.anomaly().name()));
+    logs.errors.retain(|anomaly, _| Check::Workload.is_final(AnomalyKind::Log(*anomaly)));
+    logs.wrong_offsets.retain(|wrong| Check::Gloomers.is_final(AnomalyKind::Commit(wrong.anomaly())));
     if is_refuted(&*report) { Some(report) } else { None }
 }

@@ -96,7 +96,7 @@ fn node_stalls(log: &RequestLog, config: &TestConfig) -> Vec<Violation> {
         let requests: usize = stalls.iter().map(|stall| stall.requests).sum();
         let sentence =
             format!("{nodes} permanently {what}{first} at {since:.2} s: {}", count_clause(requests, how, log));
-        Violation { anomaly, count: stalls.len(), sentence }
+        Violation { count: stalls.len(), ..violation(anomaly, sentence) }
     };
     by_symptom.into_iter().map(finding).collect()
 }

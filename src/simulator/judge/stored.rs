@@ -209,7 +209,8 @@ fn require_coverage(
     results: &Results,
     is_strict: bool,
 ) -> bool {
-    let is_vacuous = |it: &CheckOutcome| it.check == Check::Workload && it.anomalies == [Anomaly::EmptyGraph.name()];
+    let is_vacuous =
+        |it: &CheckOutcome| it.check == Check::Workload && it.anomaly_names() == [Anomaly::EmptyGraph.name()];
     let was_vacuous = checks.iter().any(is_vacuous);
     checks.retain(|check| !is_vacuous(check));
     for outcome in &*checks {

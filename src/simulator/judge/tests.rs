@@ -132,7 +132,7 @@ fn without_strict_a_stall_adds_a_caveat_to_maelstroms_verdict() {
         (plain.caveat().map(|caveat| caveat.check), plain.conclusion().word),
         (Some(Check::Progress), "stalled")
     );
-    assert!(plain.warnings.iter().any(|warning| warning.anomalies == ["no-final-read"]), "{:?}", plain.warnings);
+    assert!(plain.warnings.iter().any(|warning| warning.anomaly_names() == ["no-final-read"]), "{:?}", plain.warnings);
 }
 
 #[test]

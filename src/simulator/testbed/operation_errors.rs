@@ -5,6 +5,7 @@ use std::fmt::{self, Display};
 
 use gossip_gloomers_checker::history::{self, Op, OpKind};
 use gossip_gloomers_checker::quote::quote;
+use serde::{Deserialize, Serialize};
 
 use crate::workload::client::FailureReason;
 
@@ -13,7 +14,20 @@ const MAX_REASONS: usize = 40;
 
 /// The errors of operations, grouped by reason.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct OperationErrors(Vec<OperationError>);
+pub struct OperationErrors {
+    groups: Vec<OperationError>,
+    /// The first reply that broke its schema.
+    pub malformed_reply: Option<MalformedReply>,
+}
+
+/// A reply to a built-in client that broke its schema.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MalformedReply {
+    /// The index of the operation's invocation, unless the history had already ended.
+    pub operation: Option<u64>,
+    /// A sentence that names the node and the fault, followed by the reply's body.
+    pub description: String,
+}
 
 /// A group of operations of the same type that failed for the same reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,18 +65,18 @@ impl OperationErrors {
 
     /// Counts an error. For the first error of a group, `describe` returns the example and whether it is expected.
     fn add(&mut self, f: Cow<'static, str>, kind: String, describe: impl FnOnce() -> (String, bool)) {
-        let kind = if self.0.len() < MAX_REASONS { kind } else { "other".to_owned() };
-        if let Some(error) = self.0.iter_mut().find(|error| error.f == f && error.kind == kind) {
+        let kind = if self.groups.len() < MAX_REASONS { kind } else { "other".to_owned() };
+        if let Some(error) = self.groups.iter_mut().find(|error| error.f == f && error.kind == kind) {
             error.count += 1;
         } else {
             let (example, is_expected) = describe();
-            self.0.push(OperationError { f, count: 1, example, is_expected, kind });
+            self.groups.push(OperationError { f, count: 1, example, is_expected, kind });
         }
     }
 
     /// Returns the groups in order of first occurrence.
     pub fn iter(&self) -> impl Iterator<Item = &OperationError> {
-        self.0.iter()
+        self.groups.iter()
     }
 }
 

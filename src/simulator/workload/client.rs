@@ -1,6 +1,7 @@
 //! A client sends one request at a time and maps each reply to an outcome in the history (protocol §2).
 
 mod reason;
+mod schema_fault;
 
 use std::rc::Rc;
 
@@ -14,6 +15,7 @@ use serde_json::value::RawValue;
 use crate::network::EmbeddedList;
 
 pub use reason::{FailureReason, Mismatch, PartialLine, StrayMessage, TimeoutHints};
+pub use schema_fault::SchemaFault;
 
 /// The timeout for `init_ok`, unless `--init-timeout` is given.
 pub const INIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -138,7 +140,7 @@ impl ErrorPolicy {
             |kind, error, reason| OperationFailure { kind, error, exception: None, reason: Box::new(reason) };
         match &reason {
             FailureReason::Malformed { fault, .. } => {
-                let data = Value::record([("fault", Value::str(fault.as_str()))]);
+                let data = Value::record([("fault", Value::str(fault.to_string()))]);
                 exception(&format!("Malformed RPC response. It cannot be used: {fault}."), Some(data), reason)
             }
             FailureReason::Timeout(_) if self.maps_errors => understood(unsure, keyword("net-timeout"), reason),
@@ -165,7 +167,7 @@ impl ClientReply {
     /// Returns the reason why there is no valid reply.
     pub fn validate(
         self,
-        fault: impl FnOnce(&[(Box<str>, Value)]) -> Option<String>,
+        fault: impl FnOnce(&[(Box<str>, Value)]) -> Option<SchemaFault>,
     ) -> Result<Vec<(Box<str>, Value)>, FailureReason> {
         match self {
             Self::Reply(members) => match fault(&members) {
@@ -173,7 +175,7 @@ impl ClientReply {
                 Some(fault) => Err(FailureReason::Malformed { fault, body: quote(&object(members)) }),
             },
             Self::Unreadable { why, body } => {
-                Err(FailureReason::Malformed { fault: format!("the reply cannot be read ({why})"), body })
+                Err(FailureReason::Malformed { fault: SchemaFault::Unreadable(why), body })
             }
             Self::TimedOut(timeout_hints) => Err(FailureReason::Timeout(timeout_hints)),
             Self::Error { code, text } => Err(FailureReason::Error { code, text }),
@@ -197,9 +199,9 @@ fn object(members: Vec<(Box<str>, Value)>) -> String {
 }
 
 impl Schema {
-    /// Describes the first way in which a reply violates the schema. The description is recorded in histories.
+    /// Returns the first way in which a reply violates the schema.
     #[must_use]
-    pub fn violation(&self, members: &[(Box<str>, Value)]) -> Option<String> {
+    pub fn violation(&self, members: &[(Box<str>, Value)]) -> Option<SchemaFault> {
         if let Some(fault) = self.wrong_type(members) {
             return Some(fault);
         }
@@ -211,29 +213,29 @@ impl Schema {
                 ("in_reply_to" | "msg_id", _) if is_integer(value) => {}
                 (key, Some((_, test))) if test(value) => missing.retain(|name| *name != key),
                 (key, Some(_)) | (key @ ("in_reply_to" | "msg_id"), None) => {
-                    return Some(format!("the value of the reply's `{key}` has the wrong type"));
+                    return Some(SchemaFault::WrongValue(key.to_owned()));
                 }
                 (key, None) => {
                     let is_missing = |name: &&str| !members.iter().any(|(key, _)| **key == **name);
-                    let instead = self.fields.iter().map(|(name, _)| *name).find(is_missing);
-                    let why = instead.map_or("which does not belong there".to_owned(), |name| format!("not `{name}`"));
-                    return Some(format!("the reply has the key `{}`, {why}", quote(key)));
+                    let instead_of = self.fields.iter().map(|(name, _)| *name).find(is_missing);
+                    return Some(SchemaFault::UnknownKey { key: quote(key), instead_of });
                 }
             }
         }
-        missing.first().map(|name| format!("the reply lacks the key `{name}`"))
+        missing.first().copied().map(SchemaFault::MissingKey)
     }
 
-    /// Describes the problem if a reply's `type` is missing or wrong.
+    /// Returns the fault if a reply's `type` is missing or wrong.
     #[must_use]
-    pub fn wrong_type(&self, members: &[(Box<str>, Value)]) -> Option<String> {
+    pub fn wrong_type(&self, members: &[(Box<str>, Value)]) -> Option<SchemaFault> {
         let kind = members.iter().find(|(key, _)| &**key == "type").map(|(_, kind)| kind);
-        match kind {
-            None => Some("the reply has no `type`".to_owned()),
-            Some(Value::Str(kind)) if **kind == *self.kind => None,
-            Some(Value::Str(kind)) => Some(format!("the reply has the type `{}`, not `{}`", quote(kind), self.kind)),
-            Some(kind) => Some(format!("the reply has the type {}, not `{}`", quote(&kind.to_json()), self.kind)),
-        }
+        let found = match kind {
+            None => return Some(SchemaFault::NoType),
+            Some(Value::Str(kind)) if **kind == *self.kind => return None,
+            Some(Value::Str(kind)) => format!("`{}`", quote(kind)),
+            Some(kind) => quote(&kind.to_json()),
+        };
+        Some(SchemaFault::WrongType { found, expected: self.kind })
     }
 }
 

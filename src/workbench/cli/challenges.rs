@@ -186,7 +186,8 @@ impl Plan {
         let (files, mut suites, mut lines) = (&arguments.files, Vec::new(), Vec::new());
         for (Submission { name, .. }, runs) in self.submissions.iter().zip(runs.chunks(self.challenges.len())) {
             let cases = runs.iter().cloned().map(ChallengeRun::into_case).collect();
-            suites.push(Suite { name: name.clone(), seed: Some(seed), seconds: None, cases, output: Vec::new() });
+            let warnings = runs.iter().flat_map(ChallengeRun::warning_lines).collect();
+            suites.push(Suite { name: name.clone(), seed: Some(seed), seconds: None, cases, output: warnings });
             lines.extend(runs.iter().map(|run| run.to_json((self.submissions.len() > 1).then_some(name))));
         }
         if arguments.json {
@@ -254,26 +255,27 @@ fn print_challenge_table(
 ) -> io::Result<()> {
     let table = Table(format);
     write!(output.writer, "{}", table.header())?;
-    let (mut met, mut missing, mut failures) = (0, 0, Vec::new());
+    let (mut met, mut missing, mut notes) = (0, 0, Vec::new());
     for challenge in challenges {
         let attempt = results(challenge, submission, output)?;
         let ChallengeRun { challenge, command, result, .. } = &attempt;
         write!(output.writer, "{}", table.row(challenge, command, result.as_ref().map_err(NotRun::grade)))?;
         output.writer.flush()?;
         match result {
-            Err(NotRun::Interrupted) => return write_notes(&failures, format, output),
-            Err(NotRun::Failed(why)) => failures.push(format!("{} did not finish: {why}", challenge.name)),
+            Err(NotRun::Interrupted) => return write_notes(&notes, format, output),
+            Err(NotRun::Failed(why)) => notes.push(format!("{} did not finish: {why}", challenge.name)),
             Err(NotRun::NoProgram) => missing += 1,
             Ok(result) if challenge.is_met(result) => met += 1,
             Ok(result) if format == TableFormat::Text => {
-                failures.push(format!("{} {}", challenge.name, result.against(challenge)));
-                failures.push(format!("  {}", attempt.replay));
+                notes.push(format!("{} {}", challenge.name, result.against(challenge)));
+                notes.push(format!("  {}", attempt.replay));
             }
             // The Markdown table already contains the command that reproduces the failure.
             Ok(_) => {}
         }
+        notes.extend(attempt.warning_lines());
     }
-    write_notes(&failures, format, output)?;
+    write_notes(&notes, format, output)?;
     if format == TableFormat::Text {
         let without = if missing > 0 { format!(", {missing} without a program") } else { String::new() };
         writeln!(output.writer, "\n{met} of {} met{without}", challenges.len())?;
@@ -291,7 +293,7 @@ fn print_class_table(
 ) -> io::Result<()> {
     let table = ClassTable::new(format, submissions.iter().map(|submission| &*submission.name), challenges);
     write!(output.writer, "{}", table.header())?;
-    let mut failures = Vec::new();
+    let mut notes = Vec::new();
     for submission in submissions {
         write!(output.writer, "{}", table.name(&submission.name))?;
         let mut met = 0;
@@ -304,14 +306,15 @@ fn print_class_table(
                 return Ok(());
             }
             if let Err(NotRun::Failed(why)) = result {
-                failures.push(format!("{}: {} did not finish: {why}", submission.name, challenge.name));
+                notes.push(format!("{}: {} did not finish: {why}", submission.name, challenge.name));
             }
+            notes.extend(attempt.warning_lines().map(|line| format!("{}: {line}", submission.name)));
             write!(output.writer, "{}", table.cell(challenge, result.as_ref().map_err(NotRun::grade)))?;
             met += usize::from(result.as_ref().is_ok_and(|result| challenge.is_met(result)));
         }
         write!(output.writer, "{}", table.end(met))?;
     }
-    write_notes(&failures, format, output)?;
+    write_notes(&notes, format, output)?;
     for submission in submissions {
         write_unused(submission, format, output)?;
     }

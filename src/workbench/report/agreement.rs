@@ -1,6 +1,6 @@
 //! Checks over all combinations of results that the formats of a verdict agree, and say only true things of Maelstrom.
 
-use gossip_gloomers_checker::check::Verdict;
+use gossip_gloomers_checker::check::{AnomalyKind, Verdict};
 use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, CheckResult, EarlyEnd, Excuse, Standard};
 use serde_json::{Value as Json, json};
 
@@ -27,7 +27,7 @@ fn outcome(check: Check, result: CheckResult) -> CheckOutcome {
     CheckOutcome {
         check,
         result,
-        anomalies: vec!["anomaly"],
+        anomalies: vec![AnomalyKind::Other("anomaly")],
         why: "why".to_owned(),
         refined: Vec::new(),
         look_at: Vec::new(),

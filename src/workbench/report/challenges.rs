@@ -8,7 +8,7 @@ use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::check::stats::OutcomeCounts;
 use gossip_gloomers_simulator::config::ChallengeLimits;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
-use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, CheckResult};
+use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Standing};
 use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::workload::WorkloadKind;
@@ -48,46 +48,20 @@ pub struct Published {
 /// The result of running a challenge.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ChallengeResult {
-    /// The verdict.
-    pub verdict: Verdict,
-    /// The reason for the verdict, if one of Maelstrom's checks did not pass.
+    /// The judge's grade. [`Challenge::is_met`] also applies the limits and the demands on the built-in nodes.
+    pub grade: Grade,
+    /// Whether Maelstrom's checks got the whole test, and passed it.
+    pub passes_maelstrom: bool,
+    /// The reason for the grade, unless the metrics or the shortcoming already state it.
     pub finding: Option<String>,
+    /// The findings that do not affect the grade.
+    pub warnings: Vec<String>,
     /// The metrics.
     pub metrics: Metrics,
-    /// The reason why the run does not meet the challenge despite a valid verdict.
-    pub shortcoming: Option<Shortcoming>,
+    /// A few words on why the run falls short of the challenge, unless the metrics or Maelstrom's verdict say that.
+    pub shortcoming: Option<String>,
     /// The number of successful operations and the total, excluding operations that are not expected to succeed.
     pub success_count: (usize, usize),
-}
-
-/// The reason why a test that is valid under Maelstrom's rules does not meet a challenge.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Shortcoming {
-    /// A check of the judge did not pass.
-    Check(CheckOutcome),
-    /// The built-in nodes served far fewer operations than requested.
-    TooFewOperations,
-    /// The program failed a second test, in which its threads were preempted. Holds the reason.
-    Preempted(String),
-}
-
-impl Shortcoming {
-    /// Returns a few words for the table.
-    pub fn text(&self) -> &str {
-        match self {
-            Self::Check(CheckOutcome { check: Check::Replication, why, .. }) => why,
-            Self::Check(CheckOutcome { check: Check::Gloomers, anomalies, .. }) => match anomalies[..] {
-                ["forgotten-commit"] => "a node forgets commits",
-                ["internal"] => "reads miss own writes",
-                ["missing"] => "a node lacks values",
-                _ => "invalid history",
-            },
-            Self::Check(CheckOutcome { check: Check::Limits, .. }) => "the machine was too busy",
-            Self::Check(outcome) => outcome.check.caveat().word,
-            Self::TooFewOperations => "too few operations",
-            Self::Preempted(_) => "fails when preempted",
-        }
-    }
 }
 
 /// All challenges, in order.
@@ -281,7 +255,7 @@ impl Challenge {
     /// also have succeeded.
     pub fn is_met(&self, attempt: &ChallengeResult) -> bool {
         let (ok, count) = attempt.success_count;
-        attempt.verdict == Verdict::True
+        attempt.grade == Grade::Met
             && attempt.metrics.meet(&self.limits)
             && attempt.shortcoming.is_none()
             && (ok == count || !self.strict)
@@ -295,34 +269,45 @@ impl ChallengeResult {
         table::comparison(challenge, self)
     }
 
-    /// Derives the result from a run's assessment.
+    /// Collects what the table shows about a run.
     pub fn of(challenge: &Challenge, assessment: &Assessment) -> Self {
         let results = &assessment.results;
-        // Maelstrom's verdict on a run that ended early may be unknown, so the table shows the run's own.
-        let is_ours = |it: &&CheckOutcome| it.check.exceeds_maelstrom() && !results.is_partial;
-        let maelstroms = assessment.checks.iter().filter(|it| !is_ours(it)).map(CheckOutcome::verdict);
-        // If the run was cut short, the checkers' findings may be an artifact of the early end.
-        let cut_short = assessment.warnings.iter().find(|warning| warning.check == Check::Completed);
-        // The table shows the limits beside the metrics.
-        let mut ours = assessment.not_passed().filter(is_ours).filter(|it| it.check != Check::Limits);
-        let late = assessment
-            .set_aside()
-            .find(|it| matches!((it.check, &it.result), (Check::Limits, CheckResult::Excused(_))));
-        let caveat = cut_short.or(assessment.caveat()).or(ours.next()).or(late).cloned().map(Shortcoming::Check);
-        let count =
-            |of: fn(OutcomeCounts) -> usize| results.stats.expected_to_succeed().map(|(_, tally)| of(tally)).sum();
+        // The judge sets a limit aside if the workbench was too late with its deliveries to measure it.
+        let unmeasured_limit = assessment.set_aside().find(|it| it.check == Check::Limits);
+        let (grade, deciding_check) = match assessment.standing() {
+            Standing::Met => (Grade::Met, unmeasured_limit),
+            // The table shows the limits beside the metrics.
+            Standing::Missed(outcome) if outcome.check == Check::Limits => (Grade::Missed, None),
+            Standing::Missed(outcome) => (Grade::Missed, Some(outcome)),
+            Standing::Invalid(outcome) => (Grade::Invalid, Some(outcome)),
+            Standing::Unknown(outcome) => (Grade::Unknown, Some(outcome)),
+        };
+
+        // If the run was cut short, the checkers' findings may be an artifact of that.
+        let cut_short = assessment.strict_findings().into_iter().find(|it| it.check == Check::Completed);
+        let shown_check = cut_short.or(deciding_check);
         // The challenges do not limit throughput, so only the built-in nodes have to keep up with the rate.
-        let is_short = challenge.strict && results.extended.iter().any(|it| it.throughput.shortfall().is_some());
+        let is_too_slow = challenge.strict && results.extended.iter().any(|it| it.throughput.shortfall().is_some());
+        let shortcoming = if grade == Grade::Missed || cut_short.is_some() {
+            shown_check.map(CheckOutcome::summary)
+        } else if unmeasured_limit.is_some() {
+            Some("the machine was too busy".to_owned())
+        } else if is_too_slow {
+            Some("too few operations".to_owned())
+        } else {
+            None
+        };
+
+        let warnings = assessment.warnings.iter().chain(&assessment.advice).filter(|it| Some(*it) != shown_check);
+        let counts: Vec<OutcomeCounts> = results.stats.expected_to_succeed().map(|(_, counts)| counts).collect();
         Self {
-            verdict: if challenge.strict && caveat.is_none() {
-                assessment.strict_verdict()
-            } else {
-                maelstroms.fold(Verdict::True, Verdict::merge)
-            },
-            finding: assessment.not_passed().find(|it| !is_ours(it)).map(CheckOutcome::reason),
+            grade,
+            passes_maelstrom: results.maelstrom_verdict() == Some(Verdict::True),
+            finding: shown_check.map(CheckOutcome::reason).filter(|reason| Some(reason) != shortcoming.as_ref()),
+            warnings: warnings.map(CheckOutcome::reason).collect(),
             metrics: Metrics::of(results),
-            shortcoming: caveat.or(is_short.then_some(Shortcoming::TooFewOperations)),
-            success_count: (count(|tally| tally.ok), count(OutcomeCounts::all)),
+            shortcoming,
+            success_count: (counts.iter().map(|it| it.ok).sum(), counts.iter().map(|it| it.all()).sum()),
         }
     }
 }

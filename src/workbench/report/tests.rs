@@ -9,7 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use gossip_gloomers_checker::check::availability::AvailabilityReport;
 use gossip_gloomers_checker::check::net::{NetReport, Traffic};
 use gossip_gloomers_checker::check::stats::{OutcomeCounts, StatsReport};
-use gossip_gloomers_checker::check::{self, Availability, CheckReport, Quantiles, Verdict, Violation};
+use gossip_gloomers_checker::check::{self, AnomalyKind, Availability, CheckReport, Quantiles, Verdict, Violation};
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::time::{Duration, Time};
 use gossip_gloomers_simulator::cluster::crash_output::data_races;
@@ -77,7 +77,7 @@ impl CheckReport for FixedReport {
 }
 
 pub(super) fn violation(anomaly: &'static str, sentence: &str) -> Violation {
-    Violation { anomaly, count: 1, sentence: sentence.to_owned() }
+    Violation { anomaly: AnomalyKind::Other(anomaly), count: 1, sentence: sentence.to_owned() }
 }
 
 /// Returns the results of a run whose workload checker produced `report`.

@@ -68,7 +68,7 @@ impl<'a> ShortReport<'a> {
 
     /// Adds the checker's explanation of the first case of a finding, without the lines that the finding already has.
     fn explanation(&mut self, finding: &CheckOutcome, paragraphs: &[Paragraph]) {
-        let Some(first) = paragraphs.iter().find(|it| finding.anomalies.contains(&it.anomaly)) else { return };
+        let Some(first) = paragraphs.iter().find(|it| finding.anomaly_names().contains(&it.anomaly)) else { return };
         let lines = std::iter::once(&first.title).chain(&first.details);
         let lines: Vec<_> = lines.filter(|line| !finding.why.contains(*line)).collect();
         for line in lines.iter().take(MAX_EXPLANATION_LINES) {
@@ -167,6 +167,7 @@ impl Display for ShortReport<'_> {
 
 #[cfg(test)]
 mod tests {
+    use gossip_gloomers_checker::check::AnomalyKind;
     use gossip_gloomers_checker::check::SearchBudget;
     use gossip_gloomers_simulator::judge::assess;
     use gossip_gloomers_simulator::runner::Outcome;
@@ -178,7 +179,7 @@ mod tests {
         CheckOutcome {
             check,
             result: Verdict::False.into(),
-            anomalies: vec!["cycle"],
+            anomalies: vec![AnomalyKind::Other("cycle")],
             why,
             refined: Vec::new(),
             look_at: Vec::new(),

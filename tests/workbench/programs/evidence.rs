@@ -147,8 +147,8 @@ fn a_low_sum_a_high_sum_and_a_stale_read_are_three_kinds_with_one_former_name() 
 #[test]
 fn the_swarm_of_a_challenge_notes_the_warnings_of_its_tests() {
     if can_trace_python("the warnings of a swarm") {
-        let swarm = "swarm --challenge 6a --seeds 1 --rate 100 --time-limit 2";
-        let swarm = format!("{swarm} --bin \"$SOURCES/../../examples/challenges/txn_zero.py\"");
+        let swarm = "swarm --challenge 3a --seeds 1 --rate 100 --time-limit 2";
+        let swarm = format!("{swarm} --bin \"$SOURCES/wrong_replies.py\" -- repeats");
         assert_ends(&folder(), &swarm, 0, "warned in 1 of the tests");
     }
 }

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use gossip_gloomers_simulator::config::options::{self, Command, TestOption};
-use gossip_gloomers_simulator::judge::Check;
+use gossip_gloomers_simulator::judge::{AnomalyRow, Check};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde_json::Value;
 use test_support::binary::can_trace_python;
@@ -198,7 +198,8 @@ fn kinds_of(run: &Path, is_strict: bool) -> Vec<String> {
     let mut findings = vec![signature];
     for finding in results["gloomers"]["strict-findings"].as_array().into_iter().flatten() {
         let check = finding["check"].as_str().and_then(Check::named).expect("the name of a check");
-        let is_certain = finding["anomalies"][0].as_str().is_some_and(|anomaly| check.is_certain(anomaly));
+        let row = finding["anomalies"][0].as_str().and_then(AnomalyRow::named);
+        let is_certain = check == Check::Gloomers && row.is_some_and(AnomalyRow::misses_challenge);
         if is_strict || !check.is_strict() || check.is_caveat() || is_certain {
             findings.push(finding);
         }

@@ -41,7 +41,7 @@ fn judge(history: &History, is_list: bool, model: &Model) -> Result<Option<Verdi
     if verdict != naive.verdict {
         return Err(format!("{verdict:?}, but the oracle found {:?}", naive.verdict));
     }
-    let extended = report.iter().flat_map(TxnReport::extended_violations).map(|violation| violation.anomaly);
+    let extended = report.iter().flat_map(TxnReport::extended_violations).map(|violation| violation.anomaly.name());
     let extended: BTreeSet<_> = extended.filter(|name| ["changed-answer", "invented-value"].contains(name)).collect();
     if extended != naive.extended {
         return Err(format!("{extended:?}, but the oracle found {:?}", naive.extended));
@@ -52,7 +52,7 @@ fn judge(history: &History, is_list: bool, model: &Model) -> Result<Option<Verdi
         return Err("invalid, but not by the extended rules".to_owned());
     }
     let Some(report) = report.filter(|_| !naive.is_undecidable) else { return Ok(None) };
-    let names = report.violations().into_iter().map(|violation| violation.anomaly);
+    let names = report.violations().into_iter().map(|violation| violation.anomaly.name());
     let is_cycle = |name: &&str| ["G0", "G1c", "G-", "G2"].iter().any(|kind| name.starts_with(kind));
     let (cycles, others): (BTreeSet<_>, BTreeSet<_>) =
         names.filter(|name| !name.ends_with("-cycle-exists")).partition(is_cycle);

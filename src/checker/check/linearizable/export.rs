@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::{Configuration, KeyOutcome, KeyReport, LinearizableReport, MAX_LISTED, RegisterViolation, Vanished};
-use crate::check::{CheckReport, Paragraph, Verdict, Violation, quoted};
+use crate::check::{AnomalyKind, BasicAnomaly, CheckReport, Paragraph, Verdict, Violation, quoted};
 use crate::edn::Value;
 use crate::history::Op;
 
@@ -60,12 +60,12 @@ impl CheckReport for LinearizableReport {
     fn violations(&self) -> Vec<Violation> {
         if self.verdict() == Verdict::Unknown {
             let (count, sentence) = self.undecided_summary();
-            return vec![Violation { anomaly: "undecided", count, sentence }];
+            return vec![Violation { anomaly: AnomalyKind::Other("undecided"), count, sentence }];
         }
         let keys: Vec<_> = self.violating().map(|(key, _)| key).collect();
         let first = self.violating().next().and_then(|(_, violation)| violation.window.first());
         let mut failures = Violation::listed(
-            "failures",
+            BasicAnomaly::NotLinearizable.into(),
             ["key is not linearizable", "keys are not linearizable"],
             keys.len(),
             keys.iter().copied(),
@@ -89,7 +89,7 @@ impl CheckReport for LinearizableReport {
                 "{count} {noun} found a key missing after an acknowledged write: key {key} was written by \
                  operation {written}, but operation {found} did not find it"
             );
-            Violation { anomaly: "vanished", count, sentence }
+            Violation { anomaly: BasicAnomaly::Vanished.into(), count, sentence }
         };
         self.vanished.first().map(violation).into_iter().collect()
     }

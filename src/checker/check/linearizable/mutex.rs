@@ -19,8 +19,8 @@ use parts::Part;
 use super::model::Call;
 use super::search::GaveUp;
 use crate::check::{
-    Caveat, CheckError, CheckReport, MAX_EXAMPLES, Paragraph, SearchBudget, Verdict, Violation, in_words, quoted,
-    to_u32,
+    AnomalyKind, Caveat, CheckError, CheckReport, MAX_EXAMPLES, Paragraph, SearchBudget, Verdict, Violation, in_words,
+    quoted, to_u32,
 };
 use crate::edn::Value;
 use crate::history::{History, OpKind};
@@ -220,7 +220,7 @@ impl MutexReport {
     fn gap(&self) -> Option<Violation> {
         if let Some((name, gave_up)) = self.undecided.first() {
             let sentence = format!("{} could not be checked: {gave_up}", lock_in_words(name));
-            return Some(Violation { anomaly: "undecided", count: self.undecided.len(), sentence });
+            return Some(Violation { anomaly: AnomalyKind::Other("undecided"), count: self.undecided.len(), sentence });
         }
         if self.acquire_count == 0 {
             return Some(Violation::unchecked("mutual exclusion", "no acquire succeeded"));
@@ -262,7 +262,7 @@ impl CheckReport for MutexReport {
         let violation = |anomaly: Anomaly| {
             let (title, count) = (self.conflicts_of(anomaly).next()?.title(), self.conflicts_of(anomaly).count());
             let sentence = if count == 1 { title } else { format!("{title} ({count} locks have this anomaly)") };
-            Some(Violation { anomaly: anomaly.name(), count, sentence })
+            Some(Violation { anomaly: AnomalyKind::Mutex(anomaly), count, sentence })
         };
         ANOMALIES.into_iter().filter_map(violation).collect()
     }

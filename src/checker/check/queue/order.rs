@@ -7,11 +7,11 @@
 
 use super::EXACTLY_ONCE;
 use super::tracks::{Blind, Track, Tracks};
-use crate::check::{Paragraph, Violation, quoted};
+use crate::check::{AnomalyKind, BasicAnomaly, Paragraph, Violation, quoted};
 use crate::edn::Value;
 use crate::history::History;
 
-const ANOMALY: &str = "out-of-order";
+const ANOMALY: AnomalyKind = AnomalyKind::Basic(BasicAnomaly::OutOfOrder);
 
 /// The result of checking the order. Operations are identified by the index of their completion.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -161,7 +161,7 @@ impl OrderReport {
                 overtaken.overtaking(),
                 quoted(&overtaken.message)
             );
-            return Some(Violation { anomaly: "possibly-out-of-order", count: 1, sentence });
+            return Some(Violation { anomaly: AnomalyKind::Other("possibly-out-of-order"), count: 1, sentence });
         }
         let reason = format!("{} was enqueued several times", quoted(self.repeated.as_ref()?));
         Some(Violation::unchecked("the order of equal messages", &reason))
@@ -194,7 +194,7 @@ impl Overtaken {
         let rival = self.has_rival.then(|| {
             "Too few operations with an unknown outcome had begun to have taken all the overtaken messages.".to_owned()
         });
-        Paragraph::new(ANOMALY, [self.title(), enqueued, delivered].into_iter().chain(rival))
+        Paragraph::new(ANOMALY.name(), [self.title(), enqueued, delivered].into_iter().chain(rival))
             .with_ops([enqueue, later_enqueue, later_delivery].into_iter().chain(self.delivery))
     }
 }

@@ -1,7 +1,7 @@
 //! Converts a set report into results, violation summaries and explanations.
 
 use super::{SetReport, SetViolation, StaleElement};
-use crate::check::{CheckReport, Paragraph, Quantiles, Verdict, Violation, in_words};
+use crate::check::{AnomalyKind, BasicAnomaly, CheckReport, Paragraph, Quantiles, Verdict, Violation, in_words};
 use crate::edn::Value;
 use crate::history::Op;
 
@@ -41,9 +41,9 @@ impl CheckReport for SetReport {
 
     fn violations(&self) -> Vec<Violation> {
         let what = ["acknowledged value was lost", "acknowledged values were lost"];
-        let lost = Violation::listed("lost", what, self.lost.len(), &self.lost);
+        let lost = Violation::listed(BasicAnomaly::LostValue.into(), what, self.lost.len(), &self.lost);
         let none_stable = (self.stable == 0 && self.verdict() != Verdict::True).then(|| Violation {
-            anomaly: "none-stable",
+            anomaly: BasicAnomaly::NoneStable.into(),
             count: 1,
             sentence: "no value became stable, that is, visible in all later reads".to_owned(),
         });
@@ -58,7 +58,7 @@ impl CheckReport for SetReport {
         let listed = |violation: &SetViolation| {
             let SetViolation { anomaly, cases } = violation;
             let values = cases.iter().map(|case| &case.value);
-            Violation::listed(anomaly.name(), anomaly.summary(), cases.len(), values)
+            Violation::listed(AnomalyKind::Set(*anomaly), anomaly.summary(), cases.len(), values)
         };
         self.extended.iter().filter_map(listed).collect()
     }

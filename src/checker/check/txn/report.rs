@@ -6,7 +6,7 @@ use super::collector::{CasesByAnomaly, Collector, MAX_EXPLAINED};
 use super::guarantees::ExtraChecks;
 use super::models::{ModelNames, boundary, ruled_out};
 use super::transactions::TxnWorkload;
-use crate::check::{Caveat, CheckError, CheckReport, Paragraph, Verdict, Violation, in_words};
+use crate::check::{AnomalyKind, Caveat, CheckError, CheckReport, Paragraph, Verdict, Violation, in_words};
 use crate::edn::Value;
 
 /// The result of checking a transactional history.
@@ -205,7 +205,7 @@ impl CheckReport for TxnReport {
 
     fn violations(&self) -> Vec<Violation> {
         if let Some(error) = &self.error {
-            return vec![Violation { anomaly: "undecided", count: 1, sentence: error.clone() }];
+            return vec![Violation { anomaly: AnomalyKind::Other("undecided"), count: 1, sentence: error.clone() }];
         }
         let counts = self.maelstrom.reported.iter().map(|anomaly| (*anomaly, self.found[anomaly].len()));
         counts.map(|(anomaly, count)| violation(anomaly, count)).collect()
@@ -222,7 +222,8 @@ impl CheckReport for TxnReport {
     }
 
     fn requested_violations(&self) -> Vec<Violation> {
-        let is_requested = |violation: &Violation| self.requested.iter().any(|it| it.name() == violation.anomaly);
+        let is_requested =
+            |violation: &Violation| self.requested.iter().any(|it| AnomalyKind::Txn(*it) == violation.anomaly);
         self.extended_violations().into_iter().filter(is_requested).collect()
     }
 
@@ -241,7 +242,7 @@ impl CheckReport for TxnReport {
 }
 
 fn violation(anomaly: Anomaly, count: usize) -> Violation {
-    Violation { anomaly: anomaly.name(), count, sentence: heading(anomaly, count) }
+    Violation { anomaly: AnomalyKind::Txn(anomaly), count, sentence: heading(anomaly, count) }
 }
 
 fn heading(anomaly: Anomaly, count: usize) -> String {

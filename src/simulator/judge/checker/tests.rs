@@ -51,7 +51,7 @@ fn only_a_valid_verdict_has_no_reason() {
         ),
     ] {
         let report = report(stdout, "a log line");
-        let names: Vec<_> = report.violations().iter().map(|violation| violation.anomaly).collect();
+        let names: Vec<_> = report.violations().iter().map(|violation| violation.anomaly.name()).collect();
         assert_eq!((report.verdict(), report.is_broken(), &*names), (verdict, false, anomalies), "{stdout}");
     }
 }
@@ -85,7 +85,7 @@ fn a_bad_answer_is_unknown_with_its_reason_and_the_end_of_stderr() {
 #[test]
 fn a_name_is_a_few_plain_words() {
     for name in ["G-single", "lost update", "über_1", &"a".repeat(MAX_NAME)] {
-        assert_eq!(invalid([named(name)]).violations()[0].anomaly, name);
+        assert_eq!(invalid([named(name)]).violations()[0].anomaly.name(), name);
     }
     for name in ["", " a", "verdict  valid", "::error", "<b>", "a\nb", RESERVED_NAME, &"a".repeat(MAX_NAME + 1)] {
         assert!(invalid([named(name)]).error.is_some_and(|error| error.contains("named an anomaly")), "{name}");

@@ -29,7 +29,7 @@ fn config(workload: WorkloadKind) -> TestConfig {
 }
 
 fn anomalies(workload: WorkloadKind, partition: Option<(u64, u64)>, requests: &[Request]) -> Vec<&'static str> {
-    check(&log(partition, requests), &config(workload)).anomalies
+    check(&log(partition, requests), &config(workload)).anomaly_names()
 }
 
 const NONE: [&str; 0] = [];

@@ -6,10 +6,10 @@ use gossip_gloomers_runtime::time::Duration;
 
 use super::{Client, Completion};
 use crate::generator::{Invocation, is_update};
-use crate::runner::{RequestRecord, RequestResult};
+use crate::runner::{MalformedReply, RequestRecord, RequestResult};
 use crate::testbed::Testbed;
 use crate::testbed::recorder::op;
-use crate::workload::client::{ClientReply, Schema};
+use crate::workload::client::{ClientReply, FailureReason, Schema};
 use crate::workload::{ClientAction, ConvergenceProbe, Protocol};
 
 #[derive(Debug, Clone, Default)]
@@ -115,9 +115,9 @@ impl Client for BuiltInClients {
         let result = judged.as_ref().err().map_or(RequestResult::Success, |failure| {
             RequestResult::of_failure(&failure.reason, |code| self.protocol.is_regular_error(f, code))
         });
-        let node = Some(thread % testbed.router.nodes());
+        let node = thread % testbed.router.nodes();
         let (is_write, ended) = (is_update(f, &invocation.value), testbed.elapsed());
-        testbed.log.requests.push(RequestRecord { node, f: Some(f), is_write, sent, ended, result });
+        testbed.log.requests.push(RequestRecord { node: Some(node), f: Some(f), is_write, sent, ended, result });
         let completion = match judged {
             Ok(reply) => {
                 let action = self.protocol.on_reply(thread, &invocation, reply);
@@ -125,6 +125,12 @@ impl Client for BuiltInClients {
             }
             Err(failure) => {
                 testbed.recorder.errors.note(invocation.f, &failure.reason);
+                if let FailureReason::Malformed { fault, body } = &*failure.reason {
+                    let description =
+                        format!("{}: {body}", fault.in_reply_of(&testbed.config.nodes[node], schema.kind));
+                    let operation = self.workers[thread].operation;
+                    testbed.recorder.errors.malformed_reply.get_or_insert(MalformedReply { operation, description });
+                }
                 invocation.marks.extend(failure.exception.map(|value| (Value::keyword("exception"), value)));
                 let value = std::mem::take(&mut invocation.value);
                 Some(self.complete(thread, invocation, failure.kind, value, Some(failure.error)))

@@ -135,7 +135,7 @@ fn a_write_that_no_node_reads_back_is_reported_even_if_the_cluster_recovers_late
     let config = TestConfig { rules, ..one_write(0, "") };
     let assessment = judged(&config, |node, second| node == 0 && !(2..20).contains(&second));
     assert_eq!(assessment.verdict, Verdict::Unknown);
-    assert!(assessment.not_passed().any(|check| check.anomalies == ["unread-writes"]));
+    assert!(assessment.not_passed().any(|check| check.anomaly_names() == ["unread-writes"]));
 }
 
 #[test]
@@ -144,11 +144,11 @@ fn the_progress_check_finds_a_late_leader_and_fails_without_one() {
     for seed in 0..20 {
         let config = TestConfig { rules, seed, rate: 5.0, time_limit: Duration::from_secs(5), ..registers() };
         let late = judged(&config, |node, second| node == NODES - 1 && second >= 6);
-        let anomalies: Vec<_> = late.not_passed().flat_map(|check| check.anomalies.clone()).collect();
+        let anomalies: Vec<_> = late.not_passed().flat_map(|check| check.anomaly_names()).collect();
         assert_eq!((late.verdict, anomalies), (Verdict::Unknown, vec!["no-success-in-main-phase"]), "{seed}");
     }
     let stalled = judged(&TestConfig { rules, ..registers() }, |_, second| second < 2);
-    assert!(stalled.not_passed().any(|check| check.anomalies == ["no-progress"]));
+    assert!(stalled.not_passed().any(|check| check.anomaly_names() == ["no-progress"]));
 }
 
 #[test]

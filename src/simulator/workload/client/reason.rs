@@ -7,7 +7,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::Duration;
 
-use super::named;
+use super::{SchemaFault, named};
 
 /// The reason why an operation did not succeed.
 #[derive(Debug, Clone, PartialEq)]
@@ -16,8 +16,8 @@ pub enum FailureReason {
     Timeout(TimeoutHints),
     /// The reply violates its schema.
     Malformed {
-        /// A description of the violation.
-        fault: String,
+        /// The first violation.
+        fault: SchemaFault,
         /// The reply's body, shortened and escaped.
         body: String,
     },
@@ -200,7 +200,7 @@ impl FailureReason {
             }
             Self::Timeout(TimeoutHints { unfinished: Some(_), .. }) => "no reply, no line end".to_owned(),
             Self::Timeout(_) => "no reply".to_owned(),
-            Self::Malformed { fault, .. } => fault.clone(),
+            Self::Malformed { fault, .. } => fault.to_string(),
             Self::Error { code, .. } => describe_code(*code),
         }
     }

@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use gossip_gloomers_checker::check::{SearchBudget, Verdict};
+use gossip_gloomers_checker::check::SearchBudget;
 use gossip_gloomers_checker::quote::shell_word;
 use gossip_gloomers_simulator::cluster::processes::{SignalHandlers, interrupts};
 use gossip_gloomers_simulator::cluster::{Halt, Threads};
@@ -19,7 +19,7 @@ use crate::cli::output::warn;
 use crate::cli::test::completion::complete;
 use crate::cli::{Output, phases, supervisor};
 use crate::exit_status::{BROKEN, INTERRUPTED, INVALID, VALID};
-use crate::report::challenges::{Challenge, ChallengeResult, Grade, Shortcoming};
+use crate::report::challenges::{Challenge, ChallengeResult, Grade};
 use crate::report::junit::{Case, CaseResult, FailureDetails};
 use crate::report::options::RunPath;
 use crate::report::screen::Screen;
@@ -91,6 +91,16 @@ impl ChallengeRun {
         }
     }
 
+    /// Returns the findings that do not affect the grade.
+    fn warnings(&self) -> &[String] {
+        self.result.as_ref().map_or(&[], |result| &result.warnings)
+    }
+
+    /// Returns a line for each warning, which starts with the name of the challenge.
+    pub(super) fn warning_lines(&self) -> impl Iterator<Item = String> {
+        self.warnings().iter().map(|warning| format!("{} warning: {warning}", self.challenge.name))
+    }
+
     /// Formats the result as one line of JSON. `submission` names the folder of the programs, if there are several.
     pub(super) fn to_json(&self, submission: Option<&str>) -> String {
         let Self { challenge, replay, result, .. } = self;
@@ -105,6 +115,7 @@ impl ChallengeRun {
             "submission": submission,
             "result": grade,
             "reason": reason,
+            "warnings": self.warnings(),
             "measured": result.as_ref().ok().map(|result| result.metrics),
             "limits": challenge.limits,
             "command": (!matches!(result, Err(NotRun::NoProgram))).then_some(replay),
@@ -147,21 +158,19 @@ impl ChallengeRunner {
         let why = match &second.result {
             Err(NotRun::NoProgram | NotRun::Interrupted) => return Ok(second),
             Err(NotRun::Failed(why)) => why.clone(),
-            Ok(ChallengeResult { verdict: Verdict::True, shortcoming, .. }) => match shortcoming {
-                None => {
-                    if second.threads == Threads::NotPreempted {
-                        warn(format_args!("Challenge {}: {}.", challenge.name, Remark::NoPreemptionPoint));
-                    }
-                    return Ok(first);
+            Ok(ChallengeResult { grade: Grade::Met, .. }) => {
+                if second.threads == Threads::NotPreempted {
+                    warn(format_args!("Challenge {}: {}.", challenge.name, Remark::NoPreemptionPoint));
                 }
-                Some(Shortcoming::Check(outcome)) => outcome.why.clone(),
-                Some(other) => other.text().to_owned(),
-            },
-            Ok(ChallengeResult { finding: Some(finding), .. }) => finding.clone(),
-            Ok(ChallengeResult { verdict, .. }) => format!("the verdict is {}", verdict.word()),
+                return Ok(first);
+            }
+            Ok(ChallengeResult { finding, shortcoming, .. }) => {
+                finding.as_ref().or(shortcoming.as_ref()).expect("only a missed limit has no description").clone()
+            }
         };
-        let shortcoming = Some(Shortcoming::Preempted(format!("with --processors {processors}, {why}")));
-        Ok(ChallengeRun { result: Ok(ChallengeResult { shortcoming, ..result }), ..second })
+        let finding = Some(format!("with --processors {processors}, {why}"));
+        let shortcoming = Some("fails when preempted".to_owned());
+        Ok(ChallengeRun { result: Ok(ChallengeResult { finding, shortcoming, ..result }), ..second })
     }
 
     /// Runs one test of a challenge, in which programs see this many `processors`.
@@ -200,12 +209,12 @@ impl ChallengeRunner {
         options.report.store.clone_from(&self.store);
         options.config.has_challenge_rules = programs.is_some();
         options.config.limits = challenge.limits_for(&options.config);
-        let mut config = options.config.clone();
+        options.config.rules.is_strict = challenge.strict;
+        let config = options.config.clone();
         attempt.result = match &self.interrupts {
             None => run_without_files(&challenge, &config, self.check_timeout),
             Some(interrupts) => run_as_test(&mut attempt, options, interrupts, output)?,
         };
-        config.rules.is_strict = challenge.strict;
         Ok(ChallengeRun { replay: with_store(config.command(None), self.store.as_deref()), ..attempt })
     }
 

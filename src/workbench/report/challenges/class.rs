@@ -109,7 +109,6 @@ fn parts(name: &str) -> [&str; 2] {
 
 #[cfg(test)]
 mod tests {
-    use gossip_gloomers_checker::check::Verdict;
     use gossip_gloomers_simulator::judge::metrics::Metrics;
 
     use super::super::ALL;
@@ -118,14 +117,22 @@ mod tests {
     fn table(format: TableFormat) -> String {
         let challenges = ["1", "3d", "6c, far"]
             .map(|name| ALL.iter().find(|challenge| challenge.name == name).expect("the challenge exists"));
-        let result = |verdict, msgs_per_op| {
+        let result = |grade, msgs_per_op| {
             let metrics = Metrics { msgs_per_op: Some(msgs_per_op), median_ms: Some(90.0), max_ms: Some(99.0) };
-            ChallengeResult { verdict, finding: None, metrics, shortcoming: None, success_count: (5, 5) }
+            ChallengeResult {
+                grade,
+                passes_maelstrom: grade == Grade::Met,
+                finding: None,
+                warnings: Vec::new(),
+                metrics,
+                shortcoming: None,
+                success_count: (5, 5),
+            }
         };
         let table = ClassTable::new(format, ["ada", "benjamin"].into_iter(), &challenges);
         let rows = [
-            ("ada", [Ok(result(Verdict::True, 1.0)), Ok(result(Verdict::True, 31.0)), Err(Grade::NoProgram)]),
-            ("benjamin", [Ok(result(Verdict::False, 1.0)), Ok(result(Verdict::Unknown, 1.0)), Err(Grade::NotRun)]),
+            ("ada", [Ok(result(Grade::Met, 1.0)), Ok(result(Grade::Met, 31.0)), Err(Grade::NoProgram)]),
+            ("benjamin", [Ok(result(Grade::Invalid, 1.0)), Ok(result(Grade::Unknown, 1.0)), Err(Grade::NotRun)]),
         ];
         let mut text = table.header();
         for (name, results) in rows {

@@ -1,11 +1,9 @@
 //! Formats the challenge results table one line at a time, as text or Markdown.
 
-use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::quote::one_line;
-use gossip_gloomers_simulator::judge::Check;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
 
-use super::{Challenge, ChallengeResult, Published, Shortcoming};
+use super::{Challenge, ChallengeResult, Published};
 use crate::report::markdown::{code_in_cell, escape};
 
 /// The format of the table.
@@ -71,11 +69,11 @@ fn markdown(cells: &[&str]) -> String {
 pub enum Grade {
     /// The run was valid and within the limits.
     Met,
-    /// The run was valid by Maelstrom's rules, but falls short of the challenge.
+    /// A rule of the challenge failed, and none of Maelstrom's checks had failed by then.
     Missed,
-    /// The run was invalid.
+    /// One of Maelstrom's checks failed.
     Invalid,
-    /// The verdict was unknown.
+    /// No check failed, but one could not decide.
     Unknown,
     /// No program was given for the challenge.
     NoProgram,
@@ -90,10 +88,8 @@ impl Grade {
     /// Grades an attempt. If there was no attempt, returns the grade that `attempt` holds.
     pub fn of(challenge: &Challenge, attempt: Result<&ChallengeResult, Self>) -> Self {
         match attempt {
-            Ok(attempt) if challenge.is_met(attempt) => Self::Met,
-            Ok(ChallengeResult { verdict: Verdict::True, .. }) => Self::Missed,
-            Ok(ChallengeResult { verdict: Verdict::False, .. }) => Self::Invalid,
-            Ok(ChallengeResult { verdict: Verdict::Unknown, .. }) => Self::Unknown,
+            Ok(attempt) if attempt.grade == Self::Met && !challenge.is_met(attempt) => Self::Missed,
+            Ok(attempt) => attempt.grade,
             Err(grade) => grade,
         }
     }
@@ -120,22 +116,18 @@ impl Grade {
 /// Describes the verdict and whether the limits were met.
 pub(super) fn verdict(challenge: &Challenge, attempt: &ChallengeResult) -> &'static str {
     let limited = challenge.limits != Metrics::default();
-    match (attempt.verdict, challenge.is_met(attempt)) {
-        (Verdict::False, _) => "invalid",
-        (Verdict::Unknown, _) => "unknown",
-        (Verdict::True, true) if limited => "valid, met",
-        (Verdict::True, true) => "valid",
-        (Verdict::True, false) => "valid, missed",
+    let grade = Grade::of(challenge, Ok(attempt));
+    match grade {
+        Grade::Met if limited => "valid, met",
+        Grade::Met => "valid",
+        Grade::Missed if attempt.passes_maelstrom => "valid, missed",
+        Grade::Missed | Grade::Invalid | Grade::Unknown | Grade::NoProgram | Grade::NotRun => grade.name_and_mark().0,
     }
 }
 
 /// Formats the verdict, the measurements and the limits on one line.
 pub(super) fn comparison(challenge: &Challenge, attempt: &ChallengeResult) -> String {
-    let why = match &attempt.shortcoming {
-        Some(Shortcoming::Check(outcome)) if outcome.check != Check::Replication => format!("; {}", outcome.reason()),
-        Some(Shortcoming::Preempted(why)) => format!("; {why}"),
-        Some(_) | None => attempt.finding.as_ref().map(|finding| format!("; {finding}")).unwrap_or_default(),
-    };
+    let why = attempt.finding.as_ref().map(|finding| format!("; {finding}")).unwrap_or_default();
     format!("{}: {} (limit: {}){why}", verdict(challenge, attempt), measured(attempt), limit(challenge))
 }
 
@@ -150,8 +142,7 @@ fn measured(attempt: &ChallengeResult) -> String {
     let costs = found.msgs_per_op.is_some_and(|cost| cost > 0.0) || found.median_ms.is_some();
     let metrics = costs.then(|| format_metrics(found));
     let answered = (!costs || ok < count).then(|| format!("{ok} of {count} ok"));
-    let short = attempt.shortcoming.as_ref().map(|short| short.text().to_owned());
-    metrics.into_iter().chain(answered).chain(short).collect::<Vec<_>>().join(", ")
+    metrics.into_iter().chain(answered).chain(attempt.shortcoming.clone()).collect::<Vec<_>>().join(", ")
 }
 
 fn format_metrics(Metrics { msgs_per_op, median_ms, max_ms }: &Metrics) -> String {
@@ -167,7 +158,15 @@ mod tests {
 
     fn attempt(msgs_per_op: f64) -> ChallengeResult {
         let metrics = Metrics { msgs_per_op: Some(msgs_per_op), median_ms: Some(232.0), max_ms: Some(459.0) };
-        ChallengeResult { verdict: Verdict::True, finding: None, metrics, shortcoming: None, success_count: (53, 53) }
+        ChallengeResult {
+            grade: Grade::Met,
+            passes_maelstrom: true,
+            finding: None,
+            warnings: Vec::new(),
+            metrics,
+            shortcoming: None,
+            success_count: (53, 53),
+        }
     }
 
     fn challenge(name: &str) -> &'static Challenge {
@@ -196,7 +195,7 @@ mod tests {
         let short = line_of(
             table,
             challenge("3d"),
-            Ok(&ChallengeResult { shortcoming: Some(Shortcoming::TooFewOperations), ..attempt(1.138) }),
+            Ok(&ChallengeResult { shortcoming: Some("too few operations".to_owned()), ..attempt(1.138) }),
         );
         assert!(short.contains("| valid, missed |") && short.contains("459 ms, too few operations |"), "{short}");
         assert!(
@@ -212,7 +211,7 @@ mod tests {
         };
         assert!(echoed(53).ends_with("| valid | every request succeeds | 53 of 53 ok | |\n"), "{}", echoed(53));
         assert!(echoed(52).contains("| valid, missed |"), "{}", echoed(52));
-        let row = line_of(table, challenge("1"), Ok(&ChallengeResult { verdict: Verdict::Unknown, ..attempt(0.0) }));
+        let row = line_of(table, challenge("1"), Ok(&ChallengeResult { grade: Grade::Unknown, ..attempt(0.0) }));
         assert!(row.contains("| unknown |"), "{row}");
     }
 

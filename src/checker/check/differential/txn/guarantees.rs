@@ -167,7 +167,8 @@ fn a_causal_database_satisfies_every_guarantee_except_real_time() {
                 generate(seed, 40, |_| Replicas { requests: database(is_list, false), writes: BTreeMap::new() });
             let broken = |model| check(&history, is_list, model).expect("well formed").requested_violations();
             assert_eq!([broken("causal"), broken("read-atomic")], [[], []], "seed {seed}");
-            stale += usize::from(broken("linearizable").iter().any(|violation| violation.anomaly == "stale-read"));
+            stale +=
+                usize::from(broken("linearizable").iter().any(|violation| violation.anomaly.name() == "stale-read"));
         }
         assert!(stale > 50, "only {stale} histories had a stale read");
     }

@@ -6,7 +6,7 @@ use super::*;
 fn found(checker: Checker, transactions: &[&str], model: &str) -> Vec<&'static str> {
     let report = try_check(checker, &serial(transactions), model).expect("well formed");
     assert_ne!(report.verdict(), Verdict::False, "Maelstrom's verdict must not change");
-    report.requested_violations().into_iter().map(|violation| violation.anomaly).collect()
+    report.requested_violations().into_iter().map(|violation| violation.anomaly.name()).collect()
 }
 
 /// Asserts that a list-append history has `anomaly` under `model` but not under `weaker`. Asserts the same for the
@@ -96,7 +96,9 @@ fn a_read_of_nil_and_then_of_a_value_is_an_internal_anomaly_that_maelstrom_misse
     for (checker, transactions) in [(check_append as Checker, lists), (check_register, registers)] {
         let report = |model| try_check(checker, &concurrent(&transactions), model).expect("well formed");
         assert_eq!(report("read-atomic").verdict(), Verdict::True);
-        assert!(report("read-atomic").extended_violations().iter().any(|violation| violation.anomaly == "internal"));
+        assert!(
+            report("read-atomic").extended_violations().iter().any(|violation| violation.anomaly.name() == "internal")
+        );
         assert_ne!(report("read-committed").extended_verdict(), Some(Verdict::False));
     }
 }

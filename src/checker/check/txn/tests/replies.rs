@@ -136,7 +136,7 @@ fn mismatched_replies_are_reported_even_if_the_verdict_is_unknown() {
     assert_eq!((report.verdict(), report.extended_verdict()), (Verdict::Unknown, Some(Verdict::False)));
     assert_eq!(report.violations()[0].sentence, "null was written to key 8 more than once");
     let [changed] = &report.extended_violations()[..] else { panic!("{report:?}") };
-    assert_eq!((changed.anomaly, changed.count), ("changed-answer", 2));
+    assert_eq!((changed.anomaly.name(), changed.count), ("changed-answer", 2));
     let result = report.to_edn();
     assert!(result.get("error").is_some() && types(result.get("gloomers").expect("extended")) == ["changed-answer"]);
 }
@@ -176,4 +176,30 @@ fn an_internal_anomaly_names_the_expected_list_suffix() {
     let end =
         "the read of key 1 returned [5], but the transaction's earlier appends mean that the list must end with 1";
     assert!(text.iter().any(|line| line.ends_with(end)), "{text:?}");
+}
+
+/// Returns the strict findings that concern a transaction's own writes, in a serial history of registers.
+fn missed_writes(transactions: &[&str]) -> Vec<&'static str> {
+    let violations = written_report(&serial(transactions), "read-uncommitted").extended_violations();
+    let names = violations.iter().map(|violation| violation.anomaly.name());
+    names.filter(|name| ["internal", "ignored-overwrite"].contains(name)).collect()
+}
+
+#[test]
+fn a_write_that_may_arrive_by_replication_can_replace_the_write_of_a_running_transaction() {
+    assert_eq!(missed_writes(&["0 ok [[:w 1 1]]", "1 ok [[:w 1 2] [:r 1 1]]"]), [""; 0]);
+    // A peer may also send a node's own write back.
+    assert_eq!(missed_writes(&["0 ok [[:w 1 1]]", "0 ok [[:w 1 2] [:r 1 1]]", "0 ok [[:w 1 3] [:r 1 3]]"]), [""; 0]);
+}
+
+#[test]
+fn a_read_misses_its_own_write_if_no_other_transaction_can_have_replaced_that() {
+    assert_eq!(missed_writes(&["0 ok [[:w 1 1] [:r 1 nil]]"]), ["internal"]);
+    assert_eq!(missed_writes(&["0 ok [[:w 1 1] [:w 1 2] [:r 1 1]]"]), ["internal"]);
+    assert_eq!(missed_writes(&["0 ok [[:w 1 1] [:r 1 2]]", "1 ok [[:w 1 2]]"]), ["internal"]);
+}
+
+#[test]
+fn replication_does_not_excuse_a_node_whose_reads_always_prefer_a_stored_value() {
+    assert_eq!(missed_writes(&["0 ok [[:w 1 1] [:r 1 1]]", "0 ok [[:w 1 2] [:r 1 1]]"]), ["ignored-overwrite"]);
 }

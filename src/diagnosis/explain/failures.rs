@@ -1,0 +1,137 @@
+//! Picks one example of each kind of failed operation, and sorts the examples by their bearing on the verdict.
+
+use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet};
+
+use gossip_gloomers_checker::check::stats::{self, StatsReport};
+use gossip_gloomers_checker::history::{Op, OpKind};
+
+use crate::evidence::Evidence;
+use crate::explain::operations::error_of;
+use crate::explain::requests::{is_ordinary, operation};
+use crate::explain::{Explanation, MAX_EXPLAINED, Topic};
+
+/// The explanations of the first unsuccessful operation for each combination of operation name and error.
+#[derive(Default)]
+pub(super) struct FailedOperations {
+    /// The operations that fail the test, because every operation must succeed or none with that name succeeded.
+    pub(super) decisive: Vec<Explanation>,
+    /// The operations that never succeeded, but only got errors which a correct node may return.
+    pub(super) refused: Vec<Explanation>,
+    /// The first reply that broke its schema, unless its operation is decisive. It fails a strict check.
+    pub(super) malformed: Option<Explanation>,
+    /// The other operations, apart from those with errors which a correct node may return.
+    pub(super) others: Vec<Explanation>,
+}
+
+/// The operations that have the same name and ended with the same error.
+struct FailureGroup<'a> {
+    /// The completion of the first operation.
+    first: &'a Op,
+    error: String,
+    count: usize,
+    /// Whether these failures make one of Maelstrom's checks fail.
+    is_decisive: bool,
+    /// The description of the first operation's reply, if that was the first of the run to break its schema.
+    malformed_reply: Option<&'a str>,
+}
+
+impl FailedOperations {
+    pub(super) fn explain(evidence: &Evidence<'_>) -> Self {
+        let stats = stats::check(evidence.history);
+        let must_all_succeed = evidence.setting.is_total;
+        let mut groups = group_failures(evidence, &stats);
+
+        // An error that a correct node may return says little if operations of the same name also got another one.
+        let unusual: HashSet<_> = groups.iter().filter(|it| !is_ordinary(&it.error)).map(|it| &it.first.f).collect();
+        groups.retain(|it| must_all_succeed || !is_ordinary(&it.error) || !unusual.contains(&it.first.f));
+
+        // The groups that fail a check come first, so that the limit never drops them in favor of others.
+        groups.sort_by_key(|it| {
+            (it.malformed_reply.is_none(), !it.is_decisive, is_ordinary(&it.error), Reverse(it.count))
+        });
+        groups.truncate(MAX_EXPLAINED);
+
+        let mut failed = Self::default();
+        for group in groups {
+            let Some(explanation) = group.explain(evidence, &stats) else { continue };
+            if is_ordinary(&group.error) && !must_all_succeed {
+                failed.refused.push(Explanation { topic: Topic::Refused, ..explanation });
+            } else if group.is_decisive {
+                failed.decisive.push(explanation);
+            } else if group.malformed_reply.is_some() {
+                failed.malformed = Some(explanation);
+            } else {
+                failed.others.push(explanation);
+            }
+        }
+
+        if evidence.setting.settled_at_ns.is_some() {
+            // The rest of the test might have had the missing successes.
+            failed.decisive.retain(|it| it.topic == Topic::MalformedReply);
+            failed.refused.clear();
+        }
+        failed
+    }
+}
+
+/// Groups the failures that are decisive or unexpected, in the order of their first occurrence.
+fn group_failures<'a>(evidence: &Evidence<'a>, stats: &StatsReport) -> Vec<FailureGroup<'a>> {
+    let never_succeeded: Vec<_> = stats.never_succeeded().map(|(f, _)| f).collect();
+    let mut groups: Vec<FailureGroup<'_>> = Vec::new();
+    let mut positions = HashMap::new();
+    for (begin, end) in evidence.history.pairs() {
+        let Some(end) = end.filter(|end| end.kind != OpKind::Ok) else { continue };
+        let Some(error) = error_of(end) else { continue };
+
+        let is_decisive = evidence.setting.is_total || never_succeeded.contains(&&*end.f);
+        // A client program reports a definite failure for any request that a correct server may reject.
+        let is_rejected = end.kind == OpKind::Fail && evidence.client_of(end).is_some();
+        if !is_decisive && (is_rejected || is_ordinary(&error)) {
+            continue;
+        }
+
+        let position = *positions.entry((&*end.f, error.clone())).or_insert(groups.len());
+        if position == groups.len() {
+            groups.push(FailureGroup { first: end, error, count: 0, is_decisive, malformed_reply: None });
+        }
+        let group = &mut groups[position];
+        group.count += 1;
+        if let Some(reply) = &evidence.setting.malformed_reply
+            && reply.operation == Some(begin.index)
+        {
+            group.first = end;
+            group.malformed_reply = Some(&reply.description);
+        }
+    }
+    groups
+}
+
+impl FailureGroup<'_> {
+    fn explain(&self, evidence: &Evidence<'_>, stats: &StatsReport) -> Option<Explanation> {
+        let mut explanation = operation(evidence, self.first.index)?;
+        explanation.symptom = format!("{} {}", self.first.f, self.error);
+        if let Some(description) = self.malformed_reply {
+            explanation.topic = Topic::MalformedReply;
+            description.clone_into(&mut explanation.title);
+            // The last step would repeat the title.
+            explanation.steps.retain(|step| step.op != Some(self.first.index));
+        } else if self.count > 1 {
+            explanation.title = self.title(evidence, stats);
+        }
+        Some(explanation)
+    }
+
+    /// Returns the title of a group with several operations.
+    fn title(&self, evidence: &Evidence<'_>, stats: &StatsReport) -> String {
+        let Self { first: Op { f, .. }, error, count, .. } = self;
+        let all = evidence.history.pairs().filter(|(begin, _)| begin.f == *f).count();
+        if *count == all {
+            format!("none of the {all} {f} operations succeeded ({error}). The first was:")
+        } else if count + stats.by_f[&**f].ok < all {
+            format!("{count} of {all} {f} operations ended with the same error ({error}). The first was:")
+        } else {
+            format!("{count} of {all} {f} operations did not succeed ({error}). The first was:")
+        }
+    }
+}
