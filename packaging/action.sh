@@ -79,6 +79,15 @@ pack_files() {
         -prune -print0)
 }
 
+# Copies shard reports into the folder `$scratch`, without the checksums of their builds. Each shard's job builds the
+# node from the same commit, but builds that hold a time stamp differ, and `gloomers swarm merge` would refuse them.
+copy_without_builds() {
+    local report
+    for report; do
+        sed '/^  "build": "[0-9a-f]*",$/d' "$report" >"$scratch/$report"
+    done
+}
+
 summary=${GITHUB_STEP_SUMMARY:-gloomers-summary.md}
 split "${GLOOMERS_ARGUMENTS:-}"
 common_arguments=(${words[@]+"${words[@]}"})
@@ -91,8 +100,9 @@ clock=(--virtual-time) real=()
 number=0
 merged=0
 status=0
-printed=$(mktemp)
-trap 'rm -f "$printed"; pack_files' EXIT
+scratch=$(mktemp -d) || exit 255
+printed=$scratch/printed
+trap 'rm -rf "$scratch"; pack_files' EXIT
 while IFS= read -r line; do
     split "$line"$'\n'
     while [[ -n $continued ]] && IFS= read -r next; do
@@ -134,7 +144,8 @@ while IFS= read -r line; do
         fi
         merged=$((merged + 1))
         arguments=()
-        command=(gloomers swarm merge gloomers-"$number"-*.json --markdown "$summary")
+        copy_without_builds gloomers-"$number"-*.json
+        command=(gloomers swarm merge "$scratch"/gloomers-"$number"-*.json --markdown "$summary")
     elif [[ ${words[0]} == challenges ]]; then
         command=(gloomers challenges --markdown --junit "gloomers-$number.xml" --bin-dir "${GLOOMERS_BIN:-}" "${words[@]:1}")
         command+=(${real[@]+"${real[@]}"})

@@ -98,6 +98,33 @@ fn an_unclosed_quote_and_a_merge_without_reports_are_errors() {
 }
 
 #[test]
+fn the_action_merges_shards_whose_builds_differ_but_a_merge_by_hand_does_not() {
+    if !tools::has(SUBJECT, "bash") || !binary::can_trace(SUBJECT) {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let programs = built::folder();
+    let run_job = |shard| {
+        let tests = "echo --node-count 1 --time-limit 1 --rate 10 --nemesis none";
+        let (status, text) = action(folder.path(), &programs, &[("TESTS", tests), ("SEEDS", "2"), ("SHARD", shard)]);
+        assert_eq!(status, Some(0), "{shard}: {text}");
+        text
+    };
+    for shard in ["1/2", "2/2"] {
+        script(&folder.path().join("node"), &format!("exec gloomers node echo # built for shard {shard}"));
+        run_job(shard);
+    }
+
+    let merged = run_job("merge");
+    assert!(merged.contains("2 of 2 shards"), "{merged}");
+
+    let arguments = ["swarm", "merge", "gloomers-1-1-of-2.json", "gloomers-1-2-of-2.json"];
+    let by_hand = binary::command().args(arguments).current_dir(folder.path()).output().expect("gloomers runs");
+    let text = String::from_utf8_lossy(&[by_hand.stdout, by_hand.stderr].concat()).into_owned();
+    assert!(by_hand.status.code() == Some(254) && text.contains("give every shard one build"), "{text}");
+}
+
+#[test]
 fn the_first_failure_is_replayed_even_if_the_program_path_has_special_characters() {
     if !tools::has(SUBJECT, "bash") || !binary::can_trace(SUBJECT) {
         return;
