@@ -13,6 +13,7 @@ mod echo;
 pub mod forms;
 mod g_set;
 mod kafka;
+pub mod key_order;
 mod kind;
 mod lin_kv;
 mod micro_ops;

@@ -12,6 +12,7 @@ use crate::nemesis::{Fault, FaultTransition};
 use crate::network::Selection;
 use crate::scenario::{MessageChoice, ScenarioAction, ScenarioStep};
 use crate::workload::client::{ClientReply, Request, Schema};
+use crate::workload::key_order;
 
 /// A placeholder schema: the replies to a scenario's requests are not validated.
 const ANY_REPLY: Schema = Schema { kind: "", fields: &[] };
@@ -238,6 +239,7 @@ impl Test<'_> {
                 let client = self.testbed.router.open_client(node, node);
                 self.scenario.waiting.push(client);
                 self.scenario.sent.push(body.clone());
+                let body = key_order::as_in_maelstrom(&body);
                 let timeout = self.testbed.client_timeout();
                 self.testbed.router.send_request(client, &Request { body, reply: ANY_REPLY, timeout });
             }

@@ -20,8 +20,8 @@ const READ: &str = "{\"type\":\"read\"}";
 pub(super) struct AddRequests {
     /// The name of the add operation, which is also the type of its request.
     pub(super) add: &'static str,
-    /// The request field that holds the value to add.
-    pub(super) operand: &'static str,
+    /// Returns the body of the request that adds a value.
+    pub(super) body: fn(i64) -> String,
     /// The type of the reply to an add.
     pub(super) added: &'static str,
     /// The field that holds the result in the reply to a read.
@@ -84,9 +84,9 @@ impl OperationMix for AddsAndReads {
 
 impl Protocol for AddRequests {
     fn begin(&mut self, _: usize, invocation: &Invocation) -> ClientAction {
-        let AddRequests { add, operand, added, contents, .. } = *self;
+        let AddRequests { body, added, contents, .. } = *self;
         ClientAction::Send(if let Value::Int(value) = invocation.value {
-            Request::new(format!("{{\"type\":\"{add}\",\"{operand}\":{value}}}"), added, &[])
+            Request::new(body(value), added, &[])
         } else {
             Request::new(READ, "read_ok", contents)
         })

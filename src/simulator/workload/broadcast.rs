@@ -41,7 +41,7 @@ pub(super) const BROADCAST: Descriptor = Descriptor {
 
 const MESSAGES: AddRequests = AddRequests {
     add: "broadcast",
-    operand: "message",
+    body: |message| format!(r#"{{"type":"broadcast","message":{message}}}"#),
     added: "broadcast_ok",
     contents: &[("messages", is_list)],
     generate: |added, _| Some(added),

@@ -37,7 +37,7 @@ pub struct Schema {
 /// A request for a client to send.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// A JSON object with at least one key. The client adds `msg_id`.
+    /// A JSON object with at least one key, in Maelstrom's order (protocol §1.5). The client appends `msg_id`.
     pub body: String,
     /// The schema of a valid reply.
     pub reply: Schema,

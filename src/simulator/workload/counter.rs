@@ -62,7 +62,7 @@ const BODIES: &[Body] = &[("add", &[("delta", Role::Values)]), ("read_ok", &[("v
 
 const DELTAS: AddRequests = AddRequests {
     add: "add",
-    operand: "delta",
+    body: |delta| format!(r#"{{"delta":{delta},"type":"add"}}"#),
     added: "add_ok",
     contents: &[("value", is_integer)],
     generate: |_, rng| Some(rng.random_range(-5..5)),

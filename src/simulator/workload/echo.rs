@@ -47,7 +47,7 @@ impl OperationMix for Echo {
 
 impl Protocol for Echo {
     fn begin(&mut self, _: usize, invocation: &Invocation) -> ClientAction {
-        let body = format!("{{\"type\":\"echo\",\"echo\":{}}}", invocation.value.to_json());
+        let body = format!(r#"{{"echo":{},"type":"echo"}}"#, invocation.value.to_json());
         ClientAction::Send(Request::new(body, "echo_ok", &[("echo", is_anything)]))
     }
 

@@ -36,7 +36,7 @@ pub(super) const G_SET: Descriptor = Descriptor {
 
 const ELEMENTS: AddRequests = AddRequests {
     add: "add",
-    operand: "element",
+    body: |element| format!(r#"{{"element":{element},"type":"add"}}"#),
     added: "add_ok",
     contents: &[("value", is_list)],
     generate: |added, _| Some(added),

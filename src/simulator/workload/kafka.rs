@@ -221,7 +221,7 @@ impl Consumers {
         consumer.polled = Some(msgs);
         let attempted = commits.iter().map(|(key, offset)| (Value::Str(key.clone()), Value::Int(*offset)));
         consumer.marks = vec![(Value::keyword(commits::ATTEMPTED), Value::Map(attempted.collect()))];
-        let body = format!("{{\"type\":\"commit_offsets\",\"offsets\":{}}}", offsets_json(&commits));
+        let body = format!(r#"{{"offsets":{},"type":"commit_offsets"}}"#, offsets_json(&commits));
         ClientAction::Send(Request::new(body, "commit_offsets_ok", &[]))
     }
 }
@@ -233,12 +233,12 @@ impl Protocol for Consumers {
         match invocation.f {
             "crash" => ClientAction::Crash,
             "poll" => {
-                let body = format!("{{\"type\":\"poll\",\"offsets\":{}}}", offsets_json(&consumer.positions));
+                let body = format!(r#"{{"offsets":{},"type":"poll"}}"#, offsets_json(&consumer.positions));
                 ClientAction::Send(Request::new(body, "poll_ok", &[("msgs", is_log)]))
             }
             "send" => {
                 let (key, message) = sent(&invocation.value);
-                let body = format!("{{\"type\":\"send\",\"key\":\"{key}\",\"msg\":{message}}}");
+                let body = format!(r#"{{"key":"{key}","msg":{message},"type":"send"}}"#);
                 ClientAction::Send(Request::new(body, "send_ok", &[("offset", is_integer)]))
             }
             _ if invocation.marks.iter().any(|(mark, _)| mark.as_keyword() == Some("seek-to-beginning?")) => {
@@ -247,7 +247,7 @@ impl Protocol for Consumers {
             }
             _ => {
                 let keys: Vec<_> = texts(&invocation.value).map(|key| format!("\"{key}\"")).collect();
-                let body = format!("{{\"type\":\"list_committed_offsets\",\"keys\":[{}]}}", keys.join(","));
+                let body = format!(r#"{{"keys":[{}],"type":"list_committed_offsets"}}"#, keys.join(","));
                 ClientAction::Send(Request::new(body, "list_committed_offsets_ok", &[("offsets", is_offsets)]))
             }
         }

@@ -161,18 +161,18 @@ impl Protocol for RegisterProtocol {
         let key = part(0);
         let (body, reply) = match invocation.f {
             "read" => {
-                let body = format!("{{\"type\":\"read\",\"key\":{key}}}");
+                let body = format!(r#"{{"key":{key},"type":"read"}}"#);
                 (body, Schema { kind: "read_ok", fields: &[("value", is_anything)] })
             }
             "write" => {
-                let body = format!("{{\"type\":\"write\",\"key\":{key},\"value\":{}}}", part(1));
+                let body = format!(r#"{{"key":{key},"value":{},"type":"write"}}"#, part(1));
                 (body, Schema { kind: "write_ok", fields: &[] })
             }
             _ => {
                 let pair: Vec<_> = parts.get(1).and_then(|pair| pair.items()).into_iter().flatten().collect();
                 let side = |index: usize| pair.get(index).map_or_else(|| "null".into(), |side| side.to_json());
                 let (from, to) = (side(0), side(1));
-                let body = format!("{{\"type\":\"cas\",\"key\":{key},\"from\":{from},\"to\":{to}}}");
+                let body = format!(r#"{{"key":{key},"from":{from},"to":{to},"type":"cas"}}"#);
                 (body, Schema { kind: "cas_ok", fields: &[] })
             }
         };
@@ -296,9 +296,9 @@ mod tests {
             assert_eq!(request.timeout, Duration::from_secs(3));
             request.body
         };
-        assert_eq!(asked("read", "[2 nil]"), r#"{"type":"read","key":2}"#);
-        assert_eq!(asked("write", "[2 4]"), r#"{"type":"write","key":2,"value":4}"#);
-        assert_eq!(asked("cas", "[2 [4 1]]"), r#"{"type":"cas","key":2,"from":4,"to":1}"#);
+        assert_eq!(asked("read", "[2 nil]"), r#"{"key":2,"type":"read"}"#);
+        assert_eq!(asked("write", "[2 4]"), r#"{"key":2,"value":4,"type":"write"}"#);
+        assert_eq!(asked("cas", "[2 [4 1]]"), r#"{"key":2,"from":4,"to":1,"type":"cas"}"#);
         assert_eq!(RegisterProtocol::new(&TestConfig::default().workload_options()).timeout, Duration::from_secs(1));
         let read = Invocation::new("read", Value::Vector(vec![Value::Int(2), Value::Nil]));
         let ClientAction::Complete(value) = lin_kv.on_reply(0, &read, vec![("value".into(), Value::Int(3))]) else {

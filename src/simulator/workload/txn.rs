@@ -138,7 +138,7 @@ impl OperationMix for Transactions {
 
 impl Protocol for WriteKind {
     fn begin(&mut self, _: usize, invocation: &Invocation) -> ClientAction {
-        let body = format!("{{\"type\":\"txn\",\"txn\":{}}}", invocation.value.to_json());
+        let body = format!(r#"{{"txn":{},"type":"txn"}}"#, invocation.value.to_json());
         ClientAction::Send(Request::new(body, "txn_ok", self.reply()))
     }
 
@@ -192,7 +192,7 @@ impl ConvergenceProbe for RegisterProbe {
     }
 
     fn request(&self, _: &[Value]) -> Request {
-        let body = format!("{{\"type\":\"txn\",\"txn\":[[\"r\",{},null]]}}", self.0);
+        let body = format!(r#"{{"txn":[["r",{},null]],"type":"txn"}}"#, self.0);
         Request::new(body, "txn_ok", WriteKind::Register.reply())
     }
 
@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn the_register_probe_reads_one_value() {
         let mut received = Vec::new();
-        assert_eq!(RegisterProbe(5).request(&received).body, r#"{"type":"txn","txn":[["r",5,null]]}"#);
+        assert_eq!(RegisterProbe(5).request(&received).body, r#"{"txn":[["r",5,null]],"type":"txn"}"#);
         assert!(
             !RegisterProbe(5)
                 .receive(vec![("txn".into(), json::value(r#"[["r",5,8]]"#).expect("JSON"))], &mut received)
@@ -261,7 +261,7 @@ mod tests {
         let value = gossip_gloomers_checker::edn::read("[[:r 5 nil] [:w 8 1]]").expect("EDN");
         let invocation = Invocation::new("txn", value);
         let ClientAction::Send(request) = txn.begin(0, &invocation) else { panic!("expected a request") };
-        assert_eq!(request.body, r#"{"type":"txn","txn":[["r",5,null],["w",8,1]]}"#);
+        assert_eq!(request.body, r#"{"txn":[["r",5,null],["w",8,1]],"type":"txn"}"#);
         let reply = json::value(r#"[["r",5,[2]],["w",8,1]]"#).expect("JSON");
         let ClientAction::Complete(value) = txn.on_reply(0, &invocation, vec![("txn".into(), reply)]) else {
             panic!("expected a completion")

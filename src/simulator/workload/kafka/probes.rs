@@ -22,7 +22,7 @@ impl ConvergenceProbe for LogProbe {
 
     fn request(&self, received: &[Value]) -> Request {
         let next = highest_offset(received).map_or(0, |offset| offset.saturating_add(1));
-        let body = format!("{{\"type\":\"poll\",\"offsets\":{{{}:{next}}}}}", quoted(&self.0));
+        let body = format!(r#"{{"offsets":{{{}:{next}}},"type":"poll"}}"#, quoted(&self.0));
         Request::new(body, "poll_ok", &[("msgs", is_log)])
     }
 
@@ -41,7 +41,7 @@ impl ConvergenceProbe for CommittedProbe {
     }
 
     fn request(&self, _: &[Value]) -> Request {
-        let body = format!("{{\"type\":\"list_committed_offsets\",\"keys\":[{}]}}", quoted(&self.0));
+        let body = format!(r#"{{"keys":[{}],"type":"list_committed_offsets"}}"#, quoted(&self.0));
         Request::new(body, "list_committed_offsets_ok", &[("offsets", is_offsets)])
     }
 
@@ -79,9 +79,9 @@ mod tests {
     fn a_log_is_read_to_its_end() {
         let log = LogProbe("5".into());
         let mut received = Vec::new();
-        assert_eq!(log.request(&received).body, r#"{"type":"poll","offsets":{"5":0}}"#);
+        assert_eq!(log.request(&received).body, r#"{"offsets":{"5":0},"type":"poll"}"#);
         assert!(log.receive(reply("msgs", r#"{"5":[[0,7],[3,8]]}"#), &mut received));
-        assert_eq!(log.request(&received).body, r#"{"type":"poll","offsets":{"5":4}}"#);
+        assert_eq!(log.request(&received).body, r#"{"offsets":{"5":4},"type":"poll"}"#);
         assert!(!log.receive(reply("msgs", r#"{"5":[]}"#), &mut received));
         assert_eq!(received, [Value::ints(vec![0, 7]), Value::ints(vec![3, 8])]);
     }

@@ -92,31 +92,31 @@ fn an_assignment_uses_the_key_of_the_postponed_operation() {
 fn a_client_polls_from_where_it_left_off_and_commits_the_highest_offset() {
     let mut kafka = Consumers::new(&TestConfig::default().workload_options());
     let poll = poll();
-    assert_eq!(asked(kafka.begin(2, &poll)), r#"{"type":"poll","offsets":{}}"#);
+    assert_eq!(asked(kafka.begin(2, &poll)), r#"{"offsets":{},"type":"poll"}"#);
     assert_eq!(done(kafka.on_reply(2, &poll, reply("msgs", "{}"))), "[[:poll {}]]");
 
     let assign = Invocation::new("assign", keys([3, 4]));
-    assert_eq!(asked(kafka.begin(2, &assign)), r#"{"type":"list_committed_offsets","keys":["3","4"]}"#);
+    assert_eq!(asked(kafka.begin(2, &assign)), r#"{"keys":["3","4"],"type":"list_committed_offsets"}"#);
     assert_eq!(done(kafka.on_reply(2, &assign, reply("offsets", "{\"4\":6}"))), "[\"3\" \"4\"]");
-    assert_eq!(asked(kafka.begin(2, &poll)), r#"{"type":"poll","offsets":{"3":0,"4":0}}"#);
+    assert_eq!(asked(kafka.begin(2, &poll)), r#"{"offsets":{"3":0,"4":0},"type":"poll"}"#);
     let commit = kafka.on_reply(2, &poll, reply("msgs", r#"{"4":[[2,7],[5,8]],"3":[]}"#));
-    assert_eq!(asked(commit), r#"{"type":"commit_offsets","offsets":{"4":5}}"#);
+    assert_eq!(asked(commit), r#"{"offsets":{"4":5},"type":"commit_offsets"}"#);
     let read = "[[:poll {\"4\" [[2 7] [5 8]], \"3\" []}]]";
     assert_eq!(done(kafka.on_reply(2, &poll, Vec::new())), read);
 
     let assign = Invocation::new("assign", keys([4, 5]));
     kafka.begin(2, &assign);
     kafka.on_reply(2, &assign, reply("offsets", "{}"));
-    assert_eq!(asked(kafka.begin(2, &poll)), r#"{"type":"poll","offsets":{"4":6,"5":0}}"#);
+    assert_eq!(asked(kafka.begin(2, &poll)), r#"{"offsets":{"4":6,"5":0},"type":"poll"}"#);
     kafka.on_client(2);
-    assert_eq!(asked(kafka.begin(2, &poll)), r#"{"type":"poll","offsets":{}}"#);
+    assert_eq!(asked(kafka.begin(2, &poll)), r#"{"offsets":{},"type":"poll"}"#);
 }
 
 #[test]
 fn a_send_completes_with_its_offset_and_a_crash_sends_no_request() {
     let mut kafka = Consumers::new(&TestConfig::default().workload_options());
     let send = Invocation::new("send", value("[[:send \"9\" 3]]"));
-    assert_eq!(asked(kafka.begin(0, &send)), r#"{"type":"send","key":"9","msg":3}"#);
+    assert_eq!(asked(kafka.begin(0, &send)), r#"{"key":"9","msg":3,"type":"send"}"#);
     assert_eq!(done(kafka.on_reply(0, &send, reply("offset", "12"))), "[[:send \"9\" [12 3]]]");
     assert!(matches!(kafka.begin(0, &Invocation::new("crash", Value::Nil)), ClientAction::Crash));
 }
