@@ -83,11 +83,13 @@ impl Service for Offsets {
     }
 }
 
-/// Rewrites a history into the form that real clients record. Failures at even indices become timeouts.
+/// Rewrites a history into the form that real clients record. Failures at even indices become timeouts, and some
+/// `assign` operations do not ask for the key that the node lists.
 fn with_fields(history: &History) -> History {
+    let asks_for_key = |op: &Op| op.f == "assign" && !op.index.is_multiple_of(5);
     let recorded = |op: &Op| Op {
         kind: if op.kind == OpKind::Fail && op.index.is_multiple_of(2) { OpKind::Info } else { op.kind },
-        value: if op.f == "assign" { Value::ints(vec![9]) } else { Value::Vector(Vec::new()) },
+        value: if asks_for_key(op) { Value::ints(vec![9]) } else { Value::Vector(Vec::new()) },
         extra: op.value.entries().unwrap_or_default().to_vec(),
         ..op.clone()
     };
@@ -124,6 +126,10 @@ fn oracle(history: &History) -> AnomalyByIndex {
         };
         if seen > 0 && sources().count() == 0 {
             return Some((list.index, "invented-commit"));
+        }
+        let has_asked_for_key = list.value.items().into_iter().flatten().next().is_some();
+        if !has_asked_for_key {
+            return None;
         }
         let is_forgotten = |(begin, end): (&Op, &Op)| {
             let is_older = |(_, source): (&Op, &Op)| {

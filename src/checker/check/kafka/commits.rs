@@ -5,7 +5,7 @@
 //! one. Only two results are therefore wrong: an offset that no client tried to commit, and an offset which shows that
 //! a node forgot a commit it had acknowledged. An offset of 0 or less may mean that nothing is committed.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use crate::check::quoted;
 use crate::edn::{Identity, Value};
@@ -97,20 +97,41 @@ pub(super) fn check(history: &History) -> Vec<WrongOffset> {
         // Inserting in reverse order keeps the first entry of a repeated key.
         let entries = listed.entries().unwrap_or_default().iter().rev();
         let offsets: HashMap<_, _> = entries.map(|(key, offset)| (key.identity(), offset.as_int())).collect();
-        for key in op.value.items().into_iter().flatten() {
+        for CheckedKey { key, is_requested } in keys_to_check(op, listed) {
             let identity = key.identity();
             let listed = offsets.get(&identity).copied().flatten();
             let of_key = commits.by_key.get(&identity).map_or(&[][..], Vec::as_slice);
             let listing = Listing { commits: of_key, listed, node: node_of(op), begin, end };
             let is_invented = listed.is_some_and(|offset| offset > 0) && listing.sources().next().is_none();
-            let forgotten = if is_invented { None } else { listing.forgotten(&commits.restarts) };
+            let forgotten = if is_invented || !is_requested { None } else { listing.forgotten(&commits.restarts) };
             if is_invented || forgotten.is_some() {
                 let forgotten = forgotten.map(|(offset, position)| (offset, history.ops()[position].index));
-                wrong.push(WrongOffset { key: key.into_owned(), listed, index: op.index, forgotten });
+                wrong.push(WrongOffset { key, listed, index: op.index, forgotten });
             }
         }
     }
     wrong
+}
+
+struct CheckedKey {
+    key: Value,
+    /// A node may list keys that its client did not ask for. Their offsets may be stale, but not invented.
+    is_requested: bool,
+}
+
+/// Returns the keys that an `assign` asked for, followed by the other keys that the node has `listed`.
+fn keys_to_check(assign: &Op, listed: &Value) -> Vec<CheckedKey> {
+    let requested = assign.value.items().into_iter().flatten();
+    let mut keys: Vec<_> = requested.map(|key| CheckedKey { key: key.into_owned(), is_requested: true }).collect();
+
+    let mut seen: HashSet<_> = keys.iter().map(|it| it.key.identity()).collect();
+    for (key, _) in listed.entries().unwrap_or_default() {
+        let is_new = seen.insert(key.identity());
+        if is_new {
+            keys.push(CheckedKey { key: key.clone(), is_requested: false });
+        }
+    }
+    keys
 }
 
 impl Commits {
@@ -210,6 +231,13 @@ mod tests {
             assert_eq!(found(&[commit(2, kind, 5), list(0, 0, "{9 5}")]), [""; 0], "{kind}");
         }
         assert_eq!(found(&[list(0, 0, "{9 0}"), list(0, 0, "{9 -1}")]), [""; 0]);
+    }
+
+    #[test]
+    fn a_key_that_was_not_requested_may_be_listed_but_not_with_an_invented_offset() {
+        let commit = "0 ok poll [[:poll]], :commit {8 5}".to_owned();
+        assert_eq!(found(&[commit.clone(), list(0, 0, "{8 6}")]), ["invented-commit"]);
+        assert_eq!(found(&[commit, list(0, 0, "{8 5}"), list(0, 0, "{7 0, 8 0}")]), [""; 0]);
     }
 
     #[test]
