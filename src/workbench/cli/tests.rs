@@ -1,5 +1,10 @@
 //! Runs `gloomers` in-process for unit tests, and checks the commands in the documentation.
 
+mod key_order;
+mod lies;
+mod lying_nodes;
+mod tapped_nodes;
+
 use gossip_gloomers_simulator::cluster::can_trace;
 
 use super::*;
