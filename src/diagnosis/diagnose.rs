@@ -35,8 +35,7 @@ impl<'a> FinishedTest<'a> {
         if outcome.crashes.is_empty() {
             let silent = silent_nodes(&Evidence::new(&setting, &outcome.history, &outcome.journal));
             outcome.extended.remarks.extend(silent.into_iter().map(Remark::Reported));
-            // A correct program complains before it gives up on a faulty disk.
-            if !outcome.extended.remarks.iter().any(|it| matches!(it, Remark::FailStops(..) | Remark::Damage(..))) {
+            if !outcome.extended.remarks.iter().any(Remark::explains_complaints) {
                 outcome.extended.remarks.extend(noteworthy(&outcome.journal).map(Remark::Logged));
             }
         }

@@ -6,7 +6,7 @@ use std::fmt;
 use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
-use super::crash_output::{cause, race};
+use super::crash_output::{TraceParser, cause, race};
 use crate::network::Journal;
 
 /// The maximum number of different warnings that are kept, so that a report fits on a screen. The earliest are kept,
@@ -99,11 +99,33 @@ impl Warnings {
 /// Returns the stack traces and the first warning that a summary quotes. Data races have their own check.
 pub fn noteworthy(journal: &Journal) -> impl Iterator<Item = Warning> + use<> {
     let (mut traces, mut lines) = (Warnings::default(), Warnings::default());
-    // A line such as `Error: timeout`, without a stack, is an ordinary log line.
-    let is_stack = |lines: &[String]| race(lines).is_none() && !matches!(lines, [line] if line.starts_with("Error: "));
     traces.add_found(journal, trace_causes(journal, is_stack));
     lines.add_found(journal, warning_lines(journal).filter(|(.., text)| !is_routine(text)));
     traces.kept.into_iter().take(MAX_QUOTED_TRACES).chain(lines.kept.into_iter().next())
+}
+
+/// Returns the earliest stack trace that a program printed.
+pub fn first_trace(journal: &Journal) -> Option<Warning> {
+    // The journal's traces reach beyond its text, but they have only the last occurrence of each error.
+    let mut found: Vec<_> = trace_causes(journal, is_stack).collect();
+    for (node, stderr) in journal.stderr().iter().filter(|(_, stderr)| !stderr.traces.is_empty()) {
+        let lines = stderr.times.iter().copied().zip(stderr.text.lines());
+        if let Some(trace) = TraceParser::first_in(lines, is_stack)
+            && let Some(cause) = cause(&trace.lines)
+        {
+            found.push((trace.at, node, cause));
+        }
+    }
+
+    let mut traces = Warnings::default();
+    traces.add_found(journal, found.into_iter());
+    traces.kept.into_iter().next()
+}
+
+/// Returns whether a trace is neither a data race nor an ordinary log line such as `Error: timeout`.
+fn is_stack(lines: &[String]) -> bool {
+    let is_log_line = matches!(lines, [line] if line.starts_with("Error: ") || warning_in(line).is_some());
+    !is_log_line && race(lines).is_none()
 }
 
 fn is_routine(warning: &str) -> bool {
@@ -150,6 +172,20 @@ mod tests {
         let stderr =
             Stderr { text: lines.join("\n"), times: vec![Time::ZERO; lines.len()], traces, ..Stderr::default() };
         noteworthy(&Journal::default().with_stderr(vec![("n0".into(), stderr)])).map(|it| it.text).collect()
+    }
+
+    #[test]
+    fn the_first_trace_stays_the_first_when_it_repeats() {
+        let [first, second] = ["a", "b"].map(|name| format!("Error: {name}\n    at f (/n.js:8:1)\n"));
+        let last_seen = |at, trace: &str| (Time::from_millis(at), trace.lines().map(str::to_owned).collect());
+        let stderr = Stderr {
+            text: format!("Error: no stack\n{first}{second}{first}"),
+            times: (0..7).map(Time::from_millis).collect(),
+            traces: vec![last_seen(3, &second), last_seen(5, &first)],
+            ..Stderr::default()
+        };
+        let found = first_trace(&Journal::default().with_stderr(vec![("n0".into(), stderr)]));
+        assert_eq!(found.map(|it| it.text).as_deref(), Some("Error: a (/n.js:8:1)"));
     }
 
     #[test]

@@ -43,6 +43,8 @@ pub enum Remark {
     Damage(Vec<NodeEvent>, usize),
     /// Nodes exited as `--allow-exit` permits. Holds the first exits and the number of others.
     Departures(Vec<NodeEvent>, usize),
+    /// These nodes were killed because they had outlived a dead thread.
+    StoppedForDeadThread(Vec<String>),
     /// Programs wrote this warning or stack trace to stderr.
     Logged(Warning),
     /// This many facts were checked. Also holds the numbers for the first names.
@@ -92,6 +94,11 @@ impl Remark {
         let more = faults.len().saturating_sub(MAX_WITHOUT_EFFECT);
         let named = faults.into_iter().take(MAX_WITHOUT_EFFECT).map(Self::NoEffect);
         named.chain((more > 0).then_some(Self::MoreWithoutEffect(more)))
+    }
+
+    /// Returns whether the remark is about a faulty disk, of which a correct program complains on stderr.
+    pub const fn explains_complaints(&self) -> bool {
+        matches!(self, Self::FailStops(..) | Self::Damage(..))
     }
 
     /// Returns whether human-readable reports show this remark. Those reports show a replay command in place of
@@ -144,6 +151,9 @@ impl fmt::Display for Remark {
             Self::Damage(first, more) => write!(f, "faults damaged the files of {}", list(first, *more)),
             Self::Departures(first, more) => {
                 write!(f, "nodes left the test, which --allow-exit permits: {}", list(first, *more))
+            }
+            Self::StoppedForDeadThread(nodes) => {
+                write!(f, "the strict rules count the dead thread as a crash, so gloomers stopped {}", nodes.join(", "))
             }
             Self::Logged(Warning { text, first, nodes, .. }) => {
                 let first = first.as_ref().map_or("a node".to_owned(), ToString::to_string);

@@ -3,8 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gossip_gloomers_checker::quote::one_line;
+use gossip_gloomers_simulator::cluster::warnings::first_trace;
 use gossip_gloomers_simulator::judge::{Judgement, had_fault_while_serving};
-use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig};
+use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig, TestError};
 use serde::{Deserialize, Serialize};
 
 use super::takeovers::Takeovers;
@@ -36,16 +38,35 @@ pub struct Exposure {
     /// The warnings of the tests that passed, by the name of their check.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     warnings: BTreeMap<String, WarningCount>,
+    /// The tests with a stack trace that was no crash.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    stack_traces: Option<WarningCount>,
     #[serde(default, skip_serializing_if = "Takeovers::is_empty")]
     pub(super) takeovers: Takeovers,
 }
 
-/// The warnings of one check.
+/// The warnings of one check, or the stack traces.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct WarningCount {
     tests: usize,
     /// The lowest seed with such a warning, and the warning of that seed.
     first: (u64, String),
+}
+
+impl WarningCount {
+    /// Returns the first stack trace of a test, unless a crash or a faulty disk explains it.
+    fn of_stack_trace(seed: u64, outcome: &Outcome) -> Option<Self> {
+        let has_crash = !outcome.crashes.is_empty() || matches!(outcome.aborted_by, Some(TestError::Unready { .. }));
+        if has_crash || outcome.extended.remarks.iter().any(Remark::explains_complaints) {
+            return None;
+        }
+        let remark = Remark::Logged(first_trace(&outcome.journal)?);
+        Some(Self { tests: 1, first: (seed, remark.to_string()) })
+    }
+
+    fn merged(self, other: Self) -> Self {
+        Self { tests: self.tests + other.tests, first: self.first.min(other.first) }
+    }
 }
 
 impl Exposure {
@@ -62,6 +83,7 @@ impl Exposure {
         }
         Self {
             warnings,
+            stack_traces: WarningCount::of_stack_trace(config.seed, outcome),
             warned: BTreeSet::new(),
             takeovers: Takeovers::default(),
             with_faults: has_faults.into(),
@@ -88,12 +110,13 @@ impl Exposure {
         self.is_real_time |= other.is_real_time;
         self.warned.extend(other.warned);
         for (check, theirs) in other.warnings {
-            let ours = self.warnings.entry(check).or_insert_with(|| WarningCount { tests: 0, ..theirs.clone() });
-            ours.tests += theirs.tests;
-            if theirs.first < ours.first {
-                ours.first = theirs.first;
-            }
+            let sum = match self.warnings.remove(&check) {
+                Some(ours) => ours.merged(theirs),
+                None => theirs,
+            };
+            self.warnings.insert(check, sum);
         }
+        self.stack_traces = self.stack_traces.take().into_iter().chain(other.stack_traces).reduce(WarningCount::merged);
         self.takeovers.merge(other.takeovers);
         self.named.extend(other.named);
         self.effective.extend(other.effective);
@@ -134,6 +157,10 @@ impl Exposure {
         let warnings = self.warnings.iter().map(|(check, WarningCount { tests, first: (seed, text) })| {
             format!("The {check} check warned in {tests} of the tests that passed, first in seed {seed}: {text}.")
         });
-        self.takeovers.notes().into_iter().chain(idle).chain(stalled).chain(warned).chain(warnings).chain(unchecked)
+        let traces = self.stack_traces.iter().map(|WarningCount { tests, first: (seed, text) }| {
+            format!("A program printed a stack trace in {tests} of the tests, first in seed {seed}, {}", one_line(text))
+        });
+        let on_faults = self.takeovers.notes().into_iter().chain(idle).chain(stalled);
+        on_faults.chain(warned).chain(warnings).chain(traces).chain(unchecked)
     }
 }

@@ -16,7 +16,7 @@ const MAX_TRACES: usize = 16;
 /// The maximum number of lines kept per trace: enough for chained causes with their locations, or for a data race.
 const MAX_LINES: usize = 6;
 /// The maximum length of a kept line, in characters.
-const MAX_CHARS: usize = 1_000;
+pub(super) const MAX_CHARS: usize = 1_000;
 /// How many lines before the first frame are searched for the cause.
 const MAX_ABOVE: usize = 4;
 
@@ -309,6 +309,25 @@ impl TraceParser {
             parser.read(Time::ZERO, line);
         }
         parser.found.pop()
+    }
+
+    /// Returns the first complete trace among these lines that `is_wanted`. A trace is complete once other output
+    /// follows it, because until then it may be the start of a chain.
+    pub(in crate::cluster) fn first_in<'a>(
+        lines: impl Iterator<Item = (Time, &'a str)>,
+        is_wanted: fn(&[String]) -> bool,
+    ) -> Option<Trace> {
+        let mut parser = Self::default();
+        for (at, line) in lines {
+            parser.read(at, line);
+            if parser.found.len() > 1 || parser.last().is_some_and(|last| last.state == ParseState::Ended) {
+                let complete = parser.found.remove(0);
+                if is_wanted(&complete.lines) {
+                    return Some(complete);
+                }
+            }
+        }
+        None
     }
 
     /// Returns the distinct traces.
