@@ -225,7 +225,11 @@ impl<'a> CheckPlan<'a> {
             let of_run = recorded.map(|run| run.workload).or_else(|| workload_of_folder(folder_of(file)));
             !is_named || has_usual_name && of_run == Some(workload)
         };
-        let run = file.as_deref().filter(is_of_run).map(|file| RecordedRun::read(folder_of(file), recorded));
+        let crashes = match &messages {
+            Some(Ok((_, journal))) => journal.crashes(),
+            Some(Err(_)) | None => &[],
+        };
+        let run = file.as_deref().filter(is_of_run).map(|file| RecordedRun::read(folder_of(file), recorded, crashes));
         let rules = run.as_ref().map_or_else(|| self.rules.clone(), |run| self.inherit(run, &mut options));
         options.is_partial = run.is_some() && recorded.is_some_and(|it| it.settled_at_ns.is_some());
         let counts = file.as_ref().and_then(|file| counts(&file.with_file_name("results.edn")));

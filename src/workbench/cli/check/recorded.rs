@@ -10,6 +10,7 @@ use gossip_gloomers_checker::{edn, text_file};
 use gossip_gloomers_diagnosis::explain::RunInfo;
 use gossip_gloomers_simulator::config::options::Overrides;
 use gossip_gloomers_simulator::judge::{Check, Note, RunFinding, StoredRules};
+use gossip_gloomers_simulator::network::CrashRecord;
 use gossip_gloomers_simulator::runner::TestConfig;
 use serde_json::Value as Json;
 
@@ -33,11 +34,13 @@ pub(super) struct RecordedRun {
     excuses_faults: bool,
     /// The run's results, or null if it has none.
     results: Json,
+    /// A description of the first crash in the run's journal.
+    crash: Option<String>,
 }
 
 impl RecordedRun {
-    /// Reads the run in `folder`. `run` is the header of its journal.
-    pub(super) fn read(folder: &Path, run: Option<&RunInfo>) -> Self {
+    /// Reads the run in `folder`. `run` is the header of its journal, which also has the `crashes`.
+    pub(super) fn read(folder: &Path, run: Option<&RunInfo>, crashes: &[CrashRecord]) -> Self {
         let results = Some(stored_run::results(folder)).filter(Json::is_object).or_else(|| edn_results(folder));
         let results = results.unwrap_or_default();
         let logged = logged_arguments(folder);
@@ -65,6 +68,7 @@ impl RecordedRun {
             excuses_faults: words.iter().any(|word| word == "--excuse-faults")
                 || run.is_some_and(|it| it.excuses_kills),
             results,
+            crash: crashes.iter().min_by_key(|it| it.at).map(|it| format!("{} crashed ({})", it.node, it.status)),
         }
     }
 
@@ -79,7 +83,7 @@ impl RecordedRun {
         self.models.is_none() && self.verdict() == Some(Verdict::True)
     }
 
-    /// Returns the findings of the run's strict checks, except those that a check of the history repeats.
+    /// Returns the run's crash and the findings of its strict checks, except those that a check of the history repeats.
     pub(super) fn findings(&self) -> Vec<RunFinding> {
         // A strict run also lists the checks that were undecided. Other runs list only failures.
         let is_undecided = self.is_strict && self.verdict() == Some(Verdict::Unknown);
@@ -89,7 +93,9 @@ impl RecordedRun {
             Some(RunFinding { check: check.to_owned(), verdict, why: finding["why"].as_str()?.to_owned() })
         };
         let findings = self.results[Check::Gloomers.name()]["strict-findings"].as_array();
-        findings.into_iter().flatten().filter_map(finding).collect()
+        let crash =
+            self.crash.clone().map(|why| RunFinding { check: "crash".to_owned(), verdict: Verdict::False, why });
+        findings.into_iter().flatten().filter_map(finding).chain(crash).collect()
     }
 
     /// Returns the run's options that a check with these `rules` and `options` does not apply.
@@ -111,7 +117,11 @@ impl RecordedRun {
         let failed = result(Check::Gloomers)["signature"]["check"].as_str().map(str::to_owned);
         let other_verdict = match self.verdict() {
             Some(of_run) => (of_run != verdict).then_some(Note::OtherVerdictOfRun(of_run, failed)),
-            None => self.results["error"].as_str().map(|why| Note::NoVerdictOfRun(why.to_owned())),
+            None if !rules.run_findings.is_empty() => None,
+            None => {
+                let why = self.results["error"].as_str().or(self.crash.as_deref());
+                why.map(|why| Note::NoVerdictOfRun(why.to_owned()))
+            }
         };
         let omitted = [
             (Note::CheckerNotRepeated, result(Check::Checker).is_object() && rules.checker.is_none()),
