@@ -9,6 +9,7 @@ pub mod assertions;
 mod backlog;
 pub mod builtin;
 pub mod crash_output;
+pub mod dead_threads;
 pub mod facts;
 mod folders;
 mod location;
@@ -38,6 +39,7 @@ use std::io;
 use std::rc::Rc;
 
 use assertions::Assertions;
+use dead_threads::DeadThreads;
 use facts::Facts;
 use gossip_gloomers_runtime::time::{Duration, Time};
 pub use gossip_gloomers_tracer::{Damage, DamageKind, Switch, Threads};
@@ -320,6 +322,11 @@ pub trait OwnCluster: Cluster {
     /// Returns the results of checking the programs' facts, or `None` if they reported none. Call this once the test
     /// has ended. `zero` is the start of the history.
     fn take_facts(&mut self, _zero: Time) -> Option<Facts> {
+        None
+    }
+
+    /// Returns the watch for dead threads, or `None` if the nodes are not programs.
+    fn dead_threads(&self) -> Option<DeadThreads> {
         None
     }
 

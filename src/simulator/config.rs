@@ -126,6 +126,8 @@ pub struct TestConfig {
     /// Whether the test ends with its history, because a search seeks a failure that later checks cannot show. No
     /// option sets this.
     pub skips_post_checks: bool,
+    /// Whether a dead thread is a crash even without `--strict`, as it is in the test kit.
+    pub counts_dead_threads: bool,
     /// The number of CPUs that programs see in virtual time. With more than one, threads are also preempted while they
     /// compute.
     pub processors: u32,
@@ -211,6 +213,7 @@ impl Default for TestConfig {
             has_instant_logs: false,
             expects_flood: false,
             skips_post_checks: false,
+            counts_dead_threads: false,
             processors: 1,
             power_loss: false,
             damages_minority: false,

@@ -260,6 +260,7 @@ impl Injector {
         {
             self.restart.awaited.push(StartupRequest { client, node, setup: Some(request) });
         } else {
+            testbed.on_ready(node);
             self.complete_restart(testbed, node);
         }
         Ok(())

@@ -29,6 +29,7 @@ use crate::workload::client::TIMEOUT;
 use observer::Watch;
 use recorder::{Recorder, op};
 use recording::PerformedStep;
+use remark::Remark;
 use request_log::RequestLog;
 use router::Router;
 
@@ -37,7 +38,7 @@ use router::Router;
 pub struct Crash {
     /// The node's ID.
     pub node: String,
-    /// A description of the exit status.
+    /// A description of the exit status, or of the dead thread for which the node was stopped.
     pub status: String,
     /// When the crash was detected, measured from the start of the history.
     pub after: Duration,
@@ -130,7 +131,8 @@ impl<'a> Testbed<'a> {
 
     /// Returns whether the nemesis can act on a host. A crashed host is left alone, to be reported at the end.
     pub(crate) fn is_running(&mut self, host: usize) -> bool {
-        !self.router.is_down(host) && self.router.cluster.status(host) == Status::Alive
+        let has_dead_thread = self.router.stop_time(host).is_some();
+        !self.router.is_down(host) && !has_dead_thread && self.router.cluster.status(host) == Status::Alive
     }
 
     /// Returns the hosts that are down although the nemesis neither killed them nor gave them a disk error,
@@ -138,18 +140,24 @@ impl<'a> Testbed<'a> {
     pub(crate) fn crashes(&mut self) -> Vec<Crash> {
         let mut crashes = Vec::new();
         for (node, name) in self.config.hosts().iter().enumerate() {
-            if let Status::Dead(status) = self.router.cluster.status(node)
+            if let Status::Dead(status) = self.router.status(node)
                 && !self.router.is_down(node)
                 && !self.router.departed.contains(&node)
                 && !self.router.cluster.has_seen_disk_error(node)
             {
-                let output_tail = self.router.cluster.output_tail(node);
+                let output_tail = self.router.output_tail(node);
                 let noticed = self.router.crashed_at.get(node).copied().flatten().unwrap_or(self.router.cluster.now());
                 let after = noticed.since(self.recorder.zero);
                 crashes.push(Crash { node: name.clone(), status, after, output_tail });
             }
         }
         crashes
+    }
+
+    /// Returns the remark on the nodes that were stopped for a dead thread, if there are any.
+    pub(crate) fn remark_on_stopped_nodes(&self) -> Option<Remark> {
+        let nodes: Vec<_> = self.router.stopped.keys().map(|node| self.config.nodes[*node].clone()).collect();
+        if nodes.is_empty() { None } else { Some(Remark::StoppedForDeadThread(nodes)) }
     }
 
     /// Records a step that is about to be performed. Returns its index in the recording.

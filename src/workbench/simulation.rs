@@ -503,7 +503,7 @@ impl Simulation {
 
     /// Builds and validates the configuration.
     fn config(&self, workload: Workload) -> Result<TestConfig, TestError> {
-        let mut config = TestConfig { workload: workload.kind(), ..self.config.clone() };
+        let mut config = TestConfig { workload: workload.kind(), counts_dead_threads: true, ..self.config.clone() };
         config.concurrency = self.threads.unwrap_or_else(|| config.default_threads());
         config.latency.mean_ms = u64::try_from(self.latency.as_millis()).unwrap_or(u64::MAX);
         if let Some(text) = self.scenario.as_ref().filter(|text| !text.is_empty()) {

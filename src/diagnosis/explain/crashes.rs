@@ -70,7 +70,8 @@ impl<'a> CrashGroup<'a> {
         let is_recent =
             received.first().and_then(|it| it.time_us).is_some_and(|us| evidence.us(*at) - us < MAX_CRASH_DELAY_US);
         let own = records.iter().rev().filter(|it| it.src == *node && evidence.is_between_servers(it));
-        let asked = own.filter(|it| !it.header.is_reply() && it.header.msg_id.is_some());
+        // A node with a dead thread can still send after its crash.
+        let asked = own.filter(|it| it.sent <= *at && !it.header.is_reply() && it.header.msg_id.is_some());
         let is_open = |request: &&MessageRecord| {
             let reply = reply_to(evidence, records, request);
             let has_failed = |it: &MessageRecord| !it.fates.is_empty() && !it.has_arrived();

@@ -92,9 +92,9 @@ facts! {
         /// The node was muted before the operation completed.
         MutedBeforeAnswer { node: String, time_us: i64 } =>
             format!("{node} was muted, so everything it printed afterward was ignored."),
-        /// The node exited before the operation completed.
+        /// The node crashed before the operation completed.
         ExitedBeforeAnswer { node: String, time_us: i64, status: String } =>
-            format!("{node} exited at {} ({status}) without replying.", seconds(*time_us)),
+            format!("{node} crashed at {} ({status}) without replying.", seconds(*time_us)),
         /// The journal has no reply to the request. A late reply is not in the journal if it muted the node.
         NeverAnswered { node: String, request: u64 } => format!("{node} sent no reply while the client was waiting."),
 

@@ -1,7 +1,9 @@
 //! Extracts crash causes and data race reports from a program's stderr.
 
+mod dead_thread;
 mod frames;
 mod identity;
+mod python_source;
 mod traces;
 
 use std::fmt::{self, Display, Formatter};
@@ -14,11 +16,26 @@ use traces::access;
 
 use crate::network::Stderr;
 
+pub(crate) use dead_thread::DeadThread;
+pub(super) use dead_thread::DeadThreadParser;
 pub use identity::CrashIdentity;
 pub(super) use traces::{Trace, TraceParser};
 
 /// The maximum length of a displayed line, in characters.
 const MAX_CHARS: usize = 200;
+
+/// Escapes control characters, which a terminal might otherwise interpret.
+pub(super) fn printable(line: &[u8]) -> String {
+    let text = String::from_utf8_lossy(line);
+    if line.iter().all(|byte| (b' '..=b'~').contains(byte)) {
+        return text.into_owned();
+    }
+    let mut printable = String::with_capacity(text.len());
+    for c in text.chars() {
+        if c.is_control() && c != '\t' { printable.extend(c.escape_default()) } else { printable.push(c) }
+    }
+    printable
+}
 
 /// Returns the lines that explain why a program exited: the error messages and source locations of its final stack
 /// trace, or its last line if there is no such trace.

@@ -27,6 +27,7 @@ use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 
 use crate::cluster::assertions::Assertions;
 use crate::cluster::assertions::files::OutputFiles;
+use crate::cluster::dead_threads::DeadThreads;
 use crate::cluster::facts::{FactChecker, Facts};
 use crate::cluster::program::{Launch, log};
 use crate::cluster::{Cluster, Halt, OutputTail, OwnCluster, Status};
@@ -319,6 +320,10 @@ impl OwnCluster for Processes<'_> {
         let files = self.assertions.as_mut()?;
         (0..self.names.len()).for_each(|node| files.end(node, since(self.started)));
         Some(files.take(zero))
+    }
+
+    fn dead_threads(&self) -> Option<DeadThreads> {
+        Some(self.launch.dead_threads.clone())
     }
 
     fn take_facts(&mut self, zero: Time) -> Option<Facts> {

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{self, Command, Stdio};
 
 use super::assertions::OUTPUT_VARIABLE;
+use super::dead_threads::DeadThreads;
 use super::facts::FactChecker;
 use executable::{ExecMode, spawn, spawn_prepared};
 use log::{Log, LogFile};
@@ -51,6 +52,8 @@ pub struct Launch {
     pub is_server: bool,
     /// Whether the test has an option that real time does not support.
     pub needs_virtual_time: bool,
+    /// The watch that receives each line of the programs' stderr.
+    pub dead_threads: DeadThreads,
 }
 
 /// The settings for starting a client program.
@@ -79,6 +82,7 @@ impl Launch {
             assertions: false,
             is_server: false,
             needs_virtual_time: false,
+            dead_threads: DeadThreads::default(),
         }
     }
 
@@ -144,6 +148,7 @@ impl Launch {
     pub(in crate::cluster) fn log(&self, name: &str, host: usize, facts: &FactChecker) -> Log {
         let open = |logs: &PathBuf| LogFile::open(&logs.join(format!("{}.log", file_name(name))));
         let file = self.logs.as_ref().map_or_else(LogFile::discard, open);
-        Log { file, capture: StderrCapture::new(name, self.log_stderr), host, facts: facts.clone() }
+        let capture = StderrCapture::new(name, self.log_stderr);
+        Log { file, capture, host, facts: facts.clone(), dead_threads: self.dead_threads.clone() }
     }
 }

@@ -1,13 +1,17 @@
 //! Moves messages between the network, the clients, the services and the nodes.
 
-use std::collections::VecDeque;
+mod exits;
+
+use std::collections::{BTreeMap, VecDeque};
 
 use gossip_gloomers_checker::quote::quote;
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::lateness::Lateness;
 use super::observer::Watch;
-use crate::cluster::{Cluster, Halt, Status};
+use crate::cluster::crash_output::DeadThread;
+use crate::cluster::dead_threads::DeadThreads;
+use crate::cluster::{Cluster, Halt};
 use crate::flood::FloodWatch;
 use crate::nemesis::{Recipient, Sent};
 use crate::network::{
@@ -62,6 +66,10 @@ pub(crate) struct Router<'a> {
     pub(crate) paused: Vec<bool>,
     /// For each node, when its crash was detected.
     pub(crate) crashed_at: Vec<Option<Time>>,
+    /// Present only if the nodes are programs whose dead threads count as crashes.
+    pub(crate) dead_threads: Option<DeadThreads>,
+    /// The nodes that were stopped for a dead thread, each with that thread.
+    pub(crate) stopped: BTreeMap<usize, DeadThread>,
     /// Whether a node that exits with status 0 has left the test, instead of having crashed.
     pub(crate) allows_exit: bool,
     /// The nodes that have left the test, in order.
@@ -113,6 +121,8 @@ impl<'a> Router<'a> {
             fail_stops: Vec::new(),
             paused: vec![false; nodes.len()],
             crashed_at: vec![None; nodes.len()],
+            dead_threads: None,
+            stopped: BTreeMap::new(),
             allows_exit: false,
             departed: Vec::new(),
             client_conditions: Vec::new(),
@@ -292,6 +302,7 @@ impl<'a> Router<'a> {
             .chain(self.network.next_output())
             .chain(self.holds_until())
             .chain(self.flood.as_ref().and_then(|flood| flood.polls.due()))
+            .chain(self.next_stop_time())
             .chain(until)
             .min();
         if !self.has_replies() {
@@ -333,43 +344,11 @@ impl<'a> Router<'a> {
             self.deliver_due();
         }
         self.handle_exits();
+        self.stop_nodes_with_dead_threads();
         for line in self.network.drain_log() {
             self.watch.on_message(&line);
         }
         Ok(())
-    }
-
-    fn handle_exits(&mut self) {
-        while let Some(node) = self.cluster.take_dead() {
-            if let Some(client) = node.checked_sub(self.nodes()) {
-                if !self.is_down(node) {
-                    self.client_events.push_back((client, ClientEvent::Exit));
-                }
-                continue;
-            }
-            if self.down[node] {
-                // The nemesis killed the node at the same moment and will restart it.
-                continue;
-            }
-            if self.cluster.has_seen_disk_error(node)
-                && let Status::Dead(status) = self.cluster.status(node)
-            {
-                // Exiting is a correct reaction to a disk error. The kill ends the processes that the node left behind.
-                self.cluster.kill(node);
-                self.down[node] = true;
-                self.fail_stops.push((node, status));
-                continue;
-            }
-            if self.allows_exit && matches!(self.cluster.status(node), Status::Dead(status) if status == CLEAN_EXIT) {
-                self.cluster.kill(node);
-                self.departed.push(node);
-                continue;
-            }
-            self.crashed_at[node] = Some(self.cluster.now());
-            if let Status::Dead(status) = self.cluster.status(node) {
-                self.watch.on_death(self.network.name(node), &status, &self.cluster.output_tail(node));
-            }
-        }
     }
 
     /// Delivers every due message to the services, and to the nodes and client programs that can accept input. Services

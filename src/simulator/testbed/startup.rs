@@ -5,7 +5,6 @@ use gossip_gloomers_runtime::time::{Duration, Time};
 use super::Testbed;
 use super::error::TestError;
 use super::observer::Phase;
-use crate::cluster::Status;
 use crate::config::NodeSource;
 use crate::network::client_name;
 use crate::workload::client::{ClientReply, Request, Schema, TimeoutHints};
@@ -82,6 +81,7 @@ impl Testbed<'_> {
                 if let Some(what) = self.init_problem(node, client, reply) {
                     return Err(self.startup_error(node, what));
                 }
+                self.on_ready(node);
                 round.on_reply(node);
             }
             self.check_can_reply("init", &round)?;
@@ -95,11 +95,32 @@ impl Testbed<'_> {
     pub(crate) fn launch(&mut self, node: usize) -> Result<usize, TestError> {
         let name = &self.config.nodes[node];
         self.router.cluster.start(node).map_err(|source| TestError::Start { node: name.clone(), source })?;
+        if let Some(dead_threads) = &self.router.dead_threads {
+            if self.has_ready_command() {
+                dead_threads.take(node);
+            } else {
+                dead_threads.watch(node);
+            }
+        }
         let (id, ids) = (serde_json::Value::from(name.as_str()), &self.node_ids);
         let body = format!("{{\"type\":\"init\",\"node_id\":{id},\"node_ids\":{ids}}}");
         let client = self.router.open_client(node, node);
         self.router.send_request(client, &Request { body, reply: INIT_OK, timeout: self.config.init_timeout });
         Ok(client)
+    }
+
+    /// Returns whether the command of `--ready` shares the nodes' stderr. It may die until its server is ready.
+    fn has_ready_command(&self) -> bool {
+        matches!(&self.config.subject, NodeSource::Server(server) if server.ready.parse::<u16>().is_err())
+    }
+
+    /// Notes that a node is ready, after which all of its stderr is its own.
+    pub(crate) fn on_ready(&self, node: usize) {
+        if let Some(dead_threads) = &self.router.dead_threads
+            && self.has_ready_command()
+        {
+            dead_threads.watch(node);
+        }
     }
 
     /// Opens another client for each node and sends the workload's setup request from it.
@@ -146,11 +167,11 @@ impl Testbed<'_> {
             if let Some(muted) = self.router.network.muted_now(node) {
                 return Err(self.startup_error(node, format!("cannot reply to {request_type}: {}", muted.in_words())));
             }
-            if let Status::Dead(status) = self.router.cluster.status(node) {
+            if let Some(ended) = self.router.describe_end(node) {
                 let stray = self.router.stray(node).map(|stray| format!("; {stray}")).unwrap_or_default();
                 let is_server = matches!(self.config.subject, NodeSource::Server(_));
                 let event = if is_server { "it was ready".to_owned() } else { format!("replying to {request_type}") };
-                return Err(self.unready_error(node, format!("exited ({status}) before {event}{stray}")));
+                return Err(self.unready_error(node, format!("{ended} before {event}{stray}")));
             }
         }
         Ok(())
@@ -194,14 +215,14 @@ impl Testbed<'_> {
 
     /// Builds the error for a node that failed to initialize, adding its exit status if it has exited.
     pub(crate) fn startup_error(&mut self, node: usize, mut what: String) -> TestError {
-        if let Status::Dead(status) = self.router.cluster.status(node) {
-            what = format!("{what}; it has exited ({status})");
+        if let Some(ended) = self.router.describe_end(node) {
+            what = format!("{what}; it has {ended}");
         }
         self.unready_error(node, what)
     }
 
     fn unready_error(&self, node: usize, what: String) -> TestError {
-        let output_tail = self.router.cluster.output_tail(node);
+        let output_tail = self.router.output_tail(node);
         TestError::Unready { node: self.config.nodes[node].clone(), what, output_tail }
     }
 }

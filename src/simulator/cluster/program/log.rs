@@ -9,6 +9,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use super::stderr_capture::StderrCapture;
+use crate::cluster::dead_threads::DeadThreads;
 use crate::cluster::facts::FactChecker;
 
 /// The maximum size of a log file, in bytes: enough for a node that logs every message of a long test, while 25 runaway
@@ -21,6 +22,7 @@ pub(in crate::cluster) struct Log {
     /// The index of the host, under which its facts are checked.
     pub(super) host: usize,
     pub(super) facts: FactChecker,
+    pub(super) dead_threads: DeadThreads,
 }
 
 pub(super) struct LogFile {

@@ -70,13 +70,16 @@ impl OutputPipe {
         log: &mut Log,
         now: Time,
     ) -> usize {
-        let (mut count, Log { file, capture, host, facts }) = (0, log);
+        let (mut count, Log { file, capture, host, facts, dead_threads }) = (0, log);
         let write = |bytes: &[u8]| {
             count += bytes.len();
             file.write(bytes);
             facts.read_stderr(*host, now, bytes);
         };
-        self.read(reads, chunk, write, |line| capture.record_line(now, line));
+        self.read(reads, chunk, write, |line| {
+            capture.record_line(now, line);
+            dead_threads.read(*host, now, line);
+        });
         count
     }
 

@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use crate::cluster::crash_output::printable;
+
 /// The number of lines kept from each of stdout and stderr for a crash report.
 const TAIL_LINES: usize = 32;
 /// The maximum length of a kept line, in bytes.
@@ -24,17 +26,4 @@ impl RecentLines {
     pub(in crate::cluster) fn lines(&self) -> Vec<String> {
         self.0.iter().map(|line| printable(line)).collect()
     }
-}
-
-/// Escapes control characters, which a terminal might otherwise interpret.
-pub(super) fn printable(line: &[u8]) -> String {
-    let text = String::from_utf8_lossy(line);
-    if line.iter().all(|byte| (b' '..=b'~').contains(byte)) {
-        return text.into_owned();
-    }
-    let mut printable = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c.is_control() && c != '\t' { printable.extend(c.escape_default()) } else { printable.push(c) }
-    }
-    printable
 }

@@ -3,8 +3,8 @@
 use gossip_gloomers_checker::terminal;
 use gossip_gloomers_runtime::time::Time;
 
-use super::recent_lines::{RecentLines, printable};
-use crate::cluster::crash_output::{TraceParser, cause, package_location};
+use super::recent_lines::RecentLines;
+use crate::cluster::crash_output::{TraceParser, cause, package_location, printable};
 use crate::network::Stderr;
 
 /// The maximum number of bytes kept per node, so that even 25 nodes that log every message use only 25 MiB.

@@ -5,12 +5,17 @@ use gossip_gloomers_tracer as tracer;
 
 use super::TracedCluster;
 use crate::cluster::assertions::Assertions;
+use crate::cluster::dead_threads::DeadThreads;
 use crate::cluster::facts::Facts;
 use crate::cluster::{Cluster as _, OwnCluster};
 
 impl OwnCluster for TracedCluster {
     fn take_assertions(&mut self, zero: Time) -> Option<Assertions> {
         self.assertions.as_ref().map(|collector| collector.borrow_mut().take(zero))
+    }
+
+    fn dead_threads(&self) -> Option<DeadThreads> {
+        Some(self.launch.dead_threads.clone())
     }
 
     fn take_facts(&mut self, zero: Time) -> Option<Facts> {

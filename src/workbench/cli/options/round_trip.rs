@@ -124,6 +124,7 @@ prop_compose! {
             has_instant_logs,
             expects_flood: false,
             skips_post_checks: false,
+counts_dead_threads: false,
             processors: if virtual_time { processors } else { 1 },
             ..cluster
         }

@@ -1,0 +1,108 @@
+//! Sorts the ends of processes into crashes and allowed exits, and stops the nodes that have a dead thread.
+
+use gossip_gloomers_runtime::time::{Duration, Time};
+
+use super::{CLEAN_EXIT, ClientEvent, Router};
+use crate::cluster::{OutputTail, Status};
+
+/// The time that a process with a dead thread gets to finish its stack trace and to exit by itself. A JVM can take
+/// 300 ms to exit.
+const EXIT_GRACE: Duration = Duration::from_secs(1);
+
+impl Router<'_> {
+    /// Returns whether a host is running. A node that was stopped for a dead thread has that as its status.
+    pub(crate) fn status(&mut self, host: usize) -> Status {
+        match self.stopped.get(&host) {
+            Some(thread) => Status::Dead(thread.status()),
+            None => self.cluster.status(host),
+        }
+    }
+
+    /// Returns the output that explains the crash of a host.
+    pub(crate) fn output_tail(&self, host: usize) -> OutputTail {
+        let mut tail = self.cluster.output_tail(host);
+        if let Some(thread) = self.stopped.get(&host) {
+            tail.stderr.clone_from(&thread.trace);
+        }
+        tail
+    }
+
+    /// Describes the end of a node that is not running, as in `exited (exit status: 1)`.
+    pub(crate) fn describe_end(&mut self, node: usize) -> Option<String> {
+        let Status::Dead(status) = self.status(node) else { return None };
+        let verb = if self.stopped.contains_key(&node) { "crashed" } else { "exited" };
+        Some(format!("{verb} ({status})"))
+    }
+
+    /// Returns when a host will be stopped for a dead thread, unless it exits before.
+    pub(crate) fn stop_time(&self, host: usize) -> Option<Time> {
+        let died_at = self.dead_threads.as_ref()?.died_at(host)?;
+        // A kill can provoke a stack trace, and a node may give up after a disk error.
+        let is_excused = self.down[host] || self.departed.contains(&host) || self.cluster.has_seen_disk_error(host);
+        if is_excused || self.crashed_at[host].is_some() {
+            return None;
+        }
+        Some(died_at + EXIT_GRACE)
+    }
+
+    /// Returns the earliest [stop time](Self::stop_time) of any node.
+    pub(crate) fn next_stop_time(&self) -> Option<Time> {
+        self.dead_threads.as_ref()?;
+        (0..self.nodes()).filter_map(|node| self.stop_time(node)).min()
+    }
+
+    /// Kills each node that has outlived a dead thread, so that the test goes on as after any other crash.
+    pub(super) fn stop_nodes_with_dead_threads(&mut self) {
+        let Some(dead_threads) = self.dead_threads.clone() else { return };
+        for node in 0..self.nodes() {
+            let is_due = self.stop_time(node).is_some_and(|due| due <= self.cluster.now());
+            if !is_due || self.cluster.status(node) != Status::Alive {
+                continue;
+            }
+            let thread = dead_threads.take(node).expect("a node with a stop time has a dead thread");
+            let died_at = thread.at;
+            self.cluster.kill(node);
+            self.stopped.insert(node, thread);
+            self.record_crash(node, died_at);
+        }
+    }
+
+    pub(super) fn handle_exits(&mut self) {
+        while let Some(node) = self.cluster.take_dead() {
+            if let Some(client) = node.checked_sub(self.nodes()) {
+                if !self.is_down(node) {
+                    self.client_events.push_back((client, ClientEvent::Exit));
+                }
+                continue;
+            }
+            if self.down[node] {
+                // The nemesis killed the node at the same moment and will restart it.
+                continue;
+            }
+            if self.cluster.has_seen_disk_error(node)
+                && let Status::Dead(status) = self.cluster.status(node)
+            {
+                // Exiting is a correct reaction to a disk error. The kill ends the processes that the node left behind.
+                self.cluster.kill(node);
+                self.down[node] = true;
+                self.fail_stops.push((node, status));
+                continue;
+            }
+            let may_leave = self.allows_exit && self.stop_time(node).is_none();
+            if may_leave && matches!(self.cluster.status(node), Status::Dead(status) if status == CLEAN_EXIT) {
+                self.cluster.kill(node);
+                self.departed.push(node);
+                continue;
+            }
+            self.record_crash(node, self.cluster.now());
+        }
+    }
+
+    fn record_crash(&mut self, node: usize, at: Time) {
+        self.crashed_at[node] = Some(at);
+        if let Status::Dead(status) = self.status(node) {
+            let output_tail = self.output_tail(node);
+            self.watch.on_death(self.network.name(node), &status, &output_tail);
+        }
+    }
+}
