@@ -42,6 +42,7 @@ use redirects::{Redirects, RetryScope};
 use scenario_player::ScenarioPlayer;
 
 use crate::cluster::Cluster;
+use crate::cluster::dead_threads::DeadThreads;
 use crate::cluster::facts::FactChecker;
 use crate::faults::Injector;
 use crate::faults::ledger::FaultLedger;
@@ -81,7 +82,7 @@ const GENERATOR_POLL_INTERVAL: Duration = Duration::from_millis(1);
 ///
 /// After an error, the owner of the cluster must kill any nodes that are still running.
 pub fn run(config: &TestConfig, cluster: &mut dyn Cluster, watch: &mut dyn Watch) -> Result<Outcome, TestError> {
-    let mut outcome = run_until_aborted(config, cluster, watch, None)?;
+    let mut outcome = run_until_aborted(config, cluster, watch, None, None)?;
     outcome.aborted_by.take().map_or(Ok(outcome), Err)
 }
 
@@ -114,7 +115,8 @@ fn execute_once(
     referee: Option<Referee<'_>>,
 ) -> Result<Outcome, TestError> {
     let cluster = &mut *config.cluster(host)?;
-    let result = assertions::add(run_until_aborted(config, cluster, watch, referee), cluster);
+    let dead_threads = if config.rules.is_strict || config.counts_dead_threads { cluster.dead_threads() } else { None };
+    let result = assertions::add(run_until_aborted(config, cluster, watch, referee, dead_threads), cluster);
     let zero = result.as_ref().map_or(0, |outcome| outcome.journal.zero_ns());
     let incomplete = cluster.finish_call_logs(Time::from_nanos(zero));
     let mut outcome = result?;
@@ -133,15 +135,16 @@ fn run_until_aborted(
     cluster: &mut dyn Cluster,
     watch: &mut dyn Watch,
     referee: Option<Referee<'_>>,
+    dead_threads: Option<DeadThreads>,
 ) -> Result<Outcome, TestError> {
     let mix = (config.client_kind().operations)(config, &config.workload_options());
     let mix = mix.map_err(|error| TestError::InvalidConfig(error.to_string()))?;
     let mut random = RandomGenerator::new(mix, config.rate, stream(config.seed, 1));
     if config.reads_back && config.guarantees().obeys_generator {
         let mut generator = ReadBack::new(random, config.nodes.len(), stream(config.seed, READ_BACK_STREAM));
-        return run_with_generator(config, &mut generator, cluster, watch, referee);
+        return run_with_generator(config, &mut generator, cluster, watch, referee, dead_threads);
     }
-    run_with_generator(config, &mut random, cluster, watch, referee)
+    run_with_generator(config, &mut random, cluster, watch, referee, dead_threads)
 }
 
 /// Runs a test whose operations come from `generator`.
@@ -151,8 +154,10 @@ fn run_with_generator(
     cluster: &mut dyn Cluster,
     watch: &mut dyn Watch,
     referee: Option<Referee<'_>>,
+    dead_threads: Option<DeadThreads>,
 ) -> Result<Outcome, TestError> {
-    let testbed = Testbed::new(config, cluster, watch);
+    let mut testbed = Testbed::new(config, cluster, watch);
+    testbed.router.dead_threads = dead_threads;
     let scope = if config.finds_leader { RetryScope::MainPhase } else { RetryScope::Nothing };
     let mut test = Test {
         config,
@@ -241,6 +246,7 @@ impl Test<'_> {
             self.testbed.router.watch.on_phase(Phase::Final);
             ended = self.run_fault_free_period();
         }
+        ended = ended.and_then(|()| self.await_dying_nodes());
         let is_settled = matches!(ended, Err(TestError::Settled));
         let mut cut_short = ended.err().filter(|failure| !matches!(failure, TestError::Deserted | TestError::Settled));
         if let Some(failure) = cut_short.take_if(|_| self.testbed.recorder.history.ops().is_empty()) {
@@ -458,6 +464,15 @@ impl Test<'_> {
             }
             self.turn(None)?;
         }
+    }
+
+    /// Waits until each node with a dead thread has exited or has been stopped. Only then is it among the crashes.
+    fn await_dying_nodes(&mut self) -> Result<(), TestError> {
+        while let Some(due) = self.testbed.router.next_stop_time() {
+            self.turn(Some(due))?;
+            self.handle_replies()?;
+        }
+        Ok(())
     }
 
     /// Waits until every restarted node is ready.

@@ -187,6 +187,7 @@ impl Test<'_> {
         if can_continue && result.is_ok() && self.testbed.crashes().is_empty() {
             result = self.await_converging_facts(outcome);
         }
+        result = result.and_then(|()| self.await_dying_nodes());
         let describe = |crash: &Crash| format!("{} crashed ({})", crash.node, crash.status);
         let crash = self.testbed.crashes().first().map(describe);
         if self.config.virtual_time && can_continue && result.is_ok() && crash.is_none() {
@@ -195,7 +196,7 @@ impl Test<'_> {
             result = self.find_slow_flood(has_recovered).map(|flood| outcome.extended.slow_flood = flood);
         }
         if can_continue && result.is_ok() && crash.is_none() && !is_flooding {
-            result = self.try_majority_last();
+            result = self.try_majority_last().and_then(|()| self.await_dying_nodes());
         }
         let crash = self.testbed.crashes().first().filter(|_| self.majority.is_some()).map(describe).or(crash);
         outcome.extended.was_cut_by_flood = self.is_shortened || is_flooding;

@@ -21,6 +21,7 @@ impl Test<'_> {
         let reported = cluster.remarks().into_iter().chain(network.traces()).chain(network.spoofing_remarks());
         remarks.extend(reported.map(Remark::Reported));
         remarks.extend(self.injector.remarks());
+        remarks.extend(self.testbed.remark_on_stopped_nodes());
         let death = |Crash { node, status, after, output_tail }: &Crash| CrashRecord {
             at: self.testbed.recorder.zero + *after,
             node: node.as_str().into(),

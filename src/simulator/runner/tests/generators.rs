@@ -69,8 +69,8 @@ fn replaying_the_invocations_of_a_test_gives_the_same_operations_in_every_worklo
         };
         let run = |generator: &mut Recording| {
             let mut cluster = config.simulated_cluster().expect("a built-in node");
-            let outcome =
-                run_with_generator(&config, generator, &mut cluster, &mut Unwatched, None).expect("the test runs");
+            let outcome = run_with_generator(&config, generator, &mut cluster, &mut Unwatched, None, None)
+                .expect("the test runs");
             // After the end of a list the clients idle until the time limit, so the final phase starts a little later.
             let untimed = |op: &Op| Op { time: 0, ..op.clone() };
             outcome.history.ops().iter().map(untimed).collect::<Vec<_>>()

@@ -88,7 +88,7 @@ fn a_value_does_not_count_as_lost_if_a_failed_restart_has_cut_the_test_short() {
     let steps = "step = [{ at = '2s', do = 'kill n0' }, { at = '3s', do = 'start' }]";
     config.scenario = Scenario::parse(steps, &config.nodes).expect("a scenario").0;
     config.rules.is_strict = true;
-    let outcome = crate::runner::run_until_aborted(&config, &mut Scripted::new(2, script), &mut Unwatched, None)
+    let outcome = crate::runner::run_until_aborted(&config, &mut Scripted::new(2, script), &mut Unwatched, None, None)
         .expect("an outcome");
     let kinds = failures_by_kind(&outcome, &judge(&outcome, &config, SearchBudget::default()));
     assert_eq!(kinds.iter().map(|(kind, _)| kind.to_string()).collect::<Vec<_>>(), ["completed:not-ready"]);
