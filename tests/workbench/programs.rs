@@ -12,6 +12,7 @@ mod challenges;
 mod client_programs;
 mod clients;
 mod clock_back;
+mod dead_threads;
 mod disks;
 mod durability;
 mod early_ends;

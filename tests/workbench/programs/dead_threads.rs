@@ -1,0 +1,108 @@
+//! Tests a node whose thread dies while its process goes on serving.
+
+use std::fs;
+
+use gossip_gloomers::simulation::{Simulation, Workload};
+use tempfile::TempDir;
+use test_support::executables;
+
+use super::swarm::{shell, text};
+use super::{mentions, program, script};
+
+const NODE: &str = "-w echo --bin ./node.py --node-count 1 --time-limit 1 --rate 20 --quiet";
+const SWARM: &str = "gloomers swarm --nemesis none --processors 1 --latency 0 --jobs 1 --seeds 2";
+const TEST: &str = "gloomers test --seed 1 --experiments 0";
+const LIVED_ON: &str = "the process lived on; Maelstrom does not check this";
+
+fn folder() -> Option<TempDir> {
+    let (folder, source) = program("dead_thread.py")?;
+    executables::copy(&source, &folder.path().join("node.py"));
+    Some(folder)
+}
+
+fn run(folder: &TempDir, line: &str, status: i32) -> String {
+    let output = shell(folder.path(), line);
+    assert_eq!(output.status.code(), Some(status), "{line}: {}", text(&output));
+    text(&output)
+}
+
+#[test]
+fn a_dead_thread_has_a_kind_and_a_regression_test_that_passes_after_the_fix() {
+    for (trouble, error) in [("assertion", "AssertionError"), ("main", "KeyError")] {
+        let Some(folder) = folder() else { return };
+        let kind = format!("crashed:{error}@node.py:fail");
+        let printed = run(&folder, &format!("TROUBLE={trouble} {SWARM} {NODE} --corpus kept/"), 1);
+        assert!(mentions(&printed, &kind) && mentions(&printed, LIVED_ON), "{printed}");
+
+        run(&folder, &format!("TROUBLE={trouble} gloomers regress kept --bin ./node.py"), 1);
+        run(&folder, "TROUBLE=none gloomers regress kept --bin ./node.py", 0);
+        let known = run(&folder, &format!("TROUBLE={trouble} {SWARM} {NODE} --known {kind}"), 2);
+        assert!(known.contains("(2 known)"), "{known}");
+    }
+}
+
+#[test]
+fn only_the_strict_rules_count_a_dead_thread() {
+    let Some(folder) = folder() else { return };
+    for (rules, status) in [("", 0), ("--challenge-rules", 0), ("--strict", 255)] {
+        let printed = run(&folder, &format!("TROUBLE=assertion {TEST} {NODE} --virtual-time {rules}"), status);
+        assert!(mentions(&printed, "AssertionError: a <gap>"), "{printed}");
+    }
+}
+
+#[test]
+fn neither_a_large_log_nor_a_restart_hides_a_dead_thread() {
+    let Some(folder) = folder() else { return };
+    let steps = "[[step]]\nat = '0.8s'\ndo = 'kill n0'\n[[step]]\nat = '0.9s'\ndo = 'start'\n";
+    fs::write(folder.path().join("steps"), steps).expect("write the scenario");
+    let line = format!("TROUBLE=assertion LOG_KB=2000 {TEST} {NODE} --virtual-time --strict --scenario steps");
+    let printed = run(&folder, &line, 255);
+    assert!(mentions(&printed, LIVED_ON) && mentions(&printed, "AssertionError"), "{printed}");
+}
+
+#[test]
+fn a_dead_thread_ends_a_test_in_real_time() {
+    let Some(folder) = folder() else { return };
+    let printed = run(&folder, &format!("TROUBLE=main {TEST} {NODE} --strict --time-limit 60"), 255);
+    assert!(mentions(&printed, LIVED_ON), "{printed}");
+}
+
+#[test]
+fn a_process_that_exits_with_its_main_thread_is_not_said_to_live_on() {
+    let Some(folder) = folder() else { return };
+    let printed = run(&folder, &format!("TROUBLE=exit {TEST} {NODE} --virtual-time --strict"), 255);
+    assert!(!mentions(&printed, LIVED_ON), "{printed}");
+}
+
+#[test]
+fn checking_a_stored_run_names_its_crash_and_fails_if_the_run_was_strict() {
+    for (trouble, rules, status) in [("assertion", "--strict", 1), ("exit", "--strict", 1), ("exit", "", 0)] {
+        let Some(folder) = folder() else { return };
+        run(&folder, &format!("TROUBLE={trouble} {TEST} {NODE} --virtual-time {rules}"), 255);
+        let checked = run(&folder, "gloomers check store/latest", status);
+        assert!(mentions(&checked, "n0 crashed"), "{checked}");
+    }
+}
+
+#[test]
+fn the_test_kit_counts_a_dead_thread() {
+    let Some((folder, source)) = program("dead_thread.py") else { return };
+    let node = script(folder.path(), &format!("TROUBLE=assertion exec '{}'", source.display()));
+    let report = Simulation::of_program(node).nodes(1).run(Workload::Echo).expect("the node starts");
+    assert!(!report.is_valid(), "{report}");
+}
+
+#[test]
+fn a_swarm_passes_other_stack_traces_and_quotes_the_first_in_every_format() {
+    let Some(folder) = folder() else { return };
+    for shard in 1..=2 {
+        run(&folder, &format!("TROUBLE=harmless {SWARM} {NODE} --shard {shard}/2 --json {shard}.json"), 0);
+    }
+    let merged = run(&folder, "gloomers swarm merge 2.json 1.json --markdown all.md --junit all.xml", 0);
+    assert!(mentions(&merged, "a stack trace in 2 of the tests, first in seed 1,"), "{merged}");
+
+    let read = |file| fs::read_to_string(folder.path().join(file)).expect("the swarm has written the file");
+    for text in [merged, read("1.json"), read("all.md"), read("all.xml")] {
+        assert!(text.contains("AssertionError") && !text.contains("TimeoutError"), "{text}");
+    }
+}
