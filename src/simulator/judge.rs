@@ -34,6 +34,7 @@ mod need;
 mod outcomes;
 mod partial;
 mod progress;
+mod result_keys;
 mod results;
 mod standing;
 mod stored;
@@ -147,7 +148,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         extended: Some(extended),
         strict_workload: checked.strict_report,
         is_discounted: matches!(&checked.history, Cow::Owned(discounted) if discounted != history),
-        ..Results::with_report(checked.report, history, &options, Some(&outcome.counts))
+        ..Results::with_report(config.workload, checked.report, history, &options, Some(&outcome.counts))
     };
 
     let mut checks = outcomes::of_results(&results, mode.standard);

@@ -4,6 +4,7 @@
 duplicates  nodes generate the same IDs
 crashes     n0 crashes at its 100th request
 prints      n0 prints a line of text at its 5th request
+garbles     each node answers its first operation with a line of text, in any workload
 waits       each node polls a lock in lin-kv at its 5th request, which it releases after 0.5 s
 forgets     the node never releases that lock
 """
@@ -53,6 +54,9 @@ for message in map(json.loads, sys.stdin):
     assert not ("crashes" in MODES and (me, served) == ("n0", 100))
     if "prints" in MODES and (me, served) == ("n0", 5):
         print("hello", flush=True)
+    if "garbles" in MODES and body["type"] not in ("init", "topology"):
+        print("hello", flush=True)
+        continue
     if "waits" in MODES and served == 5:
         wait_for_lock()
     send(message["src"], type=body["type"] + "_ok", in_reply_to=body["msg_id"], **execute(body))

@@ -35,6 +35,7 @@ mod pages;
 mod races;
 mod real_time;
 mod regressions;
+mod result_keys;
 mod scenario;
 mod sealing;
 mod servers;

@@ -248,7 +248,8 @@ impl Quantiles {
     }
 
     /// Returns a map from level to latency. Like Maelstrom, it writes the levels 0 and 1 as integers.
-    pub(super) fn to_edn(self) -> Value {
+    #[must_use]
+    pub fn to_edn(self) -> Value {
         Value::Map(self.iter().map(|(level, ms)| (level_to_edn(level), Value::Int(ms))).collect())
     }
 }

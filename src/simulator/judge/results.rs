@@ -15,7 +15,7 @@ use gossip_gloomers_checker::history::History;
 use gossip_gloomers_runtime::time::Duration;
 
 use super::partial::{self, SkippedReport};
-use super::{AddedReport, AssertionsReport, Check, FactsReport, Subject};
+use super::{AddedReport, AssertionsReport, Check, FactsReport, Subject, result_keys};
 use crate::cluster::crash_output::DataRace;
 use crate::runner::{Convergence, EffectiveFault, ExtendedResults, Guarantees, Throughput};
 use crate::workload::WorkloadKind;
@@ -31,6 +31,7 @@ pub struct Results {
     pub availability: AvailabilityReport,
     /// Message counts; `None` for a stored history, which does not record them.
     pub net: Option<NetReport>,
+    pub workload_kind: WorkloadKind,
     /// The workload checker's report.
     pub workload: Box<dyn CheckReport>,
     /// Whether that checker got a history without what killed nodes may have lost.
@@ -71,6 +72,7 @@ pub(super) fn checker_report(program: Option<&Path>, _: &History, _: &SearchBudg
 impl Results {
     /// Combines the workload checker's report with the checks that apply to every workload.
     pub(super) fn with_report(
+        workload_kind: WorkloadKind,
         workload: Box<dyn CheckReport>,
         history: &History,
         options: &CheckerOptions,
@@ -81,6 +83,7 @@ impl Results {
             stats: stats::check(history),
             availability: availability::check(history, options.availability),
             net: counts.map(|counts| net::check(counts, history.invocation_count())),
+            workload_kind,
             workload,
             is_discounted: false,
             is_partial: options.is_partial,
@@ -157,7 +160,11 @@ impl Results {
 
     /// Returns the map of one of Maelstrom's checks. The counts of an unfinished test decide nothing.
     fn entry(&self, check: Check, report: &dyn CheckReport) -> Value {
-        let map = report.to_edn();
+        let mut map = report.to_edn();
+        let has_ended_early = self.is_partial || self.extended.as_ref().is_some_and(ExtendedResults::has_ended_early);
+        if check == Check::Workload && has_ended_early {
+            result_keys::complete(&mut map, self.workload_kind);
+        }
         if !self.is_partial || check.row().subject != Subject::Successes {
             return map;
         }
@@ -199,6 +206,10 @@ impl CheckReport for Plots {
 }
 
 impl ExtendedResults {
+    fn has_ended_early(&self) -> bool {
+        self.settled_at.is_some() || self.abort_reason.is_some()
+    }
+
     fn to_edn(&self, judged: Vec<(&'static str, Value)>) -> Value {
         let muted = self.muted.iter().map(|muted| {
             Value::record([
@@ -226,6 +237,7 @@ impl ExtendedResults {
         let seed = i64::try_from(self.seed).map_or_else(|_| Value::Big(self.seed.to_string().into()), Value::Int);
         let [mean, p99, max] = self.lateness.in_ms().map(Value::Float);
         let converged = match &self.convergence {
+            None if self.has_ended_early() => vec![("converged", Value::Nil)],
             None => Vec::new(),
             Some(Convergence::Equal) => vec![("converged", true.into())],
             Some(Convergence::Different(first)) => vec![("converged", false.into()), ("difference", first.to_edn())],

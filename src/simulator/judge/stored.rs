@@ -165,7 +165,8 @@ pub fn judge_stored(
     counts: Option<&Counts>,
     rules: &StoredRules,
 ) -> StoredJudgement {
-    let mut results = Results::with_report(results::report(workload, history, options), history, options, counts);
+    let mut results =
+        Results::with_report(workload, results::report(workload, history, options), history, options, counts);
     results.added.extend(results::checker_report(rules.checker.as_deref(), history, &options.budget));
     let mut notes = notes(workload.descriptor().data, history, options, &results);
     // A checker program gets every field.

@@ -15,7 +15,7 @@ pub fn judge_history(
     counts: Option<&Counts>,
     is_strict: bool,
 ) -> Assessment {
-    let results = Results::with_report(results::report(workload, history, options), history, options, counts);
+    let results = Results::with_report(workload, results::report(workload, history, options), history, options, counts);
     assess_results(results, is_strict)
 }
 

@@ -58,7 +58,8 @@ function limits() {
   find("limits").hidden = !report.challenged || report.results === null;
   if (find("limits").hidden) return;
   const latencies = results.workload?.["stable-latencies"] ?? {};
-  const measured = [results.net?.servers?.["msgs-per-op"], latencies["0.5"], latencies["1"]];
+  // A run that ended early has null for its latencies, which would compare like 0.
+  const measured = [results.net?.servers?.["msgs-per-op"], latencies["0.5"] ?? undefined, latencies["1"] ?? undefined];
   const row = ([name, { msgs_per_op, median_ms, max_ms }]) => {
     const bounds = [msgs_per_op, median_ms, max_ms];
     const met = bounds.map((bound, index) => measured[index] < bound);
