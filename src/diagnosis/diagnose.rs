@@ -8,7 +8,10 @@ use gossip_gloomers_simulator::runner::activity::Activity;
 use gossip_gloomers_simulator::runner::{Outcome, Remark, TestConfig, client_failure, is_flood, is_requested};
 use gossip_gloomers_simulator::workload::Data;
 
-use crate::explain::{ClientProgramInfo, DivergedRegister, Evidence, ReportLine, RunInfo, Topic, silent_nodes};
+use crate::explain::{
+    ClientProgramInfo, DivergedRegister, Evidence, Explanation, ReportLine, RunInfo, StalledMajority, Topic,
+    silent_nodes,
+};
 use crate::findings::Findings;
 use crate::locate::{self, Locations};
 use crate::trace::{ShortTrace, Story};
@@ -33,7 +36,7 @@ impl<'a> FinishedTest<'a> {
     pub fn new(config: &'a TestConfig, mut outcome: Outcome) -> Self {
         let setting = setting(config, &outcome);
         if outcome.crashes.is_empty() {
-            let silent = silent_nodes(&Evidence::new(&setting, &outcome.history, &outcome.journal));
+            let silent = silent_nodes(&Evidence::new(&setting, outcome.recorded_history(), &outcome.journal));
             outcome.extended.remarks.extend(silent.into_iter().map(Remark::Reported));
             if !outcome.extended.remarks.iter().any(Remark::explains_complaints) {
                 outcome.extended.remarks.extend(noteworthy(&outcome.journal).map(Remark::Logged));
@@ -44,7 +47,18 @@ impl<'a> FinishedTest<'a> {
 
     /// Returns the records from which explanations are derived.
     pub fn evidence(&self) -> Evidence<'_> {
-        Evidence::new(&self.setting, &self.outcome.history, &self.outcome.journal)
+        Evidence::new(&self.setting, self.outcome.recorded_history(), &self.outcome.journal)
+    }
+
+    /// Returns whether a minority had been cut off by the last event of a finding.
+    pub(crate) fn follows_cut(&self, finding: &Explanation) -> bool {
+        let Some(cut_at) = self.outcome.extended.first_cut_at else { return false };
+        let journal = &self.outcome.journal;
+        let cut_at = journal.zero() + cut_at;
+        if finding.topic == Topic::Crashed {
+            return journal.crashes().iter().all(|crash| crash.at > cut_at);
+        }
+        finding.steps.iter().any(|step| step.time_us > Some(self.evidence().us(cut_at)))
     }
 
     /// Returns whether the user or the caller stopped the test.
@@ -106,14 +120,16 @@ pub fn diagnose(test: &FinishedTest<'_>, judgement: &Judgement) -> Diagnosis {
     }
     let trace = ShortTrace::of(&evidence, findings.trace_subject());
     let trace = rows(&trace, &evidence, &Locations::default());
-    if findings.first().is_some_and(|first| needs_story(test.config, first.topic, trace.len())) {
+    if findings.first().is_some_and(|first| needs_story(test, first.topic, trace.len())) {
         findings.story = Story::of(&evidence, &findings.trace_subject());
     }
     Diagnosis { has_failed: true, findings, trace }
 }
 
 /// Returns whether a finding needs a story. The explanations of sets, counters and logs follow their values themselves.
-fn needs_story(config: &TestConfig, topic: Topic, trace_length: usize) -> bool {
+fn needs_story(test: &FinishedTest<'_>, topic: Topic, trace_length: usize) -> bool {
+    let config = test.config;
+    let is_of_majority = topic == Topic::FailedCheck && test.setting.stalled_majority.is_some();
     let is_of_node = matches!(
         topic,
         Topic::Crashed | Topic::Exception | Topic::Silent | Topic::Stopped | Topic::Fact | Topic::Assertion
@@ -124,7 +140,7 @@ fn needs_story(config: &TestConfig, topic: Topic, trace_length: usize) -> bool {
         || config.scenario.operations() > MAX_TRACED_OPERATIONS
         || trace_length == 0
         || topic == Topic::Crashed && trace_length > MAX_TRACE_OF_CRASH;
-    (is_of_node || is_of_order) && is_large
+    (is_of_node || is_of_order || is_of_majority) && is_large
 }
 
 fn rows<'a>(trace: &ShortTrace<'a>, evidence: &Evidence<'a>, locations: &Locations) -> Vec<ReportLine> {
@@ -143,6 +159,8 @@ pub fn explain(test: &FinishedTest<'_>, evidence: &Evidence<'_>, judgement: &Jud
 
 /// Extracts the part of the configuration that explanations need.
 fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
+    let history_end_us = outcome.recording.closed_at.as_micros().try_into().ok();
+    let required_trial = outcome.extended.majority.as_ref().filter(|_| config.needs_majority);
     RunInfo {
         workload: config.workload,
         nodes: config.nodes.clone(),
@@ -155,6 +173,8 @@ fn setting(config: &TestConfig, outcome: &Outcome) -> RunInfo {
         has_slow_flood: outcome.extended.slow_flood.is_some(),
         endless_poll: outcome.endless_poll().map(str::to_owned),
         settled_at_ns: outcome.extended.settled_at.and_then(|at| at.as_nanos().try_into().ok()),
+        history_end_us: history_end_us.filter(|_| outcome.whole_history.is_some()),
+        stalled_majority: required_trial.and_then(StalledMajority::of),
         has_power_loss: config.power_loss,
         tested: config.describe_nodes(),
         client_programs: Some(config.client_hosts()).filter(|hosts| !hosts.is_empty()).map(|hosts| ClientProgramInfo {

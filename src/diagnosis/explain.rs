@@ -29,6 +29,7 @@ mod ids;
 mod journey;
 mod logs;
 mod losses;
+mod majority;
 mod muted;
 mod operations;
 mod priority;
@@ -55,7 +56,7 @@ use serde::Serialize;
 pub use crate::evidence::Evidence;
 pub use crate::evidence::faults::{Faults, Outage, OutageKind, PartitionSpan};
 pub use crate::evidence::place::{Place, SOURCE_SEPARATOR};
-pub use crate::evidence::run_info::{ClientProgramInfo, DivergedRegister, LocatedViolation, RunInfo};
+pub use crate::evidence::run_info::{ClientProgramInfo, DivergedRegister, LocatedViolation, RunInfo, StalledMajority};
 pub use assertions::violated_assertions;
 pub use cost::cost;
 pub use crashes::summarize_crashes;
@@ -65,6 +66,7 @@ pub use facts::{
     Transaction, TypeCount, Witness,
 };
 pub use hints::Hint;
+pub(crate) use majority::stalled_majority;
 pub use remarks::{BadWrite, StepFact};
 pub use reported::violated_facts;
 pub(crate) use requests::may_be_from_follower;
@@ -510,8 +512,9 @@ impl ExplainedAnomalies {
 
     /// Returns whether a node has crashed, and the report has an anomaly that the crash cannot have caused.
     pub(crate) fn is_invalid_despite_crash(evidence: &Evidence<'_>, report: &dyn CheckReport) -> bool {
+        let follows_history = evidence.setting.history_end_us.is_some();
         !evidence.journal.crashes().is_empty()
-            && evidence.setting.workload.descriptor().data.is_checkable_after_crash()
+            && (follows_history || evidence.setting.workload.descriptor().data.is_checkable_after_crash())
             && (report.verdict() == Verdict::False || report.extended_verdict() == Some(Verdict::False))
     }
 

@@ -10,7 +10,7 @@ use gossip_gloomers_simulator::judge::{AddedFindings, Check, RequiredBy, Results
 
 use crate::explain::{
     Evidence, ExplainedAnomalies, Explanation, ReportLine, Topic, cost, disagreement, failed_check,
-    may_be_from_follower,
+    may_be_from_follower, stalled_majority,
 };
 use crate::locate::Locations;
 use crate::trace::{MARK, Story, TraceSubject};
@@ -138,6 +138,16 @@ impl Findings {
     /// failure. Operations that did not succeed do not explain why replicas or final reads differ, and a follower's
     /// refusal does not explain a stall. An anomaly that is only a warning explains nothing.
     pub fn add_failed_checks(&mut self, evidence: &Evidence<'_>, checks: Vec<(&str, String)>) {
+        if let [(name, why)] = &checks[..]
+            && Check::named(name) == Some(Check::Majority)
+            && let Some(stall) = stalled_majority(evidence, why)
+        {
+            // No other finding has failed a check.
+            self.explanations.insert(0, stall);
+            self.important = 1;
+            return;
+        }
+
         let rows: Vec<_> = checks.iter().filter_map(|(name, _)| Check::named(name)).map(Check::row).collect();
         let is_history_invalid = rows.iter().any(|row| matches!(row.subject, Subject::History | Subject::Requested));
         let misses_requirement =

@@ -25,7 +25,6 @@ mod target;
 mod times;
 
 use gossip_gloomers_simulator::judge::{Assessment, Check, Failure, FailureKind, Judgement, KindSource};
-use gossip_gloomers_simulator::plan::FinishedRun;
 use gossip_gloomers_simulator::runner::{NodeSource, TestConfig, is_requested};
 
 use crate::diagnose::FinishedTest;
@@ -104,9 +103,8 @@ pub struct ShrinkStart {
 impl ShrinkStart {
     /// Returns the start of a search for this `kind` of failure, or by default for the first finding.
     pub fn of(test: &FinishedTest<'_>, judgement: &Judgement, kind: Option<&FailureKind>) -> Option<Self> {
-        let run = FinishedRun { config: test.config, outcome: &test.outcome };
         let (goal, first) = ShrinkGoal::of(test, judgement, kind)?;
-        let original = Reproduction::of(run, &first, judgement.failure(), false);
+        let original = Reproduction::of(test, &first, judgement.failure(), false);
         let is_declined = first.topic == Topic::Refused || goal.is_statistical() && !original.has_unexpected_errors;
         let rules = SearchRules {
             min_nodes: 1,
@@ -115,7 +113,7 @@ impl ShrinkStart {
             has_reference: is_declined && test.config.guarantees().obeys_generator,
             is_flood: goal.is_flood(),
             expects_flood: test.outcome.has_costly_flood(),
-            allows_late_violation: is_late_violation(&first, test),
+            allows_late_violation: is_late_violation(&first, test) || original.is_late_crash,
         };
         let is_reproducible = test.outcome.extended.is_reproducible;
         Some(Self { config: test.config.clone(), goal, original, rules, is_reproducible })
@@ -168,8 +166,8 @@ fn try_variant(
         let is_disqualified = kind.source() == KindSource::Crash && !goal.has_crash;
         is_disqualified || may_end_early && *kind == goal.kind
     };
-    let is_early_violation = goal.kind.is_of(&[Check::Facts, Check::Assertions]) && !rules.allows_late_violation;
-    let skips_post_checks = !is_small && (goal.kind.precedes_post_checks() || is_early_violation);
+    let can_be_early = goal.kind.precedes_post_checks() || goal.kind.is_of(&[Check::Facts, Check::Assertions]);
+    let skips_post_checks = !is_small && can_be_early && !rules.allows_late_violation;
     let variant = TestConfig { expects_flood: rules.expects_flood, skips_post_checks, ..config.clone() };
     let JudgedRun { outcome, judgement } = run_and_judge(&variant, Some(max_work), &ends_run, settings.is_canceled)?;
     let cost = Cost { work: outcome.work, startup_work: outcome.startup_work };
@@ -189,17 +187,19 @@ fn try_variant(
     let is_any_hang = !config.virtual_time && goal.kind.is_of(&[Check::Progress]);
     let first = goal.explain(&test, &judgement).filter(|first| is_any_hang || goal.is_shown_by(first));
     let first = first.filter(|first| rules.allows_late_violation || !is_late_violation(first, &test));
-    let run = FinishedRun { config, outcome: &test.outcome };
     let keep = |first| Reproduction {
         target: (!config.virtual_time).then(|| RegressionTarget::of(&test, &judgement, Some(&goal.kind))).flatten(),
-        ..Reproduction::of(run, first, judgement.failure(), config.scenario.plan().is_some())
+        ..Reproduction::of(&test, first, judgement.failure(), config.scenario.plan().is_some())
     };
     Ok((first.as_ref().map(keep).map_or(Trial::Other, Trial::Fails), cost))
 }
 
-/// Returns whether a fact or an assertion was violated only during the checks that follow a test. Neither the plan nor
-/// the trace has the operations and messages of that time.
+/// Returns whether a node crashed, or violated a fact or an assertion, only during the checks that follow a test. The
+/// plan does not have the operations of that time.
 fn is_late_violation(finding: &Explanation, test: &FinishedTest<'_>) -> bool {
+    if finding.topic == Topic::Crashed {
+        return test.outcome.has_late_crash();
+    }
     let mut times = finding.steps.iter().filter_map(|step| u128::try_from(step.time_us?).ok());
     matches!(finding.topic, Topic::Fact | Topic::Assertion)
         && times.any(|time| time > test.outcome.recording.closed_at.as_micros())

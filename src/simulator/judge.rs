@@ -105,7 +105,7 @@ fn judges_history_after_crash(config: &TestConfig) -> bool {
 
 /// Returns the assessment of a test with a crash, if its history has an anomaly that the crash cannot have caused.
 fn invalid_history(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> Option<Box<Assessment>> {
-    if !judges_history_after_crash(config) {
+    if !judges_history_after_crash(config) && !outcome.has_late_crash() {
         return None;
     }
     // The crashed node may have had the last copy of the data that killed nodes are allowed to lose.

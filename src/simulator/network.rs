@@ -489,6 +489,11 @@ impl Network {
         journal
     }
 
+    /// Records the further messages in a sequel of `journal`.
+    pub(crate) fn continue_journal(&mut self, journal: &Journal) {
+        self.journal = Some(journal.sequel());
+    }
+
     /// Records in the journal which client thread uses this client.
     pub fn assign(&mut self, client: usize, thread: usize) {
         if let Some(journal) = &mut self.journal {

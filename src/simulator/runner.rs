@@ -25,6 +25,7 @@ mod final_operations;
 mod majority;
 mod operation_queue;
 mod outcome;
+mod post_checks;
 mod redirects;
 mod scenario_player;
 mod second_cpu;
@@ -48,8 +49,8 @@ use crate::faults::Injector;
 use crate::faults::ledger::FaultLedger;
 use crate::generator::{Generator, Invocation, MainPhase, PhaseStep, RandomGenerator, ReadBack, Threads};
 use crate::nemesis::{AimedNemesis, Fault, INSTANT, Nemesis, NemesisAction};
-use crate::network::DeliveryMode;
 use crate::network::jitter::{Delays, stream};
+use crate::network::{DeliveryMode, Transfer};
 use crate::scenario::ScenarioAction;
 use crate::testbed::Testbed;
 
@@ -173,6 +174,8 @@ fn run_with_generator(
         aimed: aimed_faults::nemesis(config),
         healed_at: None,
         majority: None,
+        first_cut_at: None,
+        transfers: Vec::new(),
         nemesis_rng: stream(config.seed, 2),
         injector: Injector::new(config.nodes.len()),
         scenario: ScenarioPlayer::new(config),
@@ -218,6 +221,10 @@ struct Test<'a> {
     /// When the faults were first healed after the main phase.
     healed_at: Option<Duration>,
     majority: Option<MajorityTrial>,
+    /// When the first minority was cut off.
+    first_cut_at: Option<Duration>,
+    /// The socket transfers that have been taken from the cluster.
+    transfers: Vec<Transfer>,
     /// Injects the faults of the nemesis and the scenario.
     injector: Injector,
     /// Records what those faults did.
@@ -258,6 +265,7 @@ impl Test<'_> {
             self.run_post_checks(&mut outcome, config.rules.checks_progress && has_final_state);
         }
         outcome.extended.majority = self.majority.take();
+        outcome.extended.first_cut_at = self.first_cut_at;
         self.testbed.router.watch.on_phase(Phase::Ending);
         Ok(Outcome { requests: std::mem::take(&mut self.testbed.log), work: self.testbed.router.work(), ..outcome })
     }
@@ -493,6 +501,7 @@ impl Test<'_> {
     fn turn(&mut self, until: Option<Time>) -> Result<(), TestError> {
         loop {
             self.pass_checkpoint()?;
+            self.stop_at_late_crash()?;
             self.injector.restart_stopped_nodes(&mut self.testbed)?;
             if self.run_due_steps()? && self.generator.has_unscheduled(&self.threads) {
                 return Ok(());

@@ -178,14 +178,18 @@ impl<'a> Testbed<'a> {
         self.record(op(OpKind::Info, Process::Nemesis, f, value, extra));
     }
 
-    /// Appends an operation to the history, setting its index and time.
+    /// Records an operation, setting its index and time.
     pub(crate) fn record(&mut self, op: Op) {
-        let Recorder { zero, history, closed, .. } = &mut self.recorder;
-        if !*closed {
-            let time = self.router.cluster.now().since(*zero).as_nanos();
-            let time = i64::try_from(time).unwrap_or(i64::MAX);
+        let time = i64::try_from(self.elapsed().as_nanos()).unwrap_or(i64::MAX);
+        let Recorder { history, closed, later_ops, count, .. } = &mut self.recorder;
+        let op = Op { index: *count, time, ..op };
+        *count += 1;
+
+        if *closed {
+            later_ops.push(op);
+        } else {
             assert!(history.ops().last().is_none_or(|last| last.time <= time), "time went backwards in the history");
-            self.router.watch.on_op(history.push(Op { time, ..op }));
+            self.router.watch.on_op(history.push(op));
         }
     }
 }

@@ -24,6 +24,7 @@ mod file_sequences;
 mod floods;
 mod host_files;
 mod kernel;
+mod late_failures;
 mod late_packets;
 mod logging;
 mod named_faults;

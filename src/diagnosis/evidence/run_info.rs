@@ -1,11 +1,14 @@
 //! The facts about a run that are stored beside its journal, because neither the history nor the messages have them.
 
 use std::borrow::Borrow;
+use std::ops::Range;
 
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_simulator::cluster::assertions::Violation;
 use gossip_gloomers_simulator::cluster::facts::FactViolation;
-use gossip_gloomers_simulator::runner::{ClientFailure, Convergence, Divergence, Guarantees, MalformedReply};
+use gossip_gloomers_simulator::runner::{
+    ClientFailure, Convergence, Divergence, Guarantees, MajorityResult, MajorityTrial, MalformedReply,
+};
 use gossip_gloomers_simulator::workload::WorkloadKind;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -45,6 +48,12 @@ pub struct RunInfo {
     /// The time at which a final failure ended the test early, in nanoseconds since the start of the history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settled_at_ns: Option<u64>,
+    /// The time at which the history ended, if the records also cover the checks after it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history_end_us: Option<i64>,
+    /// The trial in which a majority had to serve, and did not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stalled_majority: Option<StalledMajority>,
     /// Whether each kill simulated a power failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_power_loss: bool,
@@ -104,6 +113,24 @@ pub struct ClientProgramInfo {
     /// The failure that ended the test.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<ClientFailure>,
+}
+
+/// A trial in which the majority did not serve.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StalledMajority {
+    /// The nodes that were cut off.
+    pub minority: Vec<String>,
+    /// The indices of the trial's operations. The first one is the cut.
+    pub operations: Range<u64>,
+    /// Whether the majority served writes, so that it lacks only reads.
+    pub has_written: bool,
+}
+
+impl StalledMajority {
+    pub fn of(trial: &MajorityTrial) -> Option<Self> {
+        let MajorityResult::Stalled { has_written, .. } = trial.result else { return None };
+        Some(Self { minority: trial.minority.clone(), operations: trial.operations.clone(), has_written })
+    }
 }
 
 /// A register for which two nodes returned different values after the test.

@@ -395,6 +395,8 @@ mod tests {
             endless_poll: None,
             malformed_reply: None,
             settled_at_ns: None,
+            history_end_us: None,
+            stalled_majority: None,
             has_power_loss: false,
             workload,
             nodes,

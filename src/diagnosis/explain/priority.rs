@@ -64,6 +64,12 @@ impl RankedExplanations {
     }
 }
 
+/// Returns whether all events of an explanation follow the history, so that they cannot have caused an anomaly in it.
+fn follows_history(evidence: &Evidence<'_>, explanation: &Explanation) -> bool {
+    let Some(end_us) = evidence.setting.history_end_us else { return false };
+    explanation.steps.iter().filter_map(|step| step.time_us).min().is_some_and(|first_us| first_us >= end_us)
+}
+
 /// Combines the explained `cases` of the workload's checker with all other findings of the run.
 pub(super) fn combine(evidence: &Evidence<'_>, cases: ExplainedAnomalies, added: AddedFindings) -> ExplainedAnomalies {
     let mut anomalies = cases.explanations;
@@ -86,8 +92,10 @@ pub(super) fn combine(evidence: &Evidence<'_>, cases: ExplainedAnomalies, added:
     ranking.add(Priority::Breakdown, crashes::explain(evidence));
     ranking.add(Priority::Breakdown, clients::failure(evidence));
     ranking.add(Priority::Breakdown, flood::explain(evidence));
-    ranking.add(Priority::BrokenNode, muted::explain(evidence));
-    ranking.add(Priority::BrokenNode, stuck);
+    for broken in muted::explain(evidence).chain(stuck) {
+        let priority = if follows_history(evidence, &broken) { Priority::Strict } else { Priority::BrokenNode };
+        ranking.add(priority, [broken]);
+    }
     ranking.add(Priority::NoSuccess, unserved);
     ranking.add(Priority::Inconclusive, refused);
     ranking.add(Priority::Anomaly, anomalies);

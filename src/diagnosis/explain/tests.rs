@@ -94,6 +94,8 @@ impl Run {
             endless_poll: None,
             malformed_reply: None,
             settled_at_ns: None,
+            history_end_us: None,
+            stalled_majority: None,
             has_power_loss: false,
             workload: WorkloadKind::Broadcast,
             nodes,

@@ -81,9 +81,13 @@ fn start_of_stall(evidence: &Evidence<'_>) -> Option<Vec<ExplanationStep>> {
     Some(steps)
 }
 
+/// Returns whether a node executed the operation with this completion.
+pub(super) fn is_served(end: &Op) -> bool {
+    end.kind == OpKind::Ok || error_of(end).is_some_and(|error| is_ordinary(&error))
+}
+
 /// Returns the completion of the last operation that was served, and the later operations if they are a stall.
 fn stall<'a, 'b>(operations: &'b [OpPair<'a>]) -> Option<(Option<&'a Op>, &'b [OpPair<'a>])> {
-    let is_served = |end: &Op| end.kind == OpKind::Ok || error_of(end).is_some_and(|error| is_ordinary(&error));
     let last = operations.iter().rposition(|(_, end)| end.is_some_and(is_served));
     let rest = &operations[last.map_or(0, |last| last + 1)..];
     (rest.len() >= MIN_STALLED).then(|| (last.and_then(|last| operations[last].1), rest))

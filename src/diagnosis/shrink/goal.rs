@@ -7,7 +7,7 @@ use gossip_gloomers_simulator::judge::{Check, Failure, FailureKind, Judgement, K
 use gossip_gloomers_simulator::runner::Outcome;
 
 use crate::diagnose::{FinishedTest, explain};
-use crate::explain::{Explanation, Hint, Topic, failed_check};
+use crate::explain::{Explanation, Hint, Topic, failed_check, stalled_majority};
 
 /// The failure that a search preserves. The judge's kind decides whether another run has it. One kind can come from
 /// several bugs, so the explanation must stay the same too.
@@ -18,7 +18,7 @@ pub(crate) struct ShrinkGoal {
     is_doubt: bool,
     /// Whether the explanation must be the one that a report shows first. If not, other failures may come and go.
     is_first: bool,
-    /// Whether a node crashed in the original run. Otherwise none may crash in a variant.
+    /// Whether a node crashed in the original run. Otherwise none may crash during a variant's history.
     pub(super) has_crash: bool,
     topic: Topic,
     /// The error code or the exception, if the explanation is about one.
@@ -66,7 +66,8 @@ impl ShrinkGoal {
         if self.is_doubt {
             return checks.any(|it| self.kind.is_of(&[it.check]) && it.verdict() != Verdict::True);
         }
-        (self.has_crash || judgement.assessment().is_some()) && self.kind.find(outcome, judgement).is_some()
+        let has_whole_history = judgement.assessment().is_some() || outcome.has_late_crash();
+        (self.has_crash || has_whole_history) && self.kind.find(outcome, judgement).is_some()
     }
 
     /// Returns the explanation of the goal's kind in a run that [fits](Self::fits).
@@ -77,6 +78,9 @@ impl ShrinkGoal {
             return findings.first().cloned();
         }
         let Failure { description, .. } = self.kind.find(&test.outcome, judgement)?;
+        if self.kind.is_of(&[Check::Majority]) {
+            return stalled_majority(&evidence, &description);
+        }
         let is_incidental = |it: &Explanation| self.kind.is_cluster_stall() && it.topic.is_unsuccessful();
         let mut related =
             findings.explanations.iter().filter(|it| is_about(it.topic, &self.kind) && !is_incidental(it));
@@ -157,7 +161,7 @@ fn names(Explanation { topic, symptom, steps, .. }: &Explanation, kind: &Failure
 /// Returns whether a topic can explain why the check of a kind failed.
 fn is_about(topic: Topic, kind: &FailureKind) -> bool {
     kind.is_of(match topic {
-        Topic::Crashed => return kind.source() == KindSource::Crash,
+        Topic::Crashed => return kind.source() == KindSource::Crash || *kind == FailureKind::of_late_crash(),
         Topic::Client => &[Check::Completed],
         Topic::Flood => &[Check::Completed, Check::Flood],
         Topic::Muted => &[Check::Muted],

@@ -14,7 +14,7 @@ use super::{hosts, requests, times};
 /// choices and clients to get rid of jitter. The seed does not count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Complexity {
-    /// The options of the fault-free period, whose operations the plan does not list.
+    /// The options of the fault-free period and the majority's trials, whose operations the plan does not list.
     fault_free_period: usize,
     operations: usize,
     faults: usize,
@@ -46,7 +46,7 @@ impl Complexity {
         let count = |conditions: &[bool]| conditions.iter().filter(|holds| **holds).count();
         let steps = || test.scenario.steps().iter();
         Self {
-            fault_free_period: count(&[test.rules.checks_progress, test.has_short_recovery]),
+            fault_free_period: count(&[test.rules.checks_progress, test.has_short_recovery, test.needs_majority]),
             operations: Class::Operation.count(test),
             faults: Class::Fault.count(test),
             nodes: test.nodes.len(),

@@ -40,17 +40,22 @@ impl ShrinkPass {
 }
 
 const FAULT_FREE_PERIOD: ShrinkPass = pass("fault-free period", drop_fault_free_period);
+/// With `--check-progress`, some seeds cut a minority off even if the majority need not serve.
+const MAJORITY: ShrinkPass =
+    pass("majority", |it| it.attempt([changed(&it.best.plan, |test| test.needs_majority = false)]))
+        .when(|it| it.best.plan.needs_majority && !(it.best.follows_cut && it.best.plan.rules.checks_progress));
 const CITED_OPERATIONS: ShrinkPass = pass("cited operations", focus);
 const END: ShrinkPass = pass("end", cut_end).when(|it| it.seeds == 1);
 const LISTED_MESSAGES: ShrinkPass = pass("listed messages", |it| it.attempt([it.best.listed.clone()]));
 const IDLE_TIME: ShrinkPass = pass("idle time", |it| it.attempt(times::with_less_idle_time(&it.best.plan)));
 
 /// The passes that remove the most for the fewest runs.
-pub(super) const CUTS: &[ShrinkPass] = &[FAULT_FREE_PERIOD, CITED_OPERATIONS, END];
+pub(super) const CUTS: &[ShrinkPass] = &[FAULT_FREE_PERIOD, MAJORITY, CITED_OPERATIONS, END];
 
 /// The passes that are repeated until none of them gains anything.
 pub(super) const ROUND: &[ShrinkPass] = &[
     FAULT_FREE_PERIOD,
+    MAJORITY,
     pass("cited flood", isolate_flood).when(|it| it.rules.is_flood),
     CITED_OPERATIONS,
     END,

@@ -16,6 +16,7 @@ use super::edits::{OperationFacts, normalized, operations};
 use super::order::Complexity;
 use super::summaries::summaries;
 use super::target::RegressionTarget;
+use crate::diagnose::FinishedTest;
 use crate::explain::{Explanation, ExplanationStep, Topic};
 
 /// A plan with at most this many steps for single messages has them in their [open](Messages::Open) form.
@@ -41,6 +42,10 @@ pub struct Reproduction {
     pub failure: Option<Failure>,
     /// The explanation of the finding, without source lines.
     pub finding: Explanation,
+    /// Whether the finding follows the cut of a minority, which is no step of the plan.
+    pub follows_cut: bool,
+    /// Whether the finding is a crash that may need the checks after the history.
+    pub(crate) is_late_crash: bool,
     /// A description of each operation, if there are only a few.
     pub summaries: Vec<String>,
     /// For the first `stale` steps of the test, by their indices, the time of the request that the step selected.
@@ -81,7 +86,13 @@ pub struct Reproduction {
 impl Reproduction {
     /// Extracts the data from a run. `finding` is the preserved explanation. Unless the run `is_variant` of a
     /// recorded plan, its own recording becomes its test.
-    pub(super) fn of(run: FinishedRun<'_>, finding: &Explanation, failure: Option<Failure>, is_variant: bool) -> Self {
+    pub(super) fn of(
+        finished: &FinishedTest<'_>,
+        finding: &Explanation,
+        failure: Option<Failure>,
+        is_variant: bool,
+    ) -> Self {
+        let run = FinishedRun { config: finished.config, outcome: &finished.outcome };
         let FinishedRun { config, outcome } = run;
         let recorded = run.to_plan(Messages::Seeded);
         let plan = normalized(&recorded);
@@ -108,7 +119,10 @@ impl Reproduction {
             (node < config.nodes.len())
                 .then(|| ScenarioStep::of(at, ScenarioAction::Preempt { node, switch }, &config.nodes))
         };
+        let follows_cut = finished.follows_cut(finding);
         Self {
+            follows_cut,
+            is_late_crash: finding.topic == Topic::Crashed && (follows_cut || outcome.has_late_crash()),
             target: None,
             complexity: Complexity::of(&test),
             idle_steps: idle_steps(run, &test),

@@ -40,7 +40,7 @@ pub(super) struct SearchRules {
     pub(super) is_flood: bool,
     /// See [`TestConfig::expects_flood`].
     pub(super) expects_flood: bool,
-    /// Whether a fact or an assertion may be violated after the end of the journal, as it was in the original test.
+    /// Whether a crash, or the violation of a fact or an assertion, may follow the history, as in the original test.
     pub(super) allows_late_violation: bool,
 }
 

@@ -134,7 +134,7 @@ impl FailureKind {
         self.is_of_history() && AnomalyRow::named(&self.anomaly).is_some_and(|row| row.may_follow(disturbance))
     }
 
-    /// Returns whether a run has this kind by the end of its history or not at all.
+    /// Returns whether this kind can be found without the checks that follow the history.
     pub fn precedes_post_checks(&self) -> bool {
         self.is_of_history() || self.source == KindSource::Crash
     }
@@ -187,7 +187,8 @@ pub struct Aliases {
     /// The name in release `e22a2617`, which named a crash after its message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_name: Option<FailureKind>,
-    /// The name in release `cd84c258`, which named a crash in an installed package after the user's calling code.
+    /// The name in release `cd84c258`, which named a crash in an installed package after the user's calling code, and
+    /// a crash after the history `progress:aborted`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caller_name: Option<FailureKind>,
 }

@@ -8,13 +8,18 @@ use std::collections::BTreeSet;
 use gossip_gloomers_checker::check::{BasicAnomaly, Violation};
 
 use super::checks::violation;
-use super::progress::NO_PROGRESS;
+use super::progress::{ABORTED, NO_PROGRESS};
 use super::{
     Assessment, Check, CheckOutcome, CheckResult, Disturbance, Failure, FailureKind, Judgement, Results, anomaly_name,
 };
 use crate::runner::Outcome;
 
 impl FailureKind {
+    /// Returns the kind of a crash after the history, in a test that keeps its verdict despite such a crash.
+    pub fn of_late_crash() -> Self {
+        Self::of(Check::Progress, ABORTED)
+    }
+
     /// Returns whether this is a failure of the cluster as a whole to serve requests, and not of one node.
     pub fn is_cluster_stall(&self) -> bool {
         *self == Self::of(Check::Progress, NO_PROGRESS) || self.is_of(&[Check::Majority])
@@ -33,7 +38,7 @@ pub fn failures_by_kind(outcome: &Outcome, judgement: &Judgement) -> Vec<(Failur
         Judgement::Broken { failure, .. } if outcome.crashes.is_empty() => vec![failure.clone()],
         Judgement::Broken { invalid_history, .. } => {
             let reported = [Check::Assertions, Check::Facts].map(|check| each(check, &reported(check, outcome)));
-            let crashes = outcome.crashes.chunks(1).filter_map(Failure::of_crashes);
+            let crashes = of_each_crash(outcome);
             let checked = invalid_history.iter().flat_map(|assessment| of_checks(outcome, assessment));
             let anomalies = checked.filter(|it| it.kinds[0].is_of_history());
             reported.into_iter().flatten().chain(crashes).chain(anomalies).collect()
@@ -55,6 +60,16 @@ pub fn failures_by_kind(outcome: &Outcome, judgement: &Judgement) -> Vec<(Failur
         }
     }
     all
+}
+
+fn of_each_crash(outcome: &Outcome) -> Vec<Failure> {
+    let mut failures: Vec<_> = outcome.crashes.chunks(1).filter_map(Failure::of_crashes).collect();
+    if outcome.has_late_crash() {
+        for failure in &mut failures {
+            failure.aliases.caller_name = Some(FailureKind::of_late_crash());
+        }
+    }
+    failures
 }
 
 fn of_checks(outcome: &Outcome, assessment: &Assessment) -> Vec<Failure> {

@@ -37,6 +37,9 @@ const MAX_NAMED: usize = 5;
 /// The anomaly of a stall that involves every node.
 pub(super) const NO_PROGRESS: &str = "no-progress";
 
+/// The anomaly of a crash or another error after the history.
+pub(super) const ABORTED: &str = "aborted";
+
 /// A series of failed requests that lasts until the end of the test.
 struct Stall {
     /// The send time of the first failed request.
@@ -51,7 +54,7 @@ struct Stall {
 
 /// Fails if a node or the whole cluster stalled permanently.
 pub(super) fn check(log: &RequestLog, config: &TestConfig) -> CheckOutcome {
-    let aborted = log.aborted.as_ref().map(|why| violation("aborted", format!("after the history ended, {why}")));
+    let aborted = log.aborted.as_ref().map(|why| violation(ABORTED, format!("after the history ended, {why}")));
     let mut violations = aborted.map_or_else(|| node_stalls(log, config), |aborted| vec![aborted]);
     if violations.is_empty() {
         violations.extend(cluster_violation(log, config));

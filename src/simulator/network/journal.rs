@@ -5,6 +5,8 @@
 //! Messages beyond the size limit are only counted. Client messages and server messages have separate limits, so that
 //! the former cannot crowd out the latter.
 
+mod sequel;
+
 use std::borrow::Cow;
 use std::rc::Rc;
 
@@ -13,6 +15,7 @@ use gossip_gloomers_runtime::time::Time;
 use smallvec::SmallVec;
 
 use super::{BadLine, EmbeddedList, Header, MessageFault, Muted, StepEffect, line};
+use sequel::EarlierMessages;
 
 /// The maximum number of messages recorded, applied separately to client and server messages. This is twice what is
 /// needed for a one-minute test in which 25 nodes exchange 100,000 messages.
@@ -244,6 +247,9 @@ pub struct Journal {
     servers: Quota,
     /// The number of messages on each link, indexed by sender and then by receiver.
     links: Vec<Vec<u32>>,
+    /// Whether this is the [sequel](Self::sequel) of another journal.
+    pub(super) is_sequel: bool,
+    earlier: EarlierMessages,
 }
 
 /// The space used by the recorded client messages or server messages.
@@ -298,12 +304,16 @@ impl Journal {
             return None;
         }
         self.records.push(record);
-        Some(Slot(self.records.len() - 1))
+        Some(Slot(self.earlier.count + self.records.len() - 1))
     }
 
     /// Records the fate of one copy of a message.
     pub(super) fn settle(&mut self, slot: Slot, now: Time, fate: Fate) {
-        let record = &mut self.records[slot.0];
+        let Some(index) = slot.0.checked_sub(self.earlier.count) else {
+            self.earlier.fates.push((slot, now, fate));
+            return;
+        };
+        let record = &mut self.records[index];
         assert!(record.sent <= now, "message {} was delivered or dropped before it was sent", record.id);
         assert!(
             record.fates.len() <= usize::from(record.is_duplicated),
@@ -315,7 +325,10 @@ impl Journal {
 
     /// Records that a message was duplicated.
     pub(super) fn duplicate(&mut self, slot: Slot) {
-        self.records[slot.0].is_duplicated = true;
+        match slot.0.checked_sub(self.earlier.count) {
+            Some(index) => self.records[index].is_duplicated = true,
+            None => self.earlier.duplicated.push(slot),
+        }
     }
 
     /// Records a message that a muted node printed.
@@ -537,6 +550,24 @@ mod tests {
         let max_records = u32::try_from(MAX_RECORDS).expect("the limit fits in a u32");
         let here = Endpoint::Receiver(0);
         assert_eq!(links, [(here, Endpoint::Clients, max_records + 5), (here, Endpoint::Receiver(1), 3)]);
+    }
+
+    #[test]
+    fn a_sequel_shares_the_limits_and_settles_the_messages_in_flight() {
+        let mut journal = Journal::default();
+        let large = "x".repeat(MAX_BYTES / 4 + 1).into();
+        send(&mut journal, 2, false, &large);
+        let mut sequel = journal.sequel();
+        assert_eq!(send(&mut sequel, 10, false, &large), 1);
+        sequel.duplicate(Slot(1));
+        for slot in [1, 1, 2] {
+            sequel.settle(Slot(slot), Time::ZERO, Fate::Delivered);
+        }
+
+        journal.append(sequel);
+        let arrivals: Vec<_> = journal.records().iter().map(|it| it.arrivals().count()).collect();
+        assert_eq!(arrivals, [0, 2, 1]);
+        assert_eq!(journal.truncated_at(), [None, Some(Time::ZERO)]);
     }
 
     #[test]

@@ -165,6 +165,7 @@ impl Network {
             self.links.packets().on_message([from, to]);
             if !planned.is_empty()
                 && let Some(journal) = &self.journal
+                && !journal.is_sequel
                 && let Some((position, found)) = planned.get_key_value(&(from, to, journal.count(ends)))
             {
                 applied.extend(found.iter().map(|fault| (*position, *fault)));

@@ -43,7 +43,9 @@ pub(super) fn steps(
     let mut steps = Vec::new();
     let mut positions: HashMap<[usize; 2], u32> = HashMap::new();
     let mut series: BTreeMap<([usize; 2], String), Vec<ServerMessage>> = BTreeMap::new();
-    for record in journal.records() {
+    let history_end = journal.zero() + run.outcome.recording.closed_at;
+    let has_post_checks = run.outcome.whole_history.is_some();
+    for record in journal.records().iter().filter(|it| !has_post_checks || it.sent <= history_end) {
         let (Some(from), Some(to)) = (indices.get(&*record.src), indices.get(&*record.dest)) else { continue };
         let (id, ends) = (record.id, [*from, *to]);
         let faults = faults_of(record, choices.remove(&id).unwrap_or_default(), style);

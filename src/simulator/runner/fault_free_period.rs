@@ -11,11 +11,9 @@
 use gossip_gloomers_runtime::time::{Duration, Time};
 
 use super::redirects::{Redirects, RetryScope};
-use super::{Convergence, Crash, Divergence, Outcome, Phase, RECOVERY, Remark, RequestResult, Test, TestError};
+use super::{Outcome, Phase, RECOVERY, Remark, RequestResult, Test, TestError};
 use crate::cluster::facts::FactChecker;
 use crate::flood::{FloodWatch, SlowFlood, WINDOW, WINDOWS};
-use crate::testbed::error::{client_failure, is_requested};
-use crate::workload::Data;
 
 /// Operations are paced in rounds, and rounds are grouped into batches. This is the number of rounds in a batch, chosen
 /// so that a batch outlasts the default client timeout of 5 s.
@@ -152,67 +150,9 @@ impl Test<'_> {
         }
     }
 
-    /// Compares the replicas, runs the fault-free period if `is_required` or if the last requests failed, and looks for
-    /// a slow flood.
-    ///
-    /// The history is already closed. A node that crashes now is not among the outcome's crashes, so the crash is
-    /// recorded in the request log.
-    pub(super) fn run_post_checks(&mut self, outcome: &mut Outcome, is_required: bool) {
-        let log = &self.testbed.log;
-        let is_untested_plan = self.config.scenario.plan().is_some() && !log.has_success();
-        let can_wait = self.config.virtual_time || self.config.scenario.plan().is_some();
-        let is_suspect = can_wait && (is_untested_plan || log.last_results().any(|it| !it.is_served()));
-        // In real time the comparison is worth its wait only if a challenge requires replication.
-        let needs_replicas =
-            self.config.has_challenge_rules && self.config.workload.descriptor().data == Data::Versions;
-        let compares = self.config.virtual_time || needs_replicas && self.config.nodes.len() > 1;
-        if compares || is_required {
-            self.testbed.router.watch.on_phase(Phase::Observing);
-        }
-        if compares {
-            match self.compare(outcome.history.ops()) {
-                Ok(convergence) => outcome.extended.convergence = convergence,
-                Err(error) => {
-                    outcome.aborted_by = Some(error);
-                    return;
-                }
-            }
-        }
-        let can_continue =
-            !matches!(outcome.extended.convergence, Some(Convergence::Different(Divergence::Aborted(_))));
-        // More operations would feed a flood.
-        let is_flooding = self.testbed.router.has_expensive_flood();
-        let needs_operations = (is_required || is_suspect) && !is_flooding;
-        let mut result = if needs_operations && can_continue { self.run_fault_free_period() } else { Ok(()) };
-        if can_continue && result.is_ok() && self.testbed.crashes().is_empty() {
-            result = self.await_converging_facts(outcome);
-        }
-        result = result.and_then(|()| self.await_dying_nodes());
-        let describe = |crash: &Crash| format!("{} crashed ({})", crash.node, crash.status);
-        let crash = self.testbed.crashes().first().map(describe);
-        if self.config.virtual_time && can_continue && result.is_ok() && crash.is_none() {
-            let has_final_reads = self.has_final_state() && self.generator.has_final_phase();
-            let has_recovered = (has_final_reads || outcome.extended.convergence.is_some()) && !needs_operations;
-            result = self.find_slow_flood(has_recovered).map(|flood| outcome.extended.slow_flood = flood);
-        }
-        if can_continue && result.is_ok() && crash.is_none() && !is_flooding {
-            result = self.try_majority_last().and_then(|()| self.await_dying_nodes());
-        }
-        let crash = self.testbed.crashes().first().filter(|_| self.majority.is_some()).map(describe).or(crash);
-        outcome.extended.was_cut_by_flood = self.is_shortened || is_flooding;
-        match result {
-            Err(error) if is_requested(&error) || client_failure(&error).is_some() => {
-                outcome.extended.abort_reason = Some(error.to_string()).filter(|_| !is_requested(&error));
-                outcome.aborted_by = Some(error);
-                self.testbed.log.aborted = crash;
-            }
-            result => self.testbed.log.aborted = crash.or(result.err().map(|error| error.to_string())),
-        }
-    }
-
     /// Heals the faults, and gives the values with the rule `converge` time to catch up. The second part of that time
     /// has operations, because a correct follower may learn of old entries only together with a new one.
-    fn await_converging_facts(&mut self, outcome: &mut Outcome) -> Result<(), TestError> {
+    pub(super) fn await_converging_facts(&mut self, outcome: &mut Outcome) -> Result<(), TestError> {
         let Some(facts) = self.testbed.router.cluster.facts().cloned().filter(FactChecker::set_targets) else {
             return Ok(());
         };
@@ -243,7 +183,7 @@ impl Test<'_> {
 
     /// Leaves the nodes alone while the flood watch measures their traffic and decides. `has_recovered` is whether the
     /// clients' last writes were followed by a recovery period.
-    fn find_slow_flood(&mut self, has_recovered: bool) -> Result<Option<SlowFlood>, TestError> {
+    pub(super) fn find_slow_flood(&mut self, has_recovered: bool) -> Result<Option<SlowFlood>, TestError> {
         let (now, work) = (self.testbed.router.cluster.now(), self.testbed.router.work());
         let zero = self.testbed.recorder.zero;
         let watch = self.flood_watch();

@@ -5,6 +5,8 @@
 //! recover from the faults without any help from the other nodes. Under that option, further trials at the end cut off
 //! each of the remaining nodes, because a cluster without failover serves as long as its primary is in the majority.
 
+use std::ops::Range;
+
 use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_runtime::time::Duration;
 use rand::seq::index;
@@ -40,6 +42,8 @@ pub struct MajorityTrial {
     /// The nodes that were cut off.
     pub minority: Vec<String>,
     pub result: MajorityResult,
+    /// The indices of the trial's entries in the [recorded history](super::Outcome::recorded_history).
+    pub operations: Range<u64>,
     /// The earlier minorities, without each of which the majority served.
     pub earlier: Vec<Vec<String>>,
 }
@@ -127,6 +131,8 @@ impl Test<'_> {
         let effect = FaultEffect::Partition((0..count).map(others).collect());
         let transition = FaultTransition::Begins(Fault::Partition);
         self.heal()?;
+        self.first_cut_at.get_or_insert(self.testbed.elapsed());
+        let first_operation = self.testbed.recorder.count;
         self.injector.inject(&mut self.testbed, NemesisAction { transition, invocation_value: Value::Nil, effect })?;
 
         let (first, start) = (self.testbed.log.requests.len(), self.testbed.router.cluster.now());
@@ -163,7 +169,8 @@ impl Test<'_> {
             earlier = previous.earlier;
             earlier.push(previous.minority);
         }
-        self.majority = Some(MajorityTrial { minority, result, earlier });
+        let operations = first_operation..self.testbed.recorder.count;
+        self.majority = Some(MajorityTrial { minority, result, operations, earlier });
         self.healed_at = Some(self.testbed.elapsed());
         self.injector.inject(&mut self.testbed, Fault::Partition.end())
     }

@@ -23,6 +23,9 @@ pub struct Outcome {
     pub aborted_by: Option<TestError>,
     /// The operations of the clients and the nemesis.
     pub history: History,
+    /// The history, followed by the operations of the checks after it. It is kept under `--availability majority` and
+    /// if a node crashed in those checks, and the journal then covers them too. No checker reads it.
+    pub whole_history: Option<History>,
     /// Message counts.
     pub counts: Counts,
     /// The nodes that crashed. If there are any, the test has a history but no verdict, and the exit code is 255.
@@ -47,6 +50,16 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// Returns the operations of the time that the journal covers.
+    pub fn recorded_history(&self) -> &History {
+        self.whole_history.as_ref().unwrap_or(&self.history)
+    }
+
+    /// Returns whether a node crashed in the checks that follow the history.
+    pub fn has_late_crash(&self) -> bool {
+        self.whole_history.is_some() && !self.journal.crashes().is_empty()
+    }
+
     /// Returns whether the test had a flood that its variants may [expect](super::TestConfig::expects_flood).
     pub fn has_costly_flood(&self) -> bool {
         self.aborted_by.as_ref().is_some_and(super::is_flood) || self.endless_poll().is_some()
@@ -99,6 +112,8 @@ pub struct ExtendedResults {
     pub no_verdict: Option<(String, bool)>,
     /// The result of cutting a minority off; `None` if the test did not try that.
     pub majority: Option<MajorityTrial>,
+    /// When the first minority was cut off, even if a crash ended that trial.
+    pub first_cut_at: Option<Duration>,
     /// The first node that answered `init` twice without being muted for it.
     pub repeated_init_ok: Option<String>,
     /// The flood that continued after the test, if there was one.

@@ -6,13 +6,12 @@ use super::{Crash, ExtendedResults, Outcome, Remark, StaleReader, Test, TestErro
 use crate::cluster::crash_output::{data_races, excerpt};
 use crate::faults::ledger::Ending;
 use crate::flood::FloodWatch;
-use crate::network::CrashRecord;
+use crate::network::{CrashRecord, Journal};
 use crate::testbed::error::is_reproducible;
 use crate::testbed::router::Router;
 
 impl Test<'_> {
-    /// Collects the outcome and closes the history. Later events do not appear in the history, the journal or the
-    /// message counts.
+    /// Collects the outcome and closes the history. Later events change neither the history nor the message counts.
     pub(super) fn close(&mut self, cut_short: Option<TestError>, is_settled: bool) -> Outcome {
         let crashes = self.testbed.crashes();
         let is_exact = self.config.virtual_time && self.testbed.router.cluster.is_exact();
@@ -22,38 +21,17 @@ impl Test<'_> {
         remarks.extend(reported.map(Remark::Reported));
         remarks.extend(self.injector.remarks());
         remarks.extend(self.testbed.remark_on_stopped_nodes());
-        let death = |Crash { node, status, after, output_tail }: &Crash| CrashRecord {
-            at: self.testbed.recorder.zero + *after,
-            node: node.as_str().into(),
-            status: status.clone(),
-            stderr_excerpt: excerpt(&output_tail.stderr),
-        };
-        let deaths = crashes.iter().map(death).collect();
         self.testbed.router.network.log(false, false);
         self.testbed.recorder.closed = true;
         self.testbed.recorder.recording.closed_at = self.testbed.elapsed();
         let stale = self.testbed.router.services.stale_reads();
         let outdated = stale.map(|(node, read)| StaleReader::of(node, read, self.testbed.recorder.zero)).collect();
-        let hosts = self.config.hosts();
-        let stderr = hosts.iter().enumerate().map(|(node, name)| {
-            let written = self.testbed.router.cluster.stderr(node);
-            (Rc::from(name.as_str()), written)
-        });
-        let stderr = stderr.filter(|(_, stderr)| !stderr.times.is_empty()).collect();
-        let journal = self
-            .testbed
-            .router
-            .network
-            .take_journal(self.testbed.recorder.zero)
-            .with_crashes(deaths)
-            .with_stderr(stderr);
-        let transfers = self.testbed.router.cluster.transfers();
-        let messages = self.testbed.router.network.counts().all.msg + journal.ignored_messages().len();
-        let journal = journal.with_transfers(&hosts, messages, &transfers);
+        let journal = self.testbed.router.network.take_journal(self.testbed.recorder.zero);
+        let journal = self.add_host_records(journal, &crashes);
         let ending = Ending {
             remaining_steps: self.scenario.remaining_steps().collect(),
             power_failures: self.injector.power_failures(),
-            has_sockets: !transfers.is_empty(),
+            has_sockets: !self.transfers.is_empty(),
         };
         let mut recording = std::mem::take(&mut self.testbed.recorder.recording);
         recording.switches = self.testbed.router.cluster.switches().to_vec();
@@ -93,6 +71,7 @@ impl Test<'_> {
             convergence: None,
             no_verdict: None,
             majority: None,
+            first_cut_at: None,
             repeated_init_ok: self.testbed.router.network.init_replies.repeated_by.clone(),
             slow_flood: None,
             effective_faults,
@@ -113,5 +92,40 @@ impl Test<'_> {
             extended,
             ..Outcome::default()
         }
+    }
+
+    /// Adds the operations, messages, logs and `crashes` of the checks that followed the history to the records.
+    pub(super) fn keep_post_check_records(&mut self, outcome: &mut Outcome, crashes: &[Crash]) {
+        let mut whole_history = outcome.history.clone();
+        for op in self.testbed.recorder.later_ops.drain(..) {
+            whole_history.push(op);
+        }
+        outcome.whole_history = Some(whole_history);
+
+        let mut journal = std::mem::take(&mut outcome.journal);
+        journal.append(self.testbed.router.network.take_journal(self.testbed.recorder.zero));
+        outcome.journal = self.add_host_records(journal, crashes);
+    }
+
+    /// Gives a journal the records that the network lacks: the crashes, and all logs and socket transfers so far.
+    fn add_host_records(&mut self, journal: Journal, crashes: &[Crash]) -> Journal {
+        let death = |Crash { node, status, after, output_tail }: &Crash| CrashRecord {
+            at: self.testbed.recorder.zero + *after,
+            node: node.as_str().into(),
+            status: status.clone(),
+            stderr_excerpt: excerpt(&output_tail.stderr),
+        };
+        let deaths = crashes.iter().map(death).collect();
+
+        let hosts = self.config.hosts();
+        let stderr = hosts.iter().enumerate().map(|(node, name)| {
+            let written = self.testbed.router.cluster.stderr(node);
+            (Rc::from(name.as_str()), written)
+        });
+        let stderr = stderr.filter(|(_, stderr)| !stderr.times.is_empty()).collect();
+
+        self.transfers.extend(self.testbed.router.cluster.transfers());
+        let messages = self.testbed.router.network.counts().all.msg + journal.ignored_messages().len();
+        journal.with_crashes(deaths).with_stderr(stderr).with_transfers(&hosts, messages, &self.transfers)
     }
 }

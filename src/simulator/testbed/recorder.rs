@@ -14,8 +14,12 @@ pub(crate) struct Recorder {
     pub(crate) history: History,
     pub(crate) errors: OperationErrors,
     pub(crate) recording: Recording,
-    /// Whether the history is complete, after which nothing more is recorded.
+    /// Whether the history is complete. Further operations go into `later_ops`.
     pub(crate) closed: bool,
+    /// The operations of the checks that follow the history.
+    pub(crate) later_ops: Vec<Op>,
+    /// The number of operations so far, including `later_ops`.
+    pub(crate) count: u64,
 }
 
 /// Builds an operation whose index and time are filled in when it is recorded.

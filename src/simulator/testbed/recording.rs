@@ -29,7 +29,7 @@ pub struct Recording {
     pub main_phase_end: Option<(Duration, usize)>,
     /// The number of nodes that reported a leading role until the end of the main phase.
     pub leaders: usize,
-    /// The time at which the history and the journal were closed.
+    /// The time at which the history was closed.
     pub closed_at: Duration,
     /// Whether the check for progress had to heal the faults and wait, because no final phase had done so.
     pub has_recovered_for_check: bool,

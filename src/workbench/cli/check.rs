@@ -37,6 +37,7 @@ use crate::report::no_verdict::json_error;
 use crate::report::options::ReportOptions;
 use crate::report::print::{print_ending, print_results};
 use crate::report::screen::Screen;
+use crate::report::store::WHOLE_HISTORY;
 use crate::report::summary::{SummaryContext, closing, summary, warning_lines};
 use crate::report::{json_lines, markdown};
 use crate::time_limit::time_limit;
@@ -469,6 +470,12 @@ pub(super) fn history(file: &Path, workload: WorkloadKind) -> Result<History, Hi
     let history = unprepared(open(file))?;
     // A minimal test may need no operation at all.
     if history.client_ops().next().is_none() { Ok(history) } else { prepared(history, workload) }
+}
+
+/// Reads the history of the run in `folder` together with the operations after it, if the run has kept them.
+pub(super) fn whole_history(folder: &Path, setting: &RunInfo) -> Result<Option<History>, HistoryError> {
+    let file = folder.join(WHOLE_HISTORY);
+    if file.exists() { history(&file, setting.workload).map(Some) } else { Ok(None) }
 }
 
 fn unprepared(text: io::Result<Box<dyn BufRead>>) -> Result<History, HistoryError> {

@@ -15,7 +15,7 @@ use gossip_gloomers_simulator::config::options::BareNumber;
 use gossip_gloomers_simulator::network::MessageRecord;
 use gossip_gloomers_simulator::runner::activity::Activity;
 
-use super::check::{HistoryError, file, history};
+use super::check::{HistoryError, file, history, whole_history};
 use super::options::{CommonArguments, OptionReader, StoreConfigFile};
 use super::stored_run::{self, RunError, folder_of};
 use super::{Output, reject};
@@ -107,6 +107,7 @@ fn save(arguments: &DebugArguments, at: Option<Duration>, run: &Path) -> Result<
     let activity = Activity::begin("reading the run");
     let ((setting, journal), folder) = (stored_run::messages(run)?, folder_of(run));
     let (history, config) = (history(&file(folder.to_owned()), setting.workload)?, stored_run::test(folder)?);
+    let history = whole_history(folder, &setting)?.unwrap_or(history);
     let evidence = Evidence::new(&setting, &history, &journal);
     let StopPoint { instant, node, description, name } =
         target(arguments, at, &evidence).map_err(DebugError::NotFound)?;

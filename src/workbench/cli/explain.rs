@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use gossip_gloomers_checker::check::CheckerOptions;
 use gossip_gloomers_checker::edn::Value;
+use gossip_gloomers_checker::history::History;
 use gossip_gloomers_checker::quote::one_line;
 use gossip_gloomers_checker::{json, text_file};
 use gossip_gloomers_diagnosis::explain::{Evidence, Explanation, Question};
@@ -17,7 +18,7 @@ use gossip_gloomers_simulator::judge::{AddedFindings, Layout, check_after_kills}
 use gossip_gloomers_simulator::runner::activity::Activity;
 use serde::Serialize;
 
-use super::check::{HistoryError, file, history};
+use super::check::{HistoryError, file, history, whole_history};
 use super::options::{CommonArguments, JsonFile, OUTPUT, StoreConfigFile};
 use super::output::warn;
 use super::stored_run::{self, RunError, folder_of};
@@ -171,15 +172,17 @@ fn explained(arguments: &ExplainArguments, run: &Path) -> Result<(String, Findin
     let activity = Activity::begin("reading the run");
     let ((setting, journal), folder) = (stored_run::messages(run)?, folder_of(run));
     let history = history(&file(run.to_owned()), setting.workload)?;
+    let whole_history = whole_history(folder, &setting)?;
     let activity = activity.then("explaining the run");
-    let (evidence, tested) = (Evidence::new(&setting, &history, &journal), setting.tested.clone());
+    let evidence = Evidence::new(&setting, whole_history.as_ref().unwrap_or(&history), &journal);
+    let tested = setting.tested.clone();
     if arguments.unreached {
         return Ok((tested, vec![unreached::explain(&stored_run::test(folder)?, &evidence)?].into()));
     }
     let question = question(arguments)?;
     let mut findings = match &question {
         Some(question) => question.answer(&evidence).map_err(|error| ExplainError::NotFound(error.to_string()))?.into(),
-        None => all_findings(&evidence, folder),
+        None => all_findings(&evidence, &history, folder),
     };
     let locations = if arguments.replay {
         Locations::find(&stored_run::test(folder)?, &evidence, &findings.explanations, &[], false)
@@ -204,8 +207,8 @@ fn explained(arguments: &ExplainArguments, run: &Path) -> Result<(String, Findin
 }
 
 /// Checks the history again, and explains all anomalies of the run in `folder`. A checker program is not run again.
-fn all_findings(evidence: &Evidence<'_>, folder: &Path) -> Findings {
-    let Evidence { setting, history, .. } = evidence;
+fn all_findings(evidence: &Evidence<'_>, history: &History, folder: &Path) -> Findings {
+    let setting = evidence.setting;
     let (consistency_models, sent) = (setting.models.clone(), evidence.scenario_values());
     let is_partial = setting.settled_at_ns.is_some();
     let options = CheckerOptions {

@@ -63,6 +63,9 @@ fn save_scenario(progress: &TestProgress<'_>, store: &RunFolder) {
 pub(super) fn record<'a>(config: &'a TestConfig, mut outcome: Outcome, store: &mut RunFolder) -> FinishedTest<'a> {
     let _activity = Activity::begin("writing the history");
     outcome.extended.remarks.extend(store.write_history(&outcome.history).map(Remark::Reported));
+    if let Some(history) = &outcome.whole_history {
+        store.write_whole_history(history);
+    }
     let test = FinishedTest::new(config, outcome);
     store.write_journal(explain::file::serialize(&test.setting, &test.outcome.journal));
     stored_test::write(config, store);

@@ -13,7 +13,7 @@ use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::config::options::BareNumber;
 use gossip_gloomers_simulator::runner::activity::Activity;
 
-use super::check::{HistoryError, file, history};
+use super::check::{HistoryError, file, history, whole_history};
 use super::options::{CommonArguments, OptionReader, StoreConfigFile};
 use super::output::warn;
 use super::stored_run::{self, RunError, folder_of};
@@ -100,6 +100,7 @@ fn rows(run: &Path, filter: &Filter) -> Result<Vec<String>, TraceError> {
     let _activity = Activity::begin("reading the run");
     let ((setting, journal), folder) = (stored_run::messages(run)?, folder_of(run));
     let history = history(&file(folder.to_owned()), setting.workload)?;
+    let history = whole_history(folder, &setting)?.unwrap_or(history);
     let evidence = Evidence::new(&setting, &history, &journal);
     if let Some(name) = filter.hosts.iter().find(|name| !trace::has_host(&evidence, name)) {
         return Err(TraceError::UnknownHost { name: name.clone(), nodes: setting.nodes.clone() });

@@ -8,7 +8,7 @@ use gossip_gloomers_checker::edn::Value;
 use gossip_gloomers_diagnosis::explain::words::counted;
 use gossip_gloomers_diagnosis::explain::{Explanation, ExplanationStep, ReportLine, Topic};
 use gossip_gloomers_diagnosis::limits::EarlyStop;
-use gossip_gloomers_diagnosis::shrink::Shrunk;
+use gossip_gloomers_diagnosis::shrink::{Reproduction, Shrunk};
 use gossip_gloomers_runtime::time::Duration;
 use gossip_gloomers_simulator::nemesis::{ActiveFaults, FaultTransition};
 use gossip_gloomers_simulator::network::jitter::Jitter;
@@ -80,13 +80,14 @@ fn faults(scenario: &Scenario) -> Vec<PlannedFault<'_>> {
 }
 
 /// Describes the options with which a test has random faults in addition to the steps of its plan.
-fn random_faults(config: &TestConfig) -> Vec<String> {
+fn random_faults(minimal: &Reproduction) -> Vec<String> {
+    let config = &minimal.config;
     let TestConfig { jitter, processors, loss, duplication, late, latency, power_loss, .. } = *config;
     let has_switches = config.scenario.steps().iter().any(|it| matches!(it.action, ScenarioAction::Preempt { .. }));
     let all = [
         (jitter != Jitter::None, "messages and system calls take a random time".to_owned()),
         (processors > 1 && !has_switches, "threads are switched in the middle of their code".to_owned()),
-        (config.needs_majority, "a minority is cut off after the plan".to_owned()),
+        (minimal.follows_cut, "a minority is cut off after the plan".to_owned()),
         (power_loss, "each kill is a power failure, which can undo unsynced writes".to_owned()),
         (loss > 0.0, format!("traffic between servers is dropped with probability {loss}")),
         (duplication > 0.0, format!("messages between servers are duplicated with probability {duplication}")),
@@ -119,11 +120,11 @@ fn describe(step: &ScenarioStep) -> String {
 /// Describes the plan and lists its steps.
 pub fn explanation(shrunk: &Shrunk) -> Explanation {
     let config = &shrunk.minimal.config;
-    let (faults, random) = (faults(&config.scenario).len(), random_faults(config));
+    let (faults, random) = (faults(&config.scenario).len(), random_faults(&shrunk.minimal));
     let unit = if config.guarantees().obeys_generator { "operation" } else { "turn" };
     let (operations, nodes) = (counted(config.scenario.operations(), unit), counted(config.nodes.len(), "node"));
     let faults_clause = match faults {
-        0 if config.has_faults() || config.needs_majority => String::new(),
+        0 if config.has_faults() || shrunk.minimal.follows_cut => String::new(),
         0 => " and no injected fault".to_owned(),
         count => format!(" and {}", counted(count, "fault")),
     };
@@ -193,7 +194,7 @@ pub fn to_edn(
         ("regression", regression.to_edn()),
         ("plan", Value::Vector(scenario.steps().iter().map(step).collect())),
     ];
-    let lists = [("machine-faults", random_faults(&minimal.config)), ("operations", minimal.summaries.clone())];
+    let lists = [("machine-faults", random_faults(minimal)), ("operations", minimal.summaries.clone())];
     let lists = lists.into_iter().filter(|(_, all)| !all.is_empty()).map(|(key, all)| (key, Value::lines(all)));
     Value::record(entries.into_iter().chain(lists))
 }

@@ -214,10 +214,10 @@ pub(super) fn write(
     mut file: impl Write,
 ) -> io::Result<()> {
     let Run { outcome, assessment, config, remarks, findings, op_messages, next_step } = *run;
-    let operations = Operations::of(&outcome.history);
+    let operations = Operations::of(outcome.recorded_history());
     let lanes = lanes(run);
-    let faults_by_node = Faults::of(&outcome.history);
-    let last_us = outcome.history.ops().last().map_or(0, |op| op.time / 1000);
+    let faults_by_node = Faults::of(outcome.recorded_history());
+    let last_us = outcome.recorded_history().ops().last().map_or(0, |op| op.time / 1000);
     let band = |(fault, spans): (Fault, &[FaultSpan])| {
         let to_us = spans.iter().map(|span| span.over().map_or(last_us, HistoryPoint::us)).fold(0, i64::max);
         (fault.name(), spans[0].target.clone(), spans[0].start.us(), to_us)

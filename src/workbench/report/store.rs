@@ -28,6 +28,9 @@ use super::{Run, page};
 /// The folder that holds all runs unless `--store` names another, relative to the current directory.
 pub const ROOT: &str = "store";
 
+/// The file that holds the history together with the operations of the checks after it.
+pub const WHOLE_HISTORY: &str = "whole-history.edn.zst";
+
 /// The file that records why a run could not start.
 pub const ERROR: &str = "error.txt";
 
@@ -200,6 +203,11 @@ impl RunFolder {
                  directly"
             )
         })
+    }
+
+    /// Writes [`WHOLE_HISTORY`].
+    pub fn write_whole_history(&mut self, history: &History) {
+        self.write(WHOLE_HISTORY, |file| history::write_compressed(history, Format::Edn, file));
     }
 
     /// Writes `results.edn` and, for scripts, `results.json`.

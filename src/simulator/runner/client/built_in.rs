@@ -100,9 +100,8 @@ impl Client for BuiltInClients {
             self.protocol.on_client(thread);
         }
         let process = Process::Client(worker.process);
+        worker.operation = Some(testbed.recorder.count);
         testbed.record(op(OpKind::Invoke, process, invocation.f, invocation.value.clone(), invocation.marks.clone()));
-        worker.operation =
-            testbed.recorder.history.ops().last().filter(|_| !testbed.recorder.closed).map(|op| op.index);
         let action = self.protocol.begin(thread, &invocation);
         self.perform(testbed, thread, invocation, action)
     }

@@ -1,0 +1,101 @@
+//! Sequences the checks that follow the history. They are recorded apart from it, so Maelstrom's figures ignore them.
+
+use super::{Convergence, Divergence, Outcome, Phase, Test, TestError};
+use crate::testbed::error::{client_failure, is_requested};
+use crate::workload::Data;
+
+impl Test<'_> {
+    /// Runs the checks, and adds their results to the outcome. `needs_progress` requires the fault-free period.
+    pub(super) fn run_post_checks(&mut self, outcome: &mut Outcome, needs_progress: bool) {
+        self.testbed.router.network.continue_journal(&outcome.journal);
+        let checked = self.run_each_post_check(outcome, needs_progress);
+        match checked.and_then(|()| self.await_dying_nodes()) {
+            Ok(()) => {}
+            Err(error) if is_requested(&error) => outcome.aborted_by = Some(error),
+            Err(error) if client_failure(&error).is_some() => {
+                outcome.extended.abort_reason = Some(error.to_string());
+                outcome.aborted_by = Some(error);
+            }
+            Err(error) => self.testbed.log.aborted = Some(error.to_string()),
+        }
+
+        let crashes = self.testbed.crashes();
+        if let Some(crash) = crashes.first() {
+            self.testbed.log.aborted = Some(format!("{} crashed ({})", crash.node, crash.status));
+            outcome.extended.remarks.extend(self.testbed.remark_on_stopped_nodes());
+        }
+        if self.config.needs_majority || !crashes.is_empty() {
+            self.keep_post_check_records(outcome, &crashes);
+        }
+        if self.counts_late_crashes() {
+            outcome.crashes = crashes;
+        }
+    }
+
+    /// Returns whether a crash after the history is judged like any other. Maelstrom would have stopped the nodes by
+    /// then, so other tests keep their verdict on the history, and fail the check `progress`.
+    fn counts_late_crashes(&self) -> bool {
+        self.config.rules.is_strict || self.config.needs_majority
+    }
+
+    /// Fails with [`TestError::Settled`] if a crash has made the remaining checks pointless.
+    pub(super) fn stop_at_late_crash(&mut self) -> Result<(), TestError> {
+        if !self.testbed.recorder.closed || !self.counts_late_crashes() {
+            return Ok(());
+        }
+        let has_exit = self.testbed.router.crashed_at.iter().any(Option::is_some);
+        if has_exit && !self.testbed.crashes().is_empty() { Err(TestError::Settled) } else { Ok(()) }
+    }
+
+    /// Compares the replicas, checks for progress, looks for a slow flood, and cuts minorities off.
+    fn run_each_post_check(&mut self, outcome: &mut Outcome, needs_progress: bool) -> Result<(), TestError> {
+        // The comparison adds requests of its own to the log.
+        let may_have_stalled = self.may_have_stalled();
+        if self.compares_replicas() || needs_progress {
+            self.testbed.router.watch.on_phase(Phase::Observing);
+        }
+        if self.compares_replicas() {
+            outcome.extended.convergence = self.compare(outcome.history.ops())?;
+        }
+        let is_flooding = self.testbed.router.has_expensive_flood();
+        outcome.extended.was_cut_by_flood = self.is_shortened || is_flooding;
+        if matches!(outcome.extended.convergence, Some(Convergence::Different(Divergence::Aborted(_)))) {
+            return Ok(());
+        }
+
+        // More operations would feed a flood.
+        let needs_operations = (needs_progress || may_have_stalled) && !is_flooding;
+        if needs_operations {
+            self.run_fault_free_period()?;
+        }
+        if self.testbed.crashes().is_empty() {
+            self.await_converging_facts(outcome)?;
+        }
+        if !self.testbed.crashes().is_empty() {
+            return Ok(());
+        }
+
+        if self.config.virtual_time {
+            let has_final_reads = self.has_final_state() && self.generator.has_final_phase();
+            let has_recovered = (has_final_reads || outcome.extended.convergence.is_some()) && !needs_operations;
+            outcome.extended.slow_flood = self.find_slow_flood(has_recovered)?;
+        }
+        if is_flooding { Ok(()) } else { self.try_majority_last() }
+    }
+
+    /// Returns whether the requests so far suggest a stall, in a test that has the time to find out.
+    fn may_have_stalled(&self) -> bool {
+        let log = &self.testbed.log;
+        let is_plan = self.config.scenario.plan().is_some();
+        let is_untested_plan = is_plan && !log.has_success();
+        let can_wait = self.config.virtual_time || is_plan;
+        can_wait && (is_untested_plan || log.last_results().any(|it| !it.is_served()))
+    }
+
+    /// In real time the comparison is worth its wait only if a challenge requires replication.
+    fn compares_replicas(&self) -> bool {
+        let config = self.config;
+        let needs_replicas = config.has_challenge_rules && config.workload.descriptor().data == Data::Versions;
+        config.virtual_time || needs_replicas && config.nodes.len() > 1
+    }
+}
