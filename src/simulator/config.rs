@@ -22,7 +22,7 @@ use crate::network::jitter::Jitter;
 use crate::network::{Conditions, DeliveryMode, Latency, Shape};
 use crate::scenario::{Scenario, ScenarioAction, ScenarioStep};
 use crate::services::Services;
-use crate::workload::client::{INIT_TIMEOUT, Request};
+use crate::workload::client::{INIT_TIMEOUT, Request, TIMEOUT};
 use crate::workload::topology::Topology;
 use crate::workload::{WorkloadKind, WorkloadOptions};
 
@@ -308,6 +308,16 @@ impl TestConfig {
     /// Returns whether the nemesis or the scenario has a disk fault.
     pub fn has_disk_faults(&self) -> bool {
         self.planned_faults().any(Fault::is_of_disks)
+    }
+
+    /// Returns how long the clients wait for a reply without `--client-timeout`.
+    pub fn default_client_timeout(&self) -> Duration {
+        match &self.workload.descriptor().built_in {
+            Some(built_in) if self.guarantees().speaks_maelstrom => {
+                (built_in.protocol)(&self.workload_options()).timeout()
+            }
+            Some(_) | None => TIMEOUT,
+        }
     }
 
     /// Returns the timeout of a request that the workbench makes for itself, such as `topology`, given its `default`.

@@ -79,6 +79,11 @@ pub trait Protocol {
     /// Returns the rules by which the clients map errors to outcomes.
     fn error_policy(&self) -> ErrorPolicy;
 
+    /// Returns the timeout of the requests.
+    fn timeout(&self) -> Duration {
+        client::TIMEOUT
+    }
+
     /// Returns whether this error code is a normal result of the operation `f`, and therefore shows that the node
     /// works.
     fn is_regular_error(&self, _f: &str, _code: i64) -> bool {

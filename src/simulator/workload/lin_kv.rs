@@ -155,6 +155,10 @@ impl RegisterProtocol {
 }
 
 impl Protocol for RegisterProtocol {
+    fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
     fn begin(&mut self, _: usize, invocation: &Invocation) -> ClientAction {
         let parts: Vec<_> = invocation.value.items().into_iter().flatten().collect();
         let part = |index: usize| parts.get(index).map_or_else(|| "null".into(), |part| part.to_json());

@@ -5,6 +5,7 @@
 
 mod aimed;
 mod challenge;
+mod scaling;
 
 use std::ops::RangeInclusive;
 
@@ -29,9 +30,6 @@ const LARGE_CLUSTER: usize = 25;
 
 /// The lengths of the main phase in seconds, not counting the warm-up.
 const SECONDS: RangeInclusive<u64> = 5..=25;
-
-/// If the user has set the length or the rate, a test with lengthened faults has only this many intervals of faults.
-const MIN_INTERVALS: u32 = 4;
 
 const MAX_RATE: f64 = 80.0;
 const RATES: [f64; 5] = [5.0, 10.0, 20.0, 40.0, MAX_RATE];
@@ -107,7 +105,7 @@ impl Swarm {
             config = self.within(challenge, config, rng);
         } else if generator == SwarmGenerator::Aimed {
             self.aim(&mut config);
-            self.lengthen(&mut config);
+            self.scale_to_failover(&mut config);
         }
         if self.is_real {
             config.nemesis.retain(|fault| !fault.is_virtual());
@@ -115,29 +113,6 @@ impl Swarm {
         }
         self.apply_overrides(&mut config);
         TestConfig { limits: self.challenge.and_then(|it| it.limits_for(&config)), ..config }
-    }
-
-    /// Scales the faults and the length of a test to the measured failover, and keeps the number of operations.
-    fn lengthen(&self, config: &mut TestConfig) {
-        let scale = self.failover.scale();
-        if scale == 1 || config.nemesis.is_empty() {
-            return;
-        }
-        let interval = config.nemesis_interval * scale;
-        if self.overrides.has("time-limit") {
-            let longest = self.overrides.test.time_limit / MIN_INTERVALS;
-            config.nemesis_interval = interval.min(longest).max(config.nemesis_interval);
-            return;
-        }
-        let start = self.main_phase(0);
-        config.nemesis_interval = interval;
-        if self.overrides.has("rate") {
-            config.time_limit = config.time_limit.max(start + interval * MIN_INTERVALS);
-            return;
-        }
-        config.time_limit = start + config.time_limit.saturating_sub(start) * scale;
-        // Two decimals keep the printed command short.
-        config.rate = (config.rate * 100.0 / f64::from(scale)).ceil() / 100.0;
     }
 
     fn rules(&self) -> SwarmRules {

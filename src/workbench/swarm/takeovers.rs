@@ -76,8 +76,8 @@ impl Takeovers {
         if let Some((ms, scale)) = scaled {
             let seconds = f64::from(ms) / 1e3;
             notes.push(format!(
-                "A failover takes {seconds:.1} s, so faults and tests last {scale} times as long as usual, as far as \
-                 your options allow."
+                "A failover takes {seconds:.1} s, so faults last {scale} times as long as usual, and most tests have a \
+                 lower rate, more latency and a longer client timeout, as far as your options allow."
             ));
         }
         if tests > 0 {

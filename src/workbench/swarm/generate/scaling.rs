@@ -1,0 +1,110 @@
+//! Fits a test to a slow failover. Most tests become the same test on a slower clock: everything takes longer by one
+//! factor, so as many operations overlap as on a fast node.
+
+use gossip_gloomers_simulator::runner::TestConfig;
+
+use crate::swarm::Swarm;
+
+/// One in this many tests gets only longer faults, and keeps its rate, its latency and its client timeout. A system
+/// with a slow failover may still have short windows, such as that of a stale read, which only a steady load hits.
+const FAST_CLOCK_ONE_IN: u64 = 4;
+
+/// A test whose length is not scaled has room for at least this many intervals of faults.
+const MIN_INTERVALS: u32 = 4;
+
+/// The highest mean latency that scaling gives. The judge's waiting times are not scaled, and a correct cluster must
+/// still be able to recover within them.
+const MAX_LATENCY_MS: u64 = 250;
+
+impl Swarm {
+    /// Scales a test by the measured failover, before the user's options are applied to it.
+    pub(super) fn scale_to_failover(&self, config: &mut TestConfig) {
+        let scale = self.failover.scale();
+        if scale == 1 || config.nemesis.is_empty() {
+            return;
+        }
+
+        let has_slow_clock = !config.seed.is_multiple_of(FAST_CLOCK_ONE_IN);
+        let usual_interval = config.nemesis_interval;
+        let start = self.main_phase(0);
+        config.nemesis_interval *= scale;
+        if self.overrides.has("time-limit") {
+            let longest = self.overrides.test.time_limit / MIN_INTERVALS;
+            config.nemesis_interval = longest.clamp(usual_interval, config.nemesis_interval);
+        } else if has_slow_clock && !self.overrides.has("rate") {
+            config.time_limit = start + config.time_limit.saturating_sub(start) * scale;
+            // Two decimals keep the printed command short.
+            config.rate = (config.rate * 100.0 / f64::from(scale)).ceil() / 100.0;
+        } else {
+            config.time_limit = config.time_limit.max(start + config.nemesis_interval * MIN_INTERVALS);
+        }
+
+        // The user's time limit may have kept the faults from growing by the whole scale.
+        let factor = config.nemesis_interval.as_millis() / usual_interval.as_millis();
+        if has_slow_clock && factor > 1 {
+            self.slow_down_requests(config, u32::try_from(factor).expect("the factor is at most the scale"));
+        }
+    }
+
+    /// Multiplies the latency and the client timeout by `factor`.
+    fn slow_down_requests(&self, config: &mut TestConfig, factor: u32) {
+        let scaled_timeout = config.default_client_timeout() * factor;
+        config.latency.mean_ms = if self.overrides.has("latency") {
+            self.overrides.test.latency.mean_ms
+        } else {
+            MAX_LATENCY_MS.min(config.latency.mean_ms * u64::from(factor))
+        };
+        // The default grows with the latency, which the user may have set even higher.
+        config.client_timeout = Some(scaled_timeout.max(config.default_client_timeout()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_gloomers_runtime::time::Duration;
+    use gossip_gloomers_simulator::workload::WorkloadKind;
+
+    use super::*;
+    use crate::swarm::failover::Failover;
+    use crate::swarm::tests::overrides;
+
+    fn with_failover(workload: WorkloadKind, seconds: u64) -> Swarm {
+        let failover = Failover { time: Duration::from_secs(seconds), ..Failover::default() };
+        Swarm { failover, ..Swarm::of(workload) }
+    }
+
+    #[test]
+    fn two_thirds_of_the_scaled_tests_have_a_slower_network_and_the_others_keep_their_load() {
+        for workload in [WorkloadKind::LinKv, WorkloadKind::Kafka] {
+            let mut slowed = 0;
+            for seed in 0..300 {
+                let [fast, slow] = [0, 4].map(|seconds| with_failover(workload, seconds).config(seed));
+                if slow.rate < fast.rate {
+                    slowed += 1;
+                    assert_eq!(slow.latency.mean_ms, MAX_LATENCY_MS.min(5 * fast.latency.mean_ms));
+                    assert_eq!(slow.client_timeout, Some(5 * fast.default_client_timeout()));
+                } else {
+                    assert_eq!((slow.latency, slow.client_timeout), (fast.latency, None));
+                }
+            }
+            assert!((200..250).contains(&slowed), "{slowed}");
+        }
+    }
+
+    #[test]
+    fn the_slowest_failover_gives_valid_tests_with_a_bounded_latency() {
+        let swarm = with_failover(WorkloadKind::LinKv, 60);
+        let configs: Vec<_> = (0..100).map(|seed| swarm.config(seed)).collect();
+        assert!(configs.iter().all(|config| config.problems().is_empty()));
+        assert_eq!(configs.iter().map(|config| config.latency.mean_ms).max(), Some(MAX_LATENCY_MS));
+    }
+
+    #[test]
+    fn the_users_latency_and_timeout_are_not_scaled() {
+        let overrides = overrides(&[("latency", "7"), ("client-timeout", "2")]);
+        let swarm = Swarm { overrides, ..with_failover(WorkloadKind::LinKv, 4) };
+        for config in (0..20).map(|seed| swarm.config(seed)) {
+            assert_eq!((config.latency.mean_ms, config.client_timeout), (7, Some(Duration::from_secs(2))));
+        }
+    }
+}
