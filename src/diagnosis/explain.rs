@@ -375,15 +375,18 @@ fn sort_by_time(steps: &mut Vec<ExplanationStep>) {
     steps.extend(timed.into_iter().map(|(_, step)| step));
 }
 
-/// Returns a hint if the steps involve several nodes that must agree but never communicated.
+/// Returns a hint if the steps involve several nodes that must agree but did not communicate.
 fn no_communication_hint(evidence: &Evidence<'_>, steps: &[ExplanationStep]) -> Option<Hint> {
     // A node that merely had a fault in the meantime is not involved.
     let involved = steps.iter().filter(|step| step.op.is_some() || !step.messages.is_empty());
     let mut nodes = involved.filter_map(|step| step.node.as_ref()).filter(|name| evidence.is_node(name));
     let are_several = nodes.next().is_some_and(|first| nodes.any(|node| node != first));
     let is_silent = evidence.server_messages().next().is_none() && evidence.journal.transfers().is_empty();
-    (are_several && is_silent && evidence.setting.workload.descriptor().data != Data::Ids)
-        .then_some(Hint::NoCommunication)
+    let must_agree = are_several && evidence.setting.workload.descriptor().data != Data::Ids;
+    if !must_agree || !is_silent {
+        return None;
+    }
+    Some(Hint::NoCommunication { has_ended_early: evidence.setting.has_ended_early() })
 }
 
 /// A user's question about a run. The run may have passed or failed.

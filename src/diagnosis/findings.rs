@@ -367,7 +367,7 @@ mod tests {
             failed("one wording", "KeyError: 4"),
             failed("one wording", "TypeError"),
             failed("another wording", "KeyError: 17"),
-            Explanation { hints: vec![Hint::NoCommunication], ..failed("one wording", "TypeError") },
+            Explanation { hints: vec![Hint::LostUpdates { count: 1 }], ..failed("one wording", "TypeError") },
             Explanation { topic: Topic::Silent, ..failed("one wording", "TypeError") },
         ]);
         assert_eq!(findings.groups(), [0, 1, 0, 3, 4]);

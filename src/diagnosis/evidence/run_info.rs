@@ -78,6 +78,12 @@ pub struct RunInfo {
 }
 
 impl RunInfo {
+    /// Returns whether a final failure or a flood ended the test early. Such a run cannot show that something never
+    /// happens, because the next timer might have made it happen.
+    pub const fn has_ended_early(&self) -> bool {
+        self.settled_at_ns.is_some() || self.is_flooded
+    }
+
     /// Returns the guarantees of the clients. A journal records only which kind of client the test had.
     pub const fn guarantees(&self) -> Guarantees {
         if self.client_programs.is_some() { Guarantees::PROGRAMS } else { Guarantees::BUILT_IN }

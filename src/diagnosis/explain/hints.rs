@@ -12,8 +12,12 @@ use crate::words::{counted, duration, seconds};
 facts! {
     /// A notable fact of a run. "The value" means the value being explained.
     pub enum Hint {
-        /// The nodes must agree, but never communicated.
-        NoCommunication => "no node sent a message to another node or to a service.",
+        /// The nodes must agree, but did not communicate during the test.
+        NoCommunication { has_ended_early: bool } => if *has_ended_early {
+            "the nodes replied before any message had passed between them or to a service."
+        } else {
+            "no node sent a message to another node or to a service."
+        },
         /// A node replied to a client after the client's timeout, and was muted as a result.
         LateReply { node: String, client: String, time_us: i64 } => format!(
             "{node} replied to {client} at {}, but {client} had already timed out. Maelstrom mutes (ignores) a node \
@@ -289,6 +293,14 @@ facts! {
 }
 
 impl Hint {
+    /// Returns whether the hint says that the nodes failed to do something which they might still have done later.
+    pub(super) const fn needs_whole_run(&self) -> bool {
+        matches!(
+            self,
+            Self::NoRetry { .. } | Self::GaveUp { .. } | Self::NotPassedOn { .. } | Self::NeverReturned { .. }
+        )
+    }
+
     /// Returns the IDs of the messages from nodes that the hint names.
     #[must_use]
     #[expect(clippy::wildcard_enum_match_arm, reason = "most hints only count")]
@@ -323,7 +335,8 @@ impl Hint {
     #[must_use]
     pub const fn pattern(&self) -> &'static str {
         match self {
-            Self::NoCommunication => "nodes never communicate",
+            Self::NoCommunication { has_ended_early: false } => "nodes never communicate",
+            Self::NoCommunication { has_ended_early: true } => "replies without coordination",
             Self::LateReply { .. } => "reply after the client's timeout",
             Self::NoTopology { .. } => "no topology after a restart",
             Self::ValueReplaced { .. } => "value disappeared from a node",

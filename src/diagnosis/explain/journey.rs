@@ -221,6 +221,9 @@ impl<'a> Journey<'a> {
         } else if evidence.has_other_messages(node, since, &kinds) {
             let is_visible = !self.carriers.is_empty();
             StepFact::OtherMessages { node: node.to_owned(), since_us: since, is_visible }.step()
+        } else if evidence.setting.has_ended_early() {
+            let sentence = format!("The test ended early, while {node} still lacked the value.");
+            ExplanationStep::of(Claim::NotSent, sentence).on(node)
         } else {
             ExplanationStep::of(Claim::NotSent, sentence).on(node)
         }

@@ -221,11 +221,15 @@ fn polls(
     })
 }
 
-/// Lists the first polls that returned an entry, or states that none did.
+/// Lists the first polls that returned an entry, or states that none did in a whole run.
 fn poll_steps(index: &LogIndex<'_>, key: &Value, message: &Value, offset: Option<i64>) -> Vec<ExplanationStep> {
     let polls = polls(index, key, |at, other| other == message && offset.is_none_or(|offset| offset == at));
     let steps: Vec<_> = polls.take(MAX_LISTED).collect();
-    if steps.is_empty() { vec![StepFact::NotPolled { value: text(message), offset }.step()] } else { steps }
+    if steps.is_empty() && !index.evidence.setting.has_ended_early() {
+        vec![StepFact::NotPolled { value: text(message), offset }.step()]
+    } else {
+        steps
+    }
 }
 
 /// The title of an explanation, the entry that it is about, and its steps.

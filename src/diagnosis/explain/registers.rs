@@ -87,7 +87,7 @@ fn describe_op((begin, end): OpPair<'_>) -> String {
 fn op_step(evidence: &Evidence<'_>, (begin, end): OpPair<'_>, suffix: &str) -> ExplanationStep {
     let (node, action, from) = (evidence.node_of(begin), describe_op((begin, end)), begin.time / 1_000);
     let timing = end.map_or_else(
-        || "never completed".to_owned(),
+        || "still open at the end".to_owned(),
         |end| format!("invoked at {}, took {}", seconds(from), duration(end.time / 1_000 - from)),
     );
     let op = end.unwrap_or(begin);

@@ -197,7 +197,7 @@ facts! {
             list(from.iter().map(|MessageFrom { node, message }| format!("{node} (message {message})")))
         ),
         /// No add of the value succeeded.
-        NeverAcknowledged => "The value was never acknowledged, so reads are not required to include it.",
+        NeverAcknowledged => "The value was not acknowledged in this run, so reads are not required to include it.",
         /// Every read after the acknowledgment contains the value.
         InEveryRead => "Every read that started after the acknowledgment includes the value.",
 

@@ -99,7 +99,7 @@ pub(super) fn operation(evidence: &Evidence<'_>, index: u64) -> Option<Explanati
     steps.extend(outages.map(|outage| ExplanationStep::outage(evidence, outage)));
     steps.extend(hosts::steps(evidence, |other| other == node, from..=until));
     let outcome = match end {
-        None => format!("{what} never completed"),
+        None => format!("{what} was still open when the test ended"),
         Some(end) => {
             let took = duration(until - from);
             let outcome = outcome_in_words(end.kind, error_of(end).as_deref());
@@ -121,7 +121,12 @@ fn unreached(evidence: &Evidence<'_>, request: &MessageRecord, node: &str, kind:
     let sent = evidence.us(request.sent);
     let outages: Vec<_> = evidence.faults().outages_of(node, sent, until).map(Outage::describe).collect();
     let why = if outages.is_empty() { String::new() } else { format!(": {}", outages.join("; ")) };
-    let sentence = format!("The {kind} request (message {}) never reached {node}{why}.", request.id);
+    let outcome = if request.fates.is_empty() {
+        format!("had not reached {node} when the test ended")
+    } else {
+        format!("never reached {node}")
+    };
+    let sentence = format!("The {kind} request (message {}) {outcome}{why}.", request.id);
     ExplanationStep::sent(evidence, request, sentence)
 }
 
@@ -163,10 +168,10 @@ pub(super) fn unanswered_step(evidence: &Evidence<'_>, call: &MessageRecord) -> 
         let is_sent_back = it.src == call.dest && it.dest == call.src && it.has_arrived();
         is_later && is_sent_back && it.header.in_reply_to.is_none()
     };
-    if evidence.journal.records().iter().any(may_be_answer) {
-        return message_step(evidence, call, ". No message with its ID in `in_reply_to` arrived");
-    }
-    message_step(evidence, call, ". No reply arrived")
+    let has_other_answer = evidence.journal.records().iter().any(may_be_answer);
+    let missing = if has_other_answer { "message with its ID in `in_reply_to`" } else { "reply" };
+    let until = if evidence.setting.has_ended_early() { " before the test ended early" } else { "" };
+    message_step(evidence, call, &format!(". No {missing} arrived{until}"))
 }
 
 /// Formats an error reply, such as `code 20, "key does not exist"`.

@@ -172,6 +172,9 @@ impl SetElement<'_, '_> {
             steps.push(ExplanationStep::of(Claim::Lacks, sentence).at(read.time / 1_000).on(node).by(read));
         }
         hints.extend(losses::early_reply(evidence, self.subject));
+        if evidence.setting.has_ended_early() {
+            hints.retain(|hint| !hint.needs_whole_run());
+        }
         Explanation { value: Some(name), hints, ..Explanation::new(Topic::Anomaly(anomaly), title, steps) }
     }
 

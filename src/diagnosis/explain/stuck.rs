@@ -76,7 +76,11 @@ impl<'a> LoggedException<'a> {
         for (node, stderr) in journal.stderr().iter().filter(|(node, _)| !evidence.has_crashed_or_is_muted(node)) {
             // If the journal was truncated, replies may be missing from it.
             let is_known = !stderr.traces.is_empty() && journal.truncated_at()[0].is_none();
-            let (unanswered, last) = if is_known { unanswered(evidence, node) } else { (Vec::new(), None) };
+            let (mut unanswered, last) = if is_known { unanswered(evidence, node) } else { (Vec::new(), None) };
+            if evidence.setting.has_ended_early() {
+                // The node might still have answered the latest requests.
+                unanswered.retain(|came| evidence.us(*came) + MIN_STUCK_US <= evidence.end_us());
+            }
             for (since, wrote) in stderr.traces.iter().filter(|(_, wrote)| race(wrote).is_none()) {
                 let is_last = last.is_none_or(|last| last <= *since) && keeps_running(evidence, node, *since);
                 let impact = match unanswered.iter().find(|came| *since <= **came + MAX_EXCEPTION_DELAY) {

@@ -19,6 +19,7 @@ struct Run {
     ops: usize,
     /// The time at which the journal claims to have been truncated.
     truncated_at: Option<Time>,
+    settled_at_ns: Option<u64>,
 }
 
 impl Run {
@@ -33,7 +34,7 @@ impl Run {
             let client = network.open_client();
             network.assign(client, thread);
         }
-        Self { network, history: String::new(), ops: 0, truncated_at: None }
+        Self { network, history: String::new(), ops: 0, truncated_at: None, settled_at_ns: None }
     }
 
     fn send(&mut self, src: &str, dest: &str, body: &str, ms: u64) {
@@ -93,7 +94,7 @@ impl Run {
             has_slow_flood: false,
             endless_poll: None,
             malformed_reply: None,
-            settled_at_ns: None,
+            settled_at_ns: self.settled_at_ns,
             history_end_us: None,
             stalled_majority: None,
             has_power_loss: false,
@@ -315,4 +316,31 @@ fn the_gave_up_hint_is_omitted_during_backoff_or_after_truncation() {
         let is_incomplete = lost.steps[2].fact() == Some(&StepFact::JournalIncomplete);
         assert_eq!((lost.hints.len(), is_incomplete), (hints, truncated_at.is_some()), "{lost:?}");
     }
+}
+
+#[test]
+fn after_an_early_end_a_dropped_value_is_not_said_to_be_never_resent() {
+    for settled_at_ns in [None, Some(20_000_000_000)] {
+        let mut run = Run { settled_at_ns, ..Run::new(1.0) };
+        run.broadcast(0, 7, 1);
+        run.send("n0", "n1", r#"{"type":"gossip","message":7}"#, 2);
+        run.deliver(100);
+        run.read(1, "[]", 20_000);
+        let text = json!(run.explained(None)).to_string();
+        assert_eq!(text.contains("never resent"), settled_at_ns.is_none(), "{text}");
+    }
+}
+
+#[test]
+fn many_frequent_errors_do_not_displace_the_operation_that_never_succeeded() {
+    let mut run = Run::new(0.0);
+    run.broadcast(0, 0, 1);
+    // Each of these errors occurs twice, and so more often than that of the read.
+    for value in 2..2 * (MAX_EXPLAINED + 2) {
+        run.op(2, "invoke", "0", "broadcast", &value.to_string());
+        run.op(2, "fail", "0", "broadcast", &format!("{value}, :error :busy-{}", value / 2));
+    }
+    run.op(3, "invoke", "0", "read", "nil");
+    run.op(3, "fail", "0", "read", "nil, :error :not-supported");
+    assert_eq!(run.explained(None)[0].symptom, "read not-supported");
 }

@@ -13,7 +13,7 @@ pub(super) fn add_hint(evidence: &Evidence<'_>, explanation: &mut Explanation) {
     if let Some(hint) = actions.find_map(|step| missing_at(evidence, step)).filter(|_| evidence.setting.nodes.len() > 1)
     {
         explanation.steps.retain(|step| !matches!(step.fact(), Some(StepFact::LossNotTraceable)));
-        explanation.hints.retain(|other| !matches!(other, Hint::NoCommunication));
+        explanation.hints.retain(|other| !matches!(other, Hint::NoCommunication { .. }));
         explanation.hints.insert(0, hint);
     }
 }

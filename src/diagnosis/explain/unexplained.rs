@@ -117,7 +117,7 @@ pub(super) fn quoted(evidence: &Evidence<'_>, mut pairs: Vec<OpPair<'_>>, focus:
         let mut messages = [exchange.requests, exchange.replies].concat();
         messages.sort_by_key(|record| record.id);
         let outcome = end.map_or_else(
-            || "never completed".to_owned(),
+            || "was still open when the test ended".to_owned(),
             |end| format!("completed as {}", outcome_in_words(end.kind, error_of(end).as_deref())),
         );
         let outcome = ExplanationStep::from_op(evidence, end.unwrap_or(begin), |node| {

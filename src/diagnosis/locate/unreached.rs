@@ -71,9 +71,14 @@ pub fn explain(config: &TestConfig, evidence: &Evidence<'_>) -> Result<Explanati
         branches.extend(branches::unreached(text, lines).into_iter().map(|branch| (file, branch)));
     }
     branches.sort_by_key(|(_, branch)| branch.is_function);
+    let missed = if evidence.setting.has_ended_early() {
+        "had not run on any node when the test ended early"
+    } else {
+        "never ran on any node"
+    };
     let title = match branches.len() {
         0 => "apart from error handling, every line of the program ran on some node".to_owned(),
-        count => format!("apart from error handling, {} of the program never ran on any node", counted(count, "part")),
+        count => format!("apart from error handling, {} of the program {missed}", counted(count, "part")),
     };
     let sites = branches.into_iter().map(|(file, branch)| branch.site(file, &mut sources)).collect();
     Ok(Explanation { sites, ..Explanation::new(Topic::Unreached, title, Vec::new()) })

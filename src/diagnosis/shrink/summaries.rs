@@ -46,7 +46,7 @@ fn summarize(config: &TestConfig, begin: &Op, end: Option<&Op>) -> String {
             let error = end.error.as_ref().map_or_else(String::new, |error| format!(" ({})", error.to_json()));
             format!(": {}{error}", end.kind.name())
         }
-        (None, None) => ", never completed".to_owned(),
+        (None, None) => ", still open at the end".to_owned(),
     };
     truncate_chars(&format!("{description}{result}"), MAX_CHARS)
 }

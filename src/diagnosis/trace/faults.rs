@@ -32,7 +32,7 @@ pub(super) fn rows<'a>(evidence: &Evidence<'a>) -> BTreeMap<usize, Vec<EventKind
         add(position, host, text);
     }
     for (invoked, name) in spans.unfinished() {
-        add(invoked.position, None, format!("`{name}` begins, and never completes"));
+        add(invoked.position, None, format!("`{name}` begins, and the test ends before it completes"));
     }
     rows
 }

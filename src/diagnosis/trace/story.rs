@@ -68,7 +68,7 @@ impl Story {
             } else {
                 format!(", like {}", counted(later.len(), "later request"))
             };
-            let may_answer_later = evidence.setting.settled_at_ns.is_some() && !is_crash;
+            let may_answer_later = evidence.setting.has_ended_early() && !is_crash;
             let state = if may_answer_later { "not answered by the end" } else { "never answered" };
             notes.insert(*first, format!("{state}{others}"));
         }

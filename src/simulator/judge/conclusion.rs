@@ -244,7 +244,9 @@ impl Assessment {
 
     /// Returns whether the report shows that a node did something wrong, whatever the verdict is.
     fn has_anomaly(&self) -> bool {
-        self.results.check_error().is_some_and(CheckError::is_contradiction)
+        // Only a failure ends a run early.
+        self.results.is_partial
+            || self.results.check_error().is_some_and(CheckError::is_contradiction)
             || self.warnings.iter().any(|warning| warning.check != Check::Evidence)
     }
 

@@ -158,7 +158,8 @@ fn of_message<'a>(evidence: &Evidence<'_>, record: &'a MessageRecord) -> Result<
         let description = format!("at {}, as {src} was sending message {id}", seconds(evidence.us(record.sent)));
         return Ok(StopPoint { instant: Instant::Sending(record), node: Some(src), description, name });
     }
-    let arrival = record.arrivals().next().ok_or_else(|| format!("message {id} from {src} never reached {dest}"))?;
+    let arrival =
+        record.arrivals().next().ok_or_else(|| format!("message {id} from {src} did not reach {dest} in this run"))?;
     let description = format!("at {}, just before {dest} received message {id}", seconds(evidence.us(arrival)));
     Ok(StopPoint { instant: Instant::Before(arrival), node: Some(dest), description, name })
 }

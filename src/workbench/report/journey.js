@@ -162,7 +162,7 @@ function showOperation(operation) {
     steps.push({ time_us: start + took, node: client, op: index,
       sentence: `The operation completed as ${OUTCOMES[outcome[operation]]} after ${span(took)} (operation ${index}): ${value[operation]}` });
   } else {
-    steps.push({ sentence: "The operation never completed." });
+    steps.push({ sentence: "The operation was still open when the test ended." });
   }
   goToJourney({ title: `${names[name[operation]]} at ${node}, operation ${begun[operation]}`, steps });
 }

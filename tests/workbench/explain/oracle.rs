@@ -42,6 +42,7 @@ impl Op {
 
 /// The files of one run.
 pub(crate) struct Oracle {
+    pub(crate) has_ended_early: bool,
     workload: String,
     nodes: Vec<String>,
     muted: Vec<Value>,
@@ -105,6 +106,7 @@ impl Oracle {
         let nodes: Vec<String> = serde_json::from_value(header["nodes"].clone()).expect("nodes");
         let log = |node: &String| fs::read_to_string(run.file(&format!("node-logs/{node}.log"))).unwrap_or_default();
         Self {
+            has_ended_early: header["settled_at_ns"].is_number() || header["is_flooded"] == true,
             logs: nodes.iter().map(|node| (node.clone(), log(node))).collect(),
             workload: header["workload"].as_str().expect("a name").to_owned(),
             muted: header["muted"].as_array().expect("a list").clone(),

@@ -165,6 +165,32 @@ fn each_other_broken_program_is_explained_line_by_line() {
     assert_explained_line_by_line(&BROKEN[1..]);
 }
 
+#[test]
+fn after_an_early_end_the_claims_hold_and_none_says_that_something_never_happened() {
+    if !is_possible() {
+        return;
+    }
+    let may_end_early = |it: &&BuggyProgram| [ECHO, LOGS, REGISTERS, LISTS].contains(&it.options);
+    let programs: Vec<_> = BROKEN.iter().filter(may_end_early).collect();
+    let early_ends = AtomicUsize::new(0);
+    in_parallel(programs.len(), |index| {
+        let BuggyProgram { name, program, options, .. } = programs[index];
+        let run = Run::of(program, &format!("--challenge-rules {options}"), 1);
+        let oracle = Oracle::of(&run);
+        for explanation in run.explanations(&[]) {
+            oracle.check(&explanation);
+        }
+        if oracle.has_ended_early {
+            early_ends.fetch_add(1, Ordering::Relaxed);
+            let text = run.explained(&[]) + &run.printed + &run.command("check", &["store/latest"]).1;
+            for claim in ["never", "No poll", "availability", "no anomalies found"] {
+                assert!(!text.contains(claim), "{name}: {text}");
+            }
+        }
+    });
+    assert!(early_ends.into_inner() > programs.len() / 2, "most of these bugs are final");
+}
+
 /// Returns the options of a test with about 40 operations, which is small enough to get a trace.
 fn with_few_operations(options: &str) -> String {
     let mut words: Vec<_> = options.split_whitespace().map(str::to_owned).collect();
@@ -215,8 +241,11 @@ fn claims_hold_on_many_seeds() {
     let (checked, failed) = (AtomicUsize::new(0), AtomicUsize::new(0));
     in_parallel(runs.len(), |index| {
         let (BuggyProgram { name, program, options, .. }, seed) = runs[index];
+        // The rules of a challenge end a run at its first final failure.
+        let options =
+            if seed.is_multiple_of(4) { format!("--challenge-rules {options}") } else { (*options).to_owned() };
         let check = || {
-            let run = Run::of(program, options, seed);
+            let run = Run::of(program, &options, seed);
             let oracle = Oracle::of(&run);
             run.explanations(&[]).iter().map(|explanation| oracle.check(explanation)).sum::<usize>()
         };

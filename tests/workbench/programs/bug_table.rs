@@ -75,7 +75,7 @@ const BUGS: [Bug; 8] = [
         challenge: None,
         kind: "workload:G-single",
         finding: "G-single",
-        hints: &["nodes never communicate"],
+        hints: &["nodes never communicate", "replies without coordination"],
         edits: &["leader", "forwards", "forwards leader"],
         untestable: &["aborts"],
     },

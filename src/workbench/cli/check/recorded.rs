@@ -130,7 +130,7 @@ impl RecordedRun {
             (Note::RunChecksNotRepeated, self.is_strict),
             (
                 Note::UnknownAvailability,
-                !passes(result(Check::Availability)) && options.availability.or(self.availability).is_none(),
+                result(Check::Availability)["valid"] == false && options.availability.or(self.availability).is_none(),
             ),
         ];
         other_verdict

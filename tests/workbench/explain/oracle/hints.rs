@@ -10,7 +10,9 @@ impl Oracle {
     /// Returns whether a hint's fact is true, or `None` if it refers to something that does not exist.
     pub(super) fn hint_holds(&self, fact: &Value, context: &Context<'_>) -> Option<bool> {
         match fact.text("type") {
-            "no-communication" => Some(self.between_servers().next().is_none()),
+            "no-communication" => {
+                Some(self.between_servers().next().is_none() && fact["has_ended_early"] == self.has_ended_early)
+            }
             "no-topology" => Some(self.lacks_topology(fact)),
             "late-reply" => self.was_late(fact),
             "value-replaced" => self.was_replaced(fact, context),
