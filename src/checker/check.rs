@@ -6,30 +6,6 @@
 //! The *extended* checks go beyond Maelstrom's. Their findings are stored under the `:gloomers` key of the results, and
 //! count as failures with `--strict`.
 
-/// Defines an enum of anomalies and maps each variant to its name in the results.
-macro_rules! anomalies {
-    ($(#[$attribute:meta])* $type:ident { $($(#[$doc:meta])* $variant:ident = $name:literal,)* }) => {
-        $(#[$attribute])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum $type {
-            $($(#[$doc])* $variant,)*
-        }
-
-        impl $type {
-            /// Every variant, in declaration order.
-            pub(in crate::check) const ALL: &'static [Self] = &[$(Self::$variant,)*];
-
-            /// Returns the name of the anomaly as it appears in the results.
-            #[must_use]
-            pub const fn name(self) -> &'static str {
-                match self {
-                    $(Self::$variant => $name,)*
-                }
-            }
-        }
-    };
-}
-
 mod anomaly_kind;
 pub mod availability;
 pub mod bank;
@@ -57,7 +33,7 @@ mod verdict;
 
 use thiserror::Error;
 
-pub use anomaly_kind::{AnomalyKind, BasicAnomaly};
+pub use anomaly_kind::{AnomalyKind, BankAnomaly, BasicAnomaly, MutexAnomaly};
 pub use availability::Availability;
 pub use budget::SearchBudget;
 pub use caveat::{Caveat, ModelGap};

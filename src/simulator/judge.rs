@@ -69,7 +69,7 @@ pub use kinds::failures_by_kind;
 pub use mode::Standard;
 pub use need::Need;
 pub use results::Results;
-pub use standing::Standing;
+pub use standing::RunStanding;
 pub use stored::{Note, RunFinding, StoredJudgement, StoredRules, judge_stored};
 
 /// The result of judging a test.

@@ -8,26 +8,13 @@ use std::collections::{HashMap, HashSet};
 
 use super::brief_list;
 use super::{AnomalyKind, CheckError, CheckReport, MAX_EXAMPLES, Paragraph, Verdict, Violation, in_words, quoted};
+use crate::check::anomaly_kind::BankAnomaly as Anomaly;
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 use crate::quote::quote;
 
 /// The consistency model that allows balances below zero.
 pub const NEGATIVE_BALANCES: &str = "negative-balances";
-
-anomalies! {
-    /// The errors of a read, with Jepsen's names. A read is reported only with the first error that it has.
-    Anomaly {
-        /// The read has an account that neither the reference read nor a transfer names.
-        UnexpectedKey = "unexpected-key",
-        /// An account has no balance.
-        NilBalance = "nil-balance",
-        /// The balances do not add up to the total.
-        WrongTotal = "wrong-total",
-        /// A balance is below zero.
-        NegativeValue = "negative-value",
-    }
-}
 
 /// The result of checking a bank.
 #[derive(Debug, Clone, PartialEq)]

@@ -3,9 +3,8 @@
 
 use gossip_gloomers_checker::check::kafka::LogAnomaly;
 use gossip_gloomers_checker::check::kafka::commits::CommitAnomaly;
-use gossip_gloomers_checker::check::linearizable::mutex;
 use gossip_gloomers_checker::check::set_full::SetAnomaly;
-use gossip_gloomers_checker::check::{AnomalyKind, BasicAnomaly, bank, txn};
+use gossip_gloomers_checker::check::{AnomalyKind, BankAnomaly, BasicAnomaly, MutexAnomaly, txn};
 
 use AnomalyFinality::{Final, FinalUnlessStrict, Provisional};
 use Disturbance::{Abort, Kill, Muting};
@@ -171,12 +170,12 @@ impl AnomalyRow {
                 row("wrong deliveries", Provisional)
             }
             Bank(
-                bank::Anomaly::NegativeValue
-                | bank::Anomaly::NilBalance
-                | bank::Anomaly::UnexpectedKey
-                | bank::Anomaly::WrongTotal,
+                BankAnomaly::NegativeValue
+                | BankAnomaly::NilBalance
+                | BankAnomaly::UnexpectedKey
+                | BankAnomaly::WrongTotal,
             ) => row("wrong balances", Provisional),
-            Mutex(mutex::Anomaly::NoHolder | mutex::Anomaly::TwoHolders | mutex::Anomaly::WrongToken) => {
+            Mutex(MutexAnomaly::NoHolder | MutexAnomaly::TwoHolders | MutexAnomaly::WrongToken) => {
                 row("not linearizable", Provisional)
             }
 

@@ -116,6 +116,6 @@ mod tests {
     fn the_first_violations_make_up_the_signature() {
         let assertions = reported(&["d", "c", "b", "a"].map(|message| (Kind::Always, message, Some(false))));
         let named = AssertionsReport { assertions, is_only_checker: false }.violations();
-        assert_eq!(named.iter().map(|it| it.anomaly).collect::<Vec<_>>(), ["d", "c", "b"]);
+        assert_eq!(named.iter().map(|it| it.anomaly.name()).collect::<Vec<_>>(), ["d", "c", "b"]);
     }
 }

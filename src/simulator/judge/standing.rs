@@ -4,7 +4,7 @@ use super::{Assessment, CheckOutcome, CheckResult, RequiredBy};
 
 /// The result of a run under the rules of a challenge, with the check that decided it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing<'a> {
+pub enum RunStanding<'a> {
     Met,
     /// A rule of the challenge failed, and none of Maelstrom's checks had failed by the end of the run.
     Missed(&'a CheckOutcome),
@@ -16,17 +16,17 @@ pub enum Standing<'a> {
 
 impl Assessment {
     /// Returns the standing of the run, by the same rule whether or not it ended early.
-    pub fn standing(&self) -> Standing<'_> {
+    pub fn standing(&self) -> RunStanding<'_> {
         let failed = self.checks.iter().filter(|it| it.result == CheckResult::Failed);
         if let Some(outcome) = failed.clone().find(|it| it.check.row().required_by == RequiredBy::Maelstrom) {
-            return Standing::Invalid(outcome);
+            return RunStanding::Invalid(outcome);
         }
 
         let caveats = self.warnings.iter().filter(|it| it.check.is_caveat());
         if let Some(outcome) = failed.chain(caveats).min_by_key(|it| it.check.row().rank) {
-            return Standing::Missed(outcome);
+            return RunStanding::Missed(outcome);
         }
 
-        self.not_passed().next().map_or(Standing::Met, Standing::Unknown)
+        self.not_passed().next().map_or(RunStanding::Met, RunStanding::Unknown)
     }
 }

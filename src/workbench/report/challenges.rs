@@ -8,7 +8,7 @@ use gossip_gloomers_checker::check::Verdict;
 use gossip_gloomers_checker::check::stats::OutcomeCounts;
 use gossip_gloomers_simulator::config::ChallengeLimits;
 use gossip_gloomers_simulator::judge::metrics::Metrics;
-use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, Standing};
+use gossip_gloomers_simulator::judge::{Assessment, Check, CheckOutcome, RunStanding};
 use gossip_gloomers_simulator::network::jitter::Jitter;
 use gossip_gloomers_simulator::runner::TestConfig;
 use gossip_gloomers_simulator::workload::WorkloadKind;
@@ -275,12 +275,12 @@ impl ChallengeResult {
         // The judge sets a limit aside if the workbench was too late with its deliveries to measure it.
         let unmeasured_limit = assessment.set_aside().find(|it| it.check == Check::Limits);
         let (grade, deciding_check) = match assessment.standing() {
-            Standing::Met => (Grade::Met, unmeasured_limit),
+            RunStanding::Met => (Grade::Met, unmeasured_limit),
             // The table shows the limits beside the metrics.
-            Standing::Missed(outcome) if outcome.check == Check::Limits => (Grade::Missed, None),
-            Standing::Missed(outcome) => (Grade::Missed, Some(outcome)),
-            Standing::Invalid(outcome) => (Grade::Invalid, Some(outcome)),
-            Standing::Unknown(outcome) => (Grade::Unknown, Some(outcome)),
+            RunStanding::Missed(outcome) if outcome.check == Check::Limits => (Grade::Missed, None),
+            RunStanding::Missed(outcome) => (Grade::Missed, Some(outcome)),
+            RunStanding::Invalid(outcome) => (Grade::Invalid, Some(outcome)),
+            RunStanding::Unknown(outcome) => (Grade::Unknown, Some(outcome)),
         };
 
         // If the run was cut short, the checkers' findings may be an artifact of that.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+pub use crate::check::anomaly_kind::LogAnomaly;
 use crate::check::quoted;
 use crate::edn::Value;
 use crate::history::Op;
@@ -9,44 +10,6 @@ use crate::quote::quote;
 
 /// The maximum number of values in a sentence.
 const MAX_LISTED: usize = 8;
-
-anomalies! {
-    /// An anomaly that Jepsen's kafka checker reports.
-    LogAnomaly {
-        /// A poll returned a message whose send failed.
-        AbortedRead = "G1a",
-        /// A poll completed before the send of its message was invoked.
-        RealtimeCycle = "G1c-realtime",
-        /// A message appears at more than one offset.
-        Duplicate = "duplicate",
-        /// The dependency graph is empty.
-        EmptyGraph = "empty-transaction-graph",
-        /// An offset holds more than one message.
-        InconsistentOffsets = "inconsistent-offsets",
-        /// A single operation polled messages out of log order.
-        IntNonmonotonicPoll = "int-nonmonotonic-poll",
-        /// The sends of a single transaction appear out of order in the log.
-        IntNonmonotonicSend = "int-nonmonotonic-send",
-        /// A single operation skipped messages in its polls.
-        IntPollSkip = "int-poll-skip",
-        /// Other messages were interleaved with the sends of a single transaction.
-        IntSendSkip = "int-send-skip",
-        /// A message was never polled, although a later one was.
-        LostWrite = "lost-write",
-        /// A poll started at or before the last message that the same process's previous poll had returned.
-        NonmonotonicPoll = "nonmonotonic-poll",
-        /// Two consecutive sends by one process appear out of order in the log.
-        NonmonotonicSend = "nonmonotonic-send",
-        /// A process skipped messages from one poll to the next.
-        PollSkip = "poll-skip",
-        /// A transaction polled a message that it sent itself.
-        PrecommittedRead = "precommitted-read",
-        /// A [`Self::RealtimeCycle`] exists.
-        CycleExists = "strong-PL-2-cycle-exists",
-        /// An acknowledged message was never polled.
-        Unseen = "unseen",
-    }
-}
 
 impl LogAnomaly {
     /// Returns whether a valid history may have this anomaly. Jepsen also allows write cycles, which this checker does

@@ -7,6 +7,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+pub use crate::check::anomaly_kind::CommitAnomaly;
 use crate::check::quoted;
 use crate::edn::{Identity, Value};
 use crate::history::{History, Op, OpKind, Process};
@@ -17,17 +18,6 @@ pub const LISTED: &str = "committed";
 pub const NODE: &str = "node-index";
 /// The field of a completed `poll` that holds the offsets its client tried to commit, even if the commit failed.
 pub const ATTEMPTED: &str = "commit";
-
-anomalies! {
-    /// An anomaly in the committed offsets.
-    CommitAnomaly {
-        /// A node listed a lower offset than one whose commit it had acknowledged, and no other commit explains the
-        /// lower offset.
-        Forgotten = "forgotten-commit",
-        /// A node listed an offset that no client had tried to commit.
-        Invented = "invented-commit",
-    }
-}
 
 /// A wrong entry in a reply to `list_committed_offsets`.
 #[derive(Debug, Clone, PartialEq)]

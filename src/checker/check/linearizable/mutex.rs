@@ -18,6 +18,7 @@ use parts::Part;
 
 use super::model::Call;
 use super::search::GaveUp;
+use crate::check::anomaly_kind::MutexAnomaly as Anomaly;
 use crate::check::{
     AnomalyKind, Caveat, CheckError, CheckReport, MAX_EXAMPLES, Paragraph, SearchBudget, Verdict, Violation, in_words,
     quoted, to_u32,
@@ -35,18 +36,6 @@ pub const MODELS: [&str; 2] = [REENTRANT, FENCING_TOKENS];
 /// The advice that ends the refusal of an ambiguous history.
 const NAME_THE_LOCKS: &str = "Give each invocation the name of its lock as one string or number. If there is only one \
     lock, give all invocations the same name.";
-
-anomalies! {
-    /// The ways in which a lock can fail to be linearizable.
-    Anomaly {
-        /// An acquire succeeded while the lock was held.
-        TwoHolders = "two-holders",
-        /// A release succeeded while the lock was free, or while another owner held a re-entrant lock.
-        NoHolder = "no-holder",
-        /// A new holder's fencing token was not greater than all earlier ones, or a holder's token changed.
-        WrongToken = "wrong-token",
-    }
-}
 
 /// The anomalies in the order in which they are reported.
 const ANOMALIES: [Anomaly; 3] = [Anomaly::TwoHolders, Anomaly::NoHolder, Anomaly::WrongToken];

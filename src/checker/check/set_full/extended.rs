@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::{ElementOutcome, ElementState, Elements};
+pub use crate::check::anomaly_kind::SetAnomaly;
 use crate::check::interner::Interner;
 use crate::check::quoted;
 use crate::edn::Value;
@@ -93,20 +94,6 @@ impl FinalReads {
             Self::Marked => op.is_final(),
             Self::From(time) => op.time >= *time,
         }
-    }
-}
-
-anomalies! {
-    /// The anomalies of a set that Maelstrom does not report.
-    SetAnomaly {
-        /// A read returned a value more than once.
-        Duplicated = "duplicated",
-        /// A read returned a value whose add had not been invoked.
-        Invented = "invented",
-        /// A read returned a value whose add failed.
-        Failed = "failed",
-        /// A final read missed a value that was known.
-        Missing = "missing",
     }
 }
 

@@ -3,75 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::graph::{PROCESS, REALTIME, RW, WR, WW};
-
-anomalies! {
-    /// An anomaly known to Elle, an [`EXTENDED`] anomaly, or a violation of a visibility guarantee.
-    #[allow(missing_docs, reason = "Adya (1999) and Elle define these names, and `DESCRIPTIONS` explains them")]
-    Anomaly {
-        GNonadjacent = "G-nonadjacent",
-        GNonadjacentItem = "G-nonadjacent-item",
-        GNonadjacentItemProcess = "G-nonadjacent-item-process",
-        GNonadjacentItemRealtime = "G-nonadjacent-item-realtime",
-        GNonadjacentProcess = "G-nonadjacent-process",
-        GNonadjacentRealtime = "G-nonadjacent-realtime",
-        GSingle = "G-single",
-        GSingleItem = "G-single-item",
-        GSingleItemProcess = "G-single-item-process",
-        GSingleItemRealtime = "G-single-item-realtime",
-        GSingleProcess = "G-single-process",
-        GSingleRealtime = "G-single-realtime",
-        G0 = "G0",
-        G0Process = "G0-process",
-        G0Realtime = "G0-realtime",
-        G1 = "G1",
-        G1Process = "G1-process",
-        G1Realtime = "G1-realtime",
-        G1a = "G1a",
-        G1b = "G1b",
-        G1c = "G1c",
-        G1cProcess = "G1c-process",
-        G1cRealtime = "G1c-realtime",
-        G2 = "G2",
-        G2Item = "G2-item",
-        G2ItemProcess = "G2-item-process",
-        G2ItemRealtime = "G2-item-realtime",
-        G2Process = "G2-process",
-        G2Realtime = "G2-realtime",
-        Pl1Cycle = "PL-1-cycle-exists",
-        Pl2Cycle = "PL-2-cycle-exists",
-        Pl299Cycle = "PL-2.99-cycle-exists",
-        Pl3Cycle = "PL-3-cycle-exists",
-        PlSiCycle = "PL-SI-cycle-exists",
-        PlSsCycle = "PL-SS-cycle-exists",
-        MismatchedReply = "changed-answer",
-        ConflictingOrder = "conflicting-order",
-        Timeout = "cycle-search-timeout",
-        CyclicVersions = "cyclic-versions",
-        DirtyUpdate = "dirty-update",
-        DuplicateElements = "duplicate-elements",
-        EmptyGraph = "empty-transaction-graph",
-        FracturedRead = "fractured-read",
-        FutureRead = "future-read",
-        IgnoredOverwrite = "ignored-overwrite",
-        IncompatibleOrder = "incompatible-order",
-        Internal = "internal",
-        Invented = "invented-value",
-        LostUpdate = "lost-update",
-        MissedDependency = "missed-dependency",
-        MissedOwnWrite = "missed-own-write",
-        NonmonotonicRead = "nonmonotonic-read",
-        PrematureRead = "premature-read",
-        ReorderedAppend = "reordered-append",
-        StaleRead = "stale-read",
-        StrongPl1Cycle = "strong-PL-1-cycle-exists",
-        StrongPl2Cycle = "strong-PL-2-cycle-exists",
-        StrongSessionPl1Cycle = "strong-session-PL-1-cycle-exists",
-        StrongSessionPl2Cycle = "strong-session-PL-2-cycle-exists",
-        StrongSessionSerializableCycle = "strong-session-serializable-cycle-exists",
-        StrongSessionSiCycle = "strong-session-snapshot-isolation-cycle-exists",
-        StrongSiCycle = "strong-snapshot-isolation-cycle-exists",
-    }
-}
+pub use crate::check::anomaly_kind::TxnAnomaly as Anomaly;
 
 /// Anomalies that make the verdict unknown: there was nothing to check, or the cycle search did not finish.
 pub(super) const UNDECIDED: [Anomaly; 2] = [Anomaly::EmptyGraph, Anomaly::Timeout];
