@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::brief_list;
 use super::{AnomalyKind, CheckError, CheckReport, MAX_EXAMPLES, Paragraph, Verdict, Violation, in_words, quoted};
-use crate::check::anomaly_kind::BankAnomaly as Anomaly;
+pub use crate::check::anomaly_kind::BankAnomaly as Anomaly;
 use crate::edn::Value;
 use crate::history::{History, Op, OpKind};
 use crate::quote::quote;
