@@ -71,6 +71,8 @@ pub struct CheckerOptions {
     pub initial_value: Value,
     /// Whether the history is only the start of a test, so that only its final anomalies count.
     pub is_partial: bool,
+    /// Whether the test is known to have had only one node, so that no write can have arrived by replication.
+    pub has_one_node: bool,
 }
 
 /// Returns the top-level field values of the given JSON request bodies.

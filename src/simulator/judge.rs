@@ -129,6 +129,7 @@ pub fn assess(outcome: &Outcome, config: &TestConfig, budget: SearchBudget) -> A
         budget,
         sent,
         is_partial: outcome.extended.settled_at.is_some(),
+        has_one_node: config.nodes.len() == 1,
         ..CheckerOptions::default()
     };
     let (history, layout) = (&outcome.history, Layout::of(config));

@@ -39,7 +39,7 @@ pub use graph::{REALTIME, RW};
 pub use report::TxnReport;
 pub use transactions::TxnWorkload;
 
-use super::{Caveat, CheckError, SearchBudget, Verdict, quoted};
+use super::{Caveat, CheckError, CheckerOptions, SearchBudget, Verdict, quoted};
 use crate::edn::Value;
 use crate::history::{History, OpKind};
 
@@ -69,7 +69,7 @@ pub fn model_names() -> Vec<&'static str> {
 /// # Errors
 /// Fails if a model is unknown, or if the history contains anything other than reads and appends of unique elements.
 pub fn check_append(history: &History, models: &[String], budget: &SearchBudget) -> Result<TxnReport, CheckError> {
-    check(history, models, budget, TxnWorkload::Append, judge_append)
+    check(history, models, budget, TxnWorkload::Append, Replication::Possible)
 }
 
 /// Checks a read-write register history under both Maelstrom's rules and the extended rules.
@@ -77,20 +77,29 @@ pub fn check_append(history: &History, models: &[String], budget: &SearchBudget)
 /// # Errors
 /// Fails if a model is unknown, or if the history contains anything other than reads and writes of unique values.
 pub fn check_register(history: &History, models: &[String], budget: &SearchBudget) -> Result<TxnReport, CheckError> {
-    check(history, models, budget, TxnWorkload::Register, judge_register)
+    check(history, models, budget, TxnWorkload::Register, Replication::Possible)
 }
 
-/// Runs `judge` and the extended checks. Extended anomalies are reported even if `judge` returns an error.
+/// Like [`check_register`], but also uses what the `options` say about the test.
+///
+/// # Errors
+/// Fails where [`check_register`] does.
+pub fn check_register_with(history: &History, options: &CheckerOptions) -> Result<TxnReport, CheckError> {
+    let replication = if options.has_one_node { Replication::Impossible } else { Replication::Possible };
+    check(history, &options.consistency_models, &options.budget, TxnWorkload::Register, replication)
+}
+
+/// Runs Maelstrom's checks and the extended ones. Extended anomalies are reported even if the former give up.
 fn check(
     history: &History,
     models: &[String],
     budget: &SearchBudget,
     workload: TxnWorkload,
-    judge: fn(TxnHistory<'_>, &AnomalySet) -> Result<TxnReport, CheckError>,
+    replication: Replication,
 ) -> Result<TxnReport, CheckError> {
     let mut prohibited = prohibited(models)?;
     let transactions = Transactions::new(history, workload)?;
-    let input = TxnHistory { history, transactions: &transactions, workload, budget };
+    let input = TxnHistory { history, transactions: &transactions, workload, budget, replication };
     let default = [DEFAULT_MODEL.to_owned()];
     let models = if models.is_empty() { &default } else { models };
     let mut additions = ExtraChecks::of(models, workload, visibility::limits(&transactions));
@@ -99,6 +108,7 @@ fn check(
         let keys = examined.skipped.iter().map(|key| quoted(transactions.key(*key)));
         additions.caveats.push(Caveat::AmbiguousKeys(keys.collect()));
     }
+    let judge = if workload.is_list() { judge_append } else { judge_register };
     let mut report = match judge(input, &prohibited) {
         Ok(report) => report,
         Err(problem) if extended.is_empty() => return Err(problem),
@@ -201,6 +211,14 @@ struct TxnHistory<'a> {
     transactions: &'a Transactions,
     workload: TxnWorkload,
     budget: &'a SearchBudget,
+    replication: Replication,
+}
+
+/// Whether a write can take effect on some node after its transaction has completed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Replication {
+    Possible,
+    Impossible,
 }
 
 fn prohibited(models: &[String]) -> Result<AnomalySet, CheckError> {

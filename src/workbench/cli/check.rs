@@ -233,6 +233,7 @@ impl<'a> CheckPlan<'a> {
         let run = file.as_deref().filter(is_of_run).map(|file| RecordedRun::read(folder_of(file), recorded, crashes));
         let rules = run.as_ref().map_or_else(|| self.rules.clone(), |run| self.inherit(run, &mut options));
         options.is_partial = run.is_some() && recorded.is_some_and(|it| it.settled_at_ns.is_some());
+        options.has_one_node = run.is_some() && recorded.is_some_and(|it| it.nodes.len() == 1);
         let counts = file.as_ref().and_then(|file| counts(&file.with_file_name("results.edn")));
         if let Some(Err(error @ RunError::UnreadableJournal { .. })) = &messages {
             warn(format_args!("Checking the history without its messages. {error}"));

@@ -214,6 +214,7 @@ fn all_findings(evidence: &Evidence<'_>, history: &History, folder: &Path) -> Fi
     let options = CheckerOptions {
         consistency_models,
         is_partial,
+        has_one_node: setting.nodes.len() == 1,
         budget: time_limit(CHECK_TIMEOUT),
         sent,
         ..CheckerOptions::default()

@@ -35,7 +35,8 @@ fn a_missed_challenge_shows_one_wrong_reply_and_says_that_maelstrom_does_not_che
     for (challenge, mistake, finding, maelstrom) in [
         ("3a", "invents", "invented: ", "valid under Maelstrom's rules"),
         ("6a", "reads-zero", "Return null, not 0", "valid under Maelstrom's rules"),
-        ("6a", "prefers-a-copy", "ignored-overwrite: ", "valid under Maelstrom's rules"),
+        ("6a", "prefers-a-copy 100", "internal: ", "Maelstrom"),
+        ("6b", "prefers-a-copy", "ignored-overwrite: ", "valid under Maelstrom's rules"),
         ("6a", "truncates", "changed-answer: ", "Maelstrom does not look for this anomaly"),
     ] {
         let test = format!("{TEST} --challenge {challenge} --rate 200 --time-limit 2 {NODE} -- {mistake}");

@@ -1,15 +1,15 @@
 //! Finds reads that miss an earlier write of their own transaction, which even the weakest models forbid.
 //!
-//! Those models let another transaction overwrite a register between the two steps. The other transaction may have
-//! completed long before, because a replicated write takes effect only when it arrives.
+//! Those models let another transaction overwrite a register between the two steps. With several nodes, the other
+//! transaction may have completed long before, because a replicated write takes effect only when it arrives.
 
 use std::collections::BTreeMap;
 
-use super::TxnHistory;
 use super::anomaly::Anomaly;
 use super::case::{ReadAnomaly, TxnCase};
 use super::collector::Collector;
-use super::transactions::{MicroOpKind, Transactions, may_repeat_key, writes};
+use super::transactions::{MicroOpKind, Transactions, Txn, may_repeat_key, writes};
+use super::{Replication, TxnHistory};
 use crate::check::IdMap;
 use crate::history::{OpKind, Process};
 
@@ -38,8 +38,7 @@ pub(super) fn find(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
         let reader = transactions.of(read.txn_id);
         let writer_id = read.seen.first().and_then(|value| writers.get(&(read.key, *value)));
         let other_writer = writer_id.filter(|id| **id != read.txn_id).map(|id| transactions.of(*id));
-        let may_be_overwritten = !input.workload.is_list() && other_writer.is_some_and(|it| it.begin < reader.end);
-        if !may_be_overwritten {
+        if !other_writer.is_some_and(|writer| may_overwrite(input, writer, reader)) {
             unexplained.push(read);
         } else if other_writer.is_some_and(|it| it.process == reader.process && it.kind == OpKind::Ok) {
             of_same_client.push(read);
@@ -56,6 +55,15 @@ pub(super) fn find(input: TxnHistory<'_>, collector: &mut Collector<'_>) {
     for read in wrong {
         collector.add(anomaly, read.to_case(input));
     }
+}
+
+/// Returns whether a write of `writer` can have replaced a value while `reader` was running.
+fn may_overwrite(input: TxnHistory<'_>, writer: &Txn, reader: &Txn) -> bool {
+    if input.workload.is_list() || writer.begin > reader.end {
+        return false;
+    }
+    let is_concurrent = writer.kind == OpKind::Info || writer.end > reader.begin;
+    is_concurrent || input.replication == Replication::Possible
 }
 
 fn reads_after_writes(transactions: &Transactions) -> Vec<ReadAfterWrite<'_>> {
